@@ -20,12 +20,24 @@ const ANSWER_MAX: Duration = Duration::from_secs(15);
 
 #[test]
 fn a_slow_disk_is_waited_for_as_long_as_a_client_waits() {
+    let fetches = read_all(&["/data"], ANSWER_MAX);
+    assert!(fetches.iter().all(|partitions| *partitions > 0), "each fetch brings something: {fetches:?}");
+}
+
+#[test]
+fn slow_disks_are_read_although_a_fetch_waits_only_a_second_for_one_of_several() {
+    read_all(&["/data", "/more"], Duration::from_millis(2600));
+}
+
+/// Fetches until each partition has been read, and returns how many partitions had records in each response.
+fn read_all(log_dirs: &'static [&'static str], answer_max: Duration) -> Vec<usize> {
     let read_ns = READ.as_nanos() as u64;
     let settings = Settings { cold_read_ns: read_ns..read_ns + 1, ..Settings::seed(5) };
-    env::sim::simulate(settings, |world: World| async move {
+    let scenario = move |world: World| async move {
         let machine = world.host("broker");
         let home = BrokerHost { client: world.host("client"), machine, world };
-        let config = Config::for_tests_at("/data", "0.0.0.0", 9092);
+        let mut config = Config::for_tests_at("/data", "0.0.0.0", 9092);
+        config.log_dirs = log_dirs.iter().map(Into::into).collect();
         let node = home.start_with(&config).await.expect("it starts");
         let mut wire = home.connect().await;
         write(&mut wire).await;
@@ -36,19 +48,21 @@ fn a_slow_disk_is_waited_for_as_long_as_a_client_waits() {
         let node = home.start_with(&config).await.expect("it starts");
         let mut wire = home.connect().await;
         let mut offsets: BTreeMap<i32, i64> = (0..PARTITIONS).map(|index| (index, 0)).collect();
-        let mut fetches = 0;
+        let mut fetches = Vec::new();
         while !offsets.is_empty() {
             let asked_at = home.client.env().clock.now();
             let read = fetch(&mut wire, &offsets).await;
             let took = home.client.env().clock.now() - asked_at;
-            assert!(took < ANSWER_MAX, "a response after {took:?}");
-            assert!(!read.is_empty(), "each fetch brings something");
+            assert!(took < answer_max, "a response after {took:?}");
             read.iter().for_each(|index| assert!(offsets.remove(index).is_some(), "partition {index} twice"));
-            fetches += 1;
+            fetches.push(read.len());
+            assert!(fetches.len() < 100, "no progress: {fetches:?}");
         }
-        assert!(fetches > 1, "one fetch has waited for all");
+        assert!(fetches.len() > 1, "one fetch has waited for all");
         node.stop().await;
-    });
+        fetches
+    };
+    env::sim::simulate(settings, scenario).0
 }
 
 async fn write(wire: &mut TestConnection) {

@@ -20,6 +20,7 @@ use protocol::metadata_request::MetadataRequest;
 use protocol::metadata_response::MetadataResponse;
 use tokio::sync::oneshot;
 
+use super::held_workers::HeldWorkers;
 use super::request_recorder::Recorder;
 use super::seconds;
 use crate::test_client::TestConnection;
@@ -37,6 +38,7 @@ pub struct Cluster {
     pub keys: Vec<String>,
     pub running: BTreeMap<i32, Node>,
     pub recorder: Recorder,
+    pub workers: HeldWorkers,
     pub client: Host,
     pub machines: BTreeMap<i32, Host>,
 }
@@ -51,7 +53,8 @@ pub fn with_nodes<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
     let scenario = |world: World| async move {
         let machines = (1..=3).map(|id| (id, world.host(&format!("node-{id}")))).collect();
         let (client, running, recorder) = (world.host("client"), BTreeMap::new(), Recorder::default());
-        let mut cluster = Cluster { world, voters: 1, keys, running, recorder, client, machines };
+        let workers = HeldWorkers::default();
+        let mut cluster = Cluster { world, voters: 1, keys, running, recorder, workers, client, machines };
         cluster.start(1..=nodes).await.expect("the nodes start");
         test(cluster).await
     };
@@ -65,6 +68,7 @@ impl Cluster {
         for id in ids {
             let machine = &self.machines[&id];
             let env = self.recorder.around(if machine.is_up() { machine.env() } else { machine.boot() }, id);
+            let env = self.workers.around(env, id);
             let (config, (started, node), spawn) = (self.config(id), oneshot::channel(), env.spawn.clone());
             spawn.task("node", Box::pin(async move { drop(started.send(Node::start(env, &config, RESOURCES).await)) }));
             starting.push((id, node));

@@ -10,6 +10,7 @@ mod disk_warning;
 mod failover;
 mod follower_reads;
 mod handler_memory;
+mod held_workers;
 mod idle_partitions;
 mod load_reports;
 mod maintenance;
@@ -20,6 +21,7 @@ mod partition_limits;
 mod replication;
 mod request_recorder;
 mod several_directories;
+mod stuck_directories;
 mod throttles;
 
 use std::ops::Range;

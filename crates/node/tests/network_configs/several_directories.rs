@@ -39,7 +39,7 @@ fn with_partitions<F: Future<Output = ()> + Send + 'static>(
     });
 }
 
-async fn request_move(cluster: &Cluster, broker: i32, index: i32, path: &str) -> ErrorCode {
+pub async fn request_move(cluster: &Cluster, broker: i32, index: i32, path: &str) -> ErrorCode {
     let topic = AlterReplicaLogDirTopic { name: TOPIC.to_owned(), partitions: vec![index], ..Default::default() };
     let dirs = vec![AlterReplicaLogDir { path: path.to_owned(), topics: vec![topic], ..Default::default() }];
     let response =
@@ -47,7 +47,7 @@ async fn request_move(cluster: &Cluster, broker: i32, index: i32, path: &str) ->
     crate::test_client::records::code(response.expect("a response").results[0].partitions[0].error_code)
 }
 
-async fn produce(cluster: &Cluster, index: i32) -> Result<i64, ErrorCode> {
+pub async fn produce(cluster: &Cluster, index: i32) -> Result<i64, ErrorCode> {
     cluster.connect(2).await.produce(&produce_request(TOPIC, index, batch_of(&"v".repeat(10_000)))).await
 }
 
@@ -55,7 +55,7 @@ async fn throttle(cluster: &Cluster, rate: i64) {
     cluster.set(metadata::Resource::BROKER_TYPE, "", THROTTLE, &rate.to_string()).await;
 }
 
-fn directory(cluster: &Cluster, broker: i32, path: &str) -> LogDir {
+pub fn directory(cluster: &Cluster, broker: i32, path: &str) -> LogDir {
     cluster.running[&broker].directories().opened().find(|it| it.path().ends_with(path)).expect("it is open").clone()
 }
 
@@ -64,7 +64,7 @@ fn topic_id(cluster: &Cluster) -> TopicId {
 }
 
 /// Whether the replica is served from this directory, the metadata says so, and no other directory has a log of it.
-fn is_only_in(cluster: &Cluster, broker: i32, index: i32, path: &str) -> bool {
+pub fn is_only_in(cluster: &Cluster, broker: i32, index: i32, path: &str) -> bool {
     let (node, wanted, topic) = (&cluster.running[&broker], directory(cluster, broker, path).id(), topic_id(cluster));
     node.broker().replica(TOPIC, index).is_ok_and(|replica| replica.directory().id() == wanted)
         && cluster.image().replica_directory(topic, index, BrokerId(broker)) == Ok(Uuid(wanted.0))
