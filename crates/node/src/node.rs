@@ -247,7 +247,8 @@ fn new_lifecycle(shared: &SharedServer, broker: &Broker, advertised: &Listeners)
     let (env, logs) = (&broker.env, broker.replicas.directories());
     let (config, limits) = (shared.config(), shared.memory.partition_limits(shared.config()));
     let endpoints = sockets::advertised(&config.advertised, &config.listeners, advertised);
-    let mut registration = registration::broker_request(env, config, limits, &broker.cluster_id, endpoints, logs);
+    let mut registration =
+        registration::broker_request(env, config, shared.is_taking_over, limits, &broker.cluster_id, endpoints, logs);
     let log_reports =
         LogReports::new(env.clone(), broker.replicas.clone(), shared.metadata.reached.clone(), &mut registration);
     let times = LifecycleTimeouts {

@@ -32,6 +32,8 @@ use crate::start_error::StartError;
 
 pub(crate) struct SharedServer {
     pub env: Env,
+    /// Whether this node replaces one of Kafka's.
+    pub is_taking_over: bool,
     pub memory: MemoryBudget,
     pub configs: Arc<NodeConfigs>,
     /// The I/O environment for connections to other brokers, with this node's TLS and SASL credentials.
@@ -98,13 +100,14 @@ impl SharedServer {
                 env.clone(),
                 metadata.controller.clone(),
                 to_controller.clone(),
-                registration::controller_request(env, config, limits, endpoints),
+                registration::controller_request(env, config, place.is_taking_over, limits, endpoints),
             );
             env.spawn.task("controller registration", Box::pin(registers));
         }
         let clock_sync = ClockSync::start(clock, &outbound, config, &metadata);
         Ok(SharedServer {
             env: env.clone(),
+            is_taking_over: place.is_taking_over,
             memory: *memory,
             configs,
             to_brokers: outbound.to_brokers,

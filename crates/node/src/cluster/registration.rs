@@ -17,7 +17,6 @@ use protocol::controller_registration_request::{ControllerRegistrationRequest, F
 use protocol::{ErrorCode, Uuid};
 use record::BrokerId;
 use storage::LogDirs;
-use takeover::conversion::is_taking_over;
 
 use crate::disks::log_dirs;
 use crate::settings::partition_limits::PartitionLimits;
@@ -30,6 +29,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(2);
 pub(crate) fn controller_request(
     env: &Env,
     config: &Config,
+    is_taking_over: bool,
     limits: PartitionLimits,
     endpoints: Vec<metadata::Endpoint>,
 ) -> ControllerRegistrationRequest {
@@ -51,7 +51,7 @@ pub(crate) fn controller_request(
         controller_id: config.node_id,
         incarnation_id: Uuid(random_id(env)),
         listeners: endpoints.into_iter().map(listener).collect(),
-        features: features(env, config, [limits.of_controller()]).chain([release]).map(feature).collect(),
+        features: features(is_taking_over, [limits.of_controller()]).chain([release]).map(feature).collect(),
         ..Default::default()
     }
 }
@@ -93,6 +93,7 @@ pub(crate) async fn keep_controller_registered(
 pub(crate) fn broker_request(
     env: &Env,
     config: &Config,
+    is_taking_over: bool,
     limits: PartitionLimits,
     cluster_id: &str,
     endpoints: Vec<metadata::Endpoint>,
@@ -118,7 +119,7 @@ pub(crate) fn broker_request(
         cluster_id: cluster_id.to_owned(),
         incarnation_id: Uuid(random_id(env)),
         listeners: endpoints.into_iter().map(listener).collect(),
-        features: features(env, config, limits.of_broker().into_iter().chain(stated_configs::feature_names(config)))
+        features: features(is_taking_over, limits.of_broker().into_iter().chain(stated_configs::feature_names(config)))
             .map(feature)
             .collect(),
         rack: config.rack.clone(),
@@ -129,12 +130,10 @@ pub(crate) fn broker_request(
 
 /// The features that this node supports, those that state its limits and configs, and the one that says that it takes over.
 fn features(
-    env: &Env,
-    config: &Config,
+    is_taking_over: bool,
     stated: impl IntoIterator<Item = String>,
 ) -> impl Iterator<Item = (String, RangeInclusive<i16>)> {
-    let takeover =
-        is_taking_over(env, config).then(|| (metadata::takeover::FEATURE.to_owned(), metadata::takeover::LEVELS));
+    let takeover = is_taking_over.then(|| (metadata::takeover::FEATURE.to_owned(), metadata::takeover::LEVELS));
     let supported = FEATURES.iter().map(|feature| (feature.name.to_owned(), feature.versions.clone()));
     supported.chain(stated.into_iter().map(|name| (name, partition_limits::LEVELS))).chain(takeover)
 }

@@ -328,6 +328,19 @@ async fn start_within(cluster: &mut Cluster, node: i32, seconds_max: f64) -> Opt
 }
 
 #[test]
+fn a_start_reads_no_directory_that_it_has_found_stuck() {
+    with_two_directories(|mut cluster| async move {
+        cluster.kill_process(2).await;
+        cluster.workers.hold(2, "probe", 1);
+        // A simulated read cannot block the starting task, but it would use up this fault.
+        cluster.machines[&2].disk().inject(Fault::input_output(Call::Read).on_path("/b/"));
+        cluster.start([2]).await.unwrap();
+        env::disk::read_file(&*cluster.machines[&2].env().disk, "/b/meta.properties".as_ref(), 1 << 20)
+            .expect_err("this is the first read");
+    });
+}
+
+#[test]
 fn a_start_waits_for_the_metadata_directory_and_for_the_last_one() {
     let cases: [(&[&str], &[usize]); 2] = [(&["log.dirs=/a,/b"], &[0]), (KEYS, &[0, 1])];
     for (keys, held) in cases {
