@@ -277,15 +277,19 @@ fn print(verified: &VerifiedDirectory, console: &mut Console) -> Result<(), Fail
         Some(facts) => format!("node {} of cluster {}", facts.node_id, facts.cluster_id),
         None => "unknown node".to_owned(),
     };
-    let stop = if report.was_clean { "stopped in order" } else { "not stopped in order" };
-    console.print(&format!("{}: {whose}, {stop}", report.directory.display()))?;
-    let lane = &report.journal;
     let entries = metadata.as_ref().map(|metadata| format!("; metadata log: {} entries", metadata.entries));
     let entries = entries.unwrap_or_default();
-    console.print(&format!(
-        "journal: {} files, {} commit batches, {} records, {} bytes{entries}",
-        lane.files, lane.commits, lane.records, lane.size_bytes
-    ))?;
+    if report.is_for_topics {
+        let stop = if report.was_clean { "stopped in order" } else { "not stopped in order" };
+        console.print(&format!("{}: {whose}, {stop}", report.directory.display()))?;
+        let journal = &report.journal;
+        console.print(&format!(
+            "journal: {} files, {} commit batches, {} records, {} bytes{entries}",
+            journal.files, journal.commits, journal.records, journal.size_bytes
+        ))?;
+    } else {
+        console.print(&format!("{}: {whose}, without topics{entries}", report.directory.display()))?;
+    }
     let mut table = Table::new(&["TOPIC", "PARTITION", "START", "END", "SEGMENTS", "BATCHES", "BYTES", "LANE_BYTES"]);
     let is_empty = |log: &&LogReport| log.segments == 0 && log.batches == 0 && log.log_end.0 == 0;
     for log in report.logs.iter().filter(|log| !is_empty(log)) {

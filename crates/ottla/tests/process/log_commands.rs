@@ -2,7 +2,7 @@
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use crate::broker::{Broker, ExitResult, Signal, TestDir, client, ottla, run};
+use crate::broker::{Broker, ExitResult, QUIET, Signal, TestDir, client, ottla, run};
 use crate::raw_client::{RawClient, produce};
 
 fn log(home: &TestDir, arguments: &[&str]) -> ExitResult {
@@ -146,6 +146,20 @@ fn logs_that_the_next_start_will_not_serve_are_named_before_it() {
     std::fs::remove_file(home.data().join("drop-strays")).unwrap();
     restored(&newer);
     assert!(verified().ends_with("\nno damage\n"), "{}", verified());
+}
+
+#[test]
+fn a_directory_with_only_the_metadata_log_lacks_no_checkpoint() {
+    let home = TestDir::new("metadata-only");
+    Broker::start_with(&home, &[QUIET, &["--override", "metadata.log.dir=of-controller"]].concat()).stop(Signal::TERM);
+    let ended = log(&home, &["verify", "of-controller"]).with_code(0);
+    assert!(
+        ended.out.contains("without topics; metadata log: ") && ended.out.ends_with("no damage\n"),
+        "{}",
+        ended.out
+    );
+    std::fs::remove_file(home.join("of-controller/metadata/checkpoint-0")).unwrap();
+    log(&home, &["verify", "of-controller"]).with_code(10);
 }
 
 #[test]

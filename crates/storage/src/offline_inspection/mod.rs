@@ -18,6 +18,7 @@ pub use dump_line::{Line, Value};
 use env::disk::Lock;
 use env::{Disk, OpenOptions};
 use record::{Offset, TopicId, TopicPartition};
+use unknown_files::has_only_metadata;
 pub use unknown_files::is_log_dir_entry;
 pub use verification_finding::{Finding, Remedy};
 
@@ -40,6 +41,8 @@ pub struct Report {
     pub directory: PathBuf,
     /// `None` if `meta.properties` is missing or invalid.
     pub properties: Option<MetaProperties>,
+    /// False for a directory that has only the metadata log, as a controller's or a separate `metadata.log.dir`.
+    pub is_for_topics: bool,
     /// Whether the last shutdown was clean.
     pub was_clean: bool,
     /// Whether the operator has asked the next startup to delete logs that the metadata does not know.
@@ -112,13 +115,16 @@ pub fn verify(disk: &Arc<dyn Disk>, path: &Path, _held: &InspectionLock) -> Resu
     let mut report = Report {
         directory: path.to_owned(),
         properties,
+        is_for_topics: !has_only_metadata(&**disk, path)?,
         was_clean: false,
         drops_strays: disk.open(&path.join(log_dir_layout::DROP_STRAYS), OpenOptions::READ).is_ok(),
         journal: JournalReport::default(),
         logs: Vec::new(),
         findings,
     };
-    if let Some((header, entries)) = newest_checkpoint(&**disk, path, &mut report.findings)? {
+    if report.is_for_topics
+        && let Some((header, entries)) = newest_checkpoint(&**disk, path, &mut report.findings)?
+    {
         let journal_files = open_journal(&**disk, path, OpenOptions::READ)?;
         let mut scanner = JournalScanner::new(&path.join(log_dir_layout::JOURNAL), &journal_files)?;
         let scanned = scan(&**disk, path, &journal_files, &mut scanner, &header, &mut report)?;

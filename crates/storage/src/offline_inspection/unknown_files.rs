@@ -26,7 +26,7 @@ const KNOWN: [&str; 21] = [
     log_dir_layout::REMOVAL_HORIZONS_NEXT,
     log_dir_layout::JOURNAL,
     log_dir_layout::SET_ASIDE,
-    "metadata",
+    METADATA,
     "metadata.format-1",
     "metadata.next",
     "metadata.recovering",
@@ -34,12 +34,21 @@ const KNOWN: [&str; 21] = [
     "vote-0",
     "vote-1",
 ];
+const METADATA: &str = "metadata";
 const OLD_METADATA: &str = "metadata.old.";
 const SNAPSHOT: &str = ".checkpoint";
 
 /// Whether a file with this name shows that its directory is, or was, an Ottla log directory.
 pub fn is_log_dir_entry(name: &str) -> bool {
     name == log_dir_layout::META || name == log_dir_layout::JOURNAL || log_dir_layout::CHECKPOINTS.contains(&name)
+}
+
+/// Whether the directory has a metadata log, and no trace of a journal, a checkpoint or a partition's log.
+pub(super) fn has_only_metadata(disk: &dyn Disk, path: &Path) -> Result<bool, OpenError> {
+    let entries = disk.read_dir(path).map_err(|error| io_error(path, &error))?;
+    let mut names = entries.iter().map(|entry| entry.name.as_str()).filter(|name| *name != log_dir_layout::META);
+    let is_of_topics = |name: &str| is_log_dir_entry(name) || log_dir_layout::parse_log_dir(name).is_some();
+    Ok(names.clone().any(|name| name == METADATA) && !names.any(is_of_topics))
 }
 
 pub(super) fn verify(
