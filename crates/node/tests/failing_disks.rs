@@ -1,13 +1,17 @@
 //! Tests a simulated three-node cluster in which one node has a stuck, full or slow disk, or is frozen. Data and
 //! metadata share each disk. A producer that retries forever writes continuously, and measures each record's latency.
 use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
+use env::sim::disk::{Call, Fault};
 use env::sim::{Host, Settings, World};
 use node::{Node, Resources};
 use node_config::{Config, Profile, Sources};
 use protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
 use record::BrokerId;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::test_client::TestConnection;
 use crate::test_client::records::{batch_of, produce_request};
@@ -182,6 +186,33 @@ impl Cluster {
         }
     }
 
+    /// Makes the next `times` reads of the faulty node's log fail, and lets a consumer run into that once.
+    async fn fail_reads(&self, times: u64) -> Arc<Path> {
+        let directory = self.log_directory();
+        let fault = Fault::input_output(Call::Read).on_path(&format!("{}/", directory.display())).on_path(".log");
+        self.machines[self.victim].disk().inject(fault.times(times));
+        self.connect(self.victim).await.fetch(TOPIC, 0, 0).await.expect_err("the disk fails");
+        directory
+    }
+
+    /// The directory of the faulty node's log, which has another name after the replica is copied again.
+    fn log_directory(&self) -> Arc<Path> {
+        self.nodes[self.victim].broker().replicas.partition(TOPIC, 0).expect("it is a replica").log().directory()
+    }
+
+    /// Writes for a minute, and returns whether the faulty node's `/health/ready` has named failing reads meanwhile.
+    async fn are_failing_reads_reported(&mut self) -> bool {
+        let (address, mut health) = (SocketAddr::new(self.machines[self.victim].ip(), 9644), String::new());
+        for _ in 0..20 {
+            self.write_for(seconds(3)).await;
+            let mut http = self.client.env().net.connect(address).await.expect("it listens");
+            let request = b"GET /health/ready HTTP/1.1\r\nHost: ottla\r\nConnection: close\r\n\r\n";
+            http.sender.write_all(request).await.expect("it reads");
+            http.receiver.read_to_string(&mut health).await.expect("it responds");
+        }
+        health.contains("letters-0 cannot be read from offset 0")
+    }
+
     fn partition_epochs(&self) -> Vec<i32> {
         self.partitions(TOPIC).iter().map(|partition| partition.partition_epoch).collect()
     }
@@ -233,6 +264,28 @@ fn a_slow_disk_is_left_out_within_thirty_seconds_and_for_as_long_as_it_is_slow()
         assert!(slowest < Duration::from_millis(200), "a round has taken {slowest:?}");
         assert_eq!(cluster.partition_epochs(), epochs, "the ISRs flap");
         cluster.expect_return().await;
+    });
+}
+
+#[test]
+fn a_replica_whose_reads_keep_failing_is_named_and_copied_again() {
+    with_cluster(&["ottla.http.listener=0.0.0.0:9644"], |mut cluster| async move {
+        cluster.create_led_by(&[0]).await;
+        let before = cluster.fail_reads(u64::MAX).await;
+        assert!(cluster.are_failing_reads_reported().await);
+        assert_ne!(cluster.log_directory(), before);
+        cluster.expect_return().await;
+    });
+}
+
+#[test]
+fn a_read_error_that_passes_costs_no_replica() {
+    with_cluster(&["ottla.http.listener=0.0.0.0:9644"], |mut cluster| async move {
+        cluster.create_led_by(&[0]).await;
+        let epochs = cluster.partition_epochs();
+        cluster.fail_reads(2).await;
+        assert!(!cluster.are_failing_reads_reported().await);
+        assert_eq!(cluster.partition_epochs(), epochs);
     });
 }
 

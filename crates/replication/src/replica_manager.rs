@@ -69,6 +69,8 @@ pub struct Replicas {
     /// True until the first metadata image after startup is applied. Logs of replicas in that image should already
     /// exist.
     expects_logs: AtomicBool,
+    /// Whether the metadata may list a replica of this broker as lost, although it still has its log.
+    pub(crate) has_lost_replicas: AtomicBool,
     /// Replicas whose logs were not found at startup. They may be in an offline log directory.
     not_found: Mutex<BTreeSet<Replica>>,
     #[cfg(feature = "mutants")]
@@ -138,6 +140,7 @@ impl Replicas {
             moves,
             interrupted_moves: Mutex::default(),
             expects_logs: AtomicBool::new(true),
+            has_lost_replicas: AtomicBool::new(false),
             not_found: Mutex::default(),
             #[cfg(feature = "mutants")]
             watermark_over_received: false,

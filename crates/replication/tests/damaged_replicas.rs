@@ -30,14 +30,16 @@ fn apply(replicas: &Replicas, image: &mut Image, directory: Uuid, isr: &[BrokerI
     replicas.apply(&Update { image: Arc::new(image.clone()), delta });
 }
 
-/// A broker whose log is damaged, the metadata of its topic, and the id of its directory.
-fn with_damaged_log(world: &World) -> (Replicas, Image, Uuid) {
+/// A broker with one log, the metadata of its topic, and the id of its directory.
+fn with_log(world: &World, is_damaged: bool) -> (Replicas, Image, Uuid) {
     let env = world.host("broker").env();
     let identity = Identity { cluster_id: None, node_id: NODE.0 };
     let directory = LogDir::open(&env, "/data".as_ref(), &identity, storage::Settings::default()).expect("empty");
     let here = Uuid(directory.id().0);
     let name = TopicPartition::new("letters", 0);
-    directory.create_lost_log(name, TOPIC, LogConfig::default(), None).expect("the first");
+    if is_damaged {
+        directory.create_lost_log(name, TOPIC, LogConfig::default(), None).expect("the first");
+    }
     let directories = LogDirs::new(vec![ConfiguredDir::new("/data".into(), Some(directory))]);
     let replicas = Replicas::new(env, NODE, ReplicationSettings::default(), directories, BrokerConfigs::default());
     let (mut image, mut delta) = (Image::default(), Delta::default());
@@ -49,7 +51,7 @@ fn with_damaged_log(world: &World) -> (Replicas, Image, Uuid) {
 #[test]
 fn a_damaged_replica_is_recreated_if_the_others_are_in_sync() {
     simulate(Settings::seed(1), |world| async move {
-        let (replicas, mut image, here) = with_damaged_log(&world);
+        let (replicas, mut image, here) = with_log(&world, true);
         let assignments = replicas.placement().assignments().clone();
         let faulty = || replicas.partition("letters", 0).expect("it is here").log().faulty_ranges().len();
 
@@ -70,9 +72,25 @@ fn a_damaged_replica_is_recreated_if_the_others_are_in_sync() {
 }
 
 #[test]
+fn a_replica_whose_damage_has_passed_after_it_was_reported_as_lost_gets_its_directory_back() {
+    simulate(Settings::seed(1), |world| async move {
+        let (replicas, mut image, here) = with_log(&world, false);
+        let assignments = replicas.placement().assignments().clone();
+        apply(&replicas, &mut image, directory_id::UNASSIGNED, &[NODE, OTHER], OTHER, 0);
+        assert_eq!(assignments.next(10).await, [((TOPIC, 0), here)]);
+        apply(&replicas, &mut image, directory_id::LOST, &[OTHER], OTHER, 1);
+        replicas.give_up_damaged();
+        tokio::select! { biased;
+            told = assignments.next(10) => assert_eq!(told, [((TOPIC, 0), here)]),
+            () = world.sleep(std::time::Duration::from_secs(1)) => panic!("the replica stays lost"),
+        }
+    });
+}
+
+#[test]
 fn a_damaged_leader_does_not_wait_for_a_move_that_it_blocks() {
     simulate(Settings::seed(1), |world| async move {
-        let (replicas, mut image, here) = with_damaged_log(&world);
+        let (replicas, mut image, here) = with_log(&world, true);
         let (dead, new) = (BrokerId(3), BrokerId(4));
         let partition = Assignment {
             replicas: [NODE, OTHER, new, dead].into_iter().collect(),

@@ -23,7 +23,7 @@ use crate::log::state::{LogOperation, LogState, index_settings};
 use crate::log::{FileSlice, Log, LogListener, Read, ReadError, Slice, resolve};
 use crate::log_dir_layout;
 use crate::log_dir_shared_state::{CommitTimes, Counters, LogDirContext, Offline, Ticket, TicketSender, WorkerHandles};
-use crate::log_registry::LogRegistry;
+use crate::log_registry::{LogIds, LogRegistry};
 use crate::meta_properties::{self, MetaError, MetaProperties};
 use crate::recovery::{OpenError, create_journal_file, io_error, recover, sync_dir};
 use crate::segment::{Segment, SegmentSummary};
@@ -154,7 +154,11 @@ impl LogDir {
 
     /// The total number of damaged offset ranges in all logs.
     pub fn faulty_ranges(&self) -> usize {
-        self.inner.registry.among(&self.inner.shared.damaged).iter().map(|log| log.faulty_ranges().len()).sum()
+        self.logs_among(&self.inner.shared.damaged).iter().map(|log| log.faulty_ranges().len()).sum()
+    }
+
+    pub(crate) fn logs_among(&self, ids: &LogIds) -> Vec<Arc<Log>> {
+        self.inner.registry.among(ids)
     }
 
     pub fn path(&self) -> &Path {

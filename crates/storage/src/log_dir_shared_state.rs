@@ -48,6 +48,8 @@ pub(crate) struct LogDirContext {
     pub cleanable: LogIds,
     /// The logs that have or had faulty ranges.
     pub damaged: LogIds,
+    /// The logs in which a read has failed with an I/O error, until a probe succeeds.
+    pub unreadable: LogIds,
     pub counters: LiveCounters,
     pub set_aside: set_aside_backups::SetAsideCount,
     pub observed: DiskObservations,
@@ -184,6 +186,7 @@ impl LogDirContext {
             horizons: RemovalHorizons::default(),
             cleanable: LogIds::default(),
             damaged: LogIds::default(),
+            unreadable: LogIds::default(),
             counters: LiveCounters::default(),
             set_aside: set_aside_backups::SetAsideCount::default(),
             observed: DiskObservations::default(),

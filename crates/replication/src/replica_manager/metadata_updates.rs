@@ -205,6 +205,9 @@ impl Replicas {
                 self.delete(&partition, partition.may_have_only_copy(wanted).then_some(LEADER_MAY_LACK_RECORDS));
                 return self.replica(topic, index, wanted, config);
             }
+            if wanted.directory_of(self.node_id) == Some(metadata::directory_id::LOST) {
+                self.has_lost_replicas.store(true, Ordering::Release);
+            }
             if let Some(assigned) = wanted.directory_of(self.node_id)
                 && partition.note_assigned_directory(assigned, &self.placement)
             {

@@ -3,6 +3,7 @@
 mod append;
 pub(crate) mod damaged_offset_ranges;
 mod read;
+mod read_failures;
 mod segment_replacement;
 pub(crate) mod state;
 mod timestamp_lookup;

@@ -136,7 +136,13 @@ impl Log {
                 }
                 // Locating the damage needs disk I/O, so the caller must retry with a blocking read.
                 (Err(error), Access::Cached) if is_damage(&error) => SegmentRead::Cold,
-                (found, _) => found?,
+                (Err(error), _) => {
+                    if let Some(error) = error.io() {
+                        self.note_read_failure(bounds.from, bounds.bytes_max, error);
+                    }
+                    return Err(error.into());
+                }
+                (Ok(found), _) => found,
             };
             match found {
                 // As in Kafka, a read returns data from only one segment. The next fetch gets the rest.
@@ -288,6 +294,7 @@ impl FileSlice {
         let mut bytes = vec![0; self.size_bytes + self.next_header_bytes()];
         let read = self.file.read_at(&mut bytes, self.position).map_err(|error| {
             self.segment.verified().forget(self.positions());
+            self.log.note_read_failure(self.from, self.size_bytes, &error);
             ReadError::Io(error.to_string())
         })?;
         bytes.truncate(read);

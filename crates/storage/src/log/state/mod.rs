@@ -23,6 +23,7 @@ pub(crate) use segment_list::{DirectoryState, LogFiles};
 pub(crate) use worker_queue_membership::QueueMembership;
 
 use super::append::NewBatch;
+use super::read_failures::ReadFailure;
 use super::{LogListener, LogStartError, Verifications, resolve};
 use crate::in_memory_log_tail::Tail;
 use crate::journal::record::SegmentPosition;
@@ -49,6 +50,7 @@ pub(crate) struct LogState {
     pub verifications: Verifications,
     snapshots: SnapshotSchedule,
     pub faulty: Vec<Range<Offset>>,
+    pub(super) read_failure: Option<Box<ReadFailure>>,
     pub queues: QueueMembership,
     pub compaction: CompactionState,
     /// Pending operations such as truncations, which the next group commit journals after the log's data.
@@ -138,6 +140,7 @@ impl LogState {
             snapshots: SnapshotSchedule::new(&log.producers),
             producers: log.producers,
             faulty: log.faulty,
+            read_failure: None,
             compaction: CompactionState::at(log.compacted_end),
             lsn: log.lsn,
             recorded_as: log.recorded_as,
