@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use env::tls::Secret;
-use env::{BoxFuture, Env, Listener};
+use env::{BoxFuture, Env};
 use subtle::ConstantTimeEq;
 
 use crate::prometheus_format::Format;
@@ -48,7 +48,7 @@ struct Routes {
 /// Serves HTTP until the process ends. `login` is the `name:password` that all routes except the health checks require.
 pub async fn serve(
     env: Env,
-    listener: Box<dyn Listener>,
+    listener: server::HttpListener,
     status: Arc<dyn Status>,
     ask_restartable: AskRestartable,
     login: Option<Secret>,

@@ -21,7 +21,6 @@ pub type Handler = Box<dyn Fn(Request) -> BoxFuture<Response> + Send + Sync>;
 /// Prepares an accepted connection, for example by a TLS handshake. `None` closes it.
 pub type Open = Box<dyn Fn(Connection) -> BoxFuture<Option<(Connection, Handler)>> + Send + Sync>;
 
-const CONNECTIONS_MAX: usize = 256;
 /// The limit on the head of a request, which is also that of a connection's read buffer.
 const HEAD_BYTES_MAX: usize = 32 << 10;
 /// The backoff after a connection could not be accepted, for example for lack of file descriptors.
@@ -29,11 +28,18 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 /// How long a closing connection discards what its client still sends.
 const LINGER_MAX: Duration = Duration::from_secs(2);
 
+/// A listener, and how many connections it may have at once.
+pub struct HttpListener {
+    pub socket: Box<dyn Listener>,
+    pub connections_max: usize,
+}
+
 /// Serves a listener for ever.
-pub async fn serve(env: Env, mut listener: Box<dyn Listener>, open: Open) {
+pub async fn serve(env: Env, listener: HttpListener, open: Open) {
+    let HttpListener { mut socket, connections_max } = listener;
     let connections = Arc::new(Connections::default());
     for id in 0.. {
-        let connection = match listener.accept().await {
+        let connection = match socket.accept().await {
             Ok(connection) => connection,
             Err(error) => {
                 tracing::warn!(%error, "HTTP listener: a connection could not be accepted");
@@ -42,8 +48,8 @@ pub async fn serve(env: Env, mut listener: Box<dyn Listener>, open: Open) {
             }
         };
         let (state, clock) = (ConnectionState::new(env.clock.clone()), env.clock.clone());
-        let Some(slot) = connections.admit(id, &state) else {
-            tracing::warn!(peer = %connection.peer, "an HTTP connection is refused: {CONNECTIONS_MAX} others are busy");
+        let Some(slot) = connections.admit(id, &state, connections_max) else {
+            tracing::warn!(peer = %connection.peer, "an HTTP connection is refused: {connections_max} others are busy");
             continue;
         };
         let opening = open(connection);
@@ -107,9 +113,14 @@ struct ConnectionSlot(Arc<Connections>, u64);
 impl Connections {
     /// At the limit, the connection that has waited longest for its client is closed. Otherwise silent clients could
     /// keep out a liveness probe.
-    fn admit(self: &Arc<Self>, id: u64, state: &Arc<ConnectionState>) -> Option<ConnectionSlot> {
+    fn admit(
+        self: &Arc<Self>,
+        id: u64,
+        state: &Arc<ConnectionState>,
+        connections_max: usize,
+    ) -> Option<ConnectionSlot> {
         let mut all = self.0.lock();
-        if all.len() >= CONNECTIONS_MAX {
+        if all.len() >= connections_max {
             let (_, longest) = all.iter().filter_map(|(id, state)| Some((state.wait()?.0, *id))).min()?;
             all.remove(&longest)?.evicted.notify_one();
         }

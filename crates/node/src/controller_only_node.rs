@@ -93,7 +93,7 @@ impl ControllerOnlyNode {
 
     /// Tells those who open the console here to use a broker's.
     pub fn serve_console(&self, listener: ConsoleListener) {
-        listener.serve_notice(self.controller.clone());
+        listener.serve_notice(self.controller.clone(), self.socket_server.http_connections_max);
     }
 
     pub fn cluster_id(&self) -> &str {

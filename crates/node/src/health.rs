@@ -11,6 +11,7 @@ use broker::health_queries::HealthQueries;
 use client::Address;
 use env::tls::CertificateLifetime;
 use env::{Clock, Env};
+use http_server::server::HttpListener;
 use http_server::{AskRestartable, WriteMetrics};
 use inspection::advertised_addresses::EndpointType;
 use inspection::health::{FAULTY_RANGES_MAX, FaultyRange};
@@ -119,6 +120,7 @@ pub(crate) async fn begin(
         let status = asked.clone();
         Box::pin(async move { status.restart_verdict.get().ok_or("The node is starting.")?.ask().await })
     });
+    let listener = HttpListener { socket: listener, connections_max: socket_server.http_connections_max };
     let serving = http_server::serve(env.clone(), listener, status.clone(), ask_restartable, wanted.login.clone());
     env.spawn.task("http", Box::pin(serving));
     Ok(HttpEndpoints { address: Some(local), status })
@@ -215,6 +217,7 @@ impl RunningStatus for BrokerStatus {
         };
         // Each of `notices` makes `ottla cluster health` fail. What should not do so belongs in `advice`.
         let mut notices: Vec<String> = faulty.into_iter().chain(lost).collect();
+        notices.extend(source.broker.replicas.unreadable_notice());
         notices.extend(self.lifecycle.contact_problem());
         notices.extend(monitors.listeners.problems());
         notices.extend(source.broker.coordinator_notices());

@@ -61,8 +61,7 @@ impl SharedServer {
         let configs = Arc::new(NodeConfigs::new(config));
         let securities = ListenerSecurities::open(env, config, &configs.certificates).await?;
         let audit = audit_log(env, config)?;
-        let socket_server =
-            SocketServer::new(env, config, &configs, memory, descriptors.connections_max(), securities, audit);
+        let socket_server = SocketServer::new(env, config, &configs, memory, descriptors, securities, audit);
         let outbound = OutboundEnvs::open(env, config, &configs.certificates).await?;
         let listeners = listen(env, config, &config.controller_listeners).await?;
         let (endpoints, addresses) = (

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
-use env::{Env, Listener};
-use http_server::server::{Handler, Open};
+use env::Env;
+use http_server::server::{Handler, HttpListener, Open};
 
 use super::guards;
 use crate::ApiError;
@@ -16,7 +16,7 @@ const MESSAGE: &str = "this node is a controller only, and serves no clients";
 /// `remedy` says where the brokers are.
 pub async fn serve_controller_notice(
     env: Env,
-    listener: Box<dyn Listener>,
+    listener: HttpListener,
     hosts: Vec<String>,
     remedy: Box<dyn Fn() -> String + Send + Sync>,
 ) {

@@ -7,9 +7,9 @@ use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use env::{Env, Listener};
+use env::Env;
 use http_server::Buffers;
-use http_server::server::{Handler, Open};
+use http_server::server::{Handler, HttpListener, Open};
 use tokio::sync::oneshot;
 
 use super::backend::{Backend, Settings};
@@ -65,7 +65,7 @@ impl Console {
         }
     }
 
-    pub async fn serve(self, listener: Box<dyn Listener>) {
+    pub async fn serve(self, listener: HttpListener) {
         let (env, console) = (self.env.clone(), Arc::new(self));
         let open: Open = Box::new(move |connection| {
             let console = console.clone();

@@ -8,6 +8,7 @@ use controller::ControllerHandle;
 use env::tls::ClientAuth;
 use env::{Env, Listener};
 use http_server::Buffers;
+use http_server::server::HttpListener;
 use node_config::{Config, ConsoleConfig};
 use security::sasl::Mechanism;
 
@@ -94,10 +95,11 @@ impl ConsoleListener {
         // Handlers get no network but that of their session, so they cannot use the broker's own credentials.
         let console = Console::new(Env { net: own.net, ..env.clone() }, settings, Arc::new(backend), buffers, memory);
         let closing = server.limits.closing.clone();
+        let listener = HttpListener { socket, connections_max: server.http_connections_max };
         let serving = async move {
             tokio::select! { biased;
                 _ = closing.acquire() => {}
-                () = console.serve(socket) => {}
+                () = console.serve(listener) => {}
             }
         };
         env.spawn.task("console", Box::pin(serving));
@@ -105,7 +107,7 @@ impl ConsoleListener {
     }
 
     /// Serves a notice that points to the brokers. It names them only if the controller would name them to anybody.
-    pub(crate) fn serve_notice(self, controller: ControllerHandle) {
+    pub(crate) fn serve_notice(self, controller: ControllerHandle, connections_max: usize) {
         let is_public =
             self.config.access.is_none() && !self.config.security.values().any(|it| it.needs_authentication());
         let remedy = move || {
@@ -116,7 +118,8 @@ impl ConsoleListener {
             format!("open the console of any broker (by default on port 9680){}", named.collect::<String>())
         };
         let hosts = self.hosts();
-        let serving = console::serve_controller_notice(self.env.clone(), self.socket, hosts, Box::new(remedy));
+        let listener = HttpListener { socket: self.socket, connections_max };
+        let serving = console::serve_controller_notice(self.env.clone(), listener, hosts, Box::new(remedy));
         self.env.spawn.task("console", Box::pin(serving));
     }
 

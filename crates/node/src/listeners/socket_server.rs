@@ -32,6 +32,7 @@ use crate::listeners::connection_limits::DynamicConnectionLimits;
 use crate::listeners::sockets::Listeners;
 use crate::settings::broker_configs::NodeConfigs;
 use crate::settings::component_settings;
+use crate::settings::descriptor_budget::DescriptorBudget;
 use crate::settings::memory_budget::MemoryBudget;
 
 pub(crate) struct SocketServer {
@@ -43,6 +44,7 @@ pub(crate) struct SocketServer {
     /// The counts of client connections. Controller listeners have their own, so clients cannot lock out nodes.
     pub counts: Arc<ConnectionCounts>,
     pub controller_counts: Arc<ConnectionCounts>,
+    pub http_connections_max: usize,
     pub quotas: Arc<Quotas>,
     pub loggers: Arc<Loggers>,
     pub health: Arc<HealthQueriesRef>,
@@ -68,7 +70,7 @@ impl SocketServer {
         config: &Config,
         configs: &Arc<NodeConfigs>,
         memory: &MemoryBudget,
-        descriptors_max: usize,
+        descriptors: DescriptorBudget,
         securities: ListenerSecurities,
         audit: Option<Arc<dyn Audit>>,
     ) -> Self {
@@ -93,10 +95,11 @@ impl SocketServer {
                 env.clone(),
                 configs.clone(),
                 counts.clone(),
-                descriptors_max,
+                descriptors.connections_max(),
             ),
             counts,
             controller_counts: ConnectionCounts::new(windows),
+            http_connections_max: descriptors.http_connections_max,
             quotas: Arc::new(Quotas::new(windows, mutations)),
             loggers: Arc::default(),
             health: Arc::default(),

@@ -12,6 +12,8 @@ use crate::settings::component_settings::SEGMENT_FILES_MIN;
 /// The reserve is an eighth of all descriptors, at least this many, and some more for each log directory.
 const RESERVE_MIN: usize = 80;
 const RESERVE_PER_DIRECTORY: usize = 8;
+/// The limit on the connections of one HTTP listener, however many descriptors there are.
+const HTTP_CONNECTIONS_MAX: usize = 256;
 /// However low the limit is, a node must accept its peers and some clients.
 const CONNECTIONS_MIN: usize = 32;
 /// The least time between two adjustments of the limit on segment files.
@@ -22,14 +24,17 @@ pub(crate) struct DescriptorBudget {
     /// The descriptors that are left after the reserve.
     shared: usize,
     directories: usize,
+    /// The limit for each of the two HTTP listeners. Together they take at most half of the reserve.
+    pub http_connections_max: usize,
 }
 
 impl DescriptorBudget {
     /// `directories` is the number of log directories for topics, which a controller-only node lacks.
     pub fn new(open_files_max: u64, directories: usize) -> Self {
         let all = usize::try_from(open_files_max).unwrap_or(usize::MAX);
-        let reserve = (all / 8).max(RESERVE_MIN) + RESERVE_PER_DIRECTORY * directories;
-        Self { shared: all.saturating_sub(reserve), directories }
+        let reserve = (all / 8).max(RESERVE_MIN);
+        let shared = all.saturating_sub(reserve + RESERVE_PER_DIRECTORY * directories);
+        Self { shared, directories, http_connections_max: (reserve / 4).min(HTTP_CONNECTIONS_MAX) }
     }
 
     /// Connections leave an eighth of the shared descriptors to the segment files.
@@ -69,6 +74,10 @@ mod tests {
             for connections in [0, budget.connections_max() / 2, budget.connections_max()] {
                 let taken = connections + directories * budget.segment_files_max(connections);
                 assert!(taken + RESERVE_MIN.max(all / 8) <= all, "{taken} of {all}");
+                assert!(
+                    taken + 2 * budget.http_connections_max + RESERVE_MIN / 2 <= all,
+                    "HTTP takes too much of {all}"
+                );
             }
         }
         assert!(DescriptorBudget::new(20_000, 1).connections_max() > 15_000);
