@@ -117,6 +117,8 @@ enum Command {
         scenario: Vec<Scenario>,
         #[arg(long, value_parser = parse_cluster_bug)]
         bug: Option<ClusterBug>,
+        #[command(flatten)]
+        shape: ShapeOption,
     },
     /// Runs one seed of such a scenario, and prints its faults, commands and moves.
     BalancingSeed {
@@ -131,6 +133,8 @@ enum Command {
         log: bool,
         #[arg(long, value_parser = parse_cluster_bug)]
         bug: Option<ClusterBug>,
+        #[command(flatten)]
+        shape: ShapeOption,
     },
     /// Plants each bug in turn and counts the seeds that find it.
     Bugs {
@@ -192,14 +196,16 @@ fn main() {
             let mode = Mode::Incidents { with_moves: moves, shape };
             maintenance_seeds::one(maintenance_seeds::Plan { mode, seed, bug }, trace, log)
         }
-        Command::Balancing { count, from, scenario, bug } => {
+        Command::Balancing { count, from, scenario, bug, shape } => {
             let scenarios = if scenario.is_empty() { Scenario::value_variants() } else { &scenario };
-            let modes: Vec<Mode> = scenarios.iter().copied().map(Mode::Balancing).collect();
+            let modes: Vec<Mode> = scenarios.iter().map(|&scenario| Mode::Balancing(scenario, shape)).collect();
             maintenance_seeds::many(from..from + count, &modes, bug)
         }
-        Command::BalancingSeed { seed, scenario, trace, log, bug } => {
-            maintenance_seeds::one(maintenance_seeds::Plan { mode: Mode::Balancing(scenario), seed, bug }, trace, log)
-        }
+        Command::BalancingSeed { seed, scenario, trace, log, bug, shape } => maintenance_seeds::one(
+            maintenance_seeds::Plan { mode: Mode::Balancing(scenario, shape), seed, bug },
+            trace,
+            log,
+        ),
         Command::Bugs { count, from } => seed_runner::bugs(from..from + count, acknowledged),
     };
     env::process::exit(u8::from(!passed));

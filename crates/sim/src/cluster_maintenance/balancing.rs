@@ -26,7 +26,7 @@ pub(super) use self::cluster_setup::{HEAL_AFTER, VOLUMES};
 use self::interrupted_moves::Victim;
 use super::hosts::Layout;
 use super::{EventLog, Failure, Operator};
-use crate::shape::Shape;
+use crate::shape::{Controllers, Shape};
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, ValueEnum)]
 pub enum Scenario {
@@ -98,7 +98,17 @@ impl Scenario {
         Settings { hiccup_probability: 0.0, network_hiccup_probability: 0.0, slow_sync_probability: 0.0, ..settings }
     }
 
-    fn layout(self, chance: &mut SeededRng) -> Layout {
+    /// Reduces a shape to what this scenario does not determine itself.
+    fn restrict(self, shape: Shape) -> Shape {
+        match self {
+            // Their bounds on times and rates are those of one disk and equal fetchers.
+            Self::HugePartition | Self::SteadyProducers | Self::Throttle => Shape::PLAIN,
+            // Healing depends on racks, so the scenarios that want some assign them.
+            _ => Shape { has_racks: false, ..shape },
+        }
+    }
+
+    fn layout(self, shape: Shape, chance: &mut SeededRng) -> Layout {
         match self {
             // On combined nodes the quorum would not survive the faults of these scenarios, or would share them.
             Self::AllDisksStall
@@ -110,7 +120,12 @@ impl Scenario {
             | Self::StrayLogs => Layout::Separate,
             // These look into the active controller, which they can only reach through a broker.
             Self::HugePartition | Self::SteadyProducers | Self::Throttle => Layout::Combined,
-            _ => *chance.pick(&[Layout::Combined, Layout::Combined, Layout::Combined, Layout::Separate]),
+            _ => match shape.controllers {
+                Some(Controllers::Colocated) => Layout::Colocated,
+                Some(Controllers::Combined) => Layout::Combined,
+                Some(Controllers::Separate) => Layout::Separate,
+                None => *chance.pick(&[Layout::Combined, Layout::Combined, Layout::Combined, Layout::Separate]),
+            },
         }
     }
 }
@@ -122,11 +137,18 @@ impl fmt::Display for Scenario {
 }
 
 /// Runs one seed of a scenario, and writes what happens into `event_log`.
-pub fn run(world: World, scenario: Scenario, seed: u64, event_log: EventLog) -> BoxFuture<Result<(), Failure>> {
+pub fn run(
+    world: World,
+    scenario: Scenario,
+    seed: u64,
+    shape: Shape,
+    event_log: EventLog,
+) -> BoxFuture<Result<(), Failure>> {
     let mut chance = SeededRng::new(seed ^ 0x5eed_0006 ^ (scenario as u64) << 40);
-    let layout = scenario.layout(&mut chance);
+    let shape = scenario.restrict(shape);
+    let layout = scenario.layout(shape, &mut chance);
     Box::pin(async move {
-        let mut operator = Operator::new(world, layout, Shape::PLAIN, chance, event_log);
+        let mut operator = Operator::new(world, layout, shape, chance, event_log);
         let monitor = operator.hosts.monitor.clone();
         monitor.guard(operator.run_scenario(scenario, seed)).await
     })

@@ -28,21 +28,21 @@ pub struct Plan {
 #[derive(Clone, Copy)]
 pub enum Mode {
     Incidents { with_moves: bool, shape: ShapeOption },
-    Balancing(Scenario),
+    Balancing(Scenario, ShapeOption),
 }
 
 impl Plan {
     fn world_settings(self) -> Settings {
         match self.mode {
             Mode::Incidents { .. } => world_settings(self.seed),
-            Mode::Balancing(scenario) => scenario.world_settings(self.seed),
+            Mode::Balancing(scenario, _) => scenario.world_settings(self.seed),
         }
     }
 
     fn name(self) -> String {
         match self.mode {
             Mode::Incidents { .. } => self.seed.to_string(),
-            Mode::Balancing(scenario) => format!("{} of {scenario}", self.seed),
+            Mode::Balancing(scenario, _) => format!("{} of {scenario}", self.seed),
         }
     }
 
@@ -52,7 +52,9 @@ impl Plan {
             Mode::Incidents { with_moves, shape } => {
                 format!("operator {seed}{} --shape {}", if with_moves { " --moves" } else { "" }, shape.of_seed(seed))
             }
-            Mode::Balancing(scenario) => format!("balancing-seed {seed} --scenario {scenario}"),
+            Mode::Balancing(scenario, shape) => {
+                format!("balancing-seed {seed} --scenario {scenario} --shape {}", shape.of_seed(seed))
+            }
         };
         let option = bug.map(|bug| format!(" --bug {}", bug.name())).unwrap_or_default();
         format!("cargo run --profile sim -p sim -- {arguments}{option}")
@@ -68,7 +70,9 @@ fn outcome(Plan { mode, seed, bug }: Plan, settings: Settings, log: bool) -> (Ev
         Mode::Incidents { with_moves, shape } => {
             Box::pin(cluster_maintenance::run(world, seed, shape.of_seed(seed), with_moves, event_log.clone()))
         }
-        Mode::Balancing(scenario) => balancing::run(world, scenario, seed, event_log.clone()),
+        Mode::Balancing(scenario, shape) => {
+            balancing::run(world, scenario, seed, shape.of_seed(seed), event_log.clone())
+        }
     };
     let result = match caught(|| simulate(settings, |world| -> BoxFuture<_> { run(world) })) {
         Ok((result, report)) => result.map(|()| report),

@@ -59,7 +59,7 @@ impl Operator {
     pub async fn start_with_short_waits(&mut self, brokers: Vec<Hardware>, archive: Archive) -> Result<(), Failure> {
         self.hosts.configure("ottla.balance.after.ms", BALANCE_AFTER.as_millis());
         self.hosts.configure("ottla.heal.after.ms", HEAL_AFTER.as_millis());
-        (1..).zip(brokers).for_each(|(id, hardware)| self.hosts.install(id, hardware));
+        (1..).zip(brokers).for_each(|(id, hardware)| self.install_broker(id, hardware));
         self.hosts.all().into_iter().for_each(|node| self.hosts.start(node));
         // A broker that joined after the first topic was created would be a new one.
         let is_complete = |it: &Self| it.hosts.image().brokers.unfenced().count() == it.hosts.brokers().len();
@@ -99,15 +99,22 @@ impl Operator {
     pub fn add_broker(&mut self, hardware: Hardware) -> i32 {
         let id = self.hosts.brokers().len() as i32 + 1;
         self.note("new broker", format!("node {id}"));
-        self.hosts.install(id, hardware);
+        self.install_broker(id, hardware);
         self.hosts.start(id);
         id
     }
 
-    /// Kills a node or cuts its power.
+    fn install_broker(&mut self, id: i32, hardware: Hardware) {
+        self.hosts.install(id, hardware);
+        if self.hosts.shape.has_mixed_configs {
+            self.hosts.configure_node(id, self.hosts.shape.own_keys(self.chance.next_u64(), id));
+        }
+    }
+
+    /// Kills a node, or cuts its power if no other node shares its machine.
     pub async fn crash(&mut self, node: i32) {
         let how = *self.chance.pick(&[StopMethod::Kill, StopMethod::PowerLoss]);
-        self.stop(node, how).await;
+        self.stop(node, if self.hosts.on_machine_of(node).len() > 1 { StopMethod::Kill } else { how }).await;
     }
 
     pub async fn stop(&self, node: i32, how: StopMethod) {
