@@ -37,6 +37,8 @@ TOLERANCE = {
     "allocations": lambda agreed: agreed + 0.5,
 }
 ATTEMPTS = 3  # Noise only adds, so the least figure is judged. `--write` takes the greatest.
+# Idle task threads spin before they park, so with several of them `all` would depend on the load of the machine.
+ONE_TASK_THREAD = {"ottla.task.threads": "1"}
 RUN_SECONDS_MAX = 120
 SETTLE_SECONDS = 1.5  # After a second the tails of logs are in their segments, from which all reads come then.
 
@@ -112,7 +114,7 @@ def profile(binary, bench, place, before, load, requests):
     """Starts a broker, sends the load with this number of requests, stops the broker, and returns the profile."""
     home = Path(tempfile.mkdtemp(prefix="instructions-", dir=place if place.is_dir() else DISK))
     try:
-        broker = Callgrind(binary, home / "broker")
+        broker = Callgrind(binary, home / "broker", ONE_TASK_THREAD)
         broker.start()
         try:
             for arguments in filter(None, (before, [*load, "--requests", str(requests)])):
