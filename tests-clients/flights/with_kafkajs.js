@@ -137,7 +137,13 @@ async function consume(group, journalFile, stopFile) {
     autoCommit: false,
     eachBatch: async ({ batch, resolveOffset, heartbeat, isRunning, isStale }) => {
       if (!isRunning() || isStale()) return
-      for (const message of batch.messages) journal.record(batch.partition, message)
+      // After a leader change, the fetchers of both brokers may ask for a partition from the same offset. A repeated fetch is
+      // kafkajs's own doing, and is skipped. Records that a broker repeats within a fetch or before its offset still count.
+      const next = journal.next.get(batch.partition) ?? 0n
+      const isRepeatedFetch = BigInt(batch.fetchedOffset) < next
+      for (const message of batch.messages) {
+        if (!isRepeatedFetch || BigInt(message.offset) >= next) journal.record(batch.partition, message)
+      }
       // Comes before anything that can throw, so that a delivered batch does not come again by itself.
       resolveOffset(batch.lastOffset())
       if (Date.now() - committedAt > COMMIT_EVERY_MS) await commit()
