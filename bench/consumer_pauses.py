@@ -54,8 +54,8 @@ def read(bootstrap: str, topic: str, gaps: Gaps, stop: threading.Event) -> None:
     consumer.assign([TopicPartition(topic, partition, 0) for partition in range(PARTITIONS)])
     while not stop.is_set():
         message = consumer.poll(0.1)
-        if message is not None and not message.error():
-            gaps.came(message.partition())
+        if message is not None and not message.error() and (partition := message.partition()) is not None:
+            gaps.came(partition)
     consumer.close()
 
 

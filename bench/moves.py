@@ -86,7 +86,7 @@ class Moves:
         return [broker.process.pid for broker in self.cluster.brokers]
 
     def create(self, topic: str, assignment: list[list[int]], config: dict[str, str]) -> None:
-        from confluent_kafka.admin import NewTopic
+        from confluent_kafka.admin import NewTopic  # type: ignore[attr-defined, unused-ignore]
         self.admin.create_topics([NewTopic(topic, len(assignment), replica_assignment=assignment, config=config)])[topic].result(60)
 
     def replicas(self, topic: str) -> list[list[int]]:

@@ -116,7 +116,7 @@ class Bench:
             if not messages:
                 raise RuntimeError(f"the consumer of {topic} still lacks {left} records")
             left -= len(messages)
-            found += [value for message in messages if text in (value := message.value()) and query.holds(value)]
+            found += [value for message in messages if text in (value := message.value() or b"") and query.holds(value)]
         seconds = time.monotonic() - began
         consumer.close()
         return seconds, found

@@ -9,8 +9,8 @@ use crate::test_results::Outcome;
 use crate::tiers::Tier;
 use crate::{command, execute, output_of, target_directory};
 
-/// Mypy needs pytest for the types in the wheel's plugin.
-const LINTERS: [&str; 3] = ["ruff==0.17.8", "mypy==2.5.0", "pytest==9.2.0"];
+/// Mypy needs pytest for the types in the wheel's plugin, and confluent-kafka for those in the examples.
+const LINTERS: [&str; 4] = ["ruff==0.17.8", "mypy==2.5.0", "pytest==9.2.0", "confluent-kafka==2.16.1"];
 
 fn harness(root: &Path) -> Command {
     let mut harness = command(root, "python3");
@@ -129,7 +129,7 @@ pub fn lint(root: &Path) -> Result<String, String> {
 
 pub fn lint_javascript(root: &Path) -> Result<String, String> {
     execute(command(root, "python3").arg("tests-clients/console/lint.py"))?;
-    Ok("tsc has checked the console, and oxlint also its tests".to_owned())
+    Ok("tsc has checked the console and the examples, and oxlint also the tests".to_owned())
 }
 
 #[cfg(test)]
