@@ -1,4 +1,4 @@
-"""Checks the JSDoc types of the console with tsc, and runs oxlint on the JavaScript that `.oxlintrc.json` does not exclude."""
+"""Checks the types of the console and the examples with tsc, and runs oxlint on the JavaScript that `.oxlintrc.json` does not exclude."""
 
 import subprocess
 import sys
@@ -10,7 +10,10 @@ sys.path.insert(0, str(ROOT / "tests-clients"))
 from harness.cache import Cache
 
 if __name__ == "__main__":
-    tools = Cache(ROOT / "target/cache").with_console_tools() / ".bin"
-    commands = [[tools / "tsc", "-p", "crates/console"], [tools / "oxlint", "--deny-warnings", "--format", "unix"]]
+    cache = Cache(ROOT / "target/cache")
+    cache.with_node()  # The examples need the types of KafkaJS.
+    tools = cache.with_console_tools() / ".bin"
+    commands = [[tools / "tsc", "-p", project] for project in ("crates/console", "examples")]
+    commands.append([tools / "oxlint", "--deny-warnings", "--format", "unix"])
     codes = [subprocess.run(command, cwd=ROOT, check=False).returncode for command in commands]
     sys.exit(any(codes))

@@ -12,6 +12,7 @@ from .canaries import KEY_PASSWORD, NODE_PASSWORD, PASSWORD, TOKEN_KEY
 from .console import Console
 from .containers import CONTAINER_SUITES
 from .engines import Connect, ConnectExactlyOnce, ConnectExactlyOnceOverCluster, Flink, Spark, Streams, StreamsOverCluster
+from .examples import Examples
 from .handover import Handover, HandoverToKafka
 from .levels import NewLevels, NewLevelsOfFormatted
 from .operations import Guides, NamespaceOperations, Operations, RawOperations, Schemathesis, ToolOperations, Upgrade
@@ -825,7 +826,7 @@ class FlightsBesideKafka(FlightsSecured):
 
 SUITES = [suite() for suite in (Kcat, JavaClient, ShareGroups, ShareGroupsOverCluster, KafkaTools, ConfluentKafka, ConfluentKafkaOverCluster,
                                 RdkafkaOwn, RskafkaOwn,
-                                KafkaPython, KafkaPythonOwn,
+                                KafkaPython, KafkaPythonOwn, Examples,
                                 KafkaJs, Platformatic, FranzGo, Sarama, Monitors, SchemaRegistry, Karapace, Connect,
                                 ConnectExactlyOnce, ConnectExactlyOnceOverCluster,
                                 RollingRestart,
@@ -867,6 +868,7 @@ SUITES += [
     ToolOperations("throttles", "kafka-reassign-partitions throttles a move, raises the throttle and removes it"),
     Operations("peers", "wrong ports, certificates, passwords and ACLs between nodes; slow DNS, dropped connections, older versions"),
     Guides("guides", "docs/cluster.md and docs/security.md word for word, on hosts in namespaces of their own"),
+    NamespaceOperations("tutorial", "docs/tutorial.md word for word, with the output that it shows"),
     Operations("scaling", "three brokers become five, one dies, and three remain; a rolling restart by three scripts at once"),
     Operations("set_aside", "records that a replica must keep when its leader lacks them; topics deleted while a broker is away"),
     Upgrade("upgrade", "a cluster of an earlier release is upgraded node by node, and all at once, under producers, a group and transactions"),

@@ -1,0 +1,158 @@
+"""Follows docs/tutorial.md word for word, in a network namespace in which the page's ports are free.
+
+- A block `sh` is run, and must succeed. If the paragraph above it says "in terminal N", it keeps running there until the page
+  says "Ctrl-C in terminal N".
+- A block `text` is all that the block above it prints, or all that is new in the terminal that its paragraph names. `...` stands
+  for any text, and `PID` for a number that later commands use. Spacing and the order of a list of brokers do not count, nor do the
+  columns that a comment "These columns vary: A B" names.
+- A last command that only shows the cluster's state is repeated until it prints what the page says.
+- An address in angle brackets must serve a web page.
+"""
+
+import os
+import re
+import signal
+import subprocess
+import urllib.request
+
+from guides import Section
+from namespaces import enter_own_network
+from nodes import (
+    ROOT,
+    THREADS_VARIABLE,
+    TIMEOUT_SECONDS,
+    Failed,
+    expect,
+    run,
+    wait_until,
+)
+
+PAGE = "tutorial.md"
+# Health and balancing must not depend on how full this machine's disk is.
+ANY_DISK = {"KAFKA_OTTLA_DISK_WARNING_FREE_BYTES": "0", "KAFKA_OTTLA_BALANCE_DISK_PERCENT_MAX": "100"}
+SHOWS_STATE = re.compile(r"ottla \w+ (describe|health|list)\b.*")
+
+
+def normalized(text):
+    return " ".join(re.sub(r"\b\d(,\d)+\b", lambda ids: ",".join(sorted(ids[0].split(","))), text).split())
+
+
+def pattern_of(shown, varying_columns):
+    words, header = [], []
+    for row in (normalized(line).split() for line in shown.splitlines()):
+        words += [r"\S+" if header[index:] and header[index] in varying_columns else re.escape(word) for index, word in enumerate(row)]
+        if varying_columns and varying_columns <= set(row):
+            header = row
+    return re.compile(re.sub(r" ?(\\\.){3} ?", ".*", " ".join(words)).replace("PID", r"(?P<pid>\d+)"))
+
+
+class Terminal:
+    """A program that keeps running."""
+
+    def __init__(self, reader, number, command):
+        self.number, self.log, self.seen_chars = number, reader.cluster.home / f"terminal-{number}.log", 0
+        with open(self.log, "wb") as log:
+            self.process = subprocess.Popen(["bash", "-c", f"exec {command}"], stdout=log, stderr=log, **reader.surroundings)
+        reader.cluster.defer(self.process.wait)
+        reader.cluster.defer(self.process.kill)
+
+    def new_output(self):
+        text = self.log.read_text()
+        expect(self.process.poll() is None, f"the program in terminal {self.number} has ended: {text[-500:]}")
+        return text[self.seen_chars:]
+
+    def interrupt(self):
+        self.new_output()
+        self.process.send_signal(signal.SIGINT)
+        expect(self.process.wait(TIMEOUT_SECONDS) == 0, f"the program in terminal {self.number} has not stopped cleanly")
+
+
+class Reader:
+    """Does what the page says."""
+
+    def __init__(self, cluster):
+        self.cluster, self.directory, programs = cluster, cluster.home / "tutorial", cluster.home / "bin"
+        self.directory.mkdir()
+        programs.mkdir()
+        (programs / "ottla").symlink_to(cluster.binary)
+        variables = {"PATH": f"{programs}:{os.defpath}"} | THREADS_VARIABLE | ANY_DISK
+        self.surroundings = {"cwd": self.directory, "env": variables, "stdin": subprocess.DEVNULL}
+        self.terminals, self.pid = {}, None
+        # The terminal that the next block belongs to. None is the one for commands that end.
+        self.current = None
+        self.varying_columns, self.last_command, self.printed = set(), "", ""
+
+    def follow(self, section):
+        for kind, block, paragraph in re.findall(r"```(\w*)\n(.*?)```|(\S.*?)(?=\n\n|\n```|\Z)", section.text, re.DOTALL):
+            if paragraph:
+                self.read(" ".join(paragraph.split()))
+            elif kind == "sh":
+                self.type(block)
+            else:
+                expect(kind == "text", f"{section.name} has a block that is neither `sh` nor `text`")
+                self.compare(block, section)
+
+    def read(self, paragraph):
+        if columns := re.fullmatch(r"<!-- These columns vary: (.*) -->", paragraph):
+            self.varying_columns = set(columns[1].split())
+            return
+        for address in re.findall(r"<(http://.*?)>", paragraph):
+            with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(address, timeout=TIMEOUT_SECONDS) as response:
+                expect(response.headers.get_content_type() == "text/html", f"{address} serves no web page")
+        self.current = None
+        for is_interrupted, number in re.findall(r"(Ctrl-C )?in terminal (\d)", paragraph):
+            if is_interrupted:
+                self.terminals.pop(number).interrupt()
+            else:
+                self.current = number
+
+    def type(self, commands):
+        if self.current:
+            expect(self.current not in self.terminals, f"terminal {self.current} is still in use")
+            self.terminals[self.current] = Terminal(self, self.current, commands)
+            return
+        if "PID" in commands:
+            expect(self.pid, "no output has had a PID")
+            # On a busy machine the killed broker might be back before its absence is seen. So `ottla dev` is paused
+            # until the page looks at its terminal again.
+            self.terminals["1"].process.send_signal(signal.SIGSTOP)
+        done = self.shell(commands.replace("PID", str(self.pid)))
+        self.last_command, self.printed = commands.splitlines()[-1], done.stdout
+        is_only_unhealthy = done.returncode == 10 and SHOWS_STATE.fullmatch(commands.strip())
+        expect(done.returncode == 0 or is_only_unhealthy, f"`{commands}` has exited with {done.returncode}: {done.stdout[-500:]}")
+
+    def shell(self, commands):
+        return subprocess.run(["bash", "-e", "-o", "pipefail", "-c", commands], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                              text=True, timeout=TIMEOUT_SECONDS, check=False, **self.surroundings)
+
+    def compare(self, shown, section):
+        pattern, terminal = pattern_of(shown, self.varying_columns), self.terminals.get(self.current)
+        may_change = terminal or SHOWS_STATE.fullmatch(self.last_command)
+
+        def matches():
+            if may_change:
+                self.printed = terminal.new_output() if terminal else self.shell(self.last_command).stdout
+            return pattern.fullmatch(normalized(self.printed))
+
+        if terminal:
+            terminal.process.send_signal(signal.SIGCONT)
+        try:
+            found = wait_until(matches, "the output is as shown", TIMEOUT_SECONDS if may_change else 0)
+        except Failed as failure:
+            raise Failed(f"{section.name} shows {shown!r}, but the output is {self.printed[-1500:]!r} ({failure})") from None
+        if terminal:
+            terminal.seen_chars += len(self.printed)
+        self.pid, self.varying_columns = found.groupdict().get("pid", self.pid), set()
+
+
+def the_tutorial_works_word_for_word(cluster):
+    reader = Reader(cluster)
+    for heading in re.findall(r"^#+ (.*)", (ROOT / "docs" / PAGE).read_text(), re.MULTILINE):
+        reader.follow(Section(PAGE, heading))
+    expect(reader.pid, "the page has not been followed as far as its cluster")
+    expect(not reader.terminals and not os.listdir(reader.directory), "the page leaves a program running or a file behind")
+
+
+if __name__ == "__main__":
+    enter_own_network()
+    run(the_tutorial_works_word_for_word)
