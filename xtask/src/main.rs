@@ -7,6 +7,7 @@ use tiers::Tier;
 
 mod config_test_coverage;
 mod console_files;
+mod doc_links;
 mod import_cycles;
 mod licences;
 mod message_schemas;
@@ -29,7 +30,7 @@ cargo xtask COMMAND
                  parts of at most 30 minutes, and leaves out those that have passed at this commit until all have
   package        write the packages into target/dist; `package --help` has its options
   schema JAR..   rewrite crates/protocol/schema from Kafka's jars
-  tidy           check layers, import cycles, banned names, file headers, that every test file is compiled, and that every key has a test
+  tidy           check layers, import cycles, banned names, file headers, links, that every test file is compiled, and that every key has a test
   licences       check the licences of all dependencies
 
 Options of test, ci and long:

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::{cargo_metadata, config_test_coverage, console_files, import_cycles, unlisted_test_files};
+use crate::{cargo_metadata, config_test_coverage, console_files, doc_links, import_cycles, unlisted_test_files};
 
 /// The layers, bottom up. A crate may use only crates of lower layers (ARCHITECTURE.md).
 const LAYERS: &[&[&str]] = &[
@@ -33,6 +33,9 @@ const MAY_NAME_ANYTHING: &[&str] = &["env", "tls", "bench"];
 
 /// Crates whose files may not import each other in a cycle.
 const ACYCLIC: &[&str] = &["network", "broker", "handlers", "node-config", "metrics", "node"];
+
+/// Directories that tools fill, and that no check reads.
+const NOT_OURS: &[&str] = &[".git", ".venv", "node_modules", "ottla-data", "target"];
 
 /// Names that are banned outside `env`, and what to use instead.
 const BANNED: &[(&str, &str)] = &[
@@ -70,6 +73,7 @@ pub fn run(root: &Path) -> Result<String, String> {
     }
     config_test_coverage::check(root, &mut findings)?;
     console_files::check(root, &mut findings)?;
+    doc_links::check(root, &mut findings)?;
     let mut files = 0;
     for (name, layer) in &packages {
         let (src, mut code) = (root.join("crates").join(name).join("src"), BTreeMap::new());
@@ -166,7 +170,7 @@ fn check_file(place: &Path, package: &str, layer: usize, text: &str, findings: &
 
 /// The lines of a file, of which those of `#[cfg(test)]` items are made empty. rustfmt ends an item on a line that has the
 /// indentation of its attribute.
-fn without_tests(text: &str) -> Vec<&str> {
+pub fn without_tests(text: &str) -> Vec<&str> {
     let mut test_indentation = None;
     let mut lines = Vec::new();
     for line in text.lines() {
@@ -211,6 +215,9 @@ pub fn files_with_extension(directory: &Path, extensions: &[&str]) -> Result<Vec
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(&directory).map_err(|error| format!("{}: {error}", directory.display()))?.flatten() {
             let path = entry.path();
+            if NOT_OURS.iter().any(|name| entry.file_name() == *name) {
+                continue;
+            }
             if path.is_dir() {
                 directories.push(path);
             } else if path.extension().is_some_and(|extension| extensions.iter().any(|wanted| extension == *wanted)) {

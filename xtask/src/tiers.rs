@@ -113,7 +113,7 @@ use Action::{
 #[rustfmt::skip]
 const TEST: &[Step] = &[
     Step("format", "rustfmt changes nothing", &[Cargo("fmt --all --check")]),
-    Step("tidy", "layers, banned names, and every test is in a tier", &[Check(tidy::run), Check(python_steps::check_tiers)]),
+    Step("tidy", "layers, banned names, links, and every test is in a tier", &[Check(tidy::run), Check(python_steps::check_tiers)]),
     Step("build", "the tests, the broker and the simulator", &[Build]),
     Step("unit", "Rust tests that need no other program", &[RustTests(Group::Unit)]),
     Step("simulation", "brokers and clusters that are killed and lose power", &[
