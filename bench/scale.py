@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Measures all targets of docs/performance.md, beside Apache Kafka up to 10,000 partitions, and writes them into that page.
+"""Measures all targets, beside Apache Kafka up to 10,000 partitions, and writes them into bench/README.md and docs/performance.md.
 
 It takes about 30 minutes, and needs Java, Maven and a machine that does nothing else. Each part adds its figures to
-target/bench/scale.json once it has ended, so `--only` can repeat a part, and `--only page` writes the page alone.
+target/bench/scale.json once it has ended, so `--only` can repeat a part, and `--only page` writes the pages alone.
 """
 
 import argparse
@@ -200,7 +200,7 @@ def main() -> None:
         FIGURES.write_text(json.dumps(parts, indent=1))
         rounds.say(f"The part {part} took {time.monotonic() - began:.0f} s.")
     if missing := [part for part in PARTS if part not in parts]:
-        rounds.say(f"The page stays as it is, since these parts have no figures yet: {', '.join(missing)}.")
+        rounds.say(f"The pages stay as they are, since these parts have no figures yet: {', '.join(missing)}.")
     print(scale_page.write(parts) if not missing else scale_page.targets(scale_page.Results(parts)))
 
 

@@ -1,9 +1,10 @@
-"""The targets, and the tables and the chart of docs/performance.md that compare the figures of `scale.py` with them."""
+"""The targets, and the tables and the chart in which bench/README.md and docs/performance.md show the figures of `scale.py`."""
 
 import re
 import statistics
 from collections.abc import Callable
 from dataclasses import dataclass
+from pathlib import Path
 
 import bars
 from generator import RECORD_BYTES
@@ -12,21 +13,19 @@ from latency_chart import chart
 from programs import ROOT
 from rounds import Figures, Rounds, number
 
-PAGE, CHART = ROOT / "docs/performance.md", ROOT / "docs/latency-over-partitions.svg"
+MANUAL, README = ROOT / "docs/performance.md", ROOT / "bench/README.md"
+CHART = ROOT / "docs/latency-over-partitions.svg"
 LEADERS, FULL_ISRS = "SIGKILL until all have a leader, s", "restart until all ISRs are full, s"
 ONE_TO_EACH = "one record to each of 10,000 partitions, s"
 DISK, SYNCS = "the disk alone: MiB/s", "the disk alone: syncs/s"
 # A figure's name, or how it follows from the figures of one round.
 Source = str | Callable[[Figures], float]
 
-
 def pause(client: str) -> str:
     return f"pause of a {client} producer, s"
 
-
 def over(partitions: int, what: str) -> str:
     return f"over {partitions:,} of 10,100 partitions: {what}"
-
 
 class Results:
     def __init__(self, parts: dict[str, Rounds]) -> None:
@@ -41,7 +40,6 @@ class Results:
             except KeyError:
                 continue
         return sorted(values)
-
 
 @dataclass(frozen=True)
 class Row:
@@ -59,7 +57,8 @@ class Row:
             return number(values[-1]) if values else ""
         return f"{number(statistics.median(values))} ({number(values[0])} to {number(values[-1])})"
 
-    def line(self, results: Results) -> str:
+    def cells(self, results: Results) -> list[str]:
+        """The words, Kafka's figure, Ottla's, their ratio, and the target with its verdict."""
         kafka, ottla = (results.values(product, self.source) for product in ("kafka", "ottla"))
         theirs, ours = (None if not of else of[-1] if self.is_longest else statistics.median(of) for of in (kafka, ottla))
         ratio = ours / theirs if ours is not None and theirs else None
@@ -69,12 +68,10 @@ class Row:
             verdict = "met" if is_met else "**missed**" if judged is not None else "**not measured**"
             target = f"{'≥' if self.least else '≤'} {bound:g}{' of Kafka' * self.of_kafka}: {verdict}"
         shown = "" if ratio is None else f"{ratio:.2g}" if ratio < 100 else f"{ratio:.0f}"
-        return f"| {self.words} | {self.cell(kafka)} | {self.cell(ottla)} | {shown} | {target} |"
-
+        return [self.words, self.cell(kafka), self.cell(ottla), shown, target]
 
 def quotient(above: str, below: str, factor: float = 1) -> Source:
     return lambda figures: figures[above] / figures[below] * factor
-
 
 def slowdown(idle: int, what: str = "ms a record") -> Source:
     """The latency against that without idle partitions, corrected for the disk's drift where an empty cluster has shown it."""
@@ -83,11 +80,9 @@ def slowdown(idle: int, what: str = "ms a record") -> Source:
         return figures[figure(idle, what)] / empty
     return of
 
-
 def kib_per_replica(idle: int) -> Source:
     memory = "memory of a node, MiB"
     return lambda figures: (figures[figure(idle, memory)] - figures[figure(0, memory)]) * 1024 / idle
-
 
 def throughput(partitions: str) -> list[Row]:
     rate = f"{partitions}: records/s"
@@ -97,11 +92,9 @@ def throughput(partitions: str) -> list[Row]:
         Row(f"{partitions}: CPU seconds per GiB", f"{partitions}: CPU-s per GiB", most=0.2, of_kafka=True),
     ]
 
-
 def pauses(client: str, name: str) -> list[Row]:
     return [Row(f"pause of a {name} producer, s", pause(client), most=0.15),
             Row("the longest of them, s", pause(client), most=0.5, is_longest=True)]
-
 
 TARGETS: dict[str, list[Row]] = {
     "Idle partitions, three brokers": [
@@ -140,6 +133,14 @@ TARGETS: dict[str, list[Row]] = {
         Row("catch-up over batches of 170 bytes: CPU seconds per GiB", f"{bars.FETCH_SMALL}: CPU-s per GiB", most=1, of_kafka=True),
     ],
 }
+# The rows of TARGETS that the manual shows too, without their targets.
+IN_MANUAL = {
+    "1 partition: records a second", "1 partition: CPU seconds per GiB",
+    "100 partitions: records a second", "100 partitions: CPU seconds per GiB", "10,000 partitions: records a second",
+    "pause of a librdkafka producer, s", "pause of a Java producer, s", "10,000 partitions: until all have a leader, s",
+    "from the first start to an acknowledged record, s", "memory of an idle node, MiB", "offset commits a second of one consumer",
+    "producing to 100 partitions: records a second", "consuming 100 partitions: records a second",
+}
 IMAGE = {
     "snapshot.image_bytes_per_partition": "memory for a partition in a node that has loaded a snapshot, bytes",
     "active_controller_bytes_per_partition": "memory for a partition in the active controller that has made them, bytes",
@@ -153,17 +154,26 @@ IMAGE = {
     "drain_preview.longest_heartbeat_ms": "the slowest heartbeat meanwhile, ms",
 }
 
+def grouped(results: Results, groups: dict[str, list[Row]], columns: list[str]) -> str:
+    lines = [f"| | {' | '.join(columns)} |", "|---" * (len(columns) + 1) + "|"]
+    for title, rows in groups.items():
+        if rows:
+            lines.append(f"| **{title}** |{' |' * len(columns)}")
+        lines += [f"| {' | '.join(row.cells(results)[:len(columns) + 1])} |" for row in rows]
+    return "\n".join(lines)
+
 
 def targets(results: Results) -> str:
-    lines = ["| | Kafka | Ottla | Ratio | Target |", "|---|---|---|---|---|"]
-    for title, rows in TARGETS.items():
-        lines += [f"| **{title}** | | | | |", *(row.line(results) for row in rows)]
-    return "\n".join(lines)
+    return grouped(results, TARGETS, ["Kafka", "Ottla", "Ratio", "Target"])
+
+
+def comparison(results: Results) -> str:
+    shown = {title: [row for row in rows if row.words in IN_MANUAL] for title, rows in TARGETS.items()}
+    return grouped(results, shown, ["Kafka", "Ottla", "Ratio"])
 
 
 def over_partitions(results: Results, product: str, what: str) -> dict[int, float]:
     return {idle: statistics.median(values) for idle in STEPS[product] if (values := results.values(product, figure(idle, what)))}
-
 
 def partitions(results: Results) -> str:
     steps = STEPS["ottla"]
@@ -174,21 +184,22 @@ def partitions(results: Results) -> str:
                 lines.append(f"| {product.title()}: {what} | {' | '.join(number(line[idle]) if idle in line else '' for idle in steps)} |")
     return "\n".join(lines)
 
-
 def image(results: Results) -> str:
     rows = (Row(words, f"image.{name}") for name, words in IMAGE.items())
     return "\n".join(["| | Ottla |", "|---|---|", *(f"| {row.words} | {row.cell(results.values('ottla', row.source))} |" for row in rows)])
 
+def replace_table(path: Path, name: str, table: str) -> None:
+    page = path.read_text()
+    found = re.search(rf"<!-- bench/scale\.py: {name} -->\n(.*?)<!-- end -->", page, re.DOTALL)
+    if found is None:
+        raise RuntimeError(f"{path} lacks the lines <!-- bench/scale.py: {name} --> and <!-- end --> around a table")
+    path.write_text(f"{page[:found.start(1)]}\n{table}\n\n{page[found.end(1):]}")
+
 
 def write(parts: dict[str, Rounds]) -> str:
-    """Replaces the page's tables and its chart, and returns the tables. The text around them is written by hand."""
-    results, page = Results(parts), PAGE.read_text()
-    tables = {table.__name__: table(results) for table in (targets, partitions, image)}
-    for name, table in tables.items():
-        found = re.search(rf"<!-- bench/scale\.py: {name} -->\n(.*?)<!-- end -->", page, re.DOTALL)
-        if found is None:
-            raise RuntimeError(f"{PAGE} lacks the lines <!-- bench/scale.py: {name} --> and <!-- end --> around a table")
-        page = f"{page[:found.start(1)]}\n{table}\n\n{page[found.end(1):]}"
-    PAGE.write_text(page)
+    """Replaces the tables of both pages and the chart, and returns all figures. The text around them is written by hand."""
+    results = Results(parts)
+    for path, table in ((README, targets), (README, image), (MANUAL, partitions), (MANUAL, comparison)):
+        replace_table(path, table.__name__, table(results))
     CHART.write_text(chart({product.title(): line for product in STEPS if (line := over_partitions(results, product, "ms a record"))}))
-    return "\n\n".join(tables.values())
+    return "\n\n".join(table(results) for table in (targets, partitions, image))

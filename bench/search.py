@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures a search inside three brokers against consumers that filter the same records, and what it costs producers.
 
-docs/performance.md has the method. The program prints Markdown tables, and takes about a minute.
+bench/README.md has the method. The program prints Markdown tables, and takes about a minute.
 """
 
 import argparse
