@@ -88,7 +88,7 @@ def a_cluster_on_several_machines_gets_one_more_broker_and_a_rolling_restart(clu
     for node in nodes:
         node.stop()
         start(node, file)
-        node.wait_until_ready(Section("operations.md", "Upgrade and roll back").code("/health/ready"))
+        node.wait_until_ready(Section("upgrading.md", "Upgrade and roll back").code("/health/ready"))
     expect_records(client, "-b kafka-4:9092")
 
 
