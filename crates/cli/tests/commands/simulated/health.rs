@@ -90,7 +90,9 @@ fn damaged_records_make_the_cluster_unhealthy() {
         disk.rot(&path, 20_000, 1);
         disk.evict(&path);
         cluster.expect("consume orders --offset start:end -f %o", 1, "damaged").await;
-        cluster.expect("cluster health", 10, &format!("On broker {id}, orders-0 is damaged from offset")).await;
+        let damaged = format!("On broker {id}, orders-0 is damaged from offset");
+        let table = cluster.expect("cluster health", 10, &damaged).await.out;
+        assert!(table.contains("\n  docs/repair.md#replicas-with-damaged-records\n"), "{table}");
         assert_eq!(unhealthy(&cluster).await["faulty_ranges"][0]["topic"], "orders");
     });
 }
