@@ -10,6 +10,7 @@ import subprocess
 import time
 
 from nodes import expect, expect_equal, run, wait_until
+from shapes import needs
 
 MONTH_SECONDS = 30 * 86400
 KEYS = {"log.retention.check.interval.ms": 200}
@@ -89,6 +90,7 @@ def records_that_a_leader_with_a_clock_behind_has_stamped_are_kept(cluster):
     expect_equal(cluster.consume("letters"), written, "the records")
 
 
+@needs("combined")
 def a_cluster_on_one_machine_follows_its_clock_but_not_without_most_of_its_nodes(cluster):
     clocks = [ShiftedClock(cluster[i]) for i in (1, 2, 3)]
     cluster.start_all(KEYS)

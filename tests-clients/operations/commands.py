@@ -6,6 +6,7 @@ import time
 
 from confluent_kafka import ShareConsumer
 from nodes import expect, expect_equal, run, wait_until
+from shapes import needs
 
 
 def shown(cluster, *words, via=None):
@@ -18,6 +19,7 @@ def parsed(cluster, *words, via=None):
     return json.loads(shown(cluster, *words, "-o", "json", via=via))
 
 
+@needs("combined")
 def info_shows_roles_the_lag_of_voters_and_partitions_in_trouble(cluster):
     cluster.start_all({"broker.session.timeout.ms": 6000, "broker.heartbeat.interval.ms": 500})
     cluster[4].start().wait_until_ready()

@@ -108,7 +108,7 @@ def a_jaas_file_serves_clients_nodes_and_commands(cluster):
     options = {"KAFKA_OPTS": f"-Xmx1g -Djava.security.auth.login.config={jaas}"}
     cluster.keys = SASL | {"listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
                            "sasl.mechanism.controller.protocol": "PLAIN", "min.insync.replicas": 3}
-    for node in [cluster[i].start(environment=options) for i in cluster.voters]:
+    for node in [cluster[i].start(environment=options) for i in cluster.first_nodes]:
         node.wait_until_ready()
     create = ("topic", "create", "letters", "--if-not-exists")
     wait_until(lambda: command(cluster, SASL_CLIENT, create, options).returncode == 0, "the topic is created")

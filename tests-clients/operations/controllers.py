@@ -153,7 +153,7 @@ def a_standby_refuses_the_envelope_of_describe_quorum(cluster):
     """Only then does a broker of Kafka look for the active controller."""
     def errors_of_envelopes():
         errors = []
-        for node in cluster.running():
+        for node in (cluster[node_id] for node_id in cluster.voters):
             with Connection(node.controller_address, SCHEMAS, timeout=TIMEOUT_SECONDS) as connection:
                 topic = {"topicName": "__cluster_metadata", "partitions": [{"partitionIndex": 0}]}
                 envelope = {"requestData": connection.frame("DescribeQuorum", 2, {"topics": [topic]})[4:],

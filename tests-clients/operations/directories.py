@@ -1,4 +1,4 @@
-"""Brokers with several log directories, and with few file descriptors for them, in clusters whose shape a seed draws."""
+"""Brokers with several log directories, and with few file descriptors for them."""
 
 import signal
 import socket
@@ -6,15 +6,11 @@ import struct
 
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 from nodes import CLIENT_PORT, TIMEOUT_SECONDS, expect, expect_equal, run, wait_until
+from shapes import needs
 
 ALTER_REPLICA_LOG_DIRS = 34
 THROTTLE = "replica.alter.log.dirs.io.max.bytes.per.second"
 DESCRIPTORS = 400
-
-
-def start(cluster, brokers):
-    cluster.start(*sorted({*cluster.voters, *(broker.id for broker in brokers)}))
-    cluster.wait_until_healthy()
 
 
 def move(broker, topic, partition, directory):
@@ -43,9 +39,10 @@ def throttle(cluster, brokers, rate):
         admin.incremental_alter_configs([resource])[resource].result(TIMEOUT_SECONDS)
 
 
+@needs("separate", "colocated", "2-dirs", "3-dirs")
 def moves_go_on_after_restarts_and_the_records_stay(cluster):
-    brokers = cluster.draw_shape(separate_controllers=[True], directories=[2, 3])
-    start(cluster, brokers)
+    brokers = [cluster[node_id] for node_id in cluster.brokers]
+    cluster.start_all()
     # Each broker has one partition alone, so that no other replica could hide a loss.
     assignments = {"alone": [[1], [2], [3]], "shared": [[1, 2, 3], [2, 3, 1]]}
     cluster.create_topic("alone", assignments["alone"], {"min.insync.replicas": "1"})
@@ -75,12 +72,11 @@ def moves_go_on_after_restarts_and_the_records_stay(cluster):
 
 
 def idle_connections_leave_descriptors_for_logs_peers_and_health(cluster):
-    brokers = cluster.draw_shape()
-    victim, launcher = brokers[0], brokers[0].home / "with-few-descriptors"
+    victim, launcher = cluster[1], cluster[1].home / "with-few-descriptors"
     launcher.write_text(f'#!/bin/sh\nulimit -n {DESCRIPTORS}\nexec "{victim.binary}" "$@"\n')
     launcher.chmod(0o755)
     victim.binary = launcher
-    start(cluster, brokers)
+    cluster.start_all()
     for _ in range(DESCRIPTORS + 20):
         idle = socket.socket()
         cluster.defer(idle.close)
@@ -91,7 +87,7 @@ def idle_connections_leave_descriptors_for_logs_peers_and_health(cluster):
     # The followers and the clients of this topic need new connections, and its logs need new files.
     cluster.create_topic("letters", [[1, 2, 3]] * 20, via=[2, 3])
     written = cluster.produce("letters", 10, via=[2, 3])
-    wait_until(lambda: any(victim.data.glob("*/letters-0.*/*.log")), "the records are in a segment")
+    wait_until(lambda: victim.files("letters-0.*/*.log"), "the records are in a segment")
     expect_equal(cluster.consume("letters", via=[2, 3]), written, "the records")
     expect_equal(victim.get()[0], 200, "the status of /health/ready")
     expect("Too many open files" not in victim.log(), "the broker has run out of file descriptors")

@@ -8,18 +8,19 @@ import signal
 import time
 
 from faulty_disk import FaultyDisk
-from nodes import expect, expect_equal, run, wait_until
+from nodes import expect_equal, run, wait_until
+from shapes import needs
 
 NO_OTHER_TIMEOUTS = {"replica.lag.time.max.ms": 3_600_000, "broker.session.timeout.ms": 3_600_000}
 
 
 def start(cluster, is_controller):
-    """Returns a node that is the active controller or not, its disk, and the ids of the others."""
-    disks = {node_id: FaultyDisk(cluster[node_id]) for node_id in cluster.voters}
+    """Returns a broker that is the active controller or not, its disk, and the ids of the others."""
+    disks = {node_id: FaultyDisk(cluster[node_id]) for node_id in cluster.brokers}
     cluster.start_all(NO_OTHER_TIMEOUTS)
     controller = cluster.active_controller()
     victim = controller if is_controller else controller % 3 + 1
-    return cluster[victim], disks[victim], [node_id for node_id in cluster.voters if node_id != victim]
+    return cluster[victim], disks[victim], [node_id for node_id in cluster.brokers if node_id != victim]
 
 
 def produce_timed(cluster, partition, via, what):
@@ -37,15 +38,24 @@ def check_failing_disk(cluster, is_controller, problem, fail):
     fail(disk)
     for partition in (0, 1):
         written[partition] += produce_timed(cluster, partition, others, problem)
-    wait_until(lambda: [isr for _, isr in cluster.partitions("letters", others)] == [others] * 2, "the node has left both ISRs")
 
-    named = f"the disk of {victim.data} is {problem}"
+    def has_left_both_isrs():
+        # A log directory is only found to be slow while it is written to, and the partitions may be in two of them.
+        for partition in (0, 1) if problem == "slow" else ():
+            written[partition] += cluster.produce("letters", 1, partition, via=others)
+        return [isr for _, isr in cluster.partitions("letters", others)] == [others] * 2
+
+    wait_until(has_left_both_isrs, "the node has left both ISRs")
+
+    # The fault hits all log directories of the node. It shows in those that are written to.
+    directory = wait_until(lambda: next((it for it in victim.log_dirs if f"the disk of {it} is {problem}" in victim.log()), None),
+                           f"the log says that a disk is {problem}")
+    named = f"the disk of {directory} is {problem}"
     status = 200 if problem == "slow" else 503
     # The verdict may change for a moment: a slow disk can seem stuck, and a full one is tried again every second.
     wait_until(lambda: (found := victim.get())[0] == status and named in found[1], f"/health/ready is {status} and says that {named}")
-    expect(named in victim.log(), f"the log does not say that {named}")
-    wait_until(lambda: victim.metric("ottla_disk_failing", f'problem="{problem}"') == 1, "ottla_disk_failing is 1")
-    failing = {"broker": victim.id, "directory": str(victim.data), "problem": problem, "demoted": True}
+    wait_until(lambda: victim.metric("ottla_disk_failing", f'problem="{problem}"', f'"{directory}"') == 1, "ottla_disk_failing is 1")
+    failing = {"broker": victim.id, "directory": str(directory), "problem": problem, "demoted": True}
     wait_until(lambda: failing in cluster.health(others).get("disks_failing", []), "cluster health names the disk")
 
     disk.repair()
@@ -54,10 +64,12 @@ def check_failing_disk(cluster, is_controller, problem, fail):
         expect_equal(cluster.consume("letters", partition), written[partition], "the records")
 
 
+@needs("combined")
 def the_disk_of_the_active_controller_is_stuck(cluster):
     check_failing_disk(cluster, True, "stuck", lambda disk: setattr(disk, "is_stuck", True))
 
 
+@needs("combined")
 def the_disk_of_another_voter_is_stuck(cluster):
     check_failing_disk(cluster, False, "stuck", lambda disk: setattr(disk, "is_stuck", True))
 
@@ -73,7 +85,7 @@ def a_disk_is_slow(cluster):
 def a_follower_is_frozen(cluster):
     cluster.start_all(NO_OTHER_TIMEOUTS)
     victim = cluster[cluster.active_controller() % 3 + 1]
-    others = [node_id for node_id in cluster.voters if node_id != victim.id]
+    others = [node_id for node_id in cluster.brokers if node_id != victim.id]
     cluster.create_topic("letters", [[*others, victim.id]])
     written = cluster.produce("letters", 10)
     victim.signal(signal.SIGSTOP)

@@ -17,6 +17,7 @@ from nodes import (
     run,
     wait_until,
 )
+from shapes import needs
 
 # With this session no scenario can pass by waiting until it has timed out.
 ENDLESS_SESSION = {"broker.session.timeout.ms": 600_000}
@@ -75,6 +76,7 @@ def a_broker_says_that_it_catches_up(cluster):
     wait_until(lambda: cluster[3].get() == (200, "ready"), "/health/ready of node 3 has no notice")
 
 
+@needs("combined")
 def a_node_without_a_majority_responds_and_stops_cleanly(cluster):
     cluster.start_all()
     cluster.create_topic("letters", [[1, 2, 3], [2, 3, 1]])
@@ -209,6 +211,7 @@ def a_silent_heartbeat_connection_is_replaced_and_a_fenced_broker_is_not_ready(c
     cluster.wait_until_healthy()
 
 
+@needs("combined")
 def a_node_says_whether_it_may_be_restarted(cluster):
     def wait_for_verdict(node_id, status, words):
         def holds():
@@ -235,6 +238,7 @@ def a_node_says_whether_it_may_be_restarted(cluster):
     wait_for_verdict(4, 503, "active controller")
 
 
+@needs("combined")
 def the_notices_and_the_wrong_address_of_a_separate_controller_are_shown(cluster):
     for node in (cluster[node_id] for node_id in cluster.voters):
         node.keys = {"process.roles": "controller", "listeners": f"CONTROLLER://{node.controller_address}"}

@@ -60,4 +60,4 @@ def reads_of_a_real_topic_and_group_match_their_schemas(cluster):
 
 
 if __name__ == "__main__":
-    run(all_routes_take_any_arguments, reads_of_a_real_topic_and_group_match_their_schemas)
+    run(all_routes_take_any_arguments, reads_of_a_real_topic_and_group_match_their_schemas, all_need=["plain"])

@@ -158,7 +158,7 @@ def internal_topics_roll_their_segments_at_the_configured_size(cluster):
         expect_equal(errors, {0}, f"the errors of writes to {TOPICS[kind]}")
     cluster.stop(1)
     for topic, limit in zip(TOPICS.values(), keys.values(), strict=True):
-        sizes = [segment.stat().st_size for segment in sorted(cluster[1].data.glob(f"{topic}-0.*/*.log"))]
+        sizes = [segment.stat().st_size for segment in cluster[1].files(f"{topic}-0.*/*.log")]
         expect(len(sizes) == 2 and limit - 2 * key_bytes < sizes[0] <= limit, f"{topic} has segments of {sizes} bytes, with a limit of {limit}")
 
 

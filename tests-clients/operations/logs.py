@@ -8,6 +8,7 @@ import uuid
 
 from confluent_kafka import Producer
 from nodes import expect, expect_equal, run, wait_until
+from shapes import needs
 
 COPIES_PER_MINUTE = 5
 
@@ -28,14 +29,16 @@ def a_broker_that_cannot_register_is_logged_five_times_a_minute(cluster):
     expect(COPIES_PER_MINUTE <= len(lines) - len(reports) <= COPIES_PER_MINUTE * minutes, f"the log has {len(lines)} such lines")
 
 
+@needs("combined")
 def formatted_nodes_that_wait_for_each_other_are_no_other_cluster(cluster):
     def new_id():
         return "A" + base64.urlsafe_b64encode(uuid.uuid4().bytes).decode()[1:22]
 
     cluster_id = new_id()
     for node in (cluster[node_id] for node_id in (1, 2, 3, 4)):
-        node.data.mkdir()
-        (node.data / "meta.properties").write_text(f"version=1\ncluster.id={cluster_id}\nnode.id={node.id}\ndirectory.id={new_id()}\n")
+        for directory in node.log_dirs:
+            directory.mkdir(parents=True)
+            (directory / "meta.properties").write_text(f"version=1\ncluster.id={cluster_id}\nnode.id={node.id}\ndirectory.id={new_id()}\n")
     cluster.start(1, 2)
     wait_until(lambda: all(cluster[node_id].get("/health/live")[0] for node_id in (1, 2)), "two founders listen")
     cluster[4].start()

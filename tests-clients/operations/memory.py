@@ -210,4 +210,4 @@ def the_largest_requests_fit_into_a_small_container(cluster):
 
 
 if __name__ == "__main__":
-    run(the_largest_requests_fit_into_a_small_container, cluster_type=ContainedCluster)
+    run(the_largest_requests_fit_into_a_small_container, cluster_type=ContainedCluster, all_need=["plain"])

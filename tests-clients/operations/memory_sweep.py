@@ -45,4 +45,4 @@ def http_routes_fit(cluster):
 
 
 if __name__ == "__main__":
-    run(responses_about_the_whole_cluster_fit, requests_with_long_lists_fit, http_routes_fit, side_by_side=1, cluster_type=ContainedCluster)
+    run(responses_about_the_whole_cluster_fit, requests_with_long_lists_fit, http_routes_fit, side_by_side=1, cluster_type=ContainedCluster, all_need=["plain"])

@@ -13,8 +13,11 @@ A test file has scenarios. Each is a function that gets a `Cluster` of its own, 
         run(a_killed_node_loses_nothing)
 
 `python FILE [--ottla-binary PATH] [--full] [--seed N] [WORD..]` runs the scenarios whose names contain one of the words, or all. The files of
-a scenario that has failed are kept. A scenario that calls `cluster.draw_shape()` gets another shape of cluster in each run, and prints
-the seed that repeats it.
+a scenario that has failed are kept.
+
+Each cluster has a shape, as `shapes.py` describes. It follows from the scenario's name and the seed, which is 0, or random with `--full`.
+The variable OTTLA_SHAPE, such as `colocated,3-dirs`, forces its words on each scenario that can work with them. A failure prints the
+value that repeats its shape.
 """
 
 import argparse
@@ -34,6 +37,7 @@ import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
+from dataclasses import replace
 from pathlib import Path
 
 from confluent_kafka import (
@@ -45,6 +49,7 @@ from confluent_kafka import (
     TopicPartition,
 )
 from confluent_kafka.admin import AdminClient, NewTopic
+from shapes import TASK_THREADS, Shape
 
 ROOT = Path(__file__).resolve().parents[2]
 # The ports are below the range from which the kernel chooses those of outgoing connections.
@@ -52,18 +57,10 @@ CLIENT_PORT, CONTROLLER_PORT, HTTP_PORT, CONSOLE_PORT, RESERVATION_PORT = 21092,
 # How long a test waits for something that must happen. It is generous, because the machine may be busy.
 TIMEOUT_SECONDS = 90
 POLL_SECONDS = 0.2
-# Servers run many tasks at once. On a machine with two cores a node would by default run one.
-TASK_THREADS = 4
-# This sets the same for a node whose file and command line a test must leave as they are.
-THREADS_VARIABLE = {"KAFKA_OTTLA_TASK_THREADS": str(TASK_THREADS)}
-# Static configs in which brokers may differ without any effect on their data. None is the default.
-HARMLESS_KEYS = {
-    "broker.heartbeat.interval.ms": [None, 500],
-    "ottla.memory.bytes": [None, 64 << 20],
-    "ottla.task.threads": [TASK_THREADS, TASK_THREADS, 1],
-    "replica.fetch.max.bytes": [None, 64 << 10],
-    "replica.fetch.wait.max.ms": [None, 100],
-}
+# This sets the number of task threads for a node whose file and command line a test must leave as they are.
+THREADS_VARIABLE = {"KAFKA_OTTLA_TASK_THREADS": TASK_THREADS}
+# The ids of the controllers in a shape that runs them apart from the brokers 1 to 3.
+CONTROLLERS_APART = (11, 12, 13)
 # The nodes of a test log these at every start.
 START_WARNINGS = ("whoever reaches port", "most machines empty /tmp")
 
@@ -99,13 +96,16 @@ class Node:
 
     def __init__(self, cluster, node_id):
         self.cluster, self.id = cluster, node_id
-        self.host = cluster.host(node_id)
+        self.host, self.http_port, self.console_port = cluster.host(node_id), HTTP_PORT, CONSOLE_PORT
+        if cluster.shape.controllers == "colocated" and node_id in CONTROLLERS_APART:
+            self.host = cluster.host(CONTROLLERS_APART.index(node_id) + 1)
+            self.http_port, self.console_port = HTTP_PORT + 1, CONSOLE_PORT + 1
         self.binary = cluster.binary
         self.keys, self.environment = {}, {}
         self.home = cluster.home / f"node-{node_id}"
         self.data = self.home / "data"
-        # The directories of `log.dirs`, if they are not just `data`.
-        self.log_dirs = []
+        # The directories of `log.dirs`. The first has the metadata log.
+        self.log_dirs = [self.data] if node_id in cluster.controllers_only else cluster.shape.log_dirs(self.data)
         self.config = self.home / "server.properties"
         self.process = None
         self._log_file, self._log_start = self.home / "node.log", 0
@@ -120,18 +120,18 @@ class Node:
         return f"{self.host}:{CONTROLLER_PORT}"
 
     def write_config(self):
-        """Writes the file of docs/cluster.md, with the cluster's keys and then the node's. A key that is None is left out."""
+        """Writes the file of docs/cluster.md, with the keys of the shape, the cluster and then the node. A key that is None is left out."""
         keys = {
             "node.id": self.id,
             "process.roles": "broker,controller",
             "listeners": f"PLAINTEXT://{self.address},CONTROLLER://{self.controller_address}",
             "controller.listener.names": "CONTROLLER",
             "controller.quorum.voters": ",".join(f"{i}@{self.cluster[i].controller_address}" for i in self.cluster.voters),
-            "log.dirs": ",".join(map(str, self.log_dirs or [self.data])),
+            "log.dirs": ",".join(map(str, self.log_dirs)),
             "default.replication.factor": 3,
             "min.insync.replicas": 2,
-            "ottla.http.listener": f"{self.host}:{HTTP_PORT}",
-            "ottla.console.listener": f"{self.host}:{CONSOLE_PORT}",
+            "ottla.http.listener": f"{self.host}:{self.http_port}",
+            "ottla.console.listener": f"{self.host}:{self.console_port}",
             # Health and warnings must not depend on how full this machine's disk is.
             "ottla.disk.warning.free.bytes": 0,
             "ottla.balance.disk.percent.max": 100,
@@ -142,7 +142,7 @@ class Node:
             keys |= {"process.roles": "broker", "listeners": f"PLAINTEXT://{self.address}"}
         if self.id in self.cluster.controllers_only:
             keys |= {"process.roles": "controller", "listeners": f"CONTROLLER://{self.controller_address}"}
-        keys |= self.cluster.keys | self.keys
+        keys |= self.cluster.shape.keys(self.id) | self.cluster.keys | self.keys
         self.config.write_text("".join(f"{key}={value}\n" for key, value in keys.items() if value is not None))
 
     def command(self):
@@ -191,6 +191,10 @@ class Node:
         if not self.is_running():
             raise Failed(f"node {self.id} has exited with {self.process.returncode}: {self.log()[-400:]}")
 
+    def files(self, pattern):
+        """The paths that match the pattern in any log directory."""
+        return sorted(path for directory in self.log_dirs for path in directory.glob(pattern))
+
     def copy_data(self, name="snapshot"):
         """Copies the data directory at one instant, as a snapshot of the disk does. A running node is paused meanwhile."""
         copy, was_running = self.home / name, self.is_running()
@@ -209,10 +213,11 @@ class Node:
         subprocess.run(["cp", "-a", f"{copy}/.", self.data], check=True)
 
     def wipe_data(self):
-        """Gives the stopped node an empty disk."""
+        """Gives the stopped node empty disks."""
         expect(not self.is_running(), f"the disk of node {self.id} is replaced while it runs")
         shutil.rmtree(self.data)
-        self.data.mkdir()
+        for directory in self.log_dirs:
+            directory.mkdir(parents=True)
 
     def log(self, all_starts=False):
         """What the node has logged since its last start."""
@@ -220,7 +225,7 @@ class Node:
 
     def get(self, path="/health/ready"):
         """The status and the body of an HTTP response. The status is 0 if there is no response."""
-        connection = http.client.HTTPConnection(self.host, HTTP_PORT, timeout=10)
+        connection = http.client.HTTPConnection(self.host, self.http_port, timeout=10)
         try:
             connection.request("GET", path)
             response = connection.getresponse()
@@ -240,6 +245,7 @@ class Node:
 class Cluster:
     """Nodes on a loopback network of their own. `cluster[4]` is node 4, which is only a broker unless it is among `voters`.
 
+    It begins with the brokers 1 to 3, and with three voters where its shape has them. A scenario that sets `voters` begins with those.
     Methods that take `via` connect to those nodes, and by default to all that are running.
     """
 
@@ -249,10 +255,9 @@ class Cluster:
         self.binary, self.home = binary, home
         # Whether the longer variant of a scenario is wanted.
         self.full = full
-        self.voters = [1, 2, 3]
+        self.shape, self._voters, self.brokers = Shape(), [1, 2, 3], [1, 2, 3]
         # The voters that are no brokers.
         self.controllers_only = []
-        self.seed = random.randrange(1 << 32)
         # Configuration keys of all nodes.
         self.keys = {}
         self.nodes = {}
@@ -269,19 +274,25 @@ class Cluster:
         """The address with this number, from 1 to 253. A node has that of its id until it is given another."""
         return f"{self._network}.{number}"
 
-    def draw_shape(self, separate_controllers=(False, True), directories=(1, 2, 3)):
-        """Gives the brokers 1 to 3 a shape that `seed` decides, before any node starts. The arguments are the choices."""
-        draw, brokers = random.Random(self.seed), [self[node_id] for node_id in (1, 2, 3)]
-        if draw.choice(separate_controllers):
-            self.voters = self.controllers_only = draw.choice([[11], [11, 12, 13]])
-        racks = draw.choice([None, "aab", "abc"])
-        for index, broker in enumerate(brokers):
-            # All are below `data`, so that they are copied, restored and wiped together.
-            broker.log_dirs = [broker.data / f"disk-{number}" for number in range(draw.choice(directories))]
-            broker.keys |= {"broker.rack": racks and racks[index]} | {key: draw.choice(values) for key, values in HARMLESS_KEYS.items()}
-        counts = [len(broker.log_dirs) for broker in brokers]
-        print(f"# --seed {self.seed}: voters {self.voters}, racks {racks}, log directories {counts}\n", end="", flush=True)
-        return brokers
+    def take_shape(self, shape):
+        """Must be called before the first node is used."""
+        self.shape = shape
+        if shape.controllers != "combined":
+            self._voters = self.controllers_only = list(CONTROLLERS_APART)
+
+    @property
+    def voters(self):
+        return self._voters
+
+    @voters.setter
+    def voters(self, ids):
+        self.shape = replace(self.shape, controllers=None)
+        self._voters, self.brokers, self.controllers_only = ids, list(ids), []
+
+    @property
+    def first_nodes(self):
+        """The ids of the voters, and of the brokers that the cluster begins with."""
+        return sorted({*self.voters, *self.brokers})
 
     def running(self):
         return [node for node in self.nodes.values() if node.is_running()]
@@ -295,9 +306,9 @@ class Cluster:
             self[node_id].start()
 
     def start_all(self, keys=None):
-        """Starts the voters, and waits until the cluster is healthy."""
+        """Starts the first nodes, and waits until the cluster is healthy."""
         self.keys |= keys or {}
-        self.start(*self.voters)
+        self.start(*self.first_nodes)
         self.wait_until_healthy()
 
     def stop(self, *ids, by=signal.SIGTERM):
@@ -450,36 +461,44 @@ def reserve_network():
     raise Failed(f"port {RESERVATION_PORT} is not free on any loopback address that was tried")
 
 
-def run(*scenarios, side_by_side=3, cluster_type=Cluster):
-    """Runs the scenarios, prints `ok - NAME` or `not ok - NAME: reason` for each, and exits."""
+def run(*scenarios, side_by_side=3, cluster_type=Cluster, all_need=()):
+    """Runs the scenarios, prints `ok - NAME` or `not ok - NAME: reason` for each, and exits. `all_need` is `shapes.needs` for all."""
     parser = argparse.ArgumentParser(description=sys.modules["__main__"].__doc__)
     parser.add_argument("--ottla-binary", type=Path, default=os.environ.get("OTTLA", ROOT / "target/debug/ottla"))
     parser.add_argument("--home", type=Path, help="where the nodes keep their files; by default a temporary directory")
     parser.add_argument("--full", action="store_true", help="run the longer variants")
-    parser.add_argument("--seed", type=int, help="the seed of the shape of the clusters; by default a random one for each")
+    parser.add_argument("--seed", type=int, help="the seed of the shapes of the clusters; by default 0, and random with --full")
     parser.add_argument("words", nargs="*", help="run only the scenarios whose names contain one of these")
     given = parser.parse_args()
     chosen = [scenario for scenario in scenarios if not given.words or any(word in scenario.__name__ for word in given.words)]
     if not chosen:
         parser.error(f"no such scenario; there are {', '.join(scenario.__name__ for scenario in scenarios)}")
+    seed = random.randrange(1 << 32) if given.full and given.seed is None else given.seed or 0
+    forced = os.environ.get("OTTLA_SHAPE", "").replace(",", " ").split()
     clusters = []
+
+    def shape_of(cluster):
+        """A scenario that starts its processes by other means has no shape, and a plain file has only one."""
+        return f"OTTLA_SHAPE={cluster.shape}; " if cluster.nodes and "plain" not in all_need else ""
 
     def passes(scenario):
         name, started = scenario.__name__.replace("_", " "), time.monotonic()
+        shape = Shape.draw(scenario.__name__, seed, all_need, getattr(scenario, "needs", ()), forced)
         home = Path(tempfile.mkdtemp(prefix=f"{scenario.__name__[:40]}-", dir=given.home)).resolve()
         cluster = cluster_type(given.ottla_binary.resolve(), home, given.full)
-        cluster.seed = cluster.seed if given.seed is None else given.seed
+        cluster.take_shape(shape)
         clusters.append(cluster)
         try:
             scenario(cluster)
         except Exception as error:  # noqa: BLE001 - Whatever is raised fails this scenario, and the others go on.
             reason = " ".join((str(error) if isinstance(error, Failed) else repr(error)).split())
-            print(f"{traceback.format_exc()}not ok - {name}: {reason} (see {home}; {cluster.last_problems()})\n", end="", flush=True)
+            details = f"{shape_of(cluster)}see {home}; {cluster.last_problems()}"
+            print(f"{traceback.format_exc()}not ok - {name}: {reason} ({details})\n", end="", flush=True)
             return False
         finally:
             cluster.close()
         shutil.rmtree(home)
-        print(f"ok - {name}\n# {time.monotonic() - started:.0f} s\n", end="", flush=True)
+        print(f"ok - {name}\n# {shape_of(cluster)}{time.monotonic() - started:.0f} s\n", end="", flush=True)
         return True
 
     def interrupt(number, _frame):

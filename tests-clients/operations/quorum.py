@@ -65,7 +65,7 @@ def a_node_with_more_committed_metadata_than_the_leader_names_a_remedy_that_work
     cluster.start(2)
     cluster.wait_until_healthy()
     expect_equal(cluster.consume("letters"), written, "the records")
-    expect(any(cluster[2].data.glob("later-0.*")), "the log of the topic that the leader does not know was deleted")
+    expect(cluster[2].files("later-0.*"), "the log of the topic that the leader does not know was deleted")
     expect_equal(cluster.health()["brokers_with_records_set_aside"], [2], "the brokers that health names for their strays")
 
 
@@ -206,4 +206,5 @@ if __name__ == "__main__":
         all_nodes_move_to_new_addresses_and_then_swap_them,
         a_controller_with_a_new_disk_and_address_names_the_commands_that_make_it_vote,
         the_log_names_the_command_that_changes_voters_and_a_removed_voter_stays_removed,
+        all_need=["combined"],
     )

@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from confluent_kafka.admin import NewTopic
 from nodes import TIMEOUT_SECONDS, expect, expect_equal, run, wait_until
+from shapes import needs
 from workload import KEYS, PARTITIONS, TOPICS, Clients
 
 # The disk of this machine may be fuller than the default limit allows.
@@ -47,6 +48,8 @@ def wait_for_even_shares(cluster, brokers):
     wait_until(is_even, f"brokers {brokers} share all replicas")
 
 
+# Five brokers in racks of different sizes would not get equal shares.
+@needs("combined", "no-racks")
 def three_become_five_one_dies_and_three_remain(cluster):
     clients = start_with_clients(cluster, QUICK)
     cluster[4].start({"process.roles": "broker,controller", "controller.quorum.voters": None,
@@ -73,7 +76,7 @@ def three_become_five_one_dies_and_three_remain(cluster):
         wait_for_metric(cluster, "ottla_broker_draining", 'id="5"')
         wait_for_even_shares(cluster, [1, 2, 4])
         # The broker may learn of the last move later than the others, and a stop does not wait long for deletions.
-        wait_until(lambda: not list(cluster[5].data.glob("events-*")), "the drained broker has deleted its logs")
+        wait_until(lambda: not cluster[5].files("events-*"), "the drained broker has deleted its logs")
         expect_equal(cluster[5].stop(), 0, "the exit code of the drained broker")
         removal.result()
     brokers = json.loads(command(cluster, "broker", "list", "-o", "json"))
@@ -87,7 +90,7 @@ def three_become_five_one_dies_and_three_remain(cluster):
 def three_restart_scripts_at_once_never_stop_two_brokers(cluster):
     clients = start_with_clients(cluster, {"broker.heartbeat.interval.ms": 500})
     wait_until(lambda: all(node.get("/health/restartable")[0] == 200 for node in cluster.running()), "each node is restartable")
-    one_is_down, everybody = threading.Lock(), cluster.voters
+    one_is_down, everybody = threading.Lock(), cluster.brokers
 
     def restart(node):
         command(cluster, "broker", "maintenance", node.id, "--wait", "--yes", via=everybody)
@@ -96,14 +99,14 @@ def three_restart_scripts_at_once_never_stop_two_brokers(cluster):
         for topic in TOPICS:
             wait_until(lambda topic=topic: node.id not in dict(cluster.partitions(topic)), f"broker {node.id} leads nothing of {topic}")
         node.stop()
-        for other in cluster.running():
+        for other in (other for other in cluster.running() if other.id in everybody):
             expect_equal(other.get("/health/restartable")[0], 503, f"/health/restartable of {other.id} while {node.id} is down")
         clients.wait_for_progress()
         one_is_down.release()
         node.start()
 
     with ThreadPoolExecutor(3) as pool:
-        list(pool.map(restart, cluster.running()))
+        list(pool.map(restart, [cluster[node_id] for node_id in everybody]))
     wait_for_even_shares(cluster, everybody)
     cluster.wait_until_healthy()
     clients.finish_and_check()
@@ -113,14 +116,15 @@ def a_whole_cluster_is_restored_from_copies_of_its_stopped_nodes(cluster):
     cluster.start_all()
     cluster.create_topic("letters", [[1, 2, 3]])
     backed_up = cluster.produce("letters", 100)
-    cluster.stop(1, 2, 3)
+    cluster.stop(*cluster.first_nodes)
     copies = {node: node.copy_data() for node in cluster.nodes.values()}
-    for copy in copies.values():
-        expect_equal(cluster.run_ottla("log", "verify", copy).returncode, 0, "the exit code of `log verify`")
+    for node, copy in copies.items():
+        directories = [copy / directory.relative_to(node.data) for directory in node.log_dirs]
+        expect_equal(cluster.run_ottla("log", "verify", *directories).returncode, 0, "the exit code of `log verify`")
     cluster.start_all()
     cluster.produce("letters", 100)
     command(cluster, "topic", "delete", "letters", "--yes")
-    cluster.kill(1, 2, 3)
+    cluster.kill(*cluster.first_nodes)
 
     for node, copy in copies.items():
         node.restore_data(copy)

@@ -39,8 +39,9 @@ def acknowledged_records_are_set_aside_and_shown_until_they_are_removed(cluster)
     wait_for_partition(cluster, 3, [2, 3])
     expect_equal(cluster.consume(TOPIC), shared, "the records of the leader")
 
-    files = sorted(node.data.glob("set-aside/*/*.log"))
+    files = node.files("set-aside/*/*.log")
     expect(files, "nothing is set aside")
+    set_aside = files[0].parents[1]
     dumped = "".join(cluster.run_ottla("log", "dump", "--print-data-log", file).stdout for file in files)
     expect_equal([value for value in lost if f"payload: {value.decode()}" not in dumped], [], "the records that are not set aside")
 
@@ -52,13 +53,13 @@ def acknowledged_records_are_set_aside_and_shown_until_they_are_removed(cluster)
         expect_equal(node.metric(METRIC), 1, METRIC)
         wait_until(lambda: cluster.health().get("brokers_with_records_set_aside") == [2], "cluster health names the broker")
         health = cluster.ottla("cluster", "health")
-        expect(health.returncode == 10 and str(node.data / "set-aside") in health.stdout, f"cluster health says {health}")
+        expect(health.returncode == 10 and str(set_aside) in health.stdout, f"cluster health says {health}")
 
     expect_alarm()
     node.stop()
     node.start()
     expect_alarm()
-    shutil.rmtree(node.data / "set-aside")
+    shutil.rmtree(set_aside)
     wait_until(lambda: node.metric(METRIC) == 0, "the metric is 0")
     expect(NOTICE not in node.get()[1], f"/health/ready still says {node.get()}")
     wait_until(lambda: cluster.health().get("healthy"), "the cluster is healthy")
@@ -83,7 +84,7 @@ def an_ordinary_failover_raises_no_alarm(cluster):
     expect(tail[0] not in read, "the old leader had nothing to truncate")
     cluster.wait_until_healthy()
     expect_equal(cluster[2].metric(METRIC), 0, METRIC)
-    expect(NOTICE not in cluster[2].log() and not (cluster[2].data / "set-aside").exists(), "records were set aside")
+    expect(NOTICE not in cluster[2].log() and not cluster[2].files("set-aside"), "records were set aside")
 
 
 def a_topic_that_was_deleted_before_a_snapshot_is_deleted_on_a_broker_that_was_away(cluster):
@@ -93,18 +94,18 @@ def a_topic_that_was_deleted_before_a_snapshot_is_deleted_on_a_broker_that_was_a
     node = cluster[3]
     cluster.produce(TOPIC, 100)
     node.stop()
-    expect(list(node.data.glob(f"{TOPIC}-*")), "the broker has no log of the topic")
+    expect(node.files(f"{TOPIC}-*"), "the broker has no log of the topic")
     admin = cluster.admin()
     admin.delete_topics([TOPIC])[TOPIC].result()
     # The controller keeps the log behind its older snapshots for a while.
     seen = set()
-    wait_until(lambda: seen.update(cluster[1].data.glob("metadata/*.checkpoint")) or len(seen) > 10, "snapshots are taken")
+    wait_until(lambda: seen.update(cluster[1].files("metadata/*.checkpoint")) or len(seen) > 10, "snapshots are taken")
     # The list of deleted topics must not depend on the process that has seen the deletion.
     cluster[1].stop()
     cluster.start(1, 3)
     node.wait_until_ready()
     expect_equal(node.metric("ottla_log_strays"), 0, "the strays")
-    wait_until(lambda: not list(node.data.glob(f"{TOPIC}-*")), "the log is deleted")
+    wait_until(lambda: not node.files(f"{TOPIC}-*"), "the log is deleted")
 
 
 if __name__ == "__main__":

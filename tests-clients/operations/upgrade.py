@@ -157,4 +157,4 @@ if __name__ == "__main__":
         all_nodes_are_stopped_in_turn_and_then_upgraded,
         all_nodes_are_killed_and_then_upgraded,
         nothing_moves_until_the_upgrade_is_complete_and_it_can_be_rolled_back_afterwards,
-        side_by_side=2)
+        side_by_side=2, all_need=["plain"])

@@ -69,4 +69,4 @@ if __name__ == "__main__":
         upgrade.node_by_node_under_a_new_controller,
         upgrade.all_nodes_are_stopped_and_then_upgraded,
         upgrade.all_nodes_are_killed_and_then_upgraded,
-        side_by_side=2)
+        side_by_side=2, all_need=["plain"])

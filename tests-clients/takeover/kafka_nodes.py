@@ -208,4 +208,4 @@ class KafkaCluster(nodes.Cluster):
 
 def run(*scenarios, side_by_side=1):
     """Runs the scenarios as `nodes.run` does, by default one at a time, since each has several JVMs."""
-    nodes.run(*scenarios, side_by_side=side_by_side, cluster_type=KafkaCluster)
+    nodes.run(*scenarios, side_by_side=side_by_side, cluster_type=KafkaCluster, all_need=["plain"])
