@@ -103,6 +103,8 @@ impl Scenario {
         match self {
             // Their bounds on times and rates are those of one disk and equal fetchers.
             Self::HugePartition | Self::SteadyProducers | Self::Throttle => Shape::PLAIN,
+            // It has volumes of its own, and one stays offline to the end.
+            Self::OfflineDirectory => Shape { log_dir_count: 1, has_racks: false, ..shape },
             // Healing depends on racks, so the scenarios that want some assign them.
             _ => Shape { has_racks: false, ..shape },
         }
