@@ -38,14 +38,7 @@ def check_failing_disk(cluster, is_controller, problem, fail):
     fail(disk)
     for partition in (0, 1):
         written[partition] += produce_timed(cluster, partition, others, problem)
-
-    def has_left_both_isrs():
-        # A log directory is only found to be slow while it is written to, and the partitions may be in two of them.
-        for partition in (0, 1) if problem == "slow" else ():
-            written[partition] += cluster.produce("letters", 1, partition, via=others)
-        return [isr for _, isr in cluster.partitions("letters", others)] == [others] * 2
-
-    wait_until(has_left_both_isrs, "the node has left both ISRs")
+    wait_until(lambda: [isr for _, isr in cluster.partitions("letters", others)] == [others] * 2, "the node has left both ISRs")
 
     # The fault hits all log directories of the node. It shows in those that are written to.
     directory = wait_until(lambda: next((it for it in victim.log_dirs if f"the disk of {it} is {problem}" in victim.log()), None),
@@ -78,6 +71,8 @@ def a_disk_is_full(cluster):
     check_failing_disk(cluster, False, "full", lambda disk: setattr(disk, "is_full", True))
 
 
+# A directory with a commit every few seconds is found to be slow only now and then, so all writes go to one.
+@needs("combined", "1-dir")
 def a_disk_is_slow(cluster):
     check_failing_disk(cluster, False, "slow", lambda disk: setattr(disk, "sync_seconds", 1.2))
 
