@@ -1,6 +1,7 @@
 //! Runs a `coordinator::group` state machine for each partition of `__consumer_offsets` that this broker leads.
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use coordinator::group::{
     Caller, DeletedTopic, GroupConfig, GroupRecord, GroupRequest, GroupResponse, GroupShard, GroupSummary,
@@ -11,6 +12,7 @@ use coordinator_runtime::Now;
 use env::Env;
 use env::sync::Mutex;
 use inspection::rebalances::Rebalances;
+use metadata::shared_configs::OFFSETS_RETENTION;
 use metadata::{Image, Resource, Update};
 use protocol::{ErrorCode, Uuid};
 use record::control_records::EndTxnMarker;
@@ -37,6 +39,9 @@ pub struct GroupCoordinators {
     host: CoordinatorHost<StateMachine>,
     /// The latest metadata image, with which a newly loaded coordinator starts.
     image: Arc<Mutex<Arc<Image>>>,
+    replicas: Arc<Replicas>,
+    /// The retention of offsets that the loaded coordinators have in place of this broker's own.
+    held_retention: Arc<Mutex<Option<Duration>>>,
     serves_consumer_protocol: bool,
     serves_streams_protocol: bool,
 }
@@ -46,8 +51,12 @@ impl GroupCoordinators {
     pub fn new(env: Env, replicas: Arc<Replicas>, config: GroupConfig, persister: SharePersister) -> Self {
         let GroupConfig { serves_consumer_protocol, serves_streams_protocol, .. } = config;
         let (config, rng, image) = (Arc::new(config), env.rng.clone(), Arc::<Mutex<Arc<Image>>>::default());
-        let newest = image.clone();
-        let make = Box::new(move || GroupShard::new(config.clone(), rng.clone(), newest.lock().clone()));
+        let (newest, holding) = (image.clone(), replicas.clone());
+        let make = Box::new(move || {
+            let mut machine = GroupShard::new(config.clone(), rng.clone(), newest.lock().clone());
+            machine.hold_expiry(held_retention(&holding));
+            machine
+        });
         let around = env.clone();
         let after_use = Box::new(move |shard: &Arc<Shard<StateMachine>>| {
             let unmatched =
@@ -64,8 +73,15 @@ impl GroupCoordinators {
                 around.spawn.task("share group initialization", Box::pin(initialize));
             }
         });
-        let host = CoordinatorHost::new(env, replicas, make, after_use);
-        Self { host, image, serves_consumer_protocol, serves_streams_protocol }
+        let host = CoordinatorHost::new(env, replicas.clone(), make, after_use);
+        Self {
+            host,
+            image,
+            replicas,
+            held_retention: Arc::default(),
+            serves_consumer_protocol,
+            serves_streams_protocol,
+        }
     }
 
     pub fn serves_consumer_protocol(&self) -> bool {
@@ -86,6 +102,13 @@ impl GroupCoordinators {
         }
         let before = std::mem::replace(&mut *self.image.lock(), update.image.clone());
         self.host.apply(update);
+        let held = held_retention(&self.replicas);
+        let was_held = std::mem::replace(&mut *self.held_retention.lock(), held);
+        if held != was_held {
+            for shard in self.host.shards() {
+                self.host.with(&shard, |machine, _, _| (machine.hold_expiry(held), Vec::new()));
+            }
+        }
         if concerns_groups(&before, update) {
             let changes = topic_changes(&before, &update.image, &update.delta);
             for shard in self.host.shards() {
@@ -240,6 +263,10 @@ fn note_initialized(
     now: Now,
 ) -> Responses<StateMachine> {
     machine.partitions_initialized(log, &initialization.group_id, &initialization.by_topic(), is_done, now)
+}
+
+fn held_retention(replicas: &Replicas) -> Option<Duration> {
+    replicas.held_expiry(OFFSETS_RETENTION).map(|minutes| Duration::from_secs(minutes.saturating_mul(60)))
 }
 
 /// Whether a metadata update can affect group assignments or group configs. Leader and ISR changes cannot.

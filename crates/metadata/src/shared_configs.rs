@@ -25,6 +25,11 @@ const LISTENERS: &str = "listener.security.protocol.map";
 /// The topic configs whose defaults decide what is deleted.
 const DELETING: [&str; 5] =
     ["cleanup.policy", "delete.retention.ms", "min.compaction.lag.ms", "retention.bytes", "retention.ms"];
+/// The broker configs that decide when offsets, producers and transactional ids expire.
+pub const EXPIRING: [&str; 3] = [OFFSETS_RETENTION, PRODUCER_ID_EXPIRATION, TRANSACTIONAL_ID_EXPIRATION];
+pub const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
+const PRODUCER_ID_EXPIRATION: &str = "producer.id.expiration.ms";
+pub const TRANSACTIONAL_ID_EXPIRATION: &str = "transactional.id.expiration.ms";
 /// The other topic configs whose defaults all brokers should share.
 const OTHERS: [&str; 9] = [
     "compression.type",
@@ -50,7 +55,7 @@ pub struct ConfigMismatch {
     pub peer_value: String,
     /// Whether the other value is more common, and not merely as common.
     pub is_outvoted: bool,
-    /// The value that the broker's logs follow instead, if its static one would delete more.
+    /// The value that the broker follows instead, if its static one would delete more.
     pub held_at: Option<String>,
     /// Whether the value is a dynamic config of this one broker.
     is_override: bool,
@@ -64,6 +69,13 @@ pub fn feature_names(fixed: &BrokerConfigs, further: impl IntoIterator<Item = (S
     defaults.chain(further).map(|(key, value)| format!("{FEATURE_PREFIX}{key}={value}")).collect()
 }
 
+impl Broker {
+    /// The value of a broker config in this broker's file, if the broker states it.
+    pub fn stated_config(&self, key: &str) -> Option<&str> {
+        stated(self, &format!("{FEATURE_PREFIX}{key}=")).next()
+    }
+}
+
 impl Image {
     /// All configs in which brokers differ, ordered by key.
     pub fn config_mismatches(&self) -> Vec<ConfigMismatch> {
@@ -74,8 +86,7 @@ impl Image {
 
     /// The static defaults of a broker that would delete more than those of its peers.
     pub fn held_deletions(&self, broker: BrokerId) -> Vec<ConfigMismatch> {
-        let keys = topic_defaults().take(DELETING.len());
-        let mismatches = keys.flat_map(|key| self.mismatches_in(key.synonyms[0]));
+        let mismatches = deleting_keys().flat_map(|(name, _)| self.mismatches_in(name));
         mismatches.filter(|it| it.broker == broker && it.held_at.is_some()).collect()
     }
 
@@ -94,10 +105,11 @@ impl Image {
         }
         let most = votes.values().map(|(count, _)| *count).max();
         votes.retain(|_, (count, _)| Some(*count) == most);
-        let deleting = topic_defaults().take(DELETING.len()).find(|default| default.synonyms[0] == key);
+        let deleting = deleting_keys().find(|(name, _)| *name == key).map(|(_, key)| key);
         let mismatch = |(broker, value): &(BrokerId, Cow<str>)| {
             let (peer_value, (_, peer)) = votes.iter().find(|(common, _)| **common != *value)?;
-            let held_at = deleting.filter(|_| self.configs.dynamic_broker_value(*broker, key).is_none()).map(|key| {
+            let is_dynamic = dynamic_key(key).and(self.configs.dynamic_broker_value(*broker, key)).is_some();
+            let held_at = deleting.filter(|_| !is_dynamic).map(|key| {
                 votes.keys().fold(value.to_string(), |kept, common| deleting_less(key, &kept, common).unwrap_or(kept))
             });
             Some(ConfigMismatch {
@@ -114,12 +126,12 @@ impl Image {
         values.iter().filter_map(mismatch).collect()
     }
 
-    /// The value of a config on each broker that states one. A dynamic topic default overrides the stated one.
+    /// The value of a config on each broker that states one. A dynamic value overrides the stated one.
     fn effective_values(&self, key: &str) -> Vec<(BrokerId, Cow<'_, str>)> {
         if key == LISTENERS {
             return self.brokers.iter().map(|broker| (broker.id, listeners(broker).into())).collect();
         }
-        let (prefix, default) = (format!("{FEATURE_PREFIX}{key}="), topic_defaults().find(|it| it.synonyms[0] == key));
+        let (prefix, default) = (format!("{FEATURE_PREFIX}{key}="), dynamic_key(key));
         let values = self.brokers.iter().filter_map(|broker| {
             let fixed = stated(broker, &prefix).next()?;
             let dynamic = default.and_then(|it| it.parse_stored(self.configs.dynamic_broker_value(broker.id, key)?));
@@ -145,7 +157,9 @@ impl fmt::Display for ConfigMismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { broker, key, value, peer, peer_value, .. } = self;
         write!(f, "Broker {broker} has {key}={value}, but broker {peer} has {key}={peer_value}. ")?;
-        if self.held_at.is_some() {
+        if let Some(held_at) = self.held_at.as_ref().filter(|_| EXPIRING.contains(&&**key)) {
+            write!(f, "So broker {broker} uses {held_at}, and keeps what only its own value would expire. ")?;
+        } else if self.held_at.is_some() {
             write!(
                 f,
                 "So broker {broker} keeps the records that only its own value would delete, and needs more disk. "
@@ -156,7 +170,7 @@ impl fmt::Display for ConfigMismatch {
         }
         write!(f, "Correct the configuration that is wrong, and restart its broker")?;
         if broker_key(key).is_some_and(|key| key.update_mode == UpdateMode::ClusterWide && !key.at_start)
-            && topic_defaults().any(|default| default.synonyms[0] == key)
+            && dynamic_key(key).is_some()
         {
             write!(f, ", or choose one value for all with `ottla config set broker default {key}=VALUE`")?;
         }
@@ -168,6 +182,18 @@ impl fmt::Display for ConfigMismatch {
 /// has the same unit, and the only one that can be dynamic.
 fn topic_defaults() -> impl Iterator<Item = &'static ConfigKey> {
     DELETING.into_iter().chain(OTHERS).map(|name| topic_key(name).expect("the name is in the table"))
+}
+
+/// The broker configs that are held back, each with the key that parses its values.
+fn deleting_keys() -> impl Iterator<Item = (&'static str, &'static ConfigKey)> {
+    let of_topics = topic_defaults().take(DELETING.len()).map(|key| (key.synonyms[0], key));
+    of_topics.chain(EXPIRING.map(|name| (name, broker_key(name).expect("the name is in the table"))))
+}
+
+/// The key that parses a compared broker config, if brokers follow its dynamic values.
+fn dynamic_key(name: &str) -> Option<&'static ConfigKey> {
+    let of_topics = topic_defaults().find(|key| key.synonyms[0] == name);
+    of_topics.or_else(|| broker_key(name).filter(|_| name == PRODUCER_ID_EXPIRATION))
 }
 
 /// The rest of each of a broker's feature names that begins with `prefix`.
@@ -191,7 +217,7 @@ fn canonical(value: Value) -> String {
     }
 }
 
-/// The value of a config of [`DELETING`] that deletes only what both of these values delete.
+/// The value of a config of [`DELETING`] or [`EXPIRING`] that deletes only what both of these values delete.
 fn deleting_less(key: &ConfigKey, one: &str, other: &str) -> Option<String> {
     Some(canonical(match (key.parse_stored(one)?, key.parse_stored(other)?) {
         (Value::List(one), Value::List(other)) => {

@@ -20,7 +20,10 @@ fn cluster(files: &[&str]) -> Image {
     let mut image = Image::default();
     for (broker_id, file) in (1..).zip(files) {
         let fixed: BrokerConfigs = file.split(' ').filter_map(|line| line.split_once('=')).collect();
-        let names = shared_configs::feature_names(&fixed, []).into_iter().filter(|_| *file != OLDER);
+        let expiring = shared_configs::EXPIRING.map(|key| Some((key.to_owned(), fixed.value(key)?.to_owned())));
+        let names = shared_configs::feature_names(&fixed, expiring.into_iter().flatten())
+            .into_iter()
+            .filter(|_| *file != OLDER);
         let features = names.map(|name| BrokerFeature { name, ..Default::default() }).collect();
         let security_protocol = i16::from(fixed.value("ssl").is_some());
         let end_points = vec![BrokerEndpoint { name: "CLIENTS".into(), security_protocol, ..Default::default() }];
@@ -86,4 +89,17 @@ fn the_held_values_delete_only_what_both_files_delete() {
     assert!(!config.cleanup.delete && !config.cleanup.compact);
     assert_eq!((config.retention_bytes, config.min_compaction_lag_ms), (Some(900), 60));
     assert_eq!(fixed.value("log.cleaner.delete.retention.ms"), Some("86400000"));
+}
+
+#[test]
+fn a_shorter_expiry_is_held_back_unless_a_dynamic_value_that_brokers_follow_replaces_it() {
+    for key in shared_configs::EXPIRING {
+        let (long, short) = (format!("{key}=900"), format!("{key}=5"));
+        assert_eq!(holding(&cluster(&[&short, &short, &long])), [] as [i32; 0]);
+        let mut image = cluster(&[&long, &long, &short]);
+        let message = image.held_deletions(BrokerId(3))[0].to_string();
+        assert!(message.contains("So broker 3 uses 900,"), "{message}");
+        apply(&mut image, config_record(&Resource::BrokerDefault, None, key, Some("7")));
+        assert_eq!(holding(&image).is_empty(), key == "producer.id.expiration.ms");
+    }
 }

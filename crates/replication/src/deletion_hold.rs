@@ -32,6 +32,11 @@ impl DeletionHold {
         self.state.lock().configs.clone()
     }
 
+    /// The number that this broker follows in place of its own value of a static config, if that is held back.
+    pub fn held_number(&self, key: &str) -> Option<u64> {
+        self.state.lock().held.iter().find(|it| it.key == key)?.held_at.as_ref()?.parse().ok()
+    }
+
     pub fn update(&self, before: &Image, update: &Update) {
         // A broker that was unregistered states nothing until it has registered again, and keeps its hold meanwhile.
         if !may_change_hold(before, update) || update.image.brokers.find(self.node).is_none() {
@@ -43,7 +48,7 @@ impl DeletionHold {
         }
         held.iter().filter(|it| !state.held.contains(it)).for_each(|mismatch| tracing::warn!("{mismatch}"));
         if held.is_empty() {
-            tracing::info!("this broker no longer holds back the deletion of records");
+            tracing::info!("this broker no longer holds back any deletion or expiry");
         }
         let values = held.iter().filter_map(|it| Some((it.key.as_str(), it.held_at.as_deref()?)));
         let configs = Arc::new(self.fixed.iter().chain(values).collect());

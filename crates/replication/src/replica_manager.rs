@@ -283,6 +283,11 @@ impl Replicas {
         self.deletion_hold.notices()
     }
 
+    /// The peers' value of a static config of expiry, if this broker's own is shorter and is held back.
+    pub fn held_expiry(&self, key: &str) -> Option<u64> {
+        self.deletion_hold.held_number(key)
+    }
+
     /// The health notice about followers that have met the message format v0 or v1.
     pub fn old_format_notice(&self) -> Option<String> {
         self.fetchers.old_format_notice()

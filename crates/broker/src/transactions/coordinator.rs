@@ -8,9 +8,11 @@ use coordinator::transaction::{
     TransactionShard,
 };
 use coordinator_runtime::Now;
+use metadata::shared_configs::TRANSACTIONAL_ID_EXPIRATION;
 use metadata::{TRANSACTION_STATE_TOPIC, Update};
 use protocol::ErrorCode;
 use record::{BatchBuilder, BatchView, Compression, Offset, Record, Timestamp};
+use replication::Replicas;
 use storage::batch_validation::Origin;
 
 use super::coordinator_context::{PartitionErrors, StateMachine, TransactionContext, each, same_for_all};
@@ -40,7 +42,12 @@ impl TransactionCoordinators {
         let (env, around, of_shards) = (context.env.clone(), context.clone(), writer.clone());
         let (controller, of_machines) = (context.controller.clone(), config.clone());
         let version = move || controller.image().features.level(TRANSACTION_VERSION).unwrap_or(0);
-        let make = Box::new(move || TransactionShard::new(of_machines.clone(), version()));
+        let replicas = context.replicas.clone();
+        let make = Box::new(move || {
+            let mut machine = TransactionShard::new(of_machines.clone(), version());
+            machine.hold_expiry(held_expiration(&replicas));
+            machine
+        });
         let after_use = Box::new(move |shard: &Arc<Shard<StateMachine>>| {
             let found = shard.with(&*around.env.clock, |machine, _, _| {
                 ((machine.take_markers(), machine.take_lacks_producer_id()), Vec::new())
@@ -63,11 +70,16 @@ impl TransactionCoordinators {
         }
     }
 
-    /// Applies a metadata update: the level of `transaction.version`, and leadership of `__transaction_state`.
+    /// Applies a metadata update: the level of `transaction.version`, the hold on expiry, and leadership of
+    /// `__transaction_state`.
     pub fn apply(&self, update: &Update) {
         let version = update.image.features.level(TRANSACTION_VERSION).unwrap_or(0);
+        let held = held_expiration(&self.context.replicas);
         for shard in self.host.shards() {
-            self.host.with(&shard, |machine, _, _| (machine.set_version(version), Vec::new()));
+            self.host.with(&shard, |machine, _, _| {
+                machine.hold_expiry(held);
+                (machine.set_version(version), Vec::new())
+            });
         }
         self.host.apply(update);
     }
@@ -222,6 +234,10 @@ impl TransactionCoordinators {
     pub fn close(&self) {
         self.host.close();
     }
+}
+
+fn held_expiration(replicas: &Replicas) -> Option<Duration> {
+    replicas.held_expiry(TRANSACTIONAL_ID_EXPIRATION).map(Duration::from_millis)
 }
 
 /// Supplies a new producer id, which the coordinator needs to abort a transaction on its own initiative.

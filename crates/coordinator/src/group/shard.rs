@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use coordinator_runtime::{
     CoordinatorRuntime, Now, PartitionWriter, RuntimeLimits, StateMachine, Step, TooManyRequests,
@@ -175,6 +176,15 @@ impl<T> GroupShard<T> {
             ShardState::Unloaded => return,
         };
         groups.cluster_changed(image.clone());
+    }
+
+    /// Keeps offsets for this time instead of `offsets.retention.minutes`. `None` ends that.
+    pub fn hold_expiry(&mut self, retention: Option<Duration>) {
+        match &mut self.state {
+            ShardState::Loading(loading) => loading.groups.held_retention = retention,
+            ShardState::Active(runtime) => runtime.machine_mut().held_retention = retention,
+            ShardState::Unloaded => {}
+        }
     }
 
     /// Takes the changes of [`super::topic_changes`], by which the next rebalances are explained.

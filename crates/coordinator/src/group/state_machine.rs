@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use coordinator_runtime::{Now, StateMachine, Step, Timers, WriteFailure};
 use env::{Instant, Rng};
@@ -57,6 +58,8 @@ pub(crate) struct Groups<T> {
     pub(super) timers: Timers<Timer>,
     /// The group id after which an interrupted scan for expired offsets continues.
     pub(super) expired_up_to: Option<Arc<str>>,
+    /// The longer retention of offsets that applies in place of the configured one.
+    pub(super) held_retention: Option<Duration>,
     /// Groups that exist without any record. As in Kafka, they are not listed or described until the next write.
     pub(super) unrecorded: BTreeSet<Arc<str>>,
     // Whether the partition is still loading. During the load, a classic group's record replaces the group; afterwards
@@ -200,6 +203,7 @@ impl<T> Groups<T> {
             offsets: Offsets::default(),
             timers: Timers::default(),
             expired_up_to: None,
+            held_retention: None,
             unrecorded: BTreeSet::new(),
             loading: true,
         }

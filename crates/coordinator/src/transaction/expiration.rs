@@ -64,7 +64,8 @@ impl<T> Transactions<T> {
 
     fn expire_transactional_ids(&mut self, now: Now, step: &mut Step<Self>) {
         let from = self.expired_up_to.take().map_or(Bound::Unbounded, Bound::Excluded);
-        let unused_since_ms = now.expiry_ms.saturating_sub(self.config.expiration.as_millis() as i64);
+        let expiration = self.held_expiration.unwrap_or(self.config.expiration);
+        let unused_since_ms = now.expiry_ms.saturating_sub(expiration.as_millis() as i64);
         for (transactional_id, transaction) in self.entries.range::<Arc<str>, _>((from, Bound::Unbounded)) {
             let is_idle = transaction.state != TransactionState::Ongoing && !transaction.state.is_prepared();
             if is_idle && transaction.updated_ms <= unused_since_ms {

@@ -2,6 +2,7 @@
 //! It is the server's only entry point.
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use coordinator_runtime::{CoordinatorRuntime, Now, PartitionWriter, RuntimeLimits, StateMachine, TooManyRequests};
 use env::Instant;
@@ -76,6 +77,15 @@ impl<T> TransactionShard<T> {
             ShardState::Unloaded => return,
         };
         transactions.version = version;
+    }
+
+    /// Keeps transactional ids for this time instead of `transactional.id.expiration.ms`. `None` ends that.
+    pub fn hold_expiry(&mut self, expiration: Option<Duration>) {
+        match &mut self.state {
+            ShardState::Loading(transactions) => transactions.held_expiration = expiration,
+            ShardState::Active(runtime) => runtime.machine_mut().held_expiration = expiration,
+            ShardState::Unloaded => {}
+        }
     }
 
     pub fn request(

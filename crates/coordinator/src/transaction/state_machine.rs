@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::time::Duration;
 
 use coordinator_runtime::{Now, StateMachine, Step, Timers, WriteFailure};
 use env::Instant;
@@ -19,6 +20,8 @@ pub(crate) struct Transactions<T> {
     pub(super) timers: Timers<Timer>,
     /// The transactional id after which an interrupted expiration scan continues.
     pub(super) expired_up_to: Option<Arc<str>>,
+    /// The longer expiration time of transactional ids that applies in place of the configured one.
+    pub(super) held_expiration: Option<Duration>,
     /// The monotonic time at which a scan first saw each ongoing transaction, keyed by id and start time. With it, a
     /// transaction also times out while the nodes' wall clocks disagree, or if its start time is in the future.
     pub(super) first_seen: BTreeMap<(Arc<str>, i64), Instant>,
@@ -74,6 +77,7 @@ impl<T> Transactions<T> {
             entries: BTreeMap::new(),
             timers: Timers::default(),
             expired_up_to: None,
+            held_expiration: None,
             first_seen: BTreeMap::new(),
             prepared: Vec::new(),
             spare_producer_ids: Vec::new(),

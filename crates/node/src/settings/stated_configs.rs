@@ -6,12 +6,10 @@ use node_config::Config;
 
 use crate::settings::component_settings;
 
-/// The configs of the coordinators that decide which offsets and transactions survive a change of the leader.
-const OF_COORDINATORS: [&str; 3] =
-    ["offsets.retention.minutes", "transaction.max.timeout.ms", "transactional.id.expiration.ms"];
-
 pub(crate) fn feature_names(config: &Config) -> Vec<String> {
-    let mut stated = Vec::from(OF_COORDINATORS.map(|key| (key.to_owned(), config.settings.number(key).to_string())));
+    // These decide which offsets, producers and transactions survive a change of the leader.
+    let numbers = shared_configs::EXPIRING.into_iter().chain(["transaction.max.timeout.ms"]);
+    let mut stated: Vec<_> = numbers.map(|key| (key.to_owned(), config.settings.number(key).to_string())).collect();
     let mut state = |key: &str, value: &str| stated.push((key.to_owned(), value.to_owned()));
     state("authorizer.class.name", if config.access.is_some() { "StandardAuthorizer" } else { "(none)" });
     if let Some(access) = &config.access {

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use cluster::{Cluster, NODES, with_cluster};
 use env::ClusterTime;
 use expiring_data::Kind;
+use protocol::elect_leaders_request::ElectLeadersRequest;
 use record::Offset;
 
 const MONTH_MS: i64 = 30 * 86_400_000;
@@ -171,6 +172,33 @@ fn producers_expire_at_their_own_interval_and_not_at_that_of_retention() {
         cluster.begin().await;
         cluster.write(1).await;
         assert_eq!(cluster.lost(&[1]).await, [Kind::Producers].into());
+    });
+}
+
+#[test]
+fn a_shorter_expiry_is_held_back_until_most_files_have_it() {
+    with_cluster(|mut cluster| async move {
+        cluster.begin().await;
+        cluster.write(1).await;
+        cluster.world.sleep(std::time::Duration::from_secs(60)).await;
+        cluster.keys = vec![
+            "offsets.retention.minutes=1",
+            "producer.id.expiration.ms=3000",
+            "transactional.id.expiration.ms=3000",
+        ];
+        let expired = [Kind::Offsets, Kind::Producers, Kind::TransactionalIds];
+        // Node 1 comes first, since it describes the producers of all partitions.
+        for (restarted, lost, notices) in [(1, NOTHING, 3), (2, expired.into(), 0)] {
+            cluster.kill(&[restarted]).await;
+            cluster.start(&[restarted]).await;
+            // A broker that differs gets its leaderships back only on request.
+            cluster.let_expire().await;
+            let election = ElectLeadersRequest { topic_partitions: None, timeout_ms: 10_000, ..Default::default() };
+            cluster.ask_until(&election, 2, |_| true).await;
+            cluster.until_all_lead().await;
+            assert_eq!(cluster.lost(&[1]).await, lost);
+            assert_eq!(cluster.running[&1].broker().replicas.deletion_hold_notices().len(), notices);
+        }
     });
 }
 

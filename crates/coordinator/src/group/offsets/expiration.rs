@@ -61,7 +61,7 @@ impl<T> Groups<T> {
         let mut all_expired = true;
         if let Some(topics) = self.offsets.of_group(group_id) {
             let Some(since) = since else { return };
-            let retention_ms = self.config.retention.as_millis() as i64;
+            let retention_ms = self.held_retention.unwrap_or(self.config.retention).as_millis() as i64;
             for (topic, partitions) in topics {
                 let subscribed = self.is_subscribed_to(group_id, topic);
                 for (&index, found) in partitions {
