@@ -25,7 +25,7 @@ use crate::metadata_log_interface::{MetadataLog, ProposeError};
 use crate::pending_request::QueuedRequest;
 use crate::periodic_tasks::{PeriodicTask, PeriodicTasks, RETRY_BACKOFF, TaskOutcome};
 use crate::startup_config::ControllerOptions;
-use crate::{brokers, delegation_tokens, maintenance, partitions, planner_thread};
+use crate::{brokers, delegation_tokens, durability_changes, maintenance, partitions, planner_thread};
 
 /// The maximum number of uncommitted proposals. At this limit, no new request is handled.
 const PROPOSALS_MAX: usize = 128;
@@ -229,7 +229,7 @@ impl ActiveController {
             self.state.balancing.note_records(&records[..written], &self.state.image, self.state.now);
             self.state.leaderless.get_mut().note_records(&records[..written], &self.state.image);
             self.periodic.proposed(self.state.now);
-            self.periodic.schedule_maintenance(&self.state);
+            self.periodic.schedule_for_new_records(&self.state);
             let (end, proposed_at) = (self.state.next_offset, self.state.now);
             self.deferred.push_back(DeferredResponses { end, proposed_at, requests: Vec::new() });
         }
@@ -283,6 +283,7 @@ impl ActiveController {
             PeriodicTask::ElectUncleanly => partitions::elect_uncleanly,
             PeriodicTask::FenceStaleBrokers => brokers::sweep,
             PeriodicTask::ExpireTokens => delegation_tokens::sweep,
+            PeriodicTask::ExpireDurabilityChanges => durability_changes::sweep,
             PeriodicTask::ElectPreferred => partitions::elect_preferred,
             PeriodicTask::NoOp => no_op,
         });

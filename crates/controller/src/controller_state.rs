@@ -63,8 +63,6 @@ pub struct TopicRules {
     pub min_isr: usize,
     /// `unclean.leader.election.enable`
     pub is_unclean_allowed: bool,
-    /// Whether the topic has `durability=relaxed`, so that a crash can lose acknowledged records on a replica.
-    pub is_relaxed: bool,
 }
 
 pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
@@ -138,7 +136,6 @@ impl ControllerState {
         Some(TopicRules {
             min_isr: usize::try_from(layers.number("min.insync.replicas")).unwrap_or(0),
             is_unclean_allowed: layers.boolean("unclean.leader.election.enable"),
-            is_relaxed: layers.value("durability").text() == "relaxed",
         })
     }
 

@@ -21,6 +21,7 @@ mod controller_state;
 mod controllers;
 mod delegation_tokens;
 mod disk_health;
+mod durability_changes;
 mod event_loop;
 mod features;
 mod kafka_compatibility;

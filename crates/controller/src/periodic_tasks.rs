@@ -6,7 +6,7 @@ use env::Instant;
 
 use crate::broker_sessions::BrokerSessions;
 use crate::controller_state::ControllerState;
-use crate::maintenance;
+use crate::{durability_changes, maintenance};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum PeriodicTask {
@@ -15,6 +15,7 @@ pub enum PeriodicTask {
     ElectUncleanly,
     FenceStaleBrokers,
     ExpireTokens,
+    ExpireDurabilityChanges,
     ElectPreferred,
     NoOp,
 }
@@ -29,6 +30,7 @@ pub struct PeriodicTasks {
     elect_uncleanly_at: Instant,
     fence_stale_at: Instant,
     expire_tokens_at: Instant,
+    expire_durability_at: Instant,
     elect_preferred_at: Instant,
     proposed_at: Instant,
 }
@@ -41,6 +43,7 @@ impl PeriodicTasks {
             elect_uncleanly_at: state.now + times.unclean_election_interval,
             fence_stale_at: state.now + times.session_max,
             expire_tokens_at: state.now + times.token_check_interval,
+            expire_durability_at: next_durability_sweep(state),
             elect_preferred_at: times.rebalance_interval.map_or(Instant::NEVER, |interval| state.now + interval),
             proposed_at: state.now,
         }
@@ -50,8 +53,9 @@ impl PeriodicTasks {
         self.proposed_at = now;
     }
 
-    /// Schedules the supervision of maintenance if new records need it.
-    pub fn schedule_maintenance(&mut self, state: &ControllerState) {
+    /// Schedules the tasks that run only while the metadata has work for them.
+    pub fn schedule_for_new_records(&mut self, state: &ControllerState) {
+        self.expire_durability_at = self.expire_durability_at.min(next_durability_sweep(state));
         self.supervise_maintenance_at = self.supervise_maintenance_at.min(next_supervision(state));
     }
 
@@ -61,6 +65,7 @@ impl PeriodicTasks {
             (PeriodicTask::FenceStaleBrokers, self.fence_stale_at),
             (PeriodicTask::SuperviseMaintenance, self.supervise_maintenance_at),
             (PeriodicTask::ExpireTokens, self.expire_tokens_at),
+            (PeriodicTask::ExpireDurabilityChanges, self.expire_durability_at),
             (PeriodicTask::NoOp, idle_max.map_or(Instant::NEVER, |idle| self.proposed_at + idle)),
             (PeriodicTask::ElectPreferred, self.elect_preferred_at),
             (PeriodicTask::ElectUncleanly, self.elect_uncleanly_at),
@@ -84,6 +89,7 @@ impl PeriodicTasks {
             PeriodicTask::ElectUncleanly => self.elect_uncleanly_at = next(times.unclean_election_interval),
             PeriodicTask::FenceStaleBrokers => self.fence_stale_at = next(times.session_max),
             PeriodicTask::ExpireTokens => self.expire_tokens_at = next(times.token_check_interval),
+            PeriodicTask::ExpireDurabilityChanges => self.expire_durability_at = next_durability_sweep(state),
             PeriodicTask::ElectPreferred => {
                 self.elect_preferred_at = next(times.rebalance_interval.unwrap_or(Duration::MAX));
             }
@@ -112,6 +118,14 @@ pub enum TaskOutcome {
 fn next_supervision(state: &ControllerState) -> Instant {
     if maintenance::needs_supervision(&state.image) {
         state.now + maintenance::SUPERVISE_INTERVAL
+    } else {
+        Instant::NEVER
+    }
+}
+
+fn next_durability_sweep(state: &ControllerState) -> Instant {
+    if durability_changes::has_entries(&state.image) {
+        state.now + durability_changes::SWEEP_INTERVAL
     } else {
         Instant::NEVER
     }

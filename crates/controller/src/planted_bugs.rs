@@ -11,6 +11,8 @@ planted_bugs::declare! {
     KeepLeaseInMemory,
     /// A move of the controller completes although the ISR then falls below min ISR.
     CompleteBelowMinIsr,
+    /// Elections go by the present `durability`, although the records were acknowledged with another one.
+    ForgetEarlierDurability,
     /// The wait before healing is measured by the wall clock.
     HealByWallClock,
     /// Healing goes on although a rack, or over a quarter of the brokers, is away.

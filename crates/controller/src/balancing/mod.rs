@@ -35,7 +35,7 @@ pub use self::scheduler::{Balancing, conclude_round, prepare_round};
 pub use self::settings::{CLUSTER_WIDE_KEYS, Settings};
 pub use self::status::{needs_plan, status};
 pub use self::stored_state::{
-    OwnedMove, forget_broker, note_first_registration, records_after_recovery, yield_to_operator,
+    OwnedMove, forget_broker, key_of, note_first_registration, parse_id, records_after_recovery, yield_to_operator,
 };
 pub use self::throttles::Throttle;
 use crate::controller_state::ControllerState;

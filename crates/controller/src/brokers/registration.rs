@@ -10,11 +10,11 @@ use protocol::broker_registration_response::BrokerRegistrationResponse;
 use record::BrokerId;
 
 use crate::api_error::ApiError;
-use crate::balancing;
 use crate::controller_result::{Decision, ImageDraft, SoftStateUpdate};
 use crate::controller_state::ControllerState;
 use crate::partitions::{ShutdownKind, leave};
 use crate::planted_bugs::{Mutant, has};
+use crate::{balancing, durability_changes};
 
 /// What is known about the previous process with the same broker id.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -88,6 +88,7 @@ pub fn register(
     }
     // Write the registration last: if only some batches of partition changes are written, the broker retries.
     draft.push(broker.to_record(state.image.metadata_version()));
+    durability_changes::note_registration(state, &mut draft, id);
     let response = BrokerRegistrationResponse { broker_epoch: broker.epoch, ..Default::default() };
     let note = same.is_none().then_some(SoftStateUpdate::SessionEnded { broker: id });
     Decision { draft, response, note }

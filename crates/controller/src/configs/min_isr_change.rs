@@ -24,13 +24,8 @@ pub fn with_elr_changes(state: &ControllerState, configs: ImageDraft, changed: &
         return configs;
     }
     let mut draft = ImageDraft::of(&state.image);
-    let is_for_all = changed.iter().any(|resource| !matches!(resource, Resource::Topic(_)));
-    let topics: Vec<_> = match is_for_all {
-        true => state.image.topics.iter().collect(),
-        false => changed.iter().filter_map(|topic| state.image.topics.by_name(&topic.name())).collect(),
-    };
     let may_return_to_kafka = state.image.is_takeover_open();
-    for topic in topics {
+    for topic in super::topics_affected_by(&state.image, changed) {
         if has(Mutant::ClearElrInOutage) {
             draft.push(ClearElrRecord { topic_name: topic.name.to_string(), ..Default::default() });
             continue;

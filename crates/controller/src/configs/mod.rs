@@ -7,10 +7,11 @@ pub mod broker_validation;
 mod min_isr_change;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use metadata::configs::{check_client_metrics, check_group, check_topic};
 use metadata::ottla_configs::config_record;
-use metadata::{Overrides, Resource, operation_state};
+use metadata::{Image, Overrides, Resource, Topic, operation_state};
 use protocol::alter_configs_request::AlterConfigsRequest;
 use protocol::alter_configs_response::{AlterConfigsResourceResponse as Altered, AlterConfigsResponse};
 use protocol::incremental_alter_configs_request::{AlterConfigsResource, IncrementalAlterConfigsRequest};
@@ -27,7 +28,7 @@ use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::ControllerState;
 use crate::features::MIN_ISR;
 use crate::topics::check_topic_name;
-use crate::{kafka_compatibility, scram_decoy_secret};
+use crate::{durability_changes, kafka_compatibility, scram_decoy_secret};
 
 /// The maximum length of a config value: Java's `Short.MAX_VALUE`, counted in UTF-16 code units.
 const VALUE_LENGTH_MAX: usize = 32_767;
@@ -214,21 +215,33 @@ fn is_left_by_kafka(resource: &Resource, name: &str, value: &str) -> bool {
     key.is_none_or(|key| key.parse(value).is_err())
 }
 
+/// The topics that may inherit a config of these resources.
+pub fn topics_affected_by<'a>(image: &'a Image, resources: &BTreeSet<Resource>) -> Vec<&'a Arc<Topic>> {
+    match resources.iter().any(|resource| !matches!(resource, Resource::Topic(_))) {
+        true => image.topics.iter().collect(),
+        false => resources.iter().filter_map(|topic| image.topics.by_name(&topic.name())).collect(),
+    }
+}
+
 struct ConfigUpdater<'m> {
     state: &'m ControllerState,
     draft: ImageDraft,
     sender: RequestOrigin,
     /// The resources whose `min.insync.replicas` is set or deleted.
     min_isr_changed: BTreeSet<Resource>,
+    /// The resources whose `durability` or `log.durability` is set or deleted.
+    durability_changed: BTreeSet<Resource>,
 }
 
 impl<'m> ConfigUpdater<'m> {
     fn new(state: &'m ControllerState, sender: RequestOrigin) -> Self {
-        Self { state, draft: ImageDraft::of(&state.image), sender, min_isr_changed: BTreeSet::new() }
+        let (min_isr_changed, durability_changed) = Default::default();
+        Self { state, draft: ImageDraft::of(&state.image), sender, min_isr_changed, durability_changed }
     }
 
     fn finish(self) -> ImageDraft {
-        min_isr_change::with_elr_changes(self.state, self.draft, &self.min_isr_changed)
+        let draft = min_isr_change::with_elr_changes(self.state, self.draft, &self.min_isr_changed);
+        durability_changes::with_entries(self.state, draft, &self.durability_changed)
     }
 
     fn alter(&mut self, resource: &Resource, changes: Changes, dropped: &[String]) -> Result<(), ApiError> {
@@ -259,6 +272,9 @@ impl<'m> ConfigUpdater<'m> {
         }
         if all().any(|(name, _)| name == MIN_ISR) {
             self.min_isr_changed.insert(resource.clone());
+        }
+        if all().any(|(name, _)| [durability_changes::TOPIC_KEY, durability_changes::BROKER_KEY].contains(&name)) {
+            self.durability_changed.insert(resource.clone());
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use record::BrokerId;
 use super::PartitionUpdater;
 use crate::controller_result::ImageDraft;
 use crate::controller_state::ControllerState;
+use crate::durability_changes;
 
 /// How a broker went away, which determines whether it stays in the ELR.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -38,9 +39,10 @@ pub fn leave(
         .collect();
     let mut updater = PartitionUpdater::new(state, Some(broker));
     for id in held {
+        let is_lossy = shutdown == ShutdownKind::Unclean
+            || shutdown == ShutdownKind::Crashed && durability_changes::is_relaxed(state, &state.image, id);
         updater.change(draft, id, |change, rules| {
             change.isr.retain(|member| *member != broker);
-            let is_lossy = shutdown == ShutdownKind::Unclean || shutdown == ShutdownKind::Crashed && rules.is_relaxed;
             change.lost = is_lossy.then_some(broker);
             change.election = rules.election();
         });

@@ -14,6 +14,7 @@ use super::log_based_election::{Candidate, LogComparison, ReportState};
 use super::{PartitionUpdater, can_lead};
 use crate::controller_result::ImageDraft;
 use crate::controller_state::ControllerState;
+use crate::durability_changes;
 use crate::planted_bugs::{Mutant, has};
 
 /// The replica log reports of all partitions that have no leader. An entry is removed with the record that ends its
@@ -86,7 +87,7 @@ impl LeaderlessPartitions {
             reports,
             last_leader,
             lossy_epoch: partition.lossy_epoch,
-            is_relaxed: state.topic_rules(id.0).is_some_and(|rules| rules.is_relaxed),
+            is_relaxed: durability_changes::is_relaxed(state, image, id),
         })
     }
 

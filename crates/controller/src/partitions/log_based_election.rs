@@ -28,7 +28,7 @@ pub struct LogComparison<'a> {
     pub last_leader: Option<BrokerId>,
     /// The latest leader epoch whose election may have discarded committed records.
     pub lossy_epoch: LeaderEpoch,
-    /// Whether the topic has `durability=relaxed`, so that a mere crash makes a replica ineligible.
+    /// Whether records were acknowledged with `durability=relaxed`, so that a mere crash makes a replica ineligible.
     pub is_relaxed: bool,
 }
 

@@ -1,6 +1,7 @@
 //! Tests of leader elections after an outage, with one partition on three brokers and `min.insync.replicas=2`.
 
 mod changes_in_outage;
+mod durability_in_outage;
 
 use std::time::Duration;
 
@@ -34,6 +35,8 @@ struct Cluster {
     starts: u64,
     /// The log that each running broker reports in its heartbeats.
     logs: BTreeMap<i32, Option<ReplicaLog>>,
+    /// The `log.durability` that a starting broker states.
+    file: Option<&'static str>,
 }
 
 /// The state of a broker's disk when the broker starts.
@@ -70,7 +73,7 @@ fn positions(broker: i32, position: i64) -> JournalPositions {
 
 impl Cluster {
     fn new(configs: &[(&str, &str)]) -> Cluster {
-        let mut cluster = Cluster { world: TestController::new(), starts: 0, logs: BTreeMap::new() };
+        let mut cluster = Cluster { world: TestController::new(), starts: 0, logs: BTreeMap::new(), file: None };
         (1..=3).for_each(|broker| cluster.start(broker, Disk::Unknown, up_to(0)));
         let config = |(name, value): &(&str, &str)| CreatableTopicConfig {
             name: (*name).into(),
@@ -140,6 +143,8 @@ impl Cluster {
         }
         if disk != Disk::Kafka {
             request.features.push(Feature { name: FEATURE.into(), max_supported_version: 1, ..Default::default() });
+            let stated = self.file.map(|value| format!("ottla.config.log.durability={value}"));
+            request.features.extend(stated.map(|name| Feature { name, ..Default::default() }));
             let positions = positions(broker, if disk == Disk::OlderCopy { 99 } else { 100 });
             LastRun { broker_epoch: epoch, has_crashed: disk != Disk::Stopped, positions }.add_to(&mut request);
         }

@@ -16,16 +16,20 @@ use crate::configs::{RequestOrigin, alter_incrementally, alter_legacy};
 use crate::partitions::reassign;
 
 impl Cluster {
-    fn write(&mut self, record: impl Into<MetadataRecord>) {
+    pub(super) fn write(&mut self, record: impl Into<MetadataRecord>) {
         let mut draft = ImageDraft::of(&self.world.state.image);
         draft.push(record);
         self.world.execute(Decision { draft, response: (), note: None });
     }
 
-    /// Sets or deletes the min ISR of a resource.
     fn set_min_isr(&mut self, resource: &Resource, value: Option<&str>) {
+        self.set_config(resource, "min.insync.replicas", value);
+    }
+
+    /// Sets or deletes a config of a resource.
+    pub(super) fn set_config(&mut self, resource: &Resource, name: &str, value: Option<&str>) {
         let config = AlterableConfig {
-            name: "min.insync.replicas".into(),
+            name: name.into(),
             config_operation: i8::from(value.is_none()),
             value: value.map(Into::into),
             ..Default::default()
@@ -38,7 +42,7 @@ impl Cluster {
         assert_eq!(response.responses[0].error_code, 0, "{response:?}");
     }
 
-    fn drop_topic_configs(&mut self) {
+    pub(super) fn drop_topic_configs(&mut self) {
         let resource = LegacyResource { resource_type: 2, resource_name: "letters".into(), ..Default::default() };
         let request = AlterConfigsRequest { resources: vec![resource], ..Default::default() };
         let response = self.world.execute(alter_legacy(&self.world.state, &request, RequestOrigin::Broker));
