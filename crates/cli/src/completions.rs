@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 use clap_complete::env::{CompleteEnv, Shells};
-use client::admin::{brokers, groups, topics, transactions, users};
+use client::admin::{brokers, groups, topic_status, transactions, users};
 use client::{Address, ConnectionOptions, Error, Session};
 use env::{BoxFuture, Env};
 
@@ -127,7 +127,12 @@ pub async fn live(env: Env, bootstrap: &str, names: NameKind) -> Vec<String> {
         Ok(match names {
             NameKind::Brokers => brokers::ids(&session).await?.iter().map(i32::to_string).collect(),
             NameKind::Groups => groups::names(&session).await?,
-            NameKind::Topics => topics::list(&session, false).await?.into_iter().map(|listing| listing.topic).collect(),
+            NameKind::Topics => {
+                let topics = topic_status::all(&session).await?.into_iter().filter(|topic| !topic.is_internal);
+                let mut names: Vec<String> = topics.map(|topic| topic.name).collect();
+                names.sort_unstable();
+                names
+            }
             NameKind::TransactionalIds => transactions::ids(&session).await?,
             NameKind::Users => {
                 let mut names: Vec<String> = users::list(&session).await?.into_iter().map(|it| it.user).collect();

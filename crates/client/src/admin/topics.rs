@@ -9,6 +9,7 @@ use record::TopicPartition;
 use serde::Serialize;
 
 use super::configs::{self, Resource, ResourceKind};
+use super::topic_layouts::Moves;
 use super::{PartialResult, log_end_offsets};
 use crate::{Cluster, Error, Partition, Session, Topic, Topics};
 
@@ -152,11 +153,12 @@ pub async fn delete_by_id(session: &Session, topics: &[(&String, Uuid)]) -> Resu
     Ok(results.collect())
 }
 
-/// Lists the topics, sorted by name.
+/// Lists the topics, sorted by name. A moving partition counts with the replicas that it will have.
 pub async fn list(session: &Session, include_internal: bool) -> Result<Vec<TopicListing>, Error> {
     let cluster = session.client.metadata(Topics::All).await?;
+    let moves = Moves::of(session, &cluster.topics).await;
     let listing = |topic: &Topic| {
-        let replicas = topic.partitions.iter().map(|partition| partition.replicas.len()).max().unwrap_or(0);
+        let replicas = moves.replica_counts(topic).max().unwrap_or(0);
         TopicListing { topic: topic.name.clone(), partitions: topic.partitions.len(), replicas }
     };
     let mut topics: Vec<_> =

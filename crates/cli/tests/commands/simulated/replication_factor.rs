@@ -67,6 +67,7 @@ fn a_move_under_way_is_not_taken_for_a_higher_factor() {
         cluster.throttle("orders").await;
         cluster.expect("partition move orders --to 2 --force --no-wait", 0, "").await;
         cluster.sleep(1).await;
+        assert_eq!(cluster.json("topic list").await, json!([{"topic": "orders", "partitions": 1, "replicas": 1}]));
         assert_eq!(cluster.json("topic replicate orders -r 1").await, json!([]));
         cluster.expect("topic replicate orders -r 2", 1, "is being reassigned").await;
     });

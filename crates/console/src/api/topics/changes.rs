@@ -4,6 +4,7 @@ use std::slice;
 
 use client::Topic;
 use client::admin::configs::{self, ChangePreview, Resource, ResourceKind};
+use client::admin::topic_layouts::Moves;
 use client::admin::topic_status;
 use client::admin::topics::{self, PartitionIncrease, TopicResults, TopicSettings};
 use serde::Deserialize;
@@ -88,7 +89,8 @@ pub async fn alter(
         return Err(ApiError::invalid("the request changes nothing").remedy("name a config in `set` or in `delete`"));
     }
     let resource = Resource { kind: ResourceKind::Topic, name: topic.clone() };
-    let replicas = replicas_min(&topic_status::one(&caller.session, &topic).await?);
+    let found = topic_status::one(&caller.session, &topic).await?;
+    let replicas = Moves::of(&caller.session, slice::from_ref(&found)).await.replica_counts(&found).min().unwrap_or(0);
     let previews = configs::preview(&caller.session, &resource, &changes).await?;
     configs::alter(&caller.session, &resource, &changes, caller.is_dry_run).await?;
 
@@ -102,10 +104,6 @@ pub async fn alter(
     let changes = previews.into_iter().map(|it| Change { subject: it.key, before: it.old, after: after(it.new) });
     let outcome = Outcome::new(&caller, format!("Change the configuration of {topic}."), command.arguments([&topic]));
     Ok(outcome.changes(changes).warnings(warnings))
-}
-
-fn replicas_min(topic: &Topic) -> usize {
-    topic.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(0)
 }
 
 /// Says what a valid change may cost: records or availability.

@@ -3,6 +3,7 @@ use std::cmp::Ordering;
 
 use client::admin::configs::{self, Resource, ResourceKind};
 use client::admin::group_lag::{self, GroupLags};
+use client::admin::topic_layouts::Moves;
 use client::admin::{topic_status, traffic};
 use client::{Error, Partition, Session, Topic};
 use inspection::groups::ListGroupLag;
@@ -31,7 +32,7 @@ pub struct TopicSummary {
     partitions: usize,
     partitions_leaderless: usize,
     partitions_under_replicated: usize,
-    /// The most replicas that one of its partitions has.
+    /// The most replicas that one of its partitions has, once the moves under way have ended.
     replication_factor: usize,
     /// The offsets from log start to high watermark. Compaction and transaction markers make that more than the records.
     records: Option<Int64>,
@@ -95,7 +96,8 @@ pub async fn topics(caller: Caller, filter: TopicFilter, paging: Paging) -> Resu
     let session = &caller.session;
     let all = topic_status::all(session).await?;
     let wanted = all.iter().filter(|topic| (filter.internal || !topic.is_internal) && paging.matches(&topic.name));
-    let mut rows: Vec<TopicSummary> = wanted.map(TopicSummary::of).collect();
+    let moves = Moves::of(session, &all).await;
+    let mut rows: Vec<TopicSummary> = wanted.map(|topic| TopicSummary::of(topic, &moves)).collect();
     let mut problems = add_traffic_and_lag(session, &mut rows, Topics::RatesAndSizes, None).await;
     let mut page = paging.page(rows, ORDERS)?;
     problems.extend(add_policies(session, &mut page.items).await.err());
@@ -105,7 +107,9 @@ pub async fn topics(caller: Caller, filter: TopicFilter, paging: Paging) -> Resu
 pub async fn topic(caller: Caller, TopicName { topic: name }: TopicName) -> Result<TopicDetails, ApiError> {
     let session = &caller.session;
     let topic = topic_status::one(session, &name).await?;
-    let (mut rows, partitions) = ([TopicSummary::of(&topic)], topic.partitions.iter().collect::<Vec<&Partition>>());
+    let moves = Moves::of(session, std::slice::from_ref(&topic)).await;
+    let (mut rows, partitions) =
+        ([TopicSummary::of(&topic, &moves)], topic.partitions.iter().collect::<Vec<&Partition>>());
     let (mut problems, logs) = tokio::join!(
         add_traffic_and_lag(session, &mut rows, Topics::Rates, Some(name.clone())),
         topic_status::replica_logs(session, &name, &partitions)
@@ -138,7 +142,7 @@ pub async fn configs(caller: Caller, TopicName { topic }: TopicName) -> Result<T
 }
 
 impl TopicSummary {
-    fn of(topic: &Topic) -> TopicSummary {
+    fn of(topic: &Topic, moves: &Moves) -> TopicSummary {
         let partitions = || topic.partitions.iter();
         TopicSummary {
             topic: topic.name.clone(),
@@ -147,7 +151,7 @@ impl TopicSummary {
             partitions: topic.partitions.len(),
             partitions_leaderless: partitions().filter(|it| it.leader < 0).count(),
             partitions_under_replicated: partitions().filter(|it| it.isr.len() < it.replicas.len()).count(),
-            replication_factor: partitions().map(|it| it.replicas.len()).max().unwrap_or(0),
+            replication_factor: moves.replica_counts(topic).max().unwrap_or(0),
             ..TopicSummary::default()
         }
     }
