@@ -200,6 +200,12 @@ const LONG: &[Step] = &[
     Step("clusters/large", "the same with 100 brokers", &[Simulate("clusters --from {from} --count 6 --brokers 100 --strikes 16")]),
     Step("operators/incidents", "new seeds of clusters with an operator", &[Simulate("operators --from {from} --count {seeds}")]),
     Step("operators/moves", "the same while replicas move", &[Simulate("operators --from {from} --count {clusters} --moves")]),
+    Step("operator-bugs", "scripted incidents find the planted bugs of elections and the cluster time that need a rare sequence", &[
+        FindBug("operators --count 4 --incident crowded-machine --shape plain --bug ClockVotePerNode"),
+        FindBug("operators --count 4 --incident durability-switch --shape plain --bug ForgetEarlierDurability"),
+        FindBug("operators --count 4 --incident clocks-in-turn --shape plain --bug JumpOnStaleClocks"),
+        FindBug("operators --count 4 --incident old-copy --shape plain --bug OldCopyBeatsUncleanElection"),
+    ]),
     Step("balancing", "new seeds of clusters that grow, shrink and heal", &[Simulate("balancing --from {from} --count 40")]),
     Step("balancing-bugs", "these scenarios find every planted bug of healing, balancing and catch-up", &[
         FindBug("balancing --count 20 --scenario steady-producers --shape plain --bug BaselineDuringCatchUp"),

@@ -15,6 +15,7 @@ mod event_log;
 mod hosts;
 mod incident_fault_selection;
 mod move_monitor;
+mod scripted_incidents;
 mod service_manager;
 mod shape_faults;
 mod workload;
@@ -28,6 +29,7 @@ use self::client::Client;
 pub use self::event_log::{EventLog, Failure};
 use self::hosts::{Hosts, Layout};
 use self::incident_fault_selection::{Backup, DiskFault, Incident, NodeOutage, Outage, ReturnDisk, StopMethod};
+pub use self::scripted_incidents::ScriptedIncident;
 use self::shape_faults::DirectoryMove;
 use self::write_history::{ExpectedData, PartitionName, Verdict, WriteHistory};
 use crate::invariant_checks::replica_comparison::{self, ReplicaRecords};
@@ -74,9 +76,24 @@ struct Operator {
     directory_moves: Vec<DirectoryMove>,
 }
 
-/// Runs one seed, and writes what happens into `event_log`. `with_moves` adds a fourth broker, and lets replicas move
-/// during each incident.
-pub async fn run(world: World, seed: u64, shape: Shape, with_moves: bool, event_log: EventLog) -> Result<(), Failure> {
+/// The incidents of one seed.
+#[derive(Clone, Copy)]
+pub enum Incidents {
+    Random,
+    /// The cluster has a fourth broker, and replicas move during each incident.
+    RandomWithMoves,
+    /// One incident, which also decides where the controllers run.
+    Scripted(ScriptedIncident),
+}
+
+/// Runs one seed, and writes what happens into `event_log`.
+pub async fn run(
+    world: World,
+    seed: u64,
+    shape: Shape,
+    incidents: Incidents,
+    event_log: EventLog,
+) -> Result<(), Failure> {
     let mut chance = SeededRng::new(seed ^ 0x5eed_0005);
     let layout = *chance.pick(&[Layout::Combined, Layout::Combined, Layout::Grown, Layout::Separate]);
     let layout = match (shape.controllers, layout) {
@@ -85,12 +102,14 @@ pub async fn run(world: World, seed: u64, shape: Shape, with_moves: bool, event_
         (Some(Controllers::Combined), Layout::Separate) => Layout::Combined,
         (Some(Controllers::Combined) | None, layout) => layout,
     };
+    let layout = if let Incidents::Scripted(incident) = incidents { incident.layout() } else { layout };
     shape.words().into_iter().for_each(|word| event_log.note(&world, format!("shape: {word}"), ""));
     let mut operator = Operator::new(world, layout, shape, chance, event_log);
     let monitor = operator.hosts.monitor.clone();
-    let result = match with_moves {
-        true => monitor.guard(Box::pin(operator.run_with_moves(seed))).await,
-        false => monitor.guard(Box::pin(operator.run(seed))).await,
+    let result = match incidents {
+        Incidents::Random => monitor.guard(Box::pin(operator.run(seed))).await,
+        Incidents::RandomWithMoves => monitor.guard(Box::pin(operator.run_with_moves(seed))).await,
+        Incidents::Scripted(incident) => monitor.guard(Box::pin(operator.run_scripted(seed, incident))).await,
     };
     // Nodes with different cluster ids would explain any other failure, so that check is reported first.
     operator.hosts.check_cluster_ids().and(result)
@@ -105,16 +124,28 @@ impl Operator {
         Self { world, chance, hosts, client, history, event_log, in_time_at_rollback: None, directory_moves }
     }
 
-    async fn start_workload(&mut self) -> Result<(), Failure> {
+    async fn create_topics(&mut self) -> Result<(), Failure> {
         within!(self, HEALTHY_MAX, self.client.create_topics().await).map_err(|why| self.failure("no start", &why))?;
-        self.until_healthy().await?;
-        workload::start(&self.world, &self.hosts, &self.history, &mut self.chance);
+        self.until_healthy().await
+    }
+
+    async fn start_workload(&mut self) -> Result<(), Failure> {
+        self.create_topics().await?;
+        self.start_writers();
         Ok(())
     }
 
-    async fn run(&mut self, seed: u64) -> Result<(), Failure> {
+    fn start_writers(&mut self) {
+        workload::start(&self.world, &self.hosts, &self.history, &mut self.chance);
+    }
+
+    fn start_all(&mut self, seed: u64) {
         self.mix_configs(seed, true);
         self.hosts.all().into_iter().for_each(|node| self.hosts.start(node));
+    }
+
+    async fn run(&mut self, seed: u64) -> Result<(), Failure> {
+        self.start_all(seed);
         self.start_workload().await?;
         for _ in 0..INCIDENTS {
             self.pause(500..3_000).await;

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use coordinator::Mutant;
 use sim::cluster_maintenance::balancing::Scenario;
+use sim::cluster_maintenance::{Incidents, ScriptedIncident};
 use sim::planted_bugs::{self, Bug, ClusterBug};
 use sim::shape::Shape;
 use sim::single_broker::Plan;
@@ -83,9 +84,8 @@ enum Command {
         from: u64,
         #[arg(long, value_parser = parse_cluster_bug)]
         bug: Option<ClusterBug>,
-        /// Adds a fourth broker, and lets replicas move and heal during the faults.
-        #[arg(long)]
-        moves: bool,
+        #[command(flatten)]
+        incidents: IncidentOptions,
         #[command(flatten)]
         shape: ShapeOption,
     },
@@ -100,9 +100,8 @@ enum Command {
         log: bool,
         #[arg(long, value_parser = parse_cluster_bug)]
         bug: Option<ClusterBug>,
-        /// Adds a fourth broker, and lets replicas move and heal during the faults.
-        #[arg(long)]
-        moves: bool,
+        #[command(flatten)]
+        incidents: IncidentOptions,
         #[command(flatten)]
         shape: ShapeOption,
     },
@@ -143,6 +142,23 @@ enum Command {
         #[arg(long, default_value_t = 1)]
         from: u64,
     },
+}
+
+#[derive(Args, Clone, Copy)]
+struct IncidentOptions {
+    /// Adds a fourth broker, and lets replicas move and heal during the faults.
+    #[arg(long)]
+    moves: bool,
+    /// Runs this incident instead of random ones. It decides where the controllers run, whatever the shape says.
+    #[arg(long, conflicts_with = "moves")]
+    incident: Option<ScriptedIncident>,
+}
+
+impl IncidentOptions {
+    fn incidents(self) -> Incidents {
+        let random = if self.moves { Incidents::RandomWithMoves } else { Incidents::Random };
+        self.incident.map_or(random, Incidents::Scripted)
+    }
 }
 
 #[derive(Args, Clone, Copy)]
@@ -189,11 +205,13 @@ fn main() {
         }
         Command::Clusters { count, from, options } => cluster_seeds::many(from..from + count, &options),
         Command::Cluster { seed, trace, log, options } => cluster_seeds::one(seed, &options, trace, log),
-        Command::Operators { count, from, bug, moves, shape } => {
-            maintenance_seeds::many(from..from + count, &[Mode::Incidents { with_moves: moves, shape }], bug)
-        }
-        Command::Operator { seed, trace, log, bug, moves, shape } => {
-            let mode = Mode::Incidents { with_moves: moves, shape };
+        Command::Operators { count, from, bug, incidents, shape } => maintenance_seeds::many(
+            from..from + count,
+            &[Mode::Incidents { incidents: incidents.incidents(), shape }],
+            bug,
+        ),
+        Command::Operator { seed, trace, log, bug, incidents, shape } => {
+            let mode = Mode::Incidents { incidents: incidents.incidents(), shape };
             maintenance_seeds::one(maintenance_seeds::Plan { mode, seed, bug }, trace, log)
         }
         Command::Balancing { count, from, scenario, bug, shape } => {

@@ -35,11 +35,13 @@ pub enum Layout {
     Separate,
     /// Three machines, each with a broker and a controller in processes of their own.
     Colocated,
+    /// Three brokers and three controllers, of which the first two of each share one machine.
+    Crowded,
 }
 
 impl Layout {
     fn has_separate_controllers(self) -> bool {
-        matches!(self, Self::Separate | Self::Colocated)
+        matches!(self, Self::Separate | Self::Colocated | Self::Crowded)
     }
 }
 
@@ -89,6 +91,10 @@ impl NodeHost {
         Self::on(world.host(&format!("node-{node}")))
     }
 
+    fn beside(world: &World, node: i32, other: &Self) -> Self {
+        Self::on(world.host_beside(&format!("node-{node}"), &other.machine))
+    }
+
     fn on(machine: Host) -> Self {
         machine.disk().watch_marks(MARK_PREFIX);
         let (hardware, service, own_keys) = Default::default();
@@ -98,12 +104,21 @@ impl NodeHost {
 
 impl Hosts {
     pub fn new(world: &World, layout: Layout, shape: Shape, event_log: &EventLog, chance: &mut SeededRng) -> Self {
-        let mut hosts: BTreeMap<_, _> = BROKERS.into_iter().map(|node| (node, NodeHost::new(world, node))).collect();
+        let mut hosts: BTreeMap<i32, NodeHost> = BTreeMap::new();
+        for node in BROKERS {
+            let host = match layout {
+                Layout::Crowded if node == 2 => NodeHost::beside(world, node, &hosts[&1]),
+                _ => NodeHost::new(world, node),
+            };
+            hosts.insert(node, host);
+        }
         for (node, broker) in SEPARATE_CONTROLLERS.into_iter().zip(BROKERS) {
             let host = match layout {
                 Layout::Combined | Layout::Grown => continue,
                 Layout::Separate => NodeHost::new(world, node),
-                Layout::Colocated => NodeHost::on(world.host_beside(&format!("node-{node}"), &hosts[&broker].machine)),
+                Layout::Crowded if node == 103 => NodeHost::new(world, node),
+                Layout::Crowded => NodeHost::beside(world, node, &hosts[&1]),
+                Layout::Colocated => NodeHost::beside(world, node, &hosts[&broker]),
             };
             hosts.insert(node, host);
         }
@@ -229,7 +244,13 @@ impl Hosts {
     }
 
     pub fn address(&self, broker: i32) -> SocketAddr {
-        SocketAddr::new(self.machine(broker).ip(), PORT)
+        self.listener(broker, PORT)
+    }
+
+    /// The address of a node's listener. Nodes of one role that may share a machine have different ports.
+    fn listener(&self, node: i32, usual_port: u16) -> SocketAddr {
+        let shift = if self.layout == Layout::Crowded { 10 * node as u16 } else { 0 };
+        SocketAddr::new(self.machine(node).ip(), usual_port + shift)
     }
 
     pub fn disk(&self, node: i32) -> Disk {

@@ -81,7 +81,7 @@ pub enum Backup {
 const VOTERS_START_WITHIN_MS: u64 = 8_000;
 const BROKERS_START_WITHIN_MS: u64 = 13_000;
 const STOP_METHODS: [StopMethod; 3] = [StopMethod::Kill, StopMethod::PowerLoss, StopMethod::Sigterm];
-const DAY_MS: i64 = 86_400_000;
+pub const DAY_MS: i64 = 86_400_000;
 const CLOCK_ERRORS_MS: [i64; 7] = [5_000, -5_000, 40_000, 2 * DAY_MS, 30 * DAY_MS, 30 * DAY_MS, -30 * DAY_MS];
 
 impl Incident {
@@ -135,7 +135,7 @@ impl Incident {
 
 impl NodeOutage {
     /// A stop after which the node returns at once, with its own disk.
-    fn restart(node: i32, stop: StopMethod) -> Self {
+    pub fn restart(node: i32, stop: StopMethod) -> Self {
         let (pause_after_stop, starts_after) = (Duration::ZERO, Duration::ZERO);
         Self { node, stop, pause_after_stop, disk: ReturnDisk::Own, is_late: false, starts_after }
     }

@@ -7,7 +7,7 @@ use env::BoxFuture;
 use env::sim::{Report, Settings, simulate};
 use sim::cluster::scenario::world_settings;
 use sim::cluster_maintenance::balancing::{self, Scenario};
-use sim::cluster_maintenance::{self, EventLog, Failure};
+use sim::cluster_maintenance::{self, EventLog, Failure, Incidents};
 use sim::planted_bugs::ClusterBug;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::prelude::*;
@@ -27,7 +27,7 @@ pub struct Plan {
 
 #[derive(Clone, Copy)]
 pub enum Mode {
-    Incidents { with_moves: bool, shape: ShapeOption },
+    Incidents { incidents: Incidents, shape: ShapeOption },
     Balancing(Scenario, ShapeOption),
 }
 
@@ -49,8 +49,13 @@ impl Plan {
     fn command(self) -> String {
         let Plan { mode, seed, bug } = self;
         let arguments = match mode {
-            Mode::Incidents { with_moves, shape } => {
-                format!("operator {seed}{} --shape {}", if with_moves { " --moves" } else { "" }, shape.of_seed(seed))
+            Mode::Incidents { incidents, shape } => {
+                let option = match incidents {
+                    Incidents::Random => String::new(),
+                    Incidents::RandomWithMoves => " --moves".to_owned(),
+                    Incidents::Scripted(incident) => format!(" --incident {incident}"),
+                };
+                format!("operator {seed}{option} --shape {}", shape.of_seed(seed))
             }
             Mode::Balancing(scenario, shape) => {
                 format!("balancing-seed {seed} --scenario {scenario} --shape {}", shape.of_seed(seed))
@@ -67,8 +72,8 @@ fn outcome(Plan { mode, seed, bug }: Plan, settings: Settings, log: bool) -> (Ev
     let errors = event_log.clone().with_filter(LevelFilter::ERROR);
     let _log = tracing_subscriber::registry().with(log.then(log_layer)).with(errors).set_default();
     let run = |world| match mode {
-        Mode::Incidents { with_moves, shape } => {
-            Box::pin(cluster_maintenance::run(world, seed, shape.of_seed(seed), with_moves, event_log.clone()))
+        Mode::Incidents { incidents, shape } => {
+            Box::pin(cluster_maintenance::run(world, seed, shape.of_seed(seed), incidents, event_log.clone()))
         }
         Mode::Balancing(scenario, shape) => {
             balancing::run(world, scenario, seed, shape.of_seed(seed), event_log.clone())

@@ -1,5 +1,4 @@
 //! The hardware and the configuration file of each simulated node.
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use env::sim::Host;
@@ -78,7 +77,7 @@ impl Hosts {
         if let Some(config) = self.with(node, |host| host.config.clone()) {
             return config;
         }
-        let at = |node: i32, port: u16| SocketAddr::new(self.machine(node).ip(), port);
+        let at = |node: i32, port: u16| self.listener(node, port);
         let broker = self.brokers().contains(&node).then(|| ("broker", format!("PLAINTEXT://{}", at(node, PORT))));
         let is_voter = self.voters().contains(&node);
         let controller = is_voter.then(|| ("controller", format!("CONTROLLER://{}", at(node, CONTROLLER_PORT))));
