@@ -20,7 +20,7 @@ use record::{
 };
 use replication::delayed_produce::{Outcome, PendingAppend, acknowledged};
 use replication::fetch_watch::{Interest, NewsList, Watch};
-use replication::partition::{Acks, AppendError, Fetch, Fetched, ReadError, Visibility};
+use replication::partition::{Acks, AppendError, DeleteRecordsError, Fetch, Fetched, ReadError, Visibility};
 use replication::{Partition, Replicas, ReplicationSettings};
 use storage::batch_validation::Origin;
 use storage::{ConfiguredDir, Identity, LogDir, LogDirs};
@@ -138,6 +138,33 @@ fn nothing_is_acknowledged_or_read_before_the_disk_has_it() {
         let fetched = read(&partition, 0, Visibility::Committed).await.expect("no error");
         assert!(fetched.size_bytes > 0 && fetched.high_watermark == Offset(1), "{}", fetched.high_watermark);
     });
+}
+
+#[test]
+fn a_batch_of_a_new_producer_does_not_overtake_one_that_was_refused_for_the_isr_or_the_leadership() {
+    for (min_isr, leader) in [("2", NODE), ("1", OTHER)] {
+        simulate(|world| async move {
+            let mut replica = Replica::start(&world, &[("min.insync.replicas", min_isr)]);
+            replica.apply(vec![assigned(TOPIC, leader, 1)]);
+            let partition = replica.partition();
+            let produce = async |sequence| {
+                let (origin, mut decompressor) = (Origin::Client { produce_version: 9 }, Decompressor::default());
+                partition.append_when_open(&batch(sequence), origin, Acks::All, Timestamp(2), &mut decompressor).await
+            };
+            let refused = produce(0).await;
+            assert!(
+                matches!(refused, Err(AppendError::NotEnoughReplicas { .. } | AppendError::NotLeader)),
+                "{refused:?}"
+            );
+            let one = config_record(&Resource::topic("letters"), Some(TOPIC), "min.insync.replicas", Some("1"));
+            replica.apply(vec![one.into(), assigned(TOPIC, NODE, 2)]);
+            let early = produce(1).await;
+            assert!(matches!(early, Err(AppendError::Log(storage::AppendError::Producer(_)))), "{early:?}");
+            for sequence in 0..2 {
+                assert_eq!(produce(sequence).await.expect("it is in order").base_offset, Offset(sequence.into()));
+            }
+        });
+    }
 }
 
 #[test]
@@ -275,6 +302,19 @@ fn a_client_s_leader_epoch_and_the_bounds_of_the_log_are_checked() {
         // start offset.
         let end = partition.end_offset_for_epoch(None, LeaderEpoch(3)).expect("it leads");
         assert_eq!(end, Some((LeaderEpoch(3), Offset(0))));
+    });
+}
+
+#[test]
+fn a_new_leader_lets_delete_records_be_retried_until_its_high_watermark_is_current() {
+    simulate(|world| async move {
+        let mut replica = Replica::start(&world, &[("min.insync.replicas", "2")]);
+        let partition = replica.partition();
+        append(&partition, &batch(0), Acks::Leader).expect("it leads");
+        replica.apply(vec![assigned(TOPIC, OTHER, 1)]);
+        replica.apply(vec![assigned(TOPIC, NODE, 2)]);
+        assert!(matches!(partition.delete_records(Offset(1)).await, Err(DeleteRecordsError::NotLeader)));
+        assert!(matches!(partition.delete_records(Offset(2)).await, Err(DeleteRecordsError::OutOfRange { .. })));
     });
 }
 

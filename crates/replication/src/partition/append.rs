@@ -56,10 +56,7 @@ impl Partition {
             return Ok(());
         }
         let waited = Box::pin(self.wait_for_capacity(batch.len(), || self.is_offline() || self.is_leader())).await;
-        if let Err(AppendError::OutOfSpace) = waited {
-            self.note_refused(batch);
-        }
-        waited
+        waited.inspect_err(|error| self.note_refused(batch, error))
     }
 
     /// Whether the disk monitor has found the log directory stuck, so that producers should not wait for it.
@@ -67,9 +64,13 @@ impl Partition {
         self.location.load().directory.is_stuck()
     }
 
-    /// Keeps the later batches of this batch's producer from being appended before its retry.
-    fn note_refused(&self, batch: &[u8]) {
-        if let Some(producer) = BatchView::parse(batch).ok().and_then(|batch| ProducerBatch::of(&batch)) {
+    /// If the producer will retry after this error, keeps its later batches from being appended before that retry. A
+    /// follower notes that too, since it may be the leader when the next batch arrives.
+    #[cold]
+    fn note_refused(&self, batch: &[u8], error: &AppendError) {
+        if matches!(error, AppendError::NotEnoughReplicas { .. } | AppendError::NotLeader | AppendError::OutOfSpace)
+            && let Some(producer) = BatchView::parse(batch).ok().and_then(|batch| ProducerBatch::of(&batch))
+        {
             self.log().note_refused(&producer);
         }
     }
@@ -116,9 +117,12 @@ impl Partition {
         let appended = match self.begin_append(bytes, origin, acks, now, decompressor) {
             Ok(AppendProgress::Done(appended)) => return Ok(appended),
             Ok(AppendProgress::Pending(appended)) => appended,
-            Err(error) => return Err(error),
+            Err(error) => {
+                self.note_refused(bytes, &error);
+                return Err(error);
+            }
         };
-        appended.await
+        appended.await.inspect_err(|error| self.note_refused(bytes, error))
     }
 
     fn begin_append<'a>(
@@ -158,7 +162,6 @@ impl Partition {
             room.as_mut().enable();
             match self.append_validated(&batch, bytes, acks, None, now) {
                 Err(AppendError::Log(storage::AppendError::Paused)) if directory.is_stuck() => {
-                    self.note_refused(bytes);
                     return Err(AppendError::OutOfSpace);
                 }
                 Err(AppendError::Log(storage::AppendError::Paused)) => room.await,

@@ -42,6 +42,10 @@ impl Partition {
                 _ => DeleteRecordsError::NotLeader,
             })?;
             if offset > ends.high_watermark {
+                // A new leader's high watermark may still be below offsets that its predecessor has acknowledged.
+                if offset <= ends.epoch_start {
+                    return Err(DeleteRecordsError::NotLeader);
+                }
                 return Err(DeleteRecordsError::OutOfRange { high_watermark: ends.high_watermark });
             }
             let location = self.location();

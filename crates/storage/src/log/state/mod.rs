@@ -587,6 +587,7 @@ impl LogState {
         self.files.segments.push_back(segment);
         self.files.sealed_below = base;
         self.files.durable_segment = None;
+        self.verifications.clear();
         self.ends = LogEnds { log_start, ..LogEnds::at(base) };
         self.epochs = LeaderEpochs::default();
         self.producers = ProducerState::new(base);
