@@ -164,6 +164,9 @@ pub enum EpochError {
 /// A follower whose fetch offset stands still for this long no longer holds back the cleaner.
 const COPY_PAUSE_MAX: Duration = Duration::from_secs(600);
 
+/// The time that a follower has for a burst of records, before `replica.lag.max.messages` applies to it.
+const MESSAGE_LAG_GRACE: Duration = Duration::from_secs(2);
+
 impl Follower {
     /// Whether a Fetch at `from` shows that the follower lacks committed records which it had, because its disk was
     /// replaced or restored, or its log was emptied. Before its first Fetch it is taken to have all of them.
@@ -409,13 +412,7 @@ impl Leader {
         let joined = self.followers.iter().find(joins).map(|follower| follower.id);
         let isr: Replicas = match joined {
             Some(id) => self.isr.iter().copied().chain([id]).collect(),
-            None => {
-                let stays = |id: &BrokerId| {
-                    let follower = self.followers.iter().find(|follower| follower.id == *id);
-                    follower.is_none_or(|follower| self.is_caught_up(follower))
-                };
-                self.without_stalled(self.isr.iter().copied().filter(stays).collect())
-            }
+            None => self.without_stalled(self.without_lagging()),
         };
         if isr == self.isr {
             return None;
@@ -471,11 +468,30 @@ impl Leader {
 
     /// Whether the follower is at the log end offset, or was caught up recently enough to satisfy the lag limits.
     fn is_caught_up(&self, follower: &Follower) -> bool {
-        let is_near = || {
-            let missing = follower.safe_end.map_or(i64::MAX, |end| self.local_end - end);
-            self.lag_max.messages.is_none_or(|most| missing <= most)
-        };
-        self.has_all(follower) || self.was_caught_up_lately(follower) && is_near()
+        self.has_all(follower) || self.was_caught_up_lately(follower) && !self.lags_by_messages(follower)
+    }
+
+    /// Applies `replica.lag.max.messages`. Kafka ignores that key, so it has no effect during a takeover.
+    fn lags_by_messages(&self, follower: &Follower) -> bool {
+        let Some(most) = self.lag_max.messages.filter(|_| !self.brokers.is_takeover_open()) else { return false };
+        follower.safe_end.is_none_or(|end| self.local_end - end > most)
+            && follower.last_caught_up_at().is_none_or(|at| self.now.since(at) > MESSAGE_LAG_GRACE)
+    }
+
+    /// The ISR without the followers that lag. A lag in messages never takes it below `min.insync.replicas`.
+    fn without_lagging(&self) -> Replicas {
+        let mut isr = self.isr.clone();
+        for follower in self.followers.iter().filter(|it| !self.has_all(it) && !self.was_caught_up_lately(it)) {
+            isr.retain(|member| *member != follower.id);
+        }
+        let mut far_behind: Vec<_> = self.followers.iter().filter(|it| self.lags_by_messages(it)).collect();
+        far_behind.sort_by_key(|follower| follower.safe_end);
+        for follower in far_behind {
+            if isr.len() > self.in_sync_min() {
+                isr.retain(|member| *member != follower.id);
+            }
+        }
+        isr
     }
 
     fn was_caught_up_lately(&self, follower: &Follower) -> bool {

@@ -14,6 +14,7 @@ pub struct LiveBrokers {
     disks: Arc<FailingDisks>,
     /// The end offset of the metadata that these brokers are from.
     metadata_end: Offset,
+    is_takeover_open: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -35,6 +36,7 @@ impl LiveBrokers {
             by_id: image.brokers.iter().map(live).collect(),
             disks: Arc::default(),
             metadata_end: image.position.offset,
+            is_takeover_open: image.is_takeover_open(),
         }
     }
 
@@ -45,6 +47,11 @@ impl LiveBrokers {
 
     pub fn is_older_than(&self, other: &Self) -> bool {
         self.metadata_end < other.metadata_end
+    }
+
+    /// Whether the brokers are being taken over from Kafka.
+    pub fn is_takeover_open(&self) -> bool {
+        self.is_takeover_open
     }
 
     /// Whether both have the same brokers, with the same epochs, states and endpoints.

@@ -13,6 +13,10 @@ fn at(seconds: u64) -> Instant {
 
 /// Brokers 1 to 3, each with its id as its epoch. Those in `fenced` are fenced.
 fn brokers(fenced: &[BrokerId]) -> Arc<LiveBrokers> {
+    brokers_with(fenced, &[])
+}
+
+fn brokers_with(fenced: &[BrokerId], features: &[&str]) -> Arc<LiveBrokers> {
     let mut image = Image::default();
     for id in [LEADER, FIRST, SECOND] {
         let broker = Broker {
@@ -20,7 +24,7 @@ fn brokers(fenced: &[BrokerId]) -> Arc<LiveBrokers> {
             epoch: id.value().into(),
             incarnation: protocol::Uuid::ZERO,
             endpoints: Vec::new(),
-            features: Default::default(),
+            features: features.iter().map(|name| ((*name).into(), 0..=1)).collect(),
             rack: None,
             directories: Vec::new(),
             cordoned: None,
@@ -272,16 +276,31 @@ fn what_is_deleted_is_gone_once_no_living_replica_has_it() {
     assert_eq!(leader.low_watermark(Offset(5)), Offset(5), "one that is away deletes when it is back");
 }
 
-#[test]
-fn a_follower_may_be_so_many_records_behind_if_somebody_wants_that() {
-    let mut leader = leader(&[LEADER, FIRST]);
-    fetch(&mut leader, FIRST, 10, 10, 100);
-    leader.local_advanced(Offset(15));
-    assert_eq!(leader.next_isr_change(), None, "it has had everything a moment ago");
+/// Returns a leader with `replica.lag.max.messages=5`, whose followers were caught up at offset 10 in second 100.
+fn leader_with_message_limit(log_end: i64) -> Leader {
+    let mut leader = leader(&[LEADER, FIRST, SECOND]);
     leader.configure(2, LagMax { messages: Some(5), ..LagMax::default() });
+    fetch(&mut leader, FIRST, 10, 10, 100);
+    fetch(&mut leader, SECOND, 10, 10, 100);
+    leader.local_advanced(Offset(log_end));
+    fetch(&mut leader, FIRST, 11, log_end, 100);
+    leader
+}
+
+#[test]
+fn a_lag_in_messages_removes_followers_after_two_seconds_but_not_below_the_min_isr() {
+    for (log_end, second, isr) in [(15, 103, None), (5_000, 102, None), (17, 103, Some(vec![LEADER, FIRST]))] {
+        let mut leader = leader_with_message_limit(log_end);
+        leader.update(brokers(&[]), at(second));
+        assert_eq!(leader.next_isr_change().map(|change| members(&change)), isr, "{log_end} in second {second}");
+    }
+}
+
+#[test]
+fn a_lag_in_messages_does_nothing_during_a_takeover() {
+    let mut leader = leader_with_message_limit(5_000);
+    leader.update(brokers_with(&[], &[metadata::takeover::FEATURE]), at(110));
     assert_eq!(leader.next_isr_change(), None);
-    leader.local_advanced(Offset(16));
-    assert_eq!(leader.next_isr_change().map(|change| members(&change)), Some(vec![LEADER]));
 }
 
 /// Returns a leader that has 20 records, as has `FIRST`, while `SECOND` has stopped at 10. The stall timeout is 2 s.

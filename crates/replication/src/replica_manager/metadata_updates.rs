@@ -26,8 +26,9 @@ impl Replicas {
     pub fn apply(&self, update: &Update) {
         let Update { image, delta } = update;
         let before = self.image.swap(image.clone());
-        if !delta.brokers.is_empty() || delta.features {
-            self.brokers_changed(image, delta.features);
+        let have_features_changed = delta.features || image.is_takeover_open() != before.is_takeover_open();
+        if !delta.brokers.is_empty() || have_features_changed {
+            self.brokers_changed(image, have_features_changed);
         }
         if !delta.configs.is_empty() {
             self.limits.configure(image, self.node_id);
