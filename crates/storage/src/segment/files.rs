@@ -103,7 +103,14 @@ impl Segment {
     pub fn sync(&self) -> Result<(), SegmentError> {
         let file = self.file()?;
         let writes = self.state.lock().writes;
-        file.sync_data().map_err(|error| self.error(FileKind::Log, error))?;
+        let synced = {
+            let mut has_failed = self.has_sync_failed.lock();
+            let synced =
+                if *has_failed { Err(io::Error::other("an earlier sync has failed")) } else { file.sync_data() };
+            *has_failed = synced.as_ref().is_err_and(|error| !env::disk::is_exhausted(error));
+            synced
+        };
+        synced.map_err(|error| self.error(FileKind::Log, error))?;
         self.note_synced(writes);
         Ok(())
     }

@@ -46,7 +46,7 @@ pub use timestamp_search::TimestampOffset;
 
 use crate::segment_roll::RollState;
 
-/// A log segment, shared between threads. Its lock is held only briefly, and never during disk I/O.
+/// A log segment, shared between threads. The lock of its state is held only briefly, and never during disk I/O.
 pub struct Segment {
     me: Weak<Segment>,
     files: Arc<OpenFiles>,
@@ -55,6 +55,9 @@ pub struct Segment {
     verified: VerifiedRanges,
     generation: u32,
     state: Mutex<SegmentState>,
+    /// Held during a sync. Linux reports a writeback error to only one of several syncs, so they take turns, and all
+    /// after a failed one fail too.
+    has_sync_failed: Mutex<bool>,
 }
 
 struct SegmentState {
@@ -129,6 +132,7 @@ impl Segment {
             generation,
             verified,
             state: Mutex::new(state),
+            has_sync_failed: Mutex::new(false),
         })
     }
 
