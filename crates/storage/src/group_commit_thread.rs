@@ -11,6 +11,7 @@ use std::time::Duration;
 use env::{Instant, Next, Worker};
 use record::{LeaderEpoch, Offset};
 
+use crate::bypass_threshold::BypassThreshold;
 use crate::coverage_counters::RareState;
 use crate::flusher::{FULL_RETRY, FlusherJob};
 use crate::fsync_pool::SyncOwner;
@@ -31,6 +32,9 @@ pub(crate) struct Committer {
     pub(crate) backlog: Vec<Weak<Log>>,
     captured: Vec<CapturedLog>,
     pub(crate) direct: Vec<DirectWrite>,
+    /// Logs that may bypass the journal, but for which the current group commit has no room.
+    pub(crate) deferred: Vec<Weak<Log>>,
+    pub(crate) threshold: BypassThreshold,
     notifications: Vec<(Arc<dyn LogListener>, Offset)>,
     seal: Seal,
     /// When the current group commit began.
@@ -88,6 +92,8 @@ impl Committer {
             backlog: Vec::new(),
             captured: Vec::new(),
             direct: Vec::new(),
+            deferred: Vec::new(),
+            threshold: BypassThreshold::default(),
             notifications: Vec::new(),
             seal: Seal::Done,
             begun_at: Instant::default(),
@@ -108,7 +114,7 @@ impl Committer {
             std::mem::take(&mut queue.large)
         };
         self.begun_at = self.shared.env.clock.now();
-        self.plan_direct(&large);
+        self.plan_direct(large);
         if !self.direct.is_empty() {
             self.stage = CommitStage::WriteDirect { next: 0 };
             return self.write_direct();
@@ -120,6 +126,7 @@ impl Committer {
     pub(crate) fn build(&mut self) -> Next {
         self.stage = CommitStage::Gather;
         self.builder.clear();
+        let deferred = self.take_deferred_from_backlog();
         let mut taken = 0;
         for log in &self.backlog {
             if self.builder.size_bytes() >= self.shared.settings.commit_bytes_max {
@@ -137,6 +144,7 @@ impl Committer {
         }
         self.direct.retain(|write| write.is_recorded);
         self.backlog.drain(..taken);
+        self.backlog.extend(deferred);
         if !self.builder.is_empty() {
             self.stage = CommitStage::Place { kind: CommitBatchKind::Data };
             return self.place();
@@ -263,6 +271,7 @@ impl Committer {
         self.small_commit_time = is_small.then(|| now - self.begun_at);
         if !self.captured.is_empty() {
             self.record_times(now);
+            self.measure_commit(self.builder.size_bytes(), now - self.begun_at);
             let at = now + self.shared.settings.seal_after;
             self.seal = Seal::Needed { at };
             self.captured.clear();
@@ -319,7 +328,9 @@ impl Committer {
             let mut journal = self.shared.journal.lock();
             journal.published = self.journal.point();
             // Data written straight to segments also counts towards the next checkpoint, since recovery verifies it.
-            journal.written_bytes += self.direct.iter().map(|write| u64::from(write.size_bytes) / 4).sum::<u64>();
+            let counted_min = self.shared.settings.direct_bytes_min() as u64;
+            let counted = |write: &DirectWrite| counted_min.max(u64::from(write.size_bytes) / 4);
+            journal.written_bytes += self.direct.iter().map(counted).sum::<u64>();
             journal.written_bytes += (self.builder.size_bytes() as u64).next_multiple_of(BLOCK as u64);
             ready |= journal.written_bytes >= journal.checkpoint_at_bytes;
         }

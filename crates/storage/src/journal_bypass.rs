@@ -1,8 +1,10 @@
 //! Direct writes: a large append is written straight to its log's segment, and the journal (write-ahead log) records
 //! only its position and checksum. The data is written once instead of twice, but the group commit also waits for the
 //! segment's sync.
+use std::collections::BTreeSet;
 use std::io::IoSlice;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use env::Next;
@@ -21,6 +23,8 @@ use crate::settings::Mutant;
 
 /// The most segment files whose sync one group commit waits for. Further data goes through the journal.
 const DIRECT_WRITES_MAX: usize = 16;
+/// The same while bandwidth is scarce. Further data then waits for the next group commit.
+const SMALL_DIRECT_WRITES_MAX: usize = 256;
 /// The size limit of one write straight to a segment, which bounds the latency of its group commit.
 const WRITE_BYTES_MAX: usize = 16 << 20;
 
@@ -47,22 +51,63 @@ impl DirectWrite {
 
 impl Committer {
     /// Chooses which logs write their data straight to their segments in the next group commit.
-    pub(crate) fn plan_direct(&mut self, large: &[Weak<Log>]) {
-        let bytes_min = self.shared.settings.direct_bytes;
-        for log in large {
-            let Some(log) = log.upgrade() else { continue };
+    pub(crate) fn plan_direct(&mut self, large: Vec<Weak<Log>>) {
+        if large.is_empty() && self.deferred.is_empty() {
+            return;
+        }
+        let settings = &self.shared.settings;
+        let limits = self.threshold.limits(settings);
+        let bytes_min = limits.map_or(usize::MAX, |limits| limits.log_bytes);
+        let is_bandwidth_scarce = bytes_min < settings.direct_bytes / 2;
+        let (writes_max, batch_bytes_min) = if is_bandwidth_scarce {
+            // Each segment keeps its file descriptor until it is synced.
+            ((self.shared.files.dirty_segments_max() / 4).clamp(DIRECT_WRITES_MAX, SMALL_DIRECT_WRITES_MAX), 0)
+        } else {
+            (DIRECT_WRITES_MAX, settings.direct_batch_bytes)
+        };
+        let mut total_bytes = 0;
+        for weak in std::mem::take(&mut self.deferred).into_iter().chain(large) {
+            let is_full = total_bytes >= settings.commit_bytes_max || self.direct.len() >= writes_max;
+            if is_bandwidth_scarce && is_full {
+                self.deferred.push(weak);
+                continue;
+            }
+            let Some(log) = weak.upgrade() else { continue };
             let mut state = log.state();
             state.queues.leave_large();
             if state.queues.pending_bytes() < bytes_min
                 || state.gate() == AppendGate::Deleted
-                || self.direct.len() >= DIRECT_WRITES_MAX
+                || self.direct.len() >= writes_max
             {
                 continue;
             }
-            if let Some(write) = plan(&log, &mut state, bytes_min) {
+            if let Some(write) = plan(&log, &mut state, bytes_min, batch_bytes_min) {
+                total_bytes += write.size_bytes as usize;
                 self.direct.push(write);
             }
         }
+        if self.deferred.is_empty() && limits.is_some_and(|limits| total_bytes < limits.total_bytes) {
+            self.direct.clear();
+        }
+    }
+
+    /// Takes the deferred logs out of the backlog, so that this group commit does not journal their data.
+    pub(crate) fn take_deferred_from_backlog(&mut self) -> Vec<Weak<Log>> {
+        if self.deferred.is_empty() {
+            return Vec::new();
+        }
+        let deferred: BTreeSet<_> = self.deferred.iter().map(Weak::as_ptr).collect();
+        self.backlog.extract_if(.., |log| deferred.contains(&log.as_ptr())).collect()
+    }
+
+    /// Tells the threshold what a completed group commit has written, and how long its journal write and sync took.
+    pub(crate) fn measure_commit(&mut self, journal_bytes: usize, time: Duration) {
+        if self.direct.is_empty() {
+            return self.threshold.journaled(journal_bytes, time);
+        }
+        let sizes = self.direct.iter().map(|write| write.size_bytes as usize);
+        let small_bytes: usize = sizes.filter(|bytes| *bytes < self.shared.settings.direct_bytes).sum();
+        self.threshold.bypassed(journal_bytes + small_bytes);
     }
 
     pub(crate) fn write_direct(&mut self) -> Next {
@@ -105,11 +150,11 @@ impl Committer {
 
 /// Plans writing the log's next unjournaled batches straight to their segment, if they are large enough and the
 /// segment's file is ready.
-fn plan(log: &Arc<Log>, state: &mut LogState, bytes_min: usize) -> Option<DirectWrite> {
+fn plan(log: &Arc<Log>, state: &mut LogState, bytes_min: usize, batch_bytes_min: usize) -> Option<DirectWrite> {
     let from = state.ends().captured_end;
     let first = state.tail().from(from).next()?;
     let place = first.place;
-    if first.bytes.len() < log.shared.settings.direct_batch_bytes {
+    if first.bytes.len() < batch_bytes_min {
         return None;
     }
     let segment = state.files().segment(place.segment)?.clone();
@@ -129,7 +174,7 @@ fn plan(log: &Arc<Log>, state: &mut LogState, bytes_min: usize) -> Option<Direct
         to = batch.next;
         parts.push(batch.bytes.clone());
     }
-    let is_large = size_bytes >= bytes_min && size_bytes / parts.len() >= log.shared.settings.direct_batch_bytes;
+    let is_large = size_bytes >= bytes_min && size_bytes / parts.len() >= batch_bytes_min;
     is_large.then(|| DirectWrite {
         log: log.clone(),
         from,

@@ -29,6 +29,7 @@
 //! 13. A log's removal horizon is durable before the log lacks a tombstone or a transaction marker below it.
 pub mod batch_validation;
 mod broker_epoch;
+mod bypass_threshold;
 mod checkpoint;
 mod cleaner;
 mod compaction;

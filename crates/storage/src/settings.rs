@@ -27,11 +27,11 @@ pub struct Settings {
     pub snapshot_bytes: u64,
     /// After this much idle time, an empty commit is journaled, to show recovery that the previous one is durable.
     pub seal_after: Duration,
-    /// A log with this much pending data writes it straight to its segment, bypassing the journal. Syncing a growing
-    /// file waits for data, inode and extents in turn, and costs as much CPU as writing 100 KiB twice.
+    /// A log with this much pending data writes it straight to its segment, bypassing the journal. On a disk whose
+    /// bandwidth is scarce the threshold falls, as far as [`Settings::direct_bytes_min`].
     pub direct_bytes: usize,
-    /// The minimum average batch size for writing straight to a segment. Many small batches are faster through the
-    /// journal, whose files do not grow.
+    /// The minimum average batch size for writing straight to a segment, unless bandwidth is scarce. Many small batches
+    /// are faster through the journal, whose files do not grow.
     pub direct_batch_bytes: usize,
     /// How many file descriptors the segments and their indexes may hold, not counting those that a reader is using.
     pub segment_files_max: usize,
@@ -90,6 +90,11 @@ const BLOCK: u64 = env::buffer::BLOCK as u64;
 const VOLUME_BYTES: u64 = 4 << 30;
 
 impl Settings {
+    /// Less pending data never bypasses the journal. By default, one full batch of Kafka's Java producer is more.
+    pub(crate) fn direct_bytes_min(&self) -> usize {
+        self.direct_bytes / 20
+    }
+
     /// Scales the journal and the free space reserve down for a small volume, so that space remains for records.
     pub fn on_volume(self, bytes: u64) -> Self {
         if bytes == 0 || bytes >= VOLUME_BYTES {

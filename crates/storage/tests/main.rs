@@ -30,3 +30,4 @@ mod removal_horizons;
 mod symlinks;
 mod transactions;
 mod truncation;
+mod write_amplification;

@@ -315,7 +315,7 @@ impl Log {
     /// Queues the log for the next group commit to the journal. The caller holds the log's lock.
     pub(crate) fn enqueue(&self, state: &mut LogState) {
         let is_new = state.queues.join_committer();
-        let is_large = state.queues.join_large(self.shared.settings.direct_bytes);
+        let is_large = state.queues.join_large(self.shared.settings.direct_bytes_min());
         if is_new || is_large {
             let mut queue = self.shared.queue.lock();
             if is_new {

@@ -1,0 +1,45 @@
+//! Counts the bytes that the engine writes for each appended byte, on simulated disks of different bandwidths.
+use std::time::Duration;
+
+use env::sim::{World, simulate};
+use record::TopicPartition;
+use storage::{LogConfig, LogDir, Settings};
+
+use crate::harness::{ROOT, append, batch, identity, topic_id};
+
+/// Appends a batch to each log whenever all earlier ones are durable, until 48 MiB are written. Each byte is written to
+/// its segment once, so the result is 1 plus the journal's share.
+async fn bytes_for_each_byte(world: &World, mib_per_second: u64, logs: i32, batch_bytes: usize) -> f64 {
+    let host = world.host(&format!("disk-{mib_per_second}-{logs}-{batch_bytes}"));
+    let dir = LogDir::open(&host.env(), ROOT.as_ref(), &identity(), Settings::default()).unwrap();
+    host.limit_disk(mib_per_second << 20);
+    let create = |index| dir.create_log(TopicPartition::new("t", index), topic_id("t"), LogConfig::default(), None);
+    let logs: Vec<_> = (0..logs).map(|index| create(index).unwrap()).collect();
+    let bytes = batch(0, 1, batch_bytes);
+    while dir.counters().appended_bytes < 48 << 20 {
+        while logs.iter().any(|log| log.ends().durable_end < log.ends().log_end) {
+            world.sleep(Duration::from_micros(200)).await;
+        }
+        assert!(logs.iter().all(|log| append(log, &bytes).is_ok()));
+    }
+    let counters = dir.counters();
+    1.0 + counters.journal_bytes as f64 / counters.appended_bytes as f64
+}
+
+#[test]
+fn bytes_are_written_about_once_if_bandwidth_is_scarce() {
+    simulate(env::sim::Settings::seed(1), |world| async move {
+        for (logs, batch_bytes) in [(100, 15 << 10), (20, 200 << 10), (1, 64 << 10)] {
+            let ratio = bytes_for_each_byte(&world, 40, logs, batch_bytes).await;
+            assert!(ratio < 1.3, "{ratio} with {logs} logs and batches of {batch_bytes} bytes");
+        }
+    });
+}
+
+#[test]
+fn a_fast_disk_journals_small_appends_to_save_their_syncs() {
+    simulate(env::sim::Settings::seed(1), |world| async move {
+        let ratio = bytes_for_each_byte(&world, 2000, 100, 15 << 10).await;
+        assert!(ratio > 1.9, "{ratio}");
+    });
+}
