@@ -82,18 +82,18 @@ impl Work {
     }
 }
 
-/// Returns bytes that keep a permit for as long as they exist.
-pub(crate) fn holding(bytes: Vec<u8>, permit: Option<OwnedSemaphorePermit>) -> Bytes {
-    struct Held {
+/// Returns bytes that keep a guard, such as a permit, for as long as they exist.
+pub(crate) fn holding(bytes: Vec<u8>, guard: impl Send + 'static) -> Bytes {
+    struct Held<G> {
         bytes: Vec<u8>,
-        _permit: Option<OwnedSemaphorePermit>,
+        _guard: G,
     }
 
-    impl AsRef<[u8]> for Held {
+    impl<G> AsRef<[u8]> for Held<G> {
         fn as_ref(&self) -> &[u8] {
             &self.bytes
         }
     }
 
-    Bytes::from_owner(Held { bytes, _permit: permit })
+    Bytes::from_owner(Held { bytes, _guard: guard })
 }

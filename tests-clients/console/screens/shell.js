@@ -24,6 +24,7 @@ export default {
     await logIn(given.password);
     await tab.row('flights.delayed').waitFor();
     assert.equal(await tab.main.getByRole('row').count(), 2);
+    assert.deepEqual((await tab.page.context().cookies()).map(({ path }) => path), ['/api/v1']);
 
     await tab.click('Log out');
     await tab.see('Log in to Ottla');

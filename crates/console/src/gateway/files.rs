@@ -1,7 +1,7 @@
 //! The files of the page, which `build.rs` embeds.
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use axum::response::{IntoResponse, Redirect, Response};
 
 use crate::ApiError;
 
@@ -19,6 +19,9 @@ pub fn respond(request: &Parts) -> Result<Response, ApiError> {
     let wanted = if path.ends_with('/') { "/index.html" } else { path };
     // What precedes the file's own path is the prefix of a proxy.
     let file = FILES.iter().filter(|file| wanted.ends_with(file.path)).max_by_key(|file| file.path.len());
+    if let Some(page) = page_with_slash(request).filter(|_| file.is_none()) {
+        return Ok(Redirect::temporary(&page).into_response());
+    }
     let file = file.ok_or_else(|| {
         ApiError::not_found(format!("the console has no file {path}")).remedy(
             "the page's path ends with /, and the API is below /api/v1; /metrics and /health are on ottla.http.listener",
@@ -31,4 +34,14 @@ pub fn respond(request: &Parts) -> Result<Response, ApiError> {
         true => (StatusCode::NOT_MODIFIED, caching).into_response(),
         false => (caching, [(header::CONTENT_TYPE, file.content_type)], file.bytes).into_response(),
     })
+}
+
+/// Where a browser finds the page if it has opened the prefix of a proxy without the last slash. The reference is
+/// relative, since the proxy's scheme, name and port are unknown here.
+fn page_with_slash(request: &Parts) -> Option<String> {
+    let path = request.uri.path();
+    let is_navigation = super::guards::header_text(request, "accept").is_some_and(|types| types.contains("text/html"));
+    let is_of_other_port = path == "/metrics" || path.starts_with("/health");
+    let (_, name) = path.rsplit_once('/')?;
+    (is_navigation && !is_of_other_port && name.is_ascii()).then(|| format!("./{name}/"))
 }

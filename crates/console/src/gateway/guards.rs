@@ -19,6 +19,12 @@ pub fn header_text<'r>(request: &'r Parts, name: &str) -> Option<&'r str> {
     request.headers.get(name).map(|value| value.to_str().unwrap_or_default())
 }
 
+/// The path of the API as the browser sees it, which the console's page sends with each request. The page of another
+/// origin cannot send this header, because that takes a CORS preflight, and the console grants none.
+pub fn api_path_of_page(request: &Parts) -> Option<&str> {
+    header_text(request, "ottla-api-path")
+}
+
 pub fn require_method(request: &Parts, method: &Method) -> Result<(), ApiError> {
     if request.method == method || (request.method == Method::HEAD && method == Method::GET) {
         return Ok(());
@@ -53,18 +59,19 @@ fn is_allowed(host: &str, allowed: &[String]) -> bool {
 
 /// Refuses what a browser sends for a page of another origin. A `SameSite` cookie is not enough: all ports of localhost
 /// are one site, and a console may need no cookie at all.
-pub fn check_origin(request: &Parts) -> Result<(), ApiError> {
+pub fn check_origin(request: &Parts, allowed: &[String]) -> Result<(), ApiError> {
     let is_own = match (header_text(request, "sec-fetch-site"), header_text(request, "origin")) {
         (Some(site), _) => matches!(site, "same-origin" | "none"),
-        (None, Some(origin)) => {
-            let hosts = origin.split_once("://").zip(header_text(request, "host"));
-            hosts.is_some_and(|((_, origin), host)| origin.eq_ignore_ascii_case(host))
-        }
+        // A proxy may replace `Host` or drop its port. Then the origin's name must pass the check against DNS rebinding.
+        (None, Some(origin)) => origin.split_once("://").is_some_and(|(_, origin)| {
+            header_text(request, "host").is_some_and(|host| origin.eq_ignore_ascii_case(host))
+                || (api_path_of_page(request).is_some() && is_allowed(origin, allowed))
+        }),
         (None, None) => true,
     };
     is_own.then_some(()).ok_or_else(|| {
         ApiError::new(StatusCode::FORBIDDEN, "the API refuses requests from the pages of other sites")
-            .remedy("use the console's own page; a proxy in front of it must pass on the header Host")
+            .remedy("use the console's own page; behind a proxy, add the proxy's name to ottla.http.hosts")
     })
 }
 

@@ -12,10 +12,11 @@ use env::tls::Secret;
 use security::Principal;
 use security::sasl::ScramHash;
 use serde::Serialize;
+use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 
 use super::backend::{Backend, Credentials, Login, Settings};
-use super::guards::header_text;
+use super::guards::{api_path_of_page, header_text};
 use super::login_table::{FailureTable, Key, LoginTable};
 use crate::ApiError;
 
@@ -179,12 +180,17 @@ impl Logins {
     fn set_cookie(&self, request: &Parts, value: &str) -> String {
         let is_behind_tls = header_text(request, "origin").is_some_and(|origin| origin.starts_with("https:"));
         let secure = if self.settings.has_tls || is_behind_tls { "; Secure" } else { "" };
-        format!("{}{value}; Path=/; HttpOnly; SameSite=Strict{secure}", self.cookie_prefix())
+        // Only the page knows a prefix that a proxy has stripped. Its path keeps the cookie from other applications.
+        let is_path = |path: &&str| path.starts_with('/') && path.bytes().all(|it| it.is_ascii_graphic() && it != b';');
+        let path = api_path_of_page(request).filter(is_path).unwrap_or("/");
+        format!("{}{value}; Path={path}; HttpOnly; SameSite=Strict{secure}", self.cookie_prefix())
     }
 
-    /// A browser shares cookies among the ports of a host, so each console needs a name of its own.
+    /// A browser shares cookies among the ports of a host, so each console needs a name of its own. The cluster id
+    /// is hashed, because it may have any character, and a logout shows this name to anybody.
     fn cookie_prefix(&self) -> String {
-        format!("ottla-session-{}-{}=", self.settings.node_id, self.settings.port)
+        let cluster = URL_SAFE_NO_PAD.encode(&Sha256::digest(self.settings.cluster_id.as_bytes())[..6]);
+        format!("ottla-session-{cluster}-{}-{}=", self.settings.node_id, self.settings.port)
     }
 
     fn cookie_keys(&self, request: &Parts) -> Vec<Key> {

@@ -11,6 +11,7 @@ mod session_pool;
 pub(crate) mod session_routes;
 mod site;
 mod stream_body;
+mod text_download;
 
 pub use backend::{Backend, Credentials, Login, Settings};
 pub use controller_notice::serve_controller_notice;

@@ -7,6 +7,7 @@ use security::Principal;
 use serde::{Deserialize, Serialize};
 
 use super::backend::Credentials;
+use super::guards::api_path_of_page;
 use super::logins::{LoginKind, Peer};
 use super::site::Console;
 use crate::ApiError;
@@ -46,7 +47,11 @@ struct LoginForm {
 
 impl Console {
     pub(super) async fn describe_session(&self, request: &Parts, peer: &Peer) -> Result<Response, ApiError> {
-        let identity = self.logins.identify(request, peer).await?;
+        let identity = match self.logins.identify(request, peer).await {
+            // A browser also sends the credentials of a proxy's own login, and the page must still show its form.
+            Err(_) if api_path_of_page(request).is_some() => None,
+            identity => identity?,
+        };
         Ok(self.session_info(peer, identity.map(|(login, kind)| (login.principal, kind))))
     }
 

@@ -101,7 +101,7 @@ impl Console {
     async fn route(self: &Arc<Self>, request: &Parts, body: Body, peer: &Peer) -> Result<Response, ApiError> {
         guards::check_host(request, &self.settings.hosts)?;
         let Some(path) = api_path(request) else { return files::respond(request) };
-        guards::check_origin(request)?;
+        guards::check_origin(request, &self.settings.hosts)?;
         match path {
             "/openapi.json" => {
                 guards::require_method(request, &Method::GET)?;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::body::{Body, BodyDataStream};
+use axum::body::{Body, BodyDataStream, HttpBody};
 use axum::http::header;
 use axum::response::Response;
 use bytes::Bytes;
@@ -14,18 +14,23 @@ use http_server::Buffers;
 
 use super::backend::Login;
 use super::concurrency_limit::Permit;
+use super::text_download::marked_if_incomplete;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const MEMORY_BACKOFF: Duration = Duration::from_millis(20);
 
 pub fn guarded(
-    response: Response,
+    mut response: Response,
     login: Login,
     permit: Permit,
     buffers: Arc<Buffers>,
     clock: Arc<dyn Clock>,
 ) -> Response {
     let is_download = response.headers().get(header::CONTENT_TYPE).is_none_or(|name| name != "application/x-ndjson");
+    let length = response.body().size_hint().exact();
+    if let Some(length) = length {
+        response.headers_mut().insert(header::CONTENT_LENGTH, length.into());
+    }
     let timer = clock.clone();
     let login_ended = Box::pin(async move {
         while (login.is_valid)() {
@@ -34,7 +39,7 @@ pub fn guarded(
     });
     response.map(|body| {
         let chunks = body.into_data_stream();
-        Body::from_stream(StreamBody {
+        let body = Body::from_stream(StreamBody {
             chunks,
             login_ended,
             is_download,
@@ -42,7 +47,8 @@ pub fn guarded(
             clock,
             backoff: None,
             _permit: permit,
-        })
+        });
+        if is_download && length.is_none() { marked_if_incomplete(body) } else { body }
     })
 }
 

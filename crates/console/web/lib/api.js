@@ -73,7 +73,9 @@ async function overNetwork(step) {
  * @param {RequestInit} init
  */
 async function request(path, args, init) {
-  const response = await overNetwork(() => fetch(`api/v1/${path}${queryString(args)}`, init));
+  // A proxy may change the path and the header Host. This header tells the node the cookie's path, and that its own page asks.
+  const headers = { 'Ottla-Api-Path': new URL('api/v1', location.href).pathname, ...(init.body && { 'Content-Type': 'application/json' }) };
+  const response = await overNetwork(() => fetch(`api/v1/${path}${queryString(args)}`, { ...init, headers }));
   const body = response.ok ? null : await response.json().catch(() => null);
   // An error that is not in the API's format comes from a proxy in front of the node.
   const isFromNode = response.ok || typeof body?.message === 'string';
@@ -101,7 +103,7 @@ export async function get(path, args = {}, signal) {
  * @returns {Promise<any>}
  */
 export async function post(path, body, { dryRun = false } = {}) {
-  const init = { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(body) };
+  const init = { method: 'POST', body: JSON.stringify(body) };
   const response = await request(path, { dry_run: dryRun || null }, init);
   return overNetwork(() => response.json());
 }

@@ -1,16 +1,13 @@
 //! Returns records, or one key or value, as a file. An export that would lack records breaks off, so that no client
 //! takes it for complete.
-use std::pin::Pin;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::body::{Body, BodyDataStream};
+use axum::body::Body;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use client::record_text::{CSV_HEADER, csv_row};
 use client::search::{Found, Search, in_background};
-use futures_core::Stream;
 use inspection::search::FoundRecord;
 use serde::Deserialize;
 
@@ -54,20 +51,21 @@ async fn export(
     let mut next = Ok(export.next_rows().await?);
     let body = streamed_body(async move |chunks| {
         if !head.is_empty() {
-            let _ = chunks.send(head.into()).await;
+            let _ = chunks.send(Ok(head.into())).await;
         }
         while let Ok(Some(rows)) = next {
             if !rows.is_empty() {
-                let _ = chunks.send(rows).await;
+                let _ = chunks.send(Ok(rows)).await;
             }
             next = export.next_rows().await;
         }
         if let Err(error) = next {
             tracing::info!(topic = export.topic, reason = error.message, "an export of records has broken off");
-            let _ = chunks.send(Bytes::new()).await;
+            let remedy = error.remedy.map(|remedy| format!("; {remedy}")).unwrap_or_default();
+            let _ = chunks.send(Err(axum::Error::new(error.message + &remedy))).await;
         }
     });
-    Ok(attachment(&name, Body::from_stream(FailsWhenEmpty(body.into_data_stream()))))
+    Ok(attachment(&name, body))
 }
 
 struct Export {
@@ -118,22 +116,6 @@ impl Export {
         let rows = move || Ok(records.iter().map(|record| row(&topic, partition, record)).collect());
         let rows: String = in_background(&self.caller.env, rows).await?;
         Ok(Some(work.kept_for(rows.into_bytes())))
-    }
-}
-
-/// Turns an empty chunk into an error, at which the server closes the connection without ending the body.
-struct FailsWhenEmpty(BodyDataStream);
-
-impl Stream for FailsWhenEmpty {
-    type Item = Result<Bytes, axum::Error>;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        match Pin::new(&mut self.0).poll_next(context) {
-            Poll::Ready(Some(Ok(chunk))) if chunk.is_empty() => {
-                Poll::Ready(Some(Err(axum::Error::new("the export is incomplete"))))
-            }
-            polled => polled,
-        }
     }
 }
 
