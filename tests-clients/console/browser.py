@@ -23,7 +23,7 @@ from harness.cache import Cache, runtime
 CACHE = Cache(ROOT / "target/cache")
 CACHE.go_on_in_python()
 
-from confluent_kafka import Producer
+from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import (
     ScramCredentialInfo,
     ScramMechanism,
@@ -103,6 +103,15 @@ class SecuredCluster(Cluster):
         producer.begin_transaction()
         producer.produce("clients-held", "uncommitted")
         expect(producer.flush(TIMEOUT_SECONDS) == 0, "the record of the transaction was not acknowledged")
+
+    def start_reader(self):
+        """Gives the group `groups-moved` a member that reads the topic `groups-new`, and never commits."""
+        self.reader = Consumer(self.client_config() | {"group.id": "groups-moved", "auto.offset.reset": "earliest", "enable.auto.commit": False})
+        self.reader.subscribe(["groups-new"])
+        expect(self.reader.poll(TIMEOUT_SECONDS), "the reader gets no record")
+
+    def stop_reader(self):
+        self.reader.close()
 
     def kill_victim(self):
         self.kill(3)

@@ -13,7 +13,9 @@ CALLS = {
     "/kill-and-restart": "kill_and_restart",
     "/open-transaction": "open_transaction",
     "/start": "start_victim",
+    "/start-reader": "start_reader",
     "/stop-and-restart": "stop_and_restart",
+    "/stop-reader": "stop_reader",
     "/victim": "victim",
 }
 

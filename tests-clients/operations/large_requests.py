@@ -129,6 +129,7 @@ def bodies():
         "/brokers/cancel-drain": {"broker": 1},
         "/brokers/drain": {"broker": 1},
         "/group/delete": {"group": GROUP},
+        "/group/delete-offsets": {"group": GROUP, "topic": TOPIC},
         "/group/reset": {"group": GROUP, "to": "earliest"},
         "/leaders/elect": {},
         "/quotas/delete": {"entity": {"user": "0"}, "keys": keys},

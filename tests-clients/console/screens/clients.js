@@ -54,7 +54,10 @@ export default {
     assert.deepEqual([seen.state, seen.transactional_id], ['no_owner', null]);
     assert.equal((await reader.api('transactions/abort', target)).status, 403);
 
-    await admin.open('clients', { tab: 'transactions' });
+    await admin.open('topic', { name: 'clients-held', tab: 'records' });
+    await admin.see('3 newer offsets wait behind an open transaction');
+    assert.doesNotMatch(await admin.main.innerText(), /Some of this is missing/);
+    await admin.main.getByRole('link', { name: 'Show the open transactions' }).click();
     const row = admin.main.getByRole('table', { name: 'Open transactions' }).getByRole('row').filter({ hasText: 'clients-held' });
     assert.match(await row.innerText(), /clients-held\/0\s+from offset 0\s+clients-stuck\s.*times out in.*\s3\s+Abort/s);
     await admin.row('booking-service-1').filter({ hasText: 'Ongoing' }).waitFor();

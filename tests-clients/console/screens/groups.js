@@ -102,6 +102,27 @@ export default {
     assert.equal(await admin.row(OWN).count(), 0);
   },
 
+  async 'a running group tells of partitions without a commit, and its unread offsets are deleted'(context) {
+    const { admin, ottla, defer, control } = context;
+    await ownGroup(context, 'groups-old', 'groups-moved');
+    await ottla(['topic', 'create', 'groups-new', '-p', '1']);
+    defer(() => ottla(['topic', 'delete', 'groups-new', '--yes']));
+    await ottla(['produce', 'groups-new'], 'first\nsecond\n');
+    await control('start-reader');
+    defer(() => control('stop-reader'));
+    await admin.open('group', { name: 'groups-moved' });
+    await admin.see('The group has not committed in 1 assigned partition');
+    await admin.see('The lag leaves out 2 records');
+    await admin.see('No member reads groups-old');
+    await admin.row('Not assigned').first().waitFor();
+    assert.doesNotMatch(await admin.main.innerText(), /has waited longest/);
+    await admin.check('group-moved');
+    await admin.click('Delete its offsets');
+    assert.match(await admin.preview(), /--delete-offsets .*groups-moved.*groups-old/);
+    await admin.confirm();
+    await eventually(async () => assert.equal(await admin.row('groups-old').count(), 0));
+  },
+
   async 'a transaction marker is no record that a group waits for'({ admin, ottla, defer }) {
     // The partition has a committed record, its marker, an aborted record, and its marker.
     await ottla(['group', 'seek', 'groups-marker', '--to', '3', '--topic', 'bookings', '--partition', '1', '--yes']);
@@ -146,7 +167,8 @@ export default {
     assert.deepEqual(await seenBy(viewer), [null, 0, null]);
     assert.ok((await viewer.api('groups')).json.items.every(({ group }) => group.startsWith('flight')));
     // This group also reads `airports`, so Kafka would not describe its members to the viewer.
-    await until(async () => (await admin.api('group?group=flight-dashboard')).json.topics === 2, 'the group has committed in both topics');
+    const committedTopics = async () => (await admin.api('group?group=flight-dashboard')).json.topic_lags.filter(({ partitions }) => partitions);
+    await until(async () => (await committedTopics()).length === 2, 'the group has committed in both topics');
     const { json: { items: rebalances } } = await viewer.api('group/rebalances?group=flight-dashboard');
     assert.equal(rebalances.at(-1).causes[0].text, 'a member joined');
     const move = { topic: 'flights', partition: 0, old: null, new: '1' };

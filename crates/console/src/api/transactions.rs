@@ -2,8 +2,9 @@
 use client::admin::blocking_transactions::{self, BlockingTransaction, Owner};
 use client::admin::transactions::{self, Transaction};
 use client::admin::{open_transactions, topics};
-use client::inspect::BROKER_TIMEOUT;
-use client::partition_name;
+use client::inspect::{self, BROKER_TIMEOUT};
+use client::{Session, partition_name};
+use inspection::unstable_partitions::{ListUnstablePartitions, UnstablePartition};
 use serde::{Deserialize, Serialize};
 
 use crate::{ApiError, Caller, Change, Command, Int64, NoArguments, Order, Outcome, Page, Paging, Routes};
@@ -15,6 +16,12 @@ pub fn routes(api: &mut Routes) {
     api.list("/transactions", "List the transactional ids with their current or last transaction", list);
     api.list("/transactions/open", "List the open transactions that hold read_committed consumers back", list_open);
     api.write("/transactions/abort", "Abort an open transaction on one partition", abort);
+}
+
+/// The partitions in which a transaction is open. It only explains other results, which name the brokers that are down.
+pub(super) async fn unstable_partitions(session: &Session) -> Vec<UnstablePartition> {
+    let responses = Box::pin(inspect::ask_all(session, &ListUnstablePartitions {})).await.unwrap_or_default();
+    responses.into_values().flatten().flat_map(|response| response.partitions).collect()
 }
 
 #[derive(Serialize)]

@@ -1,17 +1,19 @@
 // One group: its lag now and over time, the record that it is stuck on, its offsets, members and rebalances.
 import {
-  ActionButton, Badge, Card, Loaded, PageHeader, RangePicker, Stat, Tabs, TimeChart, TopicLink, formatCompact, formatInteger, formatSeconds, html, plural,
-  useApi, useRange,
+  ActionButton, Badge, Card, Loaded, Notice, PageHeader, RangePicker, Stat, Tabs, TimeChart, TopicLink, formatCompact, formatInteger, formatSeconds, html,
+  plural, useApi, useRange,
 } from '../kit.js';
-import { Delete, Reset, Undo, undos } from './groups/actions.js';
+import { HeldBack } from './clients/transactions.js';
+import { Delete, DeleteOffsets, Reset, Undo, undos } from './groups/actions.js';
 import { StateBadge, toneOf } from './groups/badges.js';
 import { Members, Offsets, Rebalances } from './groups/tables.js';
 import { RecordAt } from './records/record_view.js';
 
 /**
  * @typedef {{ topic: string, partition: number, offset: string, lag_seconds: number | null }} OldestRecord
- * @typedef {import('./groups/badges.js').Group & { coordinator_since_ms: number | null, topic_lags: { topic: string, partitions: number }[],
- *   oldest_record: OldestRecord | null }} Description
+ * @typedef {import('./groups/badges.js').Group & { coordinator_since_ms: number | null, oldest_record: OldestRecord | null,
+ *   topic_lags: { topic: string, partitions: number, is_unassigned: boolean }[], partitions_uncommitted: number,
+ *   records_uncommitted: string | null, offsets_held_back: string }} Description
  * @typedef {{ times_ms: number[], lag: (number | null)[], lag_seconds: (number | null)[], notes: string[] }} History
  */
 
@@ -41,20 +43,40 @@ function Oldest({ record: { topic, partition, offset, lag_seconds: seconds } }) 
   <//>`;
 }
 
+/**
+ * Says where the lag alone would mislead.
+ * @param {{ data: Description }} props
+ */
+function LagNotices({ data }) {
+  const { group, records_uncommitted: records } = data;
+  const unassigned = data.topic_lags.filter((topic) => topic.is_unassigned).slice(0, TOPICS_NAMED_MAX);
+  return html`${records !== '0' && html`<${Notice} title=${`The group has not committed in ${plural(data.partitions_uncommitted, 'assigned partition')}`}>
+      ${`The lag leaves out ${records === null ? 'the records' : plural(records, 'record')} there, which wait if the consumers have started at the earliest offset.`}
+    <//>`}
+    ${(data.lag_seconds ?? Infinity) >= STUCK_SECONDS_MIN && html`<${HeldBack} offsets=${data.offsets_held_back}>Consumers with read_committed cannot go on until it ends.<//>`}
+    ${unassigned.map(({ topic }) => html`<${Notice} title=${html`No member reads <${TopicLink} name=${topic} />`}>
+      <p>The figures below leave its old offsets out. The charts, the list of groups and the metrics count them until they are deleted.</p>
+      <${ActionButton} small icon="trash" dialog=${DeleteOffsets} props=${{ group, topic }}>Delete its offsets<//>
+    <//>`)}`;
+}
+
 /** @param {{ data: Description, topics: string[] }} props */
 function Details({ data, topics }) {
   const { group, oldest_record: oldest } = data;
-  const partitions = data.topic_lags.reduce((sum, topic) => sum + topic.partitions, 0);
+  const read = data.topic_lags.filter((topic) => !topic.is_unassigned);
+  const partitions = read.reduce((sum, topic) => sum + topic.partitions, 0);
+  const names = read.slice(0, TOPICS_NAMED_MAX).map(({ topic }) => topic).join(', ');
   const tabs = [
     { id: 'offsets', label: 'Offsets', render: () => html`<${Offsets} group=${group} topics=${topics} />` },
     { id: 'members', label: 'Members', count: data.members, render: () => html`<${Members} group=${group} />` },
     { id: 'rebalances', label: 'Rebalances', render: () => html`<${Rebalances} group=${group} coordinator=${data.coordinator} sinceMs=${data.coordinator_since_ms} />` },
   ];
-  return html`<div class="stats">
+  return html`<${LagNotices} data=${data} />
+    <div class="stats">
       <${Stat} label="Lag" value=${formatInteger(data.lag)} hint=${`Records, in ${plural(partitions, 'partition')} with an offset`} />
       <${Stat} label="Behind by" value=${formatSeconds(data.lag_seconds)} tone=${toneOf(data)} hint=${data.trend ? TRENDS[data.trend] : 'Age of the oldest waiting record'} />
       <${Stat} label="Members" value=${formatInteger(data.members)} hint=${`Broker ${data.coordinator} coordinates`} />
-      <${Stat} label="Topics" value=${formatInteger(data.topics)} hint=${html`<span class="topic-names">${topics.slice(0, TOPICS_NAMED_MAX).join(', ')}${topics.length > TOPICS_NAMED_MAX && ', …'}</span>`} />
+      <${Stat} label="Topics" value=${formatInteger(data.topics)} hint=${html`<span class="topic-names">${names}${read.length > TOPICS_NAMED_MAX && ', …'}</span>`} />
     </div>
     <${Charts} group=${group} />
     <${Tabs} tabs=${tabs} keep=${['name', 'range']} />

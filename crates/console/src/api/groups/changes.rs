@@ -2,6 +2,7 @@
 //! both are refused once the group's offsets differ from those of the diff.
 use std::fmt::Write as _;
 
+use client::admin::committed_offsets;
 use client::admin::groups::{self, Group};
 use client::admin::offset_reset::{self, OffsetChange, ResetPosition, ResetTarget, TargetOffsets};
 use client::offset_lookup::OffsetSpec;
@@ -192,4 +193,41 @@ pub(super) async fn delete(caller: Caller, OneGroup { group: name }: OneGroup) -
     }
     let group = groups::describe(&caller.session, &name).await?;
     Ok(outcome.warnings(blocker_warning(&group).into_iter().chain([lost])))
+}
+
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(super) struct TopicOffsets {
+    group: String,
+    topic: String,
+}
+
+/// Unlike a reset, this works while the group has members. The coordinator refuses it if one subscribes to the topic.
+pub(super) async fn delete_offsets(caller: Caller, request: TopicOffsets) -> Result<Outcome, ApiError> {
+    let (session, TopicOffsets { group: name, topic }) = (&caller.session, request);
+    let group = groups::describe(session, &name).await?;
+    let mut offsets = committed_offsets::fetch(session, &name, None).await?;
+    offsets.retain(|partition, _| *partition.topic == *topic);
+    if offsets.is_empty() {
+        return Err(ApiError::not_found(format!("group {name} has no committed offsets in {topic}")));
+    }
+    if group.members.iter().flat_map(|member| &member.partitions).any(|partition| *partition.topic == *topic) {
+        let error = ApiError::conflict(format!("group {name} still reads {topic}"));
+        return Err(error.remedy("stop the members that subscribe to this topic first"));
+    }
+    if !caller.is_dry_run {
+        committed_offsets::delete(session, &name, &offsets.keys().cloned().collect::<Vec<_>>()).await?;
+    }
+    let changes = offsets.iter().map(|(partition, offset)| Change {
+        subject: client::partition_name(partition),
+        before: Some(offset.to_string()),
+        after: None,
+    });
+    let lost = "if the group reads this topic again, it will start where its auto.offset.reset says".to_owned();
+    let outcome = Outcome::new(&caller, format!("Delete the offsets of {name} in {topic}."), Command::new(""));
+    // `ottla group seek` refuses a group with members.
+    let tool = "kafka-consumer-groups.sh --bootstrap-server \"$KAFKA_BOOTSTRAP_SERVERS\" --delete-offsets";
+    let command = format!("{tool} {} {}", quoted(&format!("--group={name}")), quoted(&format!("--topic={topic}")));
+    Ok(Outcome { command, ..outcome.changes(changes).warnings([lost]) })
 }

@@ -1,14 +1,17 @@
 //! One group: its lag by topic and by partition, and its members.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use client::Session;
 use client::admin::group_lag::{self, GroupLagDetail};
 use client::admin::groups::{self, GroupMember};
 use inspection::groups::{GroupKind, GroupLag, PartitionLag, TopicLag};
+use record::TopicPartition;
 use serde::Serialize;
 
-use super::list::GroupRow;
+use super::assignment::Assignment;
+use super::list::{GroupRow, without_offsets};
 use super::{OneGroup, read_session, seconds, unknown_lag};
+use crate::api::transactions::unstable_partitions;
 use crate::{ApiError, Caller, Int64, Order, Page, Paging};
 
 /// The most topics that the description of a group lists.
@@ -23,8 +26,14 @@ pub(super) struct GroupDescription {
     group: GroupRow,
     /// When the coordinator took the group over. Its history and its rebalances begin then.
     coordinator_since_ms: Option<i64>,
-    /// The first 1,000 topics in which the group has offsets.
+    /// The first 1,000 topics in which the group has offsets or assigned partitions.
     topic_lags: Vec<GroupTopic>,
+    /// The number of assigned partitions in which the group has no offset. `lag` leaves them out.
+    partitions_uncommitted: usize,
+    /// The number of records in those partitions. All of them wait if the consumers have started at the earliest offset.
+    records_uncommitted: Option<Int64>,
+    /// How much of the lag is behind an open transaction that the group has reached, or nearly so.
+    offsets_held_back: Int64,
     /// The record that has waited longest for the group. A consumer that is stuck is stuck on it, or on one after it
     /// in the same poll.
     oldest_record: Option<OldestRecord>,
@@ -39,6 +48,8 @@ struct GroupTopic {
     partitions: u32,
     lag: Option<Int64>,
     lag_seconds: Option<f64>,
+    /// Whether the group runs, but no member reads this topic. Then the lag in this description leaves the topic out.
+    is_unassigned: bool,
 }
 
 #[derive(Serialize)]
@@ -63,6 +74,8 @@ pub(super) struct GroupOffset {
     lag_seconds: Option<f64>,
     /// Whether the committed offset is outside the log, so that the consumer will apply `auto.offset.reset`.
     is_out_of_range: bool,
+    /// Whether the group runs, but no member reads this topic.
+    is_unassigned: bool,
     /// The first ten members that the partition is assigned to. Only a share group has several.
     members: Vec<MemberName>,
 }
@@ -134,25 +147,64 @@ async fn measure_as_client(session: &Session, name: &str) -> Result<GroupLagDeta
     Ok(GroupLagDetail { group: group.with_topics(topics.collect()), coordinator_since_ms: None, partitions })
 }
 
+/// Removes the partitions in which most of the lag is behind an open transaction, and returns the sum of that part.
+async fn take_held_back(session: &Session, waiting: &mut Vec<PartitionLag>) -> i64 {
+    let unstable = unstable_partitions(session).await;
+    let unstable: BTreeMap<_, _> = unstable.iter().map(|it| ((it.topic.as_str(), it.partition), it)).collect();
+    let mut sum = 0;
+    waiting.retain(|row| {
+        let Some(open) = unstable.get(&(row.topic.as_str(), row.partition)) else { return true };
+        let held_back = open.high_watermark - open.last_stable_offset;
+        // A group that has committed beyond the last stable offset reads uncommitted records.
+        let is_held = (0..=held_back).contains(&open.last_stable_offset.saturating_sub(row.committed));
+        sum += if is_held { held_back } else { 0 };
+        !is_held
+    });
+    sum
+}
+
 pub(super) async fn describe(caller: Caller, OneGroup { group }: OneGroup) -> Result<GroupDescription, ApiError> {
-    let (GroupLagDetail { group, coordinator_since_ms, partitions }, problems) =
-        measure(&read_session(&caller), &group).await?;
+    let session = read_session(&caller);
+    let (detail, problems) = measure(&session, &group).await?;
+    // A caller may see the lag in some topics without being allowed to see the members.
+    let Assignment { uncommitted, unassigned_topics, .. } =
+        Box::pin(Assignment::of(&session, &detail)).await.unwrap_or_default();
+    let GroupLagDetail { mut group, coordinator_since_ms, partitions: mut waiting } = detail;
     // A lag of zero seconds with a lag in records means that only transaction markers are left.
-    let waiting = partitions.into_iter().filter(|row| row.lag.is_some_and(|lag| lag > 0) && row.lag_ms != Some(0));
-    let oldest_record = waiting.rev().max_by_key(|row| (row.lag_ms, row.lag)).map(|row| OldestRecord {
+    waiting.retain(|row| {
+        row.lag.is_some_and(|lag| lag > 0) && row.lag_ms != Some(0) && !unassigned_topics.contains(&row.topic)
+    });
+    let may_be_held = !waiting.is_empty() && problems.is_empty();
+    let offsets_held_back = if may_be_held { take_held_back(&session, &mut waiting).await } else { 0 };
+    let oldest_record = waiting.into_iter().rev().max_by_key(|row| (row.lag_ms, row.lag)).map(|row| OldestRecord {
         offset: row.committed.max(row.bounds.map_or(0, |(start, _)| start)).into(),
         topic: row.topic,
         partition: row.partition,
         lag_seconds: seconds(row.lag_ms),
     });
+    let mut new_topics: BTreeSet<&str> = uncommitted.keys().map(|partition| &*partition.topic).collect();
+    for topic in &group.topics {
+        new_topics.remove(topic.topic.as_str());
+    }
+    group.topics.extend(new_topics.into_iter().map(without_offsets));
     let topic_lags = group.topics.iter().take(TOPICS_MAX).map(|topic| GroupTopic {
         topic: topic.topic.clone(),
         partitions: topic.partitions,
         lag: topic.lag.map(Int64::from),
         lag_seconds: seconds(topic.lag_ms),
+        is_unassigned: unassigned_topics.contains(&topic.topic),
     });
+    let topic_lags = topic_lags.collect();
+    // The trend is that of all topics.
+    if !group.retain_topics(&mut |topic| !unassigned_topics.contains(topic)) {
+        group.trend = None;
+    }
+    let records_uncommitted: Option<i64> = uncommitted.values().map(|bounds| bounds.map(|it| it.end - it.start)).sum();
     Ok(GroupDescription {
-        topic_lags: topic_lags.collect(),
+        topic_lags,
+        partitions_uncommitted: uncommitted.len(),
+        records_uncommitted: records_uncommitted.map(Int64),
+        offsets_held_back: offsets_held_back.into(),
         group: group.into(),
         coordinator_since_ms,
         oldest_record,
@@ -176,22 +228,16 @@ pub(super) async fn offsets(
 ) -> Result<Page<GroupOffset>, ApiError> {
     let session = read_session(&caller);
     let (detail, mut problems) = measure(&session, &group).await?;
-    let mut members = Vec::new();
-    if detail.group.members != Some(0) {
-        match groups::describe(&session, &group).await {
-            Ok(described) => members = described.members,
-            Err(error) => problems.push(error.into()),
-        }
-    }
+    let assignment = Box::pin(Assignment::of(&session, &detail)).await;
+    let Assignment { members, uncommitted, unassigned_topics } =
+        assignment.map_err(|error| problems.push(error.into())).unwrap_or_default();
     let mut assignees = groups::assignees(&members);
     let names = |members: Vec<&GroupMember>| members.into_iter().take(ASSIGNEES_MAX).map(MemberName::from).collect();
     let mut rows = Vec::with_capacity(detail.partitions.len());
     for PartitionLag { topic, partition, committed, bounds, lag, lag_ms } in detail.partitions {
         rows.push(GroupOffset {
-            members: assignees
-                .remove(&record::TopicPartition::new(topic.as_str(), partition))
-                .map(names)
-                .unwrap_or_default(),
+            members: assignees.remove(&TopicPartition::new(topic.as_str(), partition)).map(names).unwrap_or_default(),
+            is_unassigned: unassigned_topics.contains(&topic),
             topic,
             partition,
             committed: Some(committed.into()),
@@ -205,10 +251,11 @@ pub(super) async fn offsets(
         topic: partition.topic.to_string(),
         partition: partition.partition,
         committed: None,
-        end: None,
+        end: uncommitted.get(partition).copied().flatten().map(|bounds| bounds.end.into()),
         lag: None,
         lag_seconds: None,
         is_out_of_range: false,
+        is_unassigned: false,
         members: names(members),
     }));
     rows.retain(|row| paging.matches(&row.topic) || row.members.iter().any(|member| paging.matches(&member.client_id)));

@@ -1,17 +1,23 @@
 //! The list of groups, with a sparkline for each group of the page.
+use std::collections::BTreeSet;
+
+use client::Error;
 use client::admin::group_lag::{self, GroupLag, ListGroupLag};
-use inspection::groups::{GroupKind, LagTrend, ReadLagHistory};
+use client::admin::groups;
+use inspection::groups::{GroupKind, LagTrend, ReadLagHistory, TopicLag};
 use inspection::history::Range;
 use serde::{Deserialize, Serialize};
 
-use super::{seconds, unknown_lag};
+use super::assignment::{partitions_of, visible_topics};
+use super::{read_session, seconds, unknown_lag};
 use crate::{ApiError, Caller, Int64, Order, Page, Paging};
 
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct GroupFilter {
-    /// Only the groups with offsets in this topic, and only their lag in it.
+    /// Only the groups with offsets in this topic, and only their lag in it. A group without any offsets is listed if
+    /// the topic is assigned to it.
     topic: Option<String>,
     kind: Option<GroupKind>,
     /// Only the groups in this state, such as `Stable` or `Empty`.
@@ -28,7 +34,7 @@ pub(super) struct GroupRow {
     /// The id of the broker that coordinates the group.
     coordinator: i32,
     members: Option<u32>,
-    /// The number of topics in which the group has offsets.
+    /// The number of topics in which the group has offsets, or which are assigned to it before its first commit.
     topics: usize,
     /// The number of records that the group has not committed.
     lag: Option<Int64>,
@@ -57,10 +63,59 @@ const ORDERS: &[Order<GroupLag>] = &[
 ];
 
 const SPARKLINE_POINTS: usize = 30;
+/// Each running group without offsets costs a request for its assignment, so a list asks for at most this many.
+const ASSIGNMENTS_MAX: usize = 50;
+
+/// The lag of a topic that is assigned, but has no offsets.
+pub(super) fn without_offsets(topic: &str) -> TopicLag {
+    TopicLag::of(topic, &mut std::iter::empty())
+}
+
+/// Gives the running groups that have never committed the topics that are assigned to them.
+async fn add_assigned_topics(caller: &Caller, all: &mut [GroupLag]) -> Result<(), Error> {
+    let has_no_offsets =
+        |group: &&mut GroupLag| group.topics.is_empty() && group.members.is_some_and(|count| count > 0);
+    let uncommitted: Vec<&mut GroupLag> = all.iter_mut().filter(has_no_offsets).take(ASSIGNMENTS_MAX).collect();
+    if uncommitted.is_empty() {
+        return Ok(());
+    }
+    let session = read_session(caller);
+    let (visible, deadline) = (visible_topics(&session).await?, caller.env.clock.now() + super::READ_TIMEOUT);
+    for group in uncommitted {
+        if caller.env.clock.now() >= deadline {
+            break;
+        }
+        // The group may be gone, or read a topic that hides its members from the caller.
+        let Ok(described) = groups::describe(&session, &group.group).await else { continue };
+        let assigned = partitions_of(&described.members);
+        let topics: BTreeSet<&str> =
+            assigned.iter().filter(|it| visible.contains(&*it.topic)).map(|it| &*it.topic).collect();
+        group.topics = topics.into_iter().map(without_offsets).collect();
+    }
+    Ok(())
+}
+
+/// The groups that have never committed, and to which this topic is assigned.
+async fn uncommitted_readers(caller: &Caller, topic: &str) -> Result<Vec<GroupLag>, Error> {
+    let mut all = group_lag::list(&caller.session, &ListGroupLag::default()).await?.groups;
+    all.retain(|group| group.topics.is_empty());
+    add_assigned_topics(caller, &mut all).await?;
+    all.retain_mut(|group| {
+        group.topics.retain(|lag| lag.topic == topic);
+        !group.topics.is_empty()
+    });
+    Ok(all)
+}
 
 pub(super) async fn list(caller: Caller, filter: GroupFilter, paging: Paging) -> Result<Page<GroupRow>, ApiError> {
     let query = ListGroupLag { topic: filter.topic };
     let mut listed = group_lag::list(&caller.session, &query).await?;
+    // A broker that hangs has cost its timeout once already, and assignments are not worth a second one.
+    match &query.topic {
+        _ if !listed.failures.is_empty() => {}
+        Some(topic) => listed.groups.extend(Box::pin(uncommitted_readers(&caller, topic)).await?),
+        None => Box::pin(add_assigned_topics(&caller, &mut listed.groups)).await?,
+    }
     listed.groups.retain(|group| {
         paging.matches(&group.group)
             && filter.kind.is_none_or(|kind| group.kind == Some(kind))

@@ -1,4 +1,5 @@
 //! The routes of groups of all kinds: their lag with its history, their members and rebalances, and changes to them.
+mod assignment;
 mod changes;
 mod detail;
 mod history;
@@ -21,6 +22,7 @@ pub fn routes(api: &mut Routes) {
     api.list("/group/rebalances", "Lists the recent rebalances of a group with their causes.", rebalances::list);
     api.write("/group/reset", "Resets the offsets of a group that has no members.", changes::reset);
     api.write("/group/delete", "Deletes a group that has no members.", changes::delete);
+    api.write("/group/delete-offsets", "Deletes the offsets of a topic that no member reads.", changes::delete_offsets);
 }
 
 #[derive(Deserialize)]

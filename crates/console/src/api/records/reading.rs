@@ -3,6 +3,7 @@ use std::time::Duration;
 
 use client::offset_lookup::OffsetSpec;
 use client::search::{FOLLOW_INTERVAL, Found, Search, SearchRequest};
+use env::Instant;
 use inspection::search::FoundRecord;
 use serde::{Deserialize, Serialize};
 use tokio::sync::OwnedSemaphorePermit;
@@ -20,6 +21,8 @@ const LISTED_BYTES_MAX: usize = 2 << 10;
 const ONE_BYTES_MAX: usize = 1 << 20;
 /// A search without new matches reports its progress this often.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+/// A tail looks for open transactions this often.
+const HELD_BACK_INTERVAL: Duration = Duration::from_secs(5);
 /// One scan for a stream returns at most this many records, so that the partitions take turns.
 const SCAN_RECORDS_MAX: usize = 200;
 
@@ -39,6 +42,9 @@ pub struct RecordList {
     scanned_bytes: Int64,
     /// How many offsets a tail has passed over, because it had reached its limit.
     skipped_offsets: Int64,
+    /// How many offsets wait behind an open transaction. Unless that is 0, the last of `warnings` says so too. A search
+    /// has it in its first line, and a tail every five seconds.
+    offsets_held_back: Option<Int64>,
     /// Whether a quota slows the search down.
     is_throttled: bool,
     /// The brokers that cannot search, because they run Kafka or an older release. Their records are fetched.
@@ -68,6 +74,14 @@ impl RecordList {
             ..RecordList::default()
         }
     }
+
+    fn note_held_back(&mut self, offsets: i64) {
+        self.offsets_held_back = Some(offsets.into());
+        let subject = if offsets == 1 { "offset waits" } else { "offsets wait" };
+        let warning =
+            format!("{offsets} newer {subject} behind an open transaction; uncommitted=true shows the records");
+        self.warnings.extend((offsets > 0).then_some(warning));
+    }
 }
 
 pub async fn page(caller: Caller, selection: Selection) -> Result<RecordList, ApiError> {
@@ -76,11 +90,14 @@ pub async fn page(caller: Caller, selection: Selection) -> Result<RecordList, Ap
         let error = ApiError::invalid(format!("limit is {limit}, but a page has at most {PAGE_RECORDS_MAX} records"));
         return Err(error.remedy("ask for the next pages with cursor"));
     }
-    let (mut search, problem) = selection.open(&caller, Some(LISTED_BYTES_MAX)).await?;
+    let (opened, held_back) =
+        tokio::join!(selection.open(&caller, Some(LISTED_BYTES_MAX)), selection.offsets_held_back(&caller));
+    let (mut search, problem) = opened?;
     let records = search.page(limit, PAGE_TIMEOUT).await?;
     let records = records.into_iter().map(|(partition, record)| RecordView::new(partition, record)).collect();
     let mut page = RecordList::of(&mut search, records);
     page.problems.extend(problem);
+    page.note_held_back(held_back);
     Ok(RecordList { is_last: true, commands: Some(selection.commands(Some(limit), false)), ..page })
 }
 
@@ -160,11 +177,14 @@ impl Run {
 }
 
 pub async fn search(caller: Caller, selection: Selection) -> Result<JsonLines<RecordList>, ApiError> {
-    let (search, problem) = selection.open(&caller, Some(LISTED_BYTES_MAX)).await?;
+    let (opened, held_back) =
+        tokio::join!(selection.open(&caller, Some(LISTED_BYTES_MAX)), selection.offsets_held_back(&caller));
+    let (search, problem) = opened?;
     let mut run = Run { search, left: selection.limit_or(usize::MAX), is_over: false };
     // The first scan is awaited here, so that a missing ACL or a wrong condition gets its own status.
     let mut line = run.next_line(&caller).await?;
     line.problems.extend(problem);
+    line.note_held_back(held_back);
     line.commands = Some(selection.commands(None, false));
     Ok(JsonLines::new(async move |lines| {
         while !run.is_over {
@@ -183,6 +203,7 @@ struct Tail {
     caller: Caller,
     selection: Selection,
     request: SearchRequest,
+    held_back_due: Instant,
 }
 
 pub async fn tail(caller: Caller, selection: Selection) -> Result<JsonLines<RecordList>, ApiError> {
@@ -191,7 +212,7 @@ pub async fn tail(caller: Caller, selection: Selection) -> Result<JsonLines<Reco
         return Err(error.remedy("leave out newest_first, offset and until_ms"));
     }
     let request = SearchRequest { start: OffsetSpec::End, ..selection.request(Some(LISTED_BYTES_MAX))? };
-    let mut tail = Tail { caller, selection, request };
+    let mut tail = Tail { held_back_due: caller.env.clock.now(), caller, selection, request };
     let (run, line) = tail.begin_round().await?;
     let line = RecordList { commands: Some(tail.selection.commands(None, true)), ..line };
     Ok(JsonLines::new(async move |lines| {
@@ -205,9 +226,16 @@ impl Tail {
     async fn begin_round(&mut self) -> Result<(Run, RecordList), ApiError> {
         let (leaders, problem) = leaders(&self.caller, &self.selection.topic, self.selection.partition).await?;
         let search = Search::open(&self.caller.session, leaders.without_retries(), self.request.clone());
-        let mut run =
-            Run { search: Box::pin(search).await?, left: self.selection.limit_or(usize::MAX), is_over: false };
+        let is_due = self.caller.env.clock.now() >= self.held_back_due;
+        let held_back =
+            async { if is_due { Some(self.selection.offsets_held_back(&self.caller).await) } else { None } };
+        let (search, held_back) = tokio::join!(Box::pin(search), held_back);
+        let mut run = Run { search: search?, left: self.selection.limit_or(usize::MAX), is_over: false };
         let mut line = run.next_line(&self.caller).await?;
+        if let Some(offsets) = held_back {
+            line.note_held_back(offsets);
+            self.held_back_due = self.caller.env.clock.now() + HELD_BACK_INTERVAL;
+        }
         line.problems.extend(problem);
         Ok((run, line))
     }

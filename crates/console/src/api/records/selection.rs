@@ -6,6 +6,7 @@ use client::search::{Cursor, Leaders, Search, SearchRequest};
 use inspection::search::Filter;
 use serde::{Deserialize, Serialize};
 
+use crate::api::transactions::unstable_partitions;
 use crate::{ApiError, Caller, Command, Int64};
 
 /// A cursor has an offset for each partition, and must fit into a URL.
@@ -89,6 +90,16 @@ impl Selection {
         let search = Box::pin(Search::open(&caller.session, leaders, request)).await?;
         // Only a search for whole records fetches large batches.
         Ok((if payload_bytes_max.is_none() { caller.memory.limit_batches(search) } else { search }, problem))
+    }
+
+    /// How many offsets of the selected partitions are hidden, because they are not below the last stable offset.
+    pub async fn offsets_held_back(&self, caller: &Caller) -> i64 {
+        if self.uncommitted {
+            return 0;
+        }
+        let mut unstable = unstable_partitions(&caller.session.with_timeout_max(LOOKUP_TIMEOUT)).await;
+        unstable.retain(|it| it.topic == self.topic && self.partition.is_none_or(|wanted| wanted == it.partition));
+        unstable.iter().map(|it| it.high_watermark - it.last_stable_offset).sum()
     }
 
     /// The brokers check the conditions, since compiling a pattern may take too long for the threads of requests.

@@ -1,6 +1,6 @@
 // The transactions that hold readers back, with their abort, and all transactional ids.
 import {
-  ActionButton, ActionDialog, Badge, Card, Empty, PagedTable, Text, TopicLink, formatDuration, formatInteger, html,
+  ActionButton, ActionDialog, Badge, Card, Empty, Notice, PagedTable, Text, TopicLink, formatDuration, formatInteger, href, html, plural,
 } from '../../kit.js';
 
 /**
@@ -74,6 +74,17 @@ const COLUMNS = [
   { key: 'age_ms', label: 'Open for', sort: true, numeric: true, optional: true, cell: (row) => formatDuration(row.age_ms) },
   { key: 'timeout_ms', label: 'Timeout', numeric: true, optional: true, cell: (row) => formatDuration(row.timeout_ms) },
 ];
+
+/**
+ * Tells another screen's user that an open transaction hides records. The children say what follows from that.
+ * @param {{ offsets: string, children?: import('../../lib/html.js').Children }} props
+ */
+export function HeldBack({ offsets, children }) {
+  if (offsets === '0') return null;
+  return html`<${Notice} title=${`${plural(offsets, 'newer offset')} ${offsets === '1' ? 'waits' : 'wait'} behind an open transaction`}>
+    ${children} <a href=${href('clients', { tab: 'transactions' })}>Show the open transactions</a>
+  <//>`;
+}
 
 export function Transactions() {
   return html`<${Card} flush title="Transactions that hold readers back"

@@ -1,4 +1,4 @@
-// The dialogs that change a group: the reset of its offsets, its undo, and the deletion.
+// The dialogs that change a group: the reset of its offsets, its undo, and the deletion of offsets or of the group.
 import { ActionDialog, Button, Changes, Select, TextField, formatTime, html, navigate, openDialog, plural, useForm } from '../../kit.js';
 
 /** @typedef {import('../../components/action.js').Outcome} Outcome */
@@ -68,6 +68,11 @@ export function Reset({ group, topics, topic = '', partition }) {
 export function Undo({ group }) {
   const { values: body } = useForm({ group, offsets: undos.get(group) });
   return html`<${ActionDialog} title="Undo the reset" verb="Undo" path="group/reset" body=${body} details=${diffOf} onDone=${() => undos.delete(group)} />`;
+}
+
+/** @param {{ group: string, topic: string }} props */
+export function DeleteOffsets({ group, topic }) {
+  return html`<${ActionDialog} title="Delete the offsets" verb="Delete" danger path="group/delete-offsets" body=${{ group, topic }} />`;
 }
 
 /** @param {{ group: string }} props */

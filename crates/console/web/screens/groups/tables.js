@@ -2,12 +2,12 @@
 import {
   ActionButton, Badge, Card, Empty, PagedTable, Text, Time, TopicLink, formatDuration, formatInteger, formatSeconds, formatTime, href, html, plural,
 } from '../../kit.js';
-import { Reset } from './actions.js';
+import { DeleteOffsets, Reset } from './actions.js';
 
 /** @typedef {{ id: string, client_id: string, host: string }} MemberName */
 /**
  * @typedef {{ topic: string, partition: number, committed: string | null, end: string | null, lag: string | null,
- *   lag_seconds: number | null, is_out_of_range: boolean, members: MemberName[] }} Offset
+ *   lag_seconds: number | null, is_out_of_range: boolean, is_unassigned: boolean, members: MemberName[] }} Offset
  * @typedef {MemberName & { partitions: number, assignment: Record<string, number[]> }} Member
  * @typedef {{ kind: string, text: string, member: { id: string } | null }} Cause
  * @typedef {{ started_ms: number, duration_ms: number, epoch: number | null, members: number | null, partitions_moved: number | null,
@@ -40,7 +40,8 @@ function committedOf({ topic, partition, committed, is_out_of_range: isOutOfRang
 export function Offsets({ group, topics }) {
   /** @type {import('../../components/table.js').Column<Offset>[]} */
   const columns = [
-    { key: 'topic', label: 'Topic', sort: true, cell: (row) => html`<${TopicLink} name=${row.topic} />` },
+    { key: 'topic', label: 'Topic', sort: true, cell: (row) =>
+      html`<${TopicLink} name=${row.topic} /> ${row.is_unassigned && html`<${Badge} title="No member reads this topic.">Not assigned<//>`}` },
     { key: 'partition', label: 'Partition', sort: true, numeric: true },
     { key: 'committed', label: 'Committed', sort: true, numeric: true, optional: true, cell: committedOf },
     { key: 'end', label: 'End', sort: true, numeric: true, optional: true, cell: (row) => formatInteger(row.end) },
@@ -48,8 +49,9 @@ export function Offsets({ group, topics }) {
     { key: 'lag_seconds', label: 'Behind by', sort: true, numeric: true, cell: (row) => formatSeconds(row.lag_seconds) },
     { key: 'members', label: 'Assigned to', optional: true, cell: ({ members }) =>
       html`<${Text} value=${members.length ? members.map((member) => member.client_id || member.id).join(', ') : null} max=${120} />` },
-    { key: 'actions', label: 'Actions', actions: true, optional: true, cell: ({ topic, partition }) =>
-      html`<${ActionButton} small kind="quiet" icon="edit" label=${`Reset ${topic}/${partition}`} dialog=${Reset} props=${{ group, topics, topic, partition }} />` },
+    { key: 'actions', label: 'Actions', actions: true, optional: true, cell: ({ topic, partition, is_unassigned: isUnassigned }) => (isUnassigned
+      ? html`<${ActionButton} small kind="quiet" icon="trash" label=${`Delete the offsets in ${topic}`} dialog=${DeleteOffsets} props=${{ group, topic }} />`
+      : html`<${ActionButton} small kind="quiet" icon="edit" label=${`Reset ${topic}/${partition}`} dialog=${Reset} props=${{ group, topics, topic, partition }} />`) },
   ];
   return html`<${Card} flush>
     <${PagedTable} quiet label="Offsets" path="group/offsets" args=${{ group }} columns=${columns} sort="topic" pageSize=${25}

@@ -16,6 +16,7 @@ import { ApiError, get, queryString, stream, useEffect, useMemo, useState } from
  * @property {string} offsets_left
  * @property {string} scanned_bytes
  * @property {string} skipped_offsets
+ * @property {string | null} offsets_held_back
  * @property {boolean} is_throttled
  * @property {number[]} fetched_from
  * @property {string[]} warnings
@@ -45,6 +46,7 @@ export class Listing {
   /** @type {ApiError | undefined} */
   error;
   isRunning = true;
+  offsetsHeldBack = '0';
   /** The totals of all requests. */
   found = 0;
   offsets = 0;
@@ -107,7 +109,10 @@ export class Listing {
    * @param {number} scannedBefore The bytes that earlier requests have read.
    */
   #add(line, scannedBefore) {
-    const problems = [...line.problems, ...line.warnings.map((message) => ({ message }))];
+    // The warning about an open transaction has a notice of its own.
+    const warnings = Number(line.offsets_held_back) > 0 ? line.warnings.slice(0, -1) : line.warnings;
+    this.offsetsHeldBack = line.offsets_held_back ?? this.offsetsHeldBack;
+    const problems = [...line.problems, ...warnings.map((message) => ({ message }))];
     if (problems.length) this.#problemAt = Date.now();
     else if (this.mode === 'tail' && Date.now() - this.#problemAt > TAIL_PROBLEM_MS) this.problems = this.problems.filter((it) => !('status' in it));
     this.problems = [...problems, ...this.problems.filter((old) => problems.every(({ message }) => message !== old.message))].slice(0, PROBLEMS_MAX);

@@ -3,6 +3,7 @@ import {
   Badge, Button, Command, Empty, ErrorNotice, ErrorState, Loading, Meter, Notice, Problems, Table, Text, Time, formatBytes, formatInteger,
   formatPercent, html, plural, useParam,
 } from '../../kit.js';
+import { HeldBack } from '../clients/transactions.js';
 import { PayloadPreview } from './payload.js';
 import { RecordAt, RecordView, TransactionBadge, isCut, isMarker } from './record_view.js';
 
@@ -81,6 +82,7 @@ export function RecordTable({ topic, mode, listing, isNarrowed, onWritten }) {
     ${mode === 'tail' && html`<${TailStatus} listing=${listing} />`}
     ${error && html`<${ErrorNotice} error=${error} />`}
     <${Problems} problems=${listing.problems} />
+    <${HeldBack} offsets=${listing.offsetsHeldBack}>They are hidden until it ends, unless you ask for aborted records and markers.<//>
     ${mode === 'search' && fetched.length > 0 && html`<${Notice} title="This search is slower">
       ${`Its records are fetched from the brokers that run Kafka or an older release: ${fetched.join(', ')}.`}
     <//>`}

@@ -1,0 +1,64 @@
+//! Compares what the members of a group read with where the group has offsets. A coordinator measures only the latter,
+//! so its lag lacks partitions without a commit, and includes topics that the group no longer reads.
+use std::collections::{BTreeMap, BTreeSet};
+
+use client::admin::group_lag::GroupLagDetail;
+use client::admin::groups::{self, GroupMember};
+use client::admin::topic_status;
+use client::offset_lookup::{self, OffsetBounds};
+use client::{Error, Session};
+use record::TopicPartition;
+
+#[derive(Default)]
+pub(super) struct Assignment {
+    pub members: Vec<GroupMember>,
+    /// The assigned partitions without an offset, in the topics that the caller may describe. The bounds are unknown
+    /// while a leader is down.
+    pub uncommitted: BTreeMap<TopicPartition, Option<OffsetBounds>>,
+    /// The topics with offsets of which no member has a partition.
+    pub unassigned_topics: BTreeSet<String>,
+}
+
+impl Assignment {
+    pub async fn of(
+        session: &Session,
+        GroupLagDetail { group, partitions, .. }: &GroupLagDetail,
+    ) -> Result<Self, Error> {
+        if group.members == Some(0) {
+            return Ok(Assignment::default());
+        }
+        let described = groups::describe(session, &group.group).await?;
+        let mut assigned = partitions_of(&described.members);
+        let mut unassigned_topics = BTreeSet::new();
+        // During a rebalance the assignment has gaps. Only in these two kinds does it name all that the group reads.
+        if described.state == "Stable" && matches!(described.kind, "classic" | "consumer") && !assigned.is_empty() {
+            let read: BTreeSet<&str> = assigned.iter().map(|partition| &*partition.topic).collect();
+            let unread = group.topics.iter().filter(|lag| !read.contains(lag.topic.as_str()));
+            unassigned_topics.extend(unread.map(|lag| lag.topic.clone()));
+        }
+        for row in partitions {
+            assigned.remove(&TopicPartition::new(row.topic.as_str(), row.partition));
+        }
+        let uncommitted = if assigned.is_empty() { BTreeMap::new() } else { with_bounds(session, assigned).await? };
+        Ok(Assignment { members: described.members, uncommitted, unassigned_topics })
+    }
+}
+
+pub(super) fn partitions_of(members: &[GroupMember]) -> BTreeSet<TopicPartition> {
+    members.iter().flat_map(|member| &member.partitions).cloned().collect()
+}
+
+/// The topics that the caller may describe. Asking for a hidden topic by its name would log a denial.
+pub(super) async fn visible_topics(session: &Session) -> Result<BTreeSet<String>, Error> {
+    Ok(topic_status::all(session).await?.into_iter().map(|topic| topic.name).collect())
+}
+
+async fn with_bounds(
+    session: &Session,
+    mut partitions: BTreeSet<TopicPartition>,
+) -> Result<BTreeMap<TopicPartition, Option<OffsetBounds>>, Error> {
+    let topics = visible_topics(session).await?;
+    partitions.retain(|partition| topics.contains(&*partition.topic));
+    let bounds = offset_lookup::bounds(session, &Vec::from_iter(partitions.iter().cloned())).await.unwrap_or_default();
+    Ok(partitions.into_iter().map(|partition| (partition.clone(), bounds.get(&partition).copied())).collect())
+}
