@@ -123,6 +123,16 @@ fn finish_asks_refuses_while_a_node_is_down_and_raises_the_levels() {
 }
 
 #[test]
+fn wait_gives_an_observer_beside_two_voters_only_some_time_to_join() {
+    with_brokers(4, &[], async |cluster| {
+        open_takeover(&cluster, &[]).await;
+        cluster.expect("cluster voter remove 3", 0, "").await;
+        cluster.expect("takeover wait --timeout 20s", 11, "to join it: 3").await;
+        cluster.expect("takeover wait --timeout 60s", 0, "These controllers are no voters: 3").await;
+    });
+}
+
+#[test]
 fn finish_unregisters_a_dead_controller_only_once_it_is_no_voter() {
     with_brokers(4, &[], async |cluster| {
         open_takeover(&cluster, &[]).await;

@@ -5,6 +5,7 @@ mod identity;
 mod nodes;
 mod notes;
 mod obstacles;
+mod share_coordinators;
 mod survey;
 #[cfg(test)]
 mod tests;

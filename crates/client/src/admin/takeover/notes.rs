@@ -1,5 +1,6 @@
 //! Lists what an operator should know before a node is stopped, and what no waiting would change.
 use super::nodes::{NodeState, TakeoverNode};
+use super::obstacles::possible_voters;
 use super::survey::Survey;
 use super::{TakeoverStatus, named};
 use crate::admin::cluster::min_isrs;
@@ -20,6 +21,9 @@ pub(super) async fn list(
             ));
         }
     }
+    notes.extend(named(possible_voters(survey, &status.nodes)).map(|ids| {
+        format!("These controllers are no voters: {ids}. `ottla cluster voter add` gives the quorum a third one.")
+    }));
     let lacks_leaderships = |it: &&TakeoverNode| {
         it.state == NodeState::Up && it.counts.replicas_out_of_sync == 0 && it.counts.preferred_leaders_missing > 0
     };

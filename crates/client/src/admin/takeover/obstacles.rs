@@ -44,6 +44,18 @@ pub(super) fn list(survey: &Survey, nodes: &[TakeoverNode]) -> Vec<Obstacle> {
     obstacles.0
 }
 
+/// The controllers that may be about to become the third voter. A voter with a new directory leaves the quorum before it
+/// joins it again, and may die in between. A quorum of three then has no voter to spare.
+pub(super) fn possible_voters(survey: &Survey, nodes: &[TakeoverNode]) -> Vec<i32> {
+    // Without a broker that runs Ottla, such a node has no known role.
+    let may_join = |it: &&TakeoverNode| {
+        let is_observer = it.controller == Some(ControllerRole::Observer);
+        it.roles.is_empty() || is_observer && (it.state != NodeState::Down || it.kind == NodeKind::Ottla)
+    };
+    let is_short = survey.voters().len() == 2 && survey.level(KRAFT_VERSION) > 0;
+    nodes.iter().filter(|it| is_short && may_join(it)).map(|node| node.id).collect()
+}
+
 impl Obstacles {
     fn add(&mut self, cause: ObstacleCause, message: String) {
         self.0.push(Obstacle { cause, message });
@@ -73,7 +85,7 @@ impl Obstacles {
         let sentence = "The console cannot ask Kafka's brokers ({}) on your behalf. `ottla takeover wait` can.";
         self.add_all(ObstacleCause::Unverified, sentence, unverified);
         let loading = survey.reports().filter(|(_, report)| report.is_loading_coordinators).map(|(id, _)| id);
-        let sentence = "Group or transaction coordinators are still loading on these brokers: {}.";
+        let sentence = "Group, share or transaction coordinators are still loading on these brokers: {}.";
         self.add_all(ObstacleCause::CoordinatorLoading, sentence, loading);
     }
 
@@ -104,18 +116,12 @@ impl Obstacles {
             };
             self.add(ObstacleCause::VoterBehind, message);
         }
-        // A voter with a new directory leaves the quorum before it joins it again, and may die in between. A quorum of
-        // three then has no voter to spare. Without a broker that runs Ottla, such a node has no known role.
-        let may_join = |it: &&TakeoverNode| {
-            let is_observer = it.controller == Some(ControllerRole::Observer);
-            it.roles.is_empty() || is_observer && (it.state != NodeState::Down || it.kind == NodeKind::Ottla)
-        };
-        let is_short = quorum.current_voters.len() == 2 && survey.level(KRAFT_VERSION) > 0;
-        let joining = nodes.iter().filter(|it| is_short && may_join(it)).map(|node| node.id);
+        let follows = |id: &i32| survey.quorum_members().any(|it| it.replica_id == *id && is_caught_up(it));
+        // One that has caught up may be meant to stay an observer, so `wait` gives it only some time to join.
+        let joining = possible_voters(survey, nodes).into_iter().filter(|id| !follows(id));
         let sentence = "The quorum has only two voters, and these controllers are not among them: {}. Start them, and if \
                         they do not join by themselves, run `ottla cluster voter add`.";
         self.add_all(ObstacleCause::VoterBehind, sentence, joining);
-        let follows = |id: &i32| survey.quorum_members().any(|it| it.replica_id == *id && is_caught_up(it));
         let brokers = nodes.iter().filter(|it| it.is_broker() && it.state == NodeState::Up && !it.is_voter());
         let behind = brokers.map(|node| node.id).filter(|id| !follows(id));
         self.add_all(ObstacleCause::MetadataLag, "These brokers have not caught up with the metadata log: {}.", behind);

@@ -17,6 +17,7 @@ use protocol::{ApiKey, ErrorCode};
 use tokio::sync::oneshot;
 
 use super::identity::{Identity, NodeKind, identify};
+use super::share_coordinators;
 use crate::admin::quorum::{self, VOTER_AWAY_AFTER_MS};
 use crate::{
     Address, CallError, Cluster, ConnectFailure, Connection, Error, ErrorKind, Purpose, Session, Topics, inspect,
@@ -64,7 +65,7 @@ impl Survey {
 
     async fn collect(session: &Session) -> Result<Survey, Error> {
         refresh_brokers(session).await?;
-        let brokers = ask_brokers(session).await;
+        let mut brokers = ask_brokers(session).await;
         let failures = || brokers.values().filter_map(|report| report.as_ref().err());
         if let Some(denied) = failures().find(|error| error.kind == ErrorKind::NotAuthorized) {
             return Err(denied.clone());
@@ -97,6 +98,14 @@ impl Survey {
         let separate = voters.into_iter().filter(|it| !knows_registrations && !brokers.contains_key(&it.node_id));
         let controllers = ask_controllers(session, separate.collect()).await;
         let (levels, is_inside_broker) = (report.identity.levels.clone(), session.client.is_inside_broker());
+        // The users of the console rarely have ClusterAction, and each denial would be logged.
+        if !is_inside_broker {
+            for id in Box::pin(share_coordinators::loading(session, &cluster, timeout)).await {
+                if let Some(Ok(report)) = brokers.get_mut(&id) {
+                    report.is_loading_coordinators = true;
+                }
+            }
+        }
         Ok(Survey { cluster, levels, brokers, controllers, quorum, reassigning, hidden_topics, is_inside_broker })
     }
 

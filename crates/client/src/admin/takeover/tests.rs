@@ -162,12 +162,13 @@ fn each_thing_that_makes_a_stop_unsafe_is_waited_for() {
 
 #[test]
 fn a_voter_between_its_removal_and_its_addition_is_waited_for_even_if_it_has_died() {
-    for (replaced, seen_ms) in [(&[][..], NOW_MS), (&[4, 3], NOW_MS), (&[4, 3], NOW_MS - 60_000)] {
+    let cases = [(&[][..], NOW_MS, -1), (&[4, 3], NOW_MS, -1), (&[4, 3], NOW_MS - 60_000, NOW_MS - 60_000)];
+    for (replaced, seen_ms, last_caught_up_timestamp) in cases {
         let mut survey = kafka(&[4], &[1, 2, 3]);
         survey.levels.insert(KRAFT_VERSION.to_owned(), 1);
         survey.replace(replaced);
         survey.raft().current_voters.pop();
-        survey.raft().observers.push(member(3, seen_ms));
+        survey.raft().observers.push(ReplicaState { last_caught_up_timestamp, ..member(3, seen_ms) });
         assert_eq!(survey.causes(), [VoterBehind]);
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use env::Instant;
 use env::sync::Mutex;
 
-use super::obstacles::ObstacleCause;
+use super::obstacles::{ObstacleCause, possible_voters};
 use super::survey::Survey;
 use super::{TakeoverStatus, named, notes};
 use crate::admin::elections::{self, Election};
@@ -15,6 +15,8 @@ use crate::{Error, ErrorKind, Session};
 
 /// A broker that is told to stop leaves its ISRs well within this time.
 const STEADY_MIN: Duration = Duration::from_secs(2);
+/// A controller that has caught up and is to become a voter does so well within this time.
+const JOIN_MAX: Duration = Duration::from_secs(30);
 /// A survey lists every replica, so a large cluster is surveyed less often while there are obstacles.
 const BACKOFF_PER_REPLICA: Duration = Duration::from_micros(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(4);
@@ -80,6 +82,13 @@ impl Wait {
         *self.steady.lock() = Some(steady.clone());
         if now.since(steady.since) < STEADY_MIN {
             return Ok(Progress::waiting(Vec::new()));
+        }
+        let joining = named(possible_voters(&survey, &status.nodes));
+        if let Some(ids) = joining.filter(|_| now.since(steady.since) < JOIN_MAX) {
+            let seconds = JOIN_MAX.as_secs();
+            let obstacle =
+                format!("The quorum has only two voters, and these nodes get {seconds} s to join it: {ids}.");
+            return Ok(Progress::waiting(vec![obstacle]));
         }
         if let Some(ids) = named(steady.unconfirmed(&survey)) {
             return Ok(Progress::waiting(vec![format!("These nodes have not confirmed the newest metadata: {ids}.")]));
