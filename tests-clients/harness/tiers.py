@@ -12,7 +12,7 @@ TIERS = ("test", "ci", "long")
 TEST = {"confluent-kafka", "confluent-kafka-cluster"}
 
 LONG = {
-    # This starts Kafka six times.
+    # This starts Kafka seven times.
     "takeover-check",
     # This starts Kafka more than ten times.
     "takeover-single-nodes",

@@ -53,16 +53,39 @@ def a_clean_kafka_passes_running_and_stopped_and_nothing_changes(cluster):
     report = check(cluster, "--config", node.config)
     expect_equal((report["topics"], report["directories"]["state"]), (1, "kafka-running"), "the topics and the directories")
     expect_equal(codes(report, "unchecked"), {"old-clients", "kafka-running", "batch-headers"}, "what is unchecked")
+    expect("config-differences" not in codes(report, "differs"), f"an unchanged file differs: {report}")
 
     node.stop_cleanly()
     before = files(node)
     report = check(cluster, "--config", node.config, "--deep")
     expect_equal((report["directories"]["state"], report["directories"]["partitions"]), ("kafka-stopped", 1), "the directories")
-    expect("cluster-unreachable" in codes(report, "unchecked"), "a cluster that is down counts as checked")
+    expect({"cluster-unreachable", "running-config"} <= codes(report, "unchecked"), "a cluster that is down counts as checked")
     expect_equal(files(node), before, "the files")
 
     (node.directories[0] / ".kafka_cleanshutdown").unlink()
     expect_equal(codes(check(cluster, "--config", node.config, exit_code=BLOCKED), "blocks"), {"unclean-shutdown"}, "what blocks")
+
+
+def the_overrides_of_a_running_kafka_block_until_the_file_has_them(cluster):
+    node = cluster[1]
+    overrides = {"log.retention.hours": -1, "log.cleanup.policy": "delete, compact", "num.partitions": 7, "super.users": "User:admin"}
+    node.kafka_arguments = [word for key, value in overrides.items() for word in ("--override", f"{key}={value}")]
+    cluster.start_kafka("3.9", voters=[1], keys={"replica.lag.max.messages": 4000, "listener.name.clients.ssl.client.auth": "none"})
+
+    report = check(cluster, "--config", node.config, exit_code=BLOCKED)
+    expect_equal(codes(report, "blocks"), {"config-mismatch"}, "what blocks")
+    names = [line.partition("=")[0] for line in finding(report, "config-mismatch")["lines"]]
+    expect_equal(names, ["log.cleanup.policy", "log.retention.hours", "super.users"], "the keys that block")
+    expect_equal(finding(report, "config-differences")["lines"], ["num.partitions=7"], "the other differences")
+    expect("lag-in-messages" in codes(report, "differs") & codes(check(cluster, "-b", node.address), "differs"), "the old key is not named")
+
+    node.keys = {"log.retention.ms": -1, "log.cleanup.policy": "compact,delete", "num.partitions": 7, "super.users": "User:admin"}
+    node.write_config()
+    report = check(cluster, "--config", node.config)
+    expect("config-differences" not in codes(report, "differs"), f"the corrected file differs: {report}")
+    expect_equal(finding(report, "hidden-values")["details"], ["super.users"], "what Kafka does not show")
+    report = check(cluster, "--config", node.config, "--override", "log.retention.ms=1000")
+    expect_equal(finding(report, "config-differences")["lines"], ["log.retention.ms=-1"], "an intended difference")
 
 
 def a_misconfigured_kafka_blocks_the_check_and_the_start(cluster):
@@ -121,7 +144,7 @@ def a_secured_cluster_is_checked_with_the_credentials_of_a_file(cluster):
 
     report = check(cluster, "--config", cluster[2].config, "--deep")
     expect_equal([node["software"] for node in report["nodes"]], ["Kafka 3.9"] * 2, "the releases")
-    expect_equal(codes(report, "unchecked"), {"old-clients", "kafka-running", "node-files"}, "what is unchecked")
+    expect_equal(codes(report, "unchecked"), {"old-clients", "kafka-running", "node-files", "hidden-values"}, "what is unchecked")
     expect_equal(finding(as_user("node", "a"), "controller-unreachable")["nodes"], [1], "the controllers that need a certificate")
     expect({"node-configs", "log-dirs", "quorum"} <= codes(as_user("guest", "b"), "unchecked"), "denied requests count as checked")
     report = check(cluster, "--config", cluster[2].config, "--override", f"ssl.keystore.location={keys}/none.pem", exit_code=BLOCKED)
@@ -137,6 +160,7 @@ def an_old_message_format_is_named_and_no_restart_is_refused(cluster):
     cluster.start_kafka("3.9", voters=[1])
     kafka, ottla = cluster[1], cluster[2]
     cluster.brokers.append(2)
+    ottla.wipe_data()
     ottla.start_ottla().wait_until_ready()
     cluster.create_topic("letters", [[1, 2]], config={"min.insync.replicas": "1"})
     report = check(cluster, "-b", ottla.address)
@@ -162,6 +186,7 @@ def an_old_message_format_is_named_and_no_restart_is_refused(cluster):
 if __name__ == "__main__":
     run(
         a_clean_kafka_passes_running_and_stopped_and_nothing_changes,
+        the_overrides_of_a_running_kafka_block_until_the_file_has_them,
         a_misconfigured_kafka_blocks_the_check_and_the_start,
         a_secured_cluster_is_checked_with_the_credentials_of_a_file,
         an_old_message_format_is_named_and_no_restart_is_refused,

@@ -55,6 +55,7 @@ class KafkaNode(nodes.Node):
     def __init__(self, cluster, node_id):
         super().__init__(cluster, node_id)
         self.program = KAFKA
+        self.kafka_arguments = []
         # The keys that only Ottla gets, by `--override`. A key that is None is left out.
         self.overrides = {
             "ottla.takeover": "true",
@@ -111,7 +112,7 @@ class KafkaNode(nodes.Node):
 
     def command(self):
         if self.program == KAFKA:
-            return [*self.cluster.java, "kafka.Kafka", self.config]
+            return [*self.cluster.java, "kafka.Kafka", self.config, *self.kafka_arguments]
         overrides = [word for key, value in self.overrides.items() if value is not None for word in ("--override", f"{key}={value}")]
         return [*super().command(), *overrides]
 
@@ -157,11 +158,13 @@ class KafkaNode(nodes.Node):
         return done.stdout + done.stderr
 
     def wipe_data(self):
-        """Gives the stopped node empty disks."""
+        """Gives the stopped node empty disks, on which Ottla may begin."""
         expect(not self.is_running(), f"the disks of node {self.id} are replaced while it runs")
         for directory in self.directories:
-            shutil.rmtree(directory)
-            directory.mkdir()
+            if directory.exists():
+                shutil.rmtree(directory)
+            directory.mkdir(parents=True)
+            (directory / "ottla-begin-empty").touch()
 
 
 class KafkaCluster(nodes.Cluster):

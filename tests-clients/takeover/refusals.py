@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import os
 import signal
 import socket
 import subprocess
@@ -81,7 +82,14 @@ def neither_program_touches_the_directories_of_the_other(cluster):
     node.overrides = usual | {"listener.security.protocol.map": "CLIENTS:SSL,CONTROLLER:PLAINTEXT", "ssl.keystore.location": node.config,
                               "ssl.keystore.password": "secret"}
     expect_refusal(node, node.start_ottla, node.config.name)
+    node.overrides = usual | {"log.dirs": node.data / "not-mounted"}
+    expect_refusal(node, node.start_ottla, "empty-directory", "not-mounted")
     node.overrides = usual
+    if os.geteuid() == 0:
+        votes = node.directories[0] / "__cluster_metadata-0/quorum-state"
+        os.chown(votes, 1234, -1)
+        expect_refusal(node, node.start_ottla, "runs as root", "1234")
+        os.chown(votes, 0, -1)
     with socket.create_server((node.host, int(node.address.rpartition(":")[2]))):
         expect_refusal(node, node.start_ottla, "another program uses this port", "still Kafka's")
 

@@ -4,7 +4,8 @@ use std::ffi::OsString;
 use std::fs;
 use std::future::poll_fn;
 use std::io::{self, IsTerminal};
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -30,6 +31,15 @@ pub fn variables() -> Vec<(String, String)> {
 
 pub fn id() -> u32 {
     std::process::id()
+}
+
+pub fn is_root() -> bool {
+    rustix::process::geteuid().is_root()
+}
+
+/// The id of the user who owns a file, or `None` if the file cannot be found.
+pub fn file_owner(path: &Path) -> Option<u32> {
+    fs::metadata(path).ok().map(|found| found.uid())
 }
 
 /// The fully qualified host name if /etc/hosts has one, as in a Kubernetes pod, and otherwise the plain host name.

@@ -1,10 +1,13 @@
 //! `ottla takeover`. It lives here and not among the client commands, because some of it reads a node's configuration.
 mod check;
 mod give_back;
+mod root_user;
 
 use clap::Subcommand;
 use cli::{Console, Failure};
 use env::Env;
+
+pub use root_user::refuse_root;
 
 #[derive(Debug, Subcommand)]
 pub enum TakeoverCommand {

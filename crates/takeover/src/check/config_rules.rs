@@ -88,7 +88,7 @@ pub(super) fn report_notes<'a>(findings: &mut Findings, node: i32, notes: impl I
     }
 }
 
-/// Judges the running Kafka nodes. For the node that has `file`, that file counts instead of the one Kafka has read.
+/// Judges the running Kafka nodes. For the node that has `file`, that file counts, and `running_config` compares the two.
 pub(super) fn judge_nodes(cluster: &Description, file: Option<NodeFile<'_>>, findings: &mut Findings) {
     for (id, configs) in cluster.kafka_configs() {
         let (review, file) = (configs.review(), file.filter(|file| file.id == id));
@@ -117,7 +117,7 @@ pub(super) fn judge_nodes(cluster: &Description, file: Option<NodeFile<'_>>, fin
     }
 }
 
-fn known_key(name: &str) -> Option<&'static ConfigKey> {
+pub(super) fn known_key(name: &str) -> Option<&'static ConfigKey> {
     broker_key(name).or_else(|| listener_override_key(name))
 }
 

@@ -12,8 +12,8 @@ pub(super) fn report(cluster: &Description, checked: Option<i32>, findings: &mut
     for (id, _) in cluster.kafka_nodes().filter(|(id, _)| Some(*id) != checked) {
         let message = "No request shows a node's secrets, keystores, config providers, JAAS file and memory, or \
                        whether its logs have the message formats v0 and v1.";
-        let remedy = "On each node, run `ottla takeover check --config FILE --deep` with the environment variables of \
-                      its Kafka.";
+        let remedy = "On each node, run `ottla takeover check --config FILE --deep` while its Kafka runs, with the \
+                      environment variables that Ottla will get.";
         findings.add(Unchecked, "node-files", message, remedy).on([id]);
     }
 }

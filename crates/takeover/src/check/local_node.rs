@@ -6,7 +6,7 @@ use super::config_rules::{self, NodeFile};
 use super::description::{Description, TAKEOVER};
 use super::findings::Findings;
 use super::findings::Grade::{Blocks, Differs, Unchecked};
-use super::{DirectorySummary, release_rules};
+use super::{DirectorySummary, empty_directories, release_rules};
 use crate::conversion::{self, Owner};
 
 /// A node's configuration, as far as Ottla can load it.
@@ -100,6 +100,7 @@ impl LocalNode {
             let message = format!("The directories belong to the cluster {own}, and the brokers to {other}.");
             findings.add(Blocks, "other-cluster", &message, "Name brokers of the node's own cluster.").on([id]);
         }
+        empty_directories::judge(env, config, findings);
         let voters = cluster.quorum.as_ref().map(|quorum| quorum.voters.clone());
         let voters = voters.unwrap_or_else(|| config.cluster.voters.iter().map(|voter| voter.id).collect());
         if survey.owner == Owner::Nobody && voters.contains(&id) && voters.len() < 3 {

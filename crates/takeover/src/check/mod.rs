@@ -2,6 +2,7 @@
 //! pure rules turn that into findings: what blocks, what will differ, and what could not be seen.
 mod config_rules;
 mod description;
+mod empty_directories;
 mod findings;
 mod gap_rules;
 mod local_node;
@@ -9,6 +10,7 @@ mod ottla_differences;
 mod release_rules;
 mod replica_rules;
 mod requests;
+mod running_config;
 mod stale_directories;
 mod survey;
 #[cfg(test)]
@@ -94,6 +96,7 @@ fn judge(cluster: &Description, local: Option<&LocalNode>, mut findings: Finding
     // The rules for configs are those of KRaft.
     if cluster.versions().all(|(_, versions)| !versions.uses_zookeeper) {
         config_rules::judge_nodes(cluster, file, &mut findings);
+        file.into_iter().for_each(|file| running_config::judge(cluster, file, &mut findings));
     }
     config_rules::judge_min_isr(cluster, &mut findings);
     config_rules::judge_topics(cluster, &mut findings);
@@ -137,11 +140,12 @@ pub async fn obstacles_at_start(env: &Env, to_controllers: Env, config: &Config)
     };
     let (plaintext, to_brokers, to_controllers) = (env.clone(), env.clone(), Some(to_controllers));
     let mut survey = Survey::new(Access { plaintext, to_brokers, to_controllers, brokers: Vec::new(), options });
-    let mut stale = Findings::default();
+    let mut of_directories = Findings::default();
+    empty_directories::judge(env, config, &mut of_directories);
     if !config.cluster.is_alone(config.node_id) {
         let asking = async {
             survey.ask_configured_controllers(config).await;
-            stale_directories::judge(env, &survey, config, &mut stale).await;
+            stale_directories::judge(env, &survey, config, &mut of_directories).await;
         };
         tokio::select! { biased;
             () = Box::pin(asking) => {}
@@ -151,7 +155,7 @@ pub async fn obstacles_at_start(env: &Env, to_controllers: Env, config: &Config)
             tracing::warn!("no controller responds, so this node takes over without a check of the cluster's release");
         }
     }
-    judge_start(&survey.description, config).into_iter().chain(stale.into_sorted()).collect()
+    judge_start(&survey.description, config).into_iter().chain(of_directories.into_sorted()).collect()
 }
 
 fn judge_start(cluster: &Description, config: &Config) -> Vec<Finding> {

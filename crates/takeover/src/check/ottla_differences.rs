@@ -6,6 +6,8 @@ use super::description::Description;
 use super::findings::Findings;
 use super::findings::Grade::Differs;
 
+const LAG_MESSAGES: &str = "replica.lag.max.messages";
+
 /// Reports each difference whose keys the operator has not set yet, in `file` or else in the files of all Kafka nodes.
 pub(super) fn report(cluster: &Description, file: Option<NodeFile<'_>>, findings: &mut Findings) {
     let is_set = |name: &str| match file {
@@ -48,6 +50,16 @@ pub(super) fn report(cluster: &Description, file: Option<NodeFile<'_>>, findings
     );
     let remedy = "Give them other addresses, or switch them off:";
     switch("http-ports", &message, remedy, &[("ottla.http.listener", ""), ("ottla.console.listener", "")]);
+
+    let with_lag_limit = cluster
+        .kafka_configs()
+        .filter(|(id, configs)| configs.in_file.contains_key(LAG_MESSAGES) && file.is_none_or(|file| file.id != *id));
+    let own = file.filter(|file| file.review.settings.number(LAG_MESSAGES) >= 0).map(|file| file.id);
+    for id in with_lag_limit.map(|(id, _)| id).chain(own) {
+        let message = "Kafka has ignored replica.lag.max.messages since 0.9. In Ottla it does nothing while the takeover \
+                       is open. Afterwards, a follower that lags by more records than that leaves the ISR.";
+        findings.add(Differs, "lag-in-messages", message, "Remove the line, unless you want that limit.").on([id]);
+    }
 
     let journal_gib = storage::Settings::default().journal_bytes_max >> 30;
     let message = format!("Each log directory gets a write-ahead journal of up to {journal_gib} GiB.");

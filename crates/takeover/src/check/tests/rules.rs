@@ -275,7 +275,94 @@ fn an_edited_file_counts_for_its_node_unless_the_edit_only_drops_the_authorizer(
     configs(&mut cluster, 1).in_file.extend(entries("create.topic.policy.class.name=com.example.Policy"));
     assert!(judge(&cluster, Some(&node_1("")), Findings::default()).ok);
     configs(&mut cluster, 1).in_file.extend(entries("authorizer.class.name=com.example.Authorizer"));
-    assert_eq!(codes(&judge(&cluster, Some(&node_1("")), Findings::default()).findings, Blocks), ["authorizer"]);
+    let report = judge(&cluster, Some(&node_1("")), Findings::default());
+    assert_eq!(codes(&report.findings, Blocks), ["authorizer", "config-mismatch"]);
+}
+
+/// The report for node 1, whose Kafka runs with the lines `running`, and whose file has `lines`.
+fn compared(running: &str, lines: &str) -> Report {
+    judge(&cluster(21, running), Some(&node_1(lines)), Findings::default())
+}
+
+#[test]
+fn a_value_that_only_one_program_has_blocks_if_records_listeners_or_security_depend_on_it() {
+    let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let client_auth = "listener.name.clients.ssl.client.auth";
+    for (running, lines, remedy) in [
+        ("log.retention.hours=-1", "", "log.retention.hours=-1"),
+        ("", "log.retention.minutes=5", "log.retention.minutes=10080"),
+        ("log.retention.hours=2", "log.retention.ms=5", "log.retention.ms=7200000"),
+        ("log.retention.ms=-1", "log.retention.hours=5", "log.retention.ms=-1"),
+        ("log.cleanup.policy=compact", "", "log.cleanup.policy=compact"),
+        ("min.insync.replicas=2", "min.insync.replicas=1", "min.insync.replicas=2"),
+        ("log.dirs=/b,/a", "log.dirs=/a,/b", "log.dirs=/b,/a"),
+        ("advertised.listeners=CLIENTS://outside:9092", "", "advertised.listeners=CLIENTS://outside:9092"),
+        (authorizer, "", authorizer),
+        (&format!("{client_auth}=required"), "", &format!("{client_auth}=required")),
+    ] {
+        let report = compared(running, lines);
+        assert_eq!(codes(&report.findings, Blocks), ["config-mismatch"], "{running}");
+        assert_eq!(only(&report, "config-mismatch").lines, [remedy.to_owned()].into());
+        let corrected = compared(running, &format!("{lines}\n{remedy}"));
+        assert!(corrected.ok && !has(&corrected, "config-differences"), "{corrected:#?}");
+    }
+    let report = compared("num.partitions=12", "");
+    assert!(report.ok);
+    let details = ["Kafka has num.partitions=12, and Ottla would have num.partitions=1"];
+    assert_eq!(only(&report, "config-differences").details, details);
+}
+
+#[test]
+fn other_ways_to_write_a_value_are_no_difference() {
+    for (running, lines) in [
+        ("log.retention.hours=24", "log.retention.ms=1d"),
+        ("log.retention.hours=-1", "log.retention.ms=-1\nlog.retention.hours=1"),
+        ("log.cleanup.policy=delete, compact", "log.cleanup.policy=compact,delete"),
+        ("log.dirs=/data/\nlog.dir=/unused", ""),
+        ("delete.topic.enable=TRUE ", "min.insync.replicas=1\nallow.everyone.if.no.acl.found=false"),
+        ("listener.security.protocol.map=CONTROLLER:PLAINTEXT, CLIENTS:PLAINTEXT", ""),
+        ("ssl.client.auth=required", "ssl.client.auth=required\nlistener.name.clients.ssl.client.auth=required"),
+        ("num.io.threads=2\nconfig.providers\nmy.plugin.key", "log.durability=relaxed"),
+    ] {
+        let report = compared(running, lines);
+        assert!(report.ok && !has(&report, "config-differences") && !has(&report, "hidden-values"), "{report:#?}");
+    }
+    let mut cluster = cluster(21, "");
+    configs(&mut cluster, 1).defaults.insert("log.message.timestamp.after.max.ms".into(), i64::MAX.to_string());
+    configs(&mut cluster, 1).in_file.extend(entries("broker.id=1"));
+    let local = node_1(&format!("log.message.timestamp.after.max.ms={}", i64::MAX));
+    let report = judge(&cluster, Some(&local), Findings::default());
+    assert!(report.ok && !has(&report, "config-differences"), "{report:#?}");
+}
+
+#[test]
+fn of_a_hidden_value_only_its_presence_is_compared() {
+    let (running, lines) = ("ssl.key.password\nsuper.users", "ssl.key.password=sesame\nsuper.users=User:admin");
+    let both = compared(running, lines);
+    assert!(both.ok);
+    assert_eq!(only(&both, "hidden-values").details, ["ssl.key.password", "super.users"]);
+    for report in [compared(running, ""), compared("", lines)] {
+        assert_eq!(only(&report, "config-mismatch").details.len(), 2);
+        assert!(!serde_json::to_string(&report).unwrap().contains("sesame"));
+    }
+    assert!(compared("delegation.token.master.key", "delegation.token.master.key=sesame").ok);
+}
+
+#[test]
+fn a_difference_does_not_block_behind_a_dynamic_config_and_is_unchecked_without_kafka() {
+    let mut cluster = cluster(21, "log.retention.hours=-1");
+    configs(&mut cluster, 1).dynamic = entries("log.retention.ms=-1");
+    let shadowed = judge(&cluster, Some(&node_1("")), Findings::default());
+    assert!(shadowed.ok && has(&shadowed, "config-differences") && !has(&shadowed, "running-config"));
+    node(&mut cluster, 1).configs = None;
+    assert_eq!(only(&judge(&cluster, Some(&node_1("")), Findings::default()), "running-config").grade, Unchecked);
+}
+
+#[test]
+fn a_limit_of_the_lag_in_messages_is_named() {
+    let key = "replica.lag.max.messages";
+    assert_eq!(only(&compared(key, ""), "lag-in-messages").nodes, [2, 3].into());
+    assert_eq!(only(&compared("", &format!("{key}=4000")), "lag-in-messages").nodes, [1].into());
 }
 
 #[test]

@@ -10,6 +10,12 @@ fn combined() -> MockCluster {
     MockCluster { brokers: vec![1, 2, 3], release: Some(27), topics: 3, ..Default::default() }
 }
 
+fn consent_to_begin_empty(env: &Env, directory: &str) {
+    let directory = std::path::Path::new(directory);
+    env::disk::create_dir_all(&*env.disk, directory).unwrap();
+    env::disk::replace_file(&*env.disk, &directory.join("ottla-begin-empty"), b"").unwrap();
+}
+
 /// Runs the check with the brokers' addresses, or else with a file. Also returns how long it took.
 fn check(cluster: MockCluster, file: Option<String>) -> (Result<Report, CallError>, Duration) {
     simulate(Settings::seed(1), move |world| async move {
@@ -19,6 +25,7 @@ fn check(cluster: MockCluster, file: Option<String>) -> (Result<Report, CallErro
         let (plaintext, to_brokers, options) = (env.clone(), env.clone(), ConnectionOptions::default());
         let access = Access { plaintext, to_brokers, to_controllers: None, brokers: brokers.collect(), options };
         cluster.start(&world);
+        consent_to_begin_empty(&env, "/data");
         let local = file.map(|file| local_node(&env, &file));
         (run(&env, access, local.as_ref()).await, world.now().since(began))
     })
@@ -29,6 +36,7 @@ fn at_start(cluster: MockCluster, file: String) -> (Vec<&'static str>, Duration)
     simulate(Settings::seed(1), move |world| async move {
         let (env, began) = (world.env(), world.now());
         cluster.start(&world);
+        consent_to_begin_empty(&env, "/data");
         let config = local_node(&env, &file).config.unwrap();
         (codes(&obstacles_at_start(&env, env.clone(), &config).await, Blocks), world.now().since(began))
     })
@@ -106,7 +114,7 @@ fn a_starting_node_refuses_directories_that_are_older_than_its_registration() {
         simulate(Settings::seed(1), move |world| async move {
             let (env, directory) = (world.env(), std::path::Path::new("/data"));
             cluster.start(&world);
-            env::disk::create_dir_all(&*env.disk, directory).unwrap();
+            consent_to_begin_empty(&env, "/data");
             let file = directory.join(".kafka_cleanshutdown");
             env::disk::replace_file(&*env.disk, &file, clean_shutdown.as_bytes()).unwrap();
             let config = local_node(&env, &file_of(4, "broker")).config.unwrap();
@@ -124,4 +132,22 @@ fn a_starting_node_refuses_directories_that_are_older_than_its_registration() {
     for cluster in [MockCluster { down: vec![2], ..combined() }, MockCluster { denies: true, ..combined() }] {
         assert!(obstacles(cluster, with_epoch(7)).is_empty());
     }
+}
+
+#[test]
+fn a_starting_node_takes_only_those_empty_directories_that_the_operator_has_marked() {
+    simulate(Settings::seed(1), move |world| async move {
+        let env = world.env();
+        combined().start(&world);
+        let file = file_of(4, "broker") + "log.dirs=/a,/b\nmetadata.log.dir=/c";
+        let config = local_node(&env, &file).config.unwrap();
+        let mut unmarked = vec!["/a", "/b", "/c"];
+        while !unmarked.is_empty() {
+            let obstacles = obstacles_at_start(&env, env.clone(), &config).await;
+            assert_eq!(codes(&obstacles, Blocks), ["empty-directory"]);
+            assert_eq!(obstacles[0].details, unmarked);
+            consent_to_begin_empty(&env, unmarked.remove(0));
+        }
+        assert!(obstacles_at_start(&env, env.clone(), &config).await.is_empty());
+    });
 }
