@@ -1,6 +1,7 @@
 //! `ottla config` shows and changes configurations of topics, brokers, their loggers, groups and client metrics.
 
 use clap::{Args, Subcommand};
+use client::admin::change_risks;
 use client::admin::configs::{self, Change, Resource, ResourceKind};
 use env::Env;
 use serde_json::json;
@@ -163,15 +164,17 @@ impl ChangeOptions {
         for resource in resources {
             match configs::preview(&session, &resource, &changes).await {
                 Ok(preview) => {
+                    let risks = change_risks::of_configs(&session, &resource, &preview, None).await;
                     previews.extend(preview);
-                    found.push(resource);
+                    found.push((resource, risks));
                 }
                 Err(error) => failures.push(error),
             }
         }
         Table::of(&["TYPE", "NAME", "KEY", "OLD", "OLD_ORIGIN", "NEW"], previews).print(self.output, console)?;
         console.flush()?;
-        for resource in found {
+        for (resource, risks) in found {
+            risks.iter().for_each(|risk| console.warn_once(format!("{resource}: {risk}")));
             match configs::alter(&session, &resource, &changes, self.dry_run).await {
                 Ok(()) if self.dry_run => console.say(&format!("the change to {resource} is valid")),
                 Ok(()) => console.say(&format!("changed {resource}")),

@@ -1,11 +1,14 @@
 //! The options with which a command connects to its cluster, and parsers of argument values that several commands
 //! share.
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use client::admin::config_units;
 use client::{Address, ConnectionOptions, SecuritySettings, Session};
+use configs::{Unit, with_suffix};
 use env::Env;
 
 use crate::command_config::read_file;
@@ -86,18 +89,19 @@ pub fn one_of<T: Copy + Send + Sync + 'static, const N: usize>(
     PossibleValuesParser::new(all.map(name)).map(move |text| by_name(text).expect("clap has validated the value"))
 }
 
-/// Parses a duration such as `500ms`, `10s`, `2m`, `1h` or `3d`.
+/// Parses a duration such as `500ms`, `10s`, `2m`, `1.5h` or `3d`, with the units of configs.
 pub fn duration(text: &str) -> Result<Duration, String> {
-    let end = text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(end);
-    let unit_ms = match unit {
-        "ms" => 1,
-        "s" => 1000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        _ => return Err(format!("`{text}` is not a duration such as 500ms, 10s, 5m, 2h or 7d")),
-    };
-    let number: u64 = number.parse().map_err(|_| format!("`{text}` has no number before its unit"))?;
-    number.checked_mul(unit_ms).map(Duration::from_millis).ok_or_else(|| format!("`{text}` is too long"))
+    config_units::refuse_ambiguous(text, Unit::Milliseconds).map_err(|invalid| invalid.to_string())?;
+    let ms = with_suffix(text, Unit::Milliseconds).map(|ms| Duration::from_millis(ms.unsigned_abs()));
+    ms.ok_or_else(|| format!("`{text}` is not a duration such as 500ms, 10s, 5m, 2h or 7d"))
+}
+
+/// Parses a size such as `1000` or `64KiB`, with the units of configs.
+pub fn size_in(allowed: RangeInclusive<u32>) -> impl Fn(&str) -> Result<u32, String> + Clone {
+    move |text| {
+        let bytes = text.parse().ok().or_else(|| u32::try_from(with_suffix(text, Unit::Bytes)?).ok());
+        bytes.filter(|bytes| allowed.contains(bytes)).ok_or_else(|| {
+            format!("`{text}` is not a size such as 1000 or 64KiB, from {} to {} bytes", allowed.start(), allowed.end())
+        })
+    }
 }

@@ -1,7 +1,7 @@
 //! `ottla consume` prints the records of topics, with or without a consumer group. Without one it commits no offsets.
 use std::io::{self, Write};
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use client::admin::topics;
 use client::consumer::fetcher::Flow;
 use client::consumer::{Consumer, RecordSink};
@@ -49,8 +49,23 @@ pub struct Consume {
     #[arg(long)]
     rack: Option<String>,
 
+    /// With read_committed, aborted records are left out, and a partition ends where an open transaction begins
+    #[arg(long, visible_alias = "isolation-level", value_name = "LEVEL", value_enum, default_value_t)]
+    isolation: Isolation,
+
     #[command(flatten)]
     connect: ConnectionArgs,
+}
+
+/// The values of Kafka's `isolation.level`.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq, ValueEnum)]
+#[value(rename_all = "snake_case")]
+enum Isolation {
+    #[value(alias = "read-committed")]
+    ReadCommitted,
+    #[default]
+    #[value(alias = "read-uncommitted")]
+    ReadUncommitted,
 }
 
 /// Formatted records are written to stdout in chunks of about this size.
@@ -63,7 +78,9 @@ pub async fn run(consume: Consume, env: Env, console: &mut Console) -> Result<()
     range.end = range.end.or(consume.exit.then_some(OffsetSpec::End));
     let interrupted = console.interrupted();
     let printer = RecordPrinter { console, format: consume.format, left: consume.num, out: Vec::new() };
-    let consumer = Consumer::new(session, range, printer, interrupted).in_rack(consume.rack.or(rack));
+    let consumer = Consumer::new(session, range, printer, interrupted)
+        .in_rack(consume.rack.or(rack))
+        .read_committed(consume.isolation == Isolation::ReadCommitted);
     Ok(match consume.group {
         Some(group) => consumer.consume_in_group(group, consume.topics).await,
         None => consumer.consume_partitions(partitions).await,

@@ -120,6 +120,7 @@ pub async fn run(command: QuotaCommand, env: Env, console: &mut Console) -> Resu
         QuotaCommand::Set(Set { limits, options }) => {
             let session = options.connect.session(&env, console)?;
             let changes = quotas::plan_set(&session, &options.entity.entity(), &limits).await?;
+            options.entity.entity().warning().into_iter().for_each(|warning| console.warn_once(warning));
             options.change(&session, &changes, console).await
         }
         QuotaCommand::Unset(Unset { keys, options }) => {

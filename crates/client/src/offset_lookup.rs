@@ -49,13 +49,27 @@ pub type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// Returns the offset at `timestamp` in each partition, or -1 where there is none. Retries while leaders change.
 pub(crate) async fn at(session: &Session, partitions: &[TopicPartition], timestamp: i64) -> Result<Offsets, Error> {
+    look_up(session, partitions, timestamp, false).await
+}
+
+/// Returns the last stable offsets, at which the oldest open transaction begins, or else the log ends.
+pub(crate) async fn last_stable(session: &Session, partitions: &[TopicPartition]) -> Result<Offsets, Error> {
+    look_up(session, partitions, LATEST, true).await
+}
+
+async fn look_up(
+    session: &Session,
+    partitions: &[TopicPartition],
+    timestamp: i64,
+    is_read_committed: bool,
+) -> Result<Offsets, Error> {
     let deadline = session.deadline();
     let mut offsets = Offsets::new();
     loop {
         let missing = partitions.iter().filter(|partition| !offsets.contains_key(*partition));
         let mut retriable = None;
         for (leader, wanted) in session.client.cluster().by_leader(missing) {
-            retriable = list(session, leader, &wanted, timestamp, &mut offsets).await?.or(retriable);
+            retriable = list(session, leader, &wanted, timestamp, is_read_committed, &mut offsets).await?.or(retriable);
         }
         let Some(error) = retriable else { return Ok(offsets) };
         if !session.backoff(deadline).await {
@@ -136,10 +150,12 @@ async fn list(
     leader: i32,
     wanted: &[&TopicPartition],
     timestamp: i64,
+    is_read_committed: bool,
     offsets: &mut Offsets,
 ) -> Result<Option<Error>, Error> {
     let topics = request_topics(wanted.iter().copied(), timestamp);
-    let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
+    let request =
+        ListOffsetsRequest { replica_id: -1, isolation_level: is_read_committed.into(), topics, ..Default::default() };
     let response = match session.call_broker(leader, &request, 1..=9).await {
         Ok(response) => response,
         Err(error) if error.is_retriable() => return Ok(Some(error.into())),

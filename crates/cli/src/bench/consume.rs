@@ -48,7 +48,7 @@ impl Consume {
             range.end = range.end.or(Some(OffsetSpec::End));
         }
 
-        let positions = positions(&session, range, &partitions, &BTreeMap::new()).await?;
+        let positions = positions(&session, range, &partitions, &BTreeMap::new(), false).await?;
         let there = positions.values().map(|position| position.end.map(|end| (end - position.next).max(0) as u64));
         let there = there.sum::<Option<u64>>();
         let goal = there.into_iter().chain(self.num).min();

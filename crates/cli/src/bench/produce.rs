@@ -25,7 +25,7 @@ pub struct Produce {
     num: u64,
 
     /// Size of each record's value
-    #[arg(short, long, value_name = "BYTES", default_value_t = 1024, value_parser = clap::value_parser!(u32).range(0..=100 << 20))]
+    #[arg(short, long, value_name = "BYTES", default_value_t = 1024, value_parser = crate::connection_args::size_in(0..=100 << 20))]
     size: u32,
 
     /// Records per second [default: as many as possible]
@@ -33,7 +33,7 @@ pub struct Produce {
     rate: Option<u64>,
 
     /// Send a batch when it has reached this size
-    #[arg(long, value_name = "BYTES", default_value_t = 64 << 10, value_parser = clap::value_parser!(u32).range(1..=100 << 20))]
+    #[arg(long, value_name = "BYTES", default_value_t = 64 << 10, value_parser = crate::connection_args::size_in(1..=100 << 20))]
     batch_bytes: u32,
 
     /// Send a batch that is not full after this time, like linger.ms

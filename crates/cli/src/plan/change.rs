@@ -45,11 +45,19 @@ pub struct Setting {
     pub key: String,
     pub old: Option<String>,
     pub new: Option<String>,
+    /// The default that applies now, if the config is not set.
+    #[serde(skip)]
+    pub inherited: Option<String>,
 }
 
 impl Setting {
     pub fn new(key: &str, old: Option<impl ToString>, new: Option<impl ToString>) -> Setting {
-        Setting { key: key.to_owned(), old: old.map(|it| it.to_string()), new: new.map(|it| it.to_string()) }
+        Setting {
+            key: key.to_owned(),
+            old: old.map(|it| it.to_string()),
+            new: new.map(|it| it.to_string()),
+            inherited: None,
+        }
     }
 }
 

@@ -9,6 +9,7 @@ use client::admin::configs::{Resource, ResourceKind};
 use client::admin::quotas::Entity;
 use serde::{Deserialize, Serialize};
 
+use super::prune_scope::PruneScope;
 use crate::command_error::Failure;
 
 #[derive(Debug, Default)]
@@ -20,6 +21,7 @@ pub struct DesiredState {
     pub configs: BTreeMap<Resource, Placed<BTreeMap<String, Placed<String>>>>,
     pub acls: BTreeMap<Acl, Place>,
     pub quotas: BTreeMap<Entity, Placed<BTreeMap<String, f64>>>,
+    pub scope: PruneScope,
 }
 
 /// A count that is `None` is the broker's default for a new topic, and stays as it is for an existing one.
@@ -53,7 +55,7 @@ pub enum Section {
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Prune {
-    /// Topics, with all their records
+    /// Topics, with all their records, except those of well-known tools
     Topics,
     /// Configs of the file's topics, and of brokers, groups and client metrics if it has their section
     Configs,

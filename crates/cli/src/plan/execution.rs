@@ -31,8 +31,8 @@ pub enum Status {
     NotAttempted,
 }
 
-/// Adds a refusal for each change that the cluster would not accept. With `may_lack_permission`, a change that the caller
-/// is not authorized for is only a warning, since another user may apply the plan.
+/// Adds a refusal for each change that the cluster would not accept, and the risks of the changes. With
+/// `may_lack_permission`, a change that the caller is not authorized for is only a warning, since another user may apply it.
 pub async fn validate(
     session: &Session,
     desired: &DesiredState,
@@ -65,7 +65,8 @@ pub async fn validate(
         plan.warnings
             .push(format!("the cluster has not checked {count} of the changes, since you may not make them: {first}"));
     }
-    Ok(())
+    Box::pin(super::risks::add(session, plan)).await?;
+    Box::pin(super::lockout::check(session, plan, force)).await
 }
 
 /// Adds the line to a broker's error: that of the config which the error names, or else that of the entry.

@@ -20,6 +20,7 @@ use crate::command_error::Failure;
 
 /// The most memory that the ACLs may take, since one entry stands for every combination of its lists.
 const ACL_BYTES_MAX: usize = 256 << 20;
+const SCOPE_KEYS: [&str; 2] = ["owns", "ignores"];
 const ACL_RESOURCES: [&str; 6] = ["topic", "group", "cluster", "transactional-id", "delegation-token", "user"];
 
 pub fn read(sources: &[Source]) -> Result<DesiredState, Failure> {
@@ -53,12 +54,20 @@ impl FileReader {
                     Some(section) => section,
                     // Such keys only hold anchors, as in a compose file.
                     None if key.starts_with("x-") => continue,
+                    None if SCOPE_KEYS.contains(&key.as_str()) => {
+                        self.scope(key, list)?;
+                        continue;
+                    }
                     None if key == super::saved_plan::FORMAT_KEY => {
                         return Err(
                             Problem::new(list.line, "this is a saved plan").remedy("`ottla apply --plan` applies it")
                         );
                     }
-                    None => return Err(unknown_key(key, list, "the file", &Section::ALL.map(Section::name))),
+                    None => {
+                        let keys = [&Section::ALL.map(Section::name)[..], &SCOPE_KEYS].concat();
+                        let remedy = format!("{}\n  a key that only holds anchors begins with x-", choices(key, &keys));
+                        return Err(unknown_key(key, list, "the file", &keys).remedy(remedy));
+                    }
                 };
                 let items = match &*list.value {
                     // A file that was cut off ends like this, so it must not mean "none" to --prune.
@@ -82,6 +91,15 @@ impl FileReader {
         }
         let empty = || Problem::new(1, "the file is empty: it has no topics, configs, ACLs or quotas");
         has_section.then_some(()).ok_or_else(|| empty().remedy("`ottla export` writes one; - reads a pipe from stdin"))
+    }
+
+    fn scope(&mut self, key: &str, node: &Node) -> Result<(), Problem> {
+        let scope = &mut self.state.scope;
+        let patterns = if key == "owns" { scope.owned.get_or_insert_default() } else { &mut scope.ignored };
+        for pattern in one_or_list(node) {
+            patterns.push(name(pattern, key)?.to_owned());
+        }
+        Ok(())
     }
 
     fn resource(&mut self, kind: ResourceKind, node: &Node) -> Result<(), Problem> {

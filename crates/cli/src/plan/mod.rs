@@ -6,9 +6,12 @@ mod desired_state;
 mod execution;
 mod export;
 mod file_reader;
+mod lockout;
 mod plan_output;
 mod planner;
+mod prune_scope;
 mod retention;
+mod risks;
 mod saved_plan;
 #[cfg(test)]
 mod tests;
@@ -40,7 +43,7 @@ pub struct PlanCommand {
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
 
-    /// Also delete what the files lack, of these kinds, separated by commas
+    /// Also delete what the files own but lack, of these kinds, separated by commas
     #[arg(long, value_enum, value_delimiter = ',', value_name = "KIND")]
     prune: Vec<Prune>,
 
@@ -48,7 +51,7 @@ pub struct PlanCommand {
     #[arg(long, value_name = "PLAN")]
     save: Option<PathBuf>,
 
-    /// Accept the risks of a new replication factor, as `ottla apply --force` does
+    /// Accept the risks of a new replication factor or of a lock-out, as `ottla apply --force` does
     #[arg(long)]
     force: bool,
 
@@ -70,7 +73,7 @@ pub struct ApplyCommand {
     #[arg(required_unless_present = "plan", value_name = "FILE")]
     files: Vec<PathBuf>,
 
-    /// Also delete what the files lack, of these kinds, separated by commas
+    /// Also delete what the files own but lack, of these kinds, separated by commas
     #[arg(long, value_enum, value_delimiter = ',', value_name = "KIND")]
     prune: Vec<Prune>,
 
@@ -78,7 +81,7 @@ pub struct ApplyCommand {
     #[arg(long, value_name = "PLAN", conflicts_with_all = ["files", "prune"])]
     plan: Option<PathBuf>,
 
-    /// Change a replication factor in spite of warnings, such as fewer replicas than min.insync.replicas
+    /// Go on in spite of risks: fewer replicas than min.insync.replicas, or pruned ACLs that you may need yourself
     #[arg(long)]
     force: bool,
 

@@ -1,4 +1,6 @@
 //! Shows a plan as a diff, or as JSON.
+use client::admin::config_units;
+use client::admin::configs::ResourceKind;
 use serde_json::{Value, json};
 
 use super::change::{Action, Change, Operation, Setting};
@@ -20,13 +22,22 @@ pub fn diff(plan: &Plan) -> Vec<String> {
         counts[action as usize] += 1;
         let loss = if matches!(first.operation, Operation::DeleteTopic(..)) { ", with all its records" } else { "" };
         lines.push(format!("{} {kind} {name}{loss}", ['+', '~', '-'][action as usize]));
-        for Setting { key, old, new } in together.iter().flat_map(|(_, change)| &change.settings) {
-            let shown = |value: &Option<String>| match value.as_deref() {
-                Some("") => "\"\"".to_owned(),
-                value => value.unwrap_or("(not set)").to_owned(),
+        let resource_kind = ResourceKind::ALL.into_iter().find(|it| it.name() == *kind);
+        for Setting { key, old, new, inherited } in together.iter().flat_map(|(_, change)| &change.settings) {
+            let definition = resource_kind.and_then(|kind| config_units::definition(kind, key));
+            let noted = |value: &Option<String>, origin: Option<&str>| {
+                let Some(value) = value else { return "(not set)".to_owned() };
+                let with_unit = definition.and_then(|definition| config_units::with_unit(definition, value));
+                let notes: Vec<&str> = with_unit.as_deref().into_iter().chain(origin).collect();
+                let value = if value.is_empty() { "\"\"" } else { value };
+                if notes.is_empty() { value.to_owned() } else { format!("{value} ({})", notes.join(", ")) }
             };
+            let shown = |value: &Option<String>| noted(value, None);
             lines.push(match action {
                 Action::Create => format!("    {key}: {}", shown(new)),
+                Action::Change if inherited.is_some() => {
+                    format!("    {key}: {} -> {}", noted(inherited, Some("default")), shown(new))
+                }
                 Action::Change => format!("    {key}: {} -> {}", shown(old), shown(new)),
                 Action::Delete => format!("    {key}: {}", shown(old)),
             });

@@ -3,6 +3,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use client::admin::acls;
 use client::admin::config_overrides::Overrides;
+use client::admin::config_units::{self, definition, known_keys};
 use client::admin::configs::{self as admin_configs, Resource, ResourceKind, is_password};
 use client::admin::quotas::LimitChange;
 use client::admin::topic_layouts::TopicLayout;
@@ -15,6 +16,8 @@ use super::cluster_state::ClusterState;
 use super::desired_state::{DesiredState, DesiredTopic, Place, Placed, Prune, Section};
 use super::yaml::{quoted, shortened};
 use crate::command_error::Failure;
+
+const SPARED_TOPICS_NAMED_MAX: usize = 5;
 
 #[derive(Default)]
 pub struct Plan {
@@ -44,7 +47,7 @@ pub fn plan(desired: &DesiredState, state: &ClusterState, prune: &[Prune]) -> Pl
     planner.configs();
     planner.acls();
     planner.quotas();
-    super::retention::order_and_warn(&mut planner.plan, state);
+    super::retention::order(&mut planner.plan, state);
     planner.plan.changes.sort_by_key(Change::rank);
     planner.plan
 }
@@ -77,10 +80,20 @@ impl Planner<'_> {
                 self.new_topic(name, wanted);
             }
         }
+        let mut spared: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for (name, topic) in &state.topics {
             let is_listed = desired.topics.contains_key(name);
-            if !is_listed && !self.prunes(Prune::Topics) {
-                continue;
+            if !is_listed {
+                if !desired.scope.has(&[name]) {
+                    continue;
+                }
+                if let Some(tool) = desired.scope.tool_of(name) {
+                    spared.entry(tool).or_default().push(name);
+                    continue;
+                }
+                if !self.prunes(Prune::Topics) {
+                    continue;
+                }
             }
             let replicas = topic.replicas.map_or("mixed".to_owned(), |count| count.to_string());
             let layout = format!("id {}, partitions {}, replicas {replicas}", topic.id, topic.partitions);
@@ -89,6 +102,15 @@ impl Planner<'_> {
                 let settings = vec![Setting::new("partitions", Some(topic.partitions), None::<i32>)];
                 self.add(Operation::DeleteTopic(name.clone(), topic.id), settings, None);
             }
+        }
+        for (tool, names) in spared.into_iter().filter(|_| self.prune.contains(&Prune::Topics)) {
+            let (named, more) = names.split_at(names.len().min(SPARED_TOPICS_NAMED_MAX));
+            let more = if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
+            self.plan.warnings.push(format!(
+                "--prune spares what seems to belong to {tool}: {}{more}; list it under `ignores` to keep it, or by its \
+                 full name under `owns` to delete it",
+                named.join(", ")
+            ));
         }
     }
 
@@ -159,6 +181,9 @@ impl Planner<'_> {
         }
         for (resource, current) in &state.configs {
             let wanted = desired.configs.get(resource);
+            if wanted.is_none() && !desired.scope.has(&[resource.display_name()]) {
+                continue;
+            }
             let mut settings = self.changed_configs(resource, current);
             // A secret cannot be in the file, so its absence means nothing.
             for (key, value) in
@@ -231,7 +256,7 @@ impl Planner<'_> {
         self.plan.warnings.extend(warnings);
         for acl in &state.acls {
             if !desired.acls.contains_key(acl) {
-                if !self.prunes(Prune::Acls) {
+                if !desired.scope.has(&[&acl.resource_name, &acl.principal]) || !self.prunes(Prune::Acls) {
                     continue;
                 }
                 self.add(Operation::RemoveAcl(acl.clone()), Vec::new(), None);
@@ -244,6 +269,11 @@ impl Planner<'_> {
         let (desired, state, none) = (self.desired, self.state, BTreeMap::new());
         for entity in desired.quotas.keys().chain(state.quotas.keys()).collect::<BTreeSet<_>>() {
             let (wanted, old) = (desired.quotas.get(entity), state.quotas.get(entity).unwrap_or(&none));
+            let names: Vec<&str> = entity.parts().into_iter().filter_map(|(_, name)| name).collect();
+            // An entity of only defaults has no name, and only a star matches the empty one.
+            if wanted.is_none() && !desired.scope.has(if names.is_empty() { &[""] } else { &names }) {
+                continue;
+            }
             let new = wanted.map_or(&none, |(_, limits)| limits);
             let mut changes = Vec::new();
             for key in new.keys().chain(old.keys()).collect::<BTreeSet<_>>() {
@@ -262,26 +292,12 @@ impl Planner<'_> {
                 } else {
                     Action::Change
                 };
+                let warning = wanted.zip(entity.warning());
+                self.plan.warnings.extend(warning.map(|((place, _), warning)| format!("{place}: {warning}")));
                 let settings = changes.iter().map(|it| Setting::new(&it.key, it.old, it.new)).collect();
                 self.add(Operation::AlterQuota(action, entity.clone(), changes), settings, wanted.map(|it| &it.0));
             }
         }
-    }
-}
-
-fn known_keys(kind: ResourceKind) -> Vec<&'static ConfigKey> {
-    match kind {
-        ResourceKind::Topic => configs::topic_keys().iter().collect(),
-        ResourceKind::Group => configs::group_keys().iter().collect(),
-        ResourceKind::ClientMetrics => configs::client_metrics_keys().iter().collect(),
-        ResourceKind::Broker | ResourceKind::BrokerLogger => configs::broker_keys().to_vec(),
-    }
-}
-
-fn definition(kind: ResourceKind, name: &str) -> Option<&'static ConfigKey> {
-    match configs::split_listener_key(name).filter(|_| kind == ResourceKind::Broker) {
-        Some((_, base)) => configs::broker_key(base).or_else(|| configs::listener_override_key(name)),
-        None => known_keys(kind).into_iter().find(|key| key.name == name),
     }
 }
 
@@ -291,13 +307,9 @@ pub fn suggestion(kind: ResourceKind, name: &str) -> Option<String> {
     definition(kind, name).is_none().then(|| format!("did you mean {near}?"))
 }
 
-/// Converts a value to the form in which a broker describes it, such as `7d` to `604800000`.
 fn normalized(definition: &ConfigKey, key: &str, (place, text): &Placed<String>) -> Result<String, Failure> {
-    // Brokers accept a few forms that a configuration file does not, such as a comma at the end of a list.
-    definition.read(text).or_else(|invalid| match definition.parse(text) {
-        Ok(value) => Ok(value.text()),
-        Err(_) => Err(place
-            .failure(format!("{key} is {}, but {}", shortened(text), invalid.rule))
-            .remedy(invalid.remedy.replacen('=', ": ", 1))),
+    config_units::read(definition, text).map_err(|invalid| {
+        let failure = place.failure(format!("{key} is {}, but {}", shortened(text), invalid.rule));
+        failure.remedy(invalid.remedy.replacen('=', ": ", 1))
     })
 }

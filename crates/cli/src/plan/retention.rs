@@ -25,8 +25,8 @@ fn retention_of(change: &Change) -> Option<(&Resource, Vec<&Setting>)> {
     (!settings.is_empty()).then_some((resource, settings))
 }
 
-/// Decides for each change of retention whether it precedes that of its defaults, and warns if it may delete records.
-pub fn order_and_warn(plan: &mut Plan, state: &ClusterState) {
+/// Decides for each change of retention whether it precedes that of its defaults.
+pub fn order(plan: &mut Plan, state: &ClusterState) {
     // The keys that change in the default of all brokers, and those that change there or in a single broker.
     let (mut of_default, mut of_brokers) = (BTreeSet::new(), BTreeSet::new());
     for (resource, settings) in
@@ -38,9 +38,6 @@ pub fn order_and_warn(plan: &mut Plan, state: &ClusterState) {
     }
     for change in &mut plan.changes {
         let Some((resource, settings)) = retention_of(change) else { continue };
-        let shortened = settings.iter().filter(|setting| !is_longer(setting));
-        plan.warnings
-            .extend(shortened.map(|it| format!("records may be deleted once {} of {resource} has changed", it.key)));
         let inherited = match resource.kind {
             ResourceKind::Topic => &of_brokers,
             _ if resource.name.is_empty() => continue,
@@ -69,11 +66,4 @@ pub fn order_and_warn(plan: &mut Plan, state: &ClusterState) {
         }
         change.precedes_defaults = true;
     }
-}
-
-/// Whether a change certainly keeps at least the same records. A retention of -1 is unlimited.
-fn is_longer(Setting { old, new, .. }: &Setting) -> bool {
-    let limit =
-        |text: &Option<String>| text.as_deref()?.parse::<i64>().ok().map(|it| if it < 0 { i64::MAX } else { it });
-    limit(new).is_some_and(|new| new >= limit(old).unwrap_or(i64::MAX))
 }

@@ -29,7 +29,10 @@ fn planned(text: &str) -> Result<String, String> {
 fn every_way_to_write_the_same_file_gives_the_same_plan() {
     let plain = "topics:\n  - name: a\n    partitions: 3\n    configs:\n      retention.ms: 1000\n  - name: b\n    partitions: 3\n";
     let expected = planned(plain).unwrap();
-    assert!(expected.starts_with("+ topic a\n    partitions: 3\n    retention.ms: 1000\n+ topic b\n"), "{expected}");
+    assert!(
+        expected.starts_with("+ topic a\n    partitions: 3\n    retention.ms: 1000 (1s)\n+ topic b\n"),
+        "{expected}"
+    );
     for text in [
         &*plain.replace('\n', "\r\n"),
         &plain.replace('\n', "\r"),
@@ -88,6 +91,9 @@ fn a_mistake_is_refused_with_its_line_and_cause() {
         (topic("<<: 3"), 3, "only maps"),
         (topic("configs: {preallocate: no}"), 3, "true or false"),
         (topic("configs: {retention.ms: 1e3}"), 3, "10000 or 10s"),
+        (topic("configs: {retention.ms: 3M}"), 3, "write 90d for months of 30 days, or 3min"),
+        ("defaults: &d {partitions: 1}\ntopics: []".to_owned(), 1, "begins with x-"),
+        ("topics: []\nowns:".to_owned(), 2, "has no value"),
         (topic("configs: {retention.ms: }"), 3, "has no value"),
         (topic("configs: {cleanup.policy: compacted}"), 3, "did you mean compact?"),
         ("brokers:\n  - id: 1\n    configs: {max.conections: 1}".to_owned(), 3, "did you mean max.connections?"),
@@ -129,6 +135,55 @@ fn an_acl_that_would_match_nothing_gets_a_warning() {
         let plan = planned(&format!("acls: [{{topic: t, {fields}}}]")).unwrap();
         assert!(plan.starts_with("+ acl allow ") && plan.contains(warning), "{plan}");
     }
+}
+
+#[test]
+fn a_quota_that_would_match_nothing_gets_a_warning() {
+    let plan = |entity: &str| planned(&format!("quotas: [{{{entity}, request_percentage: 1}}]")).unwrap();
+    assert!(plan("user: 'User:alice'").contains("f, line 1: the quota applies only to a user whose name is exactly"));
+    assert!(plan("user: a, client-id: 'app-*'").contains("default-client-id stands for all"));
+    assert!(!plan("user: 'CN=a:b', client-id: 'User:a'").contains("applies only"));
+}
+
+#[test]
+fn pruning_stays_in_its_scope_and_spares_the_topics_of_tools() {
+    let read = |text: &str| file_reader::read(&[Source { name: "f".to_owned(), text: text.to_owned() }]).unwrap();
+    let present = read(
+        "acls: [{allow: [pay-app, shop-app], operations: read, topic: [pay-*, '*']}]\n\
+         quotas: [{user: pay-app, request_percentage: 1}, {default-user: true, request_percentage: 1}]",
+    );
+    let layout = || TopicLayout {
+        id: protocol::Uuid::ZERO,
+        is_internal: false,
+        partitions: 1,
+        replicas: Some(1),
+        is_moving: false,
+    };
+    let topics = ["_schemas", "connect-offsets", "pay-in", "pay-sums-changelog", "pay-tmp-1", "shop"];
+    let group = |name: &str| {
+        (Resource { kind: ResourceKind::Group, name: name.to_owned() }, [("a".to_owned(), Some("1".to_owned()))].into())
+    };
+    let state = ClusterState {
+        topics: topics.map(|name| (name.to_owned(), layout())).into(),
+        configs: [group("pay-readers"), group("shop-readers")].into(),
+        acls: present.acls.into_keys().collect(),
+        quotas: present.quotas.into_iter().map(|(entity, (_, limits))| (entity, limits)).collect(),
+        ..ClusterState::default()
+    };
+    let pruned = |scope: &str, kinds: &[Prune]| {
+        let plan = planner::plan(&read(&format!("{scope}\ntopics: []")), &state, kinds);
+        (plan.changes.iter().map(|change| change.subject().1).collect::<Vec<_>>().join("; "), plan.warnings.join("\n"))
+    };
+    let (deleted, warnings) = pruned("", &[Prune::Topics]);
+    assert_eq!(deleted, "pay-in; pay-tmp-1; shop");
+    assert!(warnings.contains("a schema registry: _schemas;") && warnings.contains("Streams: pay-sums-changelog;"));
+    assert_eq!(pruned("ignores: [_*, '*-*']", &[Prune::Topics]), ("shop".to_owned(), String::new()));
+    assert_eq!(pruned("owns: [_schemas, '*-changelog']", &[Prune::Topics]).0, "_schemas");
+    assert_eq!(pruned("owns: []", &EVERYTHING).0, "");
+    assert_eq!(
+        pruned("owns: pay-*\nignores: ['*-tmp-*', 'User:shop-*']", &EVERYTHING).0,
+        "pay-readers; user pay-app; pay-in; allow User:pay-app read on topic pay-*"
+    );
 }
 
 /// Texts that mean something to YAML or to this file format: each piece, and each pair of pieces.
@@ -206,12 +261,10 @@ fn no_step_deletes_records_that_the_old_and_the_new_state_keep() {
     let order = |plan: &Plan| plan.changes.iter().map(|change| change.subject().0).collect::<Vec<_>>();
     let opting_out = retention_plan([&[("log.retention.ms", "-1")], &[]], ["log.retention.ms: 1d", "retention.ms: -1"]);
     assert_eq!((order(&opting_out), opting_out.refusals.len()), (vec!["topic", "broker"], 0));
-    assert_eq!(opting_out.warnings, ["records may be deleted once log.retention.ms of broker default has changed"]);
 
     let opting_in =
         retention_plan([&[("log.retention.ms", "1")], &[("retention.ms", "-1")]], ["log.retention.ms: -1", ""]);
     assert_eq!((order(&opting_in), opting_in.refusals.len()), (vec!["broker", "topic"], 0));
-    assert_eq!(opting_in.warnings, ["records may be deleted once retention.ms of topic t has changed"]);
 
     // With the topic first, it would delete by the old default of 1 ms. The opposite change would do so with the brokers first.
     let old: [&[_]; 2] = [&[("log.retention.ms", "1")], &[("cleanup.policy", "compact")]];

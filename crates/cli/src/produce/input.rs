@@ -1,10 +1,9 @@
 //! Parses the records that `ottla produce` reads from stdin: lines with or without a key, or JSON objects.
 use client::producer::ProducerRecord;
-use serde_json::Value;
 
+use super::json_record::JsonRecord;
 use crate::command_error::Failure;
-use crate::record_format::from_base64;
-use crate::text_encoding::{MARK, not_utf_8};
+use crate::text_encoding::MARK;
 
 /// The input format, and the key and headers that all records share.
 #[derive(Clone, Debug, Default)]
@@ -25,14 +24,21 @@ pub struct RecordReader {
     searched: usize,
     number: u64,
     has_begun: bool,
+    /// The JSON keys that have had their warning.
+    unknown_keys: Vec<String>,
+    /// The warnings that the caller has not printed yet.
+    pub warnings: Vec<String>,
 }
 
 /// The size limit of one input record. No broker accepts a larger one, so such an input probably lacks delimiters.
 const RECORD_BYTES_MAX: usize = 128 << 20;
+/// The most unknown JSON keys that get a warning.
+const UNKNOWN_KEYS_MAX: usize = 10;
 
 impl RecordReader {
     pub fn new(options: InputOptions) -> RecordReader {
-        RecordReader { options, rest: Vec::new(), searched: 0, number: 0, has_begun: false }
+        let (unknown_keys, warnings) = (Vec::new(), Vec::new());
+        RecordReader { options, rest: Vec::new(), searched: 0, number: 0, has_begun: false, unknown_keys, warnings }
     }
 
     /// Parses a chunk, and adds the completed records to `records`. After an error, `records` has those before the
@@ -121,52 +127,22 @@ impl RecordReader {
         Ok(ProducerRecord { key, value, ..ProducerRecord::default() })
     }
 
-    fn json(&self, line: &[u8]) -> Result<ProducerRecord, Failure> {
-        let wrong = |what: String| {
-            Failure::new(format!("record {}: {what}", self.number))
-                .remedy(r#"write {"key":"k","value":"v","headers":[{"name":"n","value":"x"}]}, one object per line"#)
-        };
-        let text = line.trim_ascii();
-        if str::from_utf8(text).is_err() {
-            return Err(not_utf_8(format!("record {}: is not UTF-8, as JSON has to be", self.number)));
+    fn json(&mut self, line: &[u8]) -> Result<ProducerRecord, Failure> {
+        let (noun, number) = (if self.options.delimiter.ends_with(b"\n") { "line" } else { "record" }, self.number);
+        let JsonRecord { mut record, unknown_keys } = JsonRecord::parse(line)
+            .map_err(|failure| Failure { what: format!("{noun} {number}: {}", failure.what), ..failure })?;
+        for key in unknown_keys {
+            if self.unknown_keys.len() < UNKNOWN_KEYS_MAX && !self.unknown_keys.contains(&key) {
+                self.warnings.push(format!(
+                    "{noun} {number}: {key:?} is not written; a record has only key, value, headers and timestamp"
+                ));
+                self.unknown_keys.push(key);
+            }
         }
-        if text.starts_with(b"[") {
-            let failure =
-                Failure::new(format!("record {}: a JSON array, and each line should be an object", self.number));
-            return Err(failure.remedy("jq -c '.[]' makes lines of it"));
-        }
-        if let (Some(object), true) = (text.strip_suffix(b","), text.starts_with(b"{"))
-            && serde_json::from_slice::<Value>(object).is_ok()
-        {
-            return Err(wrong("a comma follows the object".to_owned()));
-        }
-        let object: Value = serde_json::from_slice(line).map_err(|error| wrong(error.to_string()))?;
-        if !object.is_object() {
-            return Err(wrong("is not a JSON object".to_owned()));
-        }
-        let mut headers = Vec::new();
-        for header in object["headers"].as_array().into_iter().flatten() {
-            let name = header["name"].as_str().ok_or_else(|| wrong("a header has no name".to_owned()))?;
-            headers.push((name.as_bytes().to_vec(), bytes_of(header, "value").map_err(wrong)?));
-        }
-        let key = bytes_of(&object, "key").map_err(wrong)?;
-        let key = key.or_else(|| self.options.key.clone().map(String::into_bytes));
-        let value = bytes_of(&object, "value").map_err(wrong)?;
-        let value = value.filter(|value| !(self.options.empty_is_null && value.is_empty()));
-        Ok(ProducerRecord { headers, key, number: 0, timestamp_ms: object["timestamp"].as_i64(), value })
+        record.key = record.key.or_else(|| self.options.key.clone().map(String::into_bytes));
+        record.value = record.value.filter(|value| !(self.options.empty_is_null && value.is_empty()));
+        Ok(record)
     }
-}
-
-/// Returns the bytes of a JSON field: a string's text, the decoded `_base64` variant, or any other value as JSON text.
-fn bytes_of(object: &Value, name: &str) -> Result<Option<Vec<u8>>, String> {
-    if let Some(text) = object[format!("{name}_base64")].as_str() {
-        return from_base64(text).map(Some).ok_or_else(|| format!("{name}_base64 is not base64"));
-    }
-    Ok(match &object[name] {
-        Value::Null => None,
-        Value::String(text) => Some(text.as_bytes().to_vec()),
-        other => Some(other.to_string().into_bytes()),
-    })
 }
 
 #[cfg(test)]
@@ -242,6 +218,42 @@ mod tests {
     }
 
     #[test]
+    fn json_that_would_be_guessed_is_refused_with_line_and_remedy() {
+        for (line, cause, remedy) in [
+            (r#"{"key":"a","payload":"Ann"}"#, r#"no "value""#, "value: .payload"),
+            (r#"{"id":1}"#, r#"no "value""#, "without --format json"),
+            (r#"{"key":"a"}"#, r#"no "value""#, r#""value":null"#),
+            (r#"{"key":"a","value_base64":null}"#, r#"no "value""#, r#""value":null"#),
+            (r#"{"key":"a","Value":"Bob"}"#, r#""Value" is unknown"#, r#"write "value""#),
+            (r#"{"Key":"a","value":"Bob"}"#, r#""Key" is unknown"#, r#"write "key""#),
+            (r#"{"value":"a","value":null}"#, "given twice", "remove one"),
+            (r#"{"value":"a","value_base64":"YQ=="}"#, "both given", "remove one"),
+            (r#"{"value":null,"value_base64":7}"#, "must be a string", "base64"),
+            (r#"{"value":"\ud800"}"#, "valid Unicode", "value_base64"),
+            (r#"{"value":1,"headers":{"a":"b"}}"#, "a list of objects", r#"[{"name""#),
+            (r#"{"value":1,"headers":["a","b"]}"#, "a list of objects", r#"[{"name""#),
+            (r#"{"value":1,"headers":[{"name":"a","val":"b"}]}"#, r#"header has no "value""#, r#"[{"name""#),
+            (r#"{"value":1,"timestamp":"1700000000000"}"#, "a whole number", "without quotes"),
+            (r#"{"value":1,"timestamp":1700000000.5}"#, "a whole number", "milliseconds"),
+            ("7", "not a JSON object", "one object per line"),
+        ] {
+            let (mut reader, mut records) = (RecordReader::new(InputOptions { is_json: true, ..lines() }), Vec::new());
+            let failure = reader.take(format!("{{\"value\":1}}\n\n{line}\n").as_bytes(), &mut records).expect_err(line);
+            assert!(failure.what.starts_with("line 3: ") && failure.what.contains(cause), "{line}: {failure}");
+            assert!(failure.remedy.as_ref().unwrap().contains(remedy) && records.len() == 1, "{line}: {failure}");
+        }
+    }
+
+    #[test]
+    fn json_values_are_written_as_they_were_given() {
+        let json = InputOptions { is_json: true, ..lines() };
+        let value = r#"{"z": 123456789012345678901, "a":[1234567890.123456789, 1.0, 1e400, "\u00fc"]}"#;
+        assert_eq!(read(json.clone(), &[&format!(r#"{{"key": 1.50 , "value": {value} }}"#)]), [some("1.50", value)]);
+        let tombstone = r#"{"key":"a","value":null,"headers":null,"timestamp":null}"#;
+        assert_eq!(read(json, &[tombstone]), [(Some("a".to_owned()), None)]);
+    }
+
+    #[test]
     fn files_as_editors_save_them_are_read_or_refused_with_the_cause() {
         let json = InputOptions { is_json: true, ..lines() };
         let value = (None, Some("a".to_owned()));
@@ -257,7 +269,7 @@ mod tests {
         // The byte-order mark may be split across two chunks.
         let (mut reader, mut records) = (RecordReader::new(json.clone()), Vec::new());
         reader.take(b"\xef\xbb", &mut records).unwrap();
-        reader.take(b"\xbf{}\n", &mut records).unwrap();
+        reader.take(b"\xbf{\"value\":1}\n", &mut records).unwrap();
         assert_eq!(records.len(), 1);
     }
 }

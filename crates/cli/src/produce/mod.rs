@@ -1,6 +1,7 @@
 //! `ottla produce` writes the records of stdin to a topic, exactly once and in order. If that fails, the command names
 //! the first record that may be missing.
 mod input;
+mod json_record;
 #[cfg(test)]
 mod tests;
 
@@ -189,6 +190,7 @@ async fn copy(
                     Some(Err(error)) => Some(Err(Failure::new(format!("cannot read stdin: {error}")))),
                     None => Some(reader.finish(&mut records)),
                 };
+                std::mem::take(&mut reader.warnings).into_iter().for_each(|warning| console.warn_once(warning));
                 for record in records {
                     producer.append(&record, env.clock.now());
                 }

@@ -7,6 +7,7 @@ mod replication_factor;
 mod search;
 
 use clap::{Args, Subcommand};
+use client::admin::change_risks;
 use client::admin::topics::{self, TopicDescription, TopicSettings};
 use env::Env;
 use protocol::ErrorCode;
@@ -142,7 +143,11 @@ impl Create {
         let session = self.connect.session(&env, console)?;
         let settings = TopicSettings { partitions: self.partitions, replicas: self.replicas, configs: self.config };
         let (mut created, mut failures) = (Vec::new(), Vec::<Failure>::new());
-        for (name, result) in topics::create(&session, &self.topics, &settings, self.dry_run).await? {
+        let results = topics::create(&session, &self.topics, &settings, self.dry_run).await?;
+        if results.iter().any(|(_, result)| result.is_ok()) {
+            change_risks::of_new_topic(&session, &settings).await.into_iter().for_each(|risk| console.warn_once(risk));
+        }
+        for (name, result) in results {
             match result {
                 Ok(()) if self.dry_run => console.say(&format!("{name} could be created")),
                 Ok(()) => {
@@ -162,6 +167,11 @@ impl Create {
 impl Delete {
     async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
         let session = self.connect.session(&env, console)?;
+        for topic in &self.topics {
+            if let Some(risk) = change_risks::of_deletion(&session, topic).await {
+                console.say(&format!("warning: topic {topic}: {risk}"));
+            }
+        }
         let question = format!("delete {} with all records?", self.topics.join(", "));
         console.confirm(&env, self.yes, &question, "nothing was deleted").await?;
         let (mut deleted, mut failures) = (Vec::new(), Vec::new());

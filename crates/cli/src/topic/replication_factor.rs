@@ -2,7 +2,7 @@
 
 use clap::Args;
 use client::ErrorKind;
-use client::admin::reassignments;
+use client::admin::{change_risks, reassignments};
 use env::Env;
 
 use crate::command_error::Failure;
@@ -48,6 +48,11 @@ impl Replicate {
         let action =
             format!("give {} {}", counted(plan.len() as u64, "partition"), counted(self.replicas.into(), "replica"));
         Plan::new(action.clone(), Ok(preview)).say(console);
+        for moved in &plan {
+            if let Some(risk) = change_risks::of_replicas(Some(moved.old.len()), moved.new.len()) {
+                console.warn_once(format!("topic {}: {risk}", moved.topic));
+            }
+        }
         if !dry_run {
             if !yes && console.input_is_terminal {
                 console.confirm(&env, false, &format!("{action}?"), "nothing was changed").await?;

@@ -91,7 +91,7 @@ quotas:
     let changed = own.replace("partitions: 2", "partitions: 3").replace("604800000", "1h").replace("1048576", "2MiB");
     let applied = fed("apply -", &*changed).expect(0, "keys of topic");
     assert!(
-        applied.out.contains("    partitions: 2 -> 3\n    retention.ms: 604800000 -> 3600000\n"),
+        applied.out.contains("    partitions: 2 -> 3\n    retention.ms: 604800000 (7d) -> 3600000 (1h)\n"),
         "{}",
         applied.out
     );
@@ -191,4 +191,36 @@ fn a_failure_half_way_says_what_was_applied() {
     ran(&format!("quota list --user {name}")).expect(0, "no quota matches");
     ok(&format!("acl remove --topic {name}"));
     std::fs::remove_file(&yaml).unwrap();
+}
+
+#[test]
+fn plans_and_commands_read_the_same_units_and_say_how_much_is_deleted() {
+    let name = topic("risky", "-p 1 -c retention.ms=5200w -c segment.bytes=1GiB");
+    let old = "{\"value\":1,\"timestamp\":1700000000000}\n".repeat(3);
+    fed(&format!("produce {name} --format json"), old + "{\"value\":2,\"id\":7}\n")
+        .expect(0, "line 4: \"id\" is not written");
+    let both = |key: &str, value: &str| {
+        let text = format!("topics: [{{name: {name}, configs: {{{key}: {value}}}}}]");
+        [fed("plan -", text), ran(&format!("topic alter {name} --set {key}={value} --dry-run"))]
+    };
+    for output in both("retention.ms", "3M") {
+        output.expect(1, "months or minutes").expect(1, "write 90d");
+    }
+    ran(&format!("topic create {name}-new -c retention.ms=3M")).expect(1, "months or minutes");
+    for output in both("retention.ms", "1d") {
+        output.expect(0, "86400000").expect(0, "changes from 36400d to 1d").expect(0, "up to 3 of 4 records");
+    }
+    for output in both("retention.bytes", "1B") {
+        output.expect(0, "from unlimited to 1.").expect(0, "By size, that is now up to ");
+    }
+    for output in both("unclean.leader.election.enable", "true") {
+        output.expect(0, "loses acknowledged records");
+    }
+    ran(&format!("topic delete {name}")).expect(0, "Up to 4 records will be deleted");
+
+    let name = topic("rising", "");
+    let rise = fed("plan -", format!("topics: [{{name: {name}, configs: {{retention.ms: 30d}}}}]"));
+    let rise = rise.expect(0, "retention.ms: 604800000 (7d, default) -> 2592000000 (30d)");
+    let reset = ran(&format!("topic alter {name} --delete retention.ms")).expect(0, "changed topic");
+    assert!(!rise.err.contains("warning") && !reset.err.contains("warning"), "{}{}", rise.err, reset.err);
 }

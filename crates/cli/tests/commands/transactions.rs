@@ -123,3 +123,25 @@ fn transactions_that_no_coordinator_knows_are_found_and_aborted() {
     assert_eq!(hanging(""), json!([]));
     ok(&format!("transaction abort --topic {topic} --partition 1 --start-offset 0"));
 }
+
+#[test]
+fn read_committed_leaves_out_aborted_records_and_ends_at_an_open_transaction() {
+    let _alone = alone();
+    let topic = topic("isolation", "-p 1");
+    let written = |name: &str| {
+        let producer = Producer::new(&format!("{topic}-{name}"));
+        producer.begin(&topic, &[0]);
+        producer.write(&topic, 0, 0);
+        producer
+    };
+    let (aborted, committed, open) = (written("aborted"), written("committed"), written("open"));
+    aborted.end(false);
+    committed.commit();
+    let read = |options: &str| ok(&format!("consume {topic} --format %o, {options}"));
+    // This waits until both markers are written.
+    assert_eq!(read("--isolation read_committed --num 1"), "1,");
+    assert_eq!(read("--isolation read_committed --exit"), "1,");
+    assert_eq!(read("--exit"), "0,1,2,");
+    open.commit();
+    assert_eq!(read("--isolation read_committed --num 2"), "1,2,");
+}

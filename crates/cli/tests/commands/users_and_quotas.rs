@@ -91,6 +91,12 @@ fn quotas_of_every_kind_of_entity_are_set_listed_and_removed() {
 }
 
 #[test]
+fn a_quota_that_would_match_nothing_gets_a_warning() {
+    ran("quota set --user User:alice request_percentage=1 --dry-run").expect(0, "without `User:`, as in alice");
+    ran("quota set --user * request_percentage=1 --dry-run").expect(0, "default-user stands for all");
+}
+
+#[test]
 fn an_invalid_quota_is_refused_with_its_remedy() {
     for (arguments, code, text) in [
         ("--user a producer_bytes_rate=1", 2, "did you mean producer_byte_rate?"),

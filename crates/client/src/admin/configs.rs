@@ -10,6 +10,7 @@ use protocol::incremental_alter_configs_request::{
 };
 use serde::{Serialize, Serializer};
 
+use super::config_units::without_unit;
 use crate::{CallError, Connection, Error, Hint, Purpose, Session};
 
 /// The codes of Kafka's `ConfigResource.Type`.
@@ -239,7 +240,16 @@ pub struct ChangePreview {
     pub new: Option<String>,
 }
 
+fn without_units(kind: ResourceKind, changes: &[Change]) -> Result<Vec<Change>, Error> {
+    let plain = |Change { key, value }: &Change| {
+        Ok(Change { key: key.clone(), value: value.as_deref().map(|text| without_unit(kind, key, text)).transpose()? })
+    };
+    changes.iter().map(plain).collect()
+}
+
+/// Returns a preview of each change, in their order.
 pub async fn preview(session: &Session, resource: &Resource, changes: &[Change]) -> Result<Vec<ChangePreview>, Error> {
+    let changes = without_units(resource.kind, changes)?;
     let entries = describe(session, resource, Some(changes.iter().map(|change| change.key.clone()).collect())).await?;
     let preview = |Change { key, value }: &Change| {
         let entry = entries.iter().find(|entry| entry.key == *key);
@@ -268,7 +278,7 @@ pub async fn alter(session: &Session, resource: &Resource, changes: &[Change], d
     let altered = AlterConfigsResource {
         resource_type: resource.kind as i8,
         resource_name: resource.name.clone(),
-        configs: changes.iter().map(config).collect(),
+        configs: without_units(resource.kind, changes)?.iter().map(config).collect(),
         ..Default::default()
     };
     let request =

@@ -1,12 +1,14 @@
 //! Checks the caller's authorized operations (KIP-430), for dry runs of requests that have no `validate_only`, and to
 //! leave out optional requests that would be denied.
 use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 
+use inspection::access::{AccessReason, CheckAccess};
 use protocol::ErrorCode;
 use protocol::describe_cluster_request::DescribeClusterRequest;
 use protocol::metadata_request::{MetadataRequest, MetadataRequestTopic};
 
-use crate::{CallError, Error, Session};
+use crate::{CallError, Error, Session, inspect};
 
 // The bits of Kafka's `AclOperation` codes.
 const DELETE: i32 = 1 << 6;
@@ -34,6 +36,34 @@ pub async fn check_cluster_alter(session: &Session) -> Result<(), Error> {
         0 => Err(Error::from_code("the cluster", denied, Some(message))),
         _ => Ok(()),
     }
+}
+
+/// Who the caller is, and what it may do without any ACL.
+pub struct Standing {
+    pub principal: String,
+    pub is_super_user: bool,
+    /// Whether `allow.everyone.if.no.acl.found` is known to be on.
+    pub is_allowed_without_acls: bool,
+}
+
+/// Returns `None` if the broker runs Kafka or an older release, which do not tell. It needs DESCRIBE on the cluster.
+pub async fn own_standing(session: &Session) -> Result<Option<Standing>, Error> {
+    let connection = session.client.any().await?;
+    let Some(principal) = inspect::own_principal(&connection, session.timeout).await else { return Ok(None) };
+    // No delegation token has this id, so the decision is that for a resource without ACLs.
+    let resource_type = super::acls::resource_code("delegation-token").expect("it is a resource type");
+    let (host, name) = (Ipv4Addr::UNSPECIFIED.into(), "?".to_owned());
+    let query = CheckAccess { principal: principal.clone(), host, resource_type, name };
+    let decisions = match inspect::ask_on(&connection, -1, &query, session.timeout).await {
+        Err(error) if error.code == Some(ErrorCode::UnsupportedVersion) => return Ok(None),
+        decisions => decisions?,
+    };
+    let allows = |reason: AccessReason| decisions.iter().any(|it| it.allowed && it.reason == reason);
+    Ok(Some(Standing {
+        principal,
+        is_super_user: allows(AccessReason::SuperUser),
+        is_allowed_without_acls: allows(AccessReason::NoAclForResource),
+    }))
 }
 
 /// Returns those of the topics that the caller may not delete, each with the error that the attempt would get.

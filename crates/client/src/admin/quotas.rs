@@ -88,6 +88,23 @@ impl Entity {
         Err(Error::invalid_argument(problem))
     }
 
+    /// Returns why a quota that a broker accepts would hardly match a client, if there is such a reason.
+    pub fn warning(&self) -> Option<String> {
+        self.parts().into_iter().find_map(|(kind, name)| {
+            let name = name?;
+            let reason = match name.split_once(':') {
+                Some((prefix, bare)) if kind == "user" && prefix.eq_ignore_ascii_case("User") => {
+                    format!("unlike an ACL, a quota names the user without `{prefix}:`, as in {bare}")
+                }
+                _ if name.contains('*') || name == "<default>" => {
+                    format!("a quota has no patterns, and default-{kind} stands for all without a quota of their own")
+                }
+                _ => return None,
+            };
+            Some(format!("the quota applies only to a {kind} whose name is exactly `{name}`: {reason}"))
+        })
+    }
+
     /// The keys of the limits that this entity can have.
     pub fn keys(&self) -> &'static [&'static str] {
         if self.ip.is_some() || self.default_ip { Entity::IP_KEYS } else { Entity::CLIENT_KEYS }

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::configs::{self, Resource, ResourceKind};
 use super::topic_layouts::Moves;
-use super::{PartialResult, log_end_offsets};
+use super::{PartialResult, config_units, log_end_offsets};
 use crate::{Cluster, Error, Partition, Session, Topic, Topics};
 
 /// The most partitions that one request may create. Like Kafka's controller, Ottla's has no key for that.
@@ -105,17 +105,21 @@ pub async fn create_each(
     topics: &[(&String, &TopicSettings)],
     validate_only: bool,
 ) -> Result<TopicResults, Error> {
-    let config =
-        |(name, value): (String, String)| CreatableTopicConfig { name, value: Some(value), ..Default::default() };
-    let topic = |&(name, settings): &(&String, &TopicSettings)| CreatableTopic {
-        name: name.clone(),
-        num_partitions: settings.partitions.unwrap_or(-1),
-        replication_factor: settings.replicas.unwrap_or(-1),
-        configs: settings.configs.iter().cloned().map(config).collect(),
-        ..Default::default()
+    let config = |(name, text): &(String, String)| {
+        let value = Some(config_units::without_unit(ResourceKind::Topic, name, text)?);
+        Ok(CreatableTopicConfig { name: name.clone(), value, ..Default::default() })
+    };
+    let topic = |&(name, settings): &(&String, &TopicSettings)| {
+        Ok(CreatableTopic {
+            name: name.clone(),
+            num_partitions: settings.partitions.unwrap_or(-1),
+            replication_factor: settings.replicas.unwrap_or(-1),
+            configs: settings.configs.iter().map(config).collect::<Result<_, Error>>()?,
+            ..Default::default()
+        })
     };
     let has_defaults = topics.iter().any(|(_, settings)| settings.partitions.is_none() || settings.replicas.is_none());
-    let topics = topics.iter().map(topic).collect();
+    let topics = topics.iter().map(topic).collect::<Result<_, Error>>()?;
     let request = CreateTopicsRequest { topics, timeout_ms: session.timeout_ms(), validate_only, ..Default::default() };
     // Only version 4 and later accept -1 for the broker's default (KIP-464).
     let versions = if has_defaults { 4..=7 } else { 2..=7 };

@@ -26,6 +26,7 @@ const PREFERRED_REPLICA_LEASE: Duration = Duration::from_secs(60);
 pub struct Fetcher {
     /// `client.rack`, or empty.
     pub(super) rack: String,
+    pub(super) is_read_committed: bool,
     /// The followers that leaders have named (KIP-392), each with the end of its lease.
     preferred: BTreeMap<TopicPartition, (i32, Instant)>,
     positions: BTreeMap<TopicPartition, Position>,
@@ -78,6 +79,7 @@ impl Fetcher {
         let (finished, completions) = mpsc::unbounded_channel();
         Fetcher {
             rack: String::new(),
+            is_read_committed: false,
             preferred: BTreeMap::new(),
             positions,
             busy: BTreeSet::new(),
@@ -139,6 +141,7 @@ impl Fetcher {
             max_wait_ms: MAX_WAIT_MS,
             min_bytes: 1,
             max_bytes: MAX_BYTES,
+            isolation_level: self.is_read_committed.into(),
             topics,
             rack_id: self.rack.clone(),
             ..Default::default()
@@ -227,7 +230,9 @@ impl Fetcher {
                         .insert(partition.clone(), (answer.preferred_read_replica, now + PREFERRED_REPLICA_LEASE));
                 }
                 let bytes = answer.records.unwrap_or_default();
-                if read_partition(&partition, position, bytes, &mut self.decompressor, sink)? == Flow::Stop {
+                let aborted = answer.aborted_transactions.into_iter().flatten().filter(|_| self.is_read_committed);
+                let aborted = aborted.map(|it| (it.producer_id, it.first_offset)).collect();
+                if read_partition(&partition, position, bytes, aborted, &mut self.decompressor, sink)? == Flow::Stop {
                     return Ok(ReadOutcome::Stopped);
                 }
             }
@@ -278,10 +283,12 @@ enum ReadOutcome {
     Stopped,
 }
 
+/// `aborted` has the producer id and the first offset of each aborted transaction in `bytes`.
 fn read_partition(
     partition: &TopicPartition,
     position: &mut Position,
     bytes: &[u8],
+    mut aborted: BTreeSet<(i64, i64)>,
     decompressor: &mut Decompressor,
     sink: &mut impl RecordSink,
 ) -> Result<Flow, Error> {
@@ -296,13 +303,19 @@ fn read_partition(
             Err(error) => return Err(corrupt(position.next, error.to_string())),
         };
         let next = batch.next_offset().0;
+        let producer = batch.producer_id().0;
+        let begun = aborted.range((producer, i64::MIN)..(producer, next)).next().copied();
+        let begun = begun.filter(|_| batch.is_transactional());
+        if let Some(transaction) = begun.filter(|_| batch.is_control()) {
+            aborted.remove(&transaction); // The producer's next marker is the one that aborts it.
+        }
         if next <= position.next {
             continue;
         }
         if !batch.crc_is_valid() {
             return Err(corrupt(batch.base_offset().0, "the checksum is wrong".to_owned()));
         }
-        if !batch.is_control() {
+        if !batch.is_control() && begun.is_none() {
             let body = decompressor
                 .body(&batch, BATCH_BYTES_MAX)
                 .map_err(|error| corrupt(batch.base_offset().0, error.to_string()))?;

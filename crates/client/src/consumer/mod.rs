@@ -60,6 +60,12 @@ impl<S: RecordSink> Consumer<S> {
         self
     }
 
+    /// Leaves out the records of aborted transactions, and waits for open ones, as `isolation.level=read_committed` does.
+    pub fn read_committed(mut self, is_read_committed: bool) -> Consumer<S> {
+        self.fetcher.is_read_committed = is_read_committed;
+        self
+    }
+
     /// Consumes `topics` as a member of `group`, and leaves the group at the end.
     pub async fn consume_in_group(mut self, group: String, topics: Vec<String>) -> Result<(), Error> {
         let mut member = ClassicMember::new(group, topics);
@@ -70,7 +76,8 @@ impl<S: RecordSink> Consumer<S> {
 
     /// Consumes `partitions` without a group.
     pub async fn consume_partitions(mut self, partitions: Vec<TopicPartition>) -> Result<(), Error> {
-        let positions = positions(&self.session, self.range, &partitions, &BTreeMap::new()).await?;
+        let positions =
+            positions(&self.session, self.range, &partitions, &BTreeMap::new(), self.fetcher.is_read_committed).await?;
         self.fetcher.assign(positions);
         while !self.fetcher.is_at_end() {
             match self.next_event(None, None).await {
@@ -121,7 +128,8 @@ impl<S: RecordSink> Consumer<S> {
         assigned: &[TopicPartition],
         mut committed: Offsets,
     ) -> Result<Flow, Error> {
-        let positions = positions(&self.session, self.range, assigned, &committed).await?;
+        let positions =
+            positions(&self.session, self.range, assigned, &committed, self.fetcher.is_read_committed).await?;
         self.fetcher.assign(positions);
         let end = self.consume_generation(member, &mut committed).await;
         // Commit the offsets of the delivered records even if consuming has failed.
@@ -200,11 +208,19 @@ pub async fn positions(
     range: OffsetRange,
     partitions: &[TopicPartition],
     committed: &Offsets,
+    is_read_committed: bool,
 ) -> Result<BTreeMap<TopicPartition, Position>, Error> {
-    let bounds = offset_lookup::bounds(session, partitions).await?;
+    let whole = offset_lookup::bounds(session, partitions).await?;
+    let mut bounds = whole.clone();
+    if is_read_committed {
+        let stable = offset_lookup::last_stable(session, partitions).await?;
+        bounds.iter_mut().for_each(|(partition, it)| it.end = stable[partition].clamp(it.start, it.end));
+    }
     let fresh: Vec<TopicPartition> =
         partitions.iter().filter(|partition| !committed.contains_key(*partition)).cloned().collect();
-    let starts = offset_lookup::resolve(session, &fresh, range.start, &bounds).await?;
+    // An offset behind an open transaction exists, although it cannot be read yet.
+    let start_bounds = if matches!(range.start, OffsetSpec::Offset(_)) { &whole } else { &bounds };
+    let starts = offset_lookup::resolve(session, &fresh, range.start, start_bounds).await?;
     let ends = match range.end {
         // An absolute end offset is not validated, since the log may not have reached it yet.
         Some(OffsetSpec::Offset(_)) | None => BTreeMap::new(),
@@ -213,7 +229,7 @@ pub async fn positions(
     let position = |partition: &TopicPartition| {
         let end = match range.end {
             Some(OffsetSpec::Offset(end)) => Some(end),
-            _ => ends.get(partition).copied(),
+            _ => ends.get(partition).map(|end| bounds[partition].end.min(*end)),
         };
         let next = committed.get(partition).or_else(|| starts.get(partition)).copied();
         (partition.clone(), Position { next: next.unwrap_or(bounds[partition].start), end })

@@ -102,3 +102,48 @@ fn partitions_and_replicas_change_together_and_a_move_under_way_is_no_difference
         assert_eq!(json!(counts), json!([2, 2]));
     });
 }
+
+#[test]
+fn pruning_does_not_lock_its_caller_out() {
+    with_brokers(0, &[], async |cluster| {
+        let alone = format!("controller.quorum.voters=1@{}:9093", cluster.hosts[&1].ip());
+        use_authorizer(&cluster, &[&alone, "allow.everyone.if.no.acl.found=true"]);
+        cluster.start([1]).await;
+        cluster.expect("acl add --allow ANONYMOUS --allow other --operation all --cluster", 0, "").await;
+        cluster.sleep(1).await;
+        let apply = "apply /cluster.yaml --prune acls";
+        save(&cluster, "acls: [{allow: other, operations: all, cluster: true}]");
+        cluster.expect(&format!("{apply} --force"), 1, "locks you out: User:ANONYMOUS loses ALTER").await;
+        save(&cluster, "acls: [{allow: ANONYMOUS, operations: all, cluster: true, host: 192.0.2.1}]");
+        cluster.expect(apply, 1, "may lock you out").await;
+        cluster.expect("plan /cluster.yaml --prune acls --force", 0, "warning: the plan may lock you out").await;
+        save(&cluster, "acls: [{allow: ANONYMOUS, operations: all, cluster: true}]");
+        cluster.expect(apply, 0, "applied 1 change").await;
+        // A cluster without ACLs is open to everyone here.
+        save(&cluster, "acls: []");
+        cluster.expect(apply, 0, "applied 1 change").await;
+    });
+}
+
+#[test]
+fn fewer_replicas_a_lower_default_and_a_pruned_topic_have_their_warnings() {
+    with_brokers(3, &[], async |cluster| {
+        cluster.fill("orders", "-p 1 -r 3 -c min.insync.replicas=2 -c retention.ms=7d", 32).await;
+        cluster.fill("logs", "-p 1 -r 1", 64).await;
+        save(&cluster, "topics: [{name: orders, replicas: 1, configs: {min.insync.replicas: 1}}]");
+        let planned = cluster.expect("plan /cluster.yaml --prune topics", 0, "falls from 3 to 1").await;
+        planned.expect(0, "only one broker has it").expect(0, "topic logs: Up to 4 records will be deleted");
+        cluster.expect("topic replicate orders -r 2 --dry-run", 0, "falls from 3 to 2").await;
+        cluster.expect("topic create alone -r 1 --dry-run", 0, "With one replica").await;
+
+        let lower = cluster.expect("config set broker default log.retention.ms=1s --dry-run", 0, "from 7d to 1s").await;
+        lower.expect(0, "up to 4 of 4 records in the topics that inherit it");
+        let higher = cluster.expect("config set broker default log.retention.ms=30d", 0, "2592000000").await;
+        assert!(!higher.err.contains("warning"), "{}", higher.err);
+        cluster.sleep(1).await;
+        let brokers = "brokers: [{id: default, configs: {log.retention.ms: 1d, min.insync.replicas: 1}}]";
+        save(&cluster, &format!("{brokers}\ntopics: [{{name: orders}}]"));
+        let reset = "topic orders: retention.ms changes from 7d to 1d";
+        cluster.expect("plan /cluster.yaml --prune configs", 0, reset).await;
+    });
+}

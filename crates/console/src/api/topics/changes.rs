@@ -3,10 +3,9 @@ use std::collections::BTreeMap;
 use std::slice;
 
 use client::Topic;
-use client::admin::configs::{self, ChangePreview, Resource, ResourceKind};
-use client::admin::topic_layouts::Moves;
-use client::admin::topic_status;
+use client::admin::configs::{self, Resource, ResourceKind};
 use client::admin::topics::{self, PartitionIncrease, TopicResults, TopicSettings};
+use client::admin::{change_risks, topic_status};
 use serde::Deserialize;
 
 use crate::{ApiError, Caller, Change, Command, Outcome};
@@ -73,10 +72,9 @@ pub async fn create(caller: Caller, new: NewTopic) -> Result<Outcome, ApiError> 
     if !caller.is_dry_run {
         await_partitions(&caller, &new.topic, partitions.unwrap_or(1)).await;
     }
-    let warning =
-        "With one replica, a partition is offline while its broker is down, and lost with that broker's disk.";
+    let warnings = change_risks::of_new_topic(&caller.session, &settings).await;
     let outcome = Outcome::new(&caller, format!("Create the topic {}.", new.topic), command.arguments([&new.topic]));
-    Ok(outcome.changes(changes).warnings((replicas == Some(1)).then(|| warning.to_owned())))
+    Ok(outcome.changes(changes).warnings(warnings))
 }
 
 pub async fn alter(
@@ -89,53 +87,21 @@ pub async fn alter(
         return Err(ApiError::invalid("the request changes nothing").remedy("name a config in `set` or in `delete`"));
     }
     let resource = Resource { kind: ResourceKind::Topic, name: topic.clone() };
-    let found = topic_status::one(&caller.session, &topic).await?;
-    let replicas = Moves::of(&caller.session, slice::from_ref(&found)).await.replica_counts(&found).min().unwrap_or(0);
+    topic_status::one(&caller.session, &topic).await?;
     let previews = configs::preview(&caller.session, &resource, &changes).await?;
+    // The records are counted first, since the change may delete them.
+    let warnings = change_risks::of_configs(&caller.session, &resource, &previews, None).await;
     configs::alter(&caller.session, &resource, &changes, caller.is_dry_run).await?;
 
     let command = changes.iter().fold(Command::new("topic alter"), |command, change| match &change.value {
         Some(value) => command.flag("--set", format!("{}={value}", change.key)),
         None => command.flag("--delete", &change.key),
     });
-    let warnings: Vec<String> = previews.iter().filter_map(|preview| risk_of(preview, replicas)).collect();
     // DescribeConfigs does not reveal a default that the broker has in another unit, such as `log.retention.hours`.
     let after = |new: Option<String>| new.or_else(|| Some(DEFAULT.to_owned()));
     let changes = previews.into_iter().map(|it| Change { subject: it.key, before: it.old, after: after(it.new) });
     let outcome = Outcome::new(&caller, format!("Change the configuration of {topic}."), command.arguments([&topic]));
     Ok(outcome.changes(changes).warnings(warnings))
-}
-
-/// Says what a valid change may cost: records or availability.
-fn risk_of(ChangePreview { key, old, new, .. }: &ChangePreview, replicas: usize) -> Option<String> {
-    let Some(new) = new.as_deref().map(str::trim) else {
-        let risk = "If the broker's default is lower, the records beyond it will be deleted.";
-        return key.starts_with("retention.").then(|| risk.to_owned());
-    };
-    let old = old.as_deref().unwrap_or_default();
-    // A negative limit means none, and does not parse.
-    let limit = |text: &str| text.parse::<u64>().unwrap_or(u64::MAX);
-    let gains = |policy: &str| new.contains(policy) && !old.contains(policy);
-    let risk = match key.as_str() {
-        "retention.ms" | "retention.bytes" if limit(new) < limit(old) => {
-            "Records beyond the new limit will be deleted, and raising the limit again does not bring them back."
-        }
-        "cleanup.policy" if gains("delete") => "Records beyond the retention will be deleted, even the last of a key.",
-        "cleanup.policy" if gains("compact") => {
-            "Only the last record of each key will be kept, and new records without a key will be refused."
-        }
-        "unclean.leader.election.enable" if new.eq_ignore_ascii_case("true") => {
-            "A replica outside the ISR may become the leader, which loses acknowledged records."
-        }
-        "min.insync.replicas" if replicas > 1 && limit(new) >= replicas as u64 => {
-            "Producers with acks=all will fail whenever one replica is out of sync, also during a restart."
-        }
-        "min.insync.replicas" if limit(new) == 1 && limit(old) > 1 => {
-            "A record may be acknowledged while only one broker has it."
-        }
-        _ => return None,
-    };
-    Some(risk.to_owned())
 }
 
 pub async fn add_partitions(
@@ -172,30 +138,5 @@ pub(in crate::api) fn refuse_internal(topic: &Topic) -> Result<(), ApiError> {
     match topic.is_internal {
         true => Err(ApiError::invalid(format!("{} is an internal topic, which only the brokers change", topic.name))),
         false => Ok(()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_changes_that_may_cost_records_or_availability_have_a_warning() {
-        for (key, old, new, is_risky) in [
-            ("retention.ms", "-1", "1000", true),
-            ("retention.ms", "2000", "1000", true),
-            ("retention.ms", "1000", "2000", false),
-            ("retention.bytes", "1000", "-1", false),
-            ("cleanup.policy", "compact", "compact,delete", true),
-            ("cleanup.policy", "compact,delete", "compact", false),
-            ("min.insync.replicas", "2", "3", true),
-            ("min.insync.replicas", "2", "1", true),
-            ("min.insync.replicas", "1", "2", false),
-            ("segment.ms", "2000", "1000", false),
-        ] {
-            let (key, old, new) = (key.to_owned(), Some(old.to_owned()), Some(new.to_owned()));
-            let preview = ChangePreview { kind: "topic", name: "a".to_owned(), key, old, old_origin: None, new };
-            assert_eq!(risk_of(&preview, 3).is_some(), is_risky, "{} to {:?}", preview.key, preview.new);
-        }
     }
 }
