@@ -72,6 +72,14 @@ class NamespaceOperations(Operations):
             raise NotHere("this user may not create namespaces: allow user namespaces, or run the tests as root")
 
 
+class ProxyOperations(Operations):
+    """Starts nginx in front of the console."""
+
+    def prepare(self, cache):
+        super().prepare(cache)
+        runtime("nginx", "nginx")
+
+
 class Guides(NamespaceOperations, ToolOperations):
     """Needs namespaces, and Kafka's tools for the commands that the guides name."""
 

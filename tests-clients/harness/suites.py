@@ -15,7 +15,7 @@ from .engines import Connect, ConnectExactlyOnce, ConnectExactlyOnceOverCluster,
 from .examples import Examples
 from .handover import Handover, HandoverToKafka
 from .levels import NewLevels, NewLevelsOfFormatted
-from .operations import Guides, NamespaceOperations, Operations, RawOperations, Schemathesis, ToolOperations, Upgrade
+from .operations import Guides, NamespaceOperations, Operations, ProxyOperations, RawOperations, Schemathesis, ToolOperations, Upgrade
 from .packages import PACKAGE_SUITES
 from .racks import FollowerReads, FollowerReadsBesideKafka, FollowerReadsFromKafka, FollowerReadsKilled
 from .results import FAILED, NOT_APPLICABLE, Check
@@ -853,6 +853,8 @@ SUITES += [
     Operations("keys_network", "listeners that are added, moved and removed at runtime; the keys of sockets and metrics"),
     Operations("http_guards", "the guards and limits of both HTTP ports, and the console's files and keys"),
     Operations("http_logins", "passwords, tokens, certificates and cookies at the console"),
+    Operations("http_lag", "records behind an open transaction, partitions without a commit, and offsets that nobody reads"),
+    ProxyOperations("http_proxy", "the console behind nginx, with its defaults and with the manual's block"),
     RawOperations("http_callers", "ACLs, quotas and the audit log for the console's users on other brokers; a frozen broker"),
     Operations("memory", "the largest requests and downloads, sixteen at once, in a container of 256 MiB", waits_mostly=False),
     Operations("memory_sweep", "every API and HTTP route at the limits of such a container", waits_mostly=False, seconds_max=1800),
