@@ -24,7 +24,7 @@ pub enum DirectoryState {
     Ottla(MetaProperties),
     /// Kafka's tool has formatted the directory, and it has no logs.
     Prepared(MetaProperties),
-    /// The directory is of a Kafka broker in ZooKeeper mode.
+    /// The directory is of a Kafka broker in ZooKeeper mode that has not begun to migrate.
     ZooKeeper,
 }
 
@@ -44,17 +44,18 @@ impl DirectoryState {
             return meta_properties::check_not_used(disk, directory).map(|()| DirectoryState::Empty);
         };
         let ids = || file.properties(PREPARED, None);
-        match (file.find("ottla.format").map(ConversionStage::parse), file.find("version")) {
-            (Ok(Some(stage)), _) => {
+        match file.find("ottla.format").map(ConversionStage::parse) {
+            Ok(Some(stage)) => {
                 let parse = |id: &str| id.parse().map_err(|_| file.missing("ottla.directories"));
                 let directory_ids = file.find("ottla.directories")?.split(',').map(parse).collect::<Result<_, _>>()?;
                 Ok(DirectoryState::Converting { properties: ids()?, stage, directory_ids })
             }
-            (Ok(None), _) => Ok(meta_properties::read(disk, directory, None)?.map_or(Self::Empty, Self::Ottla)),
-            (Err(_), Ok("1")) if meta_properties::is_unused_by_kafka(disk, directory)? => ids().map(Self::Prepared),
-            (Err(_), Ok("1")) => ids().map(Self::Kafka),
-            (Err(_), Ok("0") | Err(_)) if file.find("broker.id").is_ok() => Ok(DirectoryState::ZooKeeper),
-            (Err(_), _) => Err(file.missing("version")),
+            Ok(None) => Ok(meta_properties::read(disk, directory, None)?.map_or(Self::Empty, Self::Ottla)),
+            // A migration only adds the directory id. Whether it was finalized is in the metadata log.
+            Err(_) if file.is_version_0() && file.find("directory.id").is_err() => Ok(DirectoryState::ZooKeeper),
+            Err(_) if !file.is_version_0() && file.find("version") != Ok("1") => Err(file.missing("version")),
+            Err(_) if meta_properties::is_unused_by_kafka(disk, directory)? => ids().map(Self::Prepared),
+            Err(_) => ids().map(Self::Kafka),
         }
     }
 

@@ -458,6 +458,12 @@ impl LogDir {
         }
     }
 
+    /// Says whether Kafka may yet copy or load these logs. From its next run on, the cleaner then writes nothing that
+    /// Kafka cannot load.
+    pub fn set_takeover_open(&self, is_open: bool) {
+        self.inner.shared.is_takeover_open.store(is_open, std::sync::atomic::Ordering::Relaxed);
+    }
+
     /// Makes the log cleaner check for work now, without waiting for its backoff.
     pub fn compact(&self) {
         self.inner.shared.want_compaction();

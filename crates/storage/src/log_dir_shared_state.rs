@@ -66,6 +66,8 @@ pub(crate) struct LogDirContext {
     pub compaction_is_wanted: AtomicBool,
     /// Whether the log cleaner should check for work after the next checkpoint.
     pub compaction_waits: AtomicBool,
+    /// Whether Kafka may yet copy or load the logs.
+    pub is_takeover_open: AtomicBool,
     health: AtomicU8,
     /// Notified when the log directory goes offline.
     pub failure: Notify,
@@ -198,6 +200,7 @@ impl LogDirContext {
             cleaner_has_stopped: AtomicBool::new(false),
             compaction_is_wanted: AtomicBool::new(false),
             compaction_waits: AtomicBool::new(false),
+            is_takeover_open: AtomicBool::new(false),
             health: AtomicU8::new(IN_SERVICE),
             failure: Notify::new(),
             handles: OnceLock::new(),

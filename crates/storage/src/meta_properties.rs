@@ -140,12 +140,18 @@ impl PropertiesFile {
         MetaError::Missing { path: self.path.clone(), key }
     }
 
+    /// Whether a broker in ZooKeeper mode has created the file. Kafka keeps that version after a migration to KRaft.
+    pub fn is_version_0(&self) -> bool {
+        matches!(self.find("version"), Ok("0") | Err(_)) && self.find("broker.id").is_ok()
+    }
+
     /// Parses the ids, and compares them with those of `identity`.
     pub fn properties(&self, format: u32, identity: Option<&Identity>) -> Result<MetaProperties, MetaError> {
         if !self.is_as_written {
             return Err(MetaError::Damaged { path: self.path.clone() });
         }
-        let (cluster_id, node_id) = (self.find("cluster.id")?, self.find("node.id")?);
+        let node_key = if self.is_version_0() { "broker.id" } else { "node.id" };
+        let (cluster_id, node_id) = (self.find("cluster.id")?, self.find(node_key)?);
         let directory_id = self.find("directory.id")?;
         let foreign = |key, found: &str, expected: String| MetaError::Foreign {
             path: self.path.clone(),
@@ -161,8 +167,8 @@ impl PropertiesFile {
         let node_id = match (found_id, identity) {
             (Some(found), Some(identity)) if found == identity.node_id => found,
             (Some(found), None) => found,
-            (_, Some(identity)) => return Err(foreign("node.id", node_id, identity.node_id.to_string())),
-            (None, None) => return Err(self.missing("node.id")),
+            (_, Some(identity)) => return Err(foreign(node_key, node_id, identity.node_id.to_string())),
+            (None, None) => return Err(self.missing(node_key)),
         };
         Ok(MetaProperties {
             format,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use env::sim::{Disk, SeededRng};
 use record::{BatchBuilder, LeaderEpoch, Offset, ProducerId, Timestamp};
-use storage::kafka_logs::{self, FindingKind, SurveyOptions};
+use storage::kafka_logs::{self, DamagedLogs, FindingKind, SurveyOptions};
 use storage::{LogConfig, Settings, offline_inspection};
 
 use crate::consumer::fetch;
@@ -106,6 +106,20 @@ fn files_that_kafka_tolerates_give_the_same_state() {
         let test = adopted(&disk);
         check_state(&test);
         assert_eq!(test.log("t").latest_epoch(), Some(LeaderEpoch(3)));
+    }
+}
+
+#[test]
+fn timestamps_behind_a_first_batch_without_one_are_found_without_a_time_index() {
+    let changes: [fn(&Disk, &str); 2] = [remove, |disk, name| put(disk, name, "")];
+    for change in changes {
+        let disk = kafka_directory();
+        let at = |offset| batch(BatchBuilder::default(), offset, 1, if offset == 22 { -1 } else { 5000 });
+        put_segment(&disk, "t-0", 20, (22..28).map(at));
+        change(&disk, &file("t-0", 20, "timeindex"));
+        let test = adopted(&disk);
+        let found = test.wait(test.log("t").offset_for_timestamp(Timestamp(1000), Offset(50))).unwrap();
+        assert_eq!(found.map(|found| found.offset), Some(Offset(23)));
     }
 }
 
@@ -321,7 +335,7 @@ fn a_linked_folder_stays_linked_and_kafka_s_files_get_the_owner_of_the_directory
 
     kafka_logs::prepare_adoption(&env, survey(), &settings).unwrap();
     kafka_logs::finish_adoption(&env, &path).unwrap();
-    kafka_logs::prepare_give_back(&env, &path, &settings).unwrap();
+    kafka_logs::prepare_give_back(&env, &path, &settings, DamagedLogs::Refuse).unwrap();
     kafka_logs::finish_give_back(&env, &path).unwrap();
     assert_eq!((survey().findings, fs::read_link(path.join("t-0")).unwrap()), (vec![], elsewhere.clone()));
     let owner = fs::metadata(&path).unwrap().uid();

@@ -119,6 +119,29 @@ fn a_copy_of_a_compacted_log_knows_where_each_leader_began() {
     }
 }
 
+#[test]
+fn the_transaction_log_has_no_empty_batch_while_a_takeover_is_open() {
+    let test = Harness::new(quick());
+    let logs = ["__transaction_state", "a"].map(|topic| test.create_with(topic, config()));
+    // The second round also removes the empty batches that the first has left.
+    for (round, is_open, expected) in [(0, false, [true, true]), (1, true, [false, true]), (2, false, [true, true])] {
+        test.dir.set_takeover_open(is_open);
+        for log in &logs {
+            for tag in round * 200..(round + 1) * 200 {
+                let bytes = keyed_batch(tag, &format!("key-{}", tag % 10), Some(100));
+                log.append(&checked(&bytes), &bytes, LeaderEpoch(1 + tag as i32 / 50), NOW).unwrap();
+                test.run();
+            }
+            log.learn_high_watermark(log.ends().durable_end);
+        }
+        test.run_for(Duration::from_secs(2));
+        let left = logs.each_ref().map(|log| contents(log));
+        assert!(count(&left[0]) < 60 && newest(&left[0]) == newest(&left[1]));
+        let has_empty = left.map(|left| Batches::new(&left).any(|batch| batch.unwrap().record_count() == 0));
+        assert_eq!(has_empty, expected, "round {round}");
+    }
+}
+
 /// Pauses a cleaner run after its first segment swap, and truncates at various offsets, with and without a crash.
 /// Unless the log demands a full truncation, it must still have each key's latest value as of the truncation offset.
 #[test]

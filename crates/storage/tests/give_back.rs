@@ -2,8 +2,8 @@
 use std::time::Duration;
 
 use env::sim::{Disk, SeededRng};
-use record::{BatchBuilder, Offset, TopicPartition};
-use storage::kafka_logs::{self, FindingKind};
+use record::{BatchBuilder, BatchMut, Batches, HEADER_BYTES, Offset, Timestamp, TimestampType, TopicPartition};
+use storage::kafka_logs::{self, DamagedLogs, DamagedRange, FindingKind};
 use storage::producer_state::TransactionVersion;
 use storage::{BrokerEpoch, Log, LogConfig, Settings};
 
@@ -26,12 +26,86 @@ fn text(disk: &Disk, name: &str) -> String {
 }
 
 #[test]
-fn a_directory_that_ottla_has_not_written_to_comes_back_byte_for_byte() {
+fn a_directory_that_ottla_has_not_written_to_comes_back_byte_for_byte_but_for_its_empty_segment() {
     let original = kafka_directory();
     let test = adopted(&original.fork());
     contents(&test.log("t"));
     test.close();
-    assert_eq!(differences(&files(&given_back(&test.disk)), &files(&original)), [".lock"]);
+    let mut expected = files(&original);
+    expected.retain(|name, _| !name.starts_with(&file("t-0", 30, "")));
+    assert_eq!(differences(&files(&given_back(&test.disk)), &expected), [".lock"]);
+}
+
+/// A batch of which compaction has left only the header.
+fn empty_batch(offset: i64) -> Vec<u8> {
+    let mut bytes = placed(BatchBuilder::default().build(), offset, 1);
+    BatchMut::parse(&mut bytes).unwrap().set_max_timestamp(TimestampType::CreateTime, Timestamp(9000));
+    bytes
+}
+
+/// Adds a log from offset 0 to 60 with empty segments, and with empty batches at all kinds of places.
+fn put_compacted_log(disk: &Disk, topic: &str) {
+    let full = |offset| batch(BatchBuilder::default(), offset, 1, 100 + offset);
+    let mut imitation = BatchBuilder::default();
+    imitation.append(Timestamp(145), Some(b"key"), Some(&empty_batch(45)[..HEADER_BYTES - 1]));
+    let segments = [
+        (0, vec![]),
+        (5, vec![empty_batch(7)]),
+        (10, (10..18).map(full).chain([18, 19].map(empty_batch)).collect()),
+        (20, vec![empty_batch(20)]),
+        (30, vec![full(30), empty_batch(31)]),
+        (40, vec![empty_batch(40), placed(imitation.build(), 45, 1)]),
+        (50, vec![full(50), empty_batch(59)]),
+    ];
+    segments.into_iter().for_each(|(base, batches)| put_segment(disk, &format!("{topic}-0"), base, batches));
+    put_partition(disk, topic, "1 0\n");
+}
+
+#[test]
+fn kafka_gets_no_closed_segment_that_is_empty_or_ends_in_an_empty_batch() {
+    let closed = [(0, (10..18).collect()), (30, vec![30]), (40, vec![40, 45])];
+    let cases = [("other", vec![(50, vec![50, 59])]), ("__transaction_state", vec![(50, vec![50]), (60, vec![])])];
+    for (topic, active) in cases {
+        let disk = kafka_directory();
+        put_compacted_log(&disk, topic);
+        adopted(&disk).close();
+        let disk = given_back(&disk);
+        let segment = |(name, log): (String, Vec<u8>)| {
+            let base = name.strip_prefix(&format!("{topic}-0/"))?.strip_suffix(".log")?.parse().ok()?;
+            Some((base, Batches::new(&log).map(|batch| batch.unwrap().base_offset().0).collect()))
+        };
+        let segments: Vec<(i64, Vec<i64>)> = files(&disk).into_iter().filter_map(segment).collect();
+        assert_eq!(segments, [&closed[..], &active[..]].concat(), "{topic}");
+        let ends = adopted(&disk).log(topic).ends();
+        assert_eq!((ends.log_start, ends.log_end), (Offset(0), Offset(60)));
+    }
+}
+
+#[test]
+fn a_damaged_log_is_given_back_as_it_is_on_request() {
+    // The damage is in a record or in the magic of a header, and in a closed segment or in the active one.
+    for (base, offset, position) in [(20, 22, 500), (20, 22, 16), (35, 35, 500), (35, 35, 16)] {
+        let test = adopted(&kafka_directory());
+        edit(&test.disk, &file("t-0.1", base, "log"), |log| log[position] ^= 0x40);
+        let rotten = get(&test.disk, &file("t-0.1", base, "log"));
+        test.wait(test.dir.read_cold(&test.log("t"), Offset(offset), 9000, Offset(50), true)).unwrap_err();
+        test.close();
+        let env = env(&test.disk);
+        let survey = kafka_logs::survey_ottla(&env, root(), DamagedLogs::Keep);
+        assert_eq!(survey.findings, []);
+        let damaged = kafka_logs::prepare_give_back(&env, root(), &settings(), DamagedLogs::Keep).unwrap();
+        kafka_logs::finish_give_back(&env, root()).unwrap();
+        let offsets = Offset(base)..Offset(offset + 1);
+        assert_eq!(damaged, [DamagedRange { partition: TopicPartition::new("t", 0), offsets }]);
+        assert_eq!(survey.damaged, damaged);
+        let files = files(&test.disk.durable_image());
+        assert!(files[&file("t-0", base, "log")] == rotten);
+        // The time index reaches the segment's last batch, which lies behind the damage.
+        let last: i64 = if base == 20 { 27 } else { 49 };
+        let entry = [&(100 + last).to_be_bytes()[..], &((last - base) as i32).to_be_bytes()].concat();
+        assert!(files[&file("t-0", base, "timeindex")].ends_with(&entry));
+        assert_eq!(files.contains_key(&file("t-0", 50, "log")), base == 35);
+    }
 }
 
 #[test]
@@ -150,7 +224,9 @@ fn kafka_gets_a_snapshot_where_the_active_segment_begins_without_a_read_of_the_o
 
 /// Returns the disk of a killed Ottla that has compacted, deleted and appended since the adoption.
 fn used_directory() -> (Disk, Vec<u8>) {
-    let test = adopted(&kafka_directory());
+    let disk = kafka_directory();
+    put_compacted_log(&disk, "other");
+    let test = adopted(&disk);
     let log = test.log("t");
     log.configure(LogConfig {
         compacts: true,
@@ -184,7 +260,7 @@ fn an_interrupted_give_back_leaves_a_directory_of_ottla_or_is_finished() {
     for crash in 0.. {
         let disk = original.fork();
         disk.crash_at(disk.operations() + crash / 2);
-        let is_committed = kafka_logs::prepare_give_back(&env(&disk), root(), &settings()).is_ok();
+        let is_committed = kafka_logs::prepare_give_back(&env(&disk), root(), &settings(), DamagedLogs::Refuse).is_ok();
         let is_finished = is_committed && kafka_logs::finish_give_back(&env(&disk), root()).is_ok();
         let mut disk = if crash % 2 == 0 { disk.kill() } else { disk.power_loss(&mut rng) };
         if is_committed {
@@ -206,7 +282,7 @@ fn an_interrupted_give_back_leaves_a_directory_of_ottla_or_is_finished() {
 fn what_an_abandoned_attempt_has_staged_is_not_used() {
     let test = adopted(&kafka_directory());
     test.close();
-    kafka_logs::prepare_give_back(&env(&test.disk), root(), &settings()).unwrap();
+    kafka_logs::prepare_give_back(&env(&test.disk), root(), &settings(), DamagedLogs::Refuse).unwrap();
     let test = Harness::on(test.disk.kill(), settings()).unwrap();
     test.wait(test.log("t").reset_to(Offset(70))).unwrap();
     let left: Vec<_> =
@@ -225,7 +301,7 @@ fn the_broker_epoch_is_given_back_unless_a_crash_may_have_lost_records() {
         let disk = test.disk.kill();
         if !is_clean {
             // The recovery of a first attempt must not hide the crash from the second.
-            kafka_logs::prepare_give_back(&env(&disk), root(), &settings()).unwrap();
+            kafka_logs::prepare_give_back(&env(&disk), root(), &settings(), DamagedLogs::Refuse).unwrap();
         }
         assert_eq!(text(&given_back(&disk), ".kafka_cleanshutdown"), BROKER_EPOCH.replace("77", &expected.to_string()));
     }
@@ -266,10 +342,10 @@ fn a_survey_refuses_what_kafka_cannot_use_and_changes_nothing() {
             test.disk.set_free_bytes(4096);
         }
         let (env, operations) = (env(&test.disk), test.disk.operations());
-        let findings = kafka_logs::survey_ottla(&env, root()).findings;
+        let findings = kafka_logs::survey_ottla(&env, root(), DamagedLogs::Refuse).findings;
         assert_eq!(findings.iter().map(|finding| finding.kind).collect::<Vec<_>>(), [kind]);
         assert_eq!(test.disk.operations(), operations);
-        kafka_logs::prepare_give_back(&env, root(), &settings()).unwrap_err();
+        kafka_logs::prepare_give_back(&env, root(), &settings(), DamagedLogs::Refuse).unwrap_err();
         kafka_logs::undo_give_back(&env, root()).unwrap();
         assert!(!files(&test.disk).keys().any(|name| name.ends_with(".staged")));
         kafka_logs::finish_give_back(&env, root()).unwrap_err();

@@ -6,7 +6,7 @@ use std::path::Path;
 use env::sim::Disk;
 use env::{Disk as _, Env, OpenOptions};
 use record::{BatchBuilder, Batches, ProducerEpoch, ProducerId, Sequence, Timestamp};
-use storage::kafka_logs::{self, ConversionError, KafkaSurvey, SurveyOptions};
+use storage::kafka_logs::{self, ConversionError, DamagedLogs, KafkaSurvey, SurveyOptions};
 
 use crate::consumer;
 use crate::harness::{Harness, ROOT, SimProcess, env_on, settings, topic_id};
@@ -194,8 +194,8 @@ pub fn adopted(disk: &Disk) -> Harness {
 
 /// Gives the directory back, and returns what is durable then.
 pub fn given_back(disk: &Disk) -> Disk {
-    assert_eq!(kafka_logs::survey_ottla(&env(disk), root()).findings, []);
-    kafka_logs::prepare_give_back(&env(disk), root(), &settings()).unwrap();
+    assert_eq!(kafka_logs::survey_ottla(&env(disk), root(), DamagedLogs::Refuse).findings, []);
+    kafka_logs::prepare_give_back(&env(disk), root(), &settings(), DamagedLogs::Refuse).unwrap();
     kafka_logs::finish_give_back(&env(disk), root()).unwrap();
     let disk = disk.durable_image();
     check_segments(&disk);

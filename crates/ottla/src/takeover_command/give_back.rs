@@ -5,7 +5,7 @@ use clap::Args;
 use cli::{Console, Failure, Output, counted, printable};
 use env::Env;
 use serde_json::json;
-use takeover::conversion::{self, GiveBackOptions, GiveBackOutcome, GiveBackReport};
+use takeover::conversion::{self, DamagedRecords, GiveBackOptions, GiveBackOutcome, GiveBackReport};
 
 use crate::quorum_command::NodeConfig;
 
@@ -16,6 +16,9 @@ pub struct GiveBack {
     /// Move the records that Ottla has set aside to this directory, since Kafka does not start beside them
     #[arg(long, value_name = "DIRECTORY")]
     set_aside: Option<PathBuf>,
+    /// Give logs with damaged records back as they are, and name the offsets
+    #[arg(long)]
+    keep_damaged: bool,
     /// Check that the directories can be given back, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -26,7 +29,8 @@ pub struct GiveBack {
 
 impl GiveBack {
     pub fn run(self, env: &Env, console: &mut Console) -> Result<(), Failure> {
-        let options = GiveBackOptions { is_dry_run: self.dry_run, set_aside: self.set_aside };
+        let options =
+            GiveBackOptions { is_dry_run: self.dry_run, set_aside: self.set_aside, keeps_damaged: self.keep_damaged };
         let has_file = self.node.has_file();
         let config = self.node.load_of_takeover()?;
         // Variables and overrides can stand in for the file.
@@ -69,6 +73,12 @@ fn describe(report: &GiveBackReport) -> Vec<String> {
     }];
     let moved = if *dry_run { "would be moved" } else { "was moved" };
     lines.extend(report.set_aside.iter().map(|it| format!("{} {moved} to {}.", it.from.display(), it.to.display())));
+    for DamagedRecords { topic, partition, first_offset, last_offset } in &report.damaged {
+        lines.push(format!(
+            "The records of {topic}-{partition} at offsets {first_offset} to {last_offset} are damaged or lost. On Kafka, \
+             consumers fail there or skip them."
+        ));
+    }
     if !report.levels.is_empty() {
         let levels: Vec<String> = report.levels.iter().map(|(name, level)| format!("{name}={level}")).collect();
         let release = report

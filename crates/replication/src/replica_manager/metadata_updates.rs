@@ -33,6 +33,11 @@ impl Replicas {
         if !delta.configs.is_empty() {
             self.limits.configure(image, self.node_id);
         }
+        let (is_open, is_finished) = (image.is_takeover_open(), image.operations.is_takeover_finished());
+        for directory in self.directories().online() {
+            // The metadata of an adopted node may not have its registration yet.
+            directory.set_takeover_open(is_open || directory.properties().is_takeover && !is_finished);
+        }
         for topic in &delta.topics_deleted {
             self.delete_topic(topic, !delta.topics_missing.contains(&topic.id));
         }

@@ -10,6 +10,7 @@ use crate::compaction::{
     CleanableRange, CleanableRules, CleanerInput, CleanerRun, CompactionRules, LastBatches, LogToClean, SegmentFactory,
     by_dirty_ratio, find_cleanable,
 };
+use crate::kafka_logs::is_transaction_state;
 use crate::log::Log;
 use crate::log::state::{AppendGate, LogState};
 use crate::segment::{Segment, SegmentSummary};
@@ -107,6 +108,8 @@ impl LogCleaner {
         let rules = CompactionRules {
             delete_retention_ms: if forgets { 0 } else { config.delete_retention_ms.saturating_add(uncertainty_ms) },
             keeps_expired: log.is_copied_below(choice.end.max(log.removal_horizon().end)),
+            avoids_empty_batches: is_transaction_state(log.name())
+                && self.shared.is_takeover_open.load(Ordering::Relaxed),
             key_bytes_max: self.settings().key_bytes_max,
             segment_bytes_max: config.segment_bytes,
         };

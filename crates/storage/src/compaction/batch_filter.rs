@@ -39,6 +39,8 @@ pub struct RetainRules<'a> {
     pub delete_retention_ms: i64,
     /// See [`super::CompactionRules::keeps_expired`].
     pub keeps_expired: bool,
+    /// See [`super::CompactionRules::avoids_empty_batches`].
+    pub avoids_empty_batches: bool,
     pub now: Timestamp,
 }
 
@@ -57,6 +59,11 @@ pub fn rewrite(
             kept += 1;
             has_tombstone |= record.value.is_none();
         }
+    }
+    // The last batch is needed to reach the end. Only its own tombstones can have emptied it, and they may stay longer.
+    if kept == 0 && retain.avoids_empty_batches && batch.next_offset() == retain.end && batch.record_count() > 0 {
+        out.extend_from_slice(batch.bytes());
+        return Ok(FilterResult::Kept);
     }
     if kept == 0 {
         return Ok(clear(batch, retain, out));
@@ -89,10 +96,13 @@ pub fn rewrite(
 
 /// Handles a batch whose records are all removed: appends its header to `out` if that must be retained.
 pub fn clear(batch: &BatchView<'_>, retain: &RetainRules<'_>, out: &mut Vec<u8>) -> FilterResult {
-    if !retain.keeps_empty(batch) {
+    if retain.avoids_empty_batches || !retain.keeps_empty(batch) {
         return FilterResult::Dropped;
     }
-    put_empty(batch, out);
+    // Kafka searches only the first segment whose max timestamp is late enough. So a batch that its cleaner would drop
+    // must not count for that timestamp.
+    let timestamp = if retain.kafka_keeps_empty(batch) { batch.max_timestamp() } else { Timestamp::NONE };
+    put_empty(batch, timestamp, out);
     FilterResult::Emptied
 }
 
@@ -119,15 +129,19 @@ impl RetainRules<'_> {
     }
 
     pub fn keeps_empty(&self, batch: &BatchView<'_>) -> bool {
+        let next_epoch = self.epoch_starts.partition_point(|start| *start < batch.base_offset());
+        let begins_epoch = self.epoch_starts.get(next_epoch).is_some_and(|start| *start < batch.next_offset());
+        begins_epoch || self.kafka_keeps_empty(batch)
+    }
+
+    fn kafka_keeps_empty(&self, batch: &BatchView<'_>) -> bool {
         let last = self.last_batches.get(&batch.producer_id()).filter(|_| batch.has_producer_id());
         let is_last = last.is_some_and(|(offset, epoch)| match offset {
             Some(offset) => *offset == batch.last_offset(),
             // The producer has written nothing but a transaction marker in its current epoch.
             None => batch.is_control() && *epoch == batch.producer_epoch(),
         });
-        let next_epoch = self.epoch_starts.partition_point(|start| *start < batch.base_offset());
-        let begins_epoch = self.epoch_starts.get(next_epoch).is_some_and(|start| *start < batch.next_offset());
-        is_last || begins_epoch || batch.next_offset() == self.end
+        is_last || batch.next_offset() == self.end
     }
 }
 
@@ -148,15 +162,15 @@ pub(super) fn builder(batch: &BatchView<'_>, compression: Compression) -> BatchB
     builder
 }
 
-/// Writes an empty batch like `DefaultRecordBatch.writeEmptyHeader`: uncompressed, with the same max timestamp.
-fn put_empty(batch: &BatchView<'_>, out: &mut Vec<u8>) {
+/// Writes an empty batch like `DefaultRecordBatch.writeEmptyHeader`, which is never compressed.
+fn put_empty(batch: &BatchView<'_>, max_timestamp: Timestamp, out: &mut Vec<u8>) {
     let mut builder = builder(batch, Compression::None);
     builder.skip_to(batch.last_offset_delta() + 1);
     let start = out.len();
     builder.build_into(out);
     BatchMut::parse(&mut out[start..])
         .expect("a batch that was just built")
-        .set_max_timestamp(batch.timestamp_type(), batch.max_timestamp());
+        .set_max_timestamp(batch.timestamp_type(), max_timestamp);
 }
 
 impl fmt::Display for RewriteError {

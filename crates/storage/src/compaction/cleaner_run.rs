@@ -249,6 +249,7 @@ impl CleanerRun {
             end: part.end,
             delete_retention_ms: rules.delete_retention_ms,
             keeps_expired: rules.keeps_expired,
+            avoids_empty_batches: rules.avoids_empty_batches,
             now: *now,
         };
         out.clear();

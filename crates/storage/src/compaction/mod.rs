@@ -33,6 +33,9 @@ pub struct CompactionRules {
     pub delete_retention_ms: i64,
     /// Tombstones and transaction markers stay even after that time, because a replica has yet to copy them.
     pub keeps_expired: bool,
+    /// No empty batch is retained, since Kafka 3.9.0 and 3.9.1 may load this log as `__transaction_state`. They read a
+    /// segment that ends in an empty batch again and again (KAFKA-17941), and a follower's segment may end anywhere.
+    pub avoids_empty_batches: bool,
     /// `log.cleaner.dedupe.buffer.size`: memory for the offset map.
     pub key_bytes_max: usize,
     /// `segment.bytes`: old segments are merged up to this size.

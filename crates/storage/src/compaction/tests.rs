@@ -21,6 +21,7 @@ const NOW: Timestamp = Timestamp(1_000_000);
 const RULES: CompactionRules = CompactionRules {
     delete_retention_ms: 500,
     keeps_expired: false,
+    avoids_empty_batches: false,
     key_bytes_max: 1 << 20,
     segment_bytes_max: 1 << 30,
 };
@@ -66,6 +67,7 @@ fn rewritten_up_to(
         end: Offset(end),
         delete_retention_ms: 500,
         keeps_expired: false,
+        avoids_empty_batches: false,
         now,
     };
     let rewritten = rewrite(&view, body, &retain, &mut out).unwrap();
@@ -149,7 +151,30 @@ fn the_batch_at_which_a_leader_epoch_begins_stays_as_a_header() {
     });
     let (_, header) = rewritten(&old(20), &keys, NOW);
     assert_eq!(rewritten(&header, &keys, NOW), (FilterResult::Emptied, header.clone()), "also the next time");
-    assert_eq!(BatchView::parse(&header).unwrap().partition_leader_epoch(), LeaderEpoch(4));
+    let header = BatchView::parse(&header).unwrap();
+    assert_eq!((header.partition_leader_epoch(), header.max_timestamp()), (LeaderEpoch(4), Timestamp::NONE));
+}
+
+#[test]
+fn where_empty_batches_are_avoided_the_last_batch_keeps_its_expired_tombstone() {
+    let tombstone = batch_at(0, Compression::None, &[("gone", None)]);
+    let keys = keys_of(&[&tombstone]);
+    let (_, bytes) = rewritten(&tombstone, &keys, NOW);
+    let batch = BatchView::parse(&bytes).unwrap();
+    for (end, expected) in [(1, (FilterResult::Kept, bytes.clone())), (2, (FilterResult::Dropped, Vec::new()))] {
+        let retain = RetainRules {
+            keys: &keys,
+            last_batches: &LastBatches::new(),
+            epoch_starts: &[Offset(0)],
+            end: Offset(end),
+            delete_retention_ms: 500,
+            keeps_expired: false,
+            avoids_empty_batches: true,
+            now: Timestamp(NOW.0 + 500),
+        };
+        let mut out = Vec::new();
+        assert_eq!((rewrite(&batch, batch.body(), &retain, &mut out).unwrap(), out), expected);
+    }
 }
 
 #[test]

@@ -106,6 +106,7 @@ mod tests {
             end: Offset(100),
             delete_retention_ms: 500,
             keeps_expired: false,
+            avoids_empty_batches: false,
             now,
         };
         let mut out = Vec::new();

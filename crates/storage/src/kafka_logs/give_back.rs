@@ -1,5 +1,5 @@
 //! Turns a log directory of Ottla into one that Kafka has shut down cleanly. Before the commit point the directory stays
-//! a valid one of Ottla, and Kafka's files are staged under other names. After it, only renames and removals are left.
+//! a valid one of Ottla, and Kafka's files are staged under other names. After it, only steps that need no space are left.
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
@@ -10,7 +10,9 @@ use env::{Disk, Env};
 use super::file_writer::FileWriter;
 use super::finding::{ConversionError, Finding};
 use super::give_back_plan::{self, Phase};
-use super::give_back_survey::{REPAIR, check_folders, check_log, faulty_log};
+use super::give_back_survey::{
+    DamagedLogs, DamagedRange, REPAIR, check_damage, check_folders, check_log, damaged_ranges,
+};
 use super::layout::{self, STAGED};
 use super::log_staging::stage_log;
 use super::text_files::{self, Offsets};
@@ -34,8 +36,13 @@ const OTTLA_FILES: [&str; 10] = [
 ];
 
 /// Recovers the directory, writes the journal's records to their segments, completes the indexes, and stages Kafka's
-/// files. It can be repeated, and Ottla can still open the directory.
-pub fn prepare_give_back(env: &Env, path: &Path, settings: &Settings) -> Result<(), ConversionError> {
+/// files. It can be repeated, and Ottla can still open the directory. Returns the damage that Kafka will get.
+pub fn prepare_give_back(
+    env: &Env,
+    path: &Path,
+    settings: &Settings,
+    damaged: DamagedLogs,
+) -> Result<Vec<DamagedRange>, ConversionError> {
     let disk = &*env.disk;
     // Files that an earlier attempt has staged may describe records that were truncated since.
     undo_give_back(env, path)?;
@@ -47,7 +54,7 @@ pub fn prepare_give_back(env: &Env, path: &Path, settings: &Settings) -> Result<
     inherit_owners(disk, path)?;
     let recovered = recovered.map_err(|error| ConversionError::of_log_dir(path, error))?;
     let logs = recovered.registry.after(None, usize::MAX);
-    check(&shared, &recovered, &logs)?;
+    check(&shared, &recovered, &logs, damaged)?;
 
     let [mut files, mut folders, mut own_files, mut last] = [(); 4].map(|()| Phase::default());
     // A topic that was created again may have left a stray log of the same name, which is the older one.
@@ -82,7 +89,8 @@ pub fn prepare_give_back(env: &Env, path: &Path, settings: &Settings) -> Result<
     stage(&mut last, layout::CLEAN_SHUTDOWN, text_files::format_broker_epoch(epoch))?;
     OTTLA_FILES.into_iter().for_each(|name| own_files.remove(name));
     writer.sync()?;
-    give_back_plan::write(disk, path, &[files, folders, own_files, last])
+    give_back_plan::write(disk, path, &[files, folders, own_files, last])?;
+    Ok(logs.iter().flat_map(|log| damaged_ranges(log.name(), &log.faulty_ranges())).collect())
 }
 
 /// Removes the files that [`prepare_give_back`] has staged. It must not be called after the commit point.
@@ -134,14 +142,19 @@ fn inherit_owners(disk: &dyn Disk, path: &Path) -> Result<(), ConversionError> {
 }
 
 /// Repeats the survey's checks on what recovery has found.
-fn check(shared: &LogDirContext, recovered: &RecoveredDirectory, logs: &[Arc<Log>]) -> Result<(), Finding> {
+fn check(
+    shared: &LogDirContext,
+    recovered: &RecoveredDirectory,
+    logs: &[Arc<Log>],
+    damaged: DamagedLogs,
+) -> Result<(), Finding> {
     let disk = &*shared.env.disk;
     if recovered.may_lack_logs {
         return Err(Finding::damaged(&shared.path, "the journal is damaged, so logs may be lost", REPAIR));
     }
-    let of_log = |log: &Arc<Log>| match log.faulty_ranges().is_empty() {
-        true => check_log(disk, &log.directory(), log.name()),
-        false => Some(faulty_log(&log.directory())),
+    let of_log = |log: &Arc<Log>| {
+        let folder = log.directory();
+        check_damage(&folder, &log.faulty_ranges(), false, damaged).or_else(|| check_log(disk, &folder, log.name()))
     };
     let of_folders = || check_folders(disk, &shared.path, recovered.registry.next_log_id()).pop();
     logs.iter().find_map(of_log).or_else(of_folders).map_or(Ok(()), Err)

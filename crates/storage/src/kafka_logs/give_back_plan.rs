@@ -1,9 +1,9 @@
-//! The file `give-back.plan`: the renames and removals that turn a prepared log directory into Kafka's. No step removes
-//! a name that another step renames to, so the whole plan can be run again from any point.
+//! The file `give-back.plan`: the renames, truncations and removals that turn a prepared log directory into Kafka's. No
+//! step removes a name that another step renames to, so the whole plan can be run again from any point.
 use std::path::{Component, Path};
 
-use env::Disk;
 use env::disk::{read_file, replace_file};
+use env::{Disk, OpenOptions};
 
 use super::ConversionError;
 use super::file_writer::{FileWriter, unless_missing};
@@ -12,13 +12,17 @@ pub(super) const FILE: &str = "give-back.plan";
 const HEADER: &str = "version 1";
 const FILE_BYTES_MAX: u64 = 4 << 30;
 
-/// The steps of one phase, as lines of text. Their order does not matter. Paths are relative to the log directory.
+/// The steps of one phase, as lines of text. They may become durable in any order. Paths are relative to the log directory.
 #[derive(Default)]
 pub(super) struct Phase(String);
 
 impl Phase {
     pub fn rename(&mut self, from: &str, to: &str) {
         self.0 += &format!("rename\t{from}\t{to}\n");
+    }
+
+    pub fn truncate(&mut self, path: &str, size_bytes: u32) {
+        self.0 += &format!("truncate\t{path}\t{size_bytes}\n");
     }
 
     pub fn remove(&mut self, path: &str) {
@@ -51,6 +55,7 @@ pub(super) fn run(writer: &mut FileWriter<'_>, root: &Path) -> Result<(), Conver
             match line.split('\t').collect::<Vec<_>>()[..] {
                 ["rename", from, to] => rename(writer, &root.join(from), &root.join(to))?,
                 ["remove", name] => writer.remove(&root.join(name))?,
+                ["truncate", name, size] => truncate(writer, &root.join(name), size.parse().map_err(|_| damaged())?)?,
                 ["sync"] => writer.sync()?,
                 _ => return Err(damaged()),
             }
@@ -58,6 +63,13 @@ pub(super) fn run(writer: &mut FileWriter<'_>, root: &Path) -> Result<(), Conver
     }
     writer.remove(&path)?;
     writer.sync()
+}
+
+/// An earlier attempt may have truncated and renamed the file. The sync comes at once, since a rename may follow.
+fn truncate(writer: &FileWriter<'_>, path: &Path, size_bytes: u64) -> Result<(), ConversionError> {
+    let file = writer.disk.open(path, OpenOptions::WRITE);
+    let truncated = file.and_then(|file| file.set_len(size_bytes).and_then(|()| file.sync_data()));
+    unless_missing(truncated).map(drop).map_err(ConversionError::at(path))
 }
 
 /// An earlier attempt may have made this rename, and may also have renamed the folder in which it happens.

@@ -1,9 +1,10 @@
 //! Surveys a log directory of Ottla without writing to it, and finds everything that prevents giving it to Kafka. Like
 //! recovery, it computes the state of each log from the checkpoint and the journal.
+use std::ops::Range;
 use std::path::Path;
 
 use env::{Disk, Env, OpenOptions};
-use record::TopicPartition;
+use record::{Offset, TopicPartition};
 
 use super::file_writer::unless_missing;
 use super::finding::{Finding, FindingKind};
@@ -18,12 +19,29 @@ use crate::recovery::plan::{RangeSource, RecoveryPlan, RecoveryPlans};
 use crate::segment::{FileKind, file_name};
 use crate::{OpenError, Settings};
 
+/// What a give-back does with a log that has faulty ranges.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub enum DamagedLogs {
+    /// Kafka gets the log as it is, unless its end is unknown.
+    Keep,
+    #[default]
+    Refuse,
+}
+
+/// Offsets whose records are damaged or lost.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct DamagedRange {
+    pub partition: TopicPartition,
+    pub offsets: Range<Offset>,
+}
+
 #[derive(Debug, Default)]
 pub struct OttlaSurvey {
     /// The directory can be given back only if this is empty.
     pub findings: Vec<Finding>,
     /// The partitions that get a folder of their name, each once.
     pub partitions: Vec<TopicPartition>,
+    pub damaged: Vec<DamagedRange>,
     pub segments: u64,
     pub size_bytes: u64,
     /// An estimate of the free space that the journal's records and Kafka's files need.
@@ -32,18 +50,25 @@ pub struct OttlaSurvey {
 
 pub(super) const REPAIR: &str = "start Ottla, wait until `ottla cluster health` shows that the other replicas have \
                                  repaired it, and stop it; or give Kafka an empty directory";
+const REPAIR_OR_KEEP: &str = "if the partition has other replicas, start Ottla, wait until `ottla cluster health` shows \
+                              that they have repaired it, and stop it; otherwise add --keep-damaged, which gives the \
+                              log back as it is";
+const REPAIR_OR_ACCEPT: &str = "if the partition has other replicas, start Ottla, wait until `ottla cluster health` \
+                                shows that they have repaired it, and stop it; otherwise create a file accept-loss in \
+                                the log directory, and start Ottla once";
+const RANGES_SHOWN_MAX: usize = 5;
 /// A log needs a block for its folder, for each of its small files, and for the end of each index.
 const LOG_BYTES: u64 = 8 * 4096;
 /// The most that a producer takes in two snapshots, or an aborted transaction in an index.
 const ENTRY_BYTES: u64 = 2 * 46;
 
 /// Surveys the partition logs in `path`, after a clean shutdown or a crash.
-pub fn survey_ottla(env: &Env, path: &Path) -> OttlaSurvey {
+pub fn survey_ottla(env: &Env, path: &Path, damaged: DamagedLogs) -> OttlaSurvey {
     let disk = &*env.disk;
     let mut survey = OttlaSurvey::default();
     match survey.read_plans(disk, path) {
         Ok(plans) => {
-            plans.logs.values().for_each(|plan| survey.add(disk, path, plan));
+            plans.logs.values().for_each(|plan| survey.add(disk, path, plan, damaged));
             survey.findings.extend(check_folders(disk, path, plans.next_log_id));
         }
         Err(OpenError::Io { path, error }) => survey.findings.push(Finding::unreadable(Path::new(&path), error)),
@@ -76,7 +101,7 @@ impl OttlaSurvey {
         Ok(plans)
     }
 
-    fn add(&mut self, disk: &dyn Disk, path: &Path, plan: &RecoveryPlan) {
+    fn add(&mut self, disk: &dyn Disk, path: &Path, plan: &RecoveryPlan, damaged: DamagedLogs) {
         let folder = path.join(log_dir_name(&plan.name, plan.log_id));
         self.partitions.push(plan.name.clone());
         let summaries = plan.entry.as_ref().map_or(&[][..], |entry| &entry.segments);
@@ -93,9 +118,8 @@ impl OttlaSurvey {
         self.segments += sizes.len().max(1) as u64;
         self.size_bytes += sizes.into_values().map(u64::from).sum::<u64>();
 
-        if !plan.faulty.is_empty() || plan.has_unknown_end {
-            self.findings.push(faulty_log(&folder));
-        }
+        self.damaged.extend(damaged_ranges(&plan.name, &plan.faulty));
+        self.findings.extend(check_damage(&folder, &plan.faulty, plan.has_unknown_end, damaged));
         self.findings.extend(check_log(disk, &folder, &plan.name));
         let synced = summaries.iter().filter(|summary| {
             summary.size_bytes > 0 && plan.log_start < summary.end_offset && summary.end_offset <= plan.synced.offset
@@ -111,8 +135,28 @@ impl OttlaSurvey {
     }
 }
 
-pub(super) fn faulty_log(folder: &Path) -> Finding {
-    Finding::damaged(folder, "records of this log are damaged or lost, and Kafka would not notice that", REPAIR)
+pub(super) fn damaged_ranges(partition: &TopicPartition, faulty: &[Range<Offset>]) -> Vec<DamagedRange> {
+    faulty.iter().map(|offsets| DamagedRange { partition: partition.clone(), offsets: offsets.clone() }).collect()
+}
+
+pub(super) fn check_damage(
+    folder: &Path,
+    faulty: &[Range<Offset>],
+    has_unknown_end: bool,
+    damaged: DamagedLogs,
+) -> Option<Finding> {
+    if has_unknown_end || faulty.iter().any(|range| range.end == Offset(i64::MAX)) {
+        let problem = "records may be lost at the end of this log, and Kafka would use their offsets again";
+        return Some(Finding::damaged(folder, problem, REPAIR_OR_ACCEPT));
+    }
+    (!faulty.is_empty() && damaged == DamagedLogs::Refuse).then(|| {
+        let shown = faulty.iter().take(RANGES_SHOWN_MAX).map(|range| format!("{} to {}", range.start, range.end - 1));
+        let offsets = shown.collect::<Vec<_>>().join(", ");
+        let more = if faulty.len() > RANGES_SHOWN_MAX { " and more" } else { "" };
+        let problem =
+            format!("the records at offsets {offsets}{more} are damaged or lost, and Kafka would not notice that");
+        Finding::damaged(folder, problem, REPAIR_OR_KEEP)
+    })
 }
 
 pub(super) fn short_segment(path: &Path) -> Finding {

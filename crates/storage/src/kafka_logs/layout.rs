@@ -55,6 +55,11 @@ impl Folder {
     }
 }
 
+/// Whether Kafka's transaction coordinator loads this log.
+pub(crate) fn is_transaction_state(name: &TopicPartition) -> bool {
+    &*name.topic == "__transaction_state"
+}
+
 pub(crate) fn is_stray_folder(name: &str) -> bool {
     Folder::of(name) == Folder::Stray
 }

@@ -1,5 +1,5 @@
 //! Prepares the folder of one recovered log for Kafka. Segments and indexes are completed in place, where Ottla can
-//! still use them. Every other file is staged, and a plan says which files to rename and which to remove.
+//! still use them. Every other file is staged, and a plan says which files to truncate, rename and remove.
 use std::collections::BTreeSet;
 use std::io::IoSlice;
 use std::path::Path;
@@ -14,12 +14,13 @@ use super::give_back_plan::Phase;
 use super::give_back_survey::short_segment;
 use super::layout::{self, STAGED};
 use super::log_survey::{SEGMENTS_OPEN_MAX, SMALL_FILE_BYTES_MAX};
+use super::segment_layout::{self, KafkaSegment};
 use super::{ConversionError, producer_replay, text_files, transaction_index};
-use crate::Log;
 use crate::leader_epochs::LeaderEpochs;
 use crate::producer_snapshots::{self, StoredSnapshot};
 use crate::producer_state::ProducerState;
 use crate::segment::{FileKind, Segment, file_name, parse_file_name};
+use crate::{Log, LogConfig};
 
 struct LogStaging<'a, 'w> {
     writer: &'a mut FileWriter<'w>,
@@ -48,33 +49,43 @@ pub(super) fn stage_log(
     // Ottla creates a log's folder only for its first record.
     writer.create_folder(&directory)?;
     let entries = writer.list(&directory)?;
+    let faulty = log.faulty_ranges();
+    for segment in &segments {
+        let summary = segment.summary();
+        // The indexes are then built around the damage, so that Kafka finds the batches behind it.
+        if faulty.iter().any(|range| range.start < summary.end_offset && summary.base_offset < range.end) {
+            segment.scan_for_damage(summary.end(), &epochs)?;
+        }
+    }
+    let for_kafka = segment_layout::for_kafka(writer.disk, log, &segments)?;
     let mut staging = LogStaging { writer, plan, log, folder, directory, used: BTreeSet::new() };
 
     let mut end = ends.log_end;
     let mut aborted = producers.aborted();
     aborted = &aborted[aborted.partition_point(|it| it.last_offset < ends.log_start)..];
-    for (index, segment) in segments.iter().enumerate() {
+    for (index, segment) in for_kafka.iter().enumerate() {
         if index % SEGMENTS_OPEN_MAX == 0 {
-            segments[index..].iter().take(SEGMENTS_OPEN_MAX).for_each(|segment| staging.prefetch(segment));
+            for_kafka[index..].iter().take(SEGMENTS_OPEN_MAX).for_each(|segment| staging.prefetch(&segment.source));
         }
         end = staging.segment(segment)?;
-        let next = segments.get(index + 1).map_or(ends.log_end, |next| next.base_offset());
+        let next = for_kafka.get(index + 1).map_or(ends.log_end, |next| next.summary.base_offset);
         let (here, later) = aborted.split_at(aborted.partition_point(|it| it.last_offset < next));
         aborted = later;
         if !here.is_empty() {
-            let name = file_name(segment.base_offset(), 0, FileKind::TransactionIndex);
+            let name = file_name(segment.summary.base_offset, 0, FileKind::TransactionIndex);
             staging.stage(name, &transaction_index::encode(here))?;
         }
     }
     // Kafka takes the log end offset from the last segment. After a truncation into a gap, its last batch ends earlier.
-    if end < ends.log_end {
+    // A damaged segment must not be the last either, since Kafka reads that one when it starts.
+    if end < ends.log_end || for_kafka.last().is_some_and(|last| !last.source.damage().is_empty()) {
         staging.empty_segment(ends.log_end)?;
     }
     let snapshots = entries.iter().filter_map(|entry| match parse_file_name(&entry.name) {
         Some((end, 0, FileKind::ProducerSnapshot)) => Some(end),
         _ => None,
     });
-    staging.snapshots(&segments, &snapshots.collect(), &epochs, &producers)?;
+    staging.snapshots(&segments, &for_kafka, &snapshots.collect(), &epochs, &producers)?;
     epochs.truncate_from_start(ends.log_start);
     staging.stage(layout::LEADER_EPOCHS.to_owned(), text_files::format_epochs(&epochs).as_bytes())?;
     staging.stage(layout::PARTITION_METADATA.to_owned(), text_files::format_topic_id(log.topic_id()).as_bytes())?;
@@ -118,9 +129,10 @@ impl LogStaging<'_, '_> {
     }
 
     /// Completes a segment and its indexes. Returns the offset after its last batch.
-    fn segment(&mut self, segment: &Segment) -> Result<Offset, ConversionError> {
-        let (base, size_bytes) = (segment.base_offset(), u64::from(segment.summary().size_bytes));
-        if size_bytes == 0 {
+    fn segment(&mut self, for_kafka: &KafkaSegment) -> Result<Offset, ConversionError> {
+        let KafkaSegment { source: segment, summary } = for_kafka;
+        let (base, size_bytes) = (summary.base_offset, u64::from(segment.summary().size_bytes));
+        if summary.size_bytes == 0 {
             return self.empty_segment(base).map(|()| base);
         }
         let (disk, path) = (self.writer.disk, segment.path(FileKind::Log));
@@ -132,6 +144,9 @@ impl LogStaging<'_, '_> {
             _ => {}
         }
         self.writer.include_file(&path, &*file)?;
+        if *summary != segment.summary() {
+            return self.reshaped_segment(for_kafka, &*file);
+        }
         let [offsets, times] = INDEXES.map(|kind| {
             let path = segment.path(kind);
             unless_missing(read_file(disk, &path, SMALL_FILE_BYTES_MAX)).map_err(ConversionError::at(&path))
@@ -147,6 +162,20 @@ impl LogStaging<'_, '_> {
         for kind in [FileKind::Log].into_iter().chain(INDEXES) {
             self.keep(file_name(base, segment.generation(), kind), file_name(base, 0, kind));
         }
+        Ok(complete.end)
+    }
+
+    /// Plans that a segment gets another base offset or size, and stages new indexes. Ottla's files stay valid.
+    fn reshaped_segment(&mut self, for_kafka: &KafkaSegment, file: &dyn File) -> Result<Offset, ConversionError> {
+        let KafkaSegment { source, summary } = for_kafka;
+        let complete = self.log.make_segment(&LogConfig::default(), *summary).complete_indexes(file, &[], &[])?;
+        self.stage(file_name(summary.base_offset, 0, FileKind::OffsetIndex), &complete.offsets)?;
+        self.stage(file_name(summary.base_offset, 0, FileKind::TimeIndex), &complete.times)?;
+        let name = file_name(source.base_offset(), source.generation(), FileKind::Log);
+        if summary.size_bytes < source.summary().size_bytes {
+            self.plan.truncate(&format!("{}/{name}", self.folder), summary.size_bytes);
+        }
+        self.keep(name, file_name(summary.base_offset, 0, FileKind::Log));
         Ok(complete.end)
     }
 
@@ -176,6 +205,7 @@ impl LogStaging<'_, '_> {
     fn snapshots(
         &mut self,
         segments: &[Arc<Segment>],
+        for_kafka: &[KafkaSegment],
         stored: &BTreeSet<Offset>,
         epochs: &LeaderEpochs,
         producers: &ProducerState,
@@ -186,11 +216,14 @@ impl LogStaging<'_, '_> {
         let name = |end| file_name(end, 0, FileKind::ProducerSnapshot);
         let needed_from = self.log.state().files().index_of(self.log.high_watermark_learned());
         let first = segments.first().map_or(ends.log_start, |first| first.base_offset());
+        // Damaged batches cannot be replayed.
+        let is_damaged = !self.log.faulty_ranges().is_empty();
         // The state at the last base offset for which there is a snapshot.
         let mut known: Option<ProducerState> = None;
         for (index, base) in segments.iter().map(|segment| segment.base_offset()).enumerate() {
-            // Kafka deletes a snapshot that is not above the log start offset.
-            if base <= ends.log_start || base >= ends.log_end {
+            // Kafka deletes a snapshot that is not above the log start offset, or where no segment begins.
+            let is_base = for_kafka.binary_search_by_key(&base, |segment| segment.summary.base_offset).is_ok();
+            if base <= ends.log_start || base >= ends.log_end || !is_base {
                 continue;
             }
             let state = match stored.get(&base).and_then(read) {
@@ -200,7 +233,7 @@ impl LogStaging<'_, '_> {
                     continue;
                 }
                 Some(StoredSnapshot::Ottla(state)) => state,
-                None if index < needed_from => continue,
+                None if index < needed_from || is_damaged => continue,
                 None if producers.is_empty() => ProducerState::new(base),
                 None => {
                     let from = known.as_ref().map_or(first, |known| known.end().next()).min(base);

@@ -16,6 +16,7 @@ mod layout;
 mod log_staging;
 mod log_survey;
 mod producer_replay;
+mod segment_layout;
 mod segment_survey;
 mod text_files;
 mod transaction_index;
@@ -24,7 +25,7 @@ pub use adoption::{finish_adoption, prepare_adoption, undo_adoption};
 pub use directory_survey::{KafkaSurvey, SurveyOptions, clean_shutdown_epoch, survey_kafka};
 pub use finding::{ConversionError, Finding, FindingKind};
 pub use give_back::{finish_give_back, prepare_give_back, undo_give_back};
-pub use give_back_survey::{OttlaSurvey, survey_ottla};
-pub(crate) use layout::is_stray_folder;
+pub use give_back_survey::{DamagedLogs, DamagedRange, OttlaSurvey, survey_ottla};
+pub(crate) use layout::{is_stray_folder, is_transaction_state};
 
 pub use crate::log_dir_layout::JOURNAL;

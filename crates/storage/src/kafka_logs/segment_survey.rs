@@ -93,6 +93,8 @@ impl SegmentSurvey {
 
     /// Returns `None` if the indexes are missing or implausible, or if a read fails.
     fn read_ends(&self, next_base: Option<Offset>, visit: Visit<'_>) -> Option<SurveyedSegment> {
+        // Without a time index entry, only all headers show whether any batch has a timestamp.
+        let times = self.times.as_ref()?;
         let (first, epoch) = self.first_batch().ok()??;
         visit(&first, epoch);
         let mut found = match next_base {
@@ -106,7 +108,6 @@ impl SegmentSurvey {
         let summary = &mut found.summary;
         summary.first_timestamp = first.max_timestamp;
         let seen = summary.max_timestamp.max(first.max_timestamp);
-        let Some(times) = &self.times else { return seen.is_none().then_some(found) };
         let (timestamp, offset) = entries_of_times(summary.base_offset, &times.read()?).pop()?;
         (summary.max_timestamp, summary.max_timestamp_offset) = (timestamp, offset);
         // Zeros are the unused end of a preallocated index.

@@ -10,7 +10,7 @@ use quorum::kraft::{LogCopy, ReplicaKey, SavedVote};
 use record::{BrokerId, TopicId};
 use serde::Serialize;
 use storage::directory_state::{ConversionStage, DirectoryState, KAFKA_METADATA, KAFKA_METADATA_MOVED};
-use storage::kafka_logs::{self, FindingKind};
+use storage::kafka_logs::{self, DamagedLogs, DamagedRange, FindingKind};
 use storage::offline_inspection::{self, InspectionLock};
 use storage::{MetaProperties, OpenError, Settings};
 
@@ -33,6 +33,14 @@ pub struct GiveBackOptions {
     pub is_dry_run: bool,
     /// Where the records go that Ottla has kept for the operator.
     pub set_aside: Option<PathBuf>,
+    /// Whether Kafka gets logs with faulty ranges as they are.
+    pub keeps_damaged: bool,
+}
+
+impl GiveBackOptions {
+    fn damaged_logs(&self) -> DamagedLogs {
+        if self.keeps_damaged { DamagedLogs::Keep } else { DamagedLogs::Refuse }
+    }
 }
 
 #[derive(Clone, Debug, Default, Serialize)]
@@ -49,8 +57,25 @@ pub struct GiveBackReport {
     /// The oldest release of Kafka that supports these levels.
     pub kafka_release: Option<&'static str>,
     pub set_aside: Vec<Move>,
+    /// The damaged or lost records in the logs that Kafka gets, if this run has surveyed them.
+    pub damaged: Vec<DamagedRecords>,
     /// The directory id under which this node is a voter, if Kafka will have another one.
     pub stale_voter_directory_id: Option<String>,
+}
+
+#[derive(Clone, Debug, Eq, PartialEq, Serialize)]
+pub struct DamagedRecords {
+    pub topic: String,
+    pub partition: i32,
+    pub first_offset: i64,
+    pub last_offset: i64,
+}
+
+impl From<DamagedRange> for DamagedRecords {
+    fn from(DamagedRange { partition: name, offsets }: DamagedRange) -> DamagedRecords {
+        let (first_offset, last_offset) = (offsets.start.0, offsets.end.0 - 1);
+        DamagedRecords { topic: name.topic.to_string(), partition: name.partition, first_offset, last_offset }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize)]
@@ -187,8 +212,7 @@ fn convert(
     let metadata = OttlaMetadata::read(directories, config)?;
     directories.check_writable()?;
     report.note_levels(&metadata.summary);
-    (report.size, report.set_aside) =
-        survey_logs(directories, metadata.log.size_bytes(), options).map(|(size, moves)| (Some(size), moves))?;
+    survey_logs(directories, metadata.log.size_bytes(), options, report)?;
     // Kafka has one id for the voter and its directory. The id of a directory with partitions is in their metadata.
     let mut holder = directories.metadata().properties()?.clone();
     if !directories.metadata().has_partitions {
@@ -200,7 +224,7 @@ fn convert(
     if options.is_dry_run {
         return Ok(());
     }
-    let staged = stage(directories, &metadata, &holder, settings, &report.set_aside);
+    let staged = stage(directories, &metadata, &holder, settings, options, report);
     if let Err(error) = staged {
         // What stays of the staged files does no harm to Ottla, and the next attempt replaces it.
         let _ = unstage(directories);
@@ -216,7 +240,8 @@ fn survey_logs(
     directories: &NodeDirectories,
     metadata_bytes: u64,
     options: &GiveBackOptions,
-) -> Result<(Size, Vec<Move>), Refusals> {
+    report: &mut GiveBackReport,
+) -> Result<(), Refusals> {
     let (mut refusals, mut size, mut places) = (Vec::new(), Size::default(), PartitionPlaces::default());
     let (mut needed_bytes, mut kept) = (vec![0; directories.all.len()], Vec::new());
     needed_bytes[0] = metadata_bytes;
@@ -230,7 +255,8 @@ fn survey_logs(
         }
     }
     for (directory, needed) in directories.all.iter().zip(&mut needed_bytes).filter(|(it, _)| it.has_partitions) {
-        let found = kafka_logs::survey_ottla(&directories.env, &directory.path);
+        let found = kafka_logs::survey_ottla(&directories.env, &directory.path, options.damaged_logs());
+        report.damaged.extend(found.damaged.into_iter().map(DamagedRecords::from));
         refusals.extend(places.add(&directory.path, &found.partitions, remedy));
         size.add(found.partitions.len(), found.segments, found.size_bytes);
         *needed += found.needed_bytes;
@@ -246,7 +272,8 @@ fn survey_logs(
     refusals.extend(directories.check_space(&needed_bytes));
     let moves =
         set_aside::plan(directories, &kept, options.set_aside.as_deref()).map_err(|refusal| refusals.push(refusal));
-    Refusals::check(refusals).map(|()| (size, moves.unwrap_or_default()))
+    (report.size, report.set_aside) = (Some(size), moves.unwrap_or_default());
+    Refusals::check(refusals)
 }
 
 /// Writes Kafka's files beside Ottla's. `holder` has the ids that the metadata directory gets.
@@ -255,13 +282,17 @@ fn stage(
     metadata: &OttlaMetadata,
     holder: &MetaProperties,
     settings: &Settings,
-    moves: &[Move],
+    options: &GiveBackOptions,
+    report: &mut GiveBackReport,
 ) -> Result<(), Refusal> {
     let (env, root) = (&directories.env, &directories.metadata().path);
     directories.sync()?;
-    moves.iter().try_for_each(|one| one.run(&*env.disk))?;
+    report.set_aside.iter().try_for_each(|one| one.run(&*env.disk))?;
+    // Recovery may find more damage than the survey.
+    report.damaged.clear();
     for directory in directories.with_partitions() {
-        kafka_logs::prepare_give_back(env, &directory.path, settings)?;
+        let damaged = kafka_logs::prepare_give_back(env, &directory.path, settings, options.damaged_logs())?;
+        report.damaged.extend(damaged.into_iter().map(DamagedRecords::from));
     }
     let log = root.join(NEXT_METADATA);
     directories.remove(root, NEXT_METADATA)?;
@@ -292,7 +323,7 @@ fn unstage(directories: &NodeDirectories) -> Result<(), Refusal> {
     directories.with_partitions().try_for_each(|it| Ok(kafka_logs::undo_give_back(&directories.env, &it.path)?))
 }
 
-/// Puts Kafka's files in the place of Ottla's after the commit point, by renames and removals alone.
+/// Puts Kafka's files in the place of Ottla's after the commit point, by steps that need no space.
 fn finish(directories: &mut NodeDirectories) -> Result<(), Refusal> {
     directories.sync()?;
     for directory in directories.all.iter().filter(|directory| directory.owner() == Owner::Ottla) {

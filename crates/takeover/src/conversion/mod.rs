@@ -13,7 +13,7 @@ mod refusal;
 mod set_aside;
 
 pub use adoption::Adoption;
-pub use give_back::{GiveBackOptions, GiveBackOutcome, GiveBackReport, give_back};
+pub use give_back::{DamagedRecords, GiveBackOptions, GiveBackOutcome, GiveBackReport, give_back};
 pub use kafka_survey::{Size, Survey, survey};
 pub use node_directories::{Owner, is_taking_over, owner};
 pub use refusal::{Refusal, Refusals, permission_remedy};

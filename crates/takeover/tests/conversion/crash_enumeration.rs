@@ -183,7 +183,7 @@ fn records_that_were_set_aside_survive_every_crash_of_their_move() {
         let node = TestNode::of_kafka(world, COMBINED);
         node.adopt().unwrap();
         RECORDS.iter().for_each(|(path, bytes)| node.write(path, bytes));
-        let options = GiveBackOptions { is_dry_run: false, set_aside: Some("/kept".into()) };
+        let options = GiveBackOptions { set_aside: Some("/kept".into()), ..GiveBackOptions::default() };
         let give_back = |node: &TestNode| conversion::give_back(&node.env(), &node.config, &options);
         let (whole, mut rng) = (node.fork(), SeededRng::new(1));
         let first = whole.disk.operations();

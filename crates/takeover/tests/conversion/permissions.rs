@@ -50,7 +50,7 @@ fn files_of_another_user_fail_the_dry_run_like_the_give_back() {
         let before = node.files();
         for (folder, is_dry_run) in [("/a/metadata", true), ("/a/metadata", false), ("/b/lane", true)] {
             let env = Env { disk: Arc::new(ReadOnlyBelow(node.disk.clone(), folder)), ..node.env() };
-            let options = GiveBackOptions { is_dry_run, set_aside: None };
+            let options = GiveBackOptions { is_dry_run, ..GiveBackOptions::default() };
             let refusal = conversion::give_back(&env, &node.config, &options).unwrap_err().0.remove(0);
             assert!(refusal.path.starts_with(folder) && refusal.remedy.contains("chown -R"), "{refusal}");
             assert!(node.files() == before);

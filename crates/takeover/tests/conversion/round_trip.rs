@@ -37,6 +37,56 @@ pub async fn run_and_kill(world: &World, node: &TestNode, record: MetadataRecord
 }
 
 #[test]
+fn a_broker_that_was_migrated_from_zookeeper_is_adopted_and_given_back() {
+    with_world(|world| {
+        // The second directory was added after the migration, so it has version 1.
+        for (layout, migrated) in [(BROKER, &["/m", "/a"][..]), (COMBINED, &["/a"])] {
+            let mut files = layout.kafka_files(&[]);
+            for directory in migrated {
+                let text = kafka_files::meta_properties(directory).replace("node.id", "broker.id");
+                files.insert(format!("{directory}/meta.properties"), text.replace("version=1", "version=0").into());
+            }
+            let node = TestNode::with_files(world, layout, &files);
+            let refusals = node.configured(|config| config.node_id = 2).adopt().unwrap_err();
+            assert_eq!(refusals.0[0].code, "foreign-directory");
+            node.adopt().unwrap();
+            node.assert_adopted();
+            node.give_back().unwrap();
+            assert!(node.lets_kafka_start());
+        }
+    });
+}
+
+#[test]
+fn damaged_records_are_given_back_only_on_request_and_are_named() {
+    sim::simulate(sim::Settings::seed(1), |world| async move {
+        let node = TestNode::of_kafka(&world, BROKER);
+        let mut rotten = kafka_files::segments()[0].clone();
+        *rotten.last_mut().unwrap() ^= 1;
+        node.write("/a/letters-0/00000000000000000000.log", &rotten);
+        node.adopt().unwrap();
+        let host = world.host_with_disk("node", node.disk.durable_image());
+        let identity = Identity { cluster_id: None, node_id: 1 };
+        let logs = LogDir::open(&host.env(), Path::new("/a"), &identity, settings()).unwrap();
+        let log = logs.log(id_of("letters"), 0).unwrap();
+        logs.read_cold(&log, Offset(1), 9000, Offset(4), true).await.unwrap().unwrap_err();
+        world.sleep(std::time::Duration::from_secs(1)).await;
+        let node = node.on(host.disk().fork());
+        host.kill();
+
+        let refusal = node.give_back().unwrap_err().to_string();
+        assert!(refusal.contains("offsets 1 to 1") && refusal.contains("--keep-damaged"), "{refusal}");
+        for is_dry_run in [true, false] {
+            let options = GiveBackOptions { is_dry_run, keeps_damaged: true, set_aside: None };
+            let damaged = conversion::give_back(&node.env(), &node.config, &options).unwrap().damaged;
+            let named: Vec<_> = damaged.iter().map(|it| (&*it.topic, it.first_offset, it.last_offset)).collect();
+            assert_eq!(named, [("letters", 1, 1)]);
+        }
+        assert_eq!(node.files()["/a/letters-0/00000000000000000000.log"], rotten);
+    });
+}
+
+#[test]
 fn every_layout_is_adopted_and_given_back_twice_with_the_same_files() {
     with_world(|world| {
         for layout in [COMBINED, BROKER, CONTROLLER] {
@@ -80,7 +130,7 @@ fn what_a_killed_node_has_only_in_its_journals_is_given_back() {
         node.adopt().unwrap();
         let node = run_and_kill(&world, &node, record.clone()).await;
         let before = node.files();
-        let dry_run = GiveBackOptions { is_dry_run: true, set_aside: None };
+        let dry_run = GiveBackOptions { is_dry_run: true, ..GiveBackOptions::default() };
         assert_eq!(conversion::give_back(&node.env(), &node.config, &dry_run).unwrap().kafka_release, Some("4.0"));
         assert_eq!(node.files(), before);
         node.give_back().unwrap();
@@ -141,7 +191,7 @@ fn records_that_were_set_aside_go_where_the_operator_says() {
         node.adopt().unwrap();
         node.write("/b/set-aside/numbers-0.1.cut-1/00000000000000000000.log", b"truncated");
         node.write("/a/metadata.old.1/vote-0", b"old");
-        let to = |path: &str| GiveBackOptions { is_dry_run: false, set_aside: Some(path.into()) };
+        let to = |path: &str| GiveBackOptions { set_aside: Some(path.into()), ..GiveBackOptions::default() };
         let before = node.files();
         for options in [GiveBackOptions::default(), to("/b/inside")] {
             let refusals = conversion::give_back(&node.env(), &node.config, &options).unwrap_err();
