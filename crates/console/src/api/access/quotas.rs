@@ -68,7 +68,8 @@ pub async fn set(caller: Caller, NewLimits { entity, limits }: NewLimits) -> Res
     let (entity, limits) = (Entity::from(entity), limits.into_iter().collect::<Vec<_>>());
     let changes = quotas::plan_set(&caller.session, &entity, &limits).await?;
     let command = command("quota set", &entity).arguments(limits.iter().map(|(key, text)| format!("{key}={text}")));
-    alter(&caller, &entity, &changes, Outcome::new(&caller, format!("Set the quota of {entity}."), command)).await
+    let outcome = Outcome::new(&caller, format!("Set the quota of {entity}."), command).warnings(entity.warning());
+    alter(&caller, &entity, &changes, outcome).await
 }
 
 pub async fn delete(caller: Caller, RemovedLimits { entity, keys }: RemovedLimits) -> Result<Outcome, ApiError> {

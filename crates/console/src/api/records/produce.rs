@@ -73,8 +73,7 @@ pub async fn produce(caller: Caller, new: NewRecord) -> Result<Outcome<Option<Wr
     let deletes = "A record without a value deletes its key if the topic is compacted.";
     let mut outcome = Outcome::new(&caller, format!("Write one {noun} to {place}."), command.arguments([&new.topic]))
         .warnings(record.value.is_none().then(|| deletes.to_owned()));
-    let input = serde_json::to_string(&new).unwrap_or_default();
-    outcome.command = format!("printf %s {} | {}", quoted(&input), outcome.command);
+    outcome.command = format!("printf %s {} | {}", quoted(&input_line(&new)), outcome.command);
     if caller.is_dry_run {
         return Ok(outcome.details(None));
     }
@@ -82,6 +81,23 @@ pub async fn produce(caller: Caller, new: NewRecord) -> Result<Outcome<Option<Wr
     let producer = Box::pin(Producer::open(caller.session, new.topic, config)).await?;
     let written = Box::pin(producer.write_one(&record)).await?;
     Ok(outcome.details(Some(WrittenRecord { partition: written.partition, offset: Int64(written.base_offset) })))
+}
+
+/// The record as `ottla produce --format json` reads it. That command takes a null value only if the line says so.
+fn input_line(new: &NewRecord) -> String {
+    let lacks_value = |value: &Option<String>, base64: &Option<String>| value.is_none() && base64.is_none();
+    let is_tombstone = lacks_value(&new.value, &new.value_base64);
+    let null_headers = new.headers.iter().enumerate().filter(|(_, it)| lacks_value(&it.value, &it.value_base64));
+    let null_headers: Vec<usize> = null_headers.map(|(index, _)| index).collect();
+    if !is_tombstone && null_headers.is_empty() {
+        return serde_json::to_string(new).unwrap_or_default();
+    }
+    let mut line = serde_json::to_value(new).unwrap_or_default();
+    if is_tombstone {
+        line["value"] = serde_json::Value::Null;
+    }
+    null_headers.into_iter().for_each(|index| line["headers"][index]["value"] = serde_json::Value::Null);
+    line.to_string()
 }
 
 fn bytes_of(name: &str, text: &Option<String>, base64: &Option<String>) -> Result<Option<Vec<u8>>, ApiError> {
