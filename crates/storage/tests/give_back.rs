@@ -100,10 +100,11 @@ fn a_damaged_log_is_given_back_as_it_is_on_request() {
         assert_eq!(survey.damaged, damaged);
         let files = files(&test.disk.durable_image());
         assert!(files[&file("t-0", base, "log")] == rotten);
-        // The time index reaches the segment's last batch, which lies behind the damage.
-        let last: i64 = if base == 20 { 27 } else { 49 };
-        let entry = [&(100 + last).to_be_bytes()[..], &((last - base) as i32).to_be_bytes()].concat();
-        assert!(files[&file("t-0", base, "timeindex")].ends_with(&entry));
+        // The time index reaches the segment's max timestamp, which lies behind the damage. At offset 25 is a marker.
+        let (timestamp, newest) = if base == 20 { (crate::harness::NOW.0, 25) } else { (149, 49) };
+        let entry = [&timestamp.to_be_bytes()[..], &((newest - base) as i32).to_be_bytes()].concat();
+        let index = &files[&file("t-0", base, "timeindex")];
+        assert!(index.ends_with(&entry), "{base} {position}: {index:?}");
         assert_eq!(files.contains_key(&file("t-0", 50, "log")), base == 35);
     }
 }
