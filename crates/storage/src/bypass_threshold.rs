@@ -48,7 +48,7 @@ impl BypassThreshold {
         if bytes <= SMALL_COMMIT_BYTES {
             self.sync = Some(self.sync.map_or(time, |sync| time.min(sync + sync / 64)));
         } else if bytes >= LARGE_COMMIT_BYTES {
-            let seconds = time.saturating_sub(self.sync.unwrap_or(time)).as_secs_f64();
+            let seconds = time.saturating_sub(self.sync.unwrap_or_default()).as_secs_f64();
             let decay = if self.is_probe_due() { PROBE_DECAY } else { DECAY };
             self.seconds = self.seconds * decay + seconds.min(bytes as f64 / BYTES_PER_SECOND_MIN);
             self.bytes = self.bytes * decay + bytes as f64;

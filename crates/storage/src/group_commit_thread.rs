@@ -269,9 +269,9 @@ impl Committer {
         self.publish(number);
         let is_small = !self.captured.is_empty() && self.direct.is_empty() && self.builder.size_bytes() <= BLOCK;
         self.small_commit_time = is_small.then(|| now - self.begun_at);
+        self.measure_commit(self.builder.size_bytes(), now - self.begun_at);
         if !self.captured.is_empty() {
             self.record_times(now);
-            self.measure_commit(self.builder.size_bytes(), now - self.begun_at);
             let at = now + self.shared.settings.seal_after;
             self.seal = Seal::Needed { at };
             self.captured.clear();

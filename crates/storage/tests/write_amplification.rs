@@ -23,14 +23,22 @@ async fn bytes_for_each_byte(world: &World, mib_per_second: u64, logs: i32, batc
         assert!(logs.iter().all(|log| append(log, &bytes).is_ok()));
     }
     let counters = dir.counters();
+    // The power fails during the commits of the last batches.
+    world.sleep(Duration::from_millis(150)).await;
+    let durable: Vec<_> = logs.iter().map(|log| log.ends().durable_end).collect();
+    host.power_loss();
+    let recovered = LogDir::open(&host.boot(), ROOT.as_ref(), &identity(), Settings::default()).unwrap();
+    for (index, end) in (0..).zip(durable) {
+        assert!(recovered.log(topic_id("t"), index).unwrap().ends().log_end >= end, "log {index}");
+    }
     1.0 + counters.journal_bytes as f64 / counters.appended_bytes as f64
 }
 
 #[test]
 fn bytes_are_written_about_once_if_bandwidth_is_scarce() {
     simulate(env::sim::Settings::seed(1), |world| async move {
-        for (logs, batch_bytes) in [(100, 15 << 10), (20, 200 << 10), (1, 64 << 10)] {
-            let ratio = bytes_for_each_byte(&world, 40, logs, batch_bytes).await;
+        for (logs, batch_bytes) in [(100, 15 << 10), (50, 200 << 10), (1, 64 << 10)] {
+            let ratio = bytes_for_each_byte(&world, 25, logs, batch_bytes).await;
             assert!(ratio < 1.3, "{ratio} with {logs} logs and batches of {batch_bytes} bytes");
         }
     });
