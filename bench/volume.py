@@ -17,8 +17,13 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from local_cluster import BROKERS, Cache, Cluster, cluster_of, create_topic
+from local_cluster import cluster_of, create_topic
 from programs import ROOT
+
+sys.path.insert(0, str(ROOT / "tests-clients"))
+
+from harness.cache import Cache
+from harness.cluster import BROKERS, Cluster
 
 MIB = 1 << 20
 BLKIO = Path("/sys/fs/cgroup/blkio")
