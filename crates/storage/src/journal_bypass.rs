@@ -56,8 +56,12 @@ impl Committer {
             return;
         }
         let settings = &self.shared.settings;
-        let limits = self.threshold.limits(settings);
-        let bytes_min = limits.map_or(usize::MAX, |limits| limits.log_bytes);
+        let Some(limits) = self.threshold.limits(settings) else {
+            // This group commit is a probe. The logs for which it has no room may still bypass the journal in the next.
+            self.shared.queue.lock().large.extend(self.deferred.drain(..).chain(large));
+            return;
+        };
+        let bytes_min = limits.log_bytes;
         let is_bandwidth_scarce = bytes_min < settings.direct_bytes / 2;
         let (writes_max, batch_bytes_min) = if is_bandwidth_scarce {
             // Each segment keeps its file descriptor until it is synced.
@@ -86,7 +90,7 @@ impl Committer {
                 self.direct.push(write);
             }
         }
-        if self.deferred.is_empty() && limits.is_some_and(|limits| total_bytes < limits.total_bytes) {
+        if self.deferred.is_empty() && total_bytes < limits.total_bytes {
             self.direct.clear();
         }
     }
