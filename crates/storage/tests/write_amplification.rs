@@ -18,11 +18,11 @@ async fn bytes_for_each_byte(world: &World, mib_per_second: u64, logs: i32, batc
     let bytes = batch(0, 1, batch_bytes);
     let mut warm = dir.counters();
     while dir.counters().appended_bytes < 72 << 20 {
-        if dir.counters().appended_bytes < 24 << 20 {
-            warm = dir.counters();
-        }
         while logs.iter().any(|log| log.ends().durable_end < log.ends().log_end) {
             world.sleep(Duration::from_micros(200)).await;
+        }
+        if dir.counters().appended_bytes < 24 << 20 {
+            warm = dir.counters();
         }
         assert!(logs.iter().all(|log| append(log, &bytes).is_ok()));
     }
@@ -41,7 +41,7 @@ async fn bytes_for_each_byte(world: &World, mib_per_second: u64, logs: i32, batc
 #[test]
 fn bytes_are_written_about_once_if_bandwidth_is_scarce() {
     simulate(env::sim::Settings::seed(1), |world| async move {
-        for (logs, batch_bytes) in [(100, 15 << 10), (50, 200 << 10), (1, 64 << 10)] {
+        for (logs, batch_bytes) in [(100, 15 << 10), (50, 100 << 10), (1, 64 << 10)] {
             let ratio = bytes_for_each_byte(&world, 25, logs, batch_bytes).await;
             assert!(ratio < 1.3, "{ratio} with {logs} logs and batches of {batch_bytes} bytes");
         }
