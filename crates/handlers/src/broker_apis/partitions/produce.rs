@@ -173,7 +173,10 @@ impl Appender<'_> {
                 .await
                 .map_err(|error| Refused::Append(partition.clone(), error))?;
         }
-        let origin = verified.origin(&topic.name, index, self.call.version).map_err(Refused::Code)?;
+        let origin = verified.origin(&topic.name, index, self.call.version).map_err(|error| match error {
+            ErrorCode::NotLeaderOrFollower => Refused::Append(partition.clone(), AppendError::NotLeader),
+            error => Refused::Code(error),
+        })?;
         let now = Timestamp(broker.env.clock.wall_ms());
         match partition.append_when_open(records, origin, acks, now, &mut self.decompressor).await {
             Ok(appended) => Ok((partition, appended)),

@@ -31,7 +31,7 @@ impl Verified {
     /// Returns the append origin for a partition, or the error with which its verification failed.
     pub fn origin(&self, topic: &str, index: i32, produce_version: i16) -> Result<Origin, ErrorCode> {
         let Some(partitions) = &self.partitions else { return Ok(Origin::Client { produce_version }) };
-        // A partition has no guard if this broker did not lead it during the verification.
+        // A partition has no guard if its batch is invalid or not transactional.
         let guard = partitions.get(&(topic.to_owned(), index)).copied().unwrap_or(Ok(VerificationGuard::NONE))?;
         Ok(Origin::Verified { produce_version: Some(produce_version), guard })
     }
@@ -67,9 +67,12 @@ pub async fn verify(
                 return Err(ErrorCode::InvalidProducerIdMapping);
             }
             asked = Some(producer);
-            // If this broker does not lead the partition, the append will return the error.
             let replica = call.broker.replica_of(&known, partition.index);
-            let Some(replica) = replica.ok().filter(|replica| replica.is_leader()) else { continue };
+            let Some(replica) = replica.ok().filter(|replica| replica.is_leader()) else {
+                // If this broker is elected before the append, the batch is unverified, and the client must retry.
+                verified.insert((known.name.to_string(), partition.index), Err(ErrorCode::NotLeaderOrFollower));
+                continue;
+            };
             let guard = match replica.log().begin_verification(&batch, adds) {
                 Ok(Some(guard)) => {
                     partitions.entry(known.name.to_string()).or_default().insert(partition.index);
