@@ -9,12 +9,18 @@ from .tools import ROOT, Failure, MissingTool, run, tool
 
 APPUSER = 1000
 # As in apache/kafka, these belong to appuser and to the group root, which OpenShift gives its arbitrary users.
-WRITABLE = ("etc/confluent/docker", "etc/kafka", "home/appuser", "mnt/shared/config", "var/lib/kafka")
-EMPTY_DIRECTORIES = ("dev", "etc/kafka/secrets", "home/appuser", "mnt/shared/config", "proc", "root", "sys", "tmp", "usr/sbin",
-                     "var/lib/kafka/data")
+WRITABLE = ("bitnami", "etc/confluent/docker", "etc/kafka", "home/appuser", "mnt/shared/config", "opt/kafka", "tmp/kafka-logs",
+            "tmp/kraft-combined-logs", "var/lib/kafka")
+# A new volume gets the owner of its mount point, so each one that `etc/kafka/docker/volumes` knows is here.
+EMPTY_DIRECTORIES = ("bitnami/kafka/data", "dev", "etc/kafka/secrets", "home/appuser", "mnt/shared/config", "proc", "root", "sys",
+                     "tmp/kafka-logs", "tmp/kraft-combined-logs", "usr/sbin", "var/lib/kafka/data")
 # Each program has its name in the image, its name on this machine, and its package. Debian's busybox lacks `nc -z`.
 PROGRAMS = (("bash", "bash", "bash"), ("busybox", "busybox", "busybox"), ("nc", "nc.openbsd", "netcat-openbsd"))
-KAFKA_TOOLS = ("kafka-broker-api-versions", "kafka-cluster", "kafka-storage", "kafka-topics")
+# `kafka-tool` stands in for those of the first line. For the others it names the command that replaces them.
+KAFKA_TOOLS = ("kafka-broker-api-versions", "kafka-cluster", "kafka-storage", "kafka-topics",
+               "kafka-acls", "kafka-configs", "kafka-console-consumer", "kafka-console-producer", "kafka-consumer-groups",
+               "kafka-dump-log", "kafka-get-offsets", "kafka-leader-election", "kafka-metadata-quorum",
+               "kafka-reassign-partitions", "kafka-server-start")
 # The machine's own bundle may have private CAs, which must not reach an image.
 PUBLIC_CAS = Path("/usr/share/ca-certificates/mozilla")
 
@@ -34,8 +40,10 @@ def entries(inputs: Inputs) -> dict[str, Entry]:
     files |= {f"usr/bin/{applet}": Link("busybox") for applet in run(tool("busybox", "busybox"), "--list").split()}
     files |= system_files(inputs.binary)
     files |= {"bin": Link("usr/bin"), "usr/bin/sh": Link("bash")}
-    # Confluent's image has the tools without `.sh`.
+    # Confluent's image has the tools in /usr/bin and without `.sh`, and Bitnami's has them below /opt/bitnami.
     files |= {f"opt/kafka/bin/{name}{suffix}": Link("kafka-tool") for name in KAFKA_TOOLS for suffix in ("", ".sh")}
+    files |= {f"usr/bin/{name}": Link("../../opt/kafka/bin/kafka-tool") for name in KAFKA_TOOLS}
+    files["opt/bitnami/kafka/bin"] = Link("../../kafka/bin")
     files |= {
         "usr/bin/ottla": inputs.binary.read_bytes(),
         "usr/share/doc/ottla/LICENSE": (ROOT / "LICENSE").read_bytes(),

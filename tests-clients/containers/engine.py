@@ -146,7 +146,7 @@ class Container:
 
         settings = image_settings()
         users = (line.split(":") for line in (self.root / "etc/passwd").read_text().splitlines())
-        uid, gid = map(str, user or next(fields[2:4] for fields in users if fields[0] == settings["User"]))
+        uid, gid = map(str, user or next(fields[2:4] for fields in users if fields[2] == settings["User"]))
         expect(uid != "0", "the container runs as root")
         variables = dict(text.split("=", 1) for text in settings["Env"]) | {"HOSTNAME": name} | THREADS_VARIABLE | (variables or {})
         self.sandbox = [
@@ -158,13 +158,13 @@ class Container:
             *(word for key, value in variables.items() for word in ("--setenv", key, str(value))),
         ]
 
-    def start(self, command=None):
+    def start(self, command=None, keeps_stderr=True):
         with open(self.log_path, "ab") as log:
             # An engine lets the container's user open its own output again.
             os.fchmod(log.fileno(), 0o666)
             self.log_start = log.tell()
             self.process = subprocess.Popen([*self.sandbox, *(command or image_settings()["Cmd"])], stdin=subprocess.DEVNULL,
-                                            stdout=log, stderr=log)
+                                            stdout=log, stderr=log if keeps_stderr else subprocess.DEVNULL)
         return self
 
     def attempt(self, *command):

@@ -1,13 +1,14 @@
 """The image stands in for apache/kafka: without settings, under Testcontainers, and with the settings of Kafka's examples."""
 
 import json
+import os
 import re
 import shlex
 import tarfile
 
 from clients import describe, expect_kept, expect_served, get
 from engine import Container, Network, enter_namespaces, image_settings, work
-from nodes import ROOT, expect, expect_equal, run
+from nodes import ROOT, TIMEOUT_SECONDS, expect, expect_equal, run
 
 STORES = ROOT / "crates/tls/tests/stores"
 DEFAULT_CLUSTER_ID, EXAMPLE_CLUSTER_ID = "5L6g3nShT-eMCtK--X86sw", "4L6g3nShT-eMCtK--X86sw"
@@ -26,6 +27,10 @@ EXAMPLE = ONE_NODE | {
     "CLUSTER_ID": EXAMPLE_CLUSTER_ID, "KAFKA_CONTROLLER_QUORUM_VOTERS": "1@broker:29093", "KAFKA_LOG_DIRS": "/tmp/kraft-combined-logs",
     "KAFKA_SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR": 1, "KAFKA_SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR": 1,
 }
+OWN_VOLUME = "/var/lib/kafka/data"
+# Public compose files mount these. Each has the place of the log directory in it.
+OTHER_VOLUMES = {"/tmp/kafka-logs": ".", "/tmp/kraft-combined-logs": ".", "/bitnami/kafka/data": ".", "/bitnami/kafka": "data",
+                 "/bitnami": "kafka/data", "/var/lib/kafka": "kafka-logs"}
 RECOVERED = "Transitioning from RECOVERY to RUNNING"
 
 
@@ -45,11 +50,11 @@ def the_archive_describes_one_image_for_docker_and_for_oci(_cluster):
     expect_equal([docker["Config"], *docker["Layers"]], list(map(path_of, [manifest["config"], *manifest["layers"]])), "the blobs")
     expect(listed["annotations"]["io.containerd.image.name"].endswith(f"/{docker['RepoTags'][0]}"), "the names differ")
     settings = image_settings()
-    expect_equal((settings["User"], settings["Cmd"], settings.get("Entrypoint")), ("appuser", ["/etc/kafka/docker/run"], None), "the start")
+    expect_equal((settings["User"], settings["Cmd"], settings.get("Entrypoint")), ("1000", ["/etc/kafka/docker/run"], None), "the start")
     expect_equal(sorted(settings["Volumes"]), ["/etc/kafka/secrets", "/mnt/shared/config", "/var/lib/kafka/data"], "the volumes")
     with tarfile.open(layout / docker["Layers"][0]) as layer:
         members = {f"/{member.name}": member for member in layer}
-    for volume in settings["Volumes"]:
+    for volume in {*settings["Volumes"], *OTHER_VOLUMES, "/opt/kafka"}:
         expect_equal((members[volume].uid, members[volume].gid, members[volume].mode), (1000, 0, 0o775), f"the owner of {volume}")
     for package in ("bash", "busybox", "ca-certificates", "libc6", "netcat-openbsd"):
         expect(f"/usr/share/doc/{package}/copyright" in members, f"the licence of {package} is missing")
@@ -76,10 +81,77 @@ def without_settings_it_is_one_node_that_keeps_its_data_in_the_volume(cluster):
     expect_kept(at(9192))
 
 
+def with_volumes(network, mounts, variables=None):
+    """Like an engine, this mounts a new anonymous volume where the image declares one and the user mounts none."""
+    anonymous = {} if OWN_VOLUME in mounts else {OWN_VOLUME: network.volume(os.urandom(32).hex())}
+    return Container(network, "broker", variables, mounts | anonymous)
+
+
+def a_new_container_finds_the_data_in_the_volume_of_another_image(cluster):
+    network = Network(cluster)
+    mounts = {"/var/lib/kafka": network.volume("named")}
+    first = with_volumes(network, mounts).start().wait_until_healthy()
+    first.shell("echo hello | ottla produce letters")
+    first.stop()
+    second = with_volumes(network, mounts).start().wait_until_healthy()
+    expect_equal(second.shell("ottla topic list").count("letters"), 1, "the topics in the new container")
+    expect("volume" not in second.log(), f"a volume that is used gives a warning: {second.log()}")
+
+
+def the_log_directory_follows_the_mounts_and_no_volume_stays_empty_in_silence(cluster):
+    network = Network(cluster)
+    # The script's choice shows without a node.
+    programs = network.directory("programs", {"ottla": "#!/bin/sh\necho $KAFKA_LOG_DIRS\n"})
+    (programs / "ottla").chmod(0o755)
+
+    def choice(mounts, variables=None):
+        done = with_volumes(network, mounts | {"/usr/local/bin": programs}, variables).attempt(*image_settings()["Cmd"])
+        return done.stdout.strip() or done.returncode, done.stderr
+
+    def expect_choice(mounts, directory, notice, variables=None):
+        found, said = choice(mounts, variables)
+        expect(found == directory and notice in said, f"{list(mounts)} gives {found}: {said}")
+
+    empty, other, used = network.volume("empty"), network.volume("other"), network.directory("used", {"meta.properties": ""})
+    for path, place in OTHER_VOLUMES.items():
+        expect_equal(choice({path: empty}), (os.path.normpath(f"{path}/{place}"), ""), f"the choice with {path}")
+    expect_equal(choice({OWN_VOLUME: empty}), (OWN_VOLUME, ""), "the choice with the image's own path")
+    expect_choice({"/data": empty}, OWN_VOLUME, "anonymous volume")
+    expect_choice({"/tmp/kafka-logs": empty, OWN_VOLUME: other}, OWN_VOLUME, "/tmp/kafka-logs is not used")
+    expect_choice({"/tmp/kafka-logs": used, OWN_VOLUME: other}, "/tmp/kafka-logs", f"{OWN_VOLUME} is not used")
+    # Compose hands the anonymous volume of an older image to the container that replaces it.
+    inherited = network.directory("a" * 64, {"meta.properties": ""})
+    expect_choice({"/tmp/kafka-logs": empty, OWN_VOLUME: inherited}, OWN_VOLUME, "/tmp/kafka-logs is not used")
+    expect_choice({"/var/lib/kafka": empty}, OWN_VOLUME, "/var/lib/kafka is not used", {"KAFKA_LOG_DIRS": OWN_VOLUME})
+    other.chmod(0o555)
+    expect_choice({"/bitnami/kafka": other}, 2, "cannot write to the volume at /bitnami/kafka")
+
+
+def an_init_container_waits_for_the_broker(cluster):
+    network = Network(cluster)
+    node, init = Container(network, "broker", example("INTERNAL", "PLAINTEXT", 10008)), Container(network, "init")
+    topics = "/bin/kafka-topics --bootstrap-server broker:19092"
+    impatient = init.attempt("sh", "-c", f"echo default.api.timeout.ms=1000 >client; {topics} --command-config client --list")
+    expect(impatient.returncode == 5 and "cannot connect" in impatient.stderr, f"the end of the wait gives {impatient}")
+    init.start(["sh", "-c", f"{topics} --create --topic orders --partitions 6"])
+    init.wait_until(lambda: "waiting for a broker" in init.log(), "waits")
+    node.start(["/__cacert_entrypoint.sh", *image_settings()["Cmd"]])
+    expect(init.process.wait(TIMEOUT_SECONDS) == 0, f"the init container has failed: {init.log()}")
+    expect(re.search(r"orders +6 ", node.shell("ottla topic list -b broker:19092")), "the topic lacks its partitions")
+
+
+def the_other_tools_of_kafka_name_a_command_that_exists(cluster):
+    container = Container(Network(cluster), "tools")
+    said = container.shell("cd /opt/bitnami/kafka/bin; for tool in *.sh; do ./$tool --unknown 2>&1; done; true")
+    expect('kafka-console-producer: use "ottla produce"' in said and "is missing" not in said, f"the tools say: {said}")
+    container.shell(" && ".join(f"{command} --help" for command in set(re.findall(r'"(ottla [a-z ]+)"', said))))
+
+
 def under_testcontainers(cluster, port, variables, script_path, command, script, awaited):
-    """The library starts a command that waits for a script, copies the script in, and then waits for a line of the log."""
+    """The library starts a command that waits for a script, copies the script in, and then waits for a line on stdout."""
     node = Container(Network(cluster), "f00dbabe", variables, ports={port[0]: port[1]})
-    node.start(["sh", "-c", f"while [ ! -f {script_path} ]; do sleep 0.1; done; {command} {script_path}"])
+    node.shell("touch /opt/kafka/written-by-the-module-for-rust")
+    node.start(["sh", "-c", f"while [ ! -f {script_path} ]; do sleep 0.1; done; {command} {script_path}"], keeps_stderr=False)
     copy = node.root / "script"
     copy.write_text("\n".join(["#!/bin/bash", *script, ""]))
     copy.chmod(0o755)
@@ -126,6 +198,25 @@ def testcontainers_for_python_starts_it(cluster):
     under_testcontainers(cluster, (10003, 9093), variables, "/tc-start.sh", "sh", script, r"\[KafkaServer id=\d+\] started")
 
 
+def testcontainers_for_rust_starts_it(cluster):
+    variables = {key: TESTCONTAINERS[key] for key in TESTCONTAINERS if "LISTENER" in key or "VOTERS" in key} | {
+        "KAFKA_LISTENERS": "PLAINTEXT://0.0.0.0:9092,BROKER://0.0.0.0:9093,CONTROLLER://0.0.0.0:9094", "KAFKA_BROKER_ID": 1,
+        "KAFKA_PROCESS_ROLES": "broker,controller", "KAFKA_CONTROLLER_LISTENER_NAMES": "CONTROLLER", "CLUSTER_ID": DEFAULT_CLUSTER_ID,
+        # These only make the test quicker.
+        "KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS": 0, "KAFKA_OFFSETS_TOPIC_NUM_PARTITIONS": 1}
+    script = ["export KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:10009,BROKER://localhost:9093", "/etc/kafka/docker/run"]
+    under_testcontainers(cluster, (10009, 9092), variables, "/opt/kafka/testcontainers_start.sh", "", script, "Kafka Server started")
+
+
+def testcontainers_for_node_and_dotnet_and_confluents_classes_for_java_start_it(cluster):
+    variables = ONE_NODE | TESTCONTAINERS | {
+        "CLUSTER_ID": EXAMPLE_CLUSTER_ID, "KAFKA_BROKER_ID": 1, "KAFKA_CONFLUENT_SUPPORT_METRICS_ENABLE": "false",
+        "KAFKA_LISTENERS": "PLAINTEXT://0.0.0.0:9093,BROKER://0.0.0.0:9092,CONTROLLER://0.0.0.0:9094"}
+    script = ["set -e", "export KAFKA_ADVERTISED_LISTENERS=BROKER://f00dbabe:9092,PLAINTEXT://localhost:10010,",
+              "echo '' >/etc/confluent/docker/ensure", "/etc/confluent/docker/run"]
+    under_testcontainers(cluster, (10010, 9093), variables, "/testcontainers_start.sh", "", script, RECOVERED)
+
+
 def example(listener, protocol, port):
     """The variables of Kafka's examples for one node, with a listener for the host and one for other containers."""
     return EXAMPLE | {
@@ -141,14 +232,16 @@ def the_plaintext_example_works_with_the_usual_health_checks(cluster):
     server = "--bootstrap-server broker:19092"
     checks = [f"/opt/kafka/bin/kafka-topics.sh {server} --list", "kafka-broker-api-versions --bootstrap-server=localhost:9092",
               f"/opt/kafka/bin/kafka-cluster.sh cluster-id {server}", "nc -z localhost 9092", "</dev/tcp/localhost/9092"]
-    for check in checks:
+    # The first and the third would wait for the node.
+    for check in (checks[1], *checks[3:]):
         expect(node.attempt("/bin/sh", "-c", check).returncode != 0, f"`{check}` passes without a node")
     node.start().wait_until_healthy()
     expect_served(at(10004))
     outputs = [node.shell(check) for check in checks]
     expect_equal(outputs[0].split(), ["__consumer_offsets", "__transaction_state", "letters"], "the topics")
     expect_equal(outputs[2], f"Cluster ID: {EXAMPLE_CLUSTER_ID}\n", "the cluster id")
-    expect((node.root / "tmp/kraft-combined-logs").is_dir() and has_console(node), "KAFKA_LOG_DIRS has no effect, or the console is off")
+    expect((node.root / "tmp/kraft-combined-logs/meta.properties").exists() and has_console(node),
+           "KAFKA_LOG_DIRS has no effect, or the console is off")
 
     topics = f"kafka-topics.sh {server}"
     create = f"{topics} --create --if-not-exists --topic orders --partitions=3 --replication-factor 1 --config retention.ms=77777"
@@ -245,6 +338,9 @@ if __name__ == "__main__":
     enter_namespaces()
     run(the_archive_describes_one_image_for_docker_and_for_oci, without_settings_it_is_one_node_that_keeps_its_data_in_the_volume,
         testcontainers_for_java_starts_it, testcontainers_for_go_starts_it, testcontainers_for_python_starts_it,
+        testcontainers_for_rust_starts_it, testcontainers_for_node_and_dotnet_and_confluents_classes_for_java_start_it,
+        a_new_container_finds_the_data_in_the_volume_of_another_image, an_init_container_waits_for_the_broker,
+        the_log_directory_follows_the_mounts_and_no_volume_stays_empty_in_silence, the_other_tools_of_kafka_name_a_command_that_exists,
         the_plaintext_example_works_with_the_usual_health_checks, the_ssl_example_works, the_sasl_example_works,
         a_mounted_file_lies_below_the_variables_and_above_the_defaults, the_console_binds_no_more_interfaces_than_the_listeners,
         controllers_and_brokers_of_a_cluster_get_no_defaults_of_a_single_node, side_by_side=5)
