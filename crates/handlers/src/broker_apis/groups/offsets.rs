@@ -38,14 +38,16 @@ pub async fn commit(call: Call) -> RequestResult {
     // If no partition is left to commit, the coordinator is skipped, so no group is created.
     let committed = match request.topics.is_empty() {
         true => OffsetCommitResponse::default(),
-        false => pass_on(&call, request).await,
+        false => pass_on(&call, &image, request).await,
     };
     call.reply(&refused.before(committed))
 }
 
-async fn pass_on(call: &Call, request: OffsetCommitRequest) -> OffsetCommitResponse {
+async fn pass_on(call: &Call, image: &Image, request: OffsetCommitRequest) -> OffsetCommitResponse {
     let group_id = request.group_id.clone();
-    call.send_to_group(&group_id, GroupRequest::OffsetCommit(request)).await.into_offset_commit()
+    let response = call.send_to_group(&group_id, GroupRequest::OffsetCommit(request)).await.into_offset_commit();
+    call.broker.groups.delete_late_offsets(&group_id, image, response.topics.iter().map(|topic| topic.topic_id));
+    response
 }
 
 /// Fills in the topic's missing name or id, and moves unknown or unauthorized partitions to `refused`.
