@@ -32,8 +32,10 @@ pub async fn csv(caller: Caller, selection: Selection) -> Result<Response, ApiEr
 }
 
 pub async fn jsonl(caller: Caller, selection: Selection) -> Result<Response, ApiError> {
-    export(caller, selection, "jsonl", "", |topic, partition, record| format!("{}\n", record.to_json(topic, partition)))
-        .await
+    export(caller, selection, "jsonl", "", |topic, partition, record| {
+        record.to_json(topic, partition).to_string() + "\n"
+    })
+    .await
 }
 
 async fn export(
