@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use client::admin::config_units;
 use client::{Address, ConnectionOptions, SecuritySettings, Session};
-use configs::{Unit, with_suffix};
+use configs::{Unit, refuse_ambiguous, with_suffix};
 use env::Env;
 
 use crate::command_config::read_file;
@@ -91,7 +90,7 @@ pub fn one_of<T: Copy + Send + Sync + 'static, const N: usize>(
 
 /// Parses a duration such as `500ms`, `10s`, `2m`, `1.5h` or `3d`, with the units of configs.
 pub fn duration(text: &str) -> Result<Duration, String> {
-    config_units::refuse_ambiguous(text, Unit::Milliseconds).map_err(|invalid| invalid.to_string())?;
+    refuse_ambiguous(text, Unit::Milliseconds).map_err(|invalid| invalid.to_string())?;
     let ms = with_suffix(text, Unit::Milliseconds).map(|ms| Duration::from_millis(ms.unsigned_abs()));
     ms.ok_or_else(|| format!("`{text}` is not a duration such as 500ms, 10s, 5m, 2h or 7d"))
 }

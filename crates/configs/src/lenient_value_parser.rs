@@ -42,6 +42,7 @@ impl ConfigKey {
     /// Validates a value and normalises it to the form that Kafka prints.
     pub fn read(&self, text: &str) -> Result<String, InvalidValue> {
         let text = text.trim();
+        refuse_ambiguous(text, self.unit())?;
         let plain = match self.kind {
             // Kafka would try to load the class; Ottla accepts any name.
             ConfigType::Class => return Ok(text.to_owned()),
@@ -143,6 +144,19 @@ fn suggestion(text: &str, names: &[&str]) -> String {
     }
 }
 
+/// Refuses a time such as `3M`, which is three months in many tools and three minutes in others.
+pub fn refuse_ambiguous(text: &str, unit: Unit) -> Result<(), InvalidValue> {
+    let is_time = !matches!(unit, Unit::Bytes | Unit::Count);
+    let number = text.trim().strip_suffix('M').map(str::trim_end).filter(|_| is_time);
+    match number.and_then(|number| with_suffix(&format!("{number}min"), Unit::Milliseconds).map(|ms| (number, ms))) {
+        Some((number, ms)) => Err(InvalidValue {
+            rule: "M could mean months or minutes".to_owned(),
+            remedy: format!("write {}d for months of 30 days, or {number}min", ms / 2000),
+        }),
+        None => Ok(()),
+    }
+}
+
 /// Converts a value such as `1.5GiB` to `unit`. Returns `None` if it is malformed or the result is fractional.
 pub fn with_suffix(text: &str, unit: Unit) -> Option<i64> {
     let (units, base): (&[(&str, u64)], u64) = match unit {
@@ -181,6 +195,12 @@ mod tests {
 
     fn parse(name: &str, text: &str) -> Result<String, String> {
         broker_key(name).unwrap().read(text).map_err(|wrong| wrong.to_string())
+    }
+
+    #[test]
+    fn a_capital_m_is_no_unit_of_time() {
+        assert_eq!(parse("log.retention.ms", "3m").as_deref(), Ok("180000"));
+        assert!(parse("log.retention.ms", "3M").unwrap_err().ends_with("write 90d for months of 30 days, or 3min"));
     }
 
     #[test]

@@ -13,7 +13,7 @@ pub use key::{ConfigKey, ConfigType, Effect, Rule, Unit, UpdateMode};
 pub use key_definition_parser::{
     KeySection, broker_key, broker_keys, broker_sections, client_metrics_keys, group_keys, topic_key, topic_keys,
 };
-pub use lenient_value_parser::{InvalidValue, with_suffix};
+pub use lenient_value_parser::{InvalidValue, refuse_ambiguous, with_suffix};
 pub use older_releases::KafkaRelease;
 pub use spelling_suggestions::nearest;
 pub use unlisted_key_names::{UnsupportedKey, listener_override_key, split_listener_key, unsupported_key};

@@ -1,6 +1,6 @@
 //! Reads and writes config values with units, such as `7d` and `1GiB`. Kafka's protocol has only plain numbers, so the
 //! client converts them, in the same way for files, flags and the console.
-use configs::{ConfigKey, InvalidValue, Unit, with_suffix};
+use configs::{ConfigKey, InvalidValue, Unit};
 use protocol::ErrorCode;
 
 use super::configs::ResourceKind;
@@ -34,22 +34,8 @@ pub fn definition(kind: ResourceKind, name: &str) -> Option<&'static ConfigKey> 
     }
 }
 
-/// Refuses a time such as `3M`, which is three months in many tools and three minutes in others.
-pub fn refuse_ambiguous(text: &str, unit: Unit) -> Result<(), InvalidValue> {
-    let is_time = !matches!(unit, Unit::Bytes | Unit::Count);
-    let number = text.trim().strip_suffix('M').map(str::trim_end).filter(|_| is_time);
-    match number.and_then(|number| with_suffix(&format!("{number}min"), Unit::Milliseconds).map(|ms| (number, ms))) {
-        Some((number, ms)) => Err(InvalidValue {
-            rule: "M could mean months or minutes".to_owned(),
-            remedy: format!("write {}d for months of 30 days, or {number}min", ms / 2000),
-        }),
-        None => Ok(()),
-    }
-}
-
 /// Converts a value to the form in which a broker describes it, such as `7d` to `604800000`.
 pub fn read(key: &ConfigKey, text: &str) -> Result<String, InvalidValue> {
-    refuse_ambiguous(text, key.unit())?;
     // Brokers accept a few forms that a configuration file does not, such as a comma at the end of a list.
     key.read(text).or_else(|invalid| key.parse(text).map(|value| value.text()).map_err(|_| invalid))
 }
