@@ -26,14 +26,14 @@ impl Replicas {
     pub fn apply(&self, update: &Update) {
         let Update { image, delta } = update;
         let before = self.image.swap(image.clone());
-        let have_features_changed = delta.features || image.is_takeover_open() != before.is_takeover_open();
+        let (is_open, is_finished) = (image.is_takeover_open(), image.operations.is_takeover_finished());
+        let have_features_changed = delta.features || is_open != before.is_takeover_open();
         if !delta.brokers.is_empty() || have_features_changed {
             self.brokers_changed(image, have_features_changed);
         }
         if !delta.configs.is_empty() {
             self.limits.configure(image, self.node_id);
         }
-        let (is_open, is_finished) = (image.is_takeover_open(), image.operations.is_takeover_finished());
         for directory in self.directories().online() {
             // The metadata of an adopted node may not have its registration yet.
             directory.set_takeover_open(is_open || directory.properties().is_takeover && !is_finished);
