@@ -107,7 +107,7 @@ impl Segment {
             let mut has_failed = self.has_sync_failed.lock();
             let synced =
                 if *has_failed { Err(io::Error::other("an earlier sync has failed")) } else { file.sync_data() };
-            *has_failed = synced.as_ref().is_err_and(|error| !env::disk::is_exhausted(error));
+            *has_failed = synced.is_err();
             synced
         };
         synced.map_err(|error| self.error(FileKind::Log, error))?;

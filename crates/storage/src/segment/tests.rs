@@ -180,6 +180,18 @@ fn a_failed_sync_leaves_it_dirty_and_says_which_file() {
 }
 
 #[test]
+fn no_sync_succeeds_after_one_has_failed_since_the_kernel_reports_a_lost_write_only_once() {
+    for fault in [DiskFault::input_output(Call::SyncData), DiskFault::no_space(Call::SyncData)] {
+        let mut model = Model::new(5);
+        model.append_sized(1, Timestamp(1), 100);
+        model.write_all();
+        model.disk.inject(fault.times(1));
+        assert!(model.segment.sync().is_err());
+        assert!(model.segment.sync().unwrap_err().to_string().contains("an earlier sync has failed"));
+    }
+}
+
+#[test]
 fn a_scan_visits_valid_batches_and_says_what_stopped_it() {
     let mut model = Model::new(6);
     for _ in 0..5 {
