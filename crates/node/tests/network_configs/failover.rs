@@ -1,6 +1,8 @@
 //! Tests how soon a partition accepts writes again after its leader's process was killed, in simulated time.
+use protocol::ErrorCode;
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::metadata_request::{MetadataRequest, MetadataRequestTopic};
+use record::{ProducerEpoch, ProducerId, Sequence};
 
 use super::cluster::{Cluster, TOPIC, metadata, with_nodes};
 use super::{assert_seconds, seconds};
@@ -64,6 +66,25 @@ fn a_produce_that_reaches_the_next_leader_before_its_election_waits_for_it() {
         cluster.kill_process(victim).await;
         cluster.world.sleep(seconds(0.002)).await;
         assert_eq!(wire.produce(&produce_request("idle", index, batch_of("a"))).await, Ok(0));
+    });
+}
+
+/// The broker verifies the batch with the transaction coordinator only if it leads the partition when the batch arrives.
+#[test]
+fn a_transactional_produce_that_reaches_the_next_leader_before_its_election_gets_a_retriable_error() {
+    with_nodes(0, &KEYS, |mut cluster| async move {
+        let victim = cluster.start_with_idle_topic().await;
+        let (index, successor) = cluster.partition_led_by(victim);
+        let replica = cluster.running[&successor].broker().partition("idle", index).unwrap();
+        let batch = batch_of("a").with_producer(ProducerId(5), ProducerEpoch(0), Sequence(0), true);
+        let mut request = produce_request("idle", index, batch);
+        request.transactional_id = Some("payments".to_owned());
+        let mut wire = cluster.connect(successor).await;
+        cluster.kill_process(victim).await;
+        cluster.world.sleep(seconds(0.002)).await;
+        assert!(!replica.is_leader(), "the election has come before the request");
+        assert_eq!(wire.produce(&request).await, Err(ErrorCode::NotLeaderOrFollower));
+        assert!(replica.is_leader(), "the request has not waited for the election");
     });
 }
 

@@ -12,6 +12,7 @@ mod follower_reads;
 mod handler_memory;
 mod held_workers;
 mod idle_partitions;
+mod late_commits;
 mod load_reports;
 mod maintenance;
 mod min_bytes;
