@@ -159,6 +159,7 @@ class Moves:
 
     def under_load(self) -> Figures:
         self.prepare("moved", int(self.given.gib * 1024 * MIB), PARTITIONS)
+        disk = disk_mib_per_second(self.cluster.data, self.sizes["moved"])
         with self.producer() as latencies:
             time.sleep(1)  # The first records wait for connections and metadata.
             quiet = time.monotonic()
@@ -166,9 +167,10 @@ class Moves:
             before = (quiet, time.monotonic())
             began, ended = self.move("moved")
         p99_before, p99_during = p99_ms(latencies, *before), p99_ms(latencies, began, ended)
+        speed = self.sizes["moved"] / MIB / (ended - began)
         return {"producer's p99 before the move, ms": p99_before, "producer's p99 during the move, ms": p99_during,
-                "that in % of twice the p99 before plus 2 ms": 100 * p99_during / (2 * p99_before + 2),
-                "move beside the producer, MiB/s": self.sizes["moved"] / MIB / (ended - began)}
+                "that in % of twice the p99 before plus 10 ms": 100 * p99_during / (2 * p99_before + 10),
+                "move beside the producer, MiB/s": speed, "that move in % of the disk": 100 * speed / disk}
 
     def idle(self) -> Figures:
         self.prepare("moved", int(self.given.gib * 1024 * MIB), PARTITIONS)

@@ -15,6 +15,8 @@ pub(super) struct Steering {
     /// The delay has not risen yet, so the rate doubles.
     is_starting: bool,
     write_rate: f64,
+    /// The highest rate at which one tick has copied.
+    peak_rate: f64,
     baseline: Duration,
     /// The delay that was judged last.
     delay: Duration,
@@ -25,9 +27,9 @@ pub(super) struct Steering {
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum Phase {
-    /// Catch-up has just dropped to the floor, and what it had begun still delays producers.
+    /// Catch-up has just dropped to its lowest rate, and what it had begun still delays producers.
     Settling,
-    /// Catch-up stays at the floor while the baseline is measured.
+    /// Catch-up stays at its lowest rate while the baseline is measured.
     Measuring,
     Steering,
     /// The broker has no producers.
@@ -85,6 +87,7 @@ impl Steering {
             rate: START_RATE,
             is_starting: true,
             write_rate: 0.0,
+            peak_rate: 0.0,
             baseline: Duration::ZERO,
             delay: Duration::ZERO,
             gathered: Tick::NONE,
@@ -97,7 +100,7 @@ impl Steering {
         match self.phase {
             Phase::Unlimited => None,
             Phase::Settling | Phase::Measuring if has(Mutant::BaselineDuringCatchUp) => None,
-            Phase::Settling | Phase::Measuring => Some(self.floor() as u64),
+            Phase::Settling | Phase::Measuring => Some(self.gaining_rate() as u64),
             Phase::Steering => Some(self.rate.max(self.floor()) as u64),
         }
     }
@@ -116,13 +119,19 @@ impl Steering {
     pub fn tick(&mut self, tick: &Tick, is_pause: bool) {
         let weight = tick.elapsed.div_duration_f64(WRITE_RATE_TIME).min(1.0);
         self.write_rate += (per_second(tick.written_bytes, tick.elapsed) - self.write_rate) * weight;
+        self.peak_rate = self.peak_rate.max(per_second(tick.copied_bytes, tick.elapsed));
         self.without_producers_for = match tick.delays.count() {
             0 => self.without_producers_for + tick.elapsed,
             _ => Duration::ZERO,
         };
         match self.phase {
             _ if self.without_producers_for >= PRODUCERS_GONE_AFTER => {
-                *self = Self { phase: Phase::Unlimited, write_rate: self.write_rate, ..Self::new() };
+                *self = Self {
+                    phase: Phase::Unlimited,
+                    write_rate: self.write_rate,
+                    peak_rate: self.peak_rate,
+                    ..Self::new()
+                };
             }
             Phase::Unlimited => self.enter(Phase::Settling),
             Phase::Settling => self.enter(Phase::Measuring),
@@ -168,8 +177,14 @@ impl Steering {
         self.delay > self.baseline.mul_f64(factor) + margin
     }
 
-    /// The rate at which a replica gains on its leader whatever the delay is, so that every move ends.
+    /// The lowest rate to which the delay can drive catch-up.
     fn floor(&self) -> f64 {
+        let share = if has(Mutant::NoCatchUpFloor) { 0.0 } else { FLOOR_SHARE };
+        self.gaining_rate().max(share * self.peak_rate)
+    }
+
+    /// The rate at which a replica still gains on its leader, so that every move ends.
+    fn gaining_rate(&self) -> f64 {
         if has(Mutant::NoCatchUpFloor) { 1024.0 } else { FLOOR.0 * self.write_rate + FLOOR.1 }
     }
 }

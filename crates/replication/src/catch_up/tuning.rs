@@ -42,14 +42,17 @@ pub const IDLE_AFTER: Duration = Duration::from_secs(5);
 // The rate, in bytes per second.
 
 /// The rate grows while the delay is at most this factor of the baseline, plus this time.
-pub const GROW_BELOW: (f64, Duration) = (1.25, Duration::from_millis(1));
+pub const GROW_BELOW: (f64, Duration) = (1.25, Duration::from_millis(3));
 /// The rate shrinks while the delay is above this factor of the baseline, plus this time.
-pub const SHRINK_ABOVE: (f64, Duration) = (1.5, Duration::from_millis(2));
+pub const SHRINK_ABOVE: (f64, Duration) = (1.5, Duration::from_millis(6));
 pub const START_RATE: f64 = (8 * MIB) as f64;
 /// The rate doubles until the delay first rises, and grows by this factor from then on.
 pub const GROWTH: f64 = 1.05;
 pub const SHRINKAGE: f64 = 0.5;
 /// The rate is never below this factor of the write rate of the partitions that catch up, plus this rate.
 pub const FLOOR: (f64, f64) = (1.25, MIB as f64);
+/// Except while the baseline is measured, the rate is also never below this share of the highest rate that catch-up has
+/// reached, which the disks and the network are known to sustain.
+pub const FLOOR_SHARE: f64 = 0.125;
 /// The write rate is a mean over about this time.
 pub const WRITE_RATE_TIME: Duration = Duration::from_secs(5);

@@ -41,9 +41,9 @@ fn the_rate_doubles_at_first_then_grows_slowly_and_halves_when_producers_wait() 
         "
         delay=2 => steering 8
         delay=2 ticks=4 => steering 16 32 64 128
-        delay=4 ticks=2 => steering 128 128
+        delay=7 ticks=2 => steering 128 128
         delay=2 ticks=3 => steering 134 141 148
-        delay=9 ticks=2 => steering 74 37
+        delay=12 ticks=2 => steering 74 37
         delay=2 ticks=2 => steering 39 41",
     );
 }
@@ -54,7 +54,7 @@ fn a_rate_that_is_not_used_does_not_grow() {
         "
         delay=2 ticks=3 => steering 8 16 32
         delay=2 ticks=3 copied=20 => steering 64 64 64
-        delay=9 copied=20 => steering 16",
+        delay=12 copied=20 => steering 16",
     );
 }
 
@@ -62,10 +62,10 @@ fn a_rate_that_is_not_used_does_not_grow() {
 fn there_is_no_limit_without_producers_and_the_baseline_is_measured_when_they_come() {
     check(
         "
-        ticks=2 => unlimited - -
-        delay=40 ticks=2 => measuring 1 1
+        ticks=2 copied=8 => unlimited - -
+        delay=40 ticks=2 copied=8 => measuring 1 1
         delay=2 ticks=2 => steering 8 16
-        delay=9 => steering 8
+        delay=12 => steering 8
         ticks=8 => unlimited 8 8 8 8 8 8 8 -",
     );
 }
@@ -79,7 +79,7 @@ fn the_baseline_is_renewed_in_a_pause_without_its_first_and_last_moments() {
         delay=10 pause ticks=2 => measuring 1 1
         delay=90 => steering 64
         delay=10 => steering 128
-        delay=20 => steering 64",
+        delay=25 => steering 64",
     );
 }
 
@@ -89,6 +89,18 @@ fn few_samples_are_gathered_for_a_second() {
         "
         delay=2 samples=2 ticks=4 => steering 1 1 1 8
         delay=2 samples=2 ticks=8 => steering 8 8 8 16 16 16 16 32",
+    );
+}
+
+#[test]
+fn the_floor_is_a_share_of_what_the_disks_have_done_except_while_the_baseline_is_measured() {
+    check(
+        "
+        copied=400 => unlimited -
+        delay=2 ticks=2 copied=1 => measuring 1 1
+        delay=2 => steering 50
+        delay=50 ticks=2 => floor 50 50
+        delay=50 pause => measuring 1",
     );
 }
 

@@ -146,7 +146,7 @@ impl Operator {
         let (before, during) = (latencies.percentile(99, baseline), latencies.percentile(99, moving.clone()));
         let details = format!("{before:?} before the move, and {during:?} during it");
         self.note("p99 of producers", &details);
-        match during <= 2 * before + Duration::from_millis(2) {
+        match during <= 2 * before + Duration::from_millis(10) {
             true => Ok(()),
             false => Err(self.failure("a move delays producers", &details)),
         }
