@@ -6,9 +6,10 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# The number of pods. Each is a broker, and its node id is its ordinal. Run `ottla broker remove` before you lower it.
+# The number of pods. Each is a broker, and its node id is its ordinal. Before you lower it, empty the
+# highest brokers as docs/containers.md says.
 replicas: 3
-# The first so many pods are also the voters of the KRaft quorum. It cannot be changed after the installation.
+# The first so many pods are also the voters of the KRaft quorum. It can be raised later, but not lowered.
 controllers: 3
 # If this is empty, the cluster generates its id and keeps it on the volumes.
 clusterId: ""
@@ -18,6 +19,7 @@ clusterDomain: cluster.local
 config: {}
 
 storage:
+  # docs/containers.md has the steps to enlarge the volumes later.
   size: 20Gi
   # The default is the default storage class.
   className: ""
@@ -36,6 +38,8 @@ sasl:
 
 # Before a pod stops, it waits at most this long until the cluster can do without it.
 stopWaitSeconds: 300
+# If this is true, the pods run no node and have no probes, so that commands such as `ottla quorum recover` can use the volumes.
+repair: false
 
 resources:
   requests:
@@ -44,13 +48,15 @@ resources:
   limits:
     memory: 1Gi
 
-# The fields of the same names in a pod. Without an affinity, the pods prefer different Kubernetes nodes.
+# The fields of the same names in a pod. Without an affinity, the pods prefer different Kubernetes nodes, and
+# without topologySpreadConstraints different zones.
 affinity: {}
 nodeSelector: {}
 tolerations: []
 topologySpreadConstraints: []
 priorityClassName: ""
 podAnnotations: {}
+# On OpenShift the ids that are 1000 are left out.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 1000

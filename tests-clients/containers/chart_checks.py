@@ -2,6 +2,8 @@
 
 import json
 import os
+import re
+import shutil
 import socket
 import ssl
 import subprocess
@@ -19,7 +21,7 @@ from confluent_kafka.admin import (
 )
 from engine import call, enter_namespaces
 from nodes import ROOT, TIMEOUT_SECONDS, expect, expect_equal, run, wait_until
-from stateful_set import StatefulSet, helm, render
+from stateful_set import StatefulSet, by_kind, helm, render
 
 SECURED = {"tls": {"secretName": "certificate"}, "sasl": {"secretName": "users"}}
 SINGLE = {"replicas": 1, "controllers": 1}
@@ -42,8 +44,8 @@ def manifests_are_valid_and_wrong_values_are_refused(cluster):
 
     call(*helm("lint", "--strict"), input=json.dumps(EVERYTHING))
     everything = render("kafka", EVERYTHING)
-    valid = validate("valid.yaml", render("kafka", {}) + everything)
-    expect(valid.returncode == 0 and valid.stdout.count(" passed for ") == 8, f"the manifests are not valid: {valid}")
+    valid = validate("valid.yaml", render("kafka", {}) + everything + render("kafka", {"repair": True}))
+    expect(valid.returncode == 0 and valid.stdout.count(" passed for ") == 9, f"the manifests are not valid: {valid}")
     expect(validate("misspelt.yaml", everything.replace("preStop:", "prestop:")).returncode != 0, "a misspelt field is valid")
     for line in ("log.retention.bytes=10000000000", "auto.create.topics.enable=false", r"ssl.principal.mapping.rules=RULE:^CN=(\\w+)$/$1/"):
         expect(f" {line}\n" in everything, f"server.properties lacks {line}")
@@ -55,8 +57,32 @@ def manifests_are_valid_and_wrong_values_are_refused(cluster):
         expect(refused.returncode != 0 and cause in refused.stderr, f"{values} gives {refused.stderr or 'no error'}")
 
 
+def openshift_chooses_the_ids_unless_the_values_do(_cluster):
+    def ids(values, *options):
+        context = by_kind(render("kafka", values, *options))["StatefulSet"]["spec"]["template"]["spec"]["securityContext"]
+        expect(context["runAsNonRoot"], "the pod may run as root")
+        return [context.get(key) for key in ("runAsUser", "runAsGroup", "fsGroup")]
+
+    openshift = "--api-versions=security.openshift.io/v1"
+    expect_equal([ids({}), ids({}, openshift), ids({"podSecurityContext": {"runAsUser": 1000680000}}, openshift)],
+                 [[1000] * 3, [None] * 3, [1000680000, None, None]], "the ids")
+
+
+def an_upgrade_that_cannot_work_is_refused_with_its_remedy(cluster):
+    """Without Kubernetes `lookup` finds nothing, so a copy of the chart takes the installed StatefulSet from a value."""
+    chart = shutil.copytree(ROOT / "packaging/chart", cluster.home / "chart")
+    template = chart / "templates/statefulset.yaml"
+    template.write_text(re.sub(r"\(lookup [^)]*\)", ".Values.global", template.read_text()))
+    installed = {"global": {"metadata": by_kind(render("kafka", {}))["StatefulSet"]["metadata"]}}
+    for values, cause in (({}, ""), ({"replicas": 5, "controllers": 5}, ""), ({"controllers": 1}, "at least 3"),
+                          ({"storage": {"size": "40Gi"}}, "delete statefulset kafka-ottla --cascade=orphan")):
+        done = subprocess.run([helm()[0], "template", "kafka", chart, "--values", "-"], input=json.dumps(installed | values),
+                              capture_output=True, text=True, check=False)
+        expect(bool(done.returncode) == bool(cause) and cause in done.stderr, f"{values} gives {done.stderr or 'no error'}")
+
+
 def shellcheck_passes_the_scripts_of_the_image_and_the_chart(_cluster):
-    scripts = [path for pattern in ("image/root/etc/*/docker/*", "image/root/opt/kafka/bin/*", "chart/files/*")
+    scripts = [path for pattern in ("image/root/*.sh", "image/root/etc/*/docker/*", "image/root/opt/kafka/bin/*", "chart/files/*")
                for path in (ROOT / "packaging").glob(pattern)]
     call(Path(os.environ["CONTAINER_TOOLS"]) / "shellcheck", "--external-sources", *scripts)
 
@@ -79,7 +105,7 @@ def upgrade_under_load(cluster, pods, values, config):
 
 def pods_start_in_any_order_and_are_upgraded_under_load(cluster):
     values = {"config": QUICK}
-    pods = StatefulSet(cluster, "plain", values)
+    pods = StatefulSet(cluster, "plain", values, zones={0: "a", 1: "b", 2: "c", 3: "a"})
     pods.create(2)
     pods.wait_for(2, "startupProbe")
     expect(pods.passes(2, "livenessProbe") and not pods.passes(2, "readinessProbe"), "a pod without a quorum must be live, and not ready")
@@ -93,6 +119,79 @@ def pods_start_in_any_order_and_are_upgraded_under_load(cluster):
     pods.start(3)
     wait_until(lambda: len(describe(pods.bootstrap).brokers) == 4, "the cluster has four brokers")
 
+    def racks():
+        return [broker["rack"] for broker in json.loads(pods.pods[0].shell("ottla broker list -o json"))]
+
+    wait_until(lambda: racks() == ["a", "b", "c", "a"], "the zones are the racks")
+    # These are the steps of docs/containers.md for fewer pods.
+    pods.pods[0].shell("ottla broker drain 3 --yes && ottla broker remove 3 --yes --no-wait")
+    pods.delete(3)
+    pods.pods[0].shell("ottla broker remove 3 --yes")
+    expect_equal(racks(), ["a", "b", "c"], "the racks of the brokers that are left")
+    expect_kept(pods.bootstrap)
+
+
+def a_wrong_value_reaches_only_the_pod_that_is_replaced(cluster):
+    pods = StatefulSet(cluster, "wrong", {"config": QUICK | {"broker.rack": "given"}}, zones={1: "b"})
+    pods.start()
+    writer = Writer(cluster, pods.bootstrap)
+    pods.apply({"config": QUICK | {"num.partitions": "six"}})
+    pods.delete(2)
+    expect(pods.create(2).process.wait(TIMEOUT_SECONDS) == 2 and "six" in pods.pods[2].log(), "the new pod has taken the wrong value")
+    pods.pods[1].kill()
+    pods.pods[1].start(pods.container["command"])
+    pods.wait_for(1, "readinessProbe")
+    expect_equal({broker["rack"] for broker in json.loads(pods.pods[1].shell("ottla broker list -o json"))}, {"given"}, "the racks")
+    writer.wait_for_progress()
+    pods.apply({"config": QUICK})
+    pods.start(2)
+    writer.finish()
+
+
+def the_quorum_is_recovered_in_pods_that_run_no_node(cluster):
+    """These are the steps of docs/containers.md, in secured pods, of which the fourth is no controller."""
+    domain = "lost-ottla.streams.svc.cluster.local"
+    secrets = {"certificate": certificate(cluster.home, domain, 1), "users": {"node": 'of "n\\ödé€', "admin": "of-admin"}}
+    values = SECURED | {"config": QUICK, "replicas": 4}
+    pods = StatefulSet(cluster, "lost", values, secrets)
+    pods.start()
+    pods.pods[3].shell("ottla topic create letters --replicas 4 && echo hello | ottla produce letters")
+    for pod in pods.pods.values():
+        pod.kill()
+    for ordinal in (1, 2):
+        shutil.rmtree(pods.network.volume(f"data-{pods.name}-{ordinal}"))
+
+    pods.apply(values | {"repair": True})
+    expect(not any(key.endswith("Probe") for key in pods.container), "a probe would restart a pod that is being repaired")
+    for pod in map(pods.create, range(4)):
+        pod.wait_until(lambda pod=pod: "does not run" in pod.log(), "sleeps")
+    config = "--config /run/ottla/server.properties"
+    pods.pods[0].shell(f"ottla log verify /var/lib/kafka/data/log && ottla quorum recover {config} --dry-run && "
+                       f"ottla quorum recover {config} --yes")
+    pods.pods[3].shell(f"ottla quorum rejoin {config}")
+    pods.apply(values)
+    for ordinal in range(4):
+        pods.delete(ordinal)
+    pods.start()
+    wait_until(lambda: voters(pods) == [0, 1, 2], "the quorum has its voters again")
+    expect_equal(pods.pods[1].shell("ottla consume letters --offset start --num 1"), "hello\n", "the records")
+
+
+def voters(pods):
+    return [broker["id"] for broker in json.loads(pods.pods[0].shell("ottla broker list -o json")) if broker["voter"]]
+
+
+def one_controller_becomes_three(cluster):
+    """The second pod is a broker before it becomes a controller, and the third is new."""
+    pods = StatefulSet(cluster, "more", {"config": QUICK, "replicas": 2, "controllers": 1})
+    pods.start()
+    expect_served(pods.bootstrap)
+    pods.apply({"config": QUICK})
+    pods.start(2)
+    pods.roll(lambda: None, 1, 0)
+    wait_until(lambda: voters(pods) == [0, 1, 2], "the quorum has three voters")
+    expect_kept(pods.bootstrap)
+
 
 def a_pod_stays_while_another_is_down_or_lags_and_all_may_restart_at_once(cluster):
     pods = StatefulSet(cluster, "outage", {"config": QUICK})
@@ -101,7 +200,7 @@ def a_pod_stays_while_another_is_down_or_lags_and_all_may_restart_at_once(cluste
     writer, cluster_id = Writer(cluster, pods.bootstrap), describe(pods.bootstrap).cluster_id
 
     def ottla(line):
-        return pods.pods[1].shell(f"{line} -b {pods.name}-1.{pods.domain}:9092")
+        return pods.pods[1].shell(line)
 
     pods.pods[0].kill()
     wait_until(lambda: writer.isr_sizes() == [2, 2, 2], "the first pod has left the ISRs")
@@ -125,8 +224,9 @@ def a_pod_stays_while_another_is_down_or_lags_and_all_may_restart_at_once(cluste
         writer.wait_for_progress()
         pods.start(2)
 
-        pods.apply({"config": QUICK, "stopWaitSeconds": 5})
-        list(threads.map(pods.delete, range(3)))
+        # The two that are left do not wait for the first, which has gone for good.
+        pods.delete(0)
+        list(threads.map(pods.delete, (1, 2)))
     pods.start()
     writer.finish()
     expect_kept(pods.bootstrap)
@@ -145,7 +245,7 @@ def certificate(home, domain, serial):
 
 
 def tls_and_sasl_come_from_secrets(cluster):
-    password, domain = 'a "long" \\ pa$$word; //', "secured-ottla.streams.svc.cluster.local"
+    password, domain = 'a "long" \\ pä$$word€; //', "secured-ottla.streams.svc.cluster.local"
     secrets = {"certificate": certificate(cluster.home, domain, 1), "users": {"node": "of-node\n", "admin": password, "app.1": "of-app"}}
     values = SECURED | {"config": QUICK}
     pods = StatefulSet(cluster, "secured", values, secrets)
@@ -162,6 +262,7 @@ def tls_and_sasl_come_from_secrets(cluster):
         return json.loads(report)["addresses"][0]["steps"][-1]["problem"]
 
     expect_served(login("admin", password))
+    wait_until(lambda: pods.pods[0].attempt("ottla", "cluster", "health").returncode == 0, "a command in a pod finds the cluster healthy")
     expect_equal([problem(9092, "app.1", "of-app"), problem(9092, "app.1", "wrong"), problem(9092, "node", "of-node"),
                   problem(9093, "node", "of-node"), problem(9094, "node", "of-node")],
                  [None, *["credentials_refused"] * 2, *["client_certificate_missing"] * 2], "the problems")
@@ -212,6 +313,8 @@ def tls_is_switched_on_by_a_restart_of_all_pods(cluster):
 if __name__ == "__main__":
     enter_namespaces()
     run(pods_start_in_any_order_and_are_upgraded_under_load, a_pod_stays_while_another_is_down_or_lags_and_all_may_restart_at_once,
+        the_quorum_is_recovered_in_pods_that_run_no_node, a_wrong_value_reaches_only_the_pod_that_is_replaced, one_controller_becomes_three,
+        openshift_chooses_the_ids_unless_the_values_do, an_upgrade_that_cannot_work_is_refused_with_its_remedy,
         tls_and_sasl_come_from_secrets, manifests_are_valid_and_wrong_values_are_refused,
         shellcheck_passes_the_scripts_of_the_image_and_the_chart, one_pod_with_tls_alone_serves_and_does_not_wait_to_stop,
         tls_is_switched_on_by_a_restart_of_all_pods, side_by_side=4)

@@ -5,6 +5,7 @@ The variable CONTAINER_TOOLS names the directory that has helm, and VALIDATOR a 
 
 import json
 import os
+import re
 from pathlib import Path
 
 from clients import get
@@ -18,25 +19,29 @@ def helm(*arguments):
     return [Path(os.environ["CONTAINER_TOOLS"]) / "helm", *arguments, next(work().glob("ottla-*.tgz")), "--values", "-"]
 
 
-def render(release, values):
-    return call(*helm("template", "--namespace", "streams", release), input=json.dumps(values))
+def render(release, values, *options):
+    return call(*helm("template", "--namespace", "streams", *options, release), input=json.dumps(values))
+
+
+def by_kind(manifests):
+    return {found["kind"]: found for found in json.loads(call(Path(os.environ["VALIDATOR"]) / "bin/python", "-c", READ_YAML, input=manifests))}
 
 
 class StatefulSet:
-    def __init__(self, cluster, release, values, secrets=None):
-        self.network, self.release, self.pods = Network(cluster), release, {}
+    def __init__(self, cluster, release, values, secrets=None, zones=None):
+        """`zones` maps ordinals to the zones of their Kubernetes nodes."""
+        self.network, self.release, self.zones = Network(cluster), release, zones or {}
+        self.pods, self.hooks = {}, {}
         self.secrets = {name: self.network.directory(name, files) for name, files in (secrets or {}).items()}
         self.apply(values)
 
     def apply(self, values):
         """Renders the chart. Running pods keep their old template."""
-        python = Path(os.environ["VALIDATOR"]) / "bin/python"
-        objects = {found["kind"]: found for found in json.loads(call(python, "-c", READ_YAML, input=render(self.release, values)))}
-        service, config = objects["Service"], objects["ConfigMap"]
+        objects = by_kind(render(self.release, values))
+        service = objects["Service"]
         self.name, self.spec = objects["StatefulSet"]["metadata"]["name"], objects["StatefulSet"]["spec"]
         self.template = self.spec["template"]
         [self.container] = self.template["spec"]["containers"]
-        self.config_maps = {config["metadata"]["name"]: self.network.directory("config", config["data"])}
         self.domain = f"{service['metadata']['name']}.{service['metadata']['namespace']}.svc.cluster.local"
         self.bootstrap = {"bootstrap.servers": f"{self.domain}:9092"}
         # This class starts all pods at once, and names them in DNS whether or not they are ready. Kubernetes does so only if:
@@ -49,19 +54,24 @@ class StatefulSet:
     def create(self, ordinal):
         """Starts a pod, which gets a new address and its old volume."""
         name, pod = f"{self.name}-{ordinal}", self.template["spec"]
+        fields = {"metadata.name": name, "metadata.labels['topology.kubernetes.io/zone']": self.zones.get(ordinal, "")}
+        fields |= {f"metadata.annotations['{key}']": text for key, text in self.template["metadata"]["annotations"].items()}
         sources = {claim["metadata"]["name"]: self.network.volume(f"{claim['metadata']['name']}-{name}")
                    for claim in self.spec["volumeClaimTemplates"]}
         for volume in pod["volumes"]:
             match volume:
-                case {"configMap": {"name": source}}:
-                    sources[volume["name"]] = self.config_maps[source]
+                case {"downwardAPI": {"items": items}}:
+                    files = {item["path"]: fields[item["fieldRef"]["fieldPath"]] for item in items}
+                    sources[volume["name"]] = self.network.directory(f"fields-{os.urandom(4).hex()}", files)
                 case {"secret": {"secretName": source}}:
                     sources[volume["name"]] = self.secrets[source]
                 case {"emptyDir": _}:
                     sources[volume["name"]] = self.network.volume(f"empty-{os.urandom(4).hex()}")
-        fields = {"metadata.name": name}
-        variables = {given["name"]: given["value"] if "value" in given else fields[given["valueFrom"]["fieldRef"]["fieldPath"]]
-                     for given in self.container["env"]}
+        variables = {}
+        for given in self.container["env"]:
+            variables[given["name"]] = (re.sub(r"\$\((\w+)\)", lambda reference: variables[reference[1]], given["value"])
+                                        if "value" in given else fields[given["valueFrom"]["fieldRef"]["fieldPath"]])
+        self.hooks[ordinal] = self.container.get("lifecycle")
         mounts = {mount["mountPath"]: sources[mount["name"]] for mount in self.container["volumeMounts"]}
         self.pods[ordinal] = Container(self.network, name, variables, mounts,
                                        user=(pod["securityContext"]["runAsUser"], pod["securityContext"]["runAsGroup"]),
@@ -87,12 +97,13 @@ class StatefulSet:
                 self.wait_for(ordinal, probe)
 
     def delete(self, ordinal):
-        self.pods[ordinal].run_hook(self.container["lifecycle"]["preStop"]["exec"]["command"])
+        if hooks := self.hooks[ordinal]:
+            self.pods[ordinal].run_hook(hooks["preStop"]["exec"]["command"])
         self.pods[ordinal].stop()
 
-    def roll(self, after_each):
-        """Replaces the pods from the highest ordinal down. Like Kubernetes, it waits only for the pod that it has replaced."""
-        for ordinal in sorted(self.pods, reverse=True):
+    def roll(self, after_each, *ordinals):
+        """Replaces these pods or all, from the highest ordinal down. Like Kubernetes, it waits only for the pod that it has replaced."""
+        for ordinal in sorted(ordinals or self.pods, reverse=True):
             self.delete(ordinal)
             self.create(ordinal)
             self.wait_for(ordinal, "readinessProbe")

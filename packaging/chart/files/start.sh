@@ -1,8 +1,9 @@
 #!/bin/bash
 # Starts the node of a pod. Its id and its roles follow from the pod's ordinal, and its keystore and users from the secrets.
+# The files that this writes to /run/ottla also serve the commands that an operator runs in the pod.
 set -euo pipefail
 
-tls=/etc/ottla/tls sasl=/etc/ottla/sasl run=/run/ottla
+tls=/etc/ottla/tls sasl=/etc/ottla/sasl run=/run/ottla modules=org.apache.kafka.common.security
 
 require() {
   if [[ ! -s $1/$2 ]]; then
@@ -17,28 +18,57 @@ write_keystore() {
     { cmp -s $run/keystore.new $run/keystore.pem || mv $run/keystore.new $run/keystore.pem; }
 }
 
-# Prints a user's password as a JAAS string. A line break at its end, as `echo` leaves it, is not part of it.
+# Prints a user's password as a JAAS string in a properties file. A line break at its end, as `echo` leaves it, is not part of it.
 password_of() {
   local text
   text=$(<"$sasl/$1")
   text=${text%$'\r'}
   text=${text//\\/\\\\}
   text=${text//\"/\\\"}
-  printf '"%s"' "${text//$'\n'/\\n}"
+  text=${text//$'\n'/\\n}
+  text=${text//$'\r'/\\r}
+  printf '"%s"' "${text//\\/\\\\}"
 }
 
+print_node_login() { printf '%s' "$modules.plain.PlainLoginModule required username=\"node\" password=$(password_of node)"; }
+
 # The listeners between nodes know only the user `node`, and the listener for clients knows all others.
-print_jaas_file() {
-  local modules=org.apache.kafka.common.security path user
-  echo "KafkaServer { $modules.plain.PlainLoginModule required"
-  echo "  username=\"node\" password=$(password_of node) user_node=$(password_of node); };"
-  echo "clients.KafkaServer { $modules.scram.ScramLoginModule required; $modules.plain.PlainLoginModule required"
+print_sasl_keys() {
+  local name path user users=''
+  for name in brokers controllers; do
+    echo "listener.name.$name.plain.sasl.jaas.config=$(print_node_login) user_node=$(password_of node);"
+  done
   for path in "$sasl"/*; do
     user=${path##*/}
     require $sasl "$user"
-    [[ $user == node ]] || echo "  user_$user=$(password_of "$user")"
+    [[ $user == node ]] || users+=" user_$user=$(password_of "$user")"
   done
-  echo "; };"
+  echo "listener.name.clients.plain.sasl.jaas.config=$modules.plain.PlainLoginModule required$users;"
+  for name in scram-sha-256 scram-sha-512; do
+    echo "listener.name.clients.$name.sasl.jaas.config=$modules.scram.ScramLoginModule required;"
+  done
+}
+
+print_server_properties() {
+  local id=${POD_NAME##*-} host=$POD_NAME.$SERVICE_DOMAIN roles=broker listeners=CLIENTS://:9092,BROKERS://:9094 http=0.0.0.0:9644
+  if ((id < CONTROLLERS)); then roles+=,controller listeners+=,CONTROLLERS://:9093; fi
+  # A socket on [::] accepts IPv4 too, but needs a kernel that has IPv6.
+  if [[ -e /proc/net/if_inet6 ]]; then http='[::]:9644'; fi
+  printf '%s\n' "node.id=$id" "process.roles=$roles" "listeners=$listeners" "ottla.http.listener=$http" \
+    "advertised.listeners=CLIENTS://$host:9092,BROKERS://$host:9094"
+  if [[ $ZONE ]]; then echo "broker.rack=$ZONE"; fi
+  if [[ -d $sasl ]]; then print_sasl_keys; fi
+  # The last line for a key counts, so the value `config` overrides the rack.
+  cat /etc/ottla/config/server.properties
+}
+
+# Commands in the pod connect as the nodes do, to the listener between brokers.
+print_client_properties() {
+  echo "security.protocol=$SECURITY_PROTOCOL"
+  if [[ -d $tls ]]; then
+    printf '%s\n' ssl.{key,trust}store.type=PEM "ssl.keystore.location=$run/keystore.pem" "ssl.truststore.location=$tls/ca.crt"
+  fi
+  if [[ -d $sasl ]]; then printf '%s\n' sasl.mechanism=PLAIN "sasl.jaas.config=$(print_node_login);"; fi
 }
 
 if [[ -d $tls ]]; then
@@ -46,18 +76,13 @@ if [[ -d $tls ]]; then
   write_keystore
   while sleep 10; do write_keystore || true; done &
 fi
-if [[ -d $sasl ]]; then
-  require $sasl node
-  print_jaas_file >$run/jaas.conf
-  export KAFKA_OPTS="${KAFKA_OPTS-} -Djava.security.auth.login.config=$run/jaas.conf"
+if [[ -d $sasl ]]; then require $sasl node; fi
+print_server_properties >$run/server.properties
+print_client_properties >$run/client.properties
+
+if [[ ${1-} == --repair ]]; then
+  trap 'exit 0' TERM
+  echo "The node does not run, because the value repair is true. Its configuration is $run/server.properties." >&2
+  while true; do sleep 3600 & wait $!; done
 fi
-
-id=${POD_NAME##*-} host=$POD_NAME.$SERVICE_DOMAIN
-roles=broker listeners=CLIENTS://:9092,BROKERS://:9094
-if ((id < CONTROLLERS)); then roles+=,controller listeners+=,CONTROLLERS://:9093; fi
-# A socket on [::] accepts IPv4 too, but needs a kernel that has IPv6.
-if [[ -e /proc/net/if_inet6 ]]; then http='[::]:9644'; else http=0.0.0.0:9644; fi
-
-exec ottla server --config /etc/ottla/config/server.properties \
-  --override "node.id=$id" --override "process.roles=$roles" --override "listeners=$listeners" \
-  --override "advertised.listeners=CLIENTS://$host:9092,BROKERS://$host:9094" --override "ottla.http.listener=$http"
+exec ottla server --config $run/server.properties

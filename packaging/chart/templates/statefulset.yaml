@@ -1,19 +1,25 @@
 {{- if lt (int .Values.replicas) (int .Values.controllers) }}
 {{- fail "replicas must be at least controllers; for a single pod set both to 1" }}
 {{- end }}
-{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "ottla.name" .) }}
-{{- $controllers := dig "metadata" "annotations" "ottla/controllers" (toString .Values.controllers) $installed }}
-{{- if ne $controllers (toString .Values.controllers) }}
-{{- fail (printf "controllers must stay %s: the quorum keeps its voters in the metadata log" $controllers) }}
+{{- $name := include "ottla.name" . }}
+{{- $installed := dig "metadata" "annotations" dict (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
+{{- $controllers := get $installed "ottla/controllers" }}
+{{- if lt (int .Values.controllers) (int $controllers) }}
+{{- fail (printf "controllers must be at least %s: the quorum keeps its voters in the metadata log" $controllers) }}
+{{- end }}
+{{- $size := get $installed "ottla/storage-size" | default .Values.storage.size }}
+{{- if ne $size .Values.storage.size }}
+{{- fail (printf "storage.size is %s in the StatefulSet, where Kubernetes allows no change. Enlarge each PersistentVolumeClaim, run `kubectl -n %s delete statefulset %s --cascade=orphan`, which keeps the pods, and upgrade again" $size .Release.Namespace $name) }}
 {{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   {{- include "ottla.metadata" . | nindent 2 }}
   annotations:
-    ottla/controllers: {{ $controllers | quote }}
+    ottla/controllers: {{ quote .Values.controllers }}
+    ottla/storage-size: {{ quote .Values.storage.size }}
 spec:
-  serviceName: {{ include "ottla.name" . }}
+  serviceName: {{ $name }}
   replicas: {{ .Values.replicas }}
   # No pod becomes ready without a majority of the controllers, so pods that start one after the other would wait for ever.
   podManagementPolicy: Parallel
@@ -27,8 +33,13 @@ spec:
     metadata:
       labels:
         {{- include "ottla.selector" . | nindent 8 }}
+      # The files are part of the pod, and so change only when it is replaced. A ConfigMap would also change in the old pods.
       annotations:
-        checksum/config: {{ print (include "ottla.properties" .) (.Files.Get "files/start.sh") | sha256sum }}
+        ottla/server.properties: |
+          {{- include "ottla.properties" . | trimSuffix "\n" | nindent 10 }}
+        {{- range list "pre-stop.sh" "start.sh" }}
+        ottla/{{ . }}: {{ $.Files.Get (print "files/" .) | toJson }}
+        {{- end }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -39,7 +50,7 @@ spec:
       # This covers the wait before the stop, and then the controlled shutdown.
       terminationGracePeriodSeconds: {{ add .Values.stopWaitSeconds 90 }}
       securityContext:
-        {{- toYaml (.Values.podSecurityContext | default dict) | nindent 8 }}
+        {{- include "ottla.podSecurityContext" . | nindent 8 }}
       {{- with .Values.image.pullSecrets }}
       imagePullSecrets:
         {{- range . }}
@@ -63,11 +74,20 @@ spec:
                   matchLabels:
                     {{- include "ottla.selector" . | nindent 20 }}
       {{- end }}
+      {{- if not .Values.topologySpreadConstraints }}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              {{- include "ottla.selector" . | nindent 14 }}
+      {{- end }}
       containers:
         - name: ottla
           image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          command: [bash, /etc/ottla/config/start.sh]
+          command: [bash, /etc/ottla/config/start.sh{{ if .Values.repair }}, --repair{{ end }}]
           env:
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
@@ -75,6 +95,16 @@ spec:
               value: {{ include "ottla.domain" . }}
             - name: CONTROLLERS
               value: {{ quote .Values.controllers }}
+            # From version 1.35 on, Kubernetes copies this label from the node to the pod. Without it the variable is empty.
+            - name: ZONE
+              valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
+            - name: SECURITY_PROTOCOL
+              value: {{ include "ottla.protocol" . }}
+            # These two are for `kubectl exec POD -- ottla ...`.
+            - name: KAFKA_BOOTSTRAP_SERVERS
+              value: $(POD_NAME).$(SERVICE_DOMAIN):9094
+            - name: KAFKA_COMMAND_CONFIG
+              value: /run/ottla/client.properties
             {{- with .Values.env }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -83,6 +113,7 @@ spec:
             - { name: controllers, containerPort: 9093 }
             - { name: brokers, containerPort: 9094 }
             - { name: http, containerPort: 9644 }
+          {{- if not .Values.repair }}
           # The probes that restart a container do not depend on other pods. A start may take an hour.
           startupProbe:
             httpGet: { path: /health/live, port: http }
@@ -103,6 +134,7 @@ spec:
             preStop:
               exec:
                 command: [bash, /etc/ottla/config/pre-stop.sh, {{ quote .Values.stopWaitSeconds }}]
+          {{- end }}
           resources:
             {{- toYaml (.Values.resources | default dict) | nindent 12 }}
           securityContext:
@@ -120,7 +152,11 @@ spec:
             {{- end }}
       volumes:
         - name: config
-          configMap: { name: {{ include "ottla.name" . }} }
+          downwardAPI:
+            items:
+              {{- range list "pre-stop.sh" "server.properties" "start.sh" }}
+              - { path: {{ . }}, fieldRef: { fieldPath: "metadata.annotations['ottla/{{ . }}']" } }
+              {{- end }}
         # Files that are made of secrets stay in memory.
         - name: run
           emptyDir: { medium: Memory, sizeLimit: 8Mi }
