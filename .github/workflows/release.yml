@@ -1,4 +1,4 @@
-# Builds all packages, and tests those that are not containers. For a tag such as v1.2.3, it attaches them to a draft release.
+# Builds all packages for amd64 and arm64, and tests those that are not containers. For a tag such as v1.2.3, it attaches them to a draft release.
 name: Release
 
 on:
@@ -11,15 +11,18 @@ permissions:
 
 jobs:
   build:
-    runs-on: ubuntu-24.04
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
     # The OCI image is filled from the packages of Debian 12. Rustup installs the toolchain of rust-toolchain.toml.
     container: rust:1-bookworm
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - name: Install the tools
@@ -41,10 +44,10 @@ jobs:
       - name: Install the packages, and serve a client
         run: >-
           python3 tests-clients/run.py --complete --only packages,packages-portable
-          --ottla-binary target/x86_64-unknown-linux-gnu/release/ottla
-      - uses: actions/upload-artifact@v4
+          --ottla-binary "target/$(uname -m)-unknown-linux-gnu/release/ottla"
+      - uses: actions/upload-artifact@v7
         with:
-          name: packages
+          name: packages-${{ matrix.runner }}
           path: target/dist
           if-no-files-found: error
 
@@ -55,11 +58,19 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
-          name: packages
+          pattern: packages-*
       - name: Create a draft release
         run: |
+          mkdir release
+          # Both builds have the same chart and compose file.
+          for build in packages-*; do
+            (cd "$build" && sha256sum --check --strict SHA256SUMS)
+            cp "$build"/* release
+          done
+          sort --unique packages-*/SHA256SUMS >release/SHA256SUMS
+          cd release
           sha256sum --check --strict SHA256SUMS
           gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "Ottla ${GITHUB_REF_NAME#v}" \
             --notes "CHANGELOG.md lists the changes, and docs/install.md says how to install each file." ./*
