@@ -37,7 +37,7 @@ NOT_GROWING = {
     "its records have a limit in bytes": "FetchSnapshot ShareFetch",
     "it is that of a forwarded request, which is tried by itself": "Envelope",
     "it lists no more than a request could have made, and this test cannot fill it on one node without SASL": """
-        DescribeDelegationToken DescribeUserScramCredentials ListPartitionReassignments""",
+        DescribeDelegationToken ListPartitionReassignments""",
     "it would delete the ACLs that DescribeAcls lists; the generated filters are tried": "DeleteAcls",
 }
 
@@ -63,6 +63,7 @@ def of_whole_cluster(topics, groups, transactions):
         "DescribeShareGroupOffsets": (0, {"groups": [{"groupId": group, "topics": None} for group in groups]}),
         "DescribeTopicPartitions": (0, {"responsePartitionLimit": 1 << 30}),
         "DescribeTransactions": (0, {"transactionalIds": transactions}),
+        "DescribeUserScramCredentials": (0, {"users": None}),
         "ElectLeaders": (2, {"topicPartitions": None, "timeoutMs": 60_000}),
         "Fetch": (12, {"maxWaitMs": 500, "minBytes": 1 << 20, "topics": with_partition("topic", {"partitionMaxBytes": 1 << 20})}),
         "ListConfigResources": (1, {}),
@@ -120,7 +121,7 @@ def bodies():
     """The body of each POST route. Those with lists come close to the limit of 2 MiB."""
     keys = [f"k{number}" for number in range(100_000)]
     acl = {"principal": "User:0", "resource": "topic", "name": TOPIC, "permission": "allow", "operations": ["read"] * 200_000}
-    user = {"name": "user", "password": "x" * 1000}
+    user = {"name": "user", "password": "x" * 1000, "mechanisms": ["SCRAM-SHA-256"] * 120_000}
     return {
         "/acls/create": acl,
         "/acls/delete": acl,
@@ -142,7 +143,7 @@ def bodies():
         "/topic/trim": {"topic": TOPIC, "to": "end", "partitions": [0] * 600_000},
         "/transactions/abort": {"topic": TOPIC, "partition": 0, "start_offset": "0"},
         "/users/create": user,
-        "/users/delete": {"name": "user"},
+        "/users/delete": {"name": "0"},
         "/users/set": user,
     }
 

@@ -18,6 +18,7 @@ from urllib.parse import urlencode
 import large_requests
 from api_client import AUTHORIZER, Api, start
 from large_requests import BLOBS, GROUP, TOPIC, LongLists
+from memory_cgroup import MemoryCgroup
 from nodes import HTTP_PORT, ROOT, Cluster, Node, expect, expect_equal, run, wait_until
 
 # isort: split
@@ -34,9 +35,22 @@ SCHEMAS = large_requests.Schemas()
 
 
 class ContainedNode(Node):
-    """Reads a cgroup's limit from a mount namespace of its own. The test enforces that limit, and so needs no privileges."""
+    """Runs in a cgroup of its own. Where the machine allows none, it only reads such a limit from a mount namespace of its own."""
+
+    def __init__(self, cluster, node_id):
+        super().__init__(cluster, node_id)
+        try:
+            self.cgroup = MemoryCgroup(LIMIT_MIB * MIB)
+        except OSError as error:
+            self.cgroup = None
+            print(f"# NO CGROUP: the limit of {LIMIT_MIB} MiB is imitated, and only the node's resident memory is checked: {error}", flush=True)
+        else:
+            cluster.defer(self.cgroup.remove)
+            print(f"# the kernel limits the node to {LIMIT_MIB} MiB in {self.cgroup.path}", flush=True)
 
     def command(self):
+        if self.cgroup:
+            return self.cgroup.command(super().command())
         groups = self.home / "cgroup"
         (groups / "memory").mkdir(parents=True, exist_ok=True)
         for name in ("memory.max", "memory/memory.limit_in_bytes"):
@@ -51,7 +65,7 @@ class ContainedCluster(Cluster):
 
 
 class FullNode:
-    """A node at its limit of replicas, with `others` groups and transactional ids, and five times as many ACLs and quotas."""
+    """A node at its limit of replicas, with `others` groups and transactional ids, and five times as many ACLs, quotas and users."""
 
     def __init__(self, cluster, others):
         internal = {"offsets.topic.num.partitions": 1, "offsets.topic.replication.factor": 1, "transaction.state.log.min.isr": 1,
@@ -85,10 +99,13 @@ class FullNode:
         expect("ottla.replicas.max" in (create(["too-many"])[0]["errorMessage"] or ""), "the node is not at its limit")
         self.topic_id = wire.ask("Metadata", 12, {"topics": [{"name": TOPIC}]})["topics"][0]["topicId"]
         for index, size in enumerate((30 * MIB, 4 * MIB - 1000, MIB - 1000)):
-            partition = {"index": index, "records": batch([record(value=b"\1" * size)], codec="zstd", first_time=int(time() * 1000))}
-            request = {"acks": 1, "timeoutMs": 90_000, "topicData": [{"name": BLOBS, "partitionData": [partition]}]}
-            wait_until(lambda request=request: not wire.ask("Produce", 9, request)["responses"][0]["partitionResponses"][0]["errorCode"],
-                       "a large record is written")
+            self.produce(wire, BLOBS, index, [record(value=b"\1" * size)])
+
+    def produce(self, wire, topic, index, records, transaction=None, **fields):
+        partition = {"index": index, "records": batch(records, codec="zstd", first_time=int(time() * 1000), **fields)}
+        request = {"transactionalId": transaction, "acks": 1, "timeoutMs": 90_000, "topicData": [{"name": topic, "partitionData": [partition]}]}
+        wait_until(lambda: not wire.ask("Produce", 9, request)["responses"][0]["partitionResponses"][0]["errorCode"],
+                   f"records are written to {topic}")
 
     def create_others(self, wire, count):
         for group in self.groups:
@@ -104,7 +121,10 @@ class FullNode:
         quotas = [{"entity": [{"entityType": "user", "entityName": str(user)}], "ops": [{"key": "producer_byte_rate", "value": 1e9}]}
                   for user in range(5 * count)]
         results = created["results"] + wire.ask("AlterClientQuotas", 1, {"entries": quotas})["entries"]
-        expect_equal({result["errorCode"] for result in results}, {0}, "the errors of ACLs and quotas")
+        users = [{"name": str(user), "mechanism": 1, "iterations": 4096, "salt": b"salt", "saltedPassword": bytes(32)}
+                 for user in range(5 * count)]
+        results += wire.ask("AlterUserScramCredentials", 0, {"upsertions": users})["results"]
+        expect_equal({result["errorCode"] for result in results}, {0}, "the errors of ACLs, quotas and users")
 
     def served_apis(self, address):
         """The highest version of each API of a listener."""
@@ -117,7 +137,10 @@ class FullNode:
         """Prints the peak of the node's memory. The program's own pages do not count, since the kernel can drop them."""
         process, began, outcome = Path(f"/proc/{self.node.process.pid}"), monotonic(), []
         (process / "clear_refs").write_text("5")
-        yield outcome
+        try:
+            yield outcome
+        finally:
+            expect(not (self.node.cgroup and self.node.cgroup.has_killed()), f"the kernel has killed the node at its limit during {what}")
         self.node.expect_running()
         kib = {name: int(number) for name, number in re.findall(r"(\w+):\s+(\d+) kB", (process / "status").read_text())}
         peak_mib = (kib["VmHWM"] - kib["RssFile"]) >> 10
@@ -131,6 +154,7 @@ class FullNode:
         with self.measured(what) as sizes, ThreadPoolExecutor(at_once) as pool:
             sizes += pool.map(lambda _: attempt(), range(at_once))
         expect(any(sizes) or not must_serve, f"{what} is never served")
+        return sizes
 
     def try_api(self, what, address, api, version, body, must_serve=True, at_once=AT_ONCE):
         with self.connect(address) as wire:
@@ -164,7 +188,7 @@ class FullNode:
                 return sum(map(len, parts)) * (response.status == 200)
             return 0
 
-        self.burst(target, attempt, must_serve)
+        return self.burst(target, attempt, must_serve)
 
     def expect_nothing_is_forgotten(self):
         served = set(self.served_apis(self.node.address)) | set(self.served_apis(self.node.controller_address))

@@ -1,9 +1,22 @@
 """Tries every API, private query and HTTP route as `memory.py` tries the worst ones, and prints the peak of memory for each."""
 
 import large_requests
-from large_requests import BLOBS
-from memory import ENTRIES_SERVED, ENTRIES_URGENT, ContainedCluster, FullNode
-from nodes import run
+from large_requests import BLOBS, TOPIC, TRANSACTION
+from memory import (
+    AT_ONCE,
+    ENTRIES_SERVED,
+    ENTRIES_URGENT,
+    LIMIT_MIB,
+    MIB,
+    ContainedCluster,
+    FullNode,
+)
+from nodes import expect, expect_equal, run
+
+# isort: split
+from batches import record
+
+TRANSACTIONAL_BATCH = 0x10
 
 
 def responses_about_the_whole_cluster_fit(cluster):
@@ -44,5 +57,46 @@ def http_routes_fit(cluster):
     full.expect_within_limit()
 
 
+def open_transaction(full, wire):
+    """Leaves a transaction open at offset 0 of `TOPIC`."""
+    given = wire.ask("InitProducerId", 4, {"transactionalId": TRANSACTION, "transactionTimeoutMs": 900_000})
+    producer = given["producerId"], given["producerEpoch"]
+    wire.ask("AddPartitionsToTxn", 3, {"v3AndBelowTransactionalId": TRANSACTION, "v3AndBelowProducerId": producer[0],
+                                       "v3AndBelowProducerEpoch": producer[1], "v3AndBelowTopics": [{"name": TOPIC, "partitions": [0]}]})
+    full.produce(wire, TOPIC, 0, [record()], TRANSACTION, producer=(*producer, 0), attributes=TRANSACTIONAL_BATCH)
+
+
+def writes_that_need_a_transaction_records_or_users_fit(cluster):
+    """Each is served, as a dry run and then for real. `http_routes_fit` also accepts a refusal, which takes little memory."""
+    full, bodies = FullNode(cluster, others=1000), large_requests.bodies()
+    with full.connect(full.node.address) as wire:
+        open_transaction(full, wire)
+    for path in ("/transactions/abort", "/topic/trim", "/users/create", "/users/set", "/users/delete"):
+        for dry_run in ("true", "false"):
+            full.try_route(path, bodies[path], dry_run=dry_run)
+    # A name is copied into the response several times. The first is the longest valid one, and the second fills the body.
+    for path in ("/users/create", "/users/set", "/users/delete"):
+        for length in (32_767, 2 * MIB - 100):
+            full.try_route(path, {"name": "x" * length}, must_serve=False, dry_run="true")
+    full.try_api("DescribeUserScramCredentials", full.node.address, "DescribeUserScramCredentials",
+                 *full.whole_cluster["DescribeUserScramCredentials"])
+    full.expect_within_limit()
+
+
+def exports_that_are_larger_than_the_memory_fit(cluster):
+    """Together the exports of each topic have more text than the node has memory. A byte 1 takes six characters in JSON."""
+    full, text_bytes = FullNode(cluster, others=10), 2 * LIMIT_MIB * MIB // AT_ONCE
+    for topic, value_bytes, batch_records in zip(full.topics, (1000, MIB - 1000, 4 * MIB - 1000), (1000, 1, 1)):
+        with full.connect(full.node.address) as wire:
+            for _ in range(text_bytes // (6 * value_bytes * batch_records) + 1):
+                full.produce(wire, topic, 0, [record(index, value=b"\1" * value_bytes) for index in range(batch_records)])
+        sizes = set(full.try_route("/records/jsonl", topic=topic)) - {0}
+        expect_equal(len(sizes), 1, f"the number of different sizes among the complete exports of {topic}")
+        expect(min(sizes) > text_bytes, f"the export of {topic} has only {min(sizes)} bytes")
+    full.expect_within_limit()
+
+
 if __name__ == "__main__":
-    run(responses_about_the_whole_cluster_fit, requests_with_long_lists_fit, http_routes_fit, side_by_side=1, cluster_type=ContainedCluster, all_need=["plain"])
+    run(responses_about_the_whole_cluster_fit, requests_with_long_lists_fit, http_routes_fit,
+        writes_that_need_a_transaction_records_or_users_fit, exports_that_are_larger_than_the_memory_fit,
+        side_by_side=1, cluster_type=ContainedCluster, all_need=["plain"])
