@@ -5,7 +5,7 @@
 //! By default sequences of three operations are sampled. `OTTLA_ENUMERATION=10` runs ten times as much, including all
 //! of them. `OTTLA_SEED` draws other samples.
 
-use crate::crash_model::{self, Bounds, Op, Report, enumerate, sample};
+use crate::crash_model::{self, Bounds, Op, Pace, Report, enumerate, run_with_lowered_threshold, sample};
 
 const OPS: &[Op] = &Op::ALL;
 
@@ -59,6 +59,44 @@ fn sampled_sequences_survive_with_syncs_of_the_whole_file_system() {
     let mut report = Report::default();
     sample(OPS, 4, 60 * factor(), &Bounds { outcomes_max: 3, second_crashes: 0, seed: seed(4) }, &mut report);
     print("the whole file system", &report);
+}
+
+/// No log ever has `direct_bytes` pending here, so each direct write shows that the threshold has fallen.
+#[test]
+fn small_appends_that_bypass_the_journal_survive_among_journaled_ones() {
+    let mut report = Report::default();
+    let bounds = Bounds { outcomes_max: 8 * factor() as usize, second_crashes: 1, seed: seed(5) };
+    let cases: [(&[Op], u64); 3] = [
+        // The later direct writes leave gaps in two segments, for batches that are only in the journal.
+        (&[Op::AppendToAll, Op::Append, Op::AppendOther, Op::AppendToAll], 6),
+        // The main log uses the journal until its new segment has a file.
+        (&[Op::RollOnce, Op::AppendToAll, Op::AppendToAll], 5),
+        // The deferred log is alone in the next group commit, which is then too small to bypass the journal.
+        (&[Op::AppendToAllDeferred], 2),
+    ];
+    for (sequence, expected) in cases {
+        let direct_writes = run_with_lowered_threshold(sequence, Pace::Settled, &bounds, &mut report);
+        assert_eq!(direct_writes, expected, "the direct writes of {sequence:?}");
+    }
+    print("a lowered threshold", &report);
+}
+
+#[test]
+fn every_operation_survives_between_small_appends_that_bypass_the_journal() {
+    let mut report = Report::default();
+    let bounds = Bounds { outcomes_max: 2, second_crashes: 0, seed: seed(6) };
+    let mut chance = env::sim::SeededRng::new(bounds.seed);
+    for op in Op::ALL {
+        let sequence = [Op::Append, Op::AppendToAll, op, Op::AppendToAll];
+        let direct_writes = run_with_lowered_threshold(&sequence, Pace::Settled, &bounds, &mut report);
+        assert!(direct_writes >= 3, "{sequence:?} has only {direct_writes} direct writes");
+        // At a random pace the operation can meet a direct write in progress, or a log that is deferred.
+        for _ in 0..factor() {
+            let sequence = [Op::Append, *chance.pick(&[Op::AppendToAll, Op::AppendToAllDeferred]), op, Op::AppendToAll];
+            run_with_lowered_threshold(&sequence, Pace::Random(chance.next_u64()), &bounds, &mut report);
+        }
+    }
+    print("every operation at a lowered threshold", &report);
 }
 
 /// Tests one sequence of operations with many more crashes than the others get. `OTTLA_SEQUENCE` selects another.

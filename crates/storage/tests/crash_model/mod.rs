@@ -145,13 +145,54 @@ pub fn run_one(sequence: &[Op], bounds: &Bounds, report: &mut Report) {
     run(sequence, pace, bounds, report);
 }
 
-fn run(sequence: &[Op], pace: Pace, bounds: &Bounds, report: &mut Report) {
-    report.sequences += 1;
+/// Tests a sequence after the threshold of the journal bypass has fallen. Returns the number of its direct writes.
+pub fn run_with_lowered_threshold(sequence: &[Op], pace: Pace, bounds: &Bounds, report: &mut Report) -> u64 {
+    let (test, mut model) = open_base();
+    lower_threshold(&test);
+    // A log bypasses the journal only once its segment's file exists. These appends create the files.
+    model.apply(Op::AppendToAll, &test);
+    test.run_for(Duration::from_secs(2));
+    // After two checkpoints no recovery has to replay this preparation.
+    for _ in 0..2 {
+        test.dir.checkpoint();
+        test.run_for(Duration::from_secs(2));
+    }
+    model.observe(&test);
+    let before = test.dir.counters().direct_writes;
+    run_on(&test, model, sequence, pace, bounds, report);
+    test.dir.counters().direct_writes - before
+}
+
+/// Lets the engine measure a slow disk. From then on 1,250 pending bytes of a log bypass the journal, provided that all
+/// such logs together have `direct_bytes`. No later group commit is large enough to be measured.
+fn lower_threshold(test: &Harness) {
+    let log = test.create("slow");
+    test.run_for(Duration::from_secs(2));
+    // The batch is large enough to be measured. It goes through the journal, since its segment has no file yet.
+    harness::append(&log, &harness::batch(0, 1, 32 << 10)).unwrap();
+    assert!(test.process.step_named("committer"), "the group commit begins");
+    test.process.set_now(env::Clock::now(&*test.process) + Duration::from_millis(10));
+    test.run_for(Duration::from_secs(2));
+    assert_eq!(log.acknowledged_end(), log.ends().log_end, "the slow group commit has ended");
+    assert!(test.wait(test.dir.delete_log(&log)).is_ok());
+}
+
+fn open_base() -> (Harness, Model) {
     let (disk, mut model) = base();
-    let label = format!("{sequence:?} {pace:?}");
-    let _told = PrintOnPanic(&label);
     let test = Harness::with_seed(disk, settings(), 5).unwrap();
     model.reopened(&test);
+    (test, model)
+}
+
+fn run(sequence: &[Op], pace: Pace, bounds: &Bounds, report: &mut Report) {
+    let (test, model) = open_base();
+    run_on(&test, model, sequence, pace, bounds, report);
+}
+
+fn run_on(test: &Harness, mut model: Model, sequence: &[Op], pace: Pace, bounds: &Bounds, report: &mut Report) {
+    report.sequences += 1;
+    let label = format!("{sequence:?} {pace:?}");
+    let _told = PrintOnPanic(&label);
     let mut chance = SeededRng::new(bounds.seed);
     let mut order = SeededRng::new(if let Pace::Random(seed) = pace { seed } else { 0 });
     let mut seen = None;
@@ -164,16 +205,16 @@ fn run(sequence: &[Op], pace: Pace, bounds: &Bounds, report: &mut Report) {
         }
     };
     for op in sequence {
-        model.apply(*op, &test);
-        crash(&test, &model);
+        model.apply(*op, test);
+        crash(test, &model);
         match pace {
-            Pace::Settled => step_until_quiet(&test, &mut model, &mut crash),
+            Pace::Settled => step_until_quiet(test, &mut model, &mut crash),
             Pace::AtOnce => {}
             Pace::Random(_) => {
                 for _ in 0..order.index(12) {
-                    step(&test, &mut order);
-                    model.observe(&test);
-                    crash(&test, &model);
+                    step(test, &mut order);
+                    model.observe(test);
+                    crash(test, &model);
                 }
             }
         }
@@ -181,15 +222,15 @@ fn run(sequence: &[Op], pace: Pace, bounds: &Bounds, report: &mut Report) {
     if let Pace::Random(_) = pace {
         // Work that remains after the last operation, such as a compaction, also runs in random order.
         for _ in 0..order.index(80) {
-            step(&test, &mut order);
-            model.observe(&test);
-            crash(&test, &model);
+            step(test, &mut order);
+            model.observe(test);
+            crash(test, &model);
         }
     }
-    step_until_quiet(&test, &mut model, &mut crash);
+    step_until_quiet(test, &mut model, &mut crash);
     test.run_for(Duration::from_secs(2));
-    model.observe(&test);
-    crash(&test, &model);
+    model.observe(test);
+    crash(test, &model);
     test.process.end();
 }
 

@@ -17,6 +17,10 @@ pub enum Op {
     /// Appends a batch that is large enough to be written straight to its segment.
     AppendDirect,
     AppendOther,
+    /// Appends to three logs. Each batch is below `direct_bytes`, and bypasses the journal only at a lowered threshold.
+    AppendToAll,
+    /// The same, but the batches of the two other logs fill the group commit, so that the main log is deferred.
+    AppendToAllDeferred,
     Checkpoint,
     /// Rolls a new segment and compacts the older ones.
     Compact,
@@ -36,6 +40,8 @@ pub enum Op {
     /// Empties the log and restarts it at another offset.
     Reset,
     Roll,
+    /// Rolls a segment that also takes the later batches, whereas after `Roll` each batch gets a segment of its own.
+    RollOnce,
     Switch,
     /// Advances the clock, so that delayed segment writes become due.
     Wait,
@@ -43,6 +49,7 @@ pub enum Op {
 }
 
 impl Op {
+    /// The operations that are combined at the default threshold of the journal bypass.
     pub const ALL: [Op; 19] = [
         Op::Append,
         Op::AppendLarge,
@@ -140,7 +147,9 @@ impl Model {
             Op::Append => self.append(test, 40),
             Op::AppendLarge => self.append(test, 5000),
             Op::AppendDirect => self.append(test, 10_000),
-            Op::AppendOther => self.append_other(test),
+            Op::AppendOther => self.append_other(test, "other", 600),
+            Op::AppendToAll => self.append_to_all(test, 4700),
+            Op::AppendToAllDeferred => self.append_to_all(test, 8300),
             Op::Checkpoint => test.dir.checkpoint(),
             Op::Compact => self.compact(test),
             Op::Create => self.create(test),
@@ -167,6 +176,7 @@ impl Model {
             }
             Op::Reset => self.reset(test),
             Op::Roll => self.roll(test),
+            Op::RollOnce => self.roll_once(test),
             Op::Switch => self.switch(test),
             Op::Wait => test.process.set_now(env::Clock::now(&*test.process) + std::time::Duration::from_secs(1)),
             Op::Truncate => self.truncate(test),
@@ -203,8 +213,13 @@ impl Model {
         self.with_main(test, |model, log| model.append(log, tag, value_bytes));
     }
 
-    fn append_other(&mut self, test: &Harness) {
-        let name = "other";
+    fn append_to_all(&mut self, test: &Harness, other_value_bytes: usize) {
+        self.append_other(test, "other", other_value_bytes);
+        self.append_other(test, "third", other_value_bytes);
+        self.append(test, 1500);
+    }
+
+    fn append_other(&mut self, test: &Harness, name: &str, value_bytes: usize) {
         if !self.logs.contains_key(name) {
             if test.dir.is_offline() {
                 return;
@@ -213,7 +228,7 @@ impl Model {
             self.logs.insert(name.to_owned(), LogModel::default());
         }
         let model = self.logs.get_mut(name).unwrap();
-        model.append(&test.log(name), self.tag, 600);
+        model.append(&test.log(name), self.tag, value_bytes);
     }
 
     fn delete(&mut self, test: &Harness) {
@@ -283,6 +298,14 @@ impl Model {
             log.configure(LogConfig { segment_bytes: 1, durability, ..LogConfig::default() });
         });
         self.append(test, 60);
+    }
+
+    fn roll_once(&mut self, test: &Harness) {
+        self.roll(test);
+        self.with_main(test, |model, log| {
+            let durability = if model.is_relaxed { Durability::Relaxed } else { Durability::Flush };
+            log.configure(LogConfig { durability, ..LogConfig::default() });
+        });
     }
 
     /// Rolls a segment, advances the high watermark, and enables compaction, which retains only the last record.
