@@ -127,6 +127,7 @@ impl Committer {
         self.stage = CommitStage::Gather;
         self.builder.clear();
         let deferred = self.take_deferred_from_backlog();
+        self.put_direct_writes_first();
         let mut taken = 0;
         for log in &self.backlog {
             if self.builder.size_bytes() >= self.shared.settings.commit_bytes_max {

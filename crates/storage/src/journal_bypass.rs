@@ -27,6 +27,9 @@ const DIRECT_WRITES_MAX: usize = 16;
 const SMALL_DIRECT_WRITES_MAX: usize = 256;
 /// The size limit of one write straight to a segment, which bounds the latency of its group commit.
 const WRITE_BYTES_MAX: usize = 16 << 20;
+/// No segment file is requested while the flusher has this many jobs. They come before the journal files for which
+/// group commits wait.
+const FLUSHER_JOBS_MAX: usize = 16;
 
 pub(crate) struct DirectWrite {
     pub log: Arc<Log>,
@@ -102,6 +105,15 @@ impl Committer {
         }
         let deferred: BTreeSet<_> = self.deferred.iter().map(Weak::as_ptr).collect();
         self.backlog.extract_if(.., |log| deferred.contains(&log.as_ptr())).collect()
+    }
+
+    /// Moves the logs with a direct write to the front of the backlog. If the group commit had no room for them, their
+    /// data would be written again.
+    pub(crate) fn put_direct_writes_first(&mut self) {
+        if self.direct.len() < self.backlog.len() && !self.direct.is_empty() {
+            let written: BTreeSet<_> = self.direct.iter().map(|write| Arc::as_ptr(&write.log)).collect();
+            self.backlog.sort_by_key(|log| !written.contains(&log.as_ptr()));
+        }
     }
 
     /// Tells the threshold what a completed group commit has written, and how long its journal write and sync took.
@@ -194,7 +206,8 @@ fn plan(log: &Arc<Log>, state: &mut LogState, bytes_min: usize, batch_bytes_min:
 
 /// Asks the flusher to create the active segment's file durably. Until then batches go through the journal.
 fn request_file_creation(log: &Arc<Log>, state: &mut LogState, shared: &LogDirContext) {
-    if state.begin_file_creation() {
+    let has_room = shared.work.lock().jobs.len() < FLUSHER_JOBS_MAX;
+    if has_room && state.begin_file_creation() {
         shared.give(FlusherJob::CreateFile { log: log.clone() });
     }
 }
