@@ -1,5 +1,6 @@
 //! Asks every node for the notices of its `/health/ready`: the brokers directly, and the controllers through a broker.
-//! A node that cannot be reached is a finding, never an error. Kafka and older releases respond, but have no notices.
+//! A node that cannot be reached, or that refuses, is a finding and never an error. Kafka and older releases respond, but
+//! have no notices.
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -56,13 +57,26 @@ pub async fn describe(session: &Session, timeout: Duration) -> Result<NodeFindin
     Ok(findings)
 }
 
+/// Asks one broker. If it denies that, the error says whom it has denied, and which keys decide that.
+async fn ask_broker(connection: &Connection, id: i32, timeout: Duration) -> Result<NodeHealth, Error> {
+    let error = match inspect::ask_on(connection, id, &DescribeHealth {}, timeout).await {
+        Err(error) if error.kind == ErrorKind::NotAuthorized => error,
+        outcome => return outcome,
+    };
+    let principal = inspect::own_principal(connection, timeout).await;
+    let message = format!(
+        "it denies Describe on the cluster to {}; add an ACL for that, or compare super.users and \
+         allow.everyone.if.no.acl.found in its file with those of the other nodes",
+        principal.as_deref().unwrap_or("this client")
+    );
+    Err(Error { message, ..error })
+}
+
 impl NodeFindings {
     /// Asks all `brokers` at once. Each is given with its id and its address.
     pub(super) async fn of_brokers(session: &Session, brokers: &[(i32, String)], timeout: Duration) -> NodeFindings {
         let calls = brokers.iter().map(|&(id, _)| {
-            let call = move |connection: Connection| async move {
-                Some(inspect::ask_on(&connection, id, &DescribeHealth {}, timeout).await)
-            };
+            let call = move |connection: Connection| async move { Some(ask_broker(&connection, id, timeout).await) };
             (id, call)
         });
         let mut outcomes = session.try_call_each(calls.collect::<Vec<_>>(), timeout).await;
@@ -130,9 +144,10 @@ impl NodeFindings {
         self.faulty_ranges.extend(faulty_ranges.into_iter().map(|range| FaultyReplicaRange { broker: node, range }));
     }
 
+    /// A node that does not tell its notices may have any problem, unless it is too old to have notices.
     fn add_refusal(&mut self, node: i32, error: &Error) {
         if error.code != Some(ErrorCode::UnsupportedVersion) {
-            self.node_advice.push(NodeNotice { node, text: format!("its notices cannot be read: {error}") });
+            self.node_problems.push(NodeNotice { node, text: format!("its notices cannot be read: {error}") });
         }
     }
 }

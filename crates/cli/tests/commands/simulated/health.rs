@@ -78,6 +78,23 @@ fn advice_is_shown_and_leaves_the_cluster_healthy_and_a_failure_ends_with_its_ca
 }
 
 #[test]
+fn a_broker_that_refuses_to_tell_its_notices_is_a_problem() {
+    with_brokers(0, &[], async |cluster| {
+        let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+        cluster.overrides.replace(vec![authorizer.to_owned(), "super.users=User:ANONYMOUS".to_owned()]);
+        cluster.start(1..=3).await;
+        cluster.expect("acl add --allow ANONYMOUS --operation cluster-action --cluster", 0, "").await;
+        cluster.overrides.replace(vec![authorizer.to_owned(), "super.users=User:admin".to_owned()]);
+        cluster.start([4]).await;
+        let problem = "Node 4: its notices cannot be read: it denies Describe on the cluster to User:ANONYMOUS";
+        cluster.expect("cluster health", 10, problem).await.expect(10, "super.users");
+
+        cluster.expect("acl add --allow ANONYMOUS --operation describe --cluster", 0, "").await;
+        cluster.until("health", async || cluster.run("cluster health").await.code == 0).await;
+    });
+}
+
+#[test]
 fn damaged_records_make_the_cluster_unhealthy() {
     with_brokers(3, &[], async |cluster| {
         cluster.fill("orders", "-p 1 -r 1", 48).await;
