@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use metadata::configs::{Layers, Source};
 use metadata::{Image, OperationState, Partition, PartitionId, Resource, Topic};
+use protocol::ErrorCode;
 use protocol::config_record::ConfigRecord;
 use record::BrokerId;
 
+use crate::api_error::ApiError;
 use crate::balancing::{key_of, parse_id};
 use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX};
 use crate::controller_state::ControllerState;
@@ -59,6 +61,37 @@ fn relaxed_at_outage(image: &Image, id: PartitionId) -> Option<bool> {
     (partition.leader.is_none() && epoch.parse() == Ok(partition.lossy_epoch.0)).then_some(value == "relaxed")
 }
 
+/// Whether one of these brokers has the topic as relaxed now, and no longer in `after`.
+fn ends_relaxed(
+    state: &ControllerState,
+    after: &Image,
+    topic: &Topic,
+    mut brokers: impl Iterator<Item = BrokerId>,
+) -> bool {
+    let is_relaxed_in = |image: &Image, broker: BrokerId| is_relaxed_on(state, image, topic, broker);
+    brokers.any(|broker| is_relaxed_in(&state.image, broker) && !is_relaxed_in(after, broker))
+}
+
+/// Checks a change of `resource` that leads to `after`, while an open takeover permits no entries. Without them a
+/// replica that has crashed would stay eligible. It may be in the ELR of a partition that still has a leader.
+pub fn check_during_takeover(state: &ControllerState, after: &Image, resource: &Resource) -> Result<(), ApiError> {
+    for topic in crate::configs::topics_affected_by(&state.image, &BTreeSet::from([resource.clone()])) {
+        for (index, partition) in topic.partitions.iter() {
+            let is_in_outage = partition.leader.is_none() || !partition.elr.is_empty();
+            if is_in_outage && ends_relaxed(state, after, topic, partition.replicas.iter().copied()) {
+                let text = format!(
+                    "The durability of {}-{index} cannot change from relaxed to flush while it has no leader or is below \
+                     min ISR, and a takeover from Kafka is open: a replica that has lost records in a crash could be \
+                     elected. Try again when its replicas are in sync.",
+                    topic.name
+                );
+                return Err(ApiError::new(ErrorCode::InvalidConfig, text));
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Returns the records of `configs`, preceded by the entries for the resources whose durability they have `changed`.
 pub fn with_entries(state: &ControllerState, configs: ImageDraft, changed: &BTreeSet<Resource>) -> ImageDraft {
     if changed.is_empty() || has(Mutant::ForgetEarlierDurability) {
@@ -68,8 +101,7 @@ pub fn with_entries(state: &ControllerState, configs: ImageDraft, changed: &BTre
     let mut draft = ImageDraft::of(before);
     for topic in crate::configs::topics_affected_by(before, changed) {
         let brokers: BTreeSet<BrokerId> = topic.partitions.iter().flat_map(|(_, it)| it.replicas.clone()).collect();
-        let is_relaxed_in = |image: &Image, broker: BrokerId| is_relaxed_on(state, image, topic, broker);
-        if brokers.into_iter().any(|broker| is_relaxed_in(before, broker) && !is_relaxed_in(after, broker)) {
+        if ends_relaxed(state, after, topic, brokers.into_iter()) {
             let value = format!("{APPLYING},{}", state.next_offset.value());
             draft.push(OperationState::record(&format!("{WAS_RELAXED}{}", topic.id), Some(&value)));
         }

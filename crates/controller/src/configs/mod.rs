@@ -267,13 +267,19 @@ impl<'m> ConfigUpdater<'m> {
             Resource::Topic(name) => self.state.image.topics.by_name(name).map(|topic| topic.id),
             _ => None,
         };
-        for (name, value) in all() {
-            self.draft.push(config_record(resource, topic, name, value));
+        let records = || all().map(|(name, value)| config_record(resource, topic, name, value));
+        let changes_durability =
+            all().any(|(name, _)| [durability_changes::TOPIC_KEY, durability_changes::BROKER_KEY].contains(&name));
+        if changes_durability && self.state.image.is_takeover_open() {
+            let mut trial = ImageDraft::of(self.draft.image());
+            records().for_each(|record| trial.push(record));
+            durability_changes::check_during_takeover(self.state, trial.image(), resource)?;
         }
+        records().for_each(|record| self.draft.push(record));
         if all().any(|(name, _)| name == MIN_ISR) {
             self.min_isr_changed.insert(resource.clone());
         }
-        if all().any(|(name, _)| [durability_changes::TOPIC_KEY, durability_changes::BROKER_KEY].contains(&name)) {
+        if changes_durability {
             self.durability_changed.insert(resource.clone());
         }
         Ok(())

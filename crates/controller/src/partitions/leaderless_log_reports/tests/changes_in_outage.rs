@@ -28,6 +28,16 @@ impl Cluster {
 
     /// Sets or deletes a config of a resource.
     pub(super) fn set_config(&mut self, resource: &Resource, name: &str, value: Option<&str>) {
+        assert_eq!(self.try_set_config(resource, name, value), Ok(()));
+    }
+
+    /// Returns the error message if the change is refused.
+    pub(super) fn try_set_config(
+        &mut self,
+        resource: &Resource,
+        name: &str,
+        value: Option<&str>,
+    ) -> Result<(), String> {
         let config = AlterableConfig {
             name: name.into(),
             config_operation: i8::from(value.is_none()),
@@ -39,7 +49,18 @@ impl Cluster {
             AlterConfigsResource { resource_type, resource_name, configs: vec![config], ..Default::default() };
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
         let response = self.world.execute(alter_incrementally(&self.world.state, &request, RequestOrigin::Broker));
-        assert_eq!(response.responses[0].error_code, 0, "{response:?}");
+        let outcome = &response.responses[0];
+        if outcome.error_code == 0 { Ok(()) } else { Err(outcome.error_message.clone().unwrap_or_default()) }
+    }
+
+    pub(super) fn open_takeover(&mut self) {
+        let mut request = registration(BrokerId(4), 99, -1);
+        request.features.push(Feature {
+            name: takeover::FEATURE.into(),
+            max_supported_version: 1,
+            ..Default::default()
+        });
+        self.world.execute(brokers::register(&self.world.state, &request, OldProcess::Dead));
     }
 
     pub(super) fn drop_topic_configs(&mut self) {
@@ -144,9 +165,7 @@ fn the_elr_is_cleared_as_soon_as_a_leader_can_commit_without_it() {
 #[test]
 fn during_a_takeover_a_min_isr_of_one_leaves_only_the_last_leader_in_the_elr() {
     let mut cluster = Cluster::after_outage(&[]);
-    let mut request = registration(BrokerId(4), 99, -1);
-    request.features.push(Feature { name: takeover::FEATURE.into(), max_supported_version: 1, ..Default::default() });
-    cluster.world.execute(brokers::register(&cluster.world.state, &request, OldProcess::Dead));
+    cluster.open_takeover();
     cluster.set_min_isr(&topic(), Some("1"));
     assert_eq!(cluster.elr(), [3]);
 }

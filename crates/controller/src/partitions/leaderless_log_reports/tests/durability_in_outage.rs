@@ -3,7 +3,7 @@
 use metadata::Resource;
 
 use super::*;
-use crate::durability_changes::{has_entries, sweep};
+use crate::durability_changes::{has_entries, is_relaxed, sweep};
 
 type Change = fn(&mut Cluster);
 
@@ -125,6 +125,25 @@ fn a_switch_to_relaxed_during_an_outage_counts_only_after_the_election() {
     cluster.stop(2);
     cluster.start(2, Disk::Crashed, up_to(200));
     assert_eq!(cluster.elr(), [3]);
+}
+
+#[test]
+fn during_a_takeover_a_switch_to_flush_is_refused_while_a_stopped_replica_is_eligible() {
+    for (resource, name) in [(Resource::topic("letters"), "durability"), (Resource::BrokerDefault, "log.durability")] {
+        for value in [Some("flush"), None] {
+            // With two brokers stopped the partition still has a leader, and with one it has no ELR.
+            for stopped in 1..=3 {
+                let mut cluster = Cluster::new(&[]);
+                (1..=stopped).for_each(|broker| cluster.stop(broker));
+                cluster.open_takeover();
+                cluster.set_config(&resource, name, Some("relaxed"));
+                let outcome = cluster.try_set_config(&resource, name, value);
+                let is_refused = outcome.is_err_and(|text| text.contains("letters-0 cannot change from relaxed"));
+                let stays_relaxed = is_relaxed(&cluster.world.state, &cluster.world.state.image, cluster.id().unwrap());
+                assert_eq!((is_refused, stays_relaxed), (stopped > 1, stopped > 1), "{name}={value:?}, {stopped}");
+            }
+        }
+    }
 }
 
 #[cfg(feature = "mutants")]
