@@ -71,7 +71,7 @@ def a_disk_is_full(cluster):
     check_failing_disk(cluster, False, "full", lambda disk: setattr(disk, "is_full", True))
 
 
-# A directory with a commit every few seconds is found to be slow only now and then, so all writes go to one.
+# Only a directory that goes on committing can be found slow. The producer stops, so it must hold the metadata log.
 @needs("combined", "1-dir")
 def a_disk_is_slow(cluster):
     check_failing_disk(cluster, False, "slow", lambda disk: setattr(disk, "sync_seconds", 1.2))

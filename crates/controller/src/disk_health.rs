@@ -49,7 +49,7 @@ struct Disk {
     stuck_since: Option<Instant>,
 }
 
-/// A log directory whose writes do not return.
+/// A log directory whose writes or reads do not return.
 #[derive(Clone, Debug)]
 pub struct StuckDisk {
     pub broker: BrokerId,

@@ -46,11 +46,11 @@ pub struct FailingDisk {
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum DiskState {
     Good,
-    /// A recent write was delayed. The disk has not failed, but it is not fit to take over from a failing one.
+    /// A recent write or read was delayed. The disk has not failed, but it is not fit to take over from a failing one.
     Stalling,
     /// Commits take much longer than on the disks of other brokers.
     Slow,
-    /// A write or a sync does not return.
+    /// A write, a sync or a read does not return.
     Stuck,
     /// The process cannot open files, whatever the state of the disk.
     OutOfDescriptors,

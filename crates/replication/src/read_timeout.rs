@@ -36,6 +36,11 @@ impl ReadTimeout {
         None
     }
 
+    /// How long one read may take.
+    pub fn duration(&self) -> Duration {
+        self.timeout
+    }
+
     pub(crate) fn has_expired(&self, directory: &LogDir) -> bool {
         self.deadline(directory).is_none()
     }

@@ -58,6 +58,12 @@ impl LogDir {
         self.shared().readers.busy_since()
     }
 
+    /// Like [`LogDir::activity`], but of the disk reader thread. Each read that has returned counts as a commit.
+    pub fn read_activity(&self) -> DiskActivity {
+        let readers = &self.shared().readers;
+        DiskActivity { commits: readers.progress(), has_work: readers.busy_since().is_some() }
+    }
+
     /// Makes the threads that commit and read look for work again, which repairs a lost wake-up and is otherwise harmless.
     pub fn wake_threads(&self) {
         let shared = self.shared();

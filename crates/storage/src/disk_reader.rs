@@ -3,8 +3,10 @@
 //!
 //! Reads are throttled while the journal is busy, since a consumer of old records would otherwise saturate the disk and
 //! delay producers.
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use env::sync::Mutex;
@@ -14,9 +16,24 @@ use tokio::sync::oneshot;
 use crate::coverage_counters::RareState;
 use crate::log_dir_shared_state::{LogDirContext, Ticket};
 
+thread_local! {
+    /// The progress counter of the disk reader whose job this thread is running.
+    static PROGRESS: RefCell<Option<Arc<AtomicU64>>> = const { RefCell::new(None) };
+}
+
+/// Notes that a blocking read has returned, which tells a long job from one that hangs. Other threads count nothing.
+pub(crate) fn note_progress() {
+    PROGRESS.with_borrow(|progress| {
+        if let Some(progress) = progress {
+            progress.fetch_add(1, Ordering::Relaxed);
+        }
+    });
+}
+
 #[derive(Default)]
 pub(crate) struct ReadJobs {
     queue: Mutex<ReadQueue>,
+    progress: Arc<AtomicU64>,
 }
 
 #[derive(Default)]
@@ -30,6 +47,11 @@ struct ReadQueue {
 impl ReadJobs {
     pub fn busy_since(&self) -> Option<Instant> {
         self.queue.lock().busy_since
+    }
+
+    /// How many jobs, and reads within them, have returned.
+    pub fn progress(&self) -> u64 {
+        self.progress.load(Ordering::Relaxed)
     }
 }
 
@@ -88,7 +110,10 @@ impl Worker for Reader {
         };
         let disk = &*self.shared.env.disk;
         let read_before = disk.bytes_read();
+        PROGRESS.set(Some(self.shared.readers.progress.clone()));
         job();
+        note_progress();
+        PROGRESS.set(None);
         let ended = self.shared.env.clock.now();
         let committing = self.shared.counters.commit_times.sum();
         let on_disk = time_on_disk(ended - began, disk.bytes_read().saturating_sub(read_before));

@@ -1,4 +1,4 @@
-//! One query's scan of a log, in steps that each read and search one chunk. What it reads from the disk it drops from
+//! One query's scan of a log, in steps that each read or search one chunk. What it reads from the disk it drops from
 //! the page cache again, so that old records do not displace those that consumers read.
 use std::cell::Cell;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use env::{Env, Instant};
 use inspection::search::{Scan, ScanRecords, Scanned};
 use protocol::ErrorCode;
-use record::{Decompressor, Offset};
+use record::{Decompressor, Offset, TopicId};
 use replication::Partition;
 use storage::{FileSlice, Log, ReadError, Slice};
 
@@ -30,7 +30,20 @@ pub struct ScanError {
     pub message: String,
 }
 
+impl ScanError {
+    pub fn stuck() -> ScanError {
+        let message = "a read from the partition's log directory does not return".to_owned();
+        ScanError { code: ErrorCode::KafkaStorageError, message }
+    }
+
+    pub(super) fn failed() -> ScanError {
+        ScanError { code: ErrorCode::UnknownServerError, message: "the search has failed".to_owned() }
+    }
+}
+
 pub struct LogScan {
+    /// The id of the log directory.
+    pub(super) directory: TopicId,
     log: Arc<Log>,
     last_stable_offset: Offset,
     /// The offset up to which the client may read.
@@ -53,6 +66,7 @@ impl LogScan {
         let visible_end = if query.uncommitted { ends.high_watermark } else { ends.last_stable_offset };
         query.end_offset = query.end_offset.min(visible_end.0);
         Ok(LogScan {
+            directory: partition.directory().id(),
             log: partition.log(),
             last_stable_offset: ends.last_stable_offset,
             visible_end,
@@ -65,17 +79,20 @@ impl LogScan {
         })
     }
 
-    /// Returns the result once the scan has ended.
-    pub(super) fn step(&mut self, env: &Env, decompressor: &mut Decompressor) -> Option<Result<Scanned, ScanError>> {
+    /// Returns the batches of the next chunk. It calls `before_read` before anything that may wait for the disk.
+    pub(super) fn read(&mut self, env: &Env, before_read: impl FnOnce()) -> Result<Vec<Bytes>, ScanError> {
         let (mut scan, deadline) = match self.query.take().map(Scan::new) {
             Some(Ok(scan)) => (scan.without_large_matches(), env.clock.now() + SCAN_TIME_MAX),
-            Some(Err(message)) => return Some(Err(ScanError { code: ErrorCode::InvalidRequest, message })),
+            Some(Err(message)) => return Err(ScanError { code: ErrorCode::InvalidRequest, message }),
             None => self.running.take().expect("a scan that has ended gets no more steps"),
         };
+        let mut batches = Vec::new();
         if !scan.is_over() {
-            match self.search_chunk(env, &mut scan, deadline, decompressor) {
+            before_read();
+            match self.read_chunk(env, &mut scan) {
+                Ok(read) => batches = read,
                 // The index or the damage that was in the way is known now, so the next read will succeed.
-                Ok(()) | Err(ReadError::Cold) => {}
+                Err(ReadError::Cold) => {}
                 Err(ReadError::OutOfRange { log_start, .. }) if log_start.0 > scan.next_offset() => {
                     scan.advance_to(log_start.0);
                 }
@@ -84,33 +101,37 @@ impl LogScan {
                 }
                 // Only a replica that no longer leads is truncated.
                 Err(error @ ReadError::OutOfRange { .. }) => {
-                    return Some(Err(ScanError { code: ErrorCode::NotLeaderOrFollower, message: error.to_string() }));
+                    return Err(ScanError { code: ErrorCode::NotLeaderOrFollower, message: error.to_string() });
                 }
                 Err(error) => {
-                    return Some(Err(ScanError { code: error_codes::of_log_read(&error), message: error.to_string() }));
+                    return Err(ScanError { code: error_codes::of_log_read(&error), message: error.to_string() });
                 }
             }
         }
+        self.running = Some((scan, deadline));
+        Ok(batches)
+    }
+
+    /// Searches what [`LogScan::read`] has returned. Returns the result once the scan has ended.
+    pub(super) fn search(&mut self, env: &Env, batches: &[Bytes], decompressor: &mut Decompressor) -> Option<Scanned> {
+        let (mut scan, deadline) = self.running.take().expect("a chunk was read");
+        if !batches.is_empty() {
+            self.search_chunk(env, &mut scan, deadline, batches, decompressor);
+        }
         if scan.is_over() || scan.scanned_bytes() >= self.bytes_max || env.clock.now() >= deadline {
-            return Some(Ok(scan.into_result()));
+            return Some(scan.into_result());
         }
         self.running = Some((scan, deadline));
         None
     }
 
-    fn search_chunk(
-        &mut self,
-        env: &Env,
-        scan: &mut Scan,
-        deadline: Instant,
-        decompressor: &mut Decompressor,
-    ) -> Result<(), ReadError> {
+    fn read_chunk(&mut self, env: &Env, scan: &mut Scan) -> Result<Vec<Bytes>, ReadError> {
         let (from, read_before) = (Offset(scan.next_offset()), env.disk.bytes_read());
         let read = self.log.read_blocking(from, self.chunk_bytes, self.visible_end, true)?;
         if read.slices.is_empty() {
             // Compaction has left no batch up to the next segment, or up to the end.
             scan.advance_to(if read.end > from { read.end.0 } else { self.visible_end.0 });
-            return Ok(());
+            return Ok(Vec::new());
         }
         let aborted = self.log.aborted_transactions(from..read.end)?;
         let aborted = aborted.iter().map(|aborted| (aborted.producer_id.0, aborted.first_offset.0));
@@ -122,6 +143,17 @@ impl LogScan {
                 Slice::File(slice) => self.read_file(env, &slice, read_before)?,
             });
         }
+        Ok(batches)
+    }
+
+    fn search_chunk(
+        &mut self,
+        env: &Env,
+        scan: &mut Scan,
+        deadline: Instant,
+        batches: &[Bytes],
+        decompressor: &mut Decompressor,
+    ) {
         let began = env.clock.now();
         // One batch may take milliseconds, which a producer's request must not wait for. No lock is held here.
         let yielded_at = Cell::new(began);
@@ -135,7 +167,6 @@ impl LogScan {
         let _ = batches.iter().all(|bytes| scan.search(bytes, decompressor, &is_late));
         let growth = STEP_TIME.div_duration_f64(env.clock.now() - began).min(2.0);
         self.chunk_bytes = ((self.chunk_bytes as f64 * growth) as usize).clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
-        Ok(())
     }
 
     fn read_file(&mut self, env: &Env, slice: &FileSlice, read_before: u64) -> Result<Bytes, ReadError> {

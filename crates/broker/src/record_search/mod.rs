@@ -3,6 +3,9 @@
 //!
 //! The worker has no low priority instead, because it takes the locks of logs: if other threads kept it from running
 //! while it held one, the producers of that log would wait.
+//!
+//! A worker whose read does not return is replaced, and the scans of that log directory fail until the read returns. So
+//! each directory can keep at most one thread.
 mod log_scan;
 
 use std::collections::VecDeque;
@@ -10,11 +13,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use env::sync::Mutex;
 use env::{Env, Instant, Next, Worker, WorkerHandle};
 use inspection::search::Scanned;
-use protocol::ErrorCode;
-use record::Decompressor;
+use record::{Decompressor, TopicId};
 use replication::Replicas;
 use tokio::sync::{Semaphore, oneshot};
 
@@ -40,6 +43,10 @@ pub struct SearchQueue {
 struct QueueState {
     jobs: VecDeque<Job>,
     worker: Option<WorkerHandle>,
+    /// The log directory that the worker reads from, and since when.
+    reading: Option<(TopicId, Instant)>,
+    /// The log directories for which a replaced worker still waits.
+    stuck: Vec<TopicId>,
 }
 
 /// The result of a scan, and the time that the worker has spent on it.
@@ -62,22 +69,36 @@ impl SearchQueue {
     /// Dropping the future ends the scan.
     pub async fn run(&self, env: &Env, replicas: Arc<Replicas>, scan: LogScan) -> Outcome {
         let _slot = self.slots.acquire().await;
-        let (outcome, ended) = oneshot::channel();
-        {
-            let mut state = self.state.lock();
-            state.jobs.push_back(Job { scan, replicas, spent: Duration::ZERO, outcome });
-            let start = || {
-                let (queue, decompressor) = (self.state.clone(), Decompressor::new());
-                let (pacing, worked_at) = (Pacing::default(), env.clock.now());
-                env.spawn.worker(
-                    "search",
-                    Box::new(SearchWorker { env: env.clone(), queue, decompressor, pacing, worked_at }),
-                )
+        let (directory, timeout) = (scan.directory, replicas.read_timeout().duration());
+        let (outcome, mut ended) = oneshot::channel();
+        let mut job = Some(Job { scan, replicas, spent: Duration::ZERO, outcome });
+        loop {
+            let check_at = {
+                let (mut state, now) = (self.state.lock(), env.clock.now());
+                if let Some((stuck, _)) = state.reading.take_if(|(_, since)| now >= *since + timeout) {
+                    state.stuck.push(stuck);
+                    state.worker = None;
+                }
+                // The other scans wake at the same time, and the first of them starts the next worker.
+                if state.stuck.contains(&directory) {
+                    return (Err(ScanError::stuck()), Duration::ZERO);
+                }
+                state.jobs.extend(job.take());
+                state.worker.get_or_insert_with(|| self.start_worker(env)).wake();
+                state.reading.map_or(now, |(_, since)| since) + timeout
             };
-            state.worker.get_or_insert_with(start).wake();
+            tokio::select! { biased;
+                ended = &mut ended => return ended.unwrap_or_else(|_| (Err(ScanError::failed()), Duration::ZERO)),
+                () = env.clock.sleep_until(check_at) => {}
+            }
         }
-        let failed = || ScanError { code: ErrorCode::UnknownServerError, message: "the search has failed".to_owned() };
-        ended.await.unwrap_or_else(|_| (Err(failed()), Duration::ZERO))
+    }
+
+    fn start_worker(&self, env: &Env) -> WorkerHandle {
+        let (queue, decompressor) = (self.state.clone(), Decompressor::new());
+        let (pacing, worked_at) = (Pacing::default(), env.clock.now());
+        let worker = SearchWorker { env: env.clone(), queue, decompressor, pacing, worked_at, chunk: None };
+        env.spawn.worker("search", Box::new(worker))
     }
 }
 
@@ -87,10 +108,27 @@ struct SearchWorker {
     decompressor: Decompressor,
     pacing: Pacing,
     worked_at: Instant,
+    chunk: Option<Chunk>,
+}
+
+/// What the worker has read for a scan, and searches in its next step.
+struct Chunk {
+    job: Job,
+    batches: Result<Vec<Bytes>, ScanError>,
+    began: Instant,
 }
 
 impl Worker for SearchWorker {
     fn step(&mut self) -> Next {
+        match self.chunk.take() {
+            Some(chunk) => self.search(chunk),
+            None => self.read(),
+        }
+    }
+}
+
+impl SearchWorker {
+    fn read(&mut self) -> Next {
         let began = self.env.clock.now();
         if began < self.pacing.paused_until {
             return Next::At(self.pacing.paused_until);
@@ -99,6 +137,10 @@ impl Worker for SearchWorker {
             let mut queue = self.queue.lock();
             match queue.jobs.pop_front() {
                 Some(job) if job.outcome.is_closed() => return Next::Again,
+                Some(job) if queue.stuck.contains(&job.scan.directory) => {
+                    drop(job.outcome.send((Err(ScanError::stuck()), job.spent)));
+                    return Next::Again;
+                }
                 Some(job) => job,
                 None if began.since(self.worked_at) < IDLE_TIME_MAX => return Next::At(self.worked_at + IDLE_TIME_MAX),
                 None => {
@@ -107,8 +149,27 @@ impl Worker for SearchWorker {
                 }
             }
         };
+        let directory = job.scan.directory;
+        let before_read = || self.queue.lock().reading = Some((directory, self.env.clock.now()));
         // A panic of a worker would end the process, which no request may do.
-        let stepped = catch_unwind(AssertUnwindSafe(|| job.scan.step(&self.env, &mut self.decompressor)));
+        let read = catch_unwind(AssertUnwindSafe(|| job.scan.read(&self.env, before_read)));
+        self.chunk = Some(Chunk { job, batches: read.unwrap_or_else(|_| Err(ScanError::failed())), began });
+        Next::Again
+    }
+
+    fn search(&mut self, Chunk { mut job, batches, began }: Chunk) -> Next {
+        {
+            let mut queue = self.queue.lock();
+            // Only the worker that was replaced can have a scan of a stuck directory.
+            if let Some(place) = queue.stuck.iter().position(|stuck| *stuck == job.scan.directory) {
+                queue.stuck.swap_remove(place);
+                drop(job.outcome.send((Err(ScanError::stuck()), job.spent)));
+                return Next::Stop;
+            }
+            queue.reading = None;
+        }
+        let search = || batches.map(|batches| job.scan.search(&self.env, &batches, &mut self.decompressor));
+        let searched = catch_unwind(AssertUnwindSafe(search));
         if self.decompressor.held_bytes() > KEPT_BUFFER_BYTES_MAX {
             self.decompressor = Decompressor::new();
         }
@@ -116,7 +177,7 @@ impl Worker for SearchWorker {
         job.spent += self.worked_at - began;
         let appends = job.replicas.directories().online().map(|directory| directory.counters().appended_batches).sum();
         self.pacing.stepped(began, self.worked_at, appends);
-        match stepped {
+        match searched.map(Result::transpose) {
             Ok(None) => self.queue.lock().jobs.push_back(job),
             Ok(Some(result)) => drop(job.outcome.send((result, job.spent))),
             Err(_) => self.decompressor = Decompressor::new(),

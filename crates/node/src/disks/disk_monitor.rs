@@ -30,8 +30,6 @@ const WINDOW: Duration = Duration::from_secs(5);
 /// After a disk has been stuck for this long, Produce requests no longer wait for it, even if they hold up no other
 /// directory. They hold request memory, and their clients have given up (`request.timeout.ms`).
 const PRODUCE_WAIT_MAX: Duration = Duration::from_secs(30);
-/// A read is reported once it has not returned for this long.
-const READ_TIME_MAX: Duration = Duration::from_secs(10);
 /// A lasting disk problem is logged again after this time.
 const REMIND_EVERY: Duration = Duration::from_secs(60);
 
@@ -46,7 +44,7 @@ pub(crate) struct DiskStatus {
     pub is_demoted: bool,
     low_space: Option<Space>,
     committer_wait: Option<CommitterWait>,
-    has_stalled_read: bool,
+    is_stuck_for_reads: bool,
 }
 
 /// The broker components that the disk monitor reports to. A controller-only node has none.
@@ -83,10 +81,13 @@ struct Disk {
     logged: Option<(&'static str, Instant)>,
 }
 
-/// An open storage directory, with its stall gauge and its commit counters at the last reading.
+/// An open storage directory, with its stall gauges and its commit counters at the last reading.
 struct Journal {
     directory: LogDir,
     gauge: StallGauge,
+    read_gauge: StallGauge,
+    /// Whether a read hangs, while commits do not.
+    is_stuck_for_reads: bool,
     commits: Commits,
 }
 
@@ -185,7 +186,7 @@ impl DiskMonitor {
                 is_demoted: verdict.is_some_and(|verdict| verdict.is_demoted),
                 low_space: disk.low_space(self.warning_free_bytes),
                 committer_wait: disk.committer_wait(),
-                has_stalled_read: disk.has_stalled_read(now),
+                is_stuck_for_reads: disk.data.iter().chain(&disk.metadata).any(|log| log.is_stuck_for_reads),
             };
             disk.log(&status, now);
             status
@@ -229,11 +230,6 @@ impl Disk {
         self.data.iter().chain(&self.metadata).max_by_key(|log| log.gauge.stuck_for())?.directory.committer_wait()
     }
 
-    fn has_stalled_read(&self, now: Instant) -> bool {
-        let mut reads = self.data.iter().chain(&self.metadata).filter_map(|log| log.directory.reading_since());
-        reads.any(|began| now.since(began) >= READ_TIME_MAX)
-    }
-
     /// The disk's space, if it was nearly full when it was last written to.
     fn low_space(&mut self, limit_bytes_max: u64) -> Option<Space> {
         let mut readings = self.data.iter().chain(&self.metadata).filter_map(|log| log.directory.space());
@@ -270,7 +266,13 @@ impl Disk {
 
 impl Journal {
     fn new(directory: &LogDir) -> Self {
-        Self { directory: directory.clone(), gauge: StallGauge::default(), commits: commits(directory) }
+        Self {
+            directory: directory.clone(),
+            gauge: StallGauge::default(),
+            read_gauge: StallGauge::default(),
+            is_stuck_for_reads: false,
+            commits: commits(directory),
+        }
     }
 
     fn read(&mut self, interval: Duration, timeout: Duration) -> DiskState {
@@ -278,7 +280,10 @@ impl Journal {
             return DiskState::Offline;
         }
         let shortage = self.directory.shortage();
-        let state = self.gauge.read(self.directory.activity(), shortage.is_some(), interval, timeout);
+        let of_writes = self.gauge.read(self.directory.activity(), shortage.is_some(), interval, timeout);
+        let of_reads = self.read_gauge.read(self.directory.read_activity(), false, interval, timeout);
+        self.is_stuck_for_reads = of_reads == DiskState::Stuck && of_writes != DiskState::Stuck;
+        let state = of_writes.max(of_reads);
         match (state, shortage) {
             (DiskState::Full, Some(Shortage::Descriptors)) => DiskState::OutOfDescriptors,
             (DiskState::Full, Some(Shortage::Inodes)) => DiskState::OutOfInodes,
@@ -313,6 +318,9 @@ impl DiskStatus {
             (DiskState::OverQuota, _) => return lacks(Shortage::Quota),
             (DiskState::OutOfInodes, _) => return lacks(Shortage::Inodes),
             (DiskState::OutOfDescriptors, _) => return lacks(Shortage::Descriptors),
+            (DiskState::Stuck, _) if self.is_stuck_for_reads => {
+                ("stuck for reads", "a read does not return; check the device or its volume".to_owned())
+            }
             (DiskState::Stuck, _) => match self.committer_wait {
                 Some(CommitterWait::JournalSpace) => {
                     return stalls("the journal is full, and no checkpoint frees it; check the device or its volume");
@@ -324,9 +332,6 @@ impl DiskStatus {
                 }
                 None => ("stuck", "a write does not return; check the device or its volume".to_owned()),
             },
-            _ if self.has_stalled_read => {
-                ("stuck for reads", "a read does not return; check the device or its volume".to_owned())
-            }
             (DiskState::Slow, _) => {
                 ("slow", "commits take much longer than on other brokers; check the device or its volume".to_owned())
             }

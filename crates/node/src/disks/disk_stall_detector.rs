@@ -10,7 +10,7 @@ const WINDOWS: usize = 3;
 /// than its peers, for example while catching up, is not reported as slow.
 const BYTES_PER_SECOND_MIN: f64 = (20 << 20) as f64;
 
-/// Measures how long the commits of one log directory have made no progress.
+/// Measures how long the commits, or the reads, of one log directory have made no progress.
 #[derive(Debug, Default)]
 pub struct StallGauge {
     last: Option<DiskActivity>,
@@ -82,21 +82,32 @@ impl Commits {
 
 /// The mean commit times of the last windows.
 #[derive(Debug, Default)]
-pub struct CommitWindows([Option<MeanCommitTime>; WINDOWS]);
+pub struct CommitWindows {
+    last: [Option<MeanCommitTime>; WINDOWS],
+    /// Like `last`, but without single windows that had no commits, so that a slow disk with rare commits stays slow.
+    /// Longer gaps count, or a disk would still seem slow when the peers that were slow with it no longer do.
+    without_gaps: [Option<MeanCommitTime>; WINDOWS],
+}
 
 impl CommitWindows {
     pub fn push(&mut self, mean: Option<MeanCommitTime>) {
-        self.0.rotate_left(1);
-        self.0[WINDOWS - 1] = mean;
+        let shift = |windows: &mut [Option<MeanCommitTime>; WINDOWS]| {
+            windows.rotate_left(1);
+            windows[WINDOWS - 1] = mean;
+        };
+        if mean.is_some() || self.last[WINDOWS - 1].is_none() {
+            shift(&mut self.without_gaps);
+        }
+        shift(&mut self.last);
     }
 
-    /// The lowest size-adjusted mean commit time of the windows, or `None` unless every window had commits.
+    /// The lowest size-adjusted mean commit time of the last windows with commits, or `None` if there are too few.
     pub fn low_ms(&self) -> Option<u32> {
-        self.0.iter().map(|mean| mean.map(|mean| mean.unexplained_ms)).min().flatten()
+        self.without_gaps.iter().map(|mean| mean.map(|mean| mean.unexplained_ms)).min().flatten()
     }
 
     pub fn high_ms(&self) -> Option<u32> {
-        self.0.iter().flatten().map(|mean| mean.total_ms).max()
+        self.last.iter().flatten().map(|mean| mean.total_ms).max()
     }
 }
 
@@ -148,6 +159,16 @@ mod tests {
         assert_eq!(push(mean(300, 0)), (None, Some(900)));
         assert_eq!(push(mean(400, 0)), (Some(300), Some(900)));
         assert_eq!(push(mean(350, 8)), (Some(0), Some(400)));
-        assert_eq!(push(None), (None, Some(400)));
+    }
+
+    #[test]
+    fn a_disk_with_rare_commits_stays_slow_until_it_has_been_idle_for_two_windows() {
+        let slow = Commits { count: 1, time: Duration::from_millis(900), bytes: 0 }.mean_since(&Commits::default());
+        let mut windows = CommitWindows::default();
+        let push = |window: char| {
+            windows.push(slow.filter(|_| window == 'c'));
+            if windows.low_ms() == Some(900) { 'S' } else { '.' }
+        };
+        assert_eq!("c.c.c.cc.c...c.cc".chars().map(push).collect::<String>(), "....SSSSSSS.....S");
     }
 }

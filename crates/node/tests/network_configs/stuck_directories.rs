@@ -1,6 +1,7 @@
 //! Tests that a stuck log directory holds up no request for another directory and no start, and that it is reported.
 use env::sim::disk::{Call, Fault};
 use inspection::groups::ReadRecordTimes;
+use inspection::search::ScanRecords;
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::find_coordinator_request::FindCoordinatorRequest;
 use protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
@@ -9,7 +10,7 @@ use protocol::produce_response::ProduceResponse;
 use protocol::share_fetch_request::{self, ShareFetchRequest};
 use protocol::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use protocol::{ApiKey, ErrorCode, Message, Uuid};
-use record::{BrokerId, ProducerEpoch, ProducerId, Sequence};
+use record::{BrokerId, Offset, ProducerEpoch, ProducerId, Sequence};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::cluster::{Cluster, TOPIC, with_nodes};
@@ -52,10 +53,22 @@ fn with_two_directories<F: Future<Output = ()> + Send + 'static>(test: impl FnOn
 
 /// Blocks the disk reader of `/b` and no other thread. Only writes can block on a simulated disk, so it is given one.
 async fn block_reader(cluster: &Cluster) {
-    let directory = directory(cluster, 2, "/b");
-    cluster.machines[&2].freeze_directory("/b");
+    block_reader_of(cluster, 2).await;
+}
+
+async fn block_reader_of(cluster: &Cluster, node: i32) {
+    let directory = directory(cluster, node, "/b");
+    cluster.machines[&node].freeze_directory("/b");
     drop(directory.write_broker_epoch(directory.read_broker_epoch().expect("the broker has registered")));
     cluster.world.sleep(seconds(0.01)).await;
+}
+
+/// Drops a range of the segment in `/b` from the page cache.
+fn evict(cluster: &Cluster, range: std::ops::Range<u64>) {
+    let log = cluster.running[&2].broker().replica(TOPIC, STUCK).unwrap().log();
+    let segment = log.directory().join("00000000000000000000.log");
+    let file = cluster.machines[&2].env().disk.open(&segment, env::OpenOptions::READ).expect("a segment");
+    file.evict_cached(range).expect("the disk works");
 }
 
 async fn health(cluster: &Cluster, node: i32) -> String {
@@ -102,10 +115,7 @@ fn a_fetch_responds_for_other_directories_while_a_read_does_not_return() {
             if is_search_cold {
                 disk.set_cold_probability(1.0);
             } else {
-                let log = cluster.running[&2].broker().replica(TOPIC, STUCK).unwrap().log();
-                let segment = log.directory().join("00000000000000000000.log");
-                let file = cluster.machines[&2].env().disk.open(&segment, env::OpenOptions::READ).expect("a segment");
-                file.evict_cached(150_000..300_000).expect("the disk works");
+                evict(&cluster, 150_000..300_000);
             }
             block_reader(&cluster).await;
             assert_eq!(within(&cluster, 0.9..1.1, fetch(&cluster, &[STUCK, GOOD], 500)).await, [0, 1]);
@@ -141,7 +151,7 @@ fn a_follower_replicates_other_directories_while_a_read_of_its_leader_does_not_r
         block_reader(&cluster).await;
         cluster.start([3]).await.unwrap();
         assert_seconds(cluster.until(|cluster| in_sync(cluster, GOOD)).await, 0.0..3.0);
-        // Nothing is written to `/b`, so the broker goes on leading there.
+        // No other replica is in sync, so the broker goes on leading in `/b`.
         for offset in 1..20 {
             assert_eq!(within(&cluster, 0.0..0.2, produce(&cluster, GOOD)).await, Ok(offset));
             cluster.world.sleep(seconds(0.3)).await;
@@ -163,6 +173,107 @@ fn a_lookup_by_time_fails_only_for_the_directory_whose_read_does_not_return() {
         let response = within(&cluster, 0.9..1.1, cluster.connect(2).await.ask(&request, 7)).await.expect("a response");
         let found: Vec<_> = response.topics[0].partitions.iter().map(|it| (code(it.error_code), it.offset)).collect();
         assert_eq!(found, [(ErrorCode::KafkaStorageError, -1), (ErrorCode::None, 0)]);
+    });
+}
+
+/// Returns how many records a search finds in a partition.
+async fn search(cluster: &Cluster, partition: i32) -> Result<usize, Option<ErrorCode>> {
+    let (topic, payload_bytes_max) = (TOPIC.to_owned(), Some(10));
+    let query =
+        ScanRecords { topic, partition, end_offset: 1, matches_max: 10, payload_bytes_max, ..Default::default() };
+    let request = client::inspect::request(&query).expect("a query that can be sent");
+    let response = cluster.connect(2).await.ask(&request, 1).await.expect("a response");
+    client::inspect::result::<ScanRecords>(2, response).map(|found| found.records.len()).map_err(|error| error.code)
+}
+
+#[test]
+fn a_search_fails_only_for_the_directory_whose_disk_reader_is_stuck() {
+    with_two_directories(|cluster| async move {
+        block_reader(&cluster).await;
+        cluster.world.sleep(seconds(1.0)).await;
+        assert_eq!(within(&cluster, 0.0..0.1, search(&cluster, STUCK)).await, Err(Some(ErrorCode::KafkaStorageError)));
+        assert_eq!(within(&cluster, 0.0..0.1, search(&cluster, GOOD)).await, Ok(1));
+    });
+}
+
+#[test]
+fn a_search_whose_own_read_does_not_return_fails_and_holds_up_other_directories_only_once() {
+    with_two_directories(|cluster| async move {
+        let refused = Err(Some(ErrorCode::KafkaStorageError));
+        // The read that begins under this limit takes several seconds.
+        evict(&cluster, 0..1 << 20);
+        cluster.machines[&2].limit_disk(2048);
+        let stuck = within(&cluster, 0.9..1.1, search(&cluster, STUCK));
+        let good = async {
+            cluster.world.sleep(seconds(0.05)).await;
+            cluster.machines[&2].limit_disk(0);
+            within(&cluster, 0.0..1.1, search(&cluster, GOOD)).await
+        };
+        assert_eq!(tokio::join!(biased; Box::pin(stuck), Box::pin(good)), (refused, Ok(1)));
+        assert_eq!(within(&cluster, 0.0..0.1, search(&cluster, STUCK)).await, refused);
+        assert_eq!(within(&cluster, 0.0..0.1, search(&cluster, GOOD)).await, Ok(1));
+        let recovered = async {
+            while search(&cluster, STUCK).await != Ok(1) {
+                cluster.world.sleep(seconds(0.5)).await;
+            }
+        };
+        within(&cluster, 0.0..60.0, recovered).await;
+    });
+}
+
+/// Runs `test` with two partitions that broker 2 leads, and that all three brokers have in `/a` and in `/b`.
+fn with_three_replicas<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(Cluster) -> F + Send + 'static) {
+    with_nodes(3, &[KEYS, &["ottla.heal.after.ms=10000"]].concat(), move |cluster| async move {
+        for node in 1..=3 {
+            request_move(&cluster, node, GOOD, "/a").await;
+            request_move(&cluster, node, STUCK, "/b").await;
+        }
+        cluster.create_topic(TOPIC, 2, &[2, 1, 3]).await;
+        cluster.until(|cluster| (1..=3).all(|node| is_only_in(cluster, node, STUCK, "/b"))).await;
+        cluster.world.sleep(seconds(5.0)).await;
+        Box::pin(test(cluster)).await;
+    });
+}
+
+fn partition(cluster: &Cluster, index: i32) -> metadata::Partition {
+    metadata::Partition::clone(cluster.image().topics.by_name(TOPIC).unwrap().partitions.find(index).unwrap())
+}
+
+#[test]
+fn a_directory_whose_read_does_not_return_loses_its_leaderships_and_is_healed() {
+    with_three_replicas(|mut cluster| async move {
+        cluster.machines.insert(4, cluster.world.host("node-4"));
+        cluster.start([4]).await.unwrap();
+        block_reader(&cluster).await;
+        assert_seconds(cluster.until(|cluster| partition(cluster, STUCK).leader != Some(BrokerId(2))).await, 1.9..3.5);
+        assert!(!partition(&cluster, STUCK).isr.contains(&BrokerId(2)));
+        assert_eq!(partition(&cluster, GOOD).leader, Some(BrokerId(2)));
+        cluster.until(|cluster| !partition(cluster, STUCK).replicas.contains(&BrokerId(2))).await;
+        assert!(partition(&cluster, STUCK).isr.contains(&BrokerId(4)));
+    });
+}
+
+#[test]
+fn nobody_resigns_if_the_reads_of_all_replicas_hang() {
+    with_three_replicas(|cluster| async move {
+        let epoch = partition(&cluster, STUCK).partition_epoch;
+        for node in 1..=3 {
+            block_reader_of(&cluster, node).await;
+        }
+        cluster.world.sleep(seconds(8.0)).await;
+        assert!(health(&cluster, 2).await.contains("the disk of /b is stuck for reads"));
+        assert_eq!(partition(&cluster, STUCK).partition_epoch, epoch);
+    });
+}
+
+#[test]
+fn each_read_within_a_job_of_the_disk_reader_counts_as_progress() {
+    with_two_directories(|cluster| async move {
+        let (directory, log) =
+            (directory(&cluster, 2, "/b"), cluster.running[&2].broker().replica(TOPIC, STUCK).unwrap().log());
+        let before = directory.read_activity().commits;
+        assert!(matches!(directory.read_cold(&log, Offset(0), 1 << 20, Offset(1), true).await, Ok(Ok(_))));
+        assert!(directory.read_activity().commits > before + 1, "only the end of the job has counted");
     });
 }
 

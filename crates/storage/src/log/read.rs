@@ -297,6 +297,7 @@ impl FileSlice {
             self.log.note_read_failure(self.from, self.size_bytes, &error);
             ReadError::Io(error.to_string())
         })?;
+        crate::disk_reader::note_progress();
         bytes.truncate(read);
         let Err((valid_bytes, reason)) = self.check(&bytes, &epochs) else {
             self.segment.verified().add(self.positions());

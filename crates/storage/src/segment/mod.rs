@@ -225,7 +225,7 @@ impl Access {
     /// Returns `None` if the read would block and may not.
     fn read_at(self, file: &dyn File, bytes: &mut [u8], at: u64) -> io::Result<Option<usize>> {
         match self {
-            Access::Blocking => file.read_at(bytes, at).map(Some),
+            Access::Blocking => file.read_at(bytes, at).inspect(|_| crate::disk_reader::note_progress()).map(Some),
             Access::Cached => file.read_cached_at(bytes, at),
         }
     }

@@ -148,6 +148,7 @@ impl<'a> ScanBuffer<'a> {
         self.bytes.resize(wanted.max(STEP_BYTES).min(left), 0);
         self.start = position;
         let read = self.file.read_at(&mut self.bytes, position.into())?;
+        crate::disk_reader::note_progress();
         self.bytes.truncate(read);
         Ok(())
     }

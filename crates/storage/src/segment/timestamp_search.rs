@@ -212,6 +212,7 @@ impl Segment {
         let error = |fault: Fault| self.error_at(place.position, fault);
         let mut bytes = vec![0; place.size_bytes as usize];
         let read = file.read_at(&mut bytes, place.position.into()).map_err(|io| error(io.into()))?;
+        crate::disk_reader::note_progress();
         let batch = BatchView::parse(&bytes[..read]).map_err(|cause| error(cause.into()))?;
         let (stored, computed) = (batch.crc(), batch.computed_crc());
         if stored != computed {

@@ -30,7 +30,9 @@ pub(super) async fn scan_records(call: &Call, query: ScanRecords) -> Result<Scan
     }
     if throttle.is_zero() {
         let scan = LogScan::new(&partition, query, (call.fetch_bytes_max() / QUOTA_BURST_PARTS) as u64)?;
-        let (scanned, spent) = broker.searches.run(&broker.env, broker.replicas.clone(), scan).await;
+        let search = broker.searches.run(&broker.env, broker.replicas.clone(), scan);
+        let outcome = broker.replicas.read_timeout().run(&partition.directory(), Box::pin(search)).await;
+        let (scanned, spent) = outcome.unwrap_or_else(|| (Err(ScanError::stuck()), Duration::ZERO));
         throttle = call.search_throttle(scanned.as_ref().map_or(0, |scanned| scanned.scanned_bytes), spent);
         result = scanned.map_err(|ScanError { code, message }| Refusal::new(code, message))?;
     }
