@@ -1,7 +1,10 @@
 //! Searches for races in a real cluster. Its nodes pause at random at their locks and wake-ups (`env/race_search`), and
-//! the simulator's clients and checks run against it while topics, leaders, groups and transactions come and go.
+//! the simulator's clients and checks run against it while topics, leaders, groups and transactions come and go,
+//! and replicas move between log directories.
 //! `OTTLA_RACE_SECONDS` sets how long. After a failure the logs and the data of the nodes are kept.
 mod client_thread;
+mod consumer_groups;
+mod directory_moves;
 mod lock_order;
 mod nodes;
 mod workload;
@@ -31,6 +34,7 @@ fn a_cluster_that_pauses_at_random_loses_nothing_and_never_stalls() {
         while round < ROUNDS_MIN || began.elapsed() < Duration::from_secs(seconds) {
             // A restart would also end a stall, so the cluster must be whole and make progress before each.
             workload.until_whole_and_moving(|| nodes.assert_alive()).await;
+            workload.move_between_directories().await;
             match round % ROUNDS_MIN {
                 0 | 2 => workload.move_leaders().await,
                 restart => {

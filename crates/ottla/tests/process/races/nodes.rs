@@ -88,7 +88,7 @@ impl Nodes {
         let voter = |node: usize| format!("{}@127.0.0.1:{}", node + 1, self.ports[node].1);
         let settings = [
             format!("node.id={id}"),
-            format!("log.dirs=data-{id}"),
+            format!("log.dirs={0}-a,{0}-b", self.home().join(&format!("data-{id}")).display()),
             format!("listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}"),
             format!("controller.quorum.voters={}", (0..NODES).map(voter).collect::<Vec<_>>().join(",")),
             format!("ottla.task.threads={threads}"),

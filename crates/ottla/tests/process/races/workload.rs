@@ -1,6 +1,7 @@
 //! The clients of the race search, the changes of leaders, and the checks for stalls and for replicas that differ.
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use env::Env;
@@ -18,6 +19,7 @@ use sim::clients::admin::{Admin, AdminAction, TopicPlan};
 use sim::clients::connection_pool::ConnectionPool;
 use sim::clients::consumer::{Consumer, Extent, FETCH_VERSION, verify_on_leader};
 use sim::clients::leader_cache::{LeaderCache, METADATA_VERSION};
+use sim::clients::log_dirs;
 use sim::clients::producer::{ProducerPlan, pipelines};
 use sim::clients::shared_client_state::{ClientContext, Phase};
 use sim::clients::streams_groups::StreamsGroups;
@@ -25,14 +27,16 @@ use sim::clients::transactions::Transactions;
 use sim::invariant_checks::broker_restart_history::BrokerHistory;
 use sim::invariant_checks::record_invariants::{Deletion, RecordChecker};
 
+use super::consumer_groups::ConsumerGroups;
+use super::directory_moves;
 use super::nodes::{NODES, rack_of};
 
 /// A cluster without a fault that has not done what it must within this time has stalled.
 const STALL_MIN: Duration = Duration::from_secs(60);
-const LASTING_TOPIC: &str = "orders";
+pub const LASTING_TOPIC: &str = "orders";
 const PARTITIONS: usize = 3;
 /// These topics are deleted and created again all the time, while producers write to them.
-const RECREATED_TOPICS: [&str; 2] = ["reborn", "renewed"];
+pub const RECREATED_TOPICS: [&str; 2] = ["reborn", "renewed"];
 const ADMIN_ACTIONS: [AdminAction; 3] = [
     AdminAction::DeleteRecords(LASTING_TOPIC),
     AdminAction::Recreate(RECREATED_TOPICS[0]),
@@ -46,6 +50,9 @@ pub struct Workload {
     chance: SeededRng,
     transactions: Transactions,
     groups: StreamsGroups,
+    consumer_groups: Arc<ConsumerGroups>,
+    /// The number of moves between log directories that the brokers have accepted.
+    moves: usize,
 }
 
 async fn in_time<T>(what: &str, work: impl Future<Output = T>) -> T {
@@ -80,6 +87,7 @@ impl Workload {
         .await;
         transactions.load_on(|_| env.clone());
         groups.load_on(|_| env.clone());
+        let consumer_groups = ConsumerGroups::start(&env, &shared, groups.places(), &mut chance);
         env.spawn.task("admin", Box::pin(admin.run(plans, &ADMIN_ACTIONS)));
         // Only a Produce request that names its topic by id can be told from one for the topic's successor.
         for (topics, version) in
@@ -104,7 +112,7 @@ impl Workload {
             let consumer = Consumer { env: env.clone(), shared: shared.clone(), chance, leaders, broker, rack };
             env.spawn.task("consumer", Box::pin(consumer.run()));
         }
-        Self { env, shared, pool, chance, transactions, groups }
+        Self { env, shared, pool, chance, transactions, groups, consumer_groups, moves: 0 }
     }
 
     /// Waits until all producers, transactions and groups have made progress, and then until every ISR is full.
@@ -127,6 +135,10 @@ impl Workload {
                 problems
                     .extend(topics.iter().find(is_short).map(|topic| format!("an ISR of {:?} is short", topic.name)));
             }
+            // The next disruption would excuse such an offset.
+            if self.consumer_groups.waiting.load(Ordering::Relaxed) > 0 {
+                problems.push("a group has an offset of a deleted topic".to_owned());
+            }
             if problems.is_empty() {
                 return;
             }
@@ -145,6 +157,7 @@ impl Workload {
             // Two producers compete for each transactional id, so on a busy machine most transactions end by fencing.
             ("ended transactions", transactions.committed + transactions.aborted + transactions.fenced),
             ("offset commits", self.groups.counts().commits),
+            ("offset commits of consumer groups", self.consumer_groups.commits.load(Ordering::Relaxed)),
         ];
         ends.chain(others.map(|(name, count)| (name.to_owned(), count as i64))).collect()
     }
@@ -170,6 +183,25 @@ impl Workload {
         .await;
     }
 
+    /// Does not wait for the moves, so that the next disruption may interrupt them.
+    pub async fn move_between_directories(&mut self) {
+        for node in 0..NODES {
+            let started = directory_moves::start_some(&self.env, self.shared.addresses[node], &mut self.chance);
+            self.moves += in_time("no replicas are moved", started).await;
+        }
+    }
+
+    async fn until_moves_have_ended(&mut self) {
+        assert!(self.moves > 0, "no broker has accepted a move between its log directories");
+        let began = Instant::now();
+        for node in 0..NODES {
+            while let Err(problem) = log_dirs::at_rest(&self.env, self.shared.addresses[node]).await {
+                assert!(began.elapsed() < STALL_MIN, "the cluster has stalled: node {} {problem}", node + 1);
+                pause().await;
+            }
+        }
+    }
+
     /// Ends the clients, checks all that they have written, and returns their counts.
     pub async fn finish_and_verify(mut self) -> String {
         self.shared.set_phase(Phase::Drain);
@@ -179,6 +211,7 @@ impl Workload {
             }
         })
         .await;
+        self.until_moves_have_ended().await;
         self.transactions.settle(&self.env).await;
         self.transactions.verify(&self.env).await;
         self.groups.verify(&self.env).await;
@@ -207,7 +240,9 @@ impl Workload {
             let checker = self.shared.checker();
             (checker.counts, checker.topics.len())
         };
-        format!("{topics} topics, {records:?}, {:?}, {:?}", self.transactions.counts(), self.groups.counts())
+        let (transactions, streams) = (self.transactions.counts(), self.groups.counts());
+        let (moves, consumers) = (self.moves, &self.consumer_groups);
+        format!("{topics} topics, {moves} moves, {records:?}, {transactions:?}, {streams:?}, {consumers:?}")
     }
 
     /// A follower learns of the last commit a moment after its leader, so the replicas may differ at first.
