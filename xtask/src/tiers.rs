@@ -237,7 +237,8 @@ const LONG: &[Step] = &[
         FindBug("clusters --count 40 --share-groups --shape plain --group-bug ReleaseForgetsDelivery"),
         FindBug("clusters --count 40 --streams-groups --shape plain --group-bug TargetFreesTasks"),
     ]),
-    // The other bugs of `sim clusters --bug` need rare timing, and no seed is known to find them.
+    // The other bugs of `sim clusters --bug` need rare timing, and no seed is known to find them. Each has a direct
+    // test in `replication` or `controller`.
     Step("cluster-bugs/leaders", "the simulation of clusters finds the planted bugs of leaders", &[
         FindBug("clusters --count 200 --failovers --shape plain --bug IgnoreFollowerWithoutFetch"),
         FindBug("clusters --count 200 --failovers --shape plain --bug IgnoreJoiningFollower"),

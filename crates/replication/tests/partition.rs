@@ -306,6 +306,28 @@ fn a_client_s_leader_epoch_and_the_bounds_of_the_log_are_checked() {
 }
 
 #[test]
+fn the_fetch_offset_of_a_diverging_follower_does_not_count() {
+    simulate(|world| async move {
+        let mut replica = Replica::start(&world, &[]);
+        let partition = replica.partition();
+        append(&partition, &batch(0), Acks::Leader).expect("it leads");
+        replica.apply(vec![assigned(TOPIC, NODE, 2)]);
+        append(&partition, &batch(1), Acks::Leader).expect("it leads");
+        // The follower's log is as long as the leader's, but its second record is of epoch 0.
+        let fetch = Fetch {
+            from: Offset(2),
+            bytes_max: 1 << 20,
+            minimum_one: true,
+            visibility: Visibility::Replica(OTHER),
+            leader_epoch: Some(LeaderEpoch(2)),
+            last_fetched_epoch: Some(LeaderEpoch(0)),
+        };
+        assert_eq!(partition.read(&fetch).await.expect("no error").diverging, Some((LeaderEpoch(0), Offset(1))));
+        assert_eq!(partition.followers(), [(OTHER, None)]);
+    });
+}
+
+#[test]
 fn a_new_leader_lets_delete_records_be_retried_until_its_high_watermark_is_current() {
     simulate(|world| async move {
         let mut replica = Replica::start(&world, &[("min.insync.replicas", "2")]);

@@ -152,3 +152,6 @@ fn check(
         false => Err(ErrorCode::IneligibleReplica),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -162,6 +162,17 @@ fn a_follower_joins_only_with_all_that_was_there_when_the_epoch_began() {
 }
 
 #[test]
+fn a_follower_that_was_caught_up_does_not_join_from_below_the_start_of_the_epoch() {
+    let mut leader = leader(&[LEADER, FIRST]);
+    fetch(&mut leader, SECOND, 10, 10, 101);
+    // The high watermark is 7, but the previous leader may have committed the offsets 8 and 9.
+    fetch(&mut leader, SECOND, 8, 10, 102);
+    assert_eq!(leader.next_isr_change(), None);
+    fetch(&mut leader, SECOND, 10, 10, 103);
+    assert_eq!(members(&leader.next_isr_change().expect("it joins")), [LEADER, FIRST, SECOND]);
+}
+
+#[test]
 fn a_follower_that_the_controller_has_removed_rejoins_only_by_a_later_fetch() {
     let mut leader = leader(&[LEADER, FIRST, SECOND]);
     fetch(&mut leader, FIRST, 10, 10, 101);
@@ -241,6 +252,15 @@ fn a_wiped_follower_comes_back_with_less_than_it_had() {
     leader.local_advanced(Offset(30));
     assert_eq!(fetch(&mut leader, SECOND, 30, 30, 103), None, "FIRST has nothing and counts");
     assert_eq!(leader.high_watermark(), Offset(20), "it never falls");
+}
+
+#[test]
+fn records_that_a_follower_has_lost_since_its_fetch_are_not_committed() {
+    let mut leader = leader(&[LEADER, FIRST, SECOND]);
+    leader.local_advanced(Offset(20));
+    fetch(&mut leader, FIRST, 20, 20, 101);
+    fetch(&mut leader, FIRST, 12, 20, 102);
+    assert_eq!(fetch(&mut leader, SECOND, 20, 20, 103), Some(Offset(12)));
 }
 
 #[test]

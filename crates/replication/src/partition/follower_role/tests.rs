@@ -98,6 +98,24 @@ fn a_batch_of_a_later_epoch_is_refused_until_the_follower_fetches_in_that_epoch(
     });
 }
 
+/// The leader's records from offset 2 on are of epoch 0 or 1, and the follower's of epoch 2 (KIP-279).
+#[test]
+fn a_diverging_follower_keeps_no_record_of_a_later_epoch_than_the_leader_names() {
+    for epoch in [0, 1] {
+        simulate(move |world| async move {
+            let partition = follower(&world);
+            take(&partition, &batch_in(LeaderEpoch(0), 0, 2)).await;
+            for base in 2..5 {
+                take(&partition, &batch_in(LeaderEpoch(2), base, 1)).await;
+            }
+            let asked = partition.position(EPOCH).expect("it follows");
+            let truncation = partition.truncate_to_leader(&asked, LeaderEpoch(epoch), Offset(4));
+            truncation.await.expect("it follows in this epoch");
+            assert_eq!(partition.log().ends().log_end, Offset(2), "epoch {epoch}");
+        });
+    }
+}
+
 /// After an unclean election the follower truncates committed records, but saves them to a separate directory.
 #[test]
 fn a_leader_that_lacks_committed_records_is_followed() {
