@@ -361,10 +361,13 @@ impl Hosts {
         } else {
             machines = nodes.iter().map(|node| self.world.host(&format!("node-{node}"))).collect();
         }
-        for (((node, machine), disk), error_ms) in nodes.iter().zip(machines).zip(disks).zip(errors_ms) {
+        for ((node, machine), disk) in nodes.iter().zip(machines).zip(disks) {
             machine.kill();
             machine.replace_disk(disk);
             self.with(*node, |host| host.machine = machine);
+        }
+        // Until all have moved, two nodes may seem to share a machine, and so a clock.
+        for (node, error_ms) in nodes.iter().zip(errors_ms) {
             self.set_clock(*node, error_ms);
         }
         self.correct_files();
