@@ -92,7 +92,7 @@ def a_misconfigured_kafka_blocks_the_check_and_the_start(cluster):
     cluster.configure("3.9", voters=[1], keys={"num.io.threads": 4})
     node = cluster[1]
     node.keys = {
-        "sasl.login.class": "org.apache.kafka.common.security.kerberos.KerberosLogin",
+        "sasl.login.class": "org.apache.kafka.common.security.authenticator.AbstractLogin",
         "group.coordinator.rebalance.protocols": "classic,consumer",
     }
     cluster.format("--release-version", "3.8")

@@ -10,7 +10,7 @@ use crate::{cargo_metadata, config_test_coverage, console_files, doc_links, impo
 /// The layers, bottom up. A crate may use only crates of lower layers (ARCHITECTURE.md).
 const LAYERS: &[&[&str]] = &[
     &["env", "counters", "planted-bugs", "record"],
-    &["balancer", "configs", "inspection", "protocol", "security", "tls"],
+    &["balancer", "configs", "inspection", "kerberos", "protocol", "security", "tls"],
     &["storage", "coordinator-runtime", "client", "providers"],
     &["quorum", "oauth"],
     &["metadata"],
@@ -26,10 +26,10 @@ const LAYERS: &[&[&str]] = &[
 /// Crates in these layers are synchronous.
 const SYNCHRONOUS_LAYERS: std::ops::Range<usize> = 1..5;
 /// Crates in the synchronous layers that may be async anyway.
-const ASYNC_ALLOWED: &[&str] = &["client", "oauth", "quorum", "tls"];
+const ASYNC_ALLOWED: &[&str] = &["client", "kerberos", "oauth", "quorum", "tls"];
 
 /// Crates that may use the banned names, since they wrap the operating system or measure it.
-const MAY_NAME_ANYTHING: &[&str] = &["env", "tls", "bench"];
+const MAY_NAME_ANYTHING: &[&str] = &["env", "kerberos", "tls", "bench"];
 
 /// Crates whose files may not import each other in a cycle.
 const ACYCLIC: &[&str] = &["network", "broker", "handlers", "node-config", "metrics", "node"];

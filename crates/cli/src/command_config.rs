@@ -9,6 +9,7 @@ use std::time::Duration;
 use client::{Credentials, SecuritySettings};
 use env::Env;
 use env::tls::{Secret, TlsSettings};
+use kerberos::{Login, LoginSettings};
 use oauth::{TokenRefresher, TokenSettings, TokenSource};
 use providers::Host;
 use security::jaas::{self, CLIENT_SECTION, JaasFile, LoginModule};
@@ -114,6 +115,9 @@ fn credentials(env: &Env, host: Host<'_>, properties: &ClientProperties) -> Resu
         let served = Mechanism::ALL.map(Mechanism::name).join(", ");
         format!("sasl.mechanism must be one of {served} for these commands, and it is {name}")
     })?;
+    if mechanism == Mechanism::Gssapi {
+        return kerberos_login(env, host, properties);
+    }
     if mechanism == Mechanism::OAuthBearer {
         return token(env, host, properties);
     }
@@ -147,6 +151,37 @@ fn login_in_jaas_file(host: Host<'_>, module: LoginModule) -> Result<jaas::JaasC
         let why = file.error.unwrap_or_else(|| format!("has no section {CLIENT_SECTION} with this mechanism's module"));
         format!("{missing}, and the JAAS file {} (variable KAFKA_OPTS) {why}", file.path)
     })
+}
+
+/// Uses the JAAS entry, or else librdkafka's keytab, or else the ticket cache that `kinit` fills.
+fn kerberos_login(env: &Env, host: Host<'_>, properties: &ClientProperties) -> Result<Credentials, String> {
+    let given = |key: &str| properties.given(key);
+    let entry = match (given("sasl.jaas.config"), given("sasl.kerberos.keytab")) {
+        (Some(text), _) => Some(parse(text)?),
+        (None, Some(_)) => None,
+        (None, None) if host.variable("KAFKA_OPTS").is_some_and(|options| options.contains("auth.login.config")) => {
+            Some(login_in_jaas_file(host, LoginModule::Kerberos)?)
+        }
+        (None, None) => None,
+    };
+    if entry.as_ref().map_or(given("sasl.username").is_some(), |entry| entry.module != LoginModule::Kerberos) {
+        return Err(
+            "the credentials are not for Kerberos; set sasl.mechanism, since it is GSSAPI by default".to_owned()
+        );
+    }
+    let keytab = given("sasl.kerberos.keytab");
+    let option = |name: &str| match (&entry, name) {
+        (Some(entry), _) => entry.option(name).map(Secret::reveal),
+        (None, "useKeyTab") => keytab.and(Some("true")),
+        (None, "useTicketCache") => keytab.is_none().then_some("true"),
+        (None, "keyTab") => keytab,
+        // This default is librdkafka's.
+        (None, "principal") => given("sasl.kerberos.principal").or(keytab.and(Some("kafkaclient"))),
+        (None, _) => None,
+    };
+    let settings =
+        LoginSettings::read(&option, &given, Some("kafka")).map_err(|why| format!("the JAAS entry {why}"))?;
+    Ok(Credentials::Kerberos(Login::new(env, settings)))
 }
 
 /// OAuth properties that have different names in Java and in librdkafka, as pairs in that order.
@@ -228,7 +263,7 @@ mod tests {
     fn what_is_missing_is_named() {
         for (text, why) in [
             ("security.protocol=TLS", "security.protocol must be"),
-            ("security.protocol=SASL_PLAINTEXT", "it is GSSAPI"),
+            ("security.protocol=SASL_PLAINTEXT\nsasl.username=a", "it is GSSAPI"),
             ("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN", "sasl.jaas.config is missing"),
             ("security.protocol=SSL", "built without TLS"),
         ] {

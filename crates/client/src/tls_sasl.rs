@@ -10,6 +10,7 @@ use env::net::{ListenOptions, Listener};
 use env::sync::Mutex;
 use env::tls::Secret;
 use env::{BoxFuture, Env, Net, TlsClient};
+use kerberos::{InitiatorExchange, Login};
 use protocol::sasl_authenticate_request::SaslAuthenticateRequest;
 use protocol::sasl_handshake_request::SaslHandshakeRequest;
 use protocol::{ErrorCode, Request, View, decode_response_header};
@@ -43,6 +44,8 @@ pub enum Credentials {
         /// The SASL extensions (KIP-342) that are sent with the token.
         extensions: Vec<(String, Secret)>,
     },
+    /// A Kerberos login, which authenticates with SASL/GSSAPI.
+    Kerberos(Arc<Login>),
 }
 
 /// A function that returns the current OAuth token. Its error messages must not contain secrets.
@@ -53,19 +56,41 @@ impl Credentials {
         match self {
             Self::Password { mechanism, .. } | Self::DelegationToken { mechanism, .. } => *mechanism,
             Self::Token { .. } => Mechanism::OAuthBearer,
+            Self::Kerberos(_) => Mechanism::Gssapi,
         }
     }
 
-    async fn exchange(&self) -> io::Result<SaslClient> {
-        match self {
-            Self::Password { mechanism, user, password } => Ok(SaslClient::new(*mechanism, user, password.reveal())),
+    /// Begins an authentication to the broker on `host`, and returns its first message.
+    async fn exchange(&self, host: &str, random: [u8; 24]) -> io::Result<(Exchange, Vec<u8>)> {
+        let mut client = match self {
+            Self::Password { mechanism, user, password } => SaslClient::new(*mechanism, user, password.reveal()),
             Self::DelegationToken { mechanism, id, hmac } => {
-                Ok(SaslClient::with_delegation_token(*mechanism, id, hmac.reveal()))
+                SaslClient::with_delegation_token(*mechanism, id, hmac.reveal())
             }
             Self::Token { current, extensions } => {
                 let token = current().await.map_err(refused)?;
-                Ok(SaslClient::with_token(token.reveal(), extensions))
+                SaslClient::with_token(token.reveal(), extensions)
             }
+            Self::Kerberos(login) => {
+                let (exchange, first) = Box::pin(InitiatorExchange::begin(login, host)).await.map_err(refused)?;
+                return Ok((Exchange::Gssapi(exchange), first));
+            }
+        };
+        let first = client.begin(random);
+        Ok((Exchange::Other(client), first))
+    }
+}
+
+enum Exchange {
+    Gssapi(InitiatorExchange),
+    Other(SaslClient),
+}
+
+impl Exchange {
+    async fn next(&mut self, response: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        match self {
+            Self::Gssapi(exchange) => Box::pin(exchange.next(response)).await.map_err(refused),
+            Self::Other(client) => client.next(response).map_err(refused),
         }
     }
 }
@@ -84,7 +109,7 @@ impl SecuritySettings {
 struct SecuredNet {
     env: Env,
     login: SecuritySettings,
-    /// The host name that each address was resolved from, against which TLS verifies the server's certificate.
+    /// The host name that each address was resolved from, for which TLS and Kerberos verify the server.
     hosts: Arc<Mutex<BTreeMap<SocketAddr, String>>>,
 }
 
@@ -113,9 +138,9 @@ impl Net for SecuredNet {
                 connection = tls.connect(connection, &host).await?;
             }
             if let Some(credentials) = &login.sasl {
-                let exchange = credentials.exchange().await?;
                 let [jitter, random @ ..] = random;
-                let lasts = authenticate(&mut connection, exchange, credentials.mechanism(), random).await?;
+                let (exchange, first) = credentials.exchange(&host, random).await?;
+                let lasts = authenticate(&mut connection, exchange, credentials.mechanism(), first).await?;
                 // Like Kafka's clients, re-authenticate at a random point between 85 and 95 % of the session lifetime,
                 // to spread the load.
                 let part = 85 + u32::from(jitter) * 10 / 255;
@@ -142,9 +167,9 @@ impl Net for SecuredNet {
 /// Runs the SASL handshake and authentication. Returns the session lifetime, if the broker limits it.
 async fn authenticate(
     connection: &mut env::Connection,
-    mut exchange: SaslClient,
+    mut exchange: Exchange,
     mechanism: Mechanism,
-    random: [u8; 24],
+    first: Vec<u8>,
 ) -> io::Result<Option<Duration>> {
     let handshake = SaslHandshakeRequest { mechanism: mechanism.name().to_owned(), ..Default::default() };
     let response = call_during_setup(connection, &handshake, HANDSHAKE_VERSION).await?;
@@ -152,22 +177,25 @@ async fn authenticate(
         let served = response.mechanisms.join(", ");
         return Err(refused(format!("the server has not enabled the mechanism {mechanism}, only {served}")));
     }
-    let mut message = Some(exchange.begin(random));
+    let mut message = Some(first);
     let mut lasts_ms = 0;
     while let Some(bytes) = message {
         let request = SaslAuthenticateRequest { auth_bytes: bytes.into(), ..Default::default() };
         let response = call_during_setup(connection, &request, AUTHENTICATE_VERSION).await?;
         if response.error_code != 0 {
+            if let Exchange::Gssapi(exchange) = &exchange {
+                exchange.refused();
+            }
             let error = ErrorCode::from_code(response.error_code).map_or_else(String::new, |error| error.to_string());
             return Err(refused(response.error_message.unwrap_or(error)));
         }
-        message = exchange.next(&response.auth_bytes).map_err(refused)?;
+        message = exchange.next(&response.auth_bytes).await?;
         lasts_ms = response.session_lifetime_ms;
     }
     Ok(u64::try_from(lasts_ms).ok().filter(|lasts_ms| *lasts_ms > 0).map(Duration::from_millis))
 }
 
-fn refused(why: String) -> io::Error {
+fn refused(why: impl std::fmt::Display) -> io::Error {
     io::Error::new(io::ErrorKind::PermissionDenied, format!("SASL authentication failed: {why}"))
 }
 

@@ -65,6 +65,11 @@ impl FrameReader {
         self.buffer.is_empty().then_some(self.receiver)
     }
 
+    /// Returns a receiver that yields the buffered bytes first.
+    pub fn into_receiver_with_buffer(self) -> Box<dyn Receive> {
+        Box::new(AsyncReadExt::chain(io::Cursor::new(self.buffer.to_vec()), self.receiver))
+    }
+
     /// Whether any bytes have been received since the previous call.
     pub fn has_received(&mut self) -> bool {
         std::mem::take(&mut self.has_received)

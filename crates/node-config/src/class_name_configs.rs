@@ -12,7 +12,11 @@ const AUTHENTICATION: &[(&str, &[&str])] = &[
     (PRINCIPAL_BUILDER, &["authenticator.DefaultKafkaPrincipalBuilder"]),
     (
         "sasl.client.callback.handler.class",
-        &["authenticator.SaslClientCallbackHandler", "oauthbearer.internals.OAuthBearerSaslClientCallbackHandler"],
+        &[
+            "authenticator.SaslClientCallbackHandler",
+            "kerberos.KerberosClientCallbackHandler",
+            "oauthbearer.internals.OAuthBearerSaslClientCallbackHandler",
+        ],
     ),
     (
         "sasl.login.callback.handler.class",
@@ -24,7 +28,10 @@ const AUTHENTICATION: &[(&str, &[&str])] = &[
             "oauthbearer.internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler",
         ],
     ),
-    ("sasl.login.class", &["authenticator.DefaultLogin", "oauthbearer.internals.OAuthBearerRefreshingLogin"]),
+    (
+        "sasl.login.class",
+        &["authenticator.DefaultLogin", "kerberos.KerberosLogin", "oauthbearer.internals.OAuthBearerRefreshingLogin"],
+    ),
     (
         "sasl.oauthbearer.jwt.retriever.class",
         &[
@@ -38,6 +45,7 @@ const AUTHENTICATION: &[(&str, &[&str])] = &[
     (
         "sasl.server.callback.handler.class",
         &[
+            "authenticator.SaslServerCallbackHandler",
             "oauthbearer.OAuthBearerValidatorCallbackHandler",
             "oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
             "plain.internals.PlainServerCallbackHandler",

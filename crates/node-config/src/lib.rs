@@ -39,7 +39,9 @@ pub use console_listener::ConsoleConfig;
 pub use default_value_overrides::{DEVIATIONS, Deviation, Profile};
 pub use errors::{ConfigErrors, Problem};
 pub use http_listener::HttpListener;
-pub use listener_security::{ListenerSecurity, OutboundCredentials, OutboundSecurity, SaslConfig, TokenConfig};
+pub use listener_security::{
+    KerberosConfig, ListenerSecurity, OutboundCredentials, OutboundSecurity, SaslConfig, TokenConfig,
+};
 pub use listeners::{Endpoint, Listener, SecurityProtocol};
 pub use per_ip_overrides::per_ip_overrides;
 pub use raw_config_values::{Setting, Settings, Source};

@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use configs::broker_key;
 use env::tls::{ClientAuth, Secret, TlsSettings};
+use kerberos::{Identity, LoginSettings};
 use oauth::{TokenSettings, provider_tls};
-use security::MappingRules;
 use security::jaas::{JaasConfig, LoginModule};
 use security::sasl::Mechanism;
 use security::tls::{InvalidConfig, tls_settings};
+use security::{KerberosRules, MappingRules};
 
 use crate::errors::Problem;
 use crate::listeners::{Listener, SecurityProtocol};
@@ -32,6 +33,7 @@ pub struct SaslConfig {
     /// The users of SASL/PLAIN, with their passwords.
     pub plain_users: BTreeMap<String, Secret>,
     pub tokens: Option<TokenConfig>,
+    pub kerberos: Option<KerberosConfig>,
     /// `connections.max.reauth.ms` for each SASL mechanism that has such a limit.
     pub session_max: BTreeMap<Mechanism, Duration>,
     /// The value of `sasl.server.max.receive.size`.
@@ -40,6 +42,15 @@ pub struct SaslConfig {
     pub failure_delay: Duration,
     /// The value of `delegation.token.secret.key`.
     pub token_key: Option<Secret>,
+}
+
+/// The principal for which a listener accepts Kerberos tickets, and how it names their clients.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct KerberosConfig {
+    pub principal: String,
+    /// The path of the keytab, or an empty text for the default keytab.
+    pub keytab: String,
+    pub rules: Arc<KerberosRules>,
 }
 
 /// The `sasl.oauthbearer.*` configs that determine which OAuth tokens a listener accepts.
@@ -76,9 +87,10 @@ pub enum OutboundCredentials {
     },
     /// A token for SASL/OAUTHBEARER.
     Token(TokenSettings),
+    Kerberos(LoginSettings),
 }
 
-const GSSAPI: &str = "GSSAPI";
+const KERBEROS_OPTIONS: &str = "useKeyTab=true storeKey=true keyTab=\"...\" principal=\"kafka/HOST@REALM\"";
 /// The key that selects the SASL mechanism for connections to controllers.
 pub(crate) const TO_CONTROLLERS: &str = "sasl.mechanism.controller.protocol";
 
@@ -146,15 +158,17 @@ impl<'s> ListenerValues<'s> {
 
     /// The JAAS entry of a mechanism: the listener's `sasl.jaas.config`, or else that of the JAAS file, as in Kafka.
     fn login(&self, mechanism: Mechanism) -> Result<Option<JaasConfig>, Problem> {
-        let name = format!("listener.name.{}.{}.sasl.jaas.config", self.listener, mechanism.name().to_lowercase());
+        let name = self.jaas_key(mechanism);
         let Some(text) = self.settings.of_listener(&name) else {
             let file = self.settings.jaas_file.as_ref();
             return Ok(file.and_then(|file| file.login(&file.server_section(&self.listener), module(mechanism))));
         };
+        let options =
+            if mechanism == Mechanism::Gssapi { KERBEROS_OPTIONS } else { "username=\"...\" password=\"...\"" };
         let wrong = |rule: String| Problem {
             subject: name.clone(),
             rule,
-            remedy: format!("write {name}={} required username=\"...\" password=\"...\";", module_name(mechanism)),
+            remedy: format!("write {name}={} required {options};", module_name(mechanism)),
         };
         let login = JaasConfig::parse(text).map_err(|why| wrong(format!("is not a valid JAAS entry: {why}")))?;
         match login.module == module(mechanism) {
@@ -162,10 +176,27 @@ impl<'s> ListenerValues<'s> {
             false => Err(wrong(format!("names a login module that is not for {mechanism}"))),
         }
     }
+
+    fn jaas_key(&self, mechanism: Mechanism) -> String {
+        format!("listener.name.{}.{}.sasl.jaas.config", self.listener, mechanism.name().to_lowercase())
+    }
+
+    /// Reads the JAAS entry of Kerberos. `chosen_by` is the key that has selected GSSAPI, perhaps only by its default.
+    fn kerberos<T>(&self, chosen_by: &str, read: impl Fn(&JaasConfig) -> Result<T, String>) -> Result<T, Problem> {
+        let (subject, module) = (self.jaas_key(Mechanism::Gssapi), module_name(Mechanism::Gssapi));
+        let entry = format!("{subject}={module} required {KERBEROS_OPTIONS};");
+        let Some(login) = self.login(Mechanism::Gssapi)? else {
+            let rule = format!("must be set, since {chosen_by} has GSSAPI (Kerberos), which is its default");
+            let remedy = format!("name another mechanism in {chosen_by}, or for Kerberos write {entry}");
+            return Err(Problem { subject, rule, remedy });
+        };
+        read(&login).map_err(|rule| Problem { subject, rule, remedy: format!("write {entry}") })
+    }
 }
 
 fn module(mechanism: Mechanism) -> LoginModule {
     match mechanism {
+        Mechanism::Gssapi => LoginModule::Kerberos,
         Mechanism::OAuthBearer => LoginModule::OAuthBearer,
         Mechanism::Plain => LoginModule::Plain,
         Mechanism::Scram(_) => LoginModule::Scram,
@@ -174,6 +205,7 @@ fn module(mechanism: Mechanism) -> LoginModule {
 
 fn module_name(mechanism: Mechanism) -> &'static str {
     match mechanism {
+        Mechanism::Gssapi => "com.sun.security.auth.module.Krb5LoginModule",
         Mechanism::OAuthBearer => "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule",
         Mechanism::Plain => "org.apache.kafka.common.security.plain.PlainLoginModule",
         Mechanism::Scram(_) => "org.apache.kafka.common.security.scram.ScramLoginModule",
@@ -217,7 +249,7 @@ impl SaslConfig {
         let settings = values.settings;
         let mechanisms = mechanisms(values)?;
         let mut plain_users = BTreeMap::new();
-        let mut tokens = None;
+        let (mut tokens, mut kerberos) = (None, None);
         for &mechanism in &mechanisms {
             match (mechanism, values.login(mechanism)?) {
                 (Mechanism::Plain, Some(login)) => {
@@ -234,6 +266,7 @@ impl SaslConfig {
                 (Mechanism::OAuthBearer, login) => {
                     tokens = Some(TokenConfig::of(values, login.as_ref()).map_err(|wrong| values.problem(wrong))?);
                 }
+                (Mechanism::Gssapi, _) => kerberos = Some(KerberosConfig::of(values)?),
                 (Mechanism::Scram(_), _) => {}
             }
         }
@@ -244,6 +277,7 @@ impl SaslConfig {
             mechanisms,
             plain_users,
             tokens,
+            kerberos,
             session_max,
             message_bytes_max: message_bytes_max.unwrap_or(0),
             failure_delay: Duration::from_millis(settings.number("connection.failed.authentication.delay.ms") as u64),
@@ -260,9 +294,8 @@ fn mechanisms(values: &ListenerValues<'_>) -> Result<Vec<Mechanism>, Problem> {
         match name.parse() {
             Ok(mechanism) => mechanisms.push(mechanism),
             Err(()) => {
-                let why = if name == GSSAPI { "needs Kerberos, which Ottla does not support" } else { "is not served" };
                 let (rule, remedy) =
-                    (format!("must be any of {served}; {name} {why}"), format!("write {key}=SCRAM-SHA-512"));
+                    (format!("must be any of {served}; {name} is not served"), format!("write {key}=SCRAM-SHA-512"));
                 return Err(values.problem((key, rule, remedy)));
             }
         }
@@ -270,6 +303,23 @@ fn mechanisms(values: &ListenerValues<'_>) -> Result<Vec<Mechanism>, Problem> {
     match mechanisms.is_empty() {
         true => Err(values.problem((key, "must name a mechanism".to_owned(), format!("write {key}=SCRAM-SHA-512")))),
         false => Ok(mechanisms),
+    }
+}
+
+impl KerberosConfig {
+    fn of(values: &ListenerValues<'_>) -> Result<Self, Problem> {
+        // The rules come first, so that they are checked also where the JAAS entry is hidden.
+        let key = "sasl.kerberos.principal.to.local.rules";
+        let rules = values.own(key).or_else(|| values.settings.text(key)).unwrap_or("DEFAULT");
+        let rules = KerberosRules::parse(rules).map_err(|why| {
+            values.problem((key, format!("is no list of rules: {why}"), "write DEFAULT, or correct it".to_owned()))
+        })?;
+        let (principal, keytab) = values.kerberos("sasl.enabled.mechanisms", |login| {
+            let Identity { principal, keytab, .. } = Identity::read(&|name| login.option(name).map(Secret::reveal))?;
+            let rule = "needs useKeyTab=true and a principal, with whose keys the listener verifies tickets";
+            principal.zip(keytab).ok_or_else(|| rule.to_owned())
+        })?;
+        Ok(Self { principal, keytab, rules: Arc::new(rules) })
     }
 }
 
@@ -346,14 +396,19 @@ impl OutboundSecurity {
                 format!("write {mechanism_key}=PLAIN, or use TLS client certificates between controllers"),
             ));
         }
-        let key = format!("listener.name.{}.{}.sasl.jaas.config", values.listener, mechanism.name().to_lowercase());
+        let key = values.jaas_key(mechanism);
         let login = values.login(mechanism)?;
         let missing = |rule: &str, options: &str| Problem {
             rule: rule.to_owned(),
             remedy: format!("write {key}={} required{options};", module_name(mechanism)),
             subject: key.clone(),
         };
-        let own = if mechanism == Mechanism::OAuthBearer {
+        let own = if mechanism == Mechanism::Gssapi {
+            OutboundCredentials::Kerberos(values.kerberos(mechanism_key, |login| {
+                let option = |name: &str| login.option(name).map(Secret::reveal);
+                LoginSettings::read(&option, &|key| values.of_mechanism(mechanism, key), None)
+            })?)
+        } else if mechanism == Mechanism::OAuthBearer {
             let login = login.ok_or_else(|| missing("must be set: with it this node gets its token", ""))?;
             // Some of the keys that the token settings look up are client configs, which a broker does not have.
             let value =

@@ -4,7 +4,7 @@
 /// The loggers that stand for other crates than the one of their own name.
 const CRATES: &[(&str, &[&str])] = &[
     ("admin", &["console", "http_server"]),
-    ("node", &["legacy_metadata", "metrics", "node_config", "takeover"]),
+    ("node", &["kerberos", "legacy_metadata", "metrics", "node_config", "takeover"]),
     ("server", &["broker", "handlers", "network"]),
 ];
 

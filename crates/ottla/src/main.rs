@@ -92,6 +92,7 @@ struct SettingsArgs {
 
 fn main() -> ExitCode {
     env::process::disable_huge_pages();
+    kerberos::use_java_krb5_conf();
     match cli::completions::print_candidates(Ottla::command, env::process::arguments()) {
         Ok(false) => {}
         Ok(true) => return ExitCode::SUCCESS,

@@ -2,10 +2,12 @@
 //! configs. This crate does no I/O and reads no clock.
 pub mod jaas;
 pub mod jwt;
+mod kerberos_rules;
 mod principal;
 mod principal_mapping;
 pub mod sasl;
 pub mod tls;
 
+pub use kerberos_rules::KerberosRules;
 pub use principal::Principal;
 pub use principal_mapping::MappingRules;

@@ -20,7 +20,7 @@ enum Rule {
 }
 
 #[derive(Debug)]
-struct ReplaceRule {
+pub(crate) struct ReplaceRule {
     /// The rule's pattern, anchored: the rule applies only if the pattern matches the whole subject.
     whole: PikeVM,
     /// The rule's pattern, unanchored: every match in the subject is replaced.
@@ -36,10 +36,20 @@ enum ReplacementPart {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Case {
+pub(crate) enum Case {
     Kept,
     Lower,
     Upper,
+}
+
+impl Case {
+    pub fn apply(self, name: String) -> String {
+        match self {
+            Case::Kept => name,
+            Case::Lower => name.to_lowercase(),
+            Case::Upper => name.to_uppercase(),
+        }
+    }
 }
 
 impl MappingRules {
@@ -102,7 +112,7 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
 }
 
 impl ReplaceRule {
-    fn new(pattern: &str, replacement: &str, case: Case) -> Result<Self, String> {
+    pub fn new(pattern: &str, replacement: &str, case: Case) -> Result<Self, String> {
         let translated = translated(pattern)?;
         let compile = |pattern: &str| {
             let config = Config::new().nfa_size_limit(Some(COMPILED_BYTES_MAX));
@@ -117,23 +127,21 @@ impl ReplaceRule {
     }
 
     fn apply(&self, name: &str) -> Option<String> {
-        let mut cache = self.whole.create_cache();
-        self.whole.find(&mut cache, Input::new(name).anchored(Anchored::Yes))?;
-        let replaced = self.replace_all(name);
-        Some(match self.case {
-            Case::Kept => replaced,
-            Case::Lower => replaced.to_lowercase(),
-            Case::Upper => replaced.to_uppercase(),
-        })
+        self.matches_whole(name).then(|| self.case.apply(self.replace(name, usize::MAX)))
     }
 
-    /// Replaces all matches like Java's `replaceAll`, which also finds an empty match directly after another match.
-    fn replace_all(&self, name: &str) -> String {
+    pub fn matches_whole(&self, name: &str) -> bool {
+        self.whole.find(&mut self.whole.create_cache(), Input::new(name).anchored(Anchored::Yes)).is_some()
+    }
+
+    /// Replaces the first `count` matches. Like Java, it also finds an empty match directly after another match.
+    pub fn replace(&self, name: &str, mut count: usize) -> String {
         let mut cache = self.part.create_cache();
         let mut found = self.part.create_captures();
         let mut replaced = String::new();
         let (mut copied, mut at) = (0, 0);
-        while at <= name.len() {
+        while at <= name.len() && count > 0 {
+            count -= 1;
             self.part.captures(&mut cache, Input::new(name).range(at..), &mut found);
             let Some(all) = found.get_match() else { break };
             replaced.push_str(&name[copied..all.start()]);

@@ -66,6 +66,7 @@ fn any_bytes_as_a_sasl_message() {
         }
         let text = String::from_utf8_lossy(bytes);
         let _ = (jaas::JaasConfig::parse(&text), JsonWebKeySet::parse(bytes));
+        let _ = security::KerberosRules::parse(&format!("RULE:[2:{text}")).map(|rules| rules.map("a/b@C", "C"));
         if let Ok(rules) = MappingRules::parse(&text) {
             let _ = rules.map("CN=a,OU=b");
         }

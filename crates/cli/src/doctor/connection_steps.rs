@@ -5,6 +5,7 @@ use std::io;
 use client::{Address, CallError, ConnectFailure, Connection, ConnectionOptions, Credentials, SecuritySettings};
 use env::Env;
 use env::tls::TlsFailureCause;
+use kerberos::Cause;
 use protocol::metadata_request::MetadataRequest;
 use protocol::metadata_response::MetadataResponse;
 use protocol::{ApiKey, ErrorCode};
@@ -50,7 +51,13 @@ impl ConnectionSteps {
             Ok((connection, metadata))
         };
         match Box::pin(served).await {
-            Ok(served) => Ok(served),
+            // The library of Kerberos makes up for a wrong clock, which fails Java's clients on this machine.
+            Ok(served) => match &self.security.sasl {
+                Some(Credentials::Kerberos(login)) if let Some(problem) = login.problem() => {
+                    Err(refused_by_kerberos(&problem.to_string()))
+                }
+                _ => Ok(served),
+            },
             Err(error) => Err(self.failed_request(&mut bare, &error).await),
         }
     }
@@ -204,6 +211,7 @@ impl ConnectionSteps {
             ),
             (Some((mechanism, login)), _, CallError::Connect { kind: ConnectFailure::Authentication, reason, .. }) => {
                 let remedy = match mechanism {
+                    "GSSAPI" => return refused_by_kerberos(&format!("{login} is refused: {reason}")),
                     "OAUTHBEARER" => "check the OAuth provider's settings, and the token's issuer, audience and expiry",
                     "PLAIN" => "compare the user name and the password with the listener's sasl.jaas.config",
                     _ => "check the user name and the password; each SCRAM mechanism has credentials of its own",
@@ -232,6 +240,7 @@ impl ConnectionSteps {
             Credentials::Password { mechanism, user, .. } => (mechanism.name(), format!("the user {user}")),
             Credentials::DelegationToken { mechanism, .. } => (mechanism.name(), "the delegation token".to_owned()),
             Credentials::Token { .. } => ("OAUTHBEARER", "the token".to_owned()),
+            Credentials::Kerberos(login) => ("GSSAPI", login.principal().unwrap_or_else(|| "the ticket cache".into())),
         };
         Some((mechanism, format!("{who} ({mechanism})")))
     }
@@ -241,6 +250,23 @@ impl ConnectionSteps {
         let sasl = if self.security.sasl.is_some() { "SASL_" } else { "" };
         format!("{sasl}{}", if has_tls { "SSL" } else { "PLAINTEXT" })
     }
+}
+
+/// The message is this client's or the broker's. Apache Kafka names no cause.
+fn refused_by_kerberos(message: &str) -> Finding {
+    let cause = Cause::named_in(message);
+    let problem = match cause {
+        Some(Cause::Clock) => Problem::KerberosClock,
+        Some(Cause::EncryptionType) => Problem::KerberosEncryptionType,
+        Some(Cause::Kdc) => Problem::KerberosKdc,
+        Some(Cause::Keytab) => Problem::KerberosKeytab,
+        Some(Cause::Library) => Problem::KerberosLibrary,
+        Some(Cause::Principal) => Problem::KerberosPrincipal,
+        Some(Cause::TicketCache) => Problem::KerberosTicketCache,
+        Some(Cause::Other | Cause::Replay) | None => Problem::CredentialsRefused,
+    };
+    let remedy = cause.map_or("the broker's log says why", Cause::remedy);
+    Finding::failed(Step::Sasl, problem, message.replace(&format!("; {remedy}"), ""), remedy)
 }
 
 fn http_port(step: Step) -> Finding {

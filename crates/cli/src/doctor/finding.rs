@@ -47,6 +47,13 @@ pub enum Problem {
     CredentialsRefused,
     ExpiredCertificate,
     HttpPort,
+    KerberosClock,
+    KerberosEncryptionType,
+    KerberosKdc,
+    KerberosKeytab,
+    KerberosLibrary,
+    KerberosPrincipal,
+    KerberosTicketCache,
     NoBrokers,
     NoResponse,
     NotKafka,
@@ -71,6 +78,9 @@ impl Problem {
         use Problem::*;
         match self {
             ClientCertificateMissing | ClientCertificateRefused | CredentialsRefused | SaslMissing | WrongMechanism => {
+                Exit::NotAuthorized
+            }
+            KerberosClock | KerberosEncryptionType | KerberosKeytab | KerberosPrincipal | KerberosTicketCache => {
                 Exit::NotAuthorized
             }
             _ => Exit::Unreachable,

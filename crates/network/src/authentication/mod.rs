@@ -1,6 +1,7 @@
 //! Authenticates a new connection with TLS, SASL or both, within a timeout. Clients get the same errors as from Kafka's
 //! `SslTransportLayer` and `SaslServerAuthenticator`.
 pub(crate) mod failure;
+mod gssapi;
 mod sasl_authenticator;
 mod sasl_context;
 mod sasl_session;
@@ -15,7 +16,8 @@ use security::Principal;
 use security::sasl::Authenticated;
 
 use self::failure::AuthenticationFailure;
-use self::sasl_authenticator::{NextAction, SaslAuthenticator};
+pub use self::gssapi::Gssapi;
+use self::sasl_authenticator::{NextAction, SaslAuthenticator, Taken};
 pub use self::sasl_context::{SaslContext, SaslSettings};
 pub(crate) use self::sasl_session::SaslSession;
 use crate::connection::{AppliedSignal, Close, ConnectionSettings, Handled, Service};
@@ -138,8 +140,12 @@ async fn authenticate_sasl(
     };
     loop {
         let frame = reader.next().await.map_err(|error| left(authenticator, error))?;
-        let mut outgoing = Outgoing::default();
-        let next = match authenticator.take(&frame.bytes, sasl) {
+        let (mut outgoing, mut is_answered) = (Outgoing::default(), true);
+        let action = match authenticator.take(&frame.bytes, sasl) {
+            Taken::Now(action) => action,
+            Taken::Later(verifying) => authenticator.resume(verifying.await, sasl),
+        };
+        let next = match action {
             NextAction::Versions => {
                 let answered = service.begin(frame, AppliedSignal::default()).await;
                 let reply = match answered {
@@ -157,7 +163,8 @@ async fn authenticate_sasl(
                 None
             }
             NextAction::Proven { answer, proven, ends } => {
-                outgoing.push(answer);
+                is_answered = answer.is_some();
+                answer.into_iter().for_each(|answer| outgoing.push(answer));
                 Some(Ok((proven, ends)))
             }
             NextAction::Refused { answer, reason } => {
@@ -174,8 +181,12 @@ async fn authenticate_sasl(
             (None, Ok(_)) => {}
             (Some(Ok((proven, ends))), Ok(_)) => {
                 let ahead = || refused(authenticator, "the client sent requests before SASL authentication ended");
-                let connection =
-                    Connection { receiver: reader.into_receiver().ok_or_else(ahead)?, sender, peer, local, renew_at };
+                // A client that expects no last response sends its first request at once.
+                let receiver = match is_answered {
+                    true => reader.into_receiver().ok_or_else(ahead)?,
+                    false => reader.into_receiver_with_buffer(),
+                };
+                let connection = Connection { receiver, sender, peer, local, renew_at };
                 let session = SaslSession::new(sasl.clone(), authenticator.mechanism(), proven.principal.clone(), ends);
                 return Ok(AuthenticatedConnection { connection, proven, session: Some(session) });
             }

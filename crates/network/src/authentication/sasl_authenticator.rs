@@ -1,6 +1,7 @@
 //! The state machine of SASL authentication, like Kafka's `SaslServerAuthenticator`: an optional ApiVersions, then
 //! SaslHandshake, then the mechanism's messages in SaslAuthenticate requests (raw after handshake version 0).
-use env::Instant;
+use env::{BoxFuture, Instant};
+use kerberos::{AcceptorExchange, Cause};
 use protocol::api_versions_response::ApiVersionsResponse;
 use protocol::metadata_request::MetadataRequestView;
 use protocol::metadata_response::{MetadataResponse, MetadataResponseTopic};
@@ -13,6 +14,7 @@ use security::Principal;
 use security::sasl::{Authenticated, AuthenticationAttempt, Mechanism, SaslServer, SaslStep};
 
 use super::failure::AuthenticationFailure;
+use super::gssapi::{GssapiStep, message_for_client};
 use super::sasl_context::SaslContext;
 use crate::audit_events::truncated;
 use crate::response_sender::Reply;
@@ -32,12 +34,39 @@ enum SaslState {
     },
     /// The mechanism's messages are being exchanged. If `is_bare`, they are raw tokens without a request header.
     AwaitsMessage {
-        exchange: SaslServer,
+        exchange: Exchange,
         is_bare: bool,
     },
     /// The client is re-authenticating with a different mechanism than before, which is not allowed.
     MechanismChanged,
     Finished,
+}
+
+enum Exchange {
+    /// The exchange is `None` until the client's first message is verified.
+    Gssapi(Option<AcceptorExchange>),
+    Other(SaslServer),
+}
+
+/// What the response to a SaslAuthenticate request needs of it.
+#[derive(Clone, Copy)]
+struct Header {
+    version: i16,
+    correlation_id: i32,
+}
+
+/// Every first token of GSSAPI begins with this byte (RFC 2743), and no request of Kafka does.
+const GSS_TOKEN_TAG: u8 = 0x60;
+
+pub(crate) enum Taken {
+    Now(NextAction),
+    /// Another thread verifies the message. Its result goes to [`SaslAuthenticator::resume`].
+    Later(BoxFuture<Verified>),
+}
+
+pub(crate) struct Verified {
+    step: GssapiStep,
+    header: Option<Header>,
 }
 
 /// What the connection must do after the authenticator has processed a frame.
@@ -46,7 +75,8 @@ pub(crate) enum NextAction {
     Versions,
     Respond(Reply),
     Proven {
-        answer: Reply,
+        /// GSSAPI has no last message, so with raw tokens nothing is sent.
+        answer: Option<Reply>,
         proven: Authenticated,
         ends: Instant,
     },
@@ -105,27 +135,38 @@ impl SaslAuthenticator {
     }
 
     /// Processes the client's next frame, which is passed without its length prefix.
-    pub fn take(&mut self, frame: &[u8], sasl: &SaslContext) -> NextAction {
-        match std::mem::replace(&mut self.state, SaslState::Finished) {
-            SaslState::AwaitsHandshake { has_api_versions } => self.begin(frame, has_api_versions, sasl),
-            SaslState::AwaitsMessage { exchange, is_bare: true } => self.exchange_message(exchange, frame, sasl, None),
-            SaslState::AwaitsMessage { exchange, is_bare: false } => {
-                let request = match RequestFrame::parse(frame) {
-                    Ok(request) if is_served(&request, ApiKey::SaslAuthenticate) => request,
-                    Ok(request) => {
-                        let reason = format!("unexpected {:?} request during SASL authentication", request.api_key);
-                        return NextAction::Refused { answer: illegal_state(&request), reason };
-                    }
-                    Err(error) => return NextAction::closed(error.to_string()),
-                };
-                match SaslAuthenticateRequestView::decode(request.api_version, request.body) {
-                    Ok(message) => self.exchange_message(exchange, message.auth_bytes, sasl, Some(&request)),
-                    Err(error) => NextAction::closed(format!("the client's SaslAuthenticate cannot be read: {error}")),
-                }
+    pub fn take(&mut self, frame: &[u8], sasl: &SaslContext) -> Taken {
+        Taken::Now(match std::mem::replace(&mut self.state, SaslState::Finished) {
+            // Until 4.0, Kafka took a Kerberos token without a handshake. Sarama and franz-go have long relied on that.
+            SaslState::AwaitsHandshake { has_api_versions: false }
+                if frame.first() == Some(&GSS_TOKEN_TAG) && sasl.settings.gssapi.is_some() =>
+            {
+                self.mechanism = Some(Mechanism::Gssapi);
+                return self.exchange_message(Exchange::Gssapi(None), frame, sasl, None);
             }
+            SaslState::AwaitsHandshake { has_api_versions } => self.begin(frame, has_api_versions, sasl),
+            SaslState::AwaitsMessage { exchange, is_bare: true } => {
+                return self.exchange_message(exchange, frame, sasl, None);
+            }
+            SaslState::AwaitsMessage { exchange, is_bare: false } => match RequestFrame::parse(frame) {
+                Ok(request) if is_served(&request, ApiKey::SaslAuthenticate) => {
+                    let header = Some(Header { version: request.api_version, correlation_id: request.correlation_id });
+                    match SaslAuthenticateRequestView::decode(request.api_version, request.body) {
+                        Ok(message) => return self.exchange_message(exchange, message.auth_bytes, sasl, header),
+                        Err(error) => {
+                            NextAction::closed(format!("the client's SaslAuthenticate cannot be read: {error}"))
+                        }
+                    }
+                }
+                Ok(request) => {
+                    let reason = format!("unexpected {:?} request during SASL authentication", request.api_key);
+                    NextAction::Refused { answer: illegal_state(&request), reason }
+                }
+                Err(error) => NextAction::closed(error.to_string()),
+            },
             SaslState::MechanismChanged => NextAction::closed("the client has changed its SASL mechanism"),
             SaslState::Finished => NextAction::closed("SASL authentication has already ended"),
-        }
+        })
     }
 
     fn begin(&mut self, frame: &[u8], has_api_versions: bool, sasl: &SaslContext) -> NextAction {
@@ -157,62 +198,109 @@ impl SaslAuthenticator {
                 reason: format!("the mechanism {:?} is not enabled", truncated(asked)),
             };
         };
+        let exchange = match mechanism {
+            Mechanism::Gssapi => Exchange::Gssapi(None),
+            _ => Exchange::Other(SaslServer::new(mechanism)),
+        };
         self.state = match self.mechanism.replace(mechanism) {
             Some(before) if before != mechanism => SaslState::MechanismChanged,
-            _ => SaslState::AwaitsMessage { exchange: SaslServer::new(mechanism), is_bare: request.api_version == 0 },
+            _ => SaslState::AwaitsMessage { exchange, is_bare: request.api_version == 0 },
         };
-        reply(&request, &response)
-            .map_or_else(|| NextAction::closed("the response cannot be encoded"), NextAction::Respond)
+        reply(&request, &response).map_or_else(unwritten, NextAction::Respond)
     }
 
-    /// Processes one message of the mechanism. If `request` is `None`, the response is a raw token without a header.
+    /// Processes one message of the mechanism. If `header` is `None`, the response is a raw token without a header.
     fn exchange_message(
         &mut self,
-        mut exchange: SaslServer,
+        exchange: Exchange,
         message: &[u8],
         sasl: &SaslContext,
-        request: Option<&RequestFrame<'_>>,
-    ) -> NextAction {
-        let answer = |response: SaslAuthenticateResponse| match request {
-            Some(request) => reply(request, &response),
-            None => Some(bare(&response.auth_bytes)),
-        };
-        let unwritten = || NextAction::closed("the response cannot be encoded");
-        let step = match (exchange.evaluate(message, &sasl.judge()), &self.principal) {
-            (SaslStep::Authenticated { authenticated: proven, .. }, Some(before)) if proven.principal != *before => {
-                SaslStep::Failed(format!(
-                    "This connection is that of {before} and cannot become that of {}",
-                    proven.principal
-                ))
+        header: Option<Header>,
+    ) -> Taken {
+        Taken::Now(match (exchange, &sasl.settings.gssapi) {
+            (Exchange::Other(mut server), _) => {
+                let step = server.evaluate(message, &sasl.judge());
+                self.attempt.clone_from(server.attempt());
+                match step {
+                    SaslStep::Challenge(bytes) => self.challenge(Exchange::Other(server), bytes, header),
+                    SaslStep::Authenticated { response, authenticated } => {
+                        self.succeed(Some(response), authenticated, sasl, header)
+                    }
+                    SaslStep::Failed(text) => failed(text.clone(), text, header),
+                }
             }
-            (step, _) => step,
-        };
-        self.attempt.clone_from(exchange.attempt());
+            (Exchange::Gssapi(None), Some(gssapi)) => {
+                let verifying = gssapi.begin(message);
+                return Taken::Later(Box::pin(async move { Verified { step: verifying.await, header } }));
+            }
+            (Exchange::Gssapi(Some(exchange)), Some(gssapi)) => {
+                self.resume(Verified { step: gssapi.next(exchange, message), header }, sasl)
+            }
+            (Exchange::Gssapi(_), None) => NextAction::closed("the listener has no keytab"),
+        })
+    }
+
+    /// Goes on after Kerberos has verified a message.
+    pub fn resume(&mut self, Verified { step, header }: Verified, sasl: &SaslContext) -> NextAction {
         match step {
-            SaslStep::Challenge(bytes) => {
-                self.state = SaslState::AwaitsMessage { exchange, is_bare: request.is_none() };
-                let auth_bytes = bytes.into();
-                answer(SaslAuthenticateResponse { auth_bytes, ..Default::default() })
-                    .map_or_else(unwritten, NextAction::Respond)
+            GssapiStep::Challenge(exchange, bytes) => {
+                self.attempt.user = Some(exchange.client.clone());
+                self.challenge(Exchange::Gssapi(Some(exchange)), bytes, header)
             }
-            SaslStep::Authenticated { response: bytes, authenticated: proven } => {
-                let (lifetime_ms, ends) = sasl.lifetime(exchange.mechanism(), &proven);
-                // SaslAuthenticate version 0 has no session lifetime field.
-                let has_lifetime = request.is_some_and(|request| request.api_version > 0);
-                let (auth_bytes, session_lifetime_ms) = (bytes.into(), if has_lifetime { lifetime_ms } else { 0 });
-                let response = SaslAuthenticateResponse { auth_bytes, session_lifetime_ms, ..Default::default() };
-                answer(response).map_or_else(unwritten, |answer| NextAction::Proven { answer, proven, ends })
-            }
-            SaslStep::Failed(text) => {
-                let response = SaslAuthenticateResponse {
-                    error_code: ErrorCode::SaslAuthenticationFailed.code(),
-                    error_message: Some(text.clone()),
-                    ..Default::default()
-                };
-                NextAction::Refused { answer: request.and_then(|request| reply(request, &response)), reason: text }
-            }
+            GssapiStep::Authenticated(proven) => self.succeed(None, proven, sasl, header),
+            // Two requests of one client in the same microsecond look like a replay. Without a response it tries again.
+            GssapiStep::Failed(error) if error.cause == Cause::Replay => NextAction::closed(error.to_string()),
+            GssapiStep::Failed(error) => failed(message_for_client(&error), error.to_string(), header),
         }
     }
+
+    fn challenge(&mut self, exchange: Exchange, bytes: Vec<u8>, header: Option<Header>) -> NextAction {
+        self.state = SaslState::AwaitsMessage { exchange, is_bare: header.is_none() };
+        answer(&SaslAuthenticateResponse { auth_bytes: bytes.into(), ..Default::default() }, header)
+            .map_or_else(unwritten, NextAction::Respond)
+    }
+
+    /// `last` is the mechanism's last message, if it has one.
+    fn succeed(
+        &self,
+        last: Option<Vec<u8>>,
+        proven: Authenticated,
+        sasl: &SaslContext,
+        header: Option<Header>,
+    ) -> NextAction {
+        if let Some(before) = self.principal.as_ref().filter(|before| **before != proven.principal) {
+            let text = format!("This connection is that of {before} and cannot become that of {}", proven.principal);
+            return failed(text.clone(), text, header);
+        }
+        let (lifetime_ms, ends) = sasl.lifetime(self.mechanism(), &proven);
+        if last.is_none() && header.is_none() {
+            return NextAction::Proven { answer: None, proven, ends };
+        }
+        // SaslAuthenticate version 0 has no session lifetime field.
+        let session_lifetime_ms = if header.is_some_and(|header| header.version > 0) { lifetime_ms } else { 0 };
+        let auth_bytes = last.unwrap_or_default().into();
+        answer(&SaslAuthenticateResponse { auth_bytes, session_lifetime_ms, ..Default::default() }, header)
+            .map_or_else(unwritten, |answer| NextAction::Proven { answer: Some(answer), proven, ends })
+    }
+}
+
+/// `text` is for the client, which gets it only in a SaslAuthenticate response. `reason` is for the log.
+fn failed(text: String, reason: String, header: Option<Header>) -> NextAction {
+    let response = SaslAuthenticateResponse {
+        error_code: ErrorCode::SaslAuthenticationFailed.code(),
+        error_message: Some(text),
+        ..Default::default()
+    };
+    NextAction::Refused { answer: header.and_then(|_| answer(&response, header)), reason }
+}
+
+fn answer(response: &SaslAuthenticateResponse, header: Option<Header>) -> Option<Reply> {
+    let Some(Header { version, correlation_id }) = header else { return Some(bare(&response.auth_bytes)) };
+    protocol::encode_response(response, ApiKey::SaslAuthenticate, version, correlation_id).ok().map(Reply::from_bytes)
+}
+
+fn unwritten() -> NextAction {
+    NextAction::closed("the response cannot be encoded")
 }
 
 /// Builds an ILLEGAL_SASL_STATE response. Only ApiVersions and Metadata, which clients send first, get one.

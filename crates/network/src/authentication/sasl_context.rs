@@ -16,6 +16,7 @@ use security::sasl::{
 };
 use subtle::ConstantTimeEq;
 
+use super::gssapi::Gssapi;
 use super::scram_decoy::decoy;
 
 pub struct SaslContext {
@@ -34,6 +35,8 @@ pub struct SaslSettings {
     pub plain_users: BTreeMap<String, Secret>,
     /// The validation rules for OAUTHBEARER tokens.
     pub tokens: Option<Arc<JwtValidator>>,
+    /// This is set if GSSAPI is among the mechanisms.
+    pub gssapi: Option<Gssapi>,
     /// `delegation.token.secret.key`
     pub token_key: Option<Secret>,
     /// `connections.max.reauth.ms` for each mechanism that has a session limit.

@@ -8,16 +8,17 @@ use protocol::ApiKey;
 use security::Principal;
 use security::sasl::Mechanism;
 
-use super::sasl_authenticator::{NextAction, SaslAuthenticator};
+use super::sasl_authenticator::{NextAction, SaslAuthenticator, Taken, Verified};
 use super::sasl_context::SaslContext;
 use crate::audit_events::AuthenticationAudit;
 use crate::connection::{Close, Handled, RequestResult};
 
+#[derive(Clone)]
 pub(crate) struct SaslSession {
     sasl: Arc<SaslContext>,
     mechanism: Mechanism,
     principal: Principal,
-    state: Mutex<SessionState>,
+    state: Arc<Mutex<SessionState>>,
     audit: Option<AuthenticationAudit>,
 }
 
@@ -39,7 +40,7 @@ impl SaslSession {
             sasl,
             mechanism,
             principal,
-            state: Mutex::new(SessionState { ends, began, authenticator: None }),
+            state: Arc::new(Mutex::new(SessionState { ends, began, authenticator: None })),
             audit: None,
         }
     }
@@ -68,23 +69,39 @@ impl SaslSession {
                 return None;
             }
         }
-        let authenticator = state.authenticator.as_mut().expect("it was set above");
-        let mut next = authenticator.take(frame, &self.sasl);
-        if let NextAction::Refused { reason, .. } = &mut next {
+        Some(match state.authenticator.as_mut().expect("it was set above").take(frame, &self.sasl) {
+            Taken::Now(next) => self.act(&mut state, next),
+            Taken::Later(verifying) => {
+                let session = self.clone();
+                Box::pin(async move { session.resume(verifying.await).await })
+            }
+        })
+    }
+
+    fn resume(&self, verified: Verified) -> BoxFuture<RequestResult> {
+        let mut state = self.state.lock();
+        let authenticator = state.authenticator.as_mut().expect("only the end of an authentication removes it");
+        let next = authenticator.resume(verified, &self.sasl);
+        self.act(&mut state, next)
+    }
+
+    fn act(&self, state: &mut SessionState, mut next: NextAction) -> BoxFuture<RequestResult> {
+        if let (NextAction::Refused { reason, .. }, Some(authenticator)) = (&mut next, &state.authenticator) {
             let failure = authenticator.failure(std::mem::take(reason));
             self.audit.iter().for_each(|audit| audit.failed(&self.principal, &failure));
             *reason = failure.to_string();
         }
-        Some(match next {
+        match next {
             NextAction::Respond(answer) => ready(Ok(Handled::Reply(answer))),
             NextAction::Proven { answer, ends, .. } => {
                 self.audit.iter().for_each(|audit| audit.succeeded(&self.principal, self.mechanism()));
                 state.ends = ends;
                 state.authenticator = None;
-                ready(Ok(Handled::Reply(answer)))
+                ready(Ok(answer.map_or(Handled::NoResponse, Handled::Reply)))
             }
             NextAction::Refused { answer: Some(answer), reason } => {
-                let delayed = self.sasl.env.clock.sleep_until(now + self.sasl.settings.failure_delay);
+                let clock = &self.sasl.env.clock;
+                let delayed = clock.sleep_until(clock.now() + self.sasl.settings.failure_delay);
                 Box::pin(async move {
                     delayed.await;
                     Ok(Handled::ReplyAndClose { answer, reason })
@@ -92,7 +109,7 @@ impl SaslSession {
             }
             NextAction::Refused { answer: None, reason } => ready(Err(Close(reason))),
             NextAction::Versions => ready(Err(Close("unexpected ApiVersions during SASL authentication".to_owned()))),
-        })
+        }
     }
 }
 

@@ -33,6 +33,7 @@ fn fixture(session_max: Option<Duration>) -> Fixture {
         mechanisms: vec![Mechanism::Plain, Mechanism::OAuthBearer],
         plain_users: BTreeMap::from([user("alice"), user("bob")]),
         tokens: None,
+        gssapi: None,
         token_key: None,
         session_max: session_max.map(|longest| (Mechanism::Plain, longest)).into_iter().collect(),
         message_bytes_max: 1000,
@@ -62,6 +63,13 @@ fn decoded<R: Request>(answer: &Reply, version: i16) -> R::Response {
     R::Response::decode(version, body).unwrap()
 }
 
+impl SaslAuthenticator {
+    fn take_now(&mut self, frame: &[u8], sasl: &SaslContext) -> NextAction {
+        let Taken::Now(next) = self.take(frame, sasl) else { panic!("only Kerberos needs another thread") };
+        next
+    }
+}
+
 fn closed(next: NextAction) -> String {
     match next {
         NextAction::Refused { answer: None, reason } => reason,
@@ -74,43 +82,46 @@ fn plain_authenticates_with_a_handshake_and_a_password() {
     let fixture = fixture(None);
     let mut authenticator = SaslAuthenticator::first();
     assert!(matches!(
-        authenticator.take(&frame(&ApiVersionsRequest::default(), 0), &fixture.sasl),
+        authenticator.take_now(&frame(&ApiVersionsRequest::default(), 0), &fixture.sasl),
         NextAction::Versions
     ));
     authenticator.api_versions_sent(true);
     assert!(
-        matches!(authenticator.take(&frame(&ApiVersionsRequest::default(), 0), &fixture.sasl), NextAction::Versions),
+        matches!(
+            authenticator.take_now(&frame(&ApiVersionsRequest::default(), 0), &fixture.sasl),
+            NextAction::Versions
+        ),
         "once more"
     );
     authenticator.api_versions_sent(false);
-    let NextAction::Respond(answer) = authenticator.take(&handshake("PLAIN", 1), &fixture.sasl) else {
+    let NextAction::Respond(answer) = authenticator.take_now(&handshake("PLAIN", 1), &fixture.sasl) else {
         panic!("it is served")
     };
     let answer: SaslHandshakeResponse = decoded::<SaslHandshakeRequest>(&answer, 1);
     assert_eq!((answer.error_code, answer.mechanisms), (0, vec!["PLAIN".to_owned(), "OAUTHBEARER".to_owned()]));
-    let NextAction::Proven { answer, proven, ends } =
-        authenticator.take(&password("alice", "alice-secret"), &fixture.sasl)
+    let NextAction::Proven { answer: Some(answer), proven, ends } =
+        authenticator.take_now(&password("alice", "alice-secret"), &fixture.sasl)
     else {
         panic!("the password is right");
     };
     assert_eq!((proven.principal, ends), (Principal::user("alice"), Instant::NEVER));
     let answer: SaslAuthenticateResponse = decoded::<SaslAuthenticateRequest>(&answer, 2);
     assert_eq!((answer.error_code, answer.session_lifetime_ms), (0, 0));
-    closed(authenticator.take(&handshake("PLAIN", 1), &fixture.sasl));
+    closed(authenticator.take_now(&handshake("PLAIN", 1), &fixture.sasl));
 }
 
 #[test]
 fn a_wrong_password_and_an_unknown_mechanism_are_answered_before_the_end() {
     let fixture = fixture(None);
     let mut authenticator = SaslAuthenticator::first();
-    authenticator.take(&handshake("PLAIN", 1), &fixture.sasl);
-    let next = authenticator.take(&password("alice", "wrong"), &fixture.sasl);
+    authenticator.take_now(&handshake("PLAIN", 1), &fixture.sasl);
+    let next = authenticator.take_now(&password("alice", "wrong"), &fixture.sasl);
     let NextAction::Refused { answer: Some(answer), reason } = next else { panic!("an error response is sent") };
     let answer: SaslAuthenticateResponse = decoded::<SaslAuthenticateRequest>(&answer, 2);
     assert_eq!(answer.error_code, ErrorCode::SaslAuthenticationFailed.code());
     assert_eq!(answer.error_message.as_deref(), Some("Authentication failed: Invalid username or password"));
     assert!(!reason.contains("wrong"));
-    let next = SaslAuthenticator::first().take(&handshake("plain", 1), &fixture.sasl);
+    let next = SaslAuthenticator::first().take_now(&handshake("plain", 1), &fixture.sasl);
     let NextAction::Refused { answer: Some(answer), .. } = next else { panic!("an error response is sent") };
     let answer: SaslHandshakeResponse = decoded::<SaslHandshakeRequest>(&answer, 1);
     assert_eq!((answer.error_code, answer.mechanisms.len()), (ErrorCode::UnsupportedSaslMechanism.code(), 2));
@@ -120,15 +131,15 @@ fn a_wrong_password_and_an_unknown_mechanism_are_answered_before_the_end() {
 fn other_requests_before_authentication_close_the_connection() {
     let fixture = fixture(None);
     let metadata = frame(&MetadataRequest::default(), 12);
-    closed(SaslAuthenticator::first().take(&metadata, &fixture.sasl));
-    closed(SaslAuthenticator::first().take(&password("alice", "alice-secret"), &fixture.sasl));
-    closed(SaslAuthenticator::first().take(b"", &fixture.sasl));
+    closed(SaslAuthenticator::first().take_now(&metadata, &fixture.sasl));
+    closed(SaslAuthenticator::first().take_now(&password("alice", "alice-secret"), &fixture.sasl));
+    closed(SaslAuthenticator::first().take_now(b"", &fixture.sasl));
     let mut api_versions_sent = SaslAuthenticator::first();
     api_versions_sent.api_versions_sent(false);
-    closed(api_versions_sent.take(&frame(&ApiVersionsRequest::default(), 0), &fixture.sasl));
+    closed(api_versions_sent.take_now(&frame(&ApiVersionsRequest::default(), 0), &fixture.sasl));
     let mut amid = SaslAuthenticator::first();
-    amid.take(&handshake("PLAIN", 1), &fixture.sasl);
-    closed(amid.take(&frame(&HeartbeatRequest::default(), 4), &fixture.sasl));
+    amid.take_now(&handshake("PLAIN", 1), &fixture.sasl);
+    closed(amid.take_now(&frame(&HeartbeatRequest::default(), 4), &fixture.sasl));
 }
 
 /// KafkaJS relies on this ILLEGAL_SASL_STATE response to learn that its token was rejected.
@@ -137,9 +148,9 @@ fn metadata_during_authentication_gets_illegal_sasl_state() {
     let fixture = fixture(None);
     let topics = vec![MetadataRequestTopic { name: Some("t".into()), ..Default::default() }];
     let mut authenticator = SaslAuthenticator::first();
-    authenticator.take(&handshake("PLAIN", 1), &fixture.sasl);
+    authenticator.take_now(&handshake("PLAIN", 1), &fixture.sasl);
     let metadata = frame(&MetadataRequest { topics: Some(topics), ..Default::default() }, 6);
-    let NextAction::Refused { answer: Some(answer), .. } = authenticator.take(&metadata, &fixture.sasl) else {
+    let NextAction::Refused { answer: Some(answer), .. } = authenticator.take_now(&metadata, &fixture.sasl) else {
         panic!("an error response is sent")
     };
     let answer: MetadataResponse = decoded::<MetadataRequest>(&answer, 6);
@@ -150,14 +161,16 @@ fn metadata_during_authentication_gets_illegal_sasl_state() {
 fn after_an_old_handshake_messages_have_no_header() {
     let fixture = fixture(None);
     let mut authenticator = SaslAuthenticator::first();
-    assert!(matches!(authenticator.take(&handshake("PLAIN", 0), &fixture.sasl), NextAction::Respond(_)));
-    let NextAction::Proven { answer, .. } = authenticator.take(b"\0alice\0alice-secret", &fixture.sasl) else {
+    assert!(matches!(authenticator.take_now(&handshake("PLAIN", 0), &fixture.sasl), NextAction::Respond(_)));
+    let NextAction::Proven { answer: Some(answer), .. } =
+        authenticator.take_now(b"\0alice\0alice-secret", &fixture.sasl)
+    else {
         panic!("the password is right")
     };
     assert_eq!(answer.bytes(), [0; 4]);
     let mut authenticator = SaslAuthenticator::first();
-    authenticator.take(&handshake("PLAIN", 0), &fixture.sasl);
-    closed(authenticator.take(b"\0alice\0wrong", &fixture.sasl));
+    authenticator.take_now(&handshake("PLAIN", 0), &fixture.sasl);
+    closed(authenticator.take_now(b"\0alice\0wrong", &fixture.sasl));
 }
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -97,7 +97,15 @@ fn each_mistake_is_reported_with_its_remedy_and_without_a_secret() {
         ),
         (format!("{TLS}ssl.keystore.type=BKS\nssl.keystore.location=/k"), "one of JKS, PKCS12, PEM"),
         (format!("{TLS}ssl.enabled.protocols=TLSv1.1"), "TLSv1.1 is none of them"),
-        (SASL.to_owned(), "GSSAPI needs Kerberos"),
+        (SASL.to_owned(), "name another mechanism in sasl.enabled.mechanisms"),
+        (format!("{SASL}sasl.kerberos.principal.to.local.rules=RULE:[1:$1"), "is neither DEFAULT nor RULE"),
+        (
+            format!(
+                "{SASL}listener.name.clients.gssapi.sasl.jaas.config=com.sun.security.auth.module.Krb5LoginModule \
+                 required useTicketCache=true;"
+            ),
+            "needs useKeyTab=true and a principal",
+        ),
         (format!("{SASL}sasl.enabled.mechanisms=PLAIN"), "it lists the users of PLAIN"),
         (
             format!(
@@ -108,7 +116,7 @@ fn each_mistake_is_reported_with_its_remedy_and_without_a_secret() {
         (format!("{SASL}sasl.enabled.mechanisms=OAUTHBEARER"), "anybody could make tokens"),
         (
             format!("{SASL}{scram}{others}listener.security.protocol.map=C:PLAINTEXT,CLIENTS:SASL_PLAINTEXT"),
-            "GSSAPI is none",
+            "name another mechanism in sasl.mechanism.inter.broker.protocol",
         ),
         (
             format!(

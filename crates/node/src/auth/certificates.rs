@@ -29,6 +29,8 @@ pub(crate) struct Certificates {
     this: Weak<Self>,
     /// Failures to refresh OAuth signing keys, which the health check reports together with certificate problems.
     pub key_sets: RenewalFailures,
+    /// This node's Kerberos logins, whose problems the health check reports in the same way.
+    pub kerberos_logins: Mutex<Vec<Weak<kerberos::Login>>>,
 }
 
 #[derive(Clone)]
@@ -60,6 +62,7 @@ impl Certificates {
             watcher: Once::new(),
             this: this.clone(),
             key_sets: RenewalFailures::default(),
+            kerberos_logins: Mutex::default(),
         })
     }
 
@@ -131,6 +134,8 @@ impl Certificates {
     /// connections and other listeners still work, and the certificates of a cluster tend to expire together.
     pub fn notices(&self, now_ms: i64) -> Vec<String> {
         let mut notices = self.key_sets.notices();
+        let logins = self.kerberos_logins.lock().clone();
+        notices.extend(logins.iter().filter_map(|login| Some(login.upgrade()?.problem()?.to_string())));
         for (name, listener) in self.listeners() {
             let findings = certificate_expiry::find(&name, &listener.lifetimes(), now_ms);
             notices.extend(findings.into_iter().filter(|finding| finding.has_expired).map(|finding| finding.text));

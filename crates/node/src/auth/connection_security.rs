@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use client::{Credentials, SecuritySettings};
 use env::{Env, TlsServer};
+use kerberos::{Acceptor, Login};
 use metadata::Image;
-use network::authentication::{Authenticator, SaslContext, SaslSettings};
-use node_config::{Config, ListenerSecurity, OutboundCredentials, OutboundSecurity, SaslConfig};
+use network::authentication::{Authenticator, Gssapi, SaslContext, SaslSettings};
+use node_config::{Config, KerberosConfig, ListenerSecurity, OutboundCredentials, OutboundSecurity, SaslConfig};
 use oauth::TokenRefresher;
 use security::jwt::JwtValidator;
 
@@ -24,6 +25,7 @@ struct LoadedSecurity {
     security: ListenerSecurity,
     tls: Option<Arc<dyn TlsServer>>,
     tokens: Option<Arc<JwtValidator>>,
+    gssapi: Option<Gssapi>,
 }
 
 impl ListenerSecurities {
@@ -41,18 +43,28 @@ impl ListenerSecurities {
                 ),
                 None => None,
             };
-            by_listener.insert(name.clone(), LoadedSecurity { security: security.clone(), tls, tokens });
+            let gssapi = match security.sasl.as_ref().and_then(|sasl| sasl.kerberos.as_ref()) {
+                Some(KerberosConfig { principal, keytab, rules }) => {
+                    let acceptor = Box::pin(Acceptor::open(env, principal, keytab)).await;
+                    Some(Gssapi {
+                        acceptor: acceptor.map_err(|error| failed(error.to_string()))?,
+                        rules: rules.clone(),
+                    })
+                }
+                None => None,
+            };
+            by_listener.insert(name.clone(), LoadedSecurity { security: security.clone(), tls, tokens, gssapi });
         }
         Ok(Self { env: env.clone(), by_listener })
     }
 
     /// Builds a listener's TLS and SASL setup. `image` provides the SCRAM credentials and delegation tokens.
     pub fn of(&self, listener: &str, image: impl Fn() -> Arc<Image> + Send + Sync + 'static) -> Arc<Authenticator> {
-        let Some(LoadedSecurity { security, tls, tokens }) = self.by_listener.get(listener) else {
+        let Some(LoadedSecurity { security, tls, tokens, gssapi }) = self.by_listener.get(listener) else {
             return Arc::new(Authenticator::plaintext());
         };
         let sasl = security.sasl.as_ref().map(|sasl| {
-            let settings = settings(sasl, tokens.clone());
+            let settings = settings(sasl, tokens.clone(), gssapi.clone());
             Arc::new(SaslContext::new(self.env.clone(), settings, Box::new(image)))
         });
         let rules = security.principal_rules.clone();
@@ -60,11 +72,12 @@ impl ListenerSecurities {
     }
 }
 
-fn settings(sasl: &SaslConfig, tokens: Option<Arc<JwtValidator>>) -> SaslSettings {
+fn settings(sasl: &SaslConfig, tokens: Option<Arc<JwtValidator>>, gssapi: Option<Gssapi>) -> SaslSettings {
     SaslSettings {
         mechanisms: sasl.mechanisms.clone(),
         plain_users: sasl.plain_users.clone(),
         tokens,
+        gssapi,
         token_key: sasl.token_key.clone(),
         session_max: sasl.session_max.clone(),
         message_bytes_max: sasl.message_bytes_max,
@@ -81,10 +94,11 @@ pub(crate) struct OutboundEnvs {
 impl OutboundEnvs {
     pub async fn open(env: &Env, config: &Config, certificates: &Certificates) -> Result<Self, StartError> {
         let (brokers, controllers) = (&config.to_brokers_security, &config.to_controllers_security);
-        let to_brokers = credentials(env, config, brokers).await?;
-        // Brokers and controllers share one OAuth token if both are configured to get it from the same source.
+        let to_brokers = credentials(env, config, brokers, certificates).await?;
+        // Brokers and controllers share one OAuth token or Kerberos ticket if both get it from the same source.
         let is_same = controllers.sasl == brokers.sasl;
-        let to_controllers = if is_same { to_brokers.clone() } else { credentials(env, config, controllers).await? };
+        let to_controllers =
+            if is_same { to_brokers.clone() } else { credentials(env, config, controllers, certificates).await? };
         let to_brokers = match outbound_env(env, brokers, to_brokers, certificates) {
             Err(error) if config.cluster.is_alone(config.node_id) => {
                 tracing::warn!("{error}; that matters only once another broker joins");
@@ -100,7 +114,12 @@ fn failed(error: String) -> StartError {
     StartError(format!("this node cannot connect to other nodes: {error}"))
 }
 
-async fn credentials(env: &Env, config: &Config, login: &OutboundSecurity) -> Result<Option<Credentials>, StartError> {
+async fn credentials(
+    env: &Env,
+    config: &Config,
+    login: &OutboundSecurity,
+    certificates: &Certificates,
+) -> Result<Option<Credentials>, StartError> {
     Ok(match &login.sasl {
         Some(OutboundCredentials::Password { mechanism, user, password }) => {
             Some(Credentials::Password { mechanism: *mechanism, user: user.clone(), password: password.clone() })
@@ -112,6 +131,14 @@ async fn credentials(env: &Env, config: &Config, login: &OutboundSecurity) -> Re
                 token.get().await.map_err(failed)?;
             }
             Some(token.credentials())
+        }
+        Some(OutboundCredentials::Kerberos(settings)) => {
+            let own = Login::new(env, settings.clone());
+            if !config.cluster.is_alone(config.node_id) {
+                own.check().await.map_err(|error| failed(error.to_string()))?;
+            }
+            certificates.kerberos_logins.lock().push(Arc::downgrade(&own));
+            Some(Credentials::Kerberos(own))
         }
         None => None,
     })

@@ -38,7 +38,7 @@ pub(super) fn verify(sasl: &Arc<SaslContext>, credentials: Credentials) -> Verdi
 fn by_password(sasl: &Arc<SaslContext>, mechanism: Mechanism, user: &str, password: &Secret) -> Option<Login> {
     let proven = Authenticated { principal: Principal::user(user), is_token_authenticated: false, expires_ms: None };
     match mechanism {
-        Mechanism::OAuthBearer => None,
+        Mechanism::Gssapi | Mechanism::OAuthBearer => None,
         Mechanism::Plain => {
             let is_right = !password.reveal().is_empty() && sasl.judge().check_password(user, password.reveal());
             // The users of PLAIN change only with a restart.

@@ -65,7 +65,9 @@ impl ConsoleListener {
             hosts,
             has_tls: security.tls.is_some(),
             accepts_certificates: asks_for_certificates && security.sasl.is_none(),
-            accepts_passwords: mechanisms.iter().any(|mechanism| *mechanism != Mechanism::OAuthBearer),
+            accepts_passwords: mechanisms
+                .iter()
+                .any(|mechanism| matches!(mechanism, Mechanism::Plain | Mechanism::Scram(_))),
             accepts_tokens: mechanisms.contains(&Mechanism::OAuthBearer),
             allows_passwords_without_tls: console.allows_passwords_without_tls,
             session_timeout: console.session_timeout,

@@ -94,11 +94,18 @@ fn sections(words: &mut Tokenizer<'_>, properties: &Properties<'_>) -> Result<BT
         while let Some(class) = Some(words.next()?.ok_or("a section must end with };")?).filter(|word| !word.is("}")) {
             let mut options =
                 words.flag_and_options().map_err(|why| format!("a login module is invalid, since {why}"))?;
-            if is_kafkas && module_named(&class.text).is_some_and(|module| module != LoginModule::Kerberos) {
+            if let Some(module) = module_named(&class.text).filter(|_| is_kafkas) {
                 for (option, value) in &mut options {
-                    *value = expanded(value.reveal(), properties).map(Secret::new).ok_or_else(|| {
-                        format!("the option {option} has a ${{...}} that is not set by a -D option in KAFKA_OPTS")
-                    })?;
+                    match expanded(value.reveal(), properties) {
+                        Some(text) => *value = Secret::new(text),
+                        // The other modules of the file stay usable. A node that needs this one refuses the option.
+                        None if module == LoginModule::Kerberos => {}
+                        None => {
+                            return Err(format!(
+                                "the option {option} has a ${{...}} that is not set by a -D option in KAFKA_OPTS"
+                            ));
+                        }
+                    }
                 }
             }
             entries.push(Entry { class: class.text, options });
@@ -159,6 +166,15 @@ mod tests {
         let own = file.server_section("SSL-IN");
         assert_eq!(file.login(&own, LoginModule::Plain), None);
         assert_eq!(file.unknown_modules(&own).collect::<Vec<_>>(), ["com.example.Ldap"]);
+    }
+
+    #[test]
+    fn a_kerberos_option_is_expanded_if_its_property_is_set_and_spoils_no_file_otherwise() {
+        let options = "principal=\"${word}\" keyTab=\"${user.home}/k\"";
+        let file =
+            file(&format!("KafkaServer {{ com.sun.security.auth.module.Krb5LoginModule required {options}; }};"));
+        let login = file.login(SERVER_SECTION, LoginModule::Kerberos).unwrap();
+        assert_eq!(["principal", "keyTab"].map(|name| login.option(name).unwrap().reveal()), ["w", "${user.home}/k"]);
     }
 
     #[test]

@@ -66,6 +66,7 @@ impl SaslClient {
     pub fn begin(&mut self, random: [u8; 24]) -> Vec<u8> {
         let Self { user, password, .. } = self;
         let (message, state) = match self.mechanism {
+            Mechanism::Gssapi => (String::new(), ClientState::Over),
             Mechanism::Plain => (format!("\0{user}\0{password}"), ClientState::Over),
             Mechanism::OAuthBearer => (format!("{HEADER}\u{1}auth=Bearer {password}\u{1}\u{1}"), ClientState::Over),
             Mechanism::Scram(_) => {

@@ -15,13 +15,16 @@ use crate::Principal;
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Mechanism {
+    /// Kerberos needs I/O, so the crate `kerberos` has its exchanges. The state machines here refuse it.
+    Gssapi,
     OAuthBearer,
     Plain,
     Scram(ScramHash),
 }
 
 impl Mechanism {
-    pub const ALL: [Mechanism; 4] = [
+    pub const ALL: [Mechanism; 5] = [
+        Mechanism::Gssapi,
         Mechanism::OAuthBearer,
         Mechanism::Plain,
         Mechanism::Scram(ScramHash::Sha256),
@@ -30,6 +33,7 @@ impl Mechanism {
 
     pub fn name(self) -> &'static str {
         match self {
+            Mechanism::Gssapi => "GSSAPI",
             Mechanism::OAuthBearer => "OAUTHBEARER",
             Mechanism::Plain => "PLAIN",
             Mechanism::Scram(ScramHash::Sha256) => "SCRAM-SHA-256",
@@ -182,7 +186,7 @@ impl SaslServer {
                     Err(oauthbearer::OAuthBearerError::Message) => self.invalid(),
                 }
             }
-            (ServerState::Over | ServerState::Refused, _) => self.invalid(),
+            (ServerState::Over | ServerState::Refused, _) | (ServerState::First, Mechanism::Gssapi) => self.invalid(),
         }
     }
 

@@ -12,7 +12,7 @@ use super::findings::Grade::{Blocks, Differs, Unchecked};
 use super::findings::{Findings, node_list};
 
 /// The codes of problems that no edit of one node's file solves, since all nodes must treat clients and data alike.
-pub(super) const CLUSTER_WIDE: [&str; 4] = ["authorizer", "authentication-class", "kerberos", "tiered-storage"];
+pub(super) const CLUSTER_WIDE: [&str; 3] = ["authorizer", "authentication-class", "tiered-storage"];
 /// The keys with these prefixes matter only once the feature is finalized.
 const OF_FEATURES: [(&str, &str); 4] = [
     ("group.consumer.", GROUP_VERSION),
@@ -61,11 +61,6 @@ fn classify(kind: ProblemKind, problem: &Problem) -> (&'static str, String, Stri
              in.",
             "Switch every node to Kafka's built-in authentication first (docs/security.md). \
              ssl.principal.mapping.rules may replace a principal builder.",
-        ),
-        ProblemKind::Security if problem.rule.contains("GSSAPI") => (
-            "kerberos",
-            "SASL uses GSSAPI (Kerberos), which Ottla does not support.",
-            "Move clients and nodes to SCRAM, PLAIN, OAUTHBEARER or client certificates first, and take GSSAPI out.",
         ),
         ProblemKind::Value if problem.subject.starts_with("remote.log.storage.system.enable=true") => {
             ("tiered-storage", "Tiered storage is on, and Ottla could not read remote segments.", TIERED_REMEDY)

@@ -154,8 +154,7 @@ fn all_that_ottla_refuses_in_the_files_is_named_at_once_and_once_for_all_nodes()
          group.consumer.assignors=com.example.Assignor"
     );
     let report = report(&cluster(33, &lines));
-    let expected =
-        ["authorizer", "authentication-class", "kerberos", "config-refused", "tiered-storage", "config-refused"];
+    let expected = ["authorizer", "authentication-class", "config-refused", "tiered-storage", "config-refused"];
     assert_eq!(codes(&report.findings, Blocks), expected);
     assert!(report.findings.iter().filter(|it| it.grade == Blocks).all(|finding| finding.nodes.len() == 3));
     assert_eq!(only(&report, "authorizer").details, ["authorizer.class.name=com.example.Authorizer"]);
@@ -369,8 +368,9 @@ fn a_limit_of_the_lag_in_messages_is_named() {
 fn a_file_that_does_not_load_leaves_its_node_unchecked() {
     let local = node_1(&format!("num.partitions=many\n{SASL}\nottla.http.listener=nowhere"));
     let report = judge(&Description::default(), Some(&local), Findings::default());
-    assert_eq!(codes(&report.findings, Blocks), ["kerberos", "config-refused"]);
-    assert_eq!(only(&report, "config-refused").details, ["num.partitions=many (server.properties, line 9)"]);
+    assert_eq!(codes(&report.findings, Blocks), ["config-refused", "config-refused"]);
+    let details = ["listener.name.clients.gssapi.sasl.jaas.config", "num.partitions=many (server.properties, line 9)"];
+    assert!(details.iter().all(|detail| report.findings.iter().any(|it| it.details == [*detail])), "{report:#?}");
     assert!(has(&report, "config-not-loaded"));
 }
 
