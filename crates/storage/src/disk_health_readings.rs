@@ -14,7 +14,7 @@ use crate::log_dir_shared_state::LogDirContext;
 pub struct DiskActivity {
     /// How many journal commits have become durable since startup.
     pub commits: u64,
-    /// Whether a journal commit is in progress, or appends are waiting for one.
+    /// Whether a journal commit is in progress, or appends or a probe are waiting for one.
     pub has_work: bool,
 }
 
@@ -32,6 +32,8 @@ pub(crate) struct DiskObservations {
     /// Whether the committer thread has unfinished work.
     pub is_committing: AtomicBool,
     pub awaits_journal_space: AtomicBool,
+    /// Whether the committer is to write an empty commit if it has no other.
+    pub is_probe_due: AtomicBool,
     is_stuck: AtomicBool,
     /// The last reading of the free space, and when the next one is due.
     space: Mutex<Option<(Space, Instant)>>,
@@ -40,8 +42,17 @@ pub(crate) struct DiskObservations {
 impl LogDir {
     pub fn activity(&self) -> DiskActivity {
         let shared = self.shared();
-        let has_work = !shared.queue.lock().touched.is_empty() || shared.observed.is_committing.load(Ordering::Relaxed);
+        let has_work = !shared.queue.lock().touched.is_empty()
+            || shared.observed.is_committing.load(Ordering::Relaxed)
+            || shared.observed.is_probe_due.load(Ordering::Relaxed);
         DiskActivity { commits: shared.counters.commits.value(), has_work: has_work && shared.takes_appends() }
+    }
+
+    /// Asks for an empty commit, so that [`LogDir::activity`] shows whether the disk of an idle directory works.
+    pub fn probe(&self) {
+        let shared = self.shared();
+        shared.observed.is_probe_due.store(true, Ordering::Release);
+        shared.wake_committer();
     }
 
     pub fn committer_wait(&self) -> Option<CommitterWait> {

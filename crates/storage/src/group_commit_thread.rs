@@ -114,6 +114,9 @@ impl Committer {
             std::mem::take(&mut queue.large)
         };
         self.begun_at = self.shared.env.clock.now();
+        if self.shared.observed.is_probe_due.swap(false, Ordering::Acquire) && self.seal == Seal::Done {
+            self.seal = Seal::Needed { at: self.begun_at };
+        }
         self.plan_direct(large);
         if !self.direct.is_empty() {
             self.stage = CommitStage::WriteDirect { next: 0 };

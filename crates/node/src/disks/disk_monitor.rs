@@ -165,6 +165,7 @@ impl DiskMonitor {
         }
         let may_demote = self.stall_timeout.is_some();
         let reports = self.disks.iter_mut().map(|disk| disk.read(interval, timeout, may_demote)).collect();
+        self.probe_idle_disks();
         let has_several = self.disks.iter().filter(|disk| disk.data.is_some()).count() > 1;
         let produce_wait = self.stall_timeout.filter(|_| has_several).unwrap_or(PRODUCE_WAIT_MAX);
         self.disks.iter().for_each(|disk| disk.release_producers_after(produce_wait));
@@ -172,6 +173,15 @@ impl DiskMonitor {
         let is_stuck = |log: &Journal| log.gauge.stuck_for() >= TIMEOUT_FOR_HEALTH;
         self.quorum.set_disk_stuck(may_demote && self.disks.iter().flat_map(|disk| &disk.metadata).any(is_stuck));
         reports
+    }
+
+    /// Probes the idle directories while another one makes no progress, since they may stall for the same reason.
+    /// Otherwise they would count as good, and their replicas would take over from disks that are no worse.
+    fn probe_idle_disks(&self) {
+        if self.disks.iter().any(Disk::has_stalled) {
+            let idle = self.disks.iter().filter(|disk| !disk.has_work() && !disk.has_stalled());
+            idle.flat_map(|disk| &disk.data).for_each(|log| log.directory.probe());
+        }
     }
 
     /// Combines the local measurements with the controller's list of failing disks, and logs any problems.
@@ -203,6 +213,12 @@ impl Disk {
 
     fn has_work(&self) -> bool {
         self.data.iter().chain(&self.metadata).any(|log| log.directory.activity().has_work)
+    }
+
+    /// Whether a commit or a read has made no progress between the last two readings.
+    fn has_stalled(&self) -> bool {
+        let online = self.data.iter().chain(&self.metadata).filter(|log| !log.directory.is_offline());
+        online.flat_map(|log| [&log.gauge, &log.read_gauge]).any(|gauge| !gauge.stuck_for().is_zero())
     }
 
     fn read(&mut self, interval: Duration, timeout: Duration, may_demote: bool) -> DiskReport {

@@ -267,6 +267,28 @@ fn nobody_resigns_if_the_reads_of_all_replicas_hang() {
 }
 
 #[test]
+fn a_replica_in_an_idle_directory_takes_over_only_if_its_disk_works() {
+    with_nodes(3, KEYS, |cluster| async move {
+        for (node, index, path) in [(2, 0, "/a"), (2, 1, "/a"), (3, 0, "/a"), (3, 1, "/b")] {
+            request_move(&cluster, node, index, path).await;
+        }
+        cluster.create_topic(TOPIC, 2, &[2, 3]).await;
+        cluster.until(|cluster| is_only_in(cluster, 2, 1, "/a") && is_only_in(cluster, 3, 1, "/b")).await;
+        cluster.world.sleep(seconds(5.0)).await;
+        for node in [2, 3] {
+            cluster.machines[&node].freeze_disk();
+        }
+        assert_eq!(produce(&cluster, 0).await, Err(ErrorCode::RequestTimedOut));
+        cluster.world.sleep(seconds(5.0)).await;
+        assert_eq!(partition(&cluster, 1).leader, Some(BrokerId(2)));
+        // Now only the metadata log of broker 3 stalls, so the probes of its other directories return.
+        cluster.machines[&3].thaw_disk();
+        cluster.machines[&3].freeze_directory("/m");
+        assert_seconds(cluster.until(|cluster| partition(cluster, 1).leader == Some(BrokerId(3))).await, 1.0..4.0);
+    });
+}
+
+#[test]
 fn each_read_within_a_job_of_the_disk_reader_counts_as_progress() {
     with_two_directories(|cluster| async move {
         let (directory, log) =
