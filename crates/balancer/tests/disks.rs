@@ -59,6 +59,20 @@ fn replicas_arrive_together_only_if_they_fit_into_each_directory_that_the_broker
 }
 
 #[test]
+fn a_replica_must_also_fit_into_a_larger_directory_with_nearly_as_many_free_bytes() {
+    // The first directory has 300 GiB free, and room for 100.
+    for (free, capacity, moves) in [(295, 2000, 0), (280, 2000, 1), (295, 1000, 1)] {
+        let mut cluster = Cluster::of(2);
+        cluster.broker(2).directories =
+            vec![directory(700 * GIB, 1000 * GIB), directory((capacity - free) * GIB, capacity * GIB)];
+        cluster.add_partition("orders", &[1], 99 * GIB);
+        cluster.drain(1);
+        cluster.goals.relieve_disks = false;
+        assert_eq!(cluster.plan().moves.len(), moves, "{free} of {capacity} are free");
+    }
+}
+
+#[test]
 fn what_is_written_during_the_copy_needs_space_too() {
     let mut cluster = draining_into(&[60]);
     cluster.add_partition("orders", &[1], 16 * GIB);

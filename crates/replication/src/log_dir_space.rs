@@ -1,5 +1,5 @@
 //! The space of this broker's log directories: for its load reports, and to choose the directory of a replica that a
-//! reassignment adds. It uses the last readings of the flushers, and never waits for a disk.
+//! reassignment adds. It uses the flushers' last readings and the appends since then, and never waits for a disk.
 use std::sync::Arc;
 
 use env::disk::Space;
@@ -24,7 +24,7 @@ impl Placement {
         let mut file_systems = Vec::new();
         let load = |directory: &LogDir| {
             directory.refresh_space();
-            let space = directory.space()?;
+            let space = directory.space_after_appends()?;
             file_systems.push(space.file_system_id);
             let first = file_systems.iter().position(|id| *id == space.file_system_id)?;
             Some(DirectoryLoad {
@@ -50,7 +50,7 @@ impl Placement {
             })
         };
         let usable = self.directories().online().filter(|directory| self.takes_replicas(directory));
-        let usable: Vec<(&LogDir, Space)> = usable.filter_map(|it| Some((it, it.space()?))).collect();
+        let usable: Vec<(&LogDir, Space)> = usable.filter_map(|it| Some((it, it.space_after_appends()?))).collect();
         let (_, emptiest) = usable.iter().max_by_key(|(_, space)| free_later(*space, false))?;
         // The planner has checked the room only there, so a guess may choose another only if that is at most half full.
         let has_room = |space: &Space| space == emptiest || space.used_bytes <= free_later(*space, false);

@@ -35,8 +35,16 @@ pub(crate) struct DiskObservations {
     /// Whether the committer is to write an empty commit if it has no other.
     pub is_probe_due: AtomicBool,
     is_stuck: AtomicBool,
-    /// The last reading of the free space, and when the next one is due.
-    space: Mutex<Option<(Space, Instant)>>,
+    space: Mutex<Option<SpaceReading>>,
+}
+
+/// The flusher's last reading of the free space.
+#[derive(Clone, Copy)]
+struct SpaceReading {
+    space: Space,
+    /// How many of the bytes that were appended since startup had been written to their segments by then.
+    written_bytes: u64,
+    next_at: Instant,
 }
 
 impl LogDir {
@@ -97,13 +105,21 @@ impl LogDir {
 
     /// The file system's space at the flusher's last reading. This never waits for the disk.
     pub fn space(&self) -> Option<Space> {
-        self.shared().observed.space.lock().map(|(space, _)| space)
+        self.shared().observed.space.lock().map(|reading| reading.space)
+    }
+
+    /// Like [`LogDir::space`], but counts all appended records as used, so that it agrees with the sizes of the logs.
+    pub fn space_after_appends(&self) -> Option<Space> {
+        let shared = self.shared();
+        let SpaceReading { space, written_bytes, .. } = (*shared.observed.space.lock())?;
+        let bytes = shared.counters.appended_bytes.value().saturating_sub(written_bytes).min(space.free_bytes);
+        Some(Space { used_bytes: space.used_bytes + bytes, free_bytes: space.free_bytes - bytes, ..space })
     }
 
     /// Makes an idle flusher read the space again if that is due, since other programs may use the file system too.
     pub fn refresh_space(&self) {
         let shared = self.shared();
-        let due_at = shared.observed.space.lock().map(|(_, due_at)| due_at);
+        let due_at = shared.observed.space.lock().map(|reading| reading.next_at);
         if due_at.is_none_or(|due_at| due_at <= shared.env.clock.now()) {
             shared.wake_flusher();
         }
@@ -111,7 +127,8 @@ impl LogDir {
 }
 
 impl LogDirContext {
-    pub fn note_space(&self, space: Space, due_at: Instant) {
-        *self.observed.space.lock() = Some((space, due_at));
+    pub fn note_space(&self, space: Space, next_at: Instant) {
+        let written_bytes = self.counters.appended_bytes.value().saturating_sub(self.budget.used() as u64);
+        *self.observed.space.lock() = Some(SpaceReading { space, written_bytes, next_at });
     }
 }

@@ -9,6 +9,8 @@ const COPY_BYTES_PER_SECOND: u64 = 16 << 20;
 const GROWTH_SECONDS_MAX: u64 = 3600;
 /// How far the limits for incoming replicas are from the use at which a directory is relieved.
 const MARGIN_PERCENT: u8 = 5;
+/// Free bytes that differ by at most this part of the smaller directory may be the other way round when a move begins.
+const TIE_DIVISOR: u64 = 100;
 
 /// The use to which a move may fill a directory, and to which a directory is relieved.
 pub fn fill_percent_max(disk_percent_max: u8) -> u8 {
@@ -82,13 +84,16 @@ impl BrokerSpace {
 
     /// The directory into which the broker puts its next replica.
     pub fn next_directory(&self) -> Option<usize> {
-        let free = |directory: &DirectorySpace| {
-            let arrived = if self.is_sequential { directory.incoming_bytes } else { 0 };
-            directory.reported.free_bytes.saturating_sub(arrived)
-        };
         let targets = self.directories.iter().enumerate().filter(|(_, directory)| directory.reported.is_target);
         // Of two directories with equal free bytes the broker may take either, and the larger one is the fuller one.
-        targets.max_by_key(|(_, directory)| (free(directory), directory.peak_bytes())).map(|(index, _)| index)
+        targets
+            .max_by_key(|(_, directory)| (self.free_bytes(directory), directory.peak_bytes()))
+            .map(|(index, _)| index)
+    }
+
+    fn free_bytes(&self, directory: &DirectorySpace) -> u64 {
+        let arrived = if self.is_sequential { directory.incoming_bytes } else { 0 };
+        directory.reported.free_bytes.saturating_sub(arrived)
     }
 
     pub fn has_room(&self, bytes: u64, percent: u8) -> bool {
@@ -96,7 +101,13 @@ impl BrokerSpace {
             let sum = |of: &dyn Fn(&DirectorySpace) -> u64| self.directories.iter().map(of).sum::<u64>();
             return sum(&DirectorySpace::peak_bytes) + bytes <= sum(&|directory| directory.bytes_at(percent));
         }
-        self.next_directory().is_some_and(|index| self.directories[index].has_room(bytes, percent))
+        let Some(next) = self.next_directory().map(|index| &self.directories[index]) else { return false };
+        // The broker chooses by a newer reading, and a larger directory with as many free bytes is fuller.
+        self.directories.iter().filter(|directory| directory.reported.is_target).all(|directory| {
+            let gap = self.free_bytes(next) - self.free_bytes(directory);
+            gap > next.capacity().min(directory.capacity()) / TIE_DIVISOR
+                || directory.peak_bytes().saturating_sub(gap).saturating_add(bytes) <= directory.bytes_at(percent)
+        })
     }
 
     /// Whether the replica may arrive while others are still written. The broker may or may not count what those lack,

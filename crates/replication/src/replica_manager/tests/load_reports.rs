@@ -160,6 +160,22 @@ fn incoming_replicas_go_where_most_is_free_and_new_partitions_where_the_fewest_a
 }
 
 #[test]
+fn the_reported_space_includes_what_was_appended_since_it_was_read() {
+    simulate(Settings::seed(1), |world| async move {
+        let mut broker = Broker::new(&world);
+        broker.add_partition(0, true);
+        world.sleep(Duration::from_secs(2)).await;
+        let used_bytes = |report: &LoadReport| report.directories.iter().map(|it| it.used_bytes).sum::<u64>();
+        let before = used_bytes(&broker.report());
+        broker.grow(0);
+        let report = broker.report();
+        let size_bytes = report.replicas[0].1.unwrap().size_bytes;
+        assert!(size_bytes > 0);
+        assert_eq!(used_bytes(&report), before + size_bytes);
+    });
+}
+
+#[test]
 fn an_idle_broker_notices_that_others_fill_its_shared_file_system() {
     simulate(Settings::seed(1), |world| async move {
         let host = world.host("broker");

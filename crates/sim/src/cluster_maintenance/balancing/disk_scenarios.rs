@@ -53,7 +53,7 @@ impl Operator {
         self.start_cluster(vec![broker(); 3], Archive(12, MIB)).await?;
         self.command("ottla config set broker default ottla.balance.after.ms=-1").await?;
         let percent = self.chance.in_range(70..74);
-        // A report of free space is up to 2 s old. What is copied in that time must be as small a part as on real disks.
+        // The link is slow, so that the controller plans again while replicas are partly copied.
         let tight = broker_with_volumes(&[(40, percent), (30, percent - 4)]);
         self.add_broker(Hardware { network_bytes_per_second: MIB / 2, ..tight });
         self.add_broker(broker_with_volumes(&[(200, 81), (30, 0)]));
