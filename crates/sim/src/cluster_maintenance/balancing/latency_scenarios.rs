@@ -52,7 +52,8 @@ impl Latencies {
 
 impl Operator {
     pub async fn move_beside_producers(&mut self) -> Result<(), Failure> {
-        self.prepare_move(200 * MIB, 24 * MIB).await?;
+        // On a faster disk, even a copy without a limit would delay producers by less than the allowed 10 ms.
+        self.prepare_move(100 * MIB, 24 * MIB).await?;
         let measured = self.measure_move(100).await?;
         self.check_p99(&measured)
     }
