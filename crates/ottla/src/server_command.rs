@@ -176,7 +176,7 @@ pub fn resources() -> Resources {
         Some(OPEN_FILES_AT_LEAST)
     });
     let memory_bytes = env::process::memory_bytes();
-    allocator::set_purge_delay(memory_bytes);
+    allocator::configure(memory_bytes);
     Resources { memory_bytes, open_files_max: open_files_max.unwrap_or(u64::MAX) }
 }
 
