@@ -49,6 +49,8 @@ pub struct Decompressor {
 
 /// The buffer is shrunk to this size before each batch, so that one large batch does not pin its memory.
 const RETAINED_BYTES_MAX: usize = 1 << 20;
+/// After a larger body the decoders are dropped, since the window of zstd may hold a second copy of it.
+const DECODERS_KEPT_BYTES_MAX: usize = 4 << 20;
 
 impl Compression {
     pub const ALL: [Compression; 5] =
@@ -124,6 +126,9 @@ impl Decompressor {
         let mut reader = BodyReader::begin(self, compression, bytes, size_bytes_max, true)?;
         while !reader.is_complete() {
             reader.more()?;
+        }
+        if self.buffer.len() > DECODERS_KEPT_BYTES_MAX {
+            self.codecs = codec::Decoders::default();
         }
         Ok(&self.buffer)
     }

@@ -1,6 +1,6 @@
 //! A streaming reader that decompresses a batch body chunk by chunk, so that the whole body need not be in memory.
 
-use super::codec::DecoderState;
+use super::codec::{CHUNK_BYTES, DecoderState};
 use super::{Compression, CompressionError, Decompressor, RETAINED_BYTES_MAX};
 use crate::batch::BatchView;
 
@@ -77,6 +77,10 @@ impl<'a> BodyReader<'a> {
             self.taken_bytes = 0;
         }
         let before = buffer.len();
+        if self.left_bytes_max <= before {
+            // gzip and zstd fill all spare capacity, so a buffer that doubled now would go far beyond the limit.
+            buffer.reserve_exact(self.left_bytes_max + CHUNK_BYTES);
+        }
         let too_large = CompressionError::TooLarge { size_bytes_max: self.size_bytes_max };
         let chunk = match codecs.more(&mut self.source, self.left_bytes_max, buffer) {
             Err(CompressionError::TooLarge { .. }) => return Err(too_large),

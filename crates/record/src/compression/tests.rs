@@ -60,6 +60,17 @@ fn a_bomb_is_refused_before_it_fills_the_memory() {
 }
 
 #[test]
+fn a_bomb_is_not_decompressed_far_beyond_the_bound() {
+    let (bytes, size_bytes_max) = (vec![0; 8 << 20], 2 << 20);
+    for compression in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
+        let mut decompressor = Decompressor::new();
+        assert!(decompressor.decompress(compression, &compressed(compression, &bytes), size_bytes_max).is_err());
+        let written = decompressor.buffer.len();
+        assert!(written <= size_bytes_max + 2 * codec::CHUNK_BYTES, "{compression} has written {written} bytes");
+    }
+}
+
+#[test]
 fn a_bound_that_is_just_met_is_no_error_and_one_byte_less_is() {
     let bytes = text(100_000);
     for compression in Compression::ALL {
