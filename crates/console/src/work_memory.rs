@@ -2,13 +2,15 @@
 //! takes an estimate before its handler starts, and waits its turn if the budget is exhausted.
 //!
 //! A permit for a large batch is taken before work memory, and that before a broker's memory. Nothing waits in the
-//! opposite order, so the console cannot deadlock with its own broker.
+//! opposite order, so the console cannot deadlock with its own broker. The permit for a listed batch is taken after
+//! work memory, and is held only for one fetch.
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
 use bytes::Bytes;
-use client::search::Search;
+use client::Session;
+use client::search::{Leaders, Search, SearchRequest};
 use env::Clock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -23,14 +25,17 @@ const PARTITION_BYTES: usize = 2 * KIB;
 const BODY_FACTOR: usize = 32;
 /// A page of records, those that wait for their turn, and their JSON.
 const RECORDS_BYTES: usize = 12 << 20;
-/// A search decompresses a batch of up to 32 MiB into a buffer that grows, and copies a record out of it.
+/// A search fetches a batch of up to 32 MiB, decompresses it to at most as much, and copies a record out of it.
 const LARGE_BATCH_BYTES: usize = 96 << 20;
 
 pub struct WorkMemory {
     /// Each permit is one KiB.
     kib: Arc<Semaphore>,
     kib_max: usize,
+    /// A download or an export keeps one of these for as long as it has a large record.
     large_batches: Arc<Semaphore>,
+    /// Pages, searches and tails fetch only from brokers that cannot search, and must not wait for a slow download.
+    listed_batches: Arc<Semaphore>,
     clock: Arc<dyn Clock>,
 }
 
@@ -38,11 +43,12 @@ pub struct WorkMemory {
 pub(crate) struct Work(OwnedSemaphorePermit);
 
 impl WorkMemory {
-    /// One large batch is allowed beside `bytes_max`, and more where that is a multiple of their size.
+    /// One large batch of each kind is allowed beside `bytes_max`, and more where that is a multiple of their size.
     pub fn new(bytes_max: usize, clock: Arc<dyn Clock>) -> WorkMemory {
         let kib_max = (bytes_max / KIB).min(u32::MAX as usize);
-        let large_batches = Arc::new(Semaphore::new((bytes_max / LARGE_BATCH_BYTES).max(1)));
-        WorkMemory { kib: Arc::new(Semaphore::new(kib_max)), kib_max, large_batches, clock }
+        let batches = || Arc::new(Semaphore::new((bytes_max / LARGE_BATCH_BYTES).max(1)));
+        let kib = Arc::new(Semaphore::new(kib_max));
+        WorkMemory { kib, kib_max, large_batches: batches(), listed_batches: batches(), clock }
     }
 
     /// Takes the memory for the handler of a route, in a cluster with this many partitions.
@@ -67,9 +73,15 @@ impl WorkMemory {
         }
     }
 
-    /// Makes a search wait its turn before it decompresses a batch in this process.
-    pub(crate) fn limit_batches(&self, search: Search) -> Search {
-        search.with_fetch_permits(self.large_batches.clone())
+    /// Opens a search that waits its turn before it fetches a batch and decompresses it in this process.
+    pub(crate) async fn open_search(
+        &self,
+        session: &Session,
+        leaders: Leaders,
+        request: SearchRequest,
+    ) -> Result<Search, ApiError> {
+        let permits = if request.payload_bytes_max.is_none() { &self.large_batches } else { &self.listed_batches };
+        Ok(Box::pin(Search::open(session, leaders, request)).await?.with_fetch_permits(permits.clone()))
     }
 }
 

@@ -123,8 +123,8 @@ impl Search {
         })
     }
 
-    /// Makes each scan that fetches and decompresses a batch in this process take a permit first. The search keeps that
-    /// until its next scan is asked for, unless [`Self::take_fetch_permit`] takes it.
+    /// Makes each scan that fetches and decompresses a batch in this process take a permit first. A search for whole
+    /// records keeps that until its next scan is asked for, unless [`Self::take_fetch_permit`] takes it.
     pub fn with_fetch_permits(self, permits: Arc<Semaphore>) -> Search {
         Search { fetch_permits: Some(permits), ..self }
     }
@@ -267,8 +267,10 @@ impl Search {
         let is_fetching = self.fetched_from.contains(&leader);
         let mut mode = ScanMode { is_fetching, permits: self.fetch_permits.clone(), permit: None };
         let task = async move {
-            let topics = [query.topic.clone()];
+            let (topics, is_whole) = ([query.topic.clone()], query.payload_bytes_max.is_none());
             let outcome = partition_scan::scan(&session, leader, query, &mut mode, finished.closed()).await;
+            // Records that are cut take little memory, however large their batch was.
+            mode.permit = mode.permit.filter(|_| is_whole && outcome.is_ok());
             let cluster = if outcome.is_err() { session.topics(&topics).await.ok() } else { None };
             // The search may have been dropped.
             let _ =

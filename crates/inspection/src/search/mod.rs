@@ -47,7 +47,7 @@ pub struct Scanned {
     pub skipped: Vec<Skipped>,
     /// The size of the batches that were read, as they are stored.
     pub scanned_bytes: u64,
-    /// Whether the record at `next_offset` matches, but is so large that the client has to get it by a Fetch.
+    /// Whether the match or the batch at `next_offset` is so large that the client has to get it by a Fetch.
     pub needs_fetch: bool,
     /// How long the client must wait before its next query, for its quota or for the broker's memory.
     pub throttle_ms: u64,

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use record::control_records::ControlKind;
-use record::{BatchView, Batches, CompressionError, Decompressor, Records};
+use record::{BatchView, Batches, Compression, CompressionError, Decompressor, Records};
 
 use super::filter::Matcher;
 use super::{FoundRecord, ScanRecords, Scanned, Skipped, Transaction};
@@ -14,6 +14,9 @@ pub(super) const BATCH_BYTES_MAX: usize = 32 << 20;
 const RESULT_BYTES_MAX: usize = 256 << 10;
 /// A larger match is too large for a broker's response, unless its payloads are cut to at most this size.
 const MATCH_BYTES_MAX: usize = 1 << 20;
+/// A broker leaves a larger compressed batch to a client that wants whole records. It would likely be fetched anyway, and
+/// a node with a console would have to hold it twice, both compressed and decompressed.
+const COMPRESSED_BYTES_MAX: usize = 4 << 20;
 /// A match with more headers is skipped, unless it is cut like that, which leaves out most of them.
 const HEADERS_MAX: usize = 20_000;
 /// Reading the clock takes about as long as testing a field, so it is read only after records of this size in all.
@@ -26,7 +29,7 @@ pub struct Scan {
     matcher: Matcher,
     result: Scanned,
     result_bytes: usize,
-    match_bytes_max: usize,
+    has_large_matches: bool,
     untimed_bytes: usize,
     last_stable_offset: i64,
     /// The producer id and first offset of each aborted transaction whose marker is still to come.
@@ -43,7 +46,7 @@ impl Scan {
             matcher,
             result,
             result_bytes: 0,
-            match_bytes_max: usize::MAX,
+            has_large_matches: true,
             untimed_bytes: 0,
             last_stable_offset: i64::MAX,
             aborted: BTreeSet::new(),
@@ -53,7 +56,7 @@ impl Scan {
     /// Makes the scan stop before a large match. A small batch may hold a huge record, and only the memory of Fetch
     /// responses has a budget.
     pub fn without_large_matches(self) -> Scan {
-        Scan { match_bytes_max: MATCH_BYTES_MAX, ..self }
+        Scan { has_large_matches: false, ..self }
     }
 
     pub fn next_offset(&self) -> i64 {
@@ -118,7 +121,7 @@ impl Scan {
                 Err(reason) => self.skip_to(next, reason),
             }
             // Only compressed batches can take much longer than reading them did.
-            if self.is_over() || batch.compression() != Ok(record::Compression::None) && is_late() {
+            if self.is_over() || batch.compression() != Ok(Compression::None) && is_late() {
                 return false;
             }
         }
@@ -146,6 +149,12 @@ impl Scan {
         if !is_wanted || batch.max_timestamp().0 < since_ms {
             return Ok(true);
         }
+        let is_whole = self.query.payload_bytes_max.is_none_or(|max| max > MATCH_BYTES_MAX);
+        let leaves_large = is_whole && !self.has_large_matches;
+        if leaves_large && batch.size_bytes() > COMPRESSED_BYTES_MAX && batch.compression() != Ok(Compression::None) {
+            self.result.needs_fetch = true;
+            return Ok(false);
+        }
         let body = decompressor.body(batch, BATCH_BYTES_MAX).map_err(|error| match error {
             CompressionError::TooLarge { .. } => {
                 format!("the batch decompresses to more than {} MiB", BATCH_BYTES_MAX >> 20)
@@ -171,13 +180,12 @@ impl Scan {
                 continue;
             }
             self.result.next_offset = offset;
-            let is_whole = self.query.payload_bytes_max.is_none_or(|max| max > MATCH_BYTES_MAX);
             match self.matcher.matches(&record) {
                 Ok(false) => {}
                 Ok(true) if is_whole && record.headers.len() > HEADERS_MAX => {
                     self.skip_to(offset + 1, format!("the record has more than {HEADERS_MAX} headers"));
                 }
-                Ok(true) if is_whole && record.size_bytes > self.match_bytes_max => {
+                Ok(true) if leaves_large && record.size_bytes > MATCH_BYTES_MAX => {
                     self.result.needs_fetch = true;
                     return Ok(false);
                 }

@@ -220,6 +220,27 @@ fn a_scan_stops_at_each_of_its_bounds_and_says_where() {
 }
 
 #[test]
+fn a_broker_leaves_a_large_compressed_batch_to_a_client_that_wants_whole_records() {
+    let large = |compression| {
+        let mut bytes = batch(BatchBuilder::new(compression), &["a"]);
+        // Nothing may read this padding, which makes the batch large and damaged.
+        bytes.resize(5 << 20, 0xff);
+        let length = bytes.len() as i32 - 12;
+        bytes[8..12].copy_from_slice(&length.to_be_bytes());
+        bytes
+    };
+    let needs_fetch = |compression, payload_bytes_max| {
+        let query = ScanRecords { payload_bytes_max, ..query(Filter::default()) };
+        let mut scan = Scan::new(query).unwrap().without_large_matches();
+        scan.search(&large(compression), &mut Decompressor::new(), &|| false);
+        scan.into_result().needs_fetch
+    };
+    assert!(needs_fetch(Compression::Zstd, None));
+    assert!(!needs_fetch(Compression::Zstd, Some(10)) && !needs_fetch(Compression::None, None));
+    assert!(!scan(query(Filter::default()), &large(Compression::Zstd)).needs_fetch, "the client searches it");
+}
+
+#[test]
 fn aborted_records_and_markers_are_found_only_on_request() {
     use Transaction::*;
     let data =

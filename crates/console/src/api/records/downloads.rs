@@ -115,9 +115,12 @@ impl Export {
         let (topic, row) = (self.topic.clone(), self.row);
         let record_bytes: usize = records.iter().map(FoundRecord::response_bytes).sum();
         let work = self.caller.memory.take(record_bytes * FORMATTING_FACTOR).await?;
-        let rows = move || Ok(records.iter().map(|record| row(&topic, partition, record)).collect());
-        let rows: String = in_background(&self.caller.env, rows).await?;
-        Ok(Some(work.kept_for(rows.into_bytes())))
+        // The thread owns the work memory, because it goes on if the client disconnects.
+        let rows = move || {
+            let rows: String = records.into_iter().map(|record| row(&topic, partition, &record)).collect();
+            Ok(work.kept_for(rows.into_bytes()))
+        };
+        Ok(Some(in_background(&self.caller.env, rows).await?))
     }
 }
 

@@ -225,11 +225,12 @@ pub async fn tail(caller: Caller, selection: Selection) -> Result<JsonLines<Reco
 impl Tail {
     async fn begin_round(&mut self) -> Result<(Run, RecordList), ApiError> {
         let (leaders, problem) = leaders(&self.caller, &self.selection.topic, self.selection.partition).await?;
-        let search = Search::open(&self.caller.session, leaders.without_retries(), self.request.clone());
+        let search =
+            self.caller.memory.open_search(&self.caller.session, leaders.without_retries(), self.request.clone());
         let is_due = self.caller.env.clock.now() >= self.held_back_due;
         let held_back =
             async { if is_due { Some(self.selection.offsets_held_back(&self.caller).await) } else { None } };
-        let (search, held_back) = tokio::join!(Box::pin(search), held_back);
+        let (search, held_back) = tokio::join!(search, held_back);
         let mut run = Run { search: search?, left: self.selection.limit_or(usize::MAX), is_over: false };
         let mut line = run.next_line(&self.caller).await?;
         if let Some(offsets) = held_back {

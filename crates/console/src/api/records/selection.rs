@@ -87,9 +87,7 @@ impl Selection {
     ) -> Result<(Search, Option<ApiError>), ApiError> {
         let request = self.request(payload_bytes_max)?;
         let (leaders, problem) = leaders(caller, &self.topic, self.partition).await?;
-        let search = Box::pin(Search::open(&caller.session, leaders, request)).await?;
-        // Only a search for whole records fetches large batches.
-        Ok((if payload_bytes_max.is_none() { caller.memory.limit_batches(search) } else { search }, problem))
+        Ok((caller.memory.open_search(&caller.session, leaders, request).await?, problem))
     }
 
     /// How many offsets of the selected partitions are hidden, because they are not below the last stable offset.
