@@ -16,7 +16,7 @@ use metadata::shared_configs::OFFSETS_RETENTION;
 use metadata::{Image, Resource, Update};
 use protocol::{ErrorCode, Uuid};
 use record::control_records::EndTxnMarker;
-use record::{BatchBuilder, BatchView, Compression, Offset, Record, Sequence, Timestamp, TopicId};
+use record::{BatchBuilder, BatchView, Compression, Offset, Record, Sequence, Timestamp};
 use replication::Replicas;
 use storage::VerificationGuard;
 use storage::batch_validation::Origin;
@@ -94,8 +94,17 @@ impl GroupCoordinators {
 
     /// Applies a metadata update: deleted topics, leadership of `__consumer_offsets`, and changes that affect groups.
     pub fn apply(&self, update: &Update) {
-        // The image comes first, so that a commit that the deletions below miss is seen by `delete_late_offsets`.
         let before = std::mem::replace(&mut *self.image.lock(), update.image.clone());
+        if concerns_groups(&before, update) {
+            let changes = topic_changes(&before, &update.image, &update.delta);
+            for shard in self.host.shards() {
+                self.host.with(&shard, |machine, _, _| {
+                    machine.topics_changed(&changes);
+                    (machine.cluster_changed(&update.image), Vec::new())
+                });
+            }
+        }
+        // The shards have the new image by now, so no offset of a deleted topic can follow its tombstone.
         for topic in update.delta.topics_deleted.iter().filter(|topic| &*topic.name != OFFSETS_TOPIC) {
             let deleted = [DeletedTopic { name: topic.name.to_string(), id: Uuid(topic.id.0) }];
             for shard in self.host.shards() {
@@ -110,15 +119,6 @@ impl GroupCoordinators {
                 self.host.with(&shard, |machine, _, _| (machine.hold_expiry(held), Vec::new()));
             }
         }
-        if concerns_groups(&before, update) {
-            let changes = topic_changes(&before, &update.image, &update.delta);
-            for shard in self.host.shards() {
-                self.host.with(&shard, |machine, _, _| {
-                    machine.topics_changed(&changes);
-                    (machine.cluster_changed(&update.image), Vec::new())
-                });
-            }
-        }
     }
 
     /// Sends a request to the coordinator of a group. The response may take as long as a rebalance.
@@ -126,21 +126,6 @@ impl GroupCoordinators {
         match self.host.shard_of(group_id) {
             Some(shard) => self.submit(&shard, caller, request).await,
             None => request.refused(ErrorCode::NotCoordinator),
-        }
-    }
-
-    /// Deletes the offsets that a group has just committed for topics that were deleted after the request was validated
-    /// against the image `validated`.
-    pub fn delete_late_offsets(&self, group_id: &str, validated: &Image, topics: impl Iterator<Item = Uuid>) {
-        let image = self.image.lock().clone();
-        if image.position.offset <= validated.position.offset {
-            return;
-        }
-        let gone = topics.filter(|id| image.topics.by_id(TopicId(id.0)).is_none());
-        let named = |id: Uuid| Some(DeletedTopic { name: validated.topics.by_id(TopicId(id.0))?.name.to_string(), id });
-        let deleted: Vec<DeletedTopic> = gone.filter_map(named).collect();
-        if let Some(shard) = self.host.shard_of(group_id).filter(|_| !deleted.is_empty()) {
-            self.host.with(&shard, |machine, log, now| ((), machine.topics_deleted(log, &deleted, now)));
         }
     }
 

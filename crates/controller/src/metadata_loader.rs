@@ -132,6 +132,7 @@ impl MetadataLoader {
         let Some(update) = self.loader.take_update() else { return };
         self.has_published = true;
         // Notify the node first, so that a topic's partitions are served by the time a response says that it exists.
+        // The group coordinators rely on this order too: they take a topic that they do not know for a deleted one.
         (self.on_update)(&update);
         self.published.store(update.image);
     }

@@ -191,6 +191,7 @@ fn a_topic_that_is_deleted_during_the_load_takes_its_offsets_along() {
 #[test]
 fn a_transaction_ends_for_a_group_that_is_gone() {
     let mut world = TestShard::new(GroupConfig::default());
+    world.set_image(image());
     let (key, value) = (bytes(OFFSET_KEY), Some(bytes(OFFSET_VALUES[4])));
     world.log.records = vec![
         LogEntry::InTransaction { producer_id: 7.into(), key, value },
@@ -239,11 +240,12 @@ fn what_cannot_be_read_fails_the_load() {
 }
 
 fn shard() -> GroupShard<String> {
-    GroupShard::new(
-        GroupConfig::default().into(),
-        std::sync::Arc::new(support::CountingRng::default()),
-        std::sync::Arc::default(),
-    )
+    GroupShard::new(GroupConfig::default().into(), std::sync::Arc::new(support::CountingRng::default()), image())
+}
+
+/// An image with the topic of `OFFSET_VALUES`.
+fn image() -> std::sync::Arc<metadata::Image> {
+    support::consumer::image_with_ids(&[("t", 8)], |_| Uuid((1u128 << 64 | 2).to_be_bytes()))
 }
 
 /// Fetches the offset of the test's partition with `require_stable`, and returns it with its error code.

@@ -214,6 +214,11 @@ impl Transcript {
                 self.world.set_topics(&topics);
                 Vec::new()
             }
+            "only_topic" => {
+                let topic_id = id(command.number("id", 0));
+                self.world.set_image(support::consumer::image_with_ids(&[(command.handle, 4)], |_| topic_id));
+                Vec::new()
+            }
             "topic_deleted" => {
                 let name = command.handle.to_owned();
                 // Without an `id` field, use the topic's id from the cluster metadata.

@@ -53,7 +53,7 @@ impl<T> Groups<T> {
 
     pub(super) fn summary(&self, group_id: &str) -> Option<GroupSummary> {
         let (kind, state, members) = self.kind_state_and_members(group_id)?;
-        let committed = self.offsets.committed(group_id);
+        let committed = self.offsets.committed(group_id, &self.image);
         let committed =
             committed.map(|(topic, partition, offset)| CommittedOffset { topic: topic.into(), partition, offset });
         let (committed, share_partitions) = (committed.collect(), self.share_partitions(group_id));

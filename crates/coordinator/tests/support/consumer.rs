@@ -19,9 +19,13 @@ use super::formatting::{error, lengthen};
 
 /// Builds a metadata image with these topics and partition counts.
 pub fn image(topics: &[(&str, i32)]) -> Arc<Image> {
+    image_with_ids(topics, topic_id)
+}
+
+pub fn image_with_ids(topics: &[(&str, i32)], id_of: impl Fn(&str) -> Uuid) -> Arc<Image> {
     let (mut image, mut delta) = (Image::default(), Delta::default());
     for (name, partitions) in topics {
-        let topic_id = topic_id(name);
+        let topic_id = id_of(name);
         let topic = TopicRecord { name: (*name).to_owned(), topic_id, ..Default::default() };
         let partitions = (0..*partitions).map(|partition_id| {
             let record = PartitionRecord {

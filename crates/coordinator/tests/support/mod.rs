@@ -131,7 +131,11 @@ impl TestShard {
 
     /// Replaces the topics in the cluster metadata.
     pub fn set_topics(&mut self, topics: &[(&str, i32)]) {
-        let before = std::mem::replace(&mut self.image, consumer::image(topics));
+        self.set_image(consumer::image(topics));
+    }
+
+    pub fn set_image(&mut self, image: Arc<Image>) {
+        let before = std::mem::replace(&mut self.image, image);
         let delta = metadata::Delta::between(&before, &self.image);
         self.shard.topics_changed(&coordinator::group::topic_changes(&before, &self.image, &delta));
         self.shard.cluster_changed(&self.image);

@@ -1,8 +1,9 @@
-//! Tests an offset commit that is validated before its topic is deleted, and written afterwards.
+//! Tests that the committed offsets of a deleted topic do not outlive it, whatever their coordinator does meanwhile.
 use protocol::delete_topics_request::DeleteTopicsRequest;
 use protocol::end_txn_request::EndTxnRequest;
 use protocol::init_producer_id_request::InitProducerIdRequest;
-use protocol::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
+use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use protocol::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::txn_offset_commit_request::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
@@ -12,6 +13,50 @@ use super::seconds;
 
 const GROUP: &str = "billing";
 const TRANSACTIONAL_ID: &str = "payments";
+
+#[test]
+fn a_topic_that_is_recreated_while_its_coordinator_is_down_has_no_offsets() {
+    with_nodes(2, &[], |mut cluster| async move {
+        for (topic, broker) in [("__consumer_offsets", 2), ("recreated", 1), ("kept", 1)] {
+            cluster.create_named(topic, &[broker]).await;
+        }
+        let topics = ["recreated", "kept"].map(|name| OffsetCommitRequestTopic {
+            name: name.to_owned(),
+            partitions: vec![OffsetCommitRequestPartition { committed_offset: 7, ..Default::default() }],
+            ..Default::default()
+        });
+        let commit = OffsetCommitRequest { group_id: GROUP.to_owned(), topics: topics.into(), ..Default::default() };
+        let committed = cluster.connect(2).await.ask(&commit, 9).await.unwrap();
+        assert!(committed.topics.iter().all(|topic| topic.partitions[0].error_code == 0), "{committed:?}");
+
+        cluster.kill_process(2).await;
+        let topic_names = vec!["recreated".to_owned()];
+        let deletion = DeleteTopicsRequest { topic_names, timeout_ms: 5_000, ..Default::default() };
+        assert_eq!(cluster.connect(1).await.ask(&deletion, 5).await.unwrap().responses[0].error_code, 0);
+        cluster.create_named("recreated", &[1]).await;
+        cluster.start([2]).await.expect("the node starts");
+        cluster.until(|cluster| cluster.running[&2].broker().groups.summary(GROUP).is_ok()).await;
+
+        let named = ["recreated", "kept"].map(|name| OffsetFetchRequestTopics {
+            name: name.to_owned(),
+            partition_indexes: vec![0],
+            ..Default::default()
+        });
+        let mut groups = cluster.connect(2).await;
+        for (topics, version, expected) in
+            [(Some(named.to_vec()), 9, vec![-1, 7]), (None, 9, vec![7]), (None, 10, vec![7])]
+        {
+            let group = OffsetFetchRequestGroup { group_id: GROUP.to_owned(), topics, ..Default::default() };
+            let request = OffsetFetchRequest { groups: vec![group], ..Default::default() };
+            let fetched = groups.ask(&request, version).await.unwrap().groups.remove(0);
+            let offsets: Vec<i64> = fetched.topics.iter().map(|topic| topic.partitions[0].committed_offset).collect();
+            assert_eq!(offsets, expected, "version {version}: {fetched:?}");
+        }
+        let summary = cluster.running[&2].broker().groups.summary(GROUP).unwrap();
+        let measured: Vec<&str> = summary.committed.iter().map(|offset| &*offset.topic).collect();
+        assert_eq!(measured, ["kept"], "the lag is measured from these offsets");
+    });
+}
 
 #[test]
 fn a_transactional_commit_that_races_with_the_deletion_of_its_topic_leaves_no_offset() {

@@ -10,6 +10,7 @@ use protocol::offset_commit_response::{
 use protocol::offset_commit_value::OffsetCommitValue;
 use protocol::{ErrorCode, Uuid};
 
+use super::is_deleted;
 use crate::group::classic::{ClassicGroup, ClassicState, MemberError};
 use crate::group::error_responses::commit_refused;
 use crate::group::{Caller, GroupRecord, GroupResponse, Groups};
@@ -93,7 +94,8 @@ impl<T> Groups<T> {
                     ..Default::default()
                 };
                 let error = self.check_metadata(&value).err().unwrap_or(ErrorCode::None);
-                if error == ErrorCode::None {
+                // A commit that races with the deletion of its topic counts as made just before the deletion.
+                if error == ErrorCode::None && !is_deleted(topic.topic_id, &self.image) {
                     step.record(GroupRecord::OffsetCommit {
                         group_id: request.group_id.clone(),
                         topic: topic.name.clone(),

@@ -1,5 +1,6 @@
 //! Handles OffsetFetch. A partition without a committed offset is not an error.
 
+use metadata::Image;
 use protocol::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
@@ -19,7 +20,7 @@ impl<T> Groups<T> {
             (None, None) => Ok(()),
         };
         match checked {
-            Ok(()) => self.offsets.fetch(request, require_stable),
+            Ok(()) => self.offsets.fetch(request, require_stable, &self.image),
             Err(error) => fetch_refused(request, error),
         }
     }
@@ -27,12 +28,17 @@ impl<T> Groups<T> {
 
 impl Offsets {
     /// Fetches a group's offsets. With `require_stable`, a pending transactional offset gives UNSTABLE_OFFSET_COMMIT.
-    pub fn fetch(&self, request: &OffsetFetchRequestGroup, require_stable: bool) -> OffsetFetchResponseGroup {
+    fn fetch(
+        &self,
+        request: &OffsetFetchRequestGroup,
+        require_stable: bool,
+        image: &Image,
+    ) -> OffsetFetchResponseGroup {
         let topics = match &request.topics {
             Some(topics) => {
-                topics.iter().map(|topic| self.fetch_topic(&request.group_id, topic, require_stable)).collect()
+                topics.iter().map(|topic| self.fetch_topic(&request.group_id, topic, require_stable, image)).collect()
             }
-            None => self.fetch_all(&request.group_id, require_stable),
+            None => self.fetch_all(&request.group_id, require_stable, image),
         };
         OffsetFetchResponseGroup { group_id: request.group_id.clone(), topics, ..Default::default() }
     }
@@ -42,13 +48,14 @@ impl Offsets {
         group_id: &str,
         topic: &OffsetFetchRequestTopics,
         require_stable: bool,
+        image: &Image,
     ) -> OffsetFetchResponseTopics {
         let partitions = topic.partition_indexes.iter().map(|&index| {
             let found = self.find(group_id, &topic.name, index);
             if require_stable && found.is_some_and(|found| !found.pending.is_empty()) {
                 return no_offset(index, ErrorCode::UnstableOffsetCommit);
             }
-            let committed = found.and_then(|found| found.committed.as_ref());
+            let committed = found.and_then(|found| found.visible(image));
             match committed.filter(|committed| !committed.is_of_another_topic(topic.topic_id)) {
                 Some(committed) => committed.response(index),
                 None => no_offset(index, ErrorCode::None),
@@ -64,10 +71,10 @@ impl Offsets {
     }
 
     /// Fetches all offsets of a group. As in Kafka, a partition with only pending offsets is not listed at all.
-    fn fetch_all(&self, group_id: &str, require_stable: bool) -> Vec<OffsetFetchResponseTopics> {
+    fn fetch_all(&self, group_id: &str, require_stable: bool, image: &Image) -> Vec<OffsetFetchResponseTopics> {
         let topics = self.of_group(group_id).into_iter().flatten().map(|(topic, partitions)| {
             let partitions = partitions.iter().filter_map(|(&index, found)| {
-                let committed = found.committed.as_ref()?;
+                let committed = found.visible(image)?;
                 let unstable = require_stable && !found.pending.is_empty();
                 Some(if unstable {
                     no_offset(index, ErrorCode::UnstableOffsetCommit)
@@ -83,7 +90,7 @@ impl Offsets {
 }
 
 impl OffsetAndMetadata {
-    /// Whether the offset belongs to a deleted topic with the same name. A zero topic id matches any offset.
+    /// Whether the offset belongs to another topic with the same name. A zero topic id matches any offset.
     fn is_of_another_topic(&self, expected: Uuid) -> bool {
         !self.topic_id.is_zero() && !expected.is_zero() && self.topic_id != expected
     }

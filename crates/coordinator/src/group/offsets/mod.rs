@@ -9,9 +9,10 @@ mod txn_commit;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use metadata::Image;
 use protocol::Uuid;
 use protocol::offset_commit_value::OffsetCommitValue;
-use record::ProducerId;
+use record::{ProducerId, TopicId};
 
 pub(crate) use commit::Committer;
 
@@ -31,7 +32,7 @@ pub(crate) struct OffsetAndMetadata {
     pub commit_ms: i64,
     /// The explicit expiry time, for clients older than 2.1 that set their own retention.
     pub expire_ms: Option<i64>,
-    /// The topic id. It is zero if the client sent none, or the record is older than Kafka 4.2.
+    /// The topic id. It is zero if the record is of an older Kafka, or has an expiry time.
     pub topic_id: Uuid,
     /// A sequence number that orders offsets by their position in the log.
     pub number: u64,
@@ -66,12 +67,12 @@ impl Offsets {
     }
 
     /// Iterates over a group's committed offsets as (topic, partition, offset).
-    pub fn committed(&self, group_id: &str) -> impl Iterator<Item = (&str, i32, i64)> {
+    pub fn committed(&self, group_id: &str, image: &Image) -> impl Iterator<Item = (&str, i32, i64)> {
         let topics = self.groups.get(group_id).into_iter().flatten();
-        topics.flat_map(|(topic, partitions)| {
+        topics.flat_map(move |(topic, partitions)| {
             partitions
                 .iter()
-                .filter_map(|(partition, found)| Some((&**topic, *partition, found.committed.as_ref()?.offset)))
+                .filter_map(move |(partition, found)| Some((&**topic, *partition, found.visible(image)?.offset)))
         })
     }
 
@@ -130,9 +131,21 @@ impl Offsets {
 }
 
 impl PartitionOffsets {
+    /// The committed offset, unless its topic is deleted. Such an offset has no tombstone if no coordinator was active
+    /// at the deletion, or if the write failed. It stays until it is overwritten or expires.
+    fn visible(&self, image: &Image) -> Option<&OffsetAndMetadata> {
+        self.committed.as_ref().filter(|committed| !is_deleted(committed.topic_id, image))
+    }
+
     fn is_empty(&self) -> bool {
         self.committed.is_none() && self.pending.is_empty()
     }
+}
+
+/// Whether the topic of an offset is deleted. A coordinator gets each image before the request handlers do, so its image
+/// is never too old to have the topic of a commit.
+fn is_deleted(topic_id: Uuid, image: &Image) -> bool {
+    !topic_id.is_zero() && image.topics.by_id(TopicId(topic_id.0)).is_none()
 }
 
 fn tombstone(group_id: &str, topic: &str, partition: i32) -> GroupRecord {

@@ -12,7 +12,7 @@ use protocol::txn_offset_commit_response::{
 };
 use record::ProducerId;
 
-use super::{Committer, Offsets};
+use super::{Committer, Offsets, is_deleted};
 use crate::group::error_responses::transactional_commit_refused;
 use crate::group::{Caller, GroupRecord, GroupResponse, Groups, TransactionalProducer};
 
@@ -59,7 +59,7 @@ impl<T> Groups<T> {
                     ..Default::default()
                 };
                 let error = self.check_metadata(&value).err().unwrap_or(ErrorCode::None);
-                if error == ErrorCode::None {
+                if error == ErrorCode::None && !is_deleted(topic.topic_id, &self.image) {
                     step.record(GroupRecord::TransactionalOffsetCommit {
                         producer,
                         group_id: request.group_id.clone(),

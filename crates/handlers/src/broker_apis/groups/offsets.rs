@@ -3,7 +3,7 @@
 use broker::required_acl_permissions::On;
 use coordinator::group::GroupRequest;
 use metadata::Image;
-use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitRequestView};
+use protocol::offset_commit_request::{OffsetCommitRequestTopic, OffsetCommitRequestView};
 use protocol::offset_commit_response::{
     OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
@@ -38,16 +38,12 @@ pub async fn commit(call: Call) -> RequestResult {
     // If no partition is left to commit, the coordinator is skipped, so no group is created.
     let committed = match request.topics.is_empty() {
         true => OffsetCommitResponse::default(),
-        false => pass_on(&call, &image, request).await,
+        false => {
+            let group_id = request.group_id.clone();
+            call.send_to_group(&group_id, GroupRequest::OffsetCommit(request)).await.into_offset_commit()
+        }
     };
     call.reply(&refused.before(committed))
-}
-
-async fn pass_on(call: &Call, image: &Image, request: OffsetCommitRequest) -> OffsetCommitResponse {
-    let group_id = request.group_id.clone();
-    let response = call.send_to_group(&group_id, GroupRequest::OffsetCommit(request)).await.into_offset_commit();
-    call.broker.groups.delete_late_offsets(&group_id, image, response.topics.iter().map(|topic| topic.topic_id));
-    response
 }
 
 /// Fills in the topic's missing name or id, and moves unknown or unauthorized partitions to `refused`.

@@ -42,7 +42,7 @@ pub async fn handle(call: Call) -> RequestResult {
     }
     request.topics.retain(|topic| !topic.partitions.is_empty());
     if !request.topics.is_empty() {
-        let committed = commit(&call, &image, request).await;
+        let committed = commit(&call, request).await;
         for topic in committed.topics {
             add(&mut topics, topic);
         }
@@ -90,14 +90,12 @@ fn answer(partition_index: i32, error: ErrorCode) -> TxnOffsetCommitResponsePart
     TxnOffsetCommitResponsePartition { partition_index, error_code: error.code(), ..Default::default() }
 }
 
-async fn commit(call: &Call, image: &Image, request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
+async fn commit(call: &Call, request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
     let group_id = request.group_id.clone();
     match verify(call, &request).await {
         Ok(guard) => {
             let asked = GroupRequest::TxnOffsetCommit { request, guard: guard.0 };
-            let response = call.send_to_group(&group_id, asked).await.into_txn_offset_commit();
-            call.broker.groups.delete_late_offsets(&group_id, image, response.topics.iter().map(|it| it.topic_id));
-            response
+            call.send_to_group(&group_id, asked).await.into_txn_offset_commit()
         }
         Err(error) => {
             let error = match error {
