@@ -17,7 +17,7 @@ pub enum DirectoryState {
         stage: ConversionStage,
         directory_ids: Vec<TopicId>,
     },
-    /// The directory is missing, or has neither `meta.properties` nor logs.
+    /// The directory is missing, or has no `meta.properties`, no logs and no journal that has been written to.
     Empty,
     /// Kafka has logs here.
     Kafka(MetaProperties),

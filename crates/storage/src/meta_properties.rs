@@ -3,12 +3,14 @@
 use std::fmt;
 use std::path::Path;
 
-use env::disk::{read_file, replace_file};
-use env::{Disk, Env};
+use env::disk::{DirEntry, read_file, replace_file};
+use env::{Disk, Env, OpenOptions};
 use record::TopicId;
 
 use crate::directory_state::ConversionStage;
-use crate::log_dir_layout::{self, KAFKA_METADATA};
+use crate::journal::header::SECTOR;
+use crate::journal::writer::parse_journal_file_name;
+use crate::log_dir_layout::{self, JOURNAL, KAFKA_METADATA};
 use crate::segment::parse_file_name;
 use crate::settings::Identity;
 
@@ -75,6 +77,8 @@ pub enum MetaError {
     Format { path: String, found: String },
     /// A required key is missing or has an invalid value.
     Missing { path: String, key: &'static str },
+    /// Ottla has written to the directory's journal, but its `meta.properties` is missing or was replaced by Kafka's.
+    OnlyJournal { directory: String },
     /// The directory has logs but no `meta.properties`: the file was removed, or the logs are Apache Kafka's.
     OnlyLogs { directory: String, log: String },
 }
@@ -182,10 +186,13 @@ impl PropertiesFile {
 }
 
 /// Whether a directory formatted by Kafka has no logs yet. Kafka names them `<topic>-<partition>`, plus a suffix.
-/// `kafka-storage.sh format` may leave a snapshot in the metadata log, but no segment.
+/// `kafka-storage.sh format` may leave a snapshot in the metadata log, but no segment. Fails if Ottla has used the
+/// directory: start scripts run that tool on any directory without `meta.properties`.
 pub(crate) fn is_unused_by_kafka(disk: &dyn Disk, directory: &Path) -> Result<bool, MetaError> {
     let io = |error: std::io::Error| MetaError::Io { path: directory.display().to_string(), error: error.to_string() };
-    for entry in disk.read_dir(directory).map_err(io)? {
+    let entries = disk.read_dir(directory).map_err(io)?;
+    check_journal_unused(disk, directory, &entries)?;
+    for entry in entries {
         let is_log = entry.is_dir && entry.name != log_dir_layout::SET_ASIDE && entry.name.contains('-');
         if is_log && (entry.name != KAFKA_METADATA || has_segments(disk, &directory.join(&entry.name))) {
             return Ok(false);
@@ -199,13 +206,33 @@ fn has_segments(disk: &dyn Disk, log: &Path) -> bool {
     disk.read_dir(log).unwrap_or_default().iter().any(|file| parse_file_name(&file.name).is_some())
 }
 
-/// Fails if an unformatted directory contains logs.
+/// Fails if the journal has been written to, since it may have the only copy of logs that have no segments yet.
+/// Formatting fills the journal with zeros, and the first commit is written after `meta.properties`.
+fn check_journal_unused(disk: &dyn Disk, directory: &Path, entries: &[DirEntry]) -> Result<(), MetaError> {
+    if !entries.iter().any(|entry| entry.is_dir && entry.name == JOURNAL) {
+        return Ok(());
+    }
+    let journal = directory.join(JOURNAL);
+    let io = |error: std::io::Error| MetaError::Io { path: journal.display().to_string(), error: error.to_string() };
+    let files = disk.read_dir(&journal).map_err(io)?;
+    for file in files.iter().filter(|file| !file.is_dir && parse_journal_file_name(&file.name).is_some()) {
+        let mut header = [0; SECTOR];
+        disk.open(&journal.join(&file.name), OpenOptions::READ).map_err(io)?.read_at(&mut header, 0).map_err(io)?;
+        if header != [0; SECTOR] {
+            return Err(MetaError::OnlyJournal { directory: directory.display().to_string() });
+        }
+    }
+    Ok(())
+}
+
+/// Fails if an unformatted directory contains logs, or a journal that has been written to.
 pub(crate) fn check_not_used(disk: &dyn Disk, directory: &Path) -> Result<(), MetaError> {
     let shown = directory.display().to_string();
     let entries = match disk.read_dir(directory) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
         other => other.map_err(|error| MetaError::Io { path: shown.clone(), error: error.to_string() })?,
     };
+    check_journal_unused(disk, directory, &entries)?;
     let is_log =
         |name: &str| log_dir_layout::parse_log_dir(name).is_some() || has_segments(disk, &directory.join(name));
     match entries.into_iter().find(|entry| entry.is_dir && is_log(&entry.name)) {
@@ -283,6 +310,12 @@ impl fmt::Display for MetaError {
                  it in place, stop Kafka cleanly and set ottla.takeover=true; otherwise choose another log.dirs"
             ),
             MetaError::Missing { path, key } => write!(f, "{path}: {key} is missing or not valid"),
+            MetaError::OnlyJournal { directory } => write!(
+                f,
+                "{directory} has been used by Ottla and may have records, but Ottla's {} is missing: put that file \
+                 back, or empty the directory to give up its records",
+                log_dir_layout::META
+            ),
             MetaError::OnlyLogs { directory, log } => write!(
                 f,
                 "{directory} has logs, such as {log}, and no {}: put that back, or, if this is a data directory of Apache Kafka, \

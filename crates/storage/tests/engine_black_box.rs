@@ -1,14 +1,19 @@
 //! Black-box tests of the storage engine on a simulated disk: appended data is readable, is acknowledged once durable,
 //! and survives a shutdown, a kill or a power loss.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use env::disk::replace_file;
 use env::sim::SeededRng;
 use env::sim::disk::{Call, Fault};
 use env::sync::Mutex;
 use record::{LeaderEpoch, Offset, Timestamp};
-use storage::{AppendError, Durability, LogConfig, LogListener, OpenError, ReadError, Settings, Slice, TruncateError};
+use storage::directory_state::DirectoryState;
+use storage::{
+    AppendError, Durability, LogConfig, LogListener, MetaError, OpenError, ReadError, Settings, Slice, TruncateError,
+};
 
 use crate::harness::{self, Harness, append, batch, contents, idempotent_batch, settings};
 
@@ -437,8 +442,42 @@ fn a_locked_directory_and_one_of_another_node_are_refused() {
     let process = harness::SimProcess::new(1);
     let env = harness::env_on(&disk, &process);
     let other = storage::Identity { cluster_id: None, node_id: 2 };
-    let opened = storage::LogDir::open(&env, std::path::Path::new(harness::ROOT), &other, settings());
-    assert!(matches!(opened, Err(OpenError::Meta(storage::MetaError::Foreign { key: "node.id", .. }))));
+    let opened = storage::LogDir::open(&env, Path::new(harness::ROOT), &other, settings());
+    assert!(matches!(opened, Err(OpenError::Meta(MetaError::Foreign { key: "node.id", .. }))));
+}
+
+#[test]
+fn a_directory_that_has_lost_its_meta_properties_keeps_the_records_in_its_journal() {
+    let test = Harness::new(settings());
+    let log = test.create("a");
+    append(&log, &batch(1, 1, 100)).unwrap();
+    test.run();
+    let (written, disk) = (contents(&log), test.disk.kill());
+    assert!(disk.files().iter().all(|(path, _)| !path.ends_with(".log")), "only the journal has the records");
+    let (root, path) = (Path::new(harness::ROOT), Path::new(harness::ROOT).join("meta.properties"));
+    let own = disk.visible(&path).unwrap();
+    let assert_refused = || {
+        let expected = MetaError::OnlyJournal { directory: harness::ROOT.to_owned() };
+        assert_eq!(Harness::on(disk.clone(), settings()).err(), Some(OpenError::Meta(expected.clone())));
+        assert_eq!(DirectoryState::read(&disk, root), Err(expected));
+    };
+    env::Disk::remove_file(&disk, &path).unwrap();
+    assert_refused();
+    // A start script then runs `kafka-storage.sh format --ignore-formatted`.
+    let kafkas = "version=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qg\nnode.id=1\ndirectory.id=dYX4nmfPQ9CnNFLtbTKK0g\n";
+    replace_file(&disk, &path, kafkas.as_bytes()).unwrap();
+    assert_refused();
+    replace_file(&disk, &path, &own).unwrap();
+    assert_eq!(contents(&Harness::on(disk, settings()).unwrap().log("a")), written);
+}
+
+#[test]
+fn an_interrupted_formatting_is_repeated() {
+    let disk = env::sim::disk::Disk::new(1);
+    disk.inject(Fault::input_output(Call::CreateFile).on_path("meta.properties").times(1));
+    assert!(Harness::on(disk.clone(), settings()).is_err());
+    assert!(disk.visible("/data/lane/lane-00000").is_some(), "the journal is there");
+    assert!(Harness::on(disk.kill(), settings()).is_ok());
 }
 
 #[test]
@@ -506,7 +545,7 @@ fn files_that_somebody_holds_are_left_to_the_next_start() {
     assert_eq!((other.ends().durable_end, test.dir.memory_in_use()), (Offset(1), 0), "the flusher goes on");
     test.close();
     let left = |disk: &env::sim::Disk| {
-        let names = env::Disk::read_dir(disk, std::path::Path::new(harness::ROOT)).unwrap();
+        let names = env::Disk::read_dir(disk, Path::new(harness::ROOT)).unwrap();
         names.iter().filter(|entry| entry.name.starts_with("held-0")).count()
     };
     let disk = test.disk.kill();

@@ -130,6 +130,26 @@ fn a_directory_of_kafkas_is_left_alone() {
 }
 
 #[test]
+fn a_directory_that_has_lost_its_meta_properties_is_left_alone() {
+    let home = TestDir::new("lost-properties");
+    let broker = Broker::start(&home);
+    let mut wire = RawClient::connect(broker.address);
+    wire.create_topic();
+    wire.ask(&produce("hello"), 9).unwrap();
+    broker.kill();
+    for directory in ["ottla-data", "ottla-data/metadata"] {
+        let (path, kept) = (home.join(directory).join("meta.properties"), home.join("kept"));
+        std::fs::rename(&path, &kept).unwrap();
+        says(&refused(&home, &[]), &[&format!("{directory} has been used by Ottla"), "put that file back"]);
+        let verified = run(ottla(&home, &["log", "verify", "ottla-data"])).with_code(10);
+        says(&verified.out, &[&format!("{directory}/meta.properties")]);
+        std::fs::rename(&kept, &path).unwrap();
+    }
+    let broker = Broker::start(&home);
+    assert_eq!(RawClient::connect(broker.address).read_all(), ["hello"]);
+}
+
+#[test]
 fn a_log_directory_within_another_is_refused() {
     let home = TestDir::new("nested");
     let [line] = &misconfigured(&home, &["--override", "log.dirs=one,one/two"])[..] else { panic!("one line") };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use env::{Disk, OpenOptions};
 use record::{Batches, LeaderEpoch, Offset, OffsetAndEpoch, Timestamp, TopicId};
-use storage::offline_inspection::{lock, read_log};
+use storage::offline_inspection::{is_log_dir_entry, lock, read_log};
 
 use super::recovery::OpenError;
 use super::snapshots::SnapshotFiles;
@@ -63,9 +63,11 @@ impl BatchContent {
     }
 }
 
-/// Whether this directory holds a KRaft log, and not a metadata log in Ottla's older on-disk format 1.
+/// Whether this directory holds a KRaft log, and not a metadata log in Ottla's older on-disk format 1. That
+/// includes a log that has lost its `meta.properties`.
 pub fn is_quorum(disk: &dyn Disk, directory: &Path) -> bool {
     disk.open(&directory.join("meta.properties"), OpenOptions::READ).is_ok()
+        || disk.read_dir(directory).is_ok_and(|entries| entries.iter().any(|entry| is_log_dir_entry(&entry.name)))
 }
 
 /// Reads the newest snapshot and the whole log into memory, with blocking I/O.
