@@ -14,12 +14,20 @@ pub struct ShareSessions<C> {
     sessions: Mutex<BTreeMap<SessionKey, Session<C>>>,
     /// The group of the last session opened on each connection, keyed by the connection's pointer address.
     groups: Mutex<BTreeMap<usize, Arc<str>>>,
+    /// The keys of the [`ClosedSession`]s. This lock is taken only under that of `sessions`.
+    closed: Mutex<Vec<Weak<SessionKey>>>,
 }
 
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct SessionKey {
     pub group_id: Arc<str>,
     pub member: MemberId,
+}
+
+/// A closed session whose records must still be released. Its group stays in use until this is dropped.
+pub struct ClosedSession {
+    pub key: Arc<SessionKey>,
+    pub partitions: Vec<SharePartitionId>,
 }
 
 struct Session<C> {
@@ -75,7 +83,7 @@ pub const EPOCH_FINAL: i32 = -1;
 
 impl<C> ShareSessions<C> {
     pub fn new(sessions_max: usize) -> Self {
-        Self { sessions_max, sessions: Mutex::default(), groups: Mutex::default() }
+        Self { sessions_max, sessions: Mutex::default(), groups: Mutex::default(), closed: Mutex::default() }
     }
 
     /// Returns the number of share sessions, and the total number of partitions in them.
@@ -157,17 +165,25 @@ impl<C> ShareSessions<C> {
         Ok(answers.iter().map(|answer| session.update_result(answer)).collect())
     }
 
-    /// Closes a session and returns its partitions, or `None` if there is no such session.
-    pub fn end(&self, key: &SessionKey) -> Option<Vec<SharePartitionId>> {
-        self.sessions.lock().remove(key).map(Session::into_partitions)
+    /// Closes a session, or returns `None` if there is no such session.
+    pub fn end(&self, key: &SessionKey) -> Option<ClosedSession> {
+        let mut sessions = self.sessions.lock();
+        sessions.remove_entry(key).map(|(key, session)| self.close(key, session))
     }
 
     /// Closes the sessions of this connection. A session that its member has reopened on another connection stays.
-    pub fn end_all_of(&self, connection: &Arc<C>) -> Vec<(SessionKey, Vec<SharePartitionId>)> {
+    pub fn end_all_of(&self, connection: &Arc<C>) -> Vec<ClosedSession> {
         let mut sessions = self.sessions.lock();
         let is_of_it = |session: &Session<C>| std::ptr::eq(session.connection.as_ptr(), Arc::as_ptr(connection));
         let closed = sessions.extract_if(.., |_, session| is_of_it(session));
-        closed.map(|(key, session)| (key, session.into_partitions())).collect()
+        closed.map(|(key, session)| self.close(key, session)).collect()
+    }
+
+    fn close(&self, key: SessionKey, session: Session<C>) -> ClosedSession {
+        let (key, mut closed) = (Arc::new(key), self.closed.lock());
+        closed.retain(|key| key.strong_count() > 0);
+        closed.push(Arc::downgrade(&key));
+        ClosedSession { key, partitions: session.partitions.into_keys().collect() }
     }
 
     /// Removes and returns the group of the connection's last session. It is called once, when the connection closes.
@@ -175,8 +191,13 @@ impl<C> ShareSessions<C> {
         self.groups.lock().remove(&Arc::as_ptr(connection).addr())
     }
 
-    pub fn has_group(&self, group_id: &str) -> bool {
-        self.sessions.lock().keys().any(|key| *key.group_id == *group_id)
+    /// Calls `unload` if the group has neither a session nor a [`ClosedSession`]. No session opens during that call.
+    pub fn if_unused(&self, group_id: &str, unload: impl FnOnce()) {
+        let sessions = self.sessions.lock();
+        let is_releasing = self.closed.lock().iter().filter_map(Weak::upgrade).any(|key| *key.group_id == *group_id);
+        if !is_releasing && !sessions.keys().any(|key| *key.group_id == *group_id) {
+            unload();
+        }
     }
 }
 
@@ -223,10 +244,6 @@ impl<C> Session<C> {
             self.put_last(answer.id);
         }
         in_response
-    }
-
-    fn into_partitions(self) -> Vec<SharePartitionId> {
-        self.partitions.into_keys().collect()
     }
 }
 

@@ -28,6 +28,12 @@ fn answer(partition: i32, has_records: bool, is_error: bool) -> PartitionOutcome
     PartitionOutcome { id: id(partition), has_records, is_error }
 }
 
+fn is_unused<C>(sessions: &ShareSessions<C>, group_id: &str) -> bool {
+    let mut is_unused = false;
+    sessions.if_unused(group_id, || is_unused = true);
+    is_unused
+}
+
 #[test]
 fn a_session_counts_the_requests_of_both_kinds() {
     let (sessions, connection) = (ShareSessions::new(10), Arc::new(()));
@@ -43,7 +49,7 @@ fn a_session_counts_the_requests_of_both_kinds() {
     assert_eq!(sessions.acknowledge(&key("m"), 2), Err(ErrorCode::InvalidShareSessionEpoch));
     assert_eq!(begin(0, &[5], &[]), Ok(vec![5]), "the session is reopened");
     assert_eq!(begin(-1, &[], &[]), Ok(vec![]));
-    assert_eq!(sessions.end(&key("m")), Some(vec![id(5)]));
+    assert_eq!(sessions.end(&key("m")).map(|closed| closed.partitions), Some(vec![id(5)]));
     assert_eq!(begin(-1, &[], &[]), Err(ErrorCode::ShareSessionNotFound));
 }
 
@@ -90,10 +96,29 @@ fn the_end_of_an_old_connection_spares_the_new_session_of_its_member() {
     let (sessions, old, new) = (ShareSessions::new(10), Arc::new(1), Arc::new(2));
     sessions.begin(&request(0, &[0], &[]), &old).unwrap();
     sessions.begin(&request(0, &[0], &[]), &new).unwrap();
-    assert_eq!(sessions.end_all_of(&old), vec![]);
-    assert!(sessions.has_group("g"));
-    assert_eq!(sessions.end_all_of(&new), vec![(key("m"), vec![id(0)])]);
-    assert!(!sessions.has_group("g"));
+    assert!(sessions.end_all_of(&old).is_empty());
+    assert!(!is_unused(&sessions, "g"));
+    let closed =
+        sessions.end_all_of(&new).into_iter().map(|closed| (SessionKey::clone(&closed.key), closed.partitions));
+    assert_eq!(closed.collect::<Vec<_>>(), vec![(key("m"), vec![id(0)])]);
+    assert!(is_unused(&sessions, "g"));
+}
+
+#[test]
+fn a_group_is_in_use_until_its_closed_sessions_have_released_their_records() {
+    let (sessions, first, second) = (ShareSessions::new(10), Arc::new(1), Arc::new(2));
+    sessions.begin(&request(0, &[0], &[]), &first).unwrap();
+    sessions.begin(&SessionRequest { key: key("n"), ..request(0, &[0], &[]) }, &second).unwrap();
+    let by_request = sessions.end(&key("m"));
+    drop(sessions.end_all_of(&second));
+    assert!(!is_unused(&sessions, "g"));
+    assert!(is_unused(&sessions, "other"));
+    sessions.begin(&request(0, &[0], &[]), &first).unwrap();
+    let by_disconnect = sessions.end_all_of(&first);
+    drop(by_request);
+    assert!(!is_unused(&sessions, "g"));
+    drop(by_disconnect);
+    assert!(is_unused(&sessions, "g"));
 }
 
 #[test]

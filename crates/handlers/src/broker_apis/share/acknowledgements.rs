@@ -7,7 +7,7 @@ use broker::Broker;
 use broker::request_sender::Peer;
 use broker::required_acl_permissions::On;
 use broker::share::partitions::{Acknowledged, SharePartitionKey};
-use broker::share::sessions::{SessionKey, SharePartitionId};
+use broker::share::sessions::{ClosedSession, SessionKey, SharePartitionId};
 use coordinator::share_partition::{AcknowledgeType, Acknowledgement};
 use protocol::{Array, ErrorCode, Uuid};
 use record::{Offset, TopicId};
@@ -65,6 +65,13 @@ impl Call {
             (id, outcome)
         };
         named.map(acknowledge).collect()
+    }
+
+    /// Closes a share session, and waits until the release of its records is persisted. Kafka responds without waiting.
+    pub async fn close_share_session(&self, key: &SessionKey) {
+        if let Some(session) = self.broker.share_sessions.end(key) {
+            release(&self.broker, session).await;
+        }
     }
 }
 
@@ -132,30 +139,38 @@ impl Batch<'_> {
 /// broker are unloaded, because its offsets may now be altered. Closing only a session does not unload them.
 pub fn connection_ended(broker: &Arc<Broker>, peer: &Arc<Peer>) {
     let mut groups: BTreeSet<Arc<str>> = broker.share_sessions.take_group_of(peer).into_iter().collect();
-    let mut released = Vec::new();
-    for (session, partitions) in broker.share_sessions.end_all_of(peer) {
-        released.extend(session_ended(broker, &session, partitions));
-        groups.insert(session.group_id);
+    let mut releases = Vec::new();
+    for session in broker.share_sessions.end_all_of(peer) {
+        groups.insert(session.key.group_id.clone());
+        releases.push(release(broker, session));
     }
     if groups.is_empty() {
         return;
     }
     let (env, broker) = (broker.env.clone(), broker.clone());
     let leave = async move {
-        for released in released {
-            let _ = released.outcome().await; // The release must be persisted before the state is loaded again.
+        for release in releases {
+            release.await;
         }
-        for group_id in groups.iter().filter(|group_id| !broker.share_sessions.has_group(group_id)) {
-            broker.share_partitions.group_left(group_id);
+        for group_id in &groups {
+            broker.share_sessions.if_unused(group_id, || broker.share_partitions.group_left(group_id));
         }
     };
     env.spawn.task("end of a connection with share sessions", Box::pin(leave));
 }
 
-/// Releases the records that a session's member has acquired. The state is persisted even if nobody awaits the result.
-pub fn session_ended(broker: &Broker, session: &SessionKey, partitions: Vec<SharePartitionId>) -> Vec<Acknowledged> {
-    let release = |id| broker.share_partitions.release(&key_of(session, id), &session.member);
-    partitions.into_iter().map(release).collect()
+/// Releases the records of a closed session at once, and returns a future that waits for the state writes. Until then
+/// the group stays in use, because unloading its share partitions would lose the delivery counts of these records.
+fn release(broker: &Broker, session: ClosedSession) -> impl Future<Output = ()> + use<> {
+    let key = &session.key;
+    let release = |id: &SharePartitionId| broker.share_partitions.release(&key_of(key, *id), &key.member);
+    let writes: Vec<Acknowledged> = session.partitions.iter().map(release).collect();
+    async move {
+        for write in writes {
+            let _ = write.outcome().await; // After a failed write, the records stay acquired until their locks expire.
+        }
+        drop(session);
+    }
 }
 
 pub fn key_of(session: &SessionKey, id: SharePartitionId) -> SharePartitionKey {

@@ -38,10 +38,8 @@ pub async fn handle(call: Call) -> RequestResult {
     for (id, acknowledged) in call.acknowledge(&session, said) {
         outcomes.insert(id, acknowledged.outcome().await);
     }
-    if epoch == EPOCH_FINAL
-        && let Some(partitions) = call.broker.share_sessions.end(&session)
-    {
-        acknowledgements::session_ended(&call.broker, &session, partitions);
+    if epoch == EPOCH_FINAL {
+        call.close_share_session(&session).await;
     }
     let lock_duration = call.broker.share_partitions.rules(&call.broker.image(), &session.group_id).lock_duration;
     let mut response = ShareAcknowledgeResponse {

@@ -18,7 +18,7 @@ use record::TopicId;
 
 use self::delayed_fetch::{FetchLimits, PartitionResult};
 use self::response::ResponseBuilder;
-use super::acknowledgements::{self, Batch, RequestAcknowledgements};
+use super::acknowledgements::{Batch, RequestAcknowledgements};
 use crate::broker_apis::request_context::Call;
 
 /// The fields of a ShareFetch that the handler needs, so that the decoded request is not kept while it waits.
@@ -60,10 +60,8 @@ pub async fn handle(call: Call) -> RequestResult {
     for (id, acknowledged) in acknowledged {
         outcomes.insert(id, acknowledged.outcome().await);
     }
-    if epoch == EPOCH_FINAL
-        && let Some(partitions) = call.broker.share_sessions.end(&key)
-    {
-        acknowledgements::session_ended(&call.broker, &key, partitions);
+    if epoch == EPOCH_FINAL {
+        call.close_share_session(&key).await;
     }
     reply(call, &key, epoch, fetched, outcomes)
 }
