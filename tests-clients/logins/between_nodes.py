@@ -10,7 +10,7 @@ import time
 import urllib.request
 from pathlib import Path
 
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer, KafkaError, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
 sys.path[:0] = [str(Path(__file__).parent.parent), str(Path(__file__).parent.parent / "python")]
@@ -21,7 +21,20 @@ BROKERS, PARTITIONS = 3, 6
 # Each token lives for 12 s, so every node needs three at least.
 SECONDS, TOKENS_MIN = 30, 3
 PAUSE_SECONDS = 0.02
-WAIT_SECONDS_MAX = 5
+WAIT_SECONDS_MAX, START_SECONDS_MAX = 5, 30
+
+
+def write_to_each_partition(producer: Producer, topic: str, first: int, seconds_max: float) -> None:
+    """Waits for the acknowledgements. Kafka serves a connection's requests one at a time, so on a busy machine a producer that
+    does not wait would measure its own backlog."""
+    errors: dict[int | None, KafkaError | None] = {}
+    for partition in range(PARTITIONS):
+        producer.produce(topic, str(first + partition), partition=partition,
+                         on_delivery=lambda error, message: errors.update({message.partition(): error}))
+    producer.flush(seconds_max)
+    late = [partition for partition in range(PARTITIONS) if partition not in errors]
+    assert not late, f"after {first} records, the partitions {late} have not acknowledged a write within {seconds_max} s"
+    assert not any(errors.values()), f"after {first} records, a write has failed: {errors}"
 
 
 def writes_go_on(authority):
@@ -34,21 +47,16 @@ def writes_go_on(authority):
     admin = AdminClient({"bootstrap.servers": BOOTSTRAP})
     for made in admin.create_topics([NewTopic(topic, PARTITIONS, BROKERS, config={"min.insync.replicas": str(BROKERS)})]).values():
         made.result()
-    waits, errors = [], []
-
-    def written(began):
-        return lambda error, _: errors.append(error) if error else waits.append(time.monotonic() - began)
+    # The first writes are retried, since the brokers may not know the topic yet.
+    write_to_each_partition(Producer({"bootstrap.servers": BOOTSTRAP, "acks": "all"}), topic, 0, START_SECONDS_MAX)
 
     # With all replicas in sync, and without a second attempt, an error shows each broker that cannot log in.
     producer = Producer({"bootstrap.servers": BOOTSTRAP, "acks": "all", "linger.ms": 0, "retries": 0})
-    before, end, sent = tokens_given(), time.monotonic() + SECONDS, 0
+    before, end, sent = tokens_given(), time.monotonic() + SECONDS, PARTITIONS
     while time.monotonic() < end:
-        producer.produce(topic, str(sent), on_delivery=written(time.monotonic()))
-        sent += 1
-        producer.poll(PAUSE_SECONDS)
-    producer.flush(30)
-    assert not errors, f"{len(errors)} of {sent} records: {errors[0]}"
-    assert len(waits) == sent and max(waits) < WAIT_SECONDS_MAX, f"{len(waits)} of {sent}, after {max(waits):.1f} s at most"
+        write_to_each_partition(producer, topic, sent, WAIT_SECONDS_MAX)
+        sent += PARTITIONS
+        time.sleep(PAUSE_SECONDS)
     more = tokens_given() - before
     assert more >= BROKERS * (TOKENS_MIN - 1), f"the brokers have asked for {more} tokens only"
 
