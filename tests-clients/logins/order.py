@@ -50,6 +50,13 @@ def check_order(jar, user, password, keys):
             assert connection.ask("SaslHandshake", 1, {"mechanism": "PLAIN"})["errorCode"] == ILLEGAL_SASL_STATE
             assert connection.ask("ApiVersions", 0, {})["errorCode"] == 0, "the connection goes on"
 
+    def reauthentication_at_once() -> None:
+        """A client does this if it has connected with a token that is about to expire."""
+        mechanism, proof = by_token
+        with logged_in(schemas, mechanism, proof) as connection:
+            assert connection.ask("SaslHandshake", 1, {"mechanism": mechanism})["errorCode"] == 0
+            assert connection.ask("SaslAuthenticate", 2, {"authBytes": proof})["errorCode"] == 0
+
     def mechanism_that_is_not_there():
         with Connection(os.environ["CLIENTS"], schemas) as connection:
             answer = connection.ask("SaslHandshake", 1, {"mechanism": "GSSAPI"})
@@ -73,6 +80,7 @@ def check_order(jar, user, password, keys):
     return [
         ("a request before the login", first_request_is_no_login),
         ("a login on top of a login", login_on_top_of_a_login),
+        ("a re-authentication right after the authentication", reauthentication_at_once),
         ("a mechanism that is not there", mechanism_that_is_not_there),
         ("a token is ended by its renewer", renewer_ends_a_token),
     ]

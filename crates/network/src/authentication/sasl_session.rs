@@ -24,22 +24,23 @@ pub(crate) struct SaslSession {
 struct SessionState {
     /// When the session expires, or `Instant::NEVER`.
     ends: Instant,
-    /// When the most recent authentication began.
-    began: Instant,
+    /// The earliest time at which the next re-authentication may begin.
+    reauthentication_from: Instant,
     authenticator: Option<SaslAuthenticator>,
 }
 
-/// A client that re-authenticates sooner than this gets an error, as in Kafka.
+/// The shortest time between two re-authentications. As in Kafka, the first one may begin at once, which a client needs
+/// if it has connected with a token that is about to expire.
 const REAUTHENTICATION_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 impl SaslSession {
     pub fn new(sasl: Arc<SaslContext>, mechanism: Mechanism, principal: Principal, ends: Instant) -> Self {
-        let began = sasl.env.clock.now();
+        let reauthentication_from = sasl.env.clock.now();
         Self {
             sasl,
             mechanism,
             principal,
-            state: Mutex::new(SessionState { ends, began, authenticator: None }),
+            state: Mutex::new(SessionState { ends, reauthentication_from, authenticator: None }),
             audit: None,
         }
     }
@@ -59,8 +60,8 @@ impl SaslSession {
         let mut state = self.state.lock();
         if state.authenticator.is_none() {
             let is_handshake = frame.starts_with(&ApiKey::SaslHandshake.code().to_be_bytes());
-            if is_handshake && state.ends != Instant::NEVER && now >= state.began + REAUTHENTICATION_INTERVAL_MIN {
-                state.began = now;
+            if is_handshake && state.ends != Instant::NEVER && now >= state.reauthentication_from {
+                state.reauthentication_from = now + REAUTHENTICATION_INTERVAL_MIN;
                 state.authenticator = Some(SaslAuthenticator::again(self.mechanism, self.principal.clone()));
             } else if now >= state.ends {
                 return Some(ready(Err(Close("the SASL session expired without re-authentication".to_owned()))));

@@ -177,7 +177,6 @@ fn reauthentication_extends_a_session() {
     let fixture = fixture(Some(10 * SECOND));
     let metadata = frame(&MetadataRequest::default(), 12);
     let session = session(&fixture, Instant::default() + 10 * SECOND);
-    assert!(session.answer(&handshake("PLAIN", 1)).is_none(), "it is too early, so the API handler rejects it");
     fixture.clock.advance(9 * SECOND);
     assert!(session.answer(&metadata).is_none());
     assert!(matches!(answered(&fixture, &session, &handshake("PLAIN", 1)), Ok(Handled::Reply(_))));
@@ -189,6 +188,18 @@ fn reauthentication_extends_a_session() {
     fixture.clock.advance(SECOND);
     assert!(answered(&fixture, &session, &metadata).is_err(), "it has ended");
     assert!(answered(&fixture, &session, &handshake("PLAIN", 1)).is_ok(), "and may still be renewed");
+}
+
+#[test]
+fn the_first_reauthentication_may_begin_at_once_and_the_next_a_second_later() {
+    let fixture = fixture(Some(10 * SECOND));
+    let session = session(&fixture, fixture.clock.now() + SECOND / 2);
+    for _ in 0..2 {
+        assert!(matches!(answered(&fixture, &session, &handshake("PLAIN", 1)), Ok(Handled::Reply(_))));
+        assert!(matches!(answered(&fixture, &session, &password("alice", "alice-secret")), Ok(Handled::Reply(_))));
+        assert!(session.answer(&handshake("PLAIN", 1)).is_none(), "it is too early, so the API handler rejects it");
+        fixture.clock.advance(SECOND);
+    }
 }
 
 #[test]
