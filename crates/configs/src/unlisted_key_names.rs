@@ -6,7 +6,7 @@ use crate::key_definition_parser::{broker_key, broker_sections, pairs};
 /// The keys, other than security configs, that can be overridden per listener.
 const LISTENER_KEYS: [&str; 2] = ["max.connection.creation.rate", "max.connections"];
 /// The prefixes of listener configs that apply to a single SASL mechanism.
-const MECHANISM_PREFIXES: [&str; 4] = ["oauthbearer.", "plain.", "scram-sha-256.", "scram-sha-512."];
+const MECHANISM_PREFIXES: [&str; 5] = ["gssapi.", "oauthbearer.", "plain.", "scram-sha-256.", "scram-sha-512."];
 
 /// Splits a key such as `listener.name.plaintext.max.connections` into the listener name and the base key. As in Kafka,
 /// the listener name must be in lower case to take effect (`ListenerName.configPrefix`).

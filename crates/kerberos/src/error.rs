@@ -29,6 +29,8 @@ pub(crate) const SERVER_UNKNOWN: i32 = BASE + 7;
 pub(crate) const WRONG_KEY_VERSION: i32 = BASE + 44;
 pub(crate) const NO_KEY_FOR_TICKET: i32 = BASE + 45;
 pub(crate) const NO_KEY_FOR_LOGIN: i32 = BASE + 181;
+/// This is the library's own PREAUTH_FAILED. The KDC has another one for a wrong key.
+pub(crate) const NO_KEY_FOR_PREAUTHENTICATION: i32 = BASE + 210;
 pub(crate) const END_OF_KEYTAB: i32 = BASE + 182;
 const DETAIL_CHARS_MAX: usize = 600;
 

@@ -1,7 +1,7 @@
 //! A keytab with the principal whose keys are used. It explains the library's errors by what the file holds.
 use std::collections::BTreeSet;
 
-use crate::error::{NO_KEY_FOR_LOGIN, NO_KEY_FOR_TICKET};
+use crate::error::{NO_KEY_FOR_LOGIN, NO_KEY_FOR_PREAUTHENTICATION, NO_KEY_FOR_TICKET};
 use crate::library::{KeytabEntry, Krb5};
 use crate::{Cause, KerberosError};
 
@@ -32,7 +32,7 @@ impl Keytab {
                 Err(unusable) => return unusable,
             };
             // The library has other codes for a wrong version and a wrong key.
-            if [NO_KEY_FOR_LOGIN, NO_KEY_FOR_TICKET].contains(&error.code) {
+            if [NO_KEY_FOR_LOGIN, NO_KEY_FOR_PREAUTHENTICATION, NO_KEY_FOR_TICKET].contains(&error.code) {
                 error.cause = Cause::EncryptionType;
             }
             if error.cause != Cause::Other {
