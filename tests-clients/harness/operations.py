@@ -6,6 +6,7 @@ import subprocess
 from pathlib import Path
 
 from .cache import HERE, NotHere, run, runtime
+from .mit_kerberos import with_kerberos
 from .results import NOT_APPLICABLE, Check
 from .suite import OurProgram
 
@@ -78,6 +79,19 @@ class ProxyOperations(Operations):
     def prepare(self, cache):
         super().prepare(cache)
         runtime("nginx", "nginx")
+
+
+class KerberosOperations(RawOperations):
+    """Starts a KDC, at which Java and kcat log in too."""
+
+    client, version, language = "kafka-clients, kcat and Ottla's commands", "4.3.1 and 1.7.1", "Java, C, Rust"
+
+    def prepare(self, cache):
+        super().prepare(cache)
+        runtime("cc", "build-essential")
+        runtime("kcat", "kcat")
+        with_kerberos(cache)
+        cache.with_java_programs()
 
 
 class Guides(NamespaceOperations, ToolOperations):

@@ -15,7 +15,7 @@ from .engines import Connect, ConnectExactlyOnce, ConnectExactlyOnceOverCluster,
 from .examples import Examples
 from .handover import Handover, HandoverToKafka
 from .levels import NewLevels, NewLevelsOfFormatted
-from .operations import Guides, NamespaceOperations, Operations, ProxyOperations, RawOperations, Schemathesis, ToolOperations, Upgrade
+from .operations import Guides, KerberosOperations, NamespaceOperations, Operations, ProxyOperations, RawOperations, Schemathesis, ToolOperations, Upgrade
 from .packages import PACKAGE_SUITES
 from .racks import FollowerReads, FollowerReadsBesideKafka, FollowerReadsFromKafka, FollowerReadsKilled
 from .results import FAILED, NOT_APPLICABLE, Check
@@ -861,6 +861,7 @@ SUITES += [
     NamespaceOperations("http_exposure", "the console's default port, and what other hosts may do there"),
     Schemathesis("http_schema", "generated requests to every route of the HTTP API, and its responses against openapi.json"),
     Operations("oauth", "claims of OAuth tokens, EdDSA, assertions, a provider behind a proxy"),
+    KerberosOperations("kerberos", "SASL/GSSAPI of clients, nodes and commands; short tickets, rotated keytabs, and the names of mistakes"),
     Operations("quorum", "restored and lost disks of controllers, new addresses, changes of voters, `ottla quorum recover`"),
     Operations("tls", "the keys `ssl.*`, keystores and truststores that are replaced at runtime, certificates that expire"),
     Operations("directories", "moves between log directories through restarts; connections that want all file descriptors"),

@@ -2,6 +2,7 @@
 
 from .cache import HERE
 from .kafka_releases import java_of
+from .mit_kerberos import with_kerberos
 from .operations import Operations
 
 
@@ -43,6 +44,12 @@ class Replacement(Takeover):
         cache.with_takeover_program()
 
 
+class KerberosReplacement(Replacement):
+    def prepare(self, cache):
+        super().prepare(cache)
+        with_kerberos(cache)
+
+
 class MirrorMaker(Takeover):
     client, version, language = "MirrorMaker 2", "4.3.1", "Java"
 
@@ -58,6 +65,7 @@ TAKEOVER_SUITES = [
     Replacement("4.1", "4.1", "kafka_4_1", "the same with Kafka 4.1, a dynamic quorum and a share group"),
     Replacement("4.4", "4.4", "kafka_4_4", "the same with Kafka 4.4, and with groups of all four kinds"),
     Replacement("secured", "3.9", "secured", "the same with three separate controllers, TLS, SCRAM, ACLs and delegation tokens"),
+    KerberosReplacement("kerberos", "3.9", "kerberos", "the same with Kerberos on all listeners, and a real KDC"),
     Replacement("killed", "3.9", "killed", "the same while the active controller is killed at each step"),
     Replacement("empty-static", "3.9", "join_a_static", "the same with empty directories"),
     Replacement("empty-dynamic", "3.9", "join_a_dynamic", "the same with empty directories in a dynamic quorum, whose voters nobody changes"),

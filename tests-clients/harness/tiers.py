@@ -32,6 +32,8 @@ LONG = {
     "ottla-commands",
     # These compile Ottla again, or install a Debian system.
     "packages-cargo", "packages-debian", "packages-portable",
+    # These start a KDC, and wait for its tickets to expire.
+    "operations-kerberos", "takeover-kerberos",
     # This sends thousands of generated requests.
     "operations-http_schema",
     # These are upgrades and migrations.

@@ -78,6 +78,12 @@ public final class Login {
                 "sasl.jaas.config", "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;",
                 "sasl.login.callback.handler.class", GivenToken.class.getName());
         }
+        if (mechanism.equals("GSSAPI")) {
+            // The password of a Kerberos principal is the path of its keytab.
+            return Map.of("sasl.kerberos.service.name", "kafka", "sasl.jaas.config", String.format(
+                "com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true principal=\"%s\" keyTab=\"%s\";",
+                given.get("user"), given.get("password")));
+        }
         String module = mechanism.equals("PLAIN") ? "plain.PlainLoginModule" : "scram.ScramLoginModule";
         return Map.of("sasl.mechanism", mechanism, "sasl.jaas.config", String.format(
             "org.apache.kafka.common.security.%s required username=\"%s\" password=\"%s\";",

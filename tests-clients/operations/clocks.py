@@ -21,6 +21,7 @@ SHIM = """
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
+#include <sys/time.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -33,6 +34,19 @@ __attribute__((constructor)) static void map_shift(void) {
 int clock_gettime(clockid_t clock, struct timespec *time) {
     int result = syscall(SYS_clock_gettime, clock, time);
     if (clock == CLOCK_REALTIME && shift) time->tv_sec += *shift;
+    return result;
+}
+
+/* The library of Kerberos calls these two. */
+time_t time(time_t *result) {
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
+    return result ? *result = now.tv_sec : now.tv_sec;
+}
+
+int gettimeofday(struct timeval *time, void *zone) {
+    int result = syscall(SYS_gettimeofday, time, zone);
+    if (time && shift) time->tv_sec += *shift;
     return result;
 }
 """

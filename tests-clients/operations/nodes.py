@@ -154,10 +154,11 @@ class Node:
         self.keys |= keys or {}
         self.environment |= environment or {}
         self.write_config()
+        variables = self.cluster.environment | self.environment
         with self.cluster.lock, open(self._log_file, "ab") as log:
             expect(not self.cluster.is_closed, "the test was interrupted")
             self._log_start = log.tell()
-            self.process = subprocess.Popen(self.command(), env=self.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = subprocess.Popen(self.command(), env=variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         return self
 
     def is_running(self):
@@ -260,6 +261,8 @@ class Cluster:
         self.controllers_only = []
         # Configuration keys of all nodes.
         self.keys = {}
+        # The variables of all nodes and commands.
+        self.environment = {}
         self.nodes = {}
         self.lock, self.is_closed = threading.Lock(), False
         self._cleanups, self._records_made = [], 0
@@ -322,8 +325,8 @@ class Cluster:
 
     def run_ottla(self, *words, seconds=TIMEOUT_SECONDS):
         """Runs a command as it is given. The result has `returncode`, `stdout` and `stderr`."""
-        return subprocess.run([self.binary, *map(str, words)], env={}, stdin=subprocess.DEVNULL, capture_output=True, text=True,
-                              timeout=seconds, check=False)
+        return subprocess.run([self.binary, *map(str, words)], env=self.environment, stdin=subprocess.DEVNULL, capture_output=True,
+                              text=True, timeout=seconds, check=False)
 
     def ottla(self, *words, via=None, seconds=10):
         """Runs a command that connects to the cluster."""

@@ -193,7 +193,8 @@ class Applications:
         command = [self.cluster.java[0], "-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
                    f"-Dlog4j2.configurationFile={HERE / 'java/log4j2.properties'}", "-cp", CACHE.with_takeover_program(), "Applications", file]
         with open(home / "applications.log", "wb") as log:
-            process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True, env={"HOME_DIR": home})
+            process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True,
+                                       env=self.cluster.environment | {"HOME_DIR": home})
         self.cluster.defer(lambda: (process.kill(), process.wait()), before_kill=True)
         self.start_thread(self.listen_to_java, process)
         return process

@@ -193,8 +193,8 @@ class Procedure:
             voters = wait_until(client.quorum, "there is an active controller")["currentVoters"]
         expect_equal(sorted(voter["replicaId"] for voter in voters), self.cluster.voters, "the voters")
         kinds = {node["id"]: node["kind"] for node in self.status()["nodes"]}
-        # The command has no certificate for the controllers' listener, and only Ottla's brokers tell it what the controllers run.
-        sees_controllers = not self.security.is_secured or any(self.cluster[broker].program == OTTLA for broker in self.cluster.brokers)
+        # The command may have no certificate for the controllers' listener, and only Ottla's brokers tell it what the controllers run.
+        sees_controllers = not self.security.hides_controllers or any(self.cluster[broker].program == OTTLA for broker in self.cluster.brokers)
         expected = {node.id: node.program if node.is_broker or sees_controllers else "unknown" for node in self.cluster.all_nodes()}
         expect_equal(kinds, expected, "the kinds of node that `status` shows")
 

@@ -1,4 +1,4 @@
-"""How nodes, clients and commands authenticate: not at all, or by TLS and SCRAM. Both kinds of cluster have ACLs."""
+"""How nodes, clients and commands authenticate: not at all, by TLS and SCRAM, or by Kerberos. All kinds of cluster have ACLs."""
 
 import base64
 import hashlib
@@ -7,11 +7,12 @@ import secrets
 import ssl
 from dataclasses import dataclass
 
-from kafka_nodes import expect, expect_equal
+from kafka_nodes import KafkaCluster, expect, expect_equal
 
 # isort: split
 from certificates import make_certificates
 from harness.canaries import NODE_PASSWORD, PASSWORD, TOKEN_KEY
+from kdc import Kdc, jaas
 
 MECHANISM = "SCRAM-SHA-256"
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
@@ -35,7 +36,7 @@ NODE, ADMIN, APPLICATION = Credentials("node", NODE_PASSWORD), Credentials("admi
 
 
 class Plaintext:
-    is_secured = False
+    is_secured = hides_controllers = False
     format_arguments = ()
 
     def __init__(self, _cluster):
@@ -54,7 +55,7 @@ class Plaintext:
 class Secured:
     """Clients and brokers use SCRAM over TLS. The controllers' listener demands a certificate."""
 
-    is_secured = True
+    is_secured = hides_controllers = True
     format_arguments = tuple(word for user in (NODE, ADMIN, APPLICATION)
                              for word in ("--add-scram", f"{MECHANISM}=[name={user.name},password={user.password}]"))
 
@@ -102,6 +103,34 @@ class Secured:
         key, final = hmac.digest(salted, b"Client Key", "sha256"), f"c=biws,r={fields['r']}"
         signature = hmac.digest(hashlib.sha256(key).digest(), f"{first},{challenge},{final}".encode(), "sha256")
         exchange(f"{final},p={base64.b64encode(bytes(a ^ b for a, b in zip(key, signature))).decode()}")
+
+
+class Kerberos(Secured):
+    """Nodes, commands and Java's clients use GSSAPI. Python's clients lack it, so their listener has SCRAM too."""
+
+    hides_controllers = False
+
+    def __init__(self, cluster: KafkaCluster) -> None:
+        super().__init__(cluster)
+        kdc = Kdc(cluster, lifetime_seconds=180)
+        self.entries = {user.name: jaas(user.name, kdc.add(user.name)) for user in (ADMIN, APPLICATION)}
+        for node in cluster.all_nodes():
+            entry = jaas(f"kafka/{node.host}", kdc.add(f"kafka/{node.host}"))
+            node.keys |= {f"listener.name.{listener}.gssapi.sasl.jaas.config": entry for listener in ("clients", "controller")}
+        self.keys |= {
+            "listener.security.protocol.map": "CLIENTS:SASL_SSL,CONTROLLER:SASL_SSL",
+            "listener.name.controller.ssl.client.auth": None,
+            "listener.name.controller.sasl.enabled.mechanisms": "GSSAPI",
+            "sasl.enabled.mechanisms": f"GSSAPI,{MECHANISM}",
+            "sasl.mechanism.inter.broker.protocol": None,
+            "sasl.kerberos.service.name": "kafka",
+            "sasl.kerberos.principal.to.local.rules": "RULE:[2:$1](kafka)s/kafka/node/,DEFAULT",
+        }
+
+    def java(self, credentials: Credentials) -> dict[str, str]:
+        """The applications log in as their own principal, instead of using their delegation token."""
+        entry = self.entries[APPLICATION.name if credentials.is_token else credentials.name]
+        return super().java(credentials) | {"sasl.mechanism": "GSSAPI", "sasl.jaas.config": entry, "sasl.kerberos.service.name": "kafka"}
 
 
 def salted_password(password, salt, iterations):

@@ -297,6 +297,9 @@ const LONG: &[Step] = &[
     Step("clients/takeover-faults", "takeovers with security, and with killed controllers", &[
         SomeClients(Suites::Long, &["takeover-secured", "takeover-killed"]),
     ]),
+    Step("clients/kerberos", "Kerberos with a real KDC, and a takeover with it", &[
+        SomeClients(Suites::Long, &["operations-kerberos", "takeover-kerberos"]),
+    ]),
     Step("clients/takeover-variants", "takeovers with empty directories, their end, and Kafka alone", &[
         SomeClients(Suites::Long, &["takeover-empty", "takeover-finish", "takeover-baseline"]),
     ]),
