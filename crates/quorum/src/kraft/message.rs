@@ -1,6 +1,7 @@
 //! The KRaft requests and responses, in the version-independent form that the Raft state machine uses. The module
 //! `wire` converts them to and from Kafka's protocol.
 use std::sync::Arc;
+use std::time::Duration;
 
 use protocol::ErrorCode;
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
@@ -152,6 +153,16 @@ pub struct Identity {
     pub log: Option<LogReport>,
     /// Whether this is from a Kafka controller that is not the leader, which tells nothing but its cluster id.
     pub is_kafka_follower: bool,
+    /// Only a leader reports this.
+    pub last_fetches: Option<LastFetches>,
+}
+
+/// When the voters have last fetched from the leader of `epoch`.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct LastFetches {
+    pub epoch: LeaderEpoch,
+    /// The time since each voter's last fetch. A voter that has not fetched in this epoch is missing.
+    pub ages: Vec<(BrokerId, Duration)>,
 }
 
 /// The end of a replica's metadata log, and its readiness for an election.

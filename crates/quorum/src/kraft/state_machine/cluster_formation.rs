@@ -141,7 +141,7 @@ impl RaftStateMachine {
         let own = self.config.own.key;
         let cluster_id = self.cluster_id.clone().filter(|_| self.log.end > Offset::ZERO);
         let (process, log) = (Some(self.duplicate_check.process()), Some(self.log_report()));
-        Identity { own: Some(own), process, cluster_id, seen: self.discovery.seen(own), log, is_kafka_follower: false }
+        Identity { own: Some(own), process, cluster_id, seen: self.discovery.seen(own), log, ..Identity::default() }
     }
 
     /// Whether this replica knows no leader, or none of the leader's endpoints.

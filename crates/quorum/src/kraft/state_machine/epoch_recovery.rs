@@ -15,18 +15,11 @@ use super::responses::NextRequest;
 use super::{EpochState, RaftStateMachine};
 use crate::kraft::message::{Fetch, Leader, RequestBody};
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct EpochRecovery {
-    started_at: Instant,
     /// The voters whose epoch this replica has reached.
     heard: BTreeSet<BrokerId>,
     is_done: bool,
-}
-
-impl EpochRecovery {
-    pub fn new(now: Instant) -> Self {
-        Self { started_at: now, heard: BTreeSet::new(), is_done: false }
-    }
 }
 
 impl RaftStateMachine {
@@ -59,11 +52,12 @@ impl RaftStateMachine {
         self.voters.latest().len().div_ceil(2)
     }
 
-    /// When the queries begin. If they need not reach every voter, they wait until each election that has a vote of the
-    /// lost disk is over, since a voter might otherwise tell its epoch first and elect that candidate afterwards.
-    fn queries_begin_at(&self) -> Instant {
+    /// When the queries begin, or `None` while the process with the old disk may still vote. If they need not reach
+    /// every voter, they wait until each election that has a vote of that disk is over, since a voter might otherwise
+    /// tell its epoch first and elect that candidate afterwards.
+    fn queries_begin_at(&self) -> Option<Instant> {
         let asks_all = self.epochs_needed() + 1 >= self.voters.latest().len();
-        self.epoch_recovery.started_at + self.config.timing.election_timeout * if asks_all { 0 } else { 2 }
+        Some(self.predecessor_check.passed_at()? + self.config.timing.election_timeout * if asks_all { 0 } else { 2 })
     }
 
     /// Sends the queries that are due, and returns when to call it again. A query is an anonymous Fetch, since every
@@ -72,8 +66,9 @@ impl RaftStateMachine {
         if !self.recovers_epoch() || self.is_stopping {
             return Instant::NEVER;
         }
-        if now < self.queries_begin_at() {
-            return self.queries_begin_at();
+        let Some(begin_at) = self.queries_begin_at() else { return self.check_predecessor(now) };
+        if now < begin_at {
+            return begin_at;
         }
         let fetch = Fetch { wait_ms_max: 0, ..self.next_fetch() };
         for id in self.unqueried_voters() {
@@ -110,7 +105,7 @@ impl RaftStateMachine {
 
     /// The voters that have kept the recovery waiting for longer than a fetch timeout.
     pub(super) fn voters_awaited_for_epoch(&self, now: Instant) -> Vec<BrokerId> {
-        let is_late = self.recovers_epoch() && now >= self.queries_begin_at() + self.config.timing.fetch_timeout;
-        if is_late && self.is_caught_up() { self.unqueried_voters() } else { Vec::new() }
+        let is_late = self.queries_begin_at().is_some_and(|at| now >= at + self.config.timing.fetch_timeout);
+        if self.recovers_epoch() && is_late && self.is_caught_up() { self.unqueried_voters() } else { Vec::new() }
     }
 }

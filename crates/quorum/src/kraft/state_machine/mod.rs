@@ -15,6 +15,7 @@ mod no_leader_reason;
 mod output_actions;
 mod planted_bugs;
 mod poll;
+mod predecessor_check;
 mod request_tracker;
 mod requests;
 mod responses;
@@ -48,6 +49,7 @@ pub use self::output_actions::{
     Anomaly, Append, AppendError, ControlRecord, DIVERGED_REMEDY, Effect, ElectionState, Token,
 };
 use self::planted_bugs::Bug;
+use self::predecessor_check::PredecessorCheck;
 use self::request_tracker::{Peer, RequestTracker};
 pub use self::responses::RequestFailure;
 pub use self::snapshots::SnapshotVoters;
@@ -154,6 +156,7 @@ pub struct RaftStateMachine {
     start_check: Option<StartupLogCheck>,
     succession: Option<Succession>,
     epoch_recovery: EpochRecovery,
+    predecessor_check: PredecessorCheck,
     epoch: LeaderEpoch,
     leader: Option<Leader>,
     voted: Option<ReplicaKey>,
@@ -248,7 +251,8 @@ impl RaftStateMachine {
             probes: None,
             start_check: None,
             succession: None,
-            epoch_recovery: EpochRecovery::new(now),
+            epoch_recovery: EpochRecovery::default(),
+            predecessor_check: PredecessorCheck::default(),
             log: start.log,
             truncations: 0,
             voters,

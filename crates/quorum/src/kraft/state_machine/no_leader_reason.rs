@@ -37,6 +37,10 @@ pub enum NoLeaderReason {
         /// The voters that are running, but whose metadata log is lost or damaged.
         without_log: Vec<BrokerId>,
     },
+    /// This static voter has a new disk, and another process fetches with its id.
+    VoterIdInUse {
+        id: BrokerId,
+    },
 }
 
 impl RaftStateMachine {
@@ -54,6 +58,9 @@ impl RaftStateMachine {
         }
         if self.lacks_static_voters() {
             return Some(NoLeaderReason::NoStaticVoters);
+        }
+        if self.recovers_epoch() && self.predecessor_check.is_running() {
+            return Some(NoLeaderReason::VoterIdInUse { id: self.config.own.key.id });
         }
         let voters = self.voters_awaited_for_epoch(now);
         if !voters.is_empty() {
@@ -117,6 +124,12 @@ impl fmt::Display for NoLeaderReason {
             NoLeaderReason::NoStaticVoters => f.write_str(
                 "this controller cannot be elected: the quorum is static (kraft.version 0), and controller.quorum.voters \
                  is not set. Set it as on the other nodes, and restart this one",
+            ),
+            NoLeaderReason::VoterIdInUse { id } => write!(
+                f,
+                "another process fetches the metadata log as voter {id}, so this controller does not count yet: a static \
+                 quorum would take both for one voter. Stop the node that this one replaces and disable its service, or \
+                 correct node.id"
             ),
             NoLeaderReason::ListensForFormerPeers { wait } => write!(
                 f,

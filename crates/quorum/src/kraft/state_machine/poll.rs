@@ -312,7 +312,7 @@ impl RaftStateMachine {
             return false;
         }
         let Some(address) = self.address_of(peer) else {
-            if let Peer::Replica(id) | Peer::EpochQuery(id) | Peer::VoterChange(id) = peer {
+            if let Peer::Replica(id) | Peer::EpochQuery(id) | Peer::Predecessor(id) | Peer::VoterChange(id) = peer {
                 self.report_anomaly(Anomaly::UnreachableVoter { id });
                 self.peers.delay(peer, now + Duration::from_secs(1));
             }
@@ -328,7 +328,7 @@ impl RaftStateMachine {
             Peer::Duplicate => self.duplicate_check.pending().cloned(),
             Peer::Discovery(index) => self.discovery.address(index).cloned(),
             Peer::Probe(index) => self.probe_address(index).cloned(),
-            Peer::Replica(id) | Peer::EpochQuery(id) | Peer::VoterChange(id) => {
+            Peer::Replica(id) | Peer::EpochQuery(id) | Peer::Predecessor(id) | Peer::VoterChange(id) => {
                 let leader = self.leader.as_ref().filter(|leader| leader.id == id);
                 let listener = &self.config.listener;
                 let of_leader = leader.and_then(|leader| leader.endpoints.of(listener)).cloned();

@@ -20,6 +20,8 @@ pub enum Peer {
     Probe(usize),
     /// A voter that is asked for its epoch.
     EpochQuery(BrokerId),
+    /// The leader, when it is asked whether another process fetches as this voter.
+    Predecessor(BrokerId),
     /// The leader, when it is asked to change the voters. Fetches go on meanwhile, since the change may wait for them.
     VoterChange(BrokerId),
 }

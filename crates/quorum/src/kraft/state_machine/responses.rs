@@ -40,6 +40,7 @@ impl RaftStateMachine {
         // A response to a request that has expired or was abandoned is ignored.
         let Some((peer, kind)) = self.peers.take(correlation) else { return };
         let then = match (response, kind) {
+            (response, _) if matches!(peer, Peer::Predecessor(_)) => self.predecessor_checked(response, now),
             (Err(RequestFailure::Unsupported), RequestKind::Vote)
                 if matches!(self.state, EpochState::Prospective { .. }) =>
             {

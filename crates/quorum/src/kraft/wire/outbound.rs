@@ -1,5 +1,6 @@
 //! Encodes outbound KRaft requests in Kafka's protocol, and decodes their responses.
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use client::Address;
@@ -11,7 +12,7 @@ use protocol::begin_quorum_epoch_response::BeginQuorumEpochResponse;
 use protocol::describe_cluster_request::DescribeClusterRequest;
 use protocol::describe_cluster_response::DescribeClusterResponse;
 use protocol::describe_quorum_request::{self, DescribeQuorumRequest};
-use protocol::describe_quorum_response::DescribeQuorumResponse;
+use protocol::describe_quorum_response::{self, DescribeQuorumResponse};
 use protocol::end_quorum_epoch_request::{self, EndQuorumEpochRequest};
 use protocol::end_quorum_epoch_response::EndQuorumEpochResponse;
 use protocol::fetch_request::{self, FetchRequest};
@@ -29,7 +30,7 @@ use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
 use super::{PARTITION, TOPIC, error_of, id_of, leader_of, log_state_tagged_field};
 use crate::kraft::message::{
-    Fetch, FetchOutcome, FetchSnapshot, Identity, QuorumRequest, QuorumResponse, ResponseBody,
+    Fetch, FetchOutcome, FetchSnapshot, Identity, LastFetches, QuorumRequest, QuorumResponse, ResponseBody,
 };
 use crate::kraft::replica::{Endpoints, ReplicaKey};
 use crate::kraft::voters::Voter;
@@ -419,7 +420,7 @@ pub fn identity(cluster: DescribeClusterResponse, quorum: Option<DescribeQuorumR
         ..Identity::default()
     };
     let partition = quorum.and_then(|quorum| quorum.topics.into_iter().next()?.partitions.into_iter().next());
-    let key = |state: &protocol::describe_quorum_response::ReplicaState| {
+    let key = |state: &describe_quorum_response::ReplicaState| {
         id_of(state.replica_id).map(|id| ReplicaKey::new(id, state.replica_directory_id))
     };
     if let Some(partition) = partition {
@@ -429,6 +430,7 @@ pub fn identity(cluster: DescribeClusterResponse, quorum: Option<DescribeQuorumR
             Some(leader) => {
                 identity.own = voters.into_iter().find(|voter| voter.id == leader);
                 identity.log = Some(log_state_tagged_field::of_leader(&partition));
+                identity.last_fetches = last_fetches(&partition);
             }
             None => {
                 let own = partition.observers.first();
@@ -441,6 +443,15 @@ pub fn identity(cluster: DescribeClusterResponse, quorum: Option<DescribeQuorumR
         }
     }
     QuorumResponse::Identity(identity)
+}
+
+/// A leader reports its current time as its own last fetch, so the ages need no clock of this node.
+fn last_fetches(partition: &describe_quorum_response::PartitionData) -> Option<LastFetches> {
+    let fetched = || partition.current_voters.iter().filter(|voter| voter.last_fetch_timestamp >= 0);
+    let now_ms = fetched().find(|voter| voter.replica_id == partition.leader_id)?.last_fetch_timestamp;
+    let age = |fetched_ms: i64| Duration::from_millis(u64::try_from(now_ms - fetched_ms).unwrap_or(0));
+    let ages = fetched().map(|voter| (BrokerId(voter.replica_id), age(voter.last_fetch_timestamp))).collect();
+    Some(LastFetches { epoch: LeaderEpoch(partition.leader_epoch), ages })
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use crate::kraft::wire::outbound;
 
 pub fn of(machine: &mut RaftStateMachine, id: BrokerId, now: Instant) -> QuorumResponse {
     let quorum = match machine.describe(now) {
-        Some(description) => inbound::describe_response(&description, id, WallClock { now, wall_ms: 0 }, 2),
+        Some(description) => inbound::describe_response(&description, id, WallClock { now, wall_ms: 1 << 40 }, 2),
         None => {
             // Kafka sets only the error (`DescribeQuorumResponse.singletonErrorResponse`).
             let partition = PartitionData { error_code: ErrorCode::NotLeaderOrFollower.code(), ..Default::default() };

@@ -544,6 +544,12 @@ impl World {
         {
             response = kafka_identity::of(machine, it.id, now);
         }
+        // On the wire, every leader describes its voters as Kafka's does.
+        if let (QuorumResponse::Identity(identity), Some(machine)) = (&mut response, &mut it.machine)
+            && let QuorumResponse::Identity(described) = kafka_identity::of(machine, it.id, now)
+        {
+            identity.last_fetches = described.last_fetches;
+        }
         let (mut batches, mut snapshot) = (Vec::new(), None);
         if let QuorumResponse::Partition { error: ErrorCode::None, epoch, body, .. } = &mut response {
             match body {

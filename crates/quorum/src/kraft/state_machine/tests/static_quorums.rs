@@ -1,25 +1,31 @@
 //! Tests of quorums with kraft.version 0, whose voters are known by node id alone, and of their upgrade.
 use std::time::Duration;
 
-use protocol::Uuid;
-use record::{BrokerId, Offset};
+use protocol::{ErrorCode, Uuid};
+use record::{BrokerId, LeaderEpoch, Offset};
 
 use super::Bug;
 use super::faults::{DEFAULT_FAULTS, Faults};
 use super::scenarios::seeds;
 use super::simulation::World;
+use crate::kraft::message::{Identity, LastFetches, QuorumResponse};
 use crate::kraft::replica::ReplicaKey;
-use crate::kraft::state_machine::Anomaly;
 use crate::kraft::state_machine::no_leader_reason::NoLeaderReason;
+use crate::kraft::state_machine::{Anomaly, RequestFailure};
 use crate::kraft::voters::{Voter, VoterSet};
+
+/// Sets `controller.quorum.voters` for the nodes that are started from now on.
+fn list_voters(world: &mut World, nodes: &[usize]) {
+    let listed = |voter: Voter| Voter { key: ReplicaKey::new(voter.key.id, Uuid::ZERO), ..voter };
+    world.static_voters = VoterSet::new(nodes.iter().map(|node| listed(world.voter(*node))));
+}
 
 /// Starts a static quorum as Kafka leaves it, and elects a leader. Returns the node indexes too, the leader first.
 fn static_quorum(seed: u64, count: i32, bug: Option<Bug>) -> (World, Vec<usize>) {
     let mut world = World::new(seed);
     world.bug = bug;
     let mut all: Vec<usize> = (1..=count).map(|id| world.add_node(id)).collect();
-    let listed = |voter: Voter| Voter { key: ReplicaKey::new(voter.key.id, Uuid::ZERO), ..voter };
-    world.static_voters = VoterSet::new(all.iter().map(|node| listed(world.voter(*node))));
+    list_voters(&mut world, &all);
     if seed.is_multiple_of(2) {
         // Without `ottla.takeover`, the same list also names the initial voters of a new cluster.
         world.initial_voters = (1..=count).map(BrokerId).collect();
@@ -177,7 +183,8 @@ fn one_new_disk_of_five_recovers_while_another_voter_is_down() {
         world.crash(all[3]);
         world.wipe(all[4]);
         world.start(all[4]);
-        world.run_ms(150);
+        // The check for its predecessor takes a fetch timeout, and two election timeouts follow.
+        world.run_ms(390);
         assert!(world.machine(all[4]).is_suspect(), "an election with its old vote may still be open");
         world.run_ms(500);
         assert!(!world.machine(all[4]).is_suspect() && world.machine(all[4]).log().end > Offset::ZERO);
@@ -219,5 +226,70 @@ fn a_replacement_stops_while_the_kafka_voter_with_its_id_runs() {
         world.start(replacement);
         world.run_ms(3_000);
         assert!(!world.machine(replacement).is_suspect(), "seed {seed}");
+    }
+}
+
+/// Starts a node with the id of the running voter `all[1]`, an empty disk, and its own address in its list of voters.
+fn replace_on_a_new_machine(world: &mut World, all: &[usize]) -> usize {
+    let replacement = world.copy(all[1]);
+    world.wipe(replacement);
+    list_voters(world, &[all[0], replacement, all[2]]);
+    world.initial_voters.clear();
+    world.start(replacement);
+    world.run_ms(1_500);
+    replacement
+}
+
+#[test]
+fn a_replacement_with_a_new_address_counts_only_once_the_old_voter_has_stopped() {
+    for seed in seeds(20) {
+        let (mut world, all) = static_quorum(seed, 3, None);
+        let (leader, old) = (all[0], all[1]);
+        (world.replaces_voter, world.kafka) = (true, Some(all[seed as usize % 2]));
+        let replacement = replace_on_a_new_machine(&mut world, &all);
+        let in_use = NoLeaderReason::VoterIdInUse { id: world.nodes[old].id };
+        assert_eq!(world.machine(replacement).notice(world.now()), Some(in_use), "seed {seed}");
+
+        // The leader and the replacement are no majority, since the other two can elect a leader without them.
+        world.partitions = vec![(leader, old), (leader, all[2])];
+        let committed = world.machine(leader).committed();
+        assert!(world.propose(leader));
+        world.run_ms(100);
+        assert_eq!(world.machine(leader).committed(), committed, "seed {seed}");
+
+        world.partitions.clear();
+        world.crash(old);
+        world.run_ms(3_000);
+        let machine = world.machine(replacement);
+        assert_eq!((machine.is_suspect(), machine.notice(world.now())), (false, None), "seed {seed}");
+    }
+}
+
+#[test]
+fn only_a_leader_that_has_waited_or_that_refuses_to_tell_ends_the_check_for_a_predecessor() {
+    let identity = |identity| Ok(QuorumResponse::Identity(identity));
+    let without_fetch = |epoch| {
+        let last_fetches = Some(LastFetches { epoch: LeaderEpoch(epoch), ages: Vec::new() });
+        identity(Identity { last_fetches, ..Identity::default() })
+    };
+    for (responses, passes) in [
+        (vec![without_fetch(50)], false),
+        (vec![without_fetch(50), without_fetch(51)], false),
+        (vec![without_fetch(50), without_fetch(50)], true),
+        (vec![Err(RequestFailure::Failed)], false),
+        (vec![identity(Identity { is_kafka_follower: true, ..Identity::default() })], false),
+        (vec![Ok(QuorumResponse::Error(ErrorCode::BrokerNotAvailable))], false),
+        (vec![Ok(QuorumResponse::Error(ErrorCode::ClusterAuthorizationFailed))], true),
+        (vec![identity(Identity::default())], true),
+    ] {
+        let (mut world, all) = static_quorum(1, 3, None);
+        let replacement = replace_on_a_new_machine(&mut world, &all);
+        let has_passed = world.act(replacement, |machine, now| {
+            for response in responses.clone() {
+                machine.predecessor_checked(response, now);
+            }
+            machine.predecessor_check.passed_at().is_some()
+        });
+        assert_eq!(has_passed, passes, "{responses:?}");
     }
 }
