@@ -65,9 +65,8 @@ FAILED_OPERATION = any_of(
 )
 # Unexpected state or input breaks Kafka's assumptions. So does its shutdown, which closes parts that other threads still use.
 BROKEN_ASSUMPTION = re.compile(r"\b(IllegalState|IllegalArgument|NullPointer|ClassCast|NoSuchElement|Arithmetic)Exception|(Match|Assertion)Error")
-# If Kafka has written a snapshot of the metadata during its shutdown, Ottla cannot tell that the last elections were clean, and keeps
-# a copy of what it truncates. The checks of the records show that none of it was acknowledged.
-SET_ASIDE, STILL_SET_ASIDE = "were truncated and set aside", "are still set aside"
+# The errors about truncated records that may have been acknowledged: at the truncation, and at each later start.
+SET_ASIDE = ("were truncated and set aside", "are still set aside")
 # Kafka recovers its metadata log at every start.
 RECOVERY = re.compile(r"^(?!.*__cluster_metadata).*(Recovering unflushed segment|no clean shutdown file|[Cc]orrupt|[Rr]ebuilding index"
                       r"|Could not find offset index|Failed to load producer snapshot).*", re.MULTILINE)
@@ -83,7 +82,6 @@ def is_fault_of_kafka(error, is_shutting_down):
 
 def errors(program, log, expected=()):
     """Returns the faults in a log, and its other errors. An error of Ottla is no fault if it contains a text of `expected`."""
-    expected = (*expected, SET_ASIDE if "adopted the directories of Kafka" in log else STILL_SET_ASIDE)
     faults, others, shutdown = [], [], log.find(SHUTDOWN)
     for found in ERROR.finditer(log):
         error = STACK_FRAME.sub("", found.group())

@@ -20,7 +20,9 @@ KEYS = {
     "log.roll.ms": 15_000,
     "metadata.log.max.record.bytes.between.snapshots": 8192,
     "metadata.log.segment.ms": 10_000,
-    "metadata.max.retention.ms": 20_000,
+    # Kafka deletes a snapshot by its age, and the log up to the next one. As with the defaults, the history outlasts a node's restart.
+    "metadata.log.max.snapshot.interval.ms": 5000,
+    "metadata.max.retention.ms": 90_000,
 }
 # With the defaults, JVMs on a busy machine lose their sessions, and elect one controller after another.
 LONG_TIMEOUTS = {"broker.session.timeout.ms": 18_000, "controller.quorum.fetch.timeout.ms": 6000}
@@ -132,7 +134,7 @@ class Procedure:
 
     def give_back(self, disturb=None):
         def replace(node):
-            node.give_back("--set-aside", node.home / "set-aside")
+            node.give_back(*(["--set-aside", node.home / "set-aside"] if self.expected_errors else []))
             node.start_kafka()
 
         self.each_node(replace, disturb)
@@ -235,7 +237,7 @@ class Procedure:
     def kill_active_controller(self):
         """The applications must go on without it. Then it runs the same program again."""
         # The node that has just started may not be in every ISR yet, so some partitions have one replica for a moment, or none.
-        self.expected_errors = (node_logs.SET_ASIDE,)
+        self.expected_errors = node_logs.SET_ASIDE
         node = self.active_controller()
         node.kill()
         self.expect_clean_logs(node)

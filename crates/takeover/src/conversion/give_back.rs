@@ -135,7 +135,7 @@ pub fn give_back(env: &Env, config: &Config, options: &GiveBackOptions) -> Resul
         Some(ConversionStage::GivingBack) => finish(&mut directories)?,
     }
     if report.levels.is_empty()
-        && let Ok(log) = LogCopy::read_kafka(&env.disk, &directories.metadata().path.join(KAFKA_METADATA))
+        && let Ok(log) = LogCopy::read_kafka(&env.disk, &directories.metadata().path.join(KAFKA_METADATA), |_| true)
     {
         report.note_levels(&MetadataSummary::of(&log));
     }

@@ -2,9 +2,11 @@
 use std::io;
 use std::path::Path;
 
+use bytes::Bytes;
 use env::disk::read_file;
 use env::{Disk, Env, OpenOptions};
 use node_config::Config;
+use protocol::MetadataRecord;
 use quorum::kraft::{LogCopy, SavedVote};
 use record::Offset;
 use serde::Serialize;
@@ -115,7 +117,8 @@ impl KafkaNode {
             let problem = format!("the metadata log cannot be read ({})", error.to_string());
             Refusal::new(FindingKind::Damaged.name(), path, problem, RESTART_KAFKA)
         };
-        self.metadata_log = LogCopy::read_kafka(&env.disk, path).map_err(|error| damaged(path, &error))?;
+        self.metadata_log = LogCopy::read_kafka(&env.disk, path, |records| precedes_shutdown(records, config.node_id))
+            .map_err(|error| damaged(path, &error))?;
         if !is_running
             && is_open(&*env.disk, path, self.metadata_log.end.offset).map_err(|error| damaged(path, &error))?
         {
@@ -148,6 +151,18 @@ impl KafkaNode {
             false => Err(lock_refusal(path, &io::ErrorKind::WouldBlock.into())),
         }
     }
+}
+
+/// Whether these records begin before the broker's controlled shutdown. Kafka's snapshots do not say whether an election
+/// was clean, so one from after the handover would make the unreplicated tails of the broker's logs look like losses.
+fn precedes_shutdown(records: &[Bytes], node_id: i32) -> bool {
+    let is_shutting_down = records.iter().find_map(|value| match MetadataRecord::decode(value) {
+        Ok(MetadataRecord::RegisterBroker(broker)) if broker.broker_id == node_id => {
+            Some(broker.in_controlled_shutdown)
+        }
+        _ => None,
+    });
+    is_shutting_down != Some(true)
 }
 
 /// Whether Kafka has appended to this log without closing it since. A controller has no `.kafka_cleanshutdown`, and a

@@ -42,8 +42,20 @@ pub fn topic(name: &str) -> MetadataRecord {
 pub fn metadata_batch(base: i64, epoch: i32, records: &[MetadataRecord]) -> Vec<u8> {
     let mut builder = BatchBuilder::default();
     (builder.base_offset, builder.partition_leader_epoch) = (Offset(base), LeaderEpoch(epoch));
-    records.iter().for_each(|record| builder.append(NOW, None, Some(&record.encode(0).unwrap())));
+    for record in records {
+        // Version 1 of a registration has the flag of a controlled shutdown.
+        let version = i16::from(matches!(record, MetadataRecord::RegisterBroker(_)));
+        builder.append(NOW, None, Some(&record.encode(version).unwrap()));
+    }
     builder.build()
+}
+
+pub fn snapshot(epoch: i32, records: &[MetadataRecord]) -> Vec<u8> {
+    let control = |base, kind, value: &[u8]| {
+        record::builder::control_batch(Offset(base), LeaderEpoch(epoch), NOW, &[(kind, value.to_vec())])
+    };
+    let footer = control(1 + records.len() as i64, ControlKind::SnapshotFooter, &[0; 3]);
+    [control(0, ControlKind::SnapshotHeader, &[0; 11]), metadata_batch(1, epoch, records), footer].concat()
 }
 
 /// The batches behind the snapshot. `last` are the records at the log's end.
@@ -55,25 +67,18 @@ pub fn metadata_tail(last: &[MetadataRecord]) -> Vec<u8> {
 /// A metadata log of two segments with a snapshot at offset 4, in the middle of the first.
 pub fn add_metadata_log(files: &mut Files, directory: &str, last: &[MetadataRecord]) {
     let state = [feature("metadata.version", 20), feature("metadata.version", 21), topic("letters"), topic("empty")];
-    let control = |base, kind, value: &[u8]| {
-        record::builder::control_batch(Offset(base), LeaderEpoch(2), NOW, &[(kind, value.to_vec())])
-    };
-    let snapshot = [
-        control(0, ControlKind::SnapshotHeader, &[0; 11]),
-        metadata_batch(1, 2, &state[1..]),
-        control(4, ControlKind::SnapshotFooter, &[0; 3]),
-    ];
+    let snapshot = snapshot(2, &state[1..]);
     let tail = metadata_tail(last);
     let (fourth, rest) = tail.split_at(Batches::new(&tail).next().unwrap().unwrap().size_bytes());
     let mut add = |name: &str, bytes: &[u8]| {
         files.insert(format!("{directory}/__cluster_metadata-0/{name}"), bytes.to_vec());
     };
-    add(SNAPSHOT, &snapshot.concat());
+    add(SNAPSHOT, &snapshot);
     add("00000000000000000000.log", &[&metadata_batch(0, 2, &state), fourth].concat());
     add("00000000000000000005.log", rest);
     add("00000000000000000005.index", &[]);
     add("quorum-state", QUORUM_STATE.as_bytes());
-    files.insert(format!("{directory}/bootstrap.checkpoint"), snapshot.concat());
+    files.insert(format!("{directory}/bootstrap.checkpoint"), snapshot);
 }
 
 /// The two segments of a partition. Producer 7 has aborted a transaction at 1 and 2, and has one open at 3.

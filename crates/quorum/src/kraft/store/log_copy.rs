@@ -1,5 +1,5 @@
-//! Copies the metadata log of a stopped node between Kafka's directory and Ottla's: the newest snapshot, and every batch
-//! behind it. The uncommitted ones are among them, since a leader may have counted this replica for them.
+//! Copies the metadata log of a stopped node between Kafka's directory and Ottla's: a snapshot, and every batch behind
+//! it. The uncommitted ones are among them, since a leader may have counted this replica for them.
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -22,6 +22,8 @@ use crate::kraft::voters::{VoterChange, VoterSet};
 
 /// The most bytes behind the snapshot. They become one segment. By default a snapshot is taken every 20 MiB.
 const LOG_BYTES_MAX: usize = 1 << 30;
+/// How many records a copy may begin before the newest snapshot, for the sake of their history.
+const HISTORY_RECORDS_MAX: i64 = 1_000_000;
 
 /// A metadata log in memory, whose checksums are verified.
 #[derive(Default)]
@@ -68,12 +70,17 @@ impl SavedVote {
 }
 
 impl LogCopy {
-    /// Reads Kafka's `__cluster_metadata-0`.
-    pub fn read_kafka(disk: &Arc<dyn Disk>, directory: &Path) -> io::Result<LogCopy> {
+    /// Reads Kafka's `__cluster_metadata-0`. If `is_early_enough` rejects the records from the newest snapshot on, the
+    /// copy begins with the newest older one that it accepts, provided that Kafka still has the batches behind that.
+    pub fn read_kafka(
+        disk: &Arc<dyn Disk>,
+        directory: &Path,
+        is_early_enough: impl Fn(&[Bytes]) -> bool,
+    ) -> io::Result<LogCopy> {
         let entries = disk.read_dir(directory)?;
         let files = entries.iter().filter_map(|entry| parse_file_name(&entry.name));
         let bases: Vec<Offset> = files.filter(|(.., kind)| *kind == FileKind::Log).map(|(base, ..)| base).collect();
-        Self::read(disk, directory, |copy| {
+        let push_log = |copy: &mut LogCopy| {
             let first = bases.partition_point(|base| *base <= copy.end.offset).saturating_sub(1);
             for base in &bases[first..] {
                 let name = file_name(*base, 0, FileKind::Log);
@@ -84,7 +91,21 @@ impl LogCopy {
                 read.map_err(|error| io::Error::new(error.kind(), format!("{name}: {error}")))?;
             }
             Ok(())
-        })
+        };
+        let newest = Self::read(disk, directory, push_log)?;
+        if is_early_enough(&newest.records) {
+            return Ok(newest);
+        }
+        let files = SnapshotFiles::new(disk, directory);
+        let older =
+            files.list_whole()?.into_iter().rev().filter(|id| Offset::ZERO < id.offset && id.offset < newest.start());
+        let is_near =
+            |id: &Option<OffsetAndEpoch>| newest.start().0 - id.map_or(0, |id| id.offset.0) <= HISTORY_RECORDS_MAX;
+        let mut starts =
+            older.map(Some).chain([None]).take_while(is_near).filter_map(|id| Self::begin(&files, id).ok());
+        let Some(mut copy) = starts.find(|copy| is_early_enough(&copy.records)) else { return Ok(newest) };
+        // Two logs that end at the same offset and epoch have the same records.
+        Ok(if push_log(&mut copy).is_ok() && copy.end == newest.end { copy } else { newest })
     }
 
     /// Reads Ottla's `metadata`, as its next start would recover it.
@@ -130,11 +151,7 @@ impl LogCopy {
         // Kafka's snapshot at offset 0 has what `kafka-storage.sh format` wrote. The first leader has logged all of it.
         let snapshots: Vec<_> = files.list_whole()?.into_iter().filter(|id| id.offset > Offset::ZERO).collect();
         let from = |snapshot: Option<OffsetAndEpoch>| {
-            let mut copy = LogCopy::default();
-            if let Some(id) = snapshot {
-                let damaged = |error| invalid(format!("the snapshot at offset {} is damaged: {error}", id.offset));
-                copy.take_snapshot(&files, id).map_err(damaged)?;
-            }
+            let mut copy = Self::begin(&files, snapshot)?;
             push_log(&mut copy).map(|()| copy)
         };
         let newest = snapshots.last().copied();
@@ -143,6 +160,15 @@ impl LogCopy {
             let reaches_newest = |copy: &LogCopy| newest.is_some_and(|newest| copy.end >= newest);
             older.filter_map(|snapshot| from(snapshot).ok()).find(reaches_newest).ok_or(error)
         })
+    }
+
+    fn begin(files: &SnapshotFiles, snapshot: Option<OffsetAndEpoch>) -> io::Result<LogCopy> {
+        let mut copy = LogCopy::default();
+        if let Some(id) = snapshot {
+            let damaged = |error| invalid(format!("the snapshot at offset {} is damaged: {error}", id.offset));
+            copy.take_snapshot(files, id).map_err(damaged)?;
+        }
+        Ok(copy)
     }
 
     fn take_snapshot(&mut self, files: &SnapshotFiles, id: OffsetAndEpoch) -> io::Result<()> {
