@@ -70,8 +70,9 @@ def kafka_3_9_gets_its_configs_back(cluster):
         written += cluster.produce("old", 1, size=15_000)
     wait_until(lambda: len(list(node.data.glob("*/old-0*/*.log"))) >= 3, "the log has rolled at the topic's small segment.bytes")
     expect_equal(set_config(cluster, "topic", "old", "retention.ms", "86400000"), None, "the error of a change of another key")
-    for kind, key in (("group", "consumer.session.timeout.ms"), ("topic", "max.decompressed.message.bytes")):
-        error = set_config(cluster, kind, "old", key, "50000")
+    for kind, key, value in (("group", "consumer.session.timeout.ms", "50000"), ("topic", "max.decompressed.message.bytes", "50000"),
+                             ("topic", "durability", "relaxed")):
+        error = set_config(cluster, kind, "old", key, value)
         expect("ottla takeover finish" in str(error), f"{key}, which Kafka 3.9 lacks, has got {error}")
 
     give_back(node)

@@ -38,7 +38,7 @@ pub struct KafkaRelease {
 }
 
 impl KafkaRelease {
-    const V4_0: Self = Self { name: "4.0", first_metadata_version: 22 };
+    pub const V4_0: Self = Self { name: "4.0", first_metadata_version: 22 };
     pub const V4_1: Self = Self { name: "4.1", first_metadata_version: 26 };
     const V4_2: Self = Self { name: "4.2", first_metadata_version: 28 };
     const V4_3: Self = Self { name: "4.3", first_metadata_version: 30 };

@@ -4,7 +4,7 @@
 //! that has an unknown key.
 
 use configs::KafkaRelease;
-use metadata::{Image, Operation, Resource};
+use metadata::{Image, Operation, Resource, ottla_configs};
 use protocol::ErrorCode;
 
 use crate::api_error::ApiError;
@@ -18,6 +18,7 @@ pub fn is_required(image: &Image) -> bool {
 
 /// Refuses to set a config that the oldest release of Kafka for the cluster's `metadata.version` does not know.
 pub fn check_config(image: &Image, resource: &Resource, name: &str) -> Result<(), ApiError> {
+    check_own_config(image, resource, name)?;
     let since = match resource {
         Resource::Topic(_) => KafkaRelease::of_topic_key(name),
         Resource::Group(_) => Some(KafkaRelease::of_group_key(name)),
@@ -25,6 +26,30 @@ pub fn check_config(image: &Image, resource: &Resource, name: &str) -> Result<()
         Resource::Broker(_) | Resource::BrokerDefault | Resource::ClientMetrics(_) => None,
     };
     since.map_or(Ok(()), |since| check(image, since, name, ErrorCode::InvalidConfig))
+}
+
+/// Refuses to add a config of Ottla's own while Kafka 3.9 may run. Kafka describes an unknown broker config without its
+/// value, and the tool of that release must send all values back with each change. It does so to Ottla too, so a config
+/// that is stored already may be set again.
+fn check_own_config(image: &Image, resource: &Resource, name: &str) -> Result<(), ApiError> {
+    let static_key = match resource {
+        Resource::Topic(_) if ottla_configs::outlives_topic(name) => format!("log.{name}"),
+        Resource::Broker(_) | Resource::BrokerDefault if name.starts_with("ottla.") => name.to_owned(),
+        _ => return Ok(()),
+    };
+    let level = image.metadata_version().level();
+    if level >= KafkaRelease::V4_0.first_metadata_version
+        || image.configs.value(resource, name).is_some()
+        || !is_required(image)
+    {
+        return Ok(());
+    }
+    let text = format!(
+        "{name} would keep kafka-configs.sh of Kafka 3.9 from altering broker configs, and with metadata.version {level} \
+         a node of this cluster may run that release. Set {static_key} in the nodes' server.properties, or repeat this \
+         after `ottla takeover finish`."
+    );
+    Err(ApiError::new(ErrorCode::InvalidConfig, text))
 }
 
 /// Like [`check_config`], for the operation of a new ACL.

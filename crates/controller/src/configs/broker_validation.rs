@@ -16,6 +16,7 @@ use record::BrokerId;
 use super::alter_config_ops::{Operation, changed_list};
 use super::{altered, check_config_name, incrementally_altered, repeated};
 use crate::api_error::ApiError;
+use crate::kafka_compatibility;
 use crate::startup_config::CheckBroker;
 
 /// Validates config changes on the broker that received the request.
@@ -151,7 +152,10 @@ impl BrokerValidator<'_> {
         let mut asked: Vec<_> = changes.iter().map(|(name, value)| (*name, value.as_deref())).collect();
         asked.sort_by_key(|(name, _)| order.place(name));
         let checked = (self.check_broker)(self.image, &asked, *resource == Resource::BrokerDefault);
-        checked.map_err(|(code, text)| ApiError::new(code, text))
+        checked.map_err(|(code, text)| ApiError::new(code, text))?;
+        // The active controller may be Kafka's, which accepts any broker config.
+        let mut set = asked.iter().filter(|(_, value)| value.is_some());
+        set.try_for_each(|(name, _)| kafka_compatibility::check_config(self.image, resource, name))
     }
 }
 

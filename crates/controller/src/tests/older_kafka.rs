@@ -23,7 +23,7 @@ use crate::controller_result::ImageDraft;
 use crate::controller_state::ControllerState;
 use crate::controller_state::tests::state;
 use crate::mutation_quota::MutationQuota;
-use crate::{acls, topics};
+use crate::{BrokerValidator, acls, topics};
 
 const KAFKA: &[&str] = &[];
 const TAKING_OVER: &[&str] = &[ottla_version::FEATURE, takeover::FEATURE];
@@ -40,8 +40,8 @@ fn cluster(feature_level: i16, features: &[&str], more: Vec<MetadataRecord>) -> 
     state(draft.image().clone())
 }
 
-/// Sets a config, or deletes it if it has no value. Returns the error message.
-fn alter(state: &ControllerState, resource: &Resource, name: &str, value: Option<&str>) -> Option<String> {
+/// The request that sets a config, or deletes it if it has no value.
+fn request(resource: &Resource, name: &str, value: Option<&str>) -> IncrementalAlterConfigsRequest {
     let (name, config_operation, value) = (name.into(), value.is_none().into(), value.map(str::to_owned));
     let resources = vec![AlterConfigsResource {
         resource_type: resource.type_code(),
@@ -49,8 +49,12 @@ fn alter(state: &ControllerState, resource: &Resource, name: &str, value: Option
         configs: vec![AlterableConfig { name, config_operation, value, ..Default::default() }],
         ..Default::default()
     }];
-    let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
-    let decision = configs::alter_incrementally(state, &request, RequestOrigin::Broker);
+    IncrementalAlterConfigsRequest { resources, ..Default::default() }
+}
+
+/// Returns the controller's error message for that request.
+fn alter(state: &ControllerState, resource: &Resource, name: &str, value: Option<&str>) -> Option<String> {
+    let decision = configs::alter_incrementally(state, &request(resource, name, value), RequestOrigin::Broker);
     let error = decision.response.responses[0].error_message.clone();
     assert_eq!(decision.draft.records().is_empty(), error.is_some(), "{error:?}");
     error
@@ -75,6 +79,38 @@ fn a_config_is_refused_while_a_release_without_it_may_read_the_metadata() {
         assert_eq!(set(21, OTTLA, vec![]), None);
         assert_eq!(set(21, TAKING_OVER, vec![OperationState::takeover_finished_record().into()]), None);
     }
+}
+
+#[test]
+fn a_config_of_ottla_is_not_added_while_kafka_3_9_may_run() {
+    for (resource, topic, name, [old, new]) in [
+        (Resource::BrokerDefault, None, "ottla.heal.after.ms", ["-1", "1000"]),
+        (Resource::topic("t"), Some(record::TopicId([1; 16])), "durability", ["flush", "relaxed"]),
+    ] {
+        let set = |level, features, more| alter(&cluster(level, features, more), &resource, name, Some(new));
+        for features in [KAFKA, TAKING_OVER] {
+            let error = set(21, features, vec![]).expect("it is refused");
+            assert!(error.starts_with(&format!("{name} would keep kafka-configs.sh")), "{error}");
+            assert_eq!(set(22, features, vec![]), None);
+        }
+        assert_eq!(set(21, OTTLA, vec![]), None);
+        assert_eq!(set(21, TAKING_OVER, vec![OperationState::takeover_finished_record().into()]), None);
+        let stored = cluster(21, TAKING_OVER, vec![config_record(&resource, topic, name, Some(old)).into()]);
+        assert_eq!([Some(new), None].map(|value| alter(&stored, &resource, name, value)), [None, None]);
+    }
+}
+
+#[test]
+fn a_broker_does_not_forward_a_config_of_ottla_to_a_controller_of_kafka_3_9() {
+    let refusals = |level, name, value| {
+        let state = cluster(level, TAKING_OVER, vec![]);
+        let validator =
+            BrokerValidator { node_id: record::BrokerId(0), image: &state.image, check_broker: &|_, _, _| Ok(()) };
+        validator.refuse_incremental(&mut request(&Resource::BrokerDefault, name, value)).len()
+    };
+    let own = "ottla.heal.after.ms";
+    assert_eq!([refusals(21, own, Some("-1")), refusals(21, own, None), refusals(22, own, Some("-1"))], [1, 0, 0]);
+    assert_eq!(refusals(21, "log.retention.ms", Some("-1")), 0);
 }
 
 #[test]
