@@ -31,6 +31,11 @@ impl ConfiguredDir {
         &self.path
     }
 
+    /// The path in responses. As in Kafka, it has no repeated or trailing slashes.
+    pub fn described_path(&self) -> String {
+        self.path.components().collect::<PathBuf>().display().to_string()
+    }
+
     /// Returns `None` if the directory is offline. It stays offline until the next restart.
     pub fn online(&self) -> Option<&LogDir> {
         self.opened.as_ref().filter(|directory| !directory.is_offline())
@@ -59,9 +64,9 @@ impl LogDirs {
         self.all.iter().filter(|directory| directory.online().is_none()).count()
     }
 
-    /// Finds a directory by the path in a request. Like Kafka, this compares the strings exactly.
+    /// Finds a directory by the path in a request, which must be exactly the configured or the described one.
     pub fn find(&self, path: &str) -> Option<&ConfiguredDir> {
-        self.all.iter().find(|directory| directory.path.to_str() == Some(path))
+        self.all.iter().find(|directory| directory.path.to_str() == Some(path) || directory.described_path() == path)
     }
 
     /// Finds a directory by its `directory.id`.

@@ -1,6 +1,9 @@
 //! Several real log directories. One is missing at the start, another is removed from a running broker.
 use std::time::Instant;
 
+use protocol::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
+};
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::describe_log_dirs_request::DescribeLogDirsRequest;
 
@@ -88,6 +91,24 @@ fn the_broker_goes_on_without_a_directory_that_is_taken_away_and_starts_without_
     broker.err.wait_for("the other directories keep serving");
     assert_eq!(produce_to(&mut wire, "first"), 0);
     assert_eq!(described(&mut wire)[1], (KAFKA_STORAGE_ERROR, vec![]));
+    broker.stop(Signal::TERM);
+}
+
+#[test]
+fn a_directory_is_described_without_its_trailing_slash_and_is_found_by_that_path() {
+    let home = TestDir::new("slashes");
+    let broker =
+        Broker::start_with(&home, &[&["--override", "log.dirs=one/,more//two/"][..], &ARGUMENTS[2..]].concat());
+    let mut wire = RawClient::connect(broker.address);
+    create(&mut wire, "first");
+    let response = wire.ask(&DescribeLogDirsRequest { topics: None, ..Default::default() }, 4).unwrap();
+    assert_eq!(response.results.iter().map(|result| &*result.log_dir).collect::<Vec<_>>(), ["one", "more/two"]);
+    for path in ["more/two", "one/"] {
+        let topics = vec![AlterReplicaLogDirTopic { name: "first".into(), partitions: vec![0], ..Default::default() }];
+        let dirs = vec![AlterReplicaLogDir { path: path.into(), topics, ..Default::default() }];
+        let response = wire.ask(&AlterReplicaLogDirsRequest { dirs, ..Default::default() }, 2).unwrap();
+        assert_ne!(response.results[0].partitions[0].error_code, protocol::ErrorCode::LogDirNotFound.code(), "{path}");
+    }
     broker.stop(Signal::TERM);
 }
 

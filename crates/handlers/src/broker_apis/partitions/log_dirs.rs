@@ -40,7 +40,7 @@ fn describe_one(
     configured: &ConfiguredDir,
     wanted: Option<&BTreeSet<(&str, i32)>>,
 ) -> DescribeLogDirsResult {
-    let log_dir = configured.path().display().to_string();
+    let log_dir = configured.described_path();
     let is_cordoned = call.broker.replicas.placement().is_cordoned(configured.path());
     let Some((directory, space)) = configured.online().and_then(|it| Some((it, it.space()?))) else {
         return DescribeLogDirsResult {
