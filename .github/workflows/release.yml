@@ -1,4 +1,5 @@
-# Builds all packages for amd64 and arm64, and tests those that are not containers. For a tag such as v1.2.3, it attaches them to a draft release.
+# Builds all packages for amd64 and arm64, and tests those that are not containers.
+# For a tag such as v1.2.3, it attaches them to a draft release.
 name: Release
 
 on:

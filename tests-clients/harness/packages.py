@@ -43,8 +43,8 @@ MICROMAMBA = {"micromamba": "none; take it from conda-forge"}
 PACKAGE_SUITES = [
     Packages("packages", "forms_checks.py", "the tarball, the command of the .deb's unit, the wheel's fixtures; checksums, "
              "licences, wrong input", PACKAGING),
-    Packages("packages-workflow", "workflow_checks.py", "actionlint on the release workflow, shellcheck on the .deb's scripts",
-             MICROMAMBA),
+    Packages("packages-workflow", "workflow_checks.py", "actionlint on the release workflow, and its last step; shellcheck on the .deb's "
+             "scripts", MICROMAMBA),
     Packages("packages-debian", "debian_checks.py", "lintian; the .deb is installed, upgraded and purged in a new Debian system",
              PACKAGING | {"ip": "iproute2", "lintian": "lintian", "mmdebstrap": "mmdebstrap", "unshare": "util-linux"},
              seconds_max=900, needs_root=True),
