@@ -16,6 +16,7 @@ clusterId: ""
 clusterDomain: cluster.local
 
 # More keys of server.properties, such as `log.retention.hours: 72`. A change restarts the pods one by one.
+# They become an annotation of the pods, so give a password by `env` with a secretKeyRef instead.
 config: {}
 
 storage:
@@ -39,6 +40,7 @@ sasl:
 # Before a pod stops, it waits at most this long until the cluster can do without it.
 stopWaitSeconds: 300
 # If this is true, the pods run no node and have no probes, so that commands such as `ottla quorum recover` can use the volumes.
+# The cluster is down meanwhile.
 repair: false
 
 resources:

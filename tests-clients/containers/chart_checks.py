@@ -39,7 +39,8 @@ EVERYTHING = SECURED | {
 def manifests_are_valid_and_wrong_values_are_refused(cluster):
     def validate(name, manifests):
         (cluster.home / name).write_text(manifests)
-        command = [Path(os.environ["VALIDATOR"]) / "bin/kubernetes-validate", "--strict", cluster.home / name]
+        # The package's own script names the path at which it was installed, and so fails in a cache that has moved.
+        command = [Path(os.environ["VALIDATOR"]) / "bin/python", "-m", "kubernetes_validate", "--strict", cluster.home / name]
         return subprocess.run(command, capture_output=True, text=True, check=False)
 
     call(*helm("lint", "--strict"), input=json.dumps(EVERYTHING))
@@ -126,8 +127,7 @@ def pods_start_in_any_order_and_are_upgraded_under_load(cluster):
     # These are the steps of docs/containers.md for fewer pods.
     pods.pods[0].shell("ottla broker drain 3 --yes && ottla broker remove 3 --yes --no-wait")
     pods.delete(3)
-    pods.pods[0].shell("ottla broker remove 3 --yes")
-    expect_equal(racks(), ["a", "b", "c"], "the racks of the brokers that are left")
+    wait_until(lambda: racks() == ["a", "b", "c"], "the controller has unregistered the fourth broker")
     expect_kept(pods.bootstrap)
 
 
@@ -298,6 +298,23 @@ def one_pod_with_tls_alone_serves_and_does_not_wait_to_stop(cluster):
     expect("The pod waits" not in pods.pods[0].log(), "the hook has waited for what cannot happen")
 
 
+def the_values_may_have_variables_providers_mechanisms_and_any_user(cluster):
+    """None of these may collide with what the chart sets. The ids are those that OpenShift would assign."""
+    password = "a${env:ZONE}${b:c}"
+    variables = {"ZONE": "mine", "KAFKA_BOOTSTRAP_SERVERS": "localhost:9092", "KAFKA_NODE_ID": "7"}
+    pods = StatefulSet(cluster, "own", SINGLE | {
+        "sasl": SECURED["sasl"], "podSecurityContext": {"runAsUser": 1000680000, "runAsGroup": 0},
+        "env": [{"name": name, "value": value} for name, value in variables.items()],
+        "config": QUICK | {"config.providers": "env", "broker.rack": "${env:ZONE}", "listener.name.clients.sasl.enabled.mechanisms": "PLAIN",
+                           "config.providers.env.class": "org.apache.kafka.common.config.provider.EnvVarConfigProvider"},
+    }, {"users": {"node": password, "admin": password}}, zones={0: "a"})
+    pods.start()
+    login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "admin", "sasl.password": password}
+    expect_served(pods.bootstrap | login)
+    brokers = json.loads(pods.pods[0].shell("ottla broker list -o json -b localhost:9094 --command-config /run/ottla/client.properties"))
+    expect_equal([(broker["id"], broker["rack"]) for broker in brokers], [(0, "mine")], "the brokers")
+
+
 def tls_is_switched_on_by_a_restart_of_all_pods(cluster):
     secrets = {"certificate": certificate(cluster.home, "tls-ottla.streams.svc.cluster.local", 1)}
     pods = StatefulSet(cluster, "tls", {"config": QUICK}, secrets)
@@ -317,4 +334,4 @@ if __name__ == "__main__":
         openshift_chooses_the_ids_unless_the_values_do, an_upgrade_that_cannot_work_is_refused_with_its_remedy,
         tls_and_sasl_come_from_secrets, manifests_are_valid_and_wrong_values_are_refused,
         shellcheck_passes_the_scripts_of_the_image_and_the_chart, one_pod_with_tls_alone_serves_and_does_not_wait_to_stop,
-        tls_is_switched_on_by_a_restart_of_all_pods, side_by_side=4)
+        the_values_may_have_variables_providers_mechanisms_and_any_user, tls_is_switched_on_by_a_restart_of_all_pods, side_by_side=4)

@@ -69,6 +69,8 @@ class StatefulSet:
                     sources[volume["name"]] = self.network.volume(f"empty-{os.urandom(4).hex()}")
         variables = {}
         for given in self.container["env"]:
+            # Server-side apply, which Helm 4 uses, refuses that.
+            expect(given["name"] not in variables, f"the variable {given['name']} occurs twice")
             variables[given["name"]] = (re.sub(r"\$\((\w+)\)", lambda reference: variables[reference[1]], given["value"])
                                         if "value" in given else fields[given["valueFrom"]["fieldRef"]["fieldPath"]])
         self.hooks[ordinal] = self.container.get("lifecycle")

@@ -3,7 +3,7 @@
 # The files that this writes to /run/ottla also serve the commands that an operator runs in the pod.
 set -euo pipefail
 
-tls=/etc/ottla/tls sasl=/etc/ottla/sasl run=/run/ottla modules=org.apache.kafka.common.security
+config=/etc/ottla/config tls=/etc/ottla/tls sasl=/etc/ottla/sasl run=/run/ottla modules=org.apache.kafka.common.security
 
 require() {
   if [[ ! -s $1/$2 ]]; then
@@ -27,6 +27,8 @@ password_of() {
   text=${text//\"/\\\"}
   text=${text//$'\n'/\\n}
   text=${text//$'\r'/\\r}
+  # The node would take ${a:b} for the placeholder of a config provider.
+  text=${text//\{/\\\{}
   printf '"%s"' "${text//\\/\\\\}"
 }
 
@@ -50,26 +52,34 @@ print_sasl_keys() {
 }
 
 print_server_properties() {
-  local id=${POD_NAME##*-} host=$POD_NAME.$SERVICE_DOMAIN roles=broker listeners=CLIENTS://:9092,BROKERS://:9094 http=0.0.0.0:9644
-  if ((id < CONTROLLERS)); then roles+=,controller listeners+=,CONTROLLERS://:9093; fi
-  # A socket on [::] accepts IPv4 too, but needs a kernel that has IPv6.
-  if [[ -e /proc/net/if_inet6 ]]; then http='[::]:9644'; fi
-  printf '%s\n' "node.id=$id" "process.roles=$roles" "listeners=$listeners" "ottla.http.listener=$http" \
-    "advertised.listeners=CLIENTS://$host:9092,BROKERS://$host:9094"
-  if [[ $ZONE ]]; then echo "broker.rack=$ZONE"; fi
+  printf '%s\n' "${own_keys[@]}"
+  if [[ -s $config/zone ]]; then echo "broker.rack=$(<$config/zone)"; fi
   if [[ -d $sasl ]]; then print_sasl_keys; fi
   # The last line for a key counts, so the value `config` overrides the rack.
-  cat /etc/ottla/config/server.properties
+  cat $config/server.properties
 }
 
 # Commands in the pod connect as the nodes do, to the listener between brokers.
 print_client_properties() {
-  echo "security.protocol=$SECURITY_PROTOCOL"
+  local protocol=PLAINTEXT
   if [[ -d $tls ]]; then
+    protocol=SSL
     printf '%s\n' ssl.{key,trust}store.type=PEM "ssl.keystore.location=$run/keystore.pem" "ssl.truststore.location=$tls/ca.crt"
   fi
-  if [[ -d $sasl ]]; then printf '%s\n' sasl.mechanism=PLAIN "sasl.jaas.config=$(print_node_login);"; fi
+  if [[ -d $sasl ]]; then
+    protocol=SASL_$protocol
+    printf '%s\n' sasl.mechanism=PLAIN "sasl.jaas.config=$(print_node_login);"
+  fi
+  echo "security.protocol=$protocol"
 }
+
+id=${POD_NAME##*-} host=$POD_NAME.$SERVICE_DOMAIN
+roles=broker listeners=CLIENTS://:9092,BROKERS://:9094
+if ((id < CONTROLLERS)); then roles+=,controller listeners+=,CONTROLLERS://:9093; fi
+# A socket on [::] accepts IPv4 too, but needs a kernel that has IPv6.
+if [[ -e /proc/net/if_inet6 ]]; then http='[::]:9644'; else http=0.0.0.0:9644; fi
+own_keys=("node.id=$id" "process.roles=$roles" "listeners=$listeners" "ottla.http.listener=$http"
+  "advertised.listeners=CLIENTS://$host:9092,BROKERS://$host:9094")
 
 if [[ -d $tls ]]; then
   for key in tls.crt tls.key ca.crt; do require $tls $key; done
@@ -85,4 +95,5 @@ if [[ ${1-} == --repair ]]; then
   echo "The node does not run, because the value repair is true. Its configuration is $run/server.properties." >&2
   while true; do sleep 3600 & wait $!; done
 fi
-exec ottla server --config $run/server.properties
+# A variable of the value `env` overrides the file, but must not change these keys.
+exec ottla server --config $run/server.properties "${own_keys[@]/#/--override=}"

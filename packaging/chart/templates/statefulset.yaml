@@ -95,16 +95,15 @@ spec:
               value: {{ include "ottla.domain" . }}
             - name: CONTROLLERS
               value: {{ quote .Values.controllers }}
-            # From version 1.35 on, Kubernetes copies this label from the node to the pod. Without it the variable is empty.
-            - name: ZONE
-              valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
-            - name: SECURITY_PROTOCOL
-              value: {{ include "ottla.protocol" . }}
-            # These two are for `kubectl exec POD -- ottla ...`.
+            {{- /* These two are for `kubectl exec POD -- ottla ...`. They work only together, and no name may occur twice. */}}
+            {{- $given := list }}
+            {{- range .Values.env }}{{ $given = append $given .name }}{{ end }}
+            {{- if not (or (has "KAFKA_BOOTSTRAP_SERVERS" $given) (has "KAFKA_COMMAND_CONFIG" $given)) }}
             - name: KAFKA_BOOTSTRAP_SERVERS
               value: $(POD_NAME).$(SERVICE_DOMAIN):9094
             - name: KAFKA_COMMAND_CONFIG
               value: /run/ottla/client.properties
+            {{- end }}
             {{- with .Values.env }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -157,6 +156,8 @@ spec:
               {{- range list "pre-stop.sh" "server.properties" "start.sh" }}
               - { path: {{ . }}, fieldRef: { fieldPath: "metadata.annotations['ottla/{{ . }}']" } }
               {{- end }}
+              # From version 1.35 on, Kubernetes copies this label from the node to the pod. Without it the file is empty.
+              - { path: zone, fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
         # Files that are made of secrets stay in memory.
         - name: run
           emptyDir: { medium: Memory, sizeLimit: 8Mi }
