@@ -142,8 +142,8 @@ impl PartitionOffsets {
     }
 }
 
-/// Whether the topic of an offset is deleted. A coordinator gets each image before the request handlers do, so its image
-/// is never too old to have the topic of a commit.
+/// Whether the topic of an offset is deleted. A coordinator gets each image before the request handlers do, so its
+/// image is never too old to have the topic of a commit.
 fn is_deleted(topic_id: Uuid, image: &Image) -> bool {
     !topic_id.is_zero() && image.topics.by_id(TopicId(topic_id.0)).is_none()
 }
