@@ -9,7 +9,7 @@ import random
 import time
 
 from batches import batch, record
-from scenes import coordinator_ready, until_led
+from scenes import coordinator_ready, list_offsets, until_led
 
 SEEDS = 12
 STEPS = 60
@@ -126,8 +126,19 @@ class Sequence:
             known[2][topic, partition] = sequence + count
         now = int(time.time() * 1000)
         when = self.pick(now, now, now - 3_600_000)
-        self.ask(f"{what} {count} to {topic}-{partition}", "Produce", self.pick(3, 8, 9, 12), {"acks": self.pick(-1, -1, 1), "timeoutMs": 5000, "topicData": [
+        answer = self.ask(f"{what} {count} to {topic}-{partition}", "Produce", self.pick(3, 8, 9, 12), {"acks": self.pick(-1, -1, 1), "timeoutMs": 5000, "topicData": [
             {"name": topic, "partitionData": [{"index": partition, "records": batch(records, producer=producer or (-1, -1, -1), first_time=when)}]}]})
+        if answer and (written := answer["responses"][0]["partitionResponses"][0])["errorCode"] == 0:
+            self.until_committed(topic, partition, written["baseOffset"])
+
+    def until_committed(self, topic: str, partition: int, offset: int) -> None:
+        """Waits for the high watermark, which may move only after the response to a Produce with acks=1."""
+        with self.scene.connect() as connection:
+            for _ in range(2000):
+                if connection.ask("ListOffsets", 5, list_offsets(topic, -1, partition))["topics"][0]["partitions"][0]["offset"] > offset:
+                    return
+                time.sleep(0.005)
+        raise AssertionError(f"offset {offset} of {topic}-{partition} is not committed")
 
     def fetch(self):
         topic, partition = self.topic(), self.partition()

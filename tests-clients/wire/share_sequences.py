@@ -3,7 +3,7 @@ ones, while offsets are moved and deleted. The broker stops in between.
 
 Played by the suite `wire-shares`, whose groups are assigned at once and wait long for their members. Topics have one partition, since
 Kafka chooses at random which member gets which of several. The sequences wait for three things that happen after an answer: the state of
-a topic is initialized after a heartbeat, it is read after the first fetch, and records are released after the end of a session.
+a topic is initialized after a heartbeat, it is read after the first fetch, and Kafka releases records after the end of a session.
 """
 
 import os
@@ -12,7 +12,7 @@ from pathlib import Path
 
 import moving
 from batches import batch, record
-from scenes import coordinator_ready, create, produce
+from scenes import coordinator_ready, create, produce, until_led
 from share_fetch_scenes import ACCEPT, GAP, GROUP, REJECT, RELEASE, RENEW, batches
 from share_scenes import LOADS, id_of, until_coordinated
 
@@ -23,7 +23,9 @@ IS_RECORDED = bool(os.environ.get("REWRITE"))
 # The first fetch of a topic waits for the topic's state, later ones only for another member's fetch.
 FIRST_WAIT_MS, WAIT_MS = (2000, 400) if IS_RECORDED else (1000, 10)
 # The time from the written state until the leader hears of it.
-RELEASE_SECONDS = 0.1 if IS_RECORDED else 0.01
+RELEASE_SECONDS = 0.1
+# Ottla responds to the end of a session only once the records are released, so the next step must find them without a wait.
+RELEASES_LATE = os.environ.get("BROKER") != "ottla"
 # The steps, such as `2.5`, in which Kafka gave records. Such a fetch ends as soon as it has records, so it can wait for a slow disk.
 KAFKA_LINES = [] if IS_RECORDED else Path(__file__).with_name("kafka-4.4.0-shares.txt").read_text().splitlines()
 STEPS_WITH_RECORDS = {line.split()[0] for line in KAFKA_LINES if '"acquiredRecords"' in line}
@@ -60,10 +62,12 @@ class ShareGroups(moving.Sequence):
         (self.random.choice(self.STEPS) if self.members else ShareGroups.join)(self)
 
     def rests(self):
-        """Releases all records before the broker stops. Whether a stopping broker still writes releases depends on time."""
+        """Releases all records before the broker stops. Whether a stopping broker still writes releases depends on time. Connections close
+        last, because Kafka loses a release if another connection of the group closes while the last session ends."""
         for member in self.members:
             if member.session:
                 self.fetch(member, ends=True)
+        for member in self.members:
             if member.connection:
                 member.connection.socket.close()
             member.connection = None
@@ -156,7 +160,8 @@ class ShareGroups(moving.Sequence):
         member.session = 0 if ends else max(epoch, 0) + 1
         self.loaded |= wanted & self.initialized
         if ends:
-            self.until_released(member)
+            if RELEASES_LATE:
+                self.until_released(member)
             member.acquired, member.deliveries, member.topics = {}, {}, set()
         names = {id: name for name, id in self.ids.items()}
         for topic in answer["responses"]:
@@ -307,6 +312,8 @@ def prepare(scene):
             assert all(each["errorCode"] == 0 for each in answer["responses"]), answer
         ShareGroups.ids = {topic: id_of(scene, topic) for topic in TOPICS}
     with scene.connect() as connection:
+        for topic in TOPICS:
+            until_led(connection, topic, 0)
         known = connection.ask("Metadata", 12, {"topics": [{"name": topic} for topic in TOPICS], "allowAutoTopicCreation": False})["topics"]
     ShareGroups.leader_epochs = {topic["name"]: topic["partitions"][0]["leaderEpoch"] for topic in known}
     until_coordinated(scene, "shr-1", ShareGroups.ids["shr-a"], (0,))

@@ -13,8 +13,10 @@ from scenes import coordinator_ready, create, list_offsets, produce
 from transaction_scenes import GROUP, RETRIED, TRANSACTION, TRANSACTIONAL
 
 TOPICS = ["txs-a", "txs-b"]
-# How often a request is repeated, 5 ms apart: enough for a slow disk, and fewer times if the transaction may never end.
-ATTEMPTS, ATTEMPTS_AFTER_LATE_MARKER = 3000, 300
+# How often a request is repeated, 5 ms apart: enough for a slow disk, and fewer times if the transaction may never end. Only a
+# recording gives up early, since it would be a difference from Kafka's responses to take a slow transaction for a stuck one.
+ATTEMPTS = 3000
+ATTEMPTS_AFTER_LATE_MARKER = 300 if os.environ.get("REWRITE") else ATTEMPTS
 
 
 class Transactions(moving.Sequence):
@@ -157,6 +159,7 @@ class Transactions(moving.Sequence):
 def prepare(scene):
     """Waits until the internal topics and the topics of the sequences have leaders."""
     coordinator_ready(scene)
+    moving.until_loaded(scene, [f"txs-g-{seed}" for seed in range(moving.FIRST, moving.LAST + 1)])
     with scene.connect() as connection:
         for kind in (GROUP, TRANSACTION):
             for _ in range(500):
