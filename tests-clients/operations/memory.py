@@ -101,8 +101,8 @@ class FullNode:
         for index, size in enumerate((30 * MIB, 4 * MIB - 1000, MIB - 1000)):
             self.produce(wire, BLOBS, index, [record(value=b"\1" * size)])
 
-    def produce(self, wire, topic, index, records, transaction=None, **fields):
-        partition = {"index": index, "records": batch(records, codec="zstd", first_time=int(time() * 1000), **fields)}
+    def produce(self, wire, topic, index, records, transaction=None, codec="zstd", **fields):
+        partition = {"index": index, "records": batch(records, codec=codec, first_time=int(time() * 1000), **fields)}
         request = {"transactionalId": transaction, "acks": 1, "timeoutMs": 90_000, "topicData": [{"name": topic, "partitionData": [partition]}]}
         wait_until(lambda: not wire.ask("Produce", 9, request)["responses"][0]["partitionResponses"][0]["errorCode"],
                    f"records are written to {topic}")

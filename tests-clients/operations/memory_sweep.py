@@ -1,5 +1,8 @@
 """Tries every API, private query and HTTP route as `memory.py` tries the worst ones, and prints the peak of memory for each."""
 
+import os
+
+import cramjam
 import large_requests
 from large_requests import BLOBS, TOPIC, TRANSACTION
 from memory import (
@@ -17,6 +20,7 @@ from nodes import expect, expect_equal, run
 from batches import record
 
 TRANSACTIONAL_BATCH = 0x10
+SINGLE_SEGMENT = 0x20
 
 
 def responses_about_the_whole_cluster_fit(cluster):
@@ -54,6 +58,33 @@ def http_routes_fit(cluster):
             full.try_route(path, must_serve=not is_refused, **arguments | {"topic": BLOBS, "partition": partition})
     for path, body in large_requests.bodies().items():
         full.try_route(path, body, must_serve=False, dry_run="true")
+    full.expect_within_limit()
+
+
+def with_largest_window(records: list[bytes]) -> bytes:
+    """Compresses as zstd's level 22 does, with a window of 128 MiB, in which the decoder keeps a second copy of the records."""
+    frame = bytearray(cramjam.zstd.compress(b"".join(records)))
+    expect(not frame[4] & SINGLE_SEGMENT, "the frame has no window descriptor")
+    frame[5] = (27 - 10) << 3
+    return bytes(frame)
+
+
+def the_most_costly_batches_fit(cluster: ContainedCluster) -> None:
+    """Each topic has one batch that takes the most memory at some step between the log and the text of a response."""
+    full, ones = FullNode(cluster, others=1000), b"\1" * MIB
+    plain, noise, window, bomb, text = full.topics[:5]
+    with full.connect(full.node.address) as wire:
+        configs = [{"name": "max.message.bytes", "value": str(32 * MIB)}]
+        resources = [{"resourceType": large_requests.TOPIC_RESOURCE, "resourceName": topic, "configs": configs} for topic in (plain, noise)]
+        wire.ask("IncrementalAlterConfigs", 1, {"resources": resources})
+        full.produce(wire, plain, 0, [record(value=os.urandom(30 * MIB))], codec="none")
+        for topic, value in ((noise, os.urandom(30 * MIB)), (window, 30 * ones), (bomb, 100 * ones)):
+            full.produce(wire, topic, 0, [record()], payload=with_largest_window([record(value=value)]))
+        full.produce(wire, text, 0, [record(key=ones, value=ones, headers=[(ones, ones[1000:])])])
+    for topic in (plain, noise, window, bomb, text):
+        for path in ("/records/one", "/records/payload", "/records/jsonl", "/records/histogram"):
+            is_refused = topic != text if path == "/records/jsonl" else topic == bomb and path != "/records/histogram"
+            full.try_route(path, must_serve=not is_refused, **full.arguments(path) | {"topic": topic, "partition": 0})
     full.expect_within_limit()
 
 
@@ -97,6 +128,6 @@ def exports_that_are_larger_than_the_memory_fit(cluster):
 
 
 if __name__ == "__main__":
-    run(responses_about_the_whole_cluster_fit, requests_with_long_lists_fit, http_routes_fit,
+    run(responses_about_the_whole_cluster_fit, requests_with_long_lists_fit, http_routes_fit, the_most_costly_batches_fit,
         writes_that_need_a_transaction_records_or_users_fit, exports_that_are_larger_than_the_memory_fit,
         side_by_side=1, cluster_type=ContainedCluster, all_need=["plain"])
