@@ -13,6 +13,7 @@ use storage::LogDir;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::Partition;
+use crate::future_replica::MoveError;
 use crate::log_dir_placement::Assignments;
 use crate::throttle::{QuotaWindows, Throttle};
 
@@ -23,6 +24,8 @@ const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(250);
 /// The longest that AlterReplicaLogDirs waits for the marks of its moves, which a stuck disk never writes.
 const MARK_WAIT_MAX: Duration = Duration::from_secs(5);
+/// The longest that it waits for earlier moves of the same replicas to be committed, which needs the controller.
+const COMMIT_WAIT_MAX: Duration = Duration::from_secs(5);
 /// A throttled move that has fallen further behind its partition during this time is warned about.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -91,6 +94,21 @@ impl Moves {
         self.unmarked.clone()
     }
 
+    /// Starts a move once the replica's previous one is committed. Kafka never refuses a request for that reason.
+    pub(crate) async fn start_when_free(
+        &self,
+        asked_at: Instant,
+        start: impl Fn() -> Result<(), MoveError>,
+    ) -> Result<(), MoveError> {
+        let mut result = Err(MoveError::Busy);
+        self.until(|| {
+            result = start();
+            result != Err(MoveError::Busy) || self.env.clock.now() >= asked_at + COMMIT_WAIT_MAX
+        })
+        .await;
+        result
+    }
+
     /// Waits, with a timeout, until a restart would resume every move that has been accepted.
     pub async fn until_durable(&self) {
         let deadline = self.env.clock.now() + MARK_WAIT_MAX;
@@ -118,7 +136,7 @@ impl Moves {
         Stall(self, obstacle)
     }
 
-    pub(crate) async fn until(&self, holds: impl Fn() -> bool) {
+    pub(crate) async fn until(&self, mut holds: impl FnMut() -> bool) {
         let (clock, began) = (&self.env.clock, self.env.clock.now());
         while !holds() {
             let now = clock.now();

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use env::Env;
 use env::sync::{Mutex, RwLock};
+use env::{Env, Instant};
 use metadata::Image;
 use metadata::configs::BrokerConfigs;
 use metadata::load_report::LoadReport;
@@ -386,8 +386,14 @@ impl Replicas {
     }
 
     /// AlterReplicaLogDirs: starts moving a replica to another directory. Naming its current directory cancels a move.
-    pub fn move_replica(&self, partition: &Arc<Partition>, wanted: &LogDir) -> Result<(), MoveError> {
-        partition.move_to(wanted, self.directories().offline_count() > 0, &self.moves)
+    pub async fn move_replica(
+        &self,
+        partition: &Arc<Partition>,
+        wanted: &LogDir,
+        asked_at: Instant,
+    ) -> Result<(), MoveError> {
+        let start = || partition.move_to(wanted, self.directories().offline_count() > 0, &self.moves);
+        self.moves.start_when_free(asked_at, start).await
     }
 
     pub fn moves(&self) -> &Moves {

@@ -1,4 +1,4 @@
-//! Tests the throttle of moves between log directories.
+//! Tests the timing of moves between log directories.
 use std::time::Duration;
 
 use protocol::alter_replica_log_dirs_request::{
@@ -47,6 +47,29 @@ impl Cluster {
     async fn until_in(&self, path: &str) -> Duration {
         self.until(|cluster| cluster.is_in(path)).await
     }
+}
+
+#[test]
+fn a_move_back_is_accepted_at_every_moment_of_a_move() {
+    with_nodes(1, &["log.dirs=/a,/b"], |cluster| async move {
+        cluster.create(&[1]).await;
+        cluster.move_to("/a").await;
+        let (mut delay, mut too_late_to_cancel) = (Duration::ZERO, 0);
+        loop {
+            cluster.until_in("/a").await;
+            cluster.world.sleep(seconds(0.5)).await;
+            cluster.move_to("/b").await;
+            cluster.world.sleep(delay).await;
+            if cluster.is_in("/b") && too_late_to_cancel > 0 {
+                break;
+            }
+            let was_moving = cluster.is_in("/a");
+            cluster.move_to("/a").await;
+            too_late_to_cancel += usize::from(was_moving && cluster.is_in("/b"));
+            delay += Duration::from_micros(100);
+            assert!(delay < seconds(0.1), "no request has arrived while a move was committed");
+        }
+    });
 }
 
 #[test]

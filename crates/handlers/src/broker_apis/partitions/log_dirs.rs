@@ -2,6 +2,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker::required_acl_permissions::On;
+use env::Instant;
 use protocol::ErrorCode;
 use protocol::alter_replica_log_dirs_request::AlterReplicaLogDirsRequestView;
 use protocol::alter_replica_log_dirs_response::{
@@ -91,26 +92,26 @@ pub async fn alter_replicas(call: Call) -> RequestResult {
             }
         }
     }
-    let allowed = call.check(On::Cluster);
-    let move_to = |topic: &str, index, path| allowed.and_then(|()| move_to(&call, topic, index, path));
-    let results = wanted.into_iter().map(|(topic, partitions)| AlterReplicaLogDirTopicResult {
-        topic_name: topic.to_owned(),
-        partitions: partitions
-            .into_iter()
-            .map(|(index, path)| AlterReplicaLogDirPartitionResult {
+    let (allowed, asked_at) = (call.check(On::Cluster), call.broker.env.clock.now());
+    let mut results = Vec::new();
+    for (topic, paths) in wanted {
+        let mut partitions = Vec::new();
+        for (index, path) in paths {
+            let result = if allowed.is_ok() { move_to(&call, topic, index, path, asked_at).await } else { allowed };
+            let error_code = result.err().unwrap_or(ErrorCode::None).code();
+            partitions.push(AlterReplicaLogDirPartitionResult {
                 partition_index: index,
-                error_code: move_to(topic, index, path).err().unwrap_or(ErrorCode::None).code(),
+                error_code,
                 ..Default::default()
-            })
-            .collect(),
-        ..Default::default()
-    });
-    let results = results.collect();
+            });
+        }
+        results.push(AlterReplicaLogDirTopicResult { topic_name: topic.to_owned(), partitions, ..Default::default() });
+    }
     call.broker.replicas.moves().until_durable().await;
     call.reply(&AlterReplicaLogDirsResponse { results, ..Default::default() })
 }
 
-fn move_to(call: &Call, topic: &str, index: i32, path: &str) -> Result<(), ErrorCode> {
+async fn move_to(call: &Call, topic: &str, index: i32, path: &str, asked_at: Instant) -> Result<(), ErrorCode> {
     if topic.len() + index.to_string().len() + FUTURE_BYTES > FILE_NAME_BYTES_MAX {
         return Err(ErrorCode::InvalidTopicException);
     }
@@ -130,7 +131,7 @@ fn move_to(call: &Call, topic: &str, index: i32, path: &str) -> Result<(), Error
         }
         partition => partition?,
     };
-    broker.replicas.move_replica(&partition, wanted).map_err(|error| match error {
+    broker.replicas.move_replica(&partition, wanted, asked_at).await.map_err(|error| match error {
         MoveError::Busy | MoveError::Offline => ErrorCode::KafkaStorageError,
     })
 }
