@@ -297,6 +297,20 @@ impl Nodes {
         lag
     }
 
+    /// Names the partitions whose ISR is not full, each with its leader, ISR and ELR.
+    pub fn describe_shrunk_isrs(&self) -> String {
+        let (image, mut lines) = (self.image().unwrap_or_default(), Vec::new());
+        for topic in image.topics.iter() {
+            for (index, it) in topic.partitions.iter().filter(|(_, it)| it.isr.len() < it.replicas.len()) {
+                lines.push(format!(
+                    "{}-{index} has leader {:?}, ISR {:?} and ELR {:?}",
+                    topic.name, it.leader, it.isr, it.elr
+                ));
+            }
+        }
+        lines.join("; ")
+    }
+
     /// The name of a topic in the newest metadata.
     pub fn topic_name(&self, (topic, _): TopicIdPartition) -> Option<String> {
         Some(self.image()?.topics.by_id(TopicId(topic.0))?.name.to_string())

@@ -299,21 +299,23 @@ impl ClusterRun {
         self.cluster.recover();
         let (began, places) = (self.now(), self.cluster.places());
         let ends: Vec<i64> = places.iter().map(|place| self.known_end(*place)).collect();
-        // If a relaxed topic has lost a disk and its other replicas have crashed, only an operator may elect a leader.
         let mut may_need_operator = self.done.strikes.contains_key(&ClusterFault::DiskWiped);
         let nodes = self.cluster.nodes.clone();
         let mut allowance = CatchUpAllowance::new(began, nodes.lag_outside_isr());
         while !self.have_all_records() {
             if may_need_operator && self.now() - began > OPERATOR_AFTER {
                 may_need_operator = false;
-                let mut admin = Admin::new(self.env(), self.cluster.shared.clone(), self.chance.fork());
-                for topic in topics(self.cluster.ids().len()).iter().filter(|topic| topic.promise == Guarantee::Relaxed)
-                {
-                    admin.elect_uncleanly(topic.name, topic.partitions).await;
-                }
+                self.elect_where_a_lost_disk_may_have_had_the_only_copy().await;
             }
             allowance.observe(self.now(), nodes.is_catch_up_paced(), || nodes.lag_outside_isr());
-            self.wait_up_to(HEALED_MAX + allowance.granted(), began, "an ISR is still not full").await;
+            let waited = self.now() - began;
+            let is_in_time = waited < HEALED_MAX + allowance.granted();
+            assert!(
+                is_in_time,
+                "{waited:?} after the last fault, an ISR is still not full: {}",
+                nodes.describe_shrunk_isrs()
+            );
+            self.pause_between_checks().await;
         }
         self.done.healed_in = self.now() - began;
         self.done.granted_to_catch_up = allowance.granted();
@@ -334,13 +336,23 @@ impl ClusterRun {
         }
     }
 
-    async fn wait(&self, since: Instant, for_what: &str) {
-        self.wait_up_to(HEALED_MAX, since, for_what).await;
+    /// Only an operator may elect a leader if a lost disk had the last eligible replica. That can happen to a relaxed
+    /// topic whose other replicas have crashed, and to `__consumer_offsets`, whose `min.insync.replicas` is 1 by default.
+    async fn elect_where_a_lost_disk_may_have_had_the_only_copy(&mut self) {
+        let mut admin = Admin::new(self.env(), self.cluster.shared.clone(), self.chance.fork());
+        for topic in topics(self.cluster.ids().len()).iter().filter(|topic| topic.promise == Guarantee::Relaxed) {
+            admin.elect_uncleanly(topic.name, topic.partitions).await;
+        }
+        admin.elect_uncleanly("__consumer_offsets", transactions::INTERNAL_PARTITIONS).await;
     }
 
-    async fn wait_up_to(&self, limit: Duration, since: Instant, for_what: &str) {
+    async fn wait(&self, since: Instant, for_what: &str) {
         let waited = self.now() - since;
-        assert!(waited < limit, "{waited:?} after the last fault, {for_what}");
+        assert!(waited < HEALED_MAX, "{waited:?} after the last fault, {for_what}");
+        self.pause_between_checks().await;
+    }
+
+    async fn pause_between_checks(&self) {
         self.cluster.world.sleep(Duration::from_millis(if self.is_large() { 100 } else { 5 })).await;
     }
 
