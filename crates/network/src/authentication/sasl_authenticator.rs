@@ -58,6 +58,7 @@ struct Header {
 /// Every first token of GSSAPI begins with this byte (RFC 2743), and no request of Kafka does.
 const GSS_TOKEN_TAG: u8 = 0x60;
 
+#[expect(clippy::large_enum_variant, reason = "it is only returned, and never stored")]
 pub(crate) enum Taken {
     Now(NextAction),
     /// Another thread verifies the message. Its result goes to [`SaslAuthenticator::resume`].
