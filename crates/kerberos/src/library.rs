@@ -1,9 +1,10 @@
 //! The system's library of MIT Kerberos behind safe functions. This is the only file of the crate with `unsafe`.
 //!
 //! All blocks rely on the same facts. The signatures and structures are those of `gssapi.h`, `gssapi_ext.h` and
-//! `krb5.h`, whose ABI the library's version 2 fixes. The library is never unloaded. It only reads what it is lent, and
-//! keeps none of it. What it allocates is copied, and freed once by its own function, each of which accepts a null
-//! handle unless the code tests for that. A handle may move between threads, and is used by one at a time.
+//! `krb5.h`, whose ABI the library's version 2 fixes. The library is never unloaded. Except in `gss_unwrap`, it only
+//! reads what it is lent, and it keeps none of it. What it allocates is copied, and freed once by its own function,
+//! each of which accepts a null handle unless the code tests for that. A handle may move between threads, and is used
+//! by one at a time.
 #![allow(unsafe_code)]
 
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
@@ -428,9 +429,10 @@ impl SecurityContext {
 
     /// Verifies the peer's signature, and returns its message.
     pub fn unwrap(&mut self, token: &[u8]) -> Outcome<Vec<u8>> {
-        let (library, none) = (Library::enter()?, null_mut());
-        // SAFETY: See the top of the file.
-        let unwrap = |minor, output| unsafe { (library.gss_unwrap)(minor, self.0, &lent(token), output, none, none) };
+        let (library, none, mut copy) = (Library::enter()?, null_mut(), token.to_vec());
+        let input: Buffer = Set(copy.len(), copy.as_mut_ptr().cast_const());
+        // SAFETY: See the top of the file. The library rearranges this input in place, so it gets a writable copy.
+        let unwrap = |minor, output| unsafe { (library.gss_unwrap)(minor, self.0, &input, output, none, none) };
         let invalid =
             |error: KerberosError| KerberosError::new(Cause::Other, error.detail).during("a message is invalid");
         Ok(library.gss_with_output(unwrap).map_err(invalid)?.1)
