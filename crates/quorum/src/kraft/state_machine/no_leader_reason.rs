@@ -59,7 +59,8 @@ impl RaftStateMachine {
         if self.lacks_static_voters() {
             return Some(NoLeaderReason::NoStaticVoters);
         }
-        if self.recovers_epoch() && self.predecessor_check.is_running() {
+        // Only a leader can tell that the other process has stopped.
+        if self.recovers_epoch() && self.has_live_leader() && self.predecessor_check.is_running() {
             return Some(NoLeaderReason::VoterIdInUse { id: self.config.own.key.id });
         }
         let voters = self.voters_awaited_for_epoch(now);

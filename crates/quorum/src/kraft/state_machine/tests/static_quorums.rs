@@ -266,6 +266,22 @@ fn a_replacement_with_a_new_address_counts_only_once_the_old_voter_has_stopped()
 }
 
 #[test]
+fn a_replacement_without_a_leader_names_the_missing_majority_and_recovers_once_that_is_back() {
+    let (mut world, all) = static_quorum(1, 3, None);
+    world.replaces_voter = true;
+    let replacement = replace_on_a_new_machine(&mut world, &all);
+    assert!(world.machine(replacement).predecessor_check.is_running());
+    world.crash(all[0]);
+    world.crash(all[1]);
+    world.run_ms(3_000);
+    let notice = world.machine(replacement).notice(world.now());
+    assert!(matches!(notice, Some(NoLeaderReason::NoMajority { .. })), "{notice:?}");
+    world.start(all[0]);
+    world.run_ms(5_000);
+    assert!(!world.machine(replacement).is_suspect());
+}
+
+#[test]
 fn only_a_leader_that_has_waited_or_that_refuses_to_tell_ends_the_check_for_a_predecessor() {
     let identity = |identity| Ok(QuorumResponse::Identity(identity));
     let without_fetch = |epoch| {
