@@ -4,6 +4,7 @@ import struct
 import time
 
 import coverage
+from admin_scenes import until
 from scenes import coordinator_ready, create
 
 MEMBER = "AAAAAAAAAAAAAAAAAAAAAQ"
@@ -106,7 +107,7 @@ def together(one, other):
     """Two members join at the same time, since neither is answered before the other has joined."""
     with one.scene.connect() as first, other.scene.connect() as second:
         first.send(first.frame("JoinGroup", 9, one.body()))
-        time.sleep(0.2)
+        until(one.scene, "DescribeGroups", 5, {"groups": [one.group]}, lambda found: found["groups"][0]["groupState"] == "PreparingRebalance")
         other.took(second.ask("JoinGroup", 9, other.body()))
         one.took(first.answer("JoinGroup", 9))
 

@@ -7,7 +7,7 @@ import socket
 import threading
 import time
 
-from admin_scenes import BROKER, entity
+from admin_scenes import BROKER, entity, until
 from batches import batch, record
 from connection import Closed, Connection
 from scenes import NO_ID, coordinator_ready, create, fetch, join, produce
@@ -48,7 +48,7 @@ def group_sizes(scene):
                     continue
                 member = answer["memberId"]
             connection.send(connection.frame("JoinGroup", version, asked(member)))
-            connection.socket.settimeout(1)
+            connection.socket.settimeout(1 if place in (1, 2) else 20)  # Only the second and the third member must wait.
             try:
                 scene.note(f"v{version}, member {place} joins", {"errorCode": connection.answer("JoinGroup", version)["errorCode"]})
             except TimeoutError:
@@ -359,7 +359,7 @@ class Expiring:
         self.thread.start()
 
     def beat(self, connection):
-        while not self.over.wait(2):
+        while not self.over.wait(1):  # The broker closes a connection that is idle for four seconds.
             for known in self.members:
                 assert connection.ask("Heartbeat", 3, known)["errorCode"] == 0, known
 
@@ -383,8 +383,9 @@ def offsets_that_will_expire(scene):
     with scene.connect() as connection:
         connection.ask("LeaveGroup", 3, {"groupId": "leaves", "members": [{"memberId": left["memberId"]}]})
     expiring.begin(scene)
-    time.sleep(5)
-    scene.connection = None  # The broker has closed this connection, which was idle for too long.
+    brief = {"groups": [{"groupId": group, "topics": None} for group in ("alone-brief", "alone-never")]}
+    until(scene, "OffsetFetch", 8, brief, lambda found: not any(group["topics"] for group in found["groups"]))
+    scene.connection = None  # The broker may have closed this connection, which was idle.
     scene.ask("three seconds are over", "OffsetFetch", 8, {"groups": [{"groupId": group, "topics": None} for group in expiring.ALONE]})
 
 

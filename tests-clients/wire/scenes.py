@@ -8,6 +8,7 @@ import time
 import uuid
 
 import batches as b
+import coverage
 from batches import batch, patched, record
 from connection import API_VERSIONS
 from transcript import OWN_CONFIGS
@@ -39,12 +40,15 @@ def until_led(connection, name, partition):
 
 
 def coordinator_ready(scene):
-    """Waits for the coordinator of groups. The first request makes its topic."""
+    """Waits for all group coordinators, which load independently. The first request makes their topic."""
     with scene.connect() as connection:
         for _ in range(200):
             heartbeat = {"groupId": "ready", "generationId": 1, "memberId": "nobody"}
             if (connection.ask("FindCoordinator", 2, {"key": "ready"})["errorCode"] == 0
-                    and connection.ask("Heartbeat", 4, heartbeat)["errorCode"] == 25):
+                    and connection.ask("Heartbeat", 4, heartbeat)["errorCode"] == 25
+                    and connection.ask("ListGroups", 4, {"statesFilter": ["Dead"]})["errorCode"] == 0):
+                for api, version in (("FindCoordinator", 2), ("Heartbeat", 4), ("ListGroups", 4)):
+                    coverage.forget(api, version, {14, 15, 16})
                 return
             time.sleep(0.05)
     raise AssertionError("no coordinator")

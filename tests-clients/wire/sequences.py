@@ -8,6 +8,7 @@ import os
 import random
 import time
 
+from admin_scenes import until
 from batches import batch, record
 from scenes import coordinator_ready, list_offsets, until_led
 
@@ -192,8 +193,8 @@ class Sequence:
             self.members[group].append(answer["memberId"])
         if answer and answer["errorCode"] == 0:
             self.generation[group] = answer["generationId"]
-        # After this, members that have not joined again are removed.
-        time.sleep(0.5)
+            # The member sends no SyncGroup within its rebalance timeout, so a timer removes it.
+            until(self.scene, "DescribeGroups", 5, {"groups": [group]}, lambda found: found["groups"][0]["groupState"] == "Empty")
 
     def known(self, group, name="generationId"):
         return {"groupId": group, name: self.pick(*[self.generation[group]] * 4, -1, 99), "memberId": self.member(group)}

@@ -3,6 +3,7 @@
 import time
 
 import coverage
+from admin_scenes import until
 from scenes import create, until_led
 
 LOADS = {14, 15, 16}
@@ -212,10 +213,11 @@ def streams_waiting(scene):
     create(scene, "sw-in", 1)
     ready(scene, "sw")
     group = Application(scene, 1, "sw", {"epoch": 0, "subtopologies": [subtopology("0", ["sw-in"])]})
-    group.at_once(**{"streams.initial.rebalance.delay.ms": "500", "streams.rack.aware.assignment.tags": "zone,rack"})
+    # The delay must outlast the first two heartbeats, and the first one waits for the disk.
+    group.at_once(**{"streams.initial.rebalance.delay.ms": "3000", "streams.rack.aware.assignment.tags": "zone,rack"})
     epoch = group.beat("joins", clientTags=[{"key": "zone", "value": "z"}])["memberEpoch"]
     group.beat("waits", epoch=epoch)
-    time.sleep(0.8)
+    until(scene, "StreamsGroupDescribe", 1, {"groupIds": ["sw"]}, lambda found: found["groups"][0]["assignmentEpoch"] > epoch)
     group.beat("has waited", epoch=epoch)
     group.version = 0
     group.beat("is not told of tags", epoch=epoch + 1)
