@@ -32,7 +32,7 @@ pub(crate) struct Committer {
     pub(crate) backlog: Vec<Weak<Log>>,
     captured: Vec<CapturedLog>,
     pub(crate) direct: Vec<DirectWrite>,
-    /// Logs that may bypass the journal, but for which the current group commit has no room.
+    /// Logs that may bypass the journal. After `plan_direct`, those for which the current group commit has no room.
     pub(crate) deferred: Vec<Weak<Log>>,
     pub(crate) threshold: BypassThreshold,
     notifications: Vec<(Arc<dyn LogListener>, Offset)>,
@@ -103,7 +103,7 @@ impl Committer {
     }
 
     fn gather(&mut self) -> Next {
-        let large = {
+        {
             let mut queue = self.shared.queue.lock();
             self.backlog.append(&mut queue.touched);
             if self.backlog.is_empty() && queue.stops && self.seal == Seal::Done {
@@ -111,13 +111,13 @@ impl Committer {
                 self.shared.set_committer_stopped();
                 return Next::Stop;
             }
-            std::mem::take(&mut queue.large)
-        };
+            self.deferred.append(&mut queue.large);
+        }
         self.begun_at = self.shared.env.clock.now();
         if self.shared.observed.is_probe_due.swap(false, Ordering::Acquire) && self.seal == Seal::Done {
             self.seal = Seal::Needed { at: self.begun_at };
         }
-        self.plan_direct(large);
+        self.plan_direct();
         if !self.direct.is_empty() {
             self.stage = CommitStage::WriteDirect { next: 0 };
             return self.write_direct();

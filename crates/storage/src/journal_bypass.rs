@@ -54,14 +54,14 @@ impl DirectWrite {
 
 impl Committer {
     /// Chooses which logs write their data straight to their segments in the next group commit.
-    pub(crate) fn plan_direct(&mut self, large: Vec<Weak<Log>>) {
-        if large.is_empty() && self.deferred.is_empty() {
+    pub(crate) fn plan_direct(&mut self) {
+        if self.deferred.is_empty() {
             return;
         }
         let settings = &self.shared.settings;
         let Some(limits) = self.threshold.limits(settings) else {
             // This group commit is a probe. The logs for which it has no room may still bypass the journal in the next.
-            self.shared.queue.lock().large.extend(self.deferred.drain(..).chain(large));
+            self.shared.queue.lock().large.append(&mut self.deferred);
             return;
         };
         let bytes_min = limits.log_bytes;
@@ -72,27 +72,29 @@ impl Committer {
         } else {
             (DIRECT_WRITES_MAX, settings.direct_batch_bytes)
         };
+        // The write of a single log must reach the total by itself, or it would be planned only to be dropped.
+        let write_bytes_min = if self.deferred.len() == 1 { bytes_min.max(limits.total_bytes) } else { bytes_min };
         let mut total_bytes = 0;
-        for weak in std::mem::take(&mut self.deferred).into_iter().chain(large) {
+        self.deferred.retain(|weak| {
             let is_full = total_bytes >= settings.commit_bytes_max || self.direct.len() >= writes_max;
             if is_bandwidth_scarce && is_full {
-                self.deferred.push(weak);
-                continue;
+                return true;
             }
-            let Some(log) = weak.upgrade() else { continue };
+            let Some(log) = weak.upgrade() else { return false };
             let mut state = log.state();
             state.queues.leave_large();
             if state.queues.pending_bytes() < bytes_min
                 || state.gate() == AppendGate::Deleted
                 || self.direct.len() >= writes_max
             {
-                continue;
+                return false;
             }
-            if let Some(write) = plan(&log, &mut state, bytes_min, batch_bytes_min) {
+            if let Some(write) = plan(&log, &mut state, write_bytes_min, batch_bytes_min) {
                 total_bytes += write.size_bytes as usize;
                 self.direct.push(write);
             }
-        }
+            false
+        });
         if self.deferred.is_empty() && total_bytes < limits.total_bytes {
             self.direct.clear();
         }
@@ -181,16 +183,16 @@ fn plan(log: &Arc<Log>, state: &mut LogState, bytes_min: usize, batch_bytes_min:
         request_file_creation(log, state, &log.shared);
         return None;
     }
-    let (mut parts, mut size_bytes, mut to) = (Vec::new(), 0, from);
+    let (mut count, mut size_bytes, mut to) = (0_usize, 0, from);
     for batch in state.tail().from(from).take_while(|batch| batch.place.segment == place.segment) {
-        if size_bytes + batch.bytes.len() > WRITE_BYTES_MAX && !parts.is_empty() {
+        if size_bytes + batch.bytes.len() > WRITE_BYTES_MAX && count > 0 {
             break;
         }
         size_bytes += batch.bytes.len();
         to = batch.next;
-        parts.push(batch.bytes.clone());
+        count += 1;
     }
-    let is_large = size_bytes >= bytes_min && size_bytes / parts.len() >= batch_bytes_min;
+    let is_large = size_bytes >= bytes_min && size_bytes / count >= batch_bytes_min;
     is_large.then(|| DirectWrite {
         log: log.clone(),
         from,
@@ -198,7 +200,7 @@ fn plan(log: &Arc<Log>, state: &mut LogState, bytes_min: usize, batch_bytes_min:
         size_bytes: size_bytes as u32,
         place,
         segment,
-        parts,
+        parts: state.tail().from(from).take(count).map(|batch| batch.bytes.clone()).collect(),
         is_written: false,
         is_recorded: false,
     })
