@@ -33,14 +33,21 @@ pub enum Outcome {
 
 /// Like [`acknowledged`], but also returns once all pending appends are in stuck log directories, since the later
 /// responses of the connection wait for this one.
-pub async fn acknowledged_or_stuck(appended: &mut [PendingAppend], acks: Acks, clock: &dyn Clock, deadline: Instant) {
+pub async fn acknowledged_or_stuck(
+    appended: &mut [PendingAppend],
+    acks: Acks,
+    clock: &dyn Clock,
+    mut now: Instant,
+    deadline: Instant,
+) {
     let is_awaited = |one: &PendingAppend| matches!(one.outcome, Outcome::Pending) && !one.partition.is_stuck();
     while appended.iter().any(is_awaited) {
-        let until = deadline.min(clock.now() + STUCK_CHECK_INTERVAL);
+        let until = deadline.min(now + STUCK_CHECK_INTERVAL);
         acknowledged(appended, acks, clock, until).await;
-        if until == deadline {
-            break;
+        if until == deadline || !appended.iter().any(|one| matches!(one.outcome, Outcome::Pending)) {
+            return;
         }
+        now = clock.now();
     }
     update_outcomes(appended, acks);
 }

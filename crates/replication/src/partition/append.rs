@@ -52,7 +52,7 @@ impl Partition {
     /// Like [`Self::wait_for_space`], but refuses the batch while the disk is stuck, and returns `NotLeader` if
     /// leadership moves away while the disk is full or stuck.
     pub async fn wait_for_space_to_produce(&self, batch: &[u8]) -> Result<(), AppendError> {
-        if matches!(self.has_capacity_for(batch.len()), Ok(true)) && !self.is_stuck() {
+        if self.admits_at_once(batch.len()) {
             return Ok(());
         }
         let waited = Box::pin(self.wait_for_capacity(batch.len(), || self.is_offline() || self.is_leader())).await;
@@ -73,6 +73,13 @@ impl Partition {
         {
             self.log().note_refused(&producer);
         }
+    }
+
+    /// Whether the log directory has capacity and is not stuck. Each Produce asks, so the location is loaded once.
+    fn admits_at_once(&self, bytes: usize) -> bool {
+        let location = self.location.load();
+        let directory = &location.directory;
+        !directory.is_offline() && !directory.refuses_produce() && directory.admits(bytes) && !directory.is_stuck()
     }
 
     fn has_capacity_for(&self, bytes: usize) -> Result<bool, AppendError> {

@@ -297,7 +297,7 @@ async fn acknowledge(call: &Call, produced: &mut Produced) {
     let clock = &*call.broker.env.clock;
     let acks = produced.acks.expect("nothing is appended with invalid acks");
     let began = clock.now();
-    acknowledged_or_stuck(&mut produced.waits, acks, clock, began + produced.timeout).await;
+    acknowledged_or_stuck(&mut produced.waits, acks, clock, began, began + produced.timeout).await;
     call.broker.replicas.limits().producer_waited(began);
     for (&(topic, partition), appended) in produced.places.iter().zip(&produced.waits) {
         let response = &mut produced.response.responses[topic].partition_responses[partition];
