@@ -60,6 +60,10 @@ pub struct ReportAddresses {
     pub node: i32,
     pub broker: AddressState,
     pub controller: AddressState,
+    /// Whether the probes of the broker's address have failed for so long that it should get no replicas. The node
+    /// measures that itself, so a new controller need not wait again. Earlier releases neither send nor read it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_lasting: bool,
 }
 
 impl Query for ReportAddresses {

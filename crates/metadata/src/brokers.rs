@@ -174,6 +174,12 @@ pub struct Endpoint {
     pub security_protocol: i16,
 }
 
+impl Endpoint {
+    pub fn is_loopback(&self) -> bool {
+        matches!(&*self.host, "localhost" | "127.0.0.1" | "::1")
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Brokers(PersistentMap<BrokerId, Arc<Broker>>);
 

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use protocol::config_record::ConfigRecord;
+use record::BrokerId;
 
 use crate::ottla_configs::config_record;
 use crate::{PersistentMap, Resource};
@@ -19,6 +20,8 @@ const CREATED: &str = "created";
 pub struct OperationState(PersistentMap<String, Arc<str>>);
 
 impl OperationState {
+    pub const NEW_BROKER_PREFIX: &str = "new.";
+
     pub fn get(&self, key: &str) -> Option<&str> {
         self.0.get(key).map(|value| &**value)
     }
@@ -26,6 +29,11 @@ impl OperationState {
     /// The entries whose keys begin with `prefix`, each with the rest of its key.
     pub fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
         self.iter_from(prefix).map_while(move |(key, value)| Some((key.strip_prefix(prefix)?, value)))
+    }
+
+    /// Whether a broker was added to the cluster and has not got its share yet.
+    pub fn is_new_broker(&self, broker: BrokerId) -> bool {
+        self.get(&format!("{}{broker}", Self::NEW_BROKER_PREFIX)).is_some()
     }
 
     /// Builds the record that sets or deletes an entry.

@@ -36,6 +36,7 @@ impl Exclusions {
         exclusions.compare_configs(state);
         exclusions.compare_addresses(state);
         exclusions.count_connections(state, loads);
+        exclusions.read_address_reports(state);
         exclusions
     }
 
@@ -86,7 +87,7 @@ impl Exclusions {
         for broker in state.image.brokers.unfenced() {
             for endpoint in &broker.endpoints {
                 by_host.entry((&endpoint.listener, endpoint.port, &endpoint.host)).or_default().push(broker.id);
-                if !is_loopback(endpoint) {
+                if !endpoint.is_loopback() {
                     remote_ports.entry((&endpoint.listener, endpoint.port)).or_insert(broker.id);
                 }
             }
@@ -100,7 +101,7 @@ impl Exclusions {
                 let twin = || sharing.iter().find(is_rival);
                 // A further listener that the established brokers share is on purpose, such as a load balancer's.
                 let is_common = broker.endpoints.len() > 1 && sharing.iter().filter(|id| !new.contains(id)).count() > 1;
-                let other = match is_loopback(endpoint) {
+                let other = match endpoint.is_loopback() {
                     // Each broker may have a further listener for the tools on its own machine.
                     true => remote_ports
                         .get(&(&**listener, *port))
@@ -137,9 +138,15 @@ impl Exclusions {
             let settled: Vec<BrokerId> = failing.iter().copied().filter(|id| is_settled(*id)).collect();
             if is_settled(broker.id) && settled.len() > reaching {
                 let addresses = broker.endpoints.iter().map(|it| format!("{}://{}:{}", it.listener, it.host, it.port));
+                // The others also check the client listeners of a new broker, and do not report which one has failed.
+                let (listener, source) =
+                    match broker.endpoints.len() > 1 && state.image.operations.is_new_broker(broker.id) {
+                        true => ("all its listeners", "the log"),
+                        false => ("its inter-broker listener", "/health/ready"),
+                    };
                 let message = format!(
-                    "Broker {} advertises {}, and {} of {} other brokers have not reached its inter-broker listener \
-                     there. Correct advertised.listeners or the network; /health/ready of broker {} has the error.",
+                    "Broker {} advertises {}, and {} of {} other brokers have not reached {listener} there. Correct \
+                     advertised.listeners or the network; {source} of broker {} has the error.",
                     broker.id,
                     addresses.collect::<Vec<_>>().join(","),
                     failing.len(),
@@ -152,8 +159,21 @@ impl Exclusions {
             }
         }
     }
-}
 
-fn is_loopback(endpoint: &Endpoint) -> bool {
-    matches!(&*endpoint.host, "localhost" | "127.0.0.1" | "::1")
+    /// Finds the brokers that were reached once, but are not any more. If most brokers say that of themselves, the
+    /// fault more likely lies with the few that have probed them, so nobody is excluded.
+    fn read_address_reports(&mut self, state: &ControllerState) {
+        let reports = state.sessions.addresses.current(state.now);
+        let problem_of = |id: BrokerId| Some((id, reports.get(&id).filter(|it| it.is_lasting)?.broker.problem()?));
+        let cut_off: Vec<(BrokerId, &str)> =
+            state.image.brokers.unfenced().filter_map(|it| problem_of(it.id)).collect();
+        if cut_off.len() * 2 > state.image.brokers.unfenced().count() {
+            return;
+        }
+        for (id, problem) in cut_off {
+            if !self.findings.iter().any(|it| it.broker == Some(id.0) && it.cause == Cause::Unreachable) {
+                self.add(id, Cause::Unreachable, format!("Broker {id} reports that {problem}."), true);
+            }
+        }
+    }
 }

@@ -18,7 +18,7 @@ const MOVE: &str = "move.";
 const CANCELLED: &str = "cancelled.";
 const JOB: &str = "balance";
 const JOB_END: &str = "balance.end";
-const NEW: &str = "new.";
+const NEW: &str = OperationState::NEW_BROKER_PREFIX;
 
 const REASONS: [(Reason, &str); 7] = [
     (Reason::Heal, "heal"),
@@ -213,7 +213,7 @@ pub fn forget_broker(draft: &mut ImageDraft, broker: BrokerId) {
     if draft.image().operations.drain_of(broker).is_some() {
         draft.push(Drain::record(broker, None));
     }
-    if new_brokers(draft.image()).any(|new| new == broker) {
+    if draft.image().operations.is_new_broker(broker) {
         draft.push(new_broker_record(broker, false));
     }
 }

@@ -183,7 +183,11 @@ fn a_caught_up_majority_of_the_voters_remains() {
 }
 
 fn report(world: &TestController, node: i32, broker: AddressState, controller: AddressState) {
-    world.state.sessions.addresses.record(ReportAddresses { node, broker, controller }, world.state.now);
+    world
+        .state
+        .sessions
+        .addresses
+        .record(ReportAddresses { node, broker, controller, is_lasting: false }, world.state.now);
 }
 
 fn wrong_address() -> AddressState {

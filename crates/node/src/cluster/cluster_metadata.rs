@@ -70,6 +70,7 @@ impl ClusterMetadata {
         let is_alone = config.cluster.is_alone(config.node_id);
         let failure_detector = FailureDetector::new(
             &outbound.to_brokers,
+            config.cluster.is_broker.then(|| env.clone()),
             links_to_brokers(config, &links),
             BrokerId(config.node_id),
             &config.inter_broker_listener,

@@ -16,10 +16,13 @@ use record::BrokerId;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::oneshot;
 
+use crate::cluster::client_listener_check::ClientListenerCheck;
 use crate::cluster::reached_brokers::ReachedBrokers;
 
 pub(crate) struct FailureDetector {
     env: Env,
+    /// The environment without TLS and SASL. A controller-only node has none, since it reports no reachability.
+    bare_env: Option<Env>,
     links: Links,
     /// This node's own id. It keeps no connection to itself.
     node_id: BrokerId,
@@ -46,10 +49,18 @@ const BACKOFF_MIN: Duration = Duration::from_millis(2);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 impl FailureDetector {
-    pub fn new(env: &Env, links: Links, node_id: BrokerId, listener: &str, doubts: Arc<SuspectedBrokers>) -> Arc<Self> {
+    pub fn new(
+        env: &Env,
+        bare_env: Option<Env>,
+        links: Links,
+        node_id: BrokerId,
+        listener: &str,
+        doubts: Arc<SuspectedBrokers>,
+    ) -> Arc<Self> {
         let (listener, controller, connections) = (listener.to_owned(), OnceLock::new(), Mutex::default());
         Arc::new(Self {
             env: env.clone(),
+            bare_env,
             links,
             node_id,
             listener,
@@ -84,16 +95,31 @@ impl FailureDetector {
                 let address = Address { host: endpoint.host.to_string(), port: endpoint.port };
                 let (cancel, mut dropped) = oneshot::channel();
                 let (lines, id, epoch) = (self.clone(), broker.id, broker.epoch);
+                let check = self
+                    .bare_env
+                    .as_ref()
+                    .and_then(|env| ClientListenerCheck::of(env, image, self.node_id, broker, &endpoint.listener));
+                self.reached.set_awaits_check(id, epoch, check.is_some());
                 let monitor = async move {
                     tokio::select! { biased;
                         _ = &mut dropped => {}
                         () = lines.monitor(id, epoch, &address) => {}
+                        () = lines.check_client_listeners(id, epoch, check) => {}
                     }
                 };
                 self.env.spawn.task("lifeline", Box::pin(monitor));
                 LivenessConnection { epoch, _cancel: cancel }
             });
         }
+    }
+
+    /// Never returns, so that the liveness connection outlasts the check.
+    async fn check_client_listeners(&self, broker: BrokerId, epoch: i64, check: Option<ClientListenerCheck>) {
+        if let Some(check) = check {
+            check.until_passed().await;
+            self.reached.set_awaits_check(broker, epoch, false);
+        }
+        std::future::pending::<()>().await;
     }
 
     /// Returns when the connection closes. A dying process may still accept a connection, so a suspicion ends only with

@@ -1,6 +1,7 @@
 //! A node's membership in its cluster: the metadata log, registration, heartbeats, and failure detection.
 pub(crate) mod bootstrap_metadata;
 pub(crate) mod broker_lifecycle;
+mod client_listener_check;
 pub(crate) mod cluster_metadata;
 pub(crate) mod controller_reachability;
 pub(crate) mod controller_requests;

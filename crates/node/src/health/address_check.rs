@@ -22,6 +22,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How often an accepted address is checked again, since a firewall or a DNS name may change at any time.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// A broker whose probes fail for this long gets no replicas. That cancels the moves to it, which a blip should not.
+const EXCLUDED_AFTER: Duration = Duration::from_secs(30);
 /// How long a starting voter waits for its new address to appear in the metadata. After that the old one is probed.
 const ANNOUNCEMENT_WAIT_MAX: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -42,7 +44,8 @@ impl AddressCheck {
     /// Starts the reports, and the check of the controller listener if this node has one.
     pub fn start(env: &Env, peers: Arc<PeerQueries>, controller_address: Option<Address>) -> Arc<AddressCheck> {
         let (node, accepted) = (peers.node_id.0, AddressState::Accepted);
-        let states = Mutex::new(ReportAddresses { node, broker: accepted.clone(), controller: accepted });
+        let states =
+            Mutex::new(ReportAddresses { node, broker: accepted.clone(), controller: accepted, is_lasting: false });
         let check =
             Arc::new(AddressCheck { env: env.clone(), peers, controller_address, states, changed: Notify::new() });
         if check.controller_address.is_some() {
@@ -107,6 +110,9 @@ impl AddressCheck {
                         tracing::warn!("{problem}");
                     }
                     self.set(endpoint_type, AddressState::Unreachable(problem));
+                    if endpoint_type == EndpointType::Broker && now >= since + EXCLUDED_AFTER {
+                        self.states.lock().is_lasting = true;
+                    }
                     RETRY_INTERVAL
                 }
                 // The peers that have found the address unreachable may only be restarting.
@@ -235,10 +241,15 @@ impl AddressCheck {
     }
 
     fn set(&self, endpoint_type: EndpointType, state: AddressState) {
+        let mut states = self.states.lock();
         match endpoint_type {
-            EndpointType::Broker => self.states.lock().broker = state,
-            EndpointType::Controller => self.states.lock().controller = state,
+            EndpointType::Broker => {
+                states.is_lasting &= state.problem().is_some();
+                states.broker = state;
+            }
+            EndpointType::Controller => states.controller = state,
         }
+        drop(states);
         self.changed.notify_one();
     }
 

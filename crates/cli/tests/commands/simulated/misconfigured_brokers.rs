@@ -4,11 +4,40 @@ use serde_json::json;
 use super::cluster::{Cluster, with_brokers};
 
 const CHECK: &str = "log.retention.check.interval.ms=1000";
+const CLIENT_PORT: u16 = 9094;
+const CLOSED_PORT: u16 = 9099;
 
 impl Cluster {
     async fn start_with(&self, ids: impl IntoIterator<Item = i32>, configs: &[&str]) {
         self.overrides.replace(configs.iter().map(|config| (*config).to_owned()).collect());
         self.start(ids).await;
+    }
+
+    /// Starts a broker with a second listener, for which it advertises this port.
+    async fn start_with_client_port(&self, id: i32, port: u16) {
+        let ip = self.hosts[&id].ip();
+        let controller = if id <= 3 { format!(",CONTROLLER://{ip}:9093") } else { String::new() };
+        let listeners = |port: u16| format!("PLAINTEXT://{ip}:9092,CLIENT://{ip}:{port}{controller}");
+        let bound = format!("listeners={}", listeners(CLIENT_PORT));
+        let advertised = format!("advertised.listeners={}", listeners(port));
+        let protocols = "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CLIENT:PLAINTEXT,CONTROLLER:PLAINTEXT";
+        self.start_with([id], &[bound.as_str(), advertised.as_str(), protocols]).await;
+    }
+
+    /// Restarts brokers 1 to 3 with a second listener, creates a topic, and switches automatic balancing on.
+    async fn add_client_listeners(&self, port: u16) {
+        for id in 1..=3 {
+            self.kill(id).await;
+            self.sleep(15).await;
+            self.start_with_client_port(id, port).await;
+        }
+        self.fill("orders", "-p 8 -r 2", 64).await;
+        self.expect("config set broker default ottla.balance.after.ms=0", 0, "").await;
+        self.sleep(60).await;
+    }
+
+    async fn health_says(&self, text: &str) -> bool {
+        self.run("cluster health").await.out.contains(text)
     }
 
     async fn has_records(&self, topic: &str) -> bool {
@@ -81,6 +110,52 @@ fn a_broker_with_a_wrong_address_is_named_and_gets_no_replicas() {
         cluster.kill(4).await;
         cluster.sleep(15).await;
         cluster.start_with([4], &[]).await;
+        cluster.until("its share", async || cluster.broker(4).await["replicas"] == 4).await;
+    });
+}
+
+#[test]
+fn a_broker_that_is_firewalled_later_gets_no_replicas_until_it_is_reached_again() {
+    with_brokers(3, &[], async |cluster| {
+        cluster.fill("orders", "-p 8 -r 2", 64).await;
+        cluster.start([4]).await;
+        cluster.sleep(15).await;
+        (1..=3).for_each(|id| cluster.world.refuse(&cluster.hosts[&id], &cluster.hosts[&4]));
+        cluster.until("a probe fails", async || cluster.health_says("no other node reaches this one").await).await;
+        cluster.sleep(15).await;
+        assert!(!cluster.health_says("Broker 4 reports that").await, "a short failure excludes no broker");
+        cluster.sleep(25).await;
+        assert!(cluster.health_says("Broker 4 reports that").await);
+        cluster.expect("config set broker default ottla.balance.after.ms=0", 0, "").await;
+        cluster.sleep(60).await;
+        assert_eq!(cluster.broker(4).await["replicas"], 0);
+
+        cluster.world.heal();
+        cluster.until("its share", async || cluster.broker(4).await["replicas"] == 4).await;
+    });
+}
+
+#[test]
+fn a_new_broker_with_a_wrong_client_address_is_named_and_gets_no_replicas() {
+    with_brokers(3, &[], async |cluster| {
+        cluster.add_client_listeners(CLIENT_PORT).await;
+        cluster.start_with_client_port(4, CLOSED_PORT).await;
+        cluster.sleep(60).await;
+        assert!(cluster.health_says("3 of 3 other brokers have not reached all its listeners").await);
+        assert_eq!(cluster.broker(4).await["replicas"], 0);
+
+        cluster.kill(4).await;
+        cluster.sleep(15).await;
+        cluster.start_with_client_port(4, CLIENT_PORT).await;
+        cluster.until("its share", async || cluster.broker(4).await["replicas"] == 4).await;
+    });
+}
+
+#[test]
+fn a_client_listener_that_brokers_cannot_reach_at_all_excludes_nobody() {
+    with_brokers(3, &[], async |cluster| {
+        cluster.add_client_listeners(CLOSED_PORT).await;
+        cluster.start_with_client_port(4, CLOSED_PORT).await;
         cluster.until("its share", async || cluster.broker(4).await["replicas"] == 4).await;
     });
 }

@@ -2,6 +2,7 @@
 
 use balancer::admin_messages::Operation;
 use balancer::plan::{Cause, Reason};
+use inspection::advertised_addresses::{AddressState, ReportAddresses};
 use metadata::Resource;
 use record::BrokerId;
 
@@ -16,6 +17,17 @@ impl TestCluster {
         self.files.insert(id, line);
         self.start(id);
         self.pass(5);
+    }
+
+    /// Lets these brokers report that nobody reaches them, and returns the brokers that are named a step later.
+    fn named_after_reports(&mut self, ids: &[i32], is_lasting: bool) -> Vec<i32> {
+        for &node in ids {
+            let (broker, controller) = (AddressState::Unreachable("it is cut off".to_owned()), AddressState::Accepted);
+            let state = &self.world.state;
+            state.sessions.addresses.record(ReportAddresses { node, broker, controller, is_lasting }, state.now);
+        }
+        self.pass(5);
+        self.status().blocked.iter().filter(|it| it.cause == Cause::Unreachable).filter_map(|it| it.broker).collect()
     }
 }
 
@@ -100,6 +112,14 @@ fn a_broker_gets_its_share_and_its_leaderships_only_once_the_others_reach_it() {
     cluster.unreached = Some(Vec::new());
     cluster.pass(100);
     assert_eq!(cluster.replica_counts(), [9; 4]);
+}
+
+#[test]
+fn a_report_of_an_unreachable_address_counts_only_if_it_lasts_and_most_brokers_have_none() {
+    let mut cluster = cluster();
+    assert!(cluster.named_after_reports(&[3], false).is_empty());
+    assert_eq!(cluster.named_after_reports(&[3], true), [3]);
+    assert!(cluster.named_after_reports(&[2, 3], true).is_empty());
 }
 
 #[test]
