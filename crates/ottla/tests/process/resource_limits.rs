@@ -94,6 +94,36 @@ fn a_start_on_a_full_disk_serves_what_is_there_and_deletes_make_room() {
     broker.stop(Signal::TERM);
 }
 
+#[test]
+fn a_volume_without_free_inodes_is_named_as_such_until_files_are_removed() {
+    let home = TestDir::new("no-inodes");
+    std::fs::create_dir(home.join("volume")).unwrap();
+    let script = r#"mount -t tmpfs -o size=200m,nr_inodes=500 tmpfs volume; exec "$0" "$@""#;
+    let settings = ["listeners=PLAINTEXT://127.0.0.1:0", "--override", "ottla.http.listener=127.0.0.1:0"];
+    let Some(command) = among_mounts(&home, script, &[SERVER, &settings].concat()) else { return };
+    let broker = Broker::spawn(command);
+    let address = address_after(&broker.err.wait_for("/health/ready"), "metrics on http://");
+    // The broker's working directory leads into its mount namespace.
+    let others = PathBuf::from(format!("/proc/{}/cwd/volume/others", broker.pid()));
+    std::fs::create_dir(&others).unwrap();
+    let refusal = (0..500).find_map(|name| std::fs::write(others.join(name.to_string()), "").err());
+    assert_eq!(refusal.map(|error| error.kind()), Some(std::io::ErrorKind::StorageFull));
+
+    // The journal takes the record, but the new partition cannot get its files.
+    crate::broker::produce(&home, broker.address, "kept\n");
+    let message = "the disk of volume/data has no free inodes: remove other files from it";
+    broker.err.wait_for(&format!("writes wait or are refused: {message}"));
+    until("the health names the inodes", || {
+        let (status, health) = http(address, "/health/ready");
+        status == 503 && health.contains(message)
+    });
+    std::fs::remove_dir_all(&others).unwrap();
+    until("the broker is ready again", || http(address, "/health/ready").0 == 200);
+    let read = run(client(&home, broker.address, &["consume", "letters", "--offset", "start:end", "--timeout", "5s"]));
+    assert_eq!(read.out, "kept\n");
+    broker.stop(Signal::TERM);
+}
+
 /// A command that runs a broker with this memory limit and one more setting.
 fn in_container(home: &TestDir, limit_mib: u64, setting: &str) -> Option<Command> {
     // Write the same limit for cgroup v1 and cgroup v2.
