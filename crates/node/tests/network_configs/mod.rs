@@ -22,6 +22,7 @@ mod partition_limits;
 mod replication;
 mod request_recorder;
 mod several_directories;
+mod stall_notices;
 mod stuck_directories;
 mod throttles;
 

@@ -71,7 +71,7 @@ fn evict(cluster: &Cluster, range: std::ops::Range<u64>) {
     file.evict_cached(range).expect("the disk works");
 }
 
-async fn health(cluster: &Cluster, node: i32) -> String {
+pub async fn health(cluster: &Cluster, node: i32) -> String {
     let mut http = cluster.client.env().net.connect(cluster.running[&node].http().unwrap()).await.unwrap();
     http.sender.write_all(b"GET /health/ready HTTP/1.1\r\nHost: ottla\r\nConnection: close\r\n\r\n").await.unwrap();
     let mut health = String::new();
