@@ -238,7 +238,7 @@ const LONG: &[Step] = &[
         FindBug("clusters --count 40 --streams-groups --shape plain --group-bug TargetFreesTasks"),
     ]),
     // The other bugs of `sim clusters --bug` need rare timing, and no seed is known to find them. Each has a direct
-    // test in `replication` or `controller`.
+    // test in `replication` or `controller`, and a `planted_bug` test that shows that it fails with the bug.
     Step("cluster-bugs/leaders", "the simulation of clusters finds the planted bugs of leaders", &[
         FindBug("clusters --count 200 --failovers --shape plain --bug IgnoreFollowerWithoutFetch"),
         FindBug("clusters --count 200 --failovers --shape plain --bug IgnoreJoiningFollower"),

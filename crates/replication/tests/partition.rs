@@ -323,8 +323,16 @@ fn the_fetch_offset_of_a_diverging_follower_does_not_count() {
             last_fetched_epoch: Some(LeaderEpoch(0)),
         };
         assert_eq!(partition.read(&fetch).await.expect("no error").diverging, Some((LeaderEpoch(0), Offset(1))));
-        assert_eq!(partition.followers(), [(OTHER, None)]);
+        assert_eq!(partition.followers(), [(OTHER, None)], "the follower's offset is unknown");
     });
+}
+
+#[cfg(feature = "mutants")]
+#[test]
+#[should_panic(expected = "the follower's offset is unknown")]
+fn the_planted_bug_that_counts_a_diverging_fetch_is_found() {
+    replication::plant(Some(replication::Mutant::CountDivergingFetch));
+    the_fetch_offset_of_a_diverging_follower_does_not_count();
 }
 
 #[test]

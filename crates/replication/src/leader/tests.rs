@@ -17,11 +17,15 @@ fn brokers(fenced: &[BrokerId]) -> Arc<LiveBrokers> {
 }
 
 fn brokers_with(fenced: &[BrokerId], features: &[&str]) -> Arc<LiveBrokers> {
+    brokers_in_epochs(fenced, features, |id| id.value().into())
+}
+
+fn brokers_in_epochs(fenced: &[BrokerId], features: &[&str], epoch_of: fn(BrokerId) -> i64) -> Arc<LiveBrokers> {
     let mut image = Image::default();
     for id in [LEADER, FIRST, SECOND] {
         let broker = Broker {
             id,
-            epoch: id.value().into(),
+            epoch: epoch_of(id),
             incarnation: protocol::Uuid::ZERO,
             endpoints: Vec::new(),
             features: features.iter().map(|name| ((*name).into(), 0..=1)).collect(),
@@ -167,9 +171,41 @@ fn a_follower_that_was_caught_up_does_not_join_from_below_the_start_of_the_epoch
     fetch(&mut leader, SECOND, 10, 10, 101);
     // The high watermark is 7, but the previous leader may have committed the offsets 8 and 9.
     fetch(&mut leader, SECOND, 8, 10, 102);
-    assert_eq!(leader.next_isr_change(), None);
+    assert_eq!(leader.next_isr_change(), None, "it lacks records of the previous epoch");
     fetch(&mut leader, SECOND, 10, 10, 103);
     assert_eq!(members(&leader.next_isr_change().expect("it joins")), [LEADER, FIRST, SECOND]);
+}
+
+#[cfg(feature = "mutants")]
+#[test]
+#[should_panic(expected = "it lacks records of the previous epoch")]
+fn the_planted_bug_that_joins_before_the_epoch_start_is_found() {
+    crate::plant(Some(crate::Mutant::JoinBeforeEpochStart));
+    a_follower_that_was_caught_up_does_not_join_from_below_the_start_of_the_epoch();
+}
+
+/// The new process may have come back with an empty disk (KIP-903).
+#[test]
+fn a_follower_that_has_restarted_does_not_join_by_a_fetch_of_its_earlier_process() {
+    let mut leader = leader(&[LEADER, FIRST]);
+    fetch(&mut leader, SECOND, 10, 10, 101);
+    let restarted = brokers_in_epochs(&[], &[], |id| if id == SECOND { 9 } else { id.value().into() });
+    leader.refresh(restarted, at(102));
+    assert_eq!(leader.next_isr_change(), None, "its new process has not fetched");
+    let (from, log_start, log_end) = (Offset(10), Offset::ZERO, Offset(10));
+    let again =
+        FollowerFetch { follower: SECOND, broker_epoch: 9, leader_epoch: EPOCH, from, log_start, log_end, at: at(103) };
+    leader.follower_fetched(&again);
+    // The controller needs the epoch to refuse the change if the follower restarts once more.
+    assert_eq!(leader.next_isr_change().expect("it joins").isr[2], (SECOND, 9));
+}
+
+#[cfg(feature = "mutants")]
+#[test]
+#[should_panic(expected = "its new process has not fetched")]
+fn the_planted_bug_that_joins_with_a_stale_broker_epoch_is_found() {
+    crate::plant(Some(crate::Mutant::JoinWithStaleBrokerEpoch));
+    a_follower_that_has_restarted_does_not_join_by_a_fetch_of_its_earlier_process();
 }
 
 #[test]
@@ -260,7 +296,15 @@ fn records_that_a_follower_has_lost_since_its_fetch_are_not_committed() {
     leader.local_advanced(Offset(20));
     fetch(&mut leader, FIRST, 20, 20, 101);
     fetch(&mut leader, FIRST, 12, 20, 102);
-    assert_eq!(fetch(&mut leader, SECOND, 20, 20, 103), Some(Offset(12)));
+    assert_eq!(fetch(&mut leader, SECOND, 20, 20, 103), Some(Offset(12)), "FIRST has lost the rest");
+}
+
+#[cfg(feature = "mutants")]
+#[test]
+#[should_panic(expected = "FIRST has lost the rest")]
+fn the_planted_bug_that_keeps_the_highest_fetch_offset_is_found() {
+    crate::plant(Some(crate::Mutant::KeepHighestFetchOffset));
+    records_that_a_follower_has_lost_since_its_fetch_are_not_committed();
 }
 
 #[test]

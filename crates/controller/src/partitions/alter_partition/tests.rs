@@ -40,3 +40,11 @@ fn a_request_that_arrives_after_a_later_one_of_its_broker_is_not_attempted() {
         }
     }
 }
+
+#[cfg(feature = "mutants")]
+#[test]
+#[should_panic(expected = "failed: attempt 1")]
+fn the_planted_bug_that_accepts_a_late_request_is_found() {
+    crate::plant(Some(crate::Mutant::AcceptLateAlterPartition));
+    a_request_that_arrives_after_a_later_one_of_its_broker_is_not_attempted();
+}

@@ -116,6 +116,14 @@ fn a_diverging_follower_keeps_no_record_of_a_later_epoch_than_the_leader_names()
     }
 }
 
+#[cfg(feature = "mutants")]
+#[test]
+#[should_panic(expected = "failed: epoch 0")]
+fn the_planted_bug_that_truncates_to_the_leader_s_epoch_end_is_found() {
+    crate::plant(Some(crate::Mutant::TruncateToLeaderEpochEnd));
+    a_diverging_follower_keeps_no_record_of_a_later_epoch_than_the_leader_names();
+}
+
 /// After an unclean election the follower truncates committed records, but saves them to a separate directory.
 #[test]
 fn a_leader_that_lacks_committed_records_is_followed() {
