@@ -1,6 +1,6 @@
 //! Share sessions (KIP-932), like Kafka's `ShareSessionCache`. A session holds the partitions that one member fetches
 //! from this broker, and the session epoch that orders its ShareFetch and ShareAcknowledge requests.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
 use coordinator::share_partition::MemberId;
@@ -14,8 +14,16 @@ pub struct ShareSessions<C> {
     sessions: Mutex<BTreeMap<SessionKey, Session<C>>>,
     /// The group of the last session opened on each connection, keyed by the connection's pointer address.
     groups: Mutex<BTreeMap<usize, Arc<str>>>,
-    /// The keys of the [`ClosedSession`]s. This lock is taken only under that of `sessions`.
-    closed: Mutex<Vec<Weak<SessionKey>>>,
+    /// No other lock is taken under this one.
+    releases: Mutex<Releases>,
+}
+
+#[derive(Default)]
+struct Releases {
+    /// The keys of the [`ClosedSession`]s.
+    closed: Vec<Weak<SessionKey>>,
+    /// The groups that would have been unloaded if they had no [`ClosedSession`].
+    deferred_unloads: BTreeSet<Arc<str>>,
 }
 
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -24,7 +32,7 @@ pub struct SessionKey {
     pub member: MemberId,
 }
 
-/// A closed session whose records must still be released. Its group stays in use until this is dropped.
+/// A closed session whose records must still be released. Its group is in use until [`ShareSessions::released`].
 pub struct ClosedSession {
     pub key: Arc<SessionKey>,
     pub partitions: Vec<SharePartitionId>,
@@ -83,7 +91,7 @@ pub const EPOCH_FINAL: i32 = -1;
 
 impl<C> ShareSessions<C> {
     pub fn new(sessions_max: usize) -> Self {
-        Self { sessions_max, sessions: Mutex::default(), groups: Mutex::default(), closed: Mutex::default() }
+        Self { sessions_max, sessions: Mutex::default(), groups: Mutex::default(), releases: Mutex::default() }
     }
 
     /// Returns the number of share sessions, and the total number of partitions in them.
@@ -180,9 +188,9 @@ impl<C> ShareSessions<C> {
     }
 
     fn close(&self, key: SessionKey, session: Session<C>) -> ClosedSession {
-        let (key, mut closed) = (Arc::new(key), self.closed.lock());
-        closed.retain(|key| key.strong_count() > 0);
-        closed.push(Arc::downgrade(&key));
+        let (key, mut releases) = (Arc::new(key), self.releases.lock());
+        releases.closed.retain(|key| key.strong_count() > 0);
+        releases.closed.push(Arc::downgrade(&key));
         ClosedSession { key, partitions: session.partitions.into_keys().collect() }
     }
 
@@ -194,9 +202,25 @@ impl<C> ShareSessions<C> {
     /// Calls `unload` if the group has neither a session nor a [`ClosedSession`]. No session opens during that call.
     pub fn if_unused(&self, group_id: &str, unload: impl FnOnce()) {
         let sessions = self.sessions.lock();
-        let is_releasing = self.closed.lock().iter().filter_map(Weak::upgrade).any(|key| *key.group_id == *group_id);
-        if !is_releasing && !sessions.keys().any(|key| *key.group_id == *group_id) {
+        if sessions.keys().any(|key| *key.group_id == *group_id) {
+            return;
+        }
+        let mut releases = self.releases.lock();
+        if releases.closed.iter().filter_map(Weak::upgrade).any(|key| *key.group_id == *group_id) {
+            releases.deferred_unloads.insert(group_id.into());
+        } else {
+            drop(releases);
             unload();
+        }
+    }
+
+    /// Notes that a session's records are released, and repeats a call of [`Self::if_unused`] that this has held up.
+    pub fn released(&self, session: ClosedSession, unload: impl FnOnce()) {
+        let group_id = session.key.group_id.clone();
+        drop(session);
+        let is_deferred = self.releases.lock().deferred_unloads.remove(&group_id);
+        if is_deferred {
+            self.if_unused(&group_id, unload);
         }
     }
 }

@@ -122,6 +122,30 @@ fn a_group_is_in_use_until_its_closed_sessions_have_released_their_records() {
 }
 
 #[test]
+fn the_last_release_unloads_a_group_whose_last_connection_has_ended_meanwhile() {
+    let (sessions, connection) = (ShareSessions::new(10), Arc::new(()));
+    let open = || sessions.begin(&request(0, &[0], &[]), &connection).unwrap();
+    let close = || {
+        open();
+        sessions.end(&key("m")).unwrap()
+    };
+    let unloads = |session: ClosedSession| {
+        let mut is_unloaded = false;
+        sessions.released(session, || is_unloaded = true);
+        is_unloaded
+    };
+    let (first, second) = (close(), close());
+    assert!(!is_unused(&sessions, "g"));
+    assert!(!unloads(first), "another release is still being written");
+    assert!(unloads(second));
+    assert!(!unloads(close()), "closing only a session does not unload its group");
+    let closed = close();
+    assert!(!is_unused(&sessions, "g"));
+    open();
+    assert!(!unloads(closed), "the group has a session again");
+}
+
+#[test]
 fn a_connection_has_a_group_until_it_ends_whether_the_session_goes_on_or_not() {
     let (sessions, connection) = (ShareSessions::new(10), Arc::new(()));
     assert_eq!(sessions.take_group_of(&connection), None);

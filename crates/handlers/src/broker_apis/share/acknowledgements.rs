@@ -11,6 +11,7 @@ use broker::share::sessions::{ClosedSession, SessionKey, SharePartitionId};
 use coordinator::share_partition::{AcknowledgeType, Acknowledgement};
 use protocol::{Array, ErrorCode, Uuid};
 use record::{Offset, TopicId};
+use tokio::sync::oneshot;
 
 use crate::broker_apis::request_context::Call;
 
@@ -69,9 +70,15 @@ impl Call {
 
     /// Closes a share session, and waits until the release of its records is persisted. Kafka responds without waiting.
     pub async fn close_share_session(&self, key: &SessionKey) {
-        if let Some(session) = self.broker.share_sessions.end(key) {
-            release(&self.broker, session).await;
-        }
+        let Some(session) = self.broker.share_sessions.end(key) else { return };
+        let (written, (done, is_done)) = (release(&self.broker, session), oneshot::channel());
+        // The wait needs its own task, because a request is dropped if the broker closes its connection.
+        let wait = async move {
+            written.await;
+            let _ = done.send(());
+        };
+        self.broker.env.spawn.task("end of a share session", Box::pin(wait));
+        let _ = is_done.await;
     }
 }
 
@@ -161,15 +168,16 @@ pub fn connection_ended(broker: &Arc<Broker>, peer: &Arc<Peer>) {
 
 /// Releases the records of a closed session at once, and returns a future that waits for the state writes. Until then
 /// the group stays in use, because unloading its share partitions would lose the delivery counts of these records.
-fn release(broker: &Broker, session: ClosedSession) -> impl Future<Output = ()> + use<> {
+fn release(broker: &Arc<Broker>, session: ClosedSession) -> impl Future<Output = ()> + use<> {
     let key = &session.key;
     let release = |id: &SharePartitionId| broker.share_partitions.release(&key_of(key, *id), &key.member);
     let writes: Vec<Acknowledged> = session.partitions.iter().map(release).collect();
+    let (broker, group_id) = (broker.clone(), key.group_id.clone());
     async move {
         for write in writes {
             let _ = write.outcome().await; // After a failed write, the records stay acquired until their locks expire.
         }
-        drop(session);
+        broker.share_sessions.released(session, || broker.share_partitions.group_left(&group_id));
     }
 }
 
