@@ -47,7 +47,8 @@ const DONE_MAX: Duration = Duration::from_secs(60);
 #[derive(Clone)]
 pub struct ShareGroupContext {
     shared: ClientContext,
-    nodes: Nodes,
+    /// `None` with real brokers, whose leader epochs a client cannot see.
+    nodes: Option<Nodes>,
     topic: Uuid,
     state_topic: Uuid,
     checker: Arc<Mutex<DeliveryChecker>>,
@@ -73,7 +74,7 @@ impl ShareGroups {
     pub async fn prepare(
         env: &Env,
         shared: &ClientContext,
-        nodes: Nodes,
+        nodes: Option<Nodes>,
         admin: &mut Admin,
         mut chance: SeededRng,
     ) -> Self {
@@ -92,12 +93,14 @@ impl ShareGroups {
         let (state_topic, offsets) = (admin.find(STATE_TOPIC).await, admin.find("__consumer_offsets").await);
         let mut places: Vec<TopicIdPartition> = (0..PARTITIONS).map(|partition| (topic, partition)).collect();
         places.extend((0..INTERNAL_PARTITIONS).flat_map(|partition| [(state_topic, partition), (offsets, partition)]));
+        let mut checker = DeliveryChecker::new(deliveries_max);
+        checker.knows_epochs = nodes.is_some();
         let context = ShareGroupContext {
             shared: shared.clone(),
             nodes,
             topic,
             state_topic,
-            checker: Arc::new(Mutex::new(DeliveryChecker::new(deliveries_max))),
+            checker: Arc::new(Mutex::new(checker)),
             epochs: Arc::default(),
             members: Arc::default(),
         };
@@ -109,6 +112,11 @@ impl ShareGroups {
         &self.places
     }
 
+    /// The partitions that the groups consume.
+    pub fn consumed_places(&self) -> &[TopicIdPartition] {
+        &self.places[..PARTITIONS]
+    }
+
     pub fn counts(&self) -> ShareGroupCounts {
         self.context.checker().counts
     }
@@ -118,19 +126,24 @@ impl ShareGroups {
     }
 
     pub fn load(&mut self, world: &World) {
-        let env = world.host("writer of parcels").env();
+        self.load_on(|name| world.host(name).env());
+    }
+
+    /// Starts the clients. `host` gives each its environment, which is real in a test of real brokers.
+    pub fn load_on(&mut self, host: impl Fn(&str) -> Env) {
+        let env = host("writer of parcels");
         let writer =
             ShareGroupProducer { context: self.context.clone(), calls: self.calls(&env), chance: self.chance.fork() };
         env.spawn.task("writer of parcels", Box::pin(writer.run()));
         for group in 0..GROUPS.len() {
             for _ in 0..MEMBERS {
-                let env = world.host("member of a share group").env();
+                let env = host("member of a share group");
                 let (calls, chance) = (self.calls(&env), self.chance.fork());
                 let member = Member::new(self.context.clone(), env.clone(), calls, chance, group);
                 env.spawn.task("member of a share group", Box::pin(member.run()));
             }
         }
-        let env = world.host("reader of share states").env();
+        let env = host("reader of share states");
         let (context, calls, chance) = (self.context.clone(), self.calls(&env), self.chance.fork());
         env.spawn.task("reader of share states", Box::pin(context.follow(calls, chance)));
     }
@@ -175,14 +188,18 @@ impl ShareGroupContext {
         format!("member-{}", self.members.fetch_add(1, Ordering::Relaxed))
     }
 
+    fn leader_epoch(&self, broker: usize, place: TopicIdPartition) -> Option<i32> {
+        self.nodes.as_ref()?.leader_epoch(id_of(broker), place)
+    }
+
     /// Records the time and the broker's current leader epochs as a request is sent.
     fn note_request(&self, broker: usize) -> SentRequest {
-        let epoch = |partition| self.nodes.leader_epoch(id_of(broker), (self.topic, partition)).unwrap_or(i32::MIN);
+        let epoch = |partition| self.leader_epoch(broker, (self.topic, partition)).unwrap_or(i32::MIN);
         SentRequest { broker, sent: self.shared.now(), epochs: (0..PARTITIONS).map(epoch).collect() }
     }
 
     fn answered(&self, asking: &SentRequest, partition: usize) -> Exchange {
-        let epoch = self.nodes.leader_epoch(id_of(asking.broker), (self.topic, partition));
+        let epoch = self.leader_epoch(asking.broker, (self.topic, partition));
         asking.answered(partition, self.shared.now(), epoch.unwrap_or(i32::MAX))
     }
 
@@ -210,7 +227,7 @@ impl ShareGroupContext {
         };
         let whom = Destination::CoordinatorOfShares(key.to_string());
         let sent = self.shared.now();
-        let known = |broker: usize| self.nodes.leader_epoch(id_of(broker), place);
+        let known = |broker: usize| self.leader_epoch(broker, place);
         let before: Vec<Option<i32>> = (0..self.shared.addresses.len()).map(known).collect();
         let asked = calls
             .retry(&whom, &request, SUMMARY_VERSION, u64::MAX, |answer| answer.results[0].partitions[0].error_code);

@@ -161,7 +161,7 @@ pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
     }
     let mut share_groups = None;
     if plan.extra_clients.share_groups {
-        share_groups = Some(ShareGroups::prepare(&env, &shared, nodes.clone(), &mut admin, chance.fork()).await);
+        share_groups = Some(ShareGroups::prepare(&env, &shared, Some(nodes.clone()), &mut admin, chance.fork()).await);
     }
     let mut streams_groups = None;
     if plan.extra_clients.streams_groups {

@@ -97,6 +97,7 @@ impl Nodes {
             format!("replica.selector.class={}", node_config::RACK_AWARE_SELECTOR),
             format!("offsets.topic.num.partitions={INTERNAL_PARTITIONS}"),
             format!("transaction.state.log.num.partitions={INTERNAL_PARTITIONS}"),
+            format!("share.coordinator.state.topic.num.partitions={INTERNAL_PARTITIONS}"),
             format!("group.streams.session.timeout.ms={}", SESSION.as_millis()),
         ];
         let mut command = server(self.home(), &settings);
@@ -119,6 +120,17 @@ const COMMON_SETTINGS: &[&str] = &[
     "group.streams.initial.rebalance.delay.ms=300",
     "group.streams.min.heartbeat.interval.ms=1",
     "group.streams.min.session.timeout.ms=1",
+    "group.share.heartbeat.interval.ms=500",
+    "group.share.min.heartbeat.interval.ms=1",
+    "group.share.min.record.lock.duration.ms=1000",
+    "group.share.min.session.timeout.ms=1",
+    "group.share.record.lock.duration.ms=3000",
+    "group.share.session.timeout.ms=3000",
+    "share.coordinator.snapshot.update.records.per.snapshot=20",
+    "share.coordinator.state.topic.min.isr=2",
+    "share.coordinator.state.topic.replication.factor=3",
+    // The replicas of this topic are compared from offset 0, so it must not be pruned.
+    "share.coordinator.state.topic.prune.interval.ms=2147483647",
     "ottla.console.listener=",
     "ottla.http.listener=",
 ];

@@ -21,6 +21,7 @@ use sim::clients::consumer::{Consumer, Extent, FETCH_VERSION, verify_on_leader};
 use sim::clients::leader_cache::{LeaderCache, METADATA_VERSION};
 use sim::clients::log_dirs;
 use sim::clients::producer::{ProducerPlan, pipelines};
+use sim::clients::share_groups::ShareGroups;
 use sim::clients::shared_client_state::{ClientContext, Phase};
 use sim::clients::streams_groups::StreamsGroups;
 use sim::clients::transactions::Transactions;
@@ -50,6 +51,7 @@ pub struct Workload {
     chance: SeededRng,
     transactions: Transactions,
     groups: StreamsGroups,
+    share_groups: ShareGroups,
     consumer_groups: Arc<ConsumerGroups>,
     /// The number of moves between log directories that the brokers have accepted.
     moves: usize,
@@ -77,16 +79,18 @@ impl Workload {
         let mut admin = Admin::new(env.clone(), shared.clone(), chance.fork());
         // The controller itself would place no replica on a broker that is shutting down, and so refuse the topic.
         admin.replicas = (1..=NODES as i32).collect();
-        let (mut transactions, mut groups) = in_time("the topics are not created", async {
+        let (mut transactions, mut groups, mut share_groups) = in_time("the topics are not created", async {
             for plan in &plans {
                 admin.create(plan).await;
             }
             let transactions = Transactions::prepare(&env, &shared, &mut admin, chance.fork()).await;
-            (transactions, StreamsGroups::prepare(&env, &shared, &mut admin, chance.fork()).await)
+            let groups = StreamsGroups::prepare(&env, &shared, &mut admin, chance.fork()).await;
+            (transactions, groups, ShareGroups::prepare(&env, &shared, None, &mut admin, chance.fork()).await)
         })
         .await;
         transactions.load_on(|_| env.clone());
         groups.load_on(|_| env.clone());
+        share_groups.load_on(|_| env.clone());
         let consumer_groups = ConsumerGroups::start(&env, &shared, groups.places(), &mut chance);
         env.spawn.task("admin", Box::pin(admin.run(plans, &ADMIN_ACTIONS)));
         // Only a Produce request that names its topic by id can be told from one for the topic's successor.
@@ -112,7 +116,7 @@ impl Workload {
             let consumer = Consumer { env: env.clone(), shared: shared.clone(), chance, leaders, broker, rack };
             env.spawn.task("consumer", Box::pin(consumer.run()));
         }
-        Self { env, shared, pool, chance, transactions, groups, consumer_groups, moves: 0 }
+        Self { env, shared, pool, chance, transactions, groups, share_groups, consumer_groups, moves: 0 }
     }
 
     /// Waits until all producers, transactions and groups have made progress, and then until every ISR is full.
@@ -158,6 +162,7 @@ impl Workload {
             ("ended transactions", transactions.committed + transactions.aborted + transactions.fenced),
             ("offset commits", self.groups.counts().commits),
             ("offset commits of consumer groups", self.consumer_groups.commits.load(Ordering::Relaxed)),
+            ("accepted records of share groups", self.share_groups.counts().accepted),
         ];
         ends.chain(others.map(|(name, count)| (name.to_owned(), count as i64))).collect()
     }
@@ -215,6 +220,13 @@ impl Workload {
         self.transactions.settle(&self.env).await;
         self.transactions.verify(&self.env).await;
         self.groups.verify(&self.env).await;
+        // The check of share groups reads these logs, and a new leader's high watermark may lag at first.
+        let consumed = self.share_groups.consumed_places().to_vec();
+        for (topic, partition) in consumed {
+            let equal = self.until_replicas_are_equal(topic, partition as i32);
+            in_time("the replicas that share groups consume differ", equal).await;
+        }
+        self.share_groups.verify(&self.env).await;
         let places = self.shared.checker().places();
         for place in places {
             if self.shared.checker().topic(place.0).deletion == Deletion::No {
@@ -241,8 +253,8 @@ impl Workload {
             (checker.counts, checker.topics.len())
         };
         let (transactions, streams) = (self.transactions.counts(), self.groups.counts());
-        let (moves, consumers) = (self.moves, &self.consumer_groups);
-        format!("{topics} topics, {moves} moves, {records:?}, {transactions:?}, {streams:?}, {consumers:?}")
+        let (moves, consumers, shares) = (self.moves, &self.consumer_groups, self.share_groups.counts());
+        format!("{topics} topics, {moves} moves, {records:?}, {transactions:?}, {streams:?}, {consumers:?}, {shares:?}")
     }
 
     /// A follower learns of the last commit a moment after its leader, so the replicas may differ at first.

@@ -37,9 +37,10 @@ pub struct Exchange {
 }
 
 impl Exchange {
-    /// Whether the broker that handled this request must have known the outcome of the request `before`.
+    /// Whether the broker that handled this request must have known the outcome of the request `before`. On one
+    /// broker, the leader epoch never decreases.
     fn must_know(&self, before: &Exchange) -> bool {
-        self.sent >= before.received && self.epochs.follow(before.epochs)
+        self.sent >= before.received && (self.broker == before.broker || self.epochs.follow(before.epochs))
     }
 
     /// Whether one leader has handled both requests, in the same epoch.
@@ -75,6 +76,8 @@ pub enum AcknowledgeType {
 struct RecordState {
     value: u64,
     last: Option<Delivery>,
+    /// The highest delivery count that any leader has reported.
+    deliveries_most: i16,
     /// Whether the session of the last delivery has acknowledged the record in any way.
     acknowledgement_sent: bool,
     /// The newest session that had begun at the last delivery.
@@ -136,6 +139,8 @@ pub struct DeliveryChecker {
     written: BTreeMap<u64, Instant>,
     sessions: SessionId,
     overlaps: Vec<SuspectedOverlap>,
+    /// Without leader epochs, a delivery by a replaced leader cannot be told from one by its successor.
+    pub knows_epochs: bool,
     pub counts: ShareGroupCounts,
 }
 
@@ -149,6 +154,7 @@ impl DeliveryChecker {
             written: BTreeMap::new(),
             sessions: 0,
             overlaps: Vec::new(),
+            knows_epochs: true,
             counts: ShareGroupCounts::default(),
         }
     }
@@ -226,6 +232,7 @@ impl DeliveryChecker {
                 }
             }
             let is_again = record.last.is_some();
+            record.deliveries_most = record.deliveries_most.max(delivery.deliveries);
             // A delivery by a leader that was replaced meanwhile does not change the state of the record.
             if record.last.is_none_or(|last| delivery.exchange.epochs.most >= last.exchange.epochs.least) {
                 (record.last, record.acknowledgement_sent) = (Some(delivery), false);
@@ -298,8 +305,8 @@ impl DeliveryChecker {
         }
         for (offset, value) in log {
             let record = partition.records.get(offset).cloned().unwrap_or_default();
-            let last = record.last.map(|last| (last.deliveries, last.exchange.sent));
-            let (deliveries, since) = last.unwrap_or((0, self.written[value]));
+            let last = record.last.filter(|_| self.knows_epochs).map(|last| (last.deliveries, last.exchange.sent));
+            let (deliveries, since) = last.unwrap_or((record.deliveries_most, self.written[value]));
             let passed = partition.starts.iter().find(|(start, _)| start > offset);
             let until = passed.map_or(Instant::NEVER, |(_, update_leader)| update_leader.received);
             let unanswered =
@@ -380,7 +387,27 @@ mod tests {
     fn a_leader_that_was_replaced_may_not_know_what_its_successor_was_told() {
         let mut checker = checker();
         acknowledge(&mut checker, AcknowledgeType::Accept, 1, exchange(2, 10));
-        checker.record_delivery(SHARE, &[(0, 7)], delivery(2, 2, exchange(1, 20)));
+        checker.record_delivery(SHARE, &[(0, 7)], delivery(2, 2, Exchange { broker: 1, ..exchange(1, 20) }));
+    }
+
+    fn without_epochs(broker: usize, at_ms: u64) -> Exchange {
+        Exchange { broker, epochs: LeaderEpochRange { least: i32::MIN, most: i32::MAX }, ..exchange(1, at_ms) }
+    }
+
+    #[test]
+    #[should_panic(expected = "it was already accepted or rejected")]
+    fn without_epochs_a_broker_must_still_know_what_it_has_accepted() {
+        let mut checker = checker();
+        acknowledge(&mut checker, AcknowledgeType::Accept, 1, without_epochs(0, 10));
+        checker.record_delivery(SHARE, &[(0, 7)], delivery(2, 2, without_epochs(0, 20)));
+    }
+
+    #[test]
+    fn without_epochs_the_highest_delivery_count_decides_whether_a_record_was_skipped() {
+        let mut checker = DeliveryChecker { knows_epochs: false, ..checker() };
+        checker.record_delivery(SHARE, &[(0, 7)], delivery(2, 3, without_epochs(1, 10)));
+        checker.record_delivery(SHARE, &[(0, 7)], delivery(1, 2, without_epochs(0, 20)));
+        checker.verify_all_delivered(SHARE, &log(&[7]));
     }
 
     #[test]

@@ -82,7 +82,7 @@ impl Member {
         }
         if !self.incarnation.assigned.is_empty() {
             let partition = *self.chance.pick(&self.incarnation.assigned);
-            self.poll_partition(partition).await;
+            self.poll_partition(partition).await?;
         }
         if phase == Phase::Load {
             match self.chance.in_range(0..200) {

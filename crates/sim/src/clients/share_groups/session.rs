@@ -15,7 +15,7 @@ use super::checker::{AcknowledgeType, Delivery, Exchange, LeaderEpochRange, Sess
 use super::member::Member;
 use super::{GROUPS, ShareGroupContext};
 use crate::clients::connection::ConnectionError;
-use crate::clients::retrying_client::Destination;
+use crate::clients::retrying_client::{Destination, GivenUp};
 use crate::clients::shared_client_state::Phase;
 
 const FETCH_VERSION: i16 = 2;
@@ -69,8 +69,8 @@ fn code(word: AcknowledgeType) -> i8 {
 }
 
 impl Member {
-    /// Fetches from the leader of this partition, or acknowledges records from there.
-    pub async fn poll_partition(&mut self, partition: usize) {
+    /// Fetches from the leader of this partition, or acknowledges records from there. An error means a crash.
+    pub async fn poll_partition(&mut self, partition: usize) -> Result<(), GivenUp> {
         let broker = match self.incarnation.leaders.get(&partition) {
             Some(broker) => *broker,
             None => self.calls.find(&Destination::Leader(partition)).await,
@@ -82,9 +82,13 @@ impl Member {
             2 if is_open => self.renew(broker).await,
             _ => self.fetch(broker).await,
         };
-        if outcome.is_err() {
-            self.lose(broker);
+        match outcome {
+            // A real broker may handle the request at any later time, and so close the member's next session.
+            Err(ConnectionError::Timeout) if self.context.nodes.is_none() => return Err(GivenUp),
+            Err(_) => self.lose(broker),
+            Ok(()) => {}
         }
+        Ok(())
     }
 
     fn lose(&mut self, broker: usize) {
@@ -272,8 +276,12 @@ impl Member {
         let asking = self.context.note_request(broker);
         let answer = self.incarnation.reach.to(broker).await?.call(&request, FETCH_VERSION).await;
         let answer = answer.inspect_err(|error| {
-            let late_max = if matches!(error, ConnectionError::Timeout) { BROKER_PAUSE_MAX } else { Duration::ZERO };
-            let at_work = asking.sent..self.context.shared.now() + late_max;
+            let until = match error {
+                ConnectionError::Timeout if self.context.nodes.is_none() => Instant::NEVER,
+                ConnectionError::Timeout => self.context.shared.now() + BROKER_PAUSE_MAX,
+                _ => self.context.shared.now(),
+            };
+            let at_work = asking.sent..until;
             for partition in &self.incarnation.sessions[&broker].partitions {
                 self.context.checker().fetch_unanswered((self.group, *partition), at_work.clone());
             }
