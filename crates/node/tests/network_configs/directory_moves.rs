@@ -54,6 +54,7 @@ fn a_move_back_is_accepted_at_every_moment_of_a_move() {
     with_nodes(1, &["log.dirs=/a,/b"], |cluster| async move {
         cluster.create(&[1]).await;
         cluster.move_to("/a").await;
+        cluster.machines[&1].slow_down_disk(seconds(0.01));
         let (mut delay, mut too_late_to_cancel) = (Duration::ZERO, 0);
         loop {
             cluster.until_in("/a").await;
@@ -66,8 +67,8 @@ fn a_move_back_is_accepted_at_every_moment_of_a_move() {
             let was_moving = cluster.is_in("/a");
             cluster.move_to("/a").await;
             too_late_to_cancel += usize::from(was_moving && cluster.is_in("/b"));
-            delay += Duration::from_micros(100);
-            assert!(delay < seconds(0.1), "no request has arrived while a move was committed");
+            delay += seconds(0.003);
+            assert!(delay < seconds(1.0), "no request has arrived while a move was committed");
         }
     });
 }

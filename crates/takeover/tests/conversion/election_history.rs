@@ -18,14 +18,14 @@ const LOG: &str = "/m/__cluster_metadata-0";
 
 fn partition(leader_epoch: i32, leader: i32, isr: &[i32]) -> MetadataRecord {
     let (topic_id, replicas, isr) = (Uuid(id_of("letters").0), vec![1, 2, 3], isr.to_vec());
-    PartitionRecord { topic_id, replicas, isr, leader, leader_epoch, ..Default::default() }.into()
+    PartitionRecord { topic_id, partition_id: 0, replicas, isr, leader, leader_epoch, ..Default::default() }.into()
 }
 
 /// Broker 1 has led epoch 3 with broker 2 in its ISR, and `successor` leads epoch 4. The log ends at offset 8, and there is
 /// a snapshot at `snapshot_end` in which broker `stopping` is in a controlled shutdown.
 fn after_handover(successor: i32, stopping: i32, snapshot_end: i64) -> Files {
     let (topic_id, isr) = (Uuid(id_of("letters").0), Some(vec![successor]));
-    let election = PartitionChangeRecord { topic_id, isr, leader: successor, ..Default::default() };
+    let election = PartitionChangeRecord { topic_id, partition_id: 0, isr, leader: successor, ..Default::default() };
     let mut files = BROKER.kafka_files(&[partition(3, 1, &[1, 2]), election.into()]);
     let broker = RegisterBrokerRecord { broker_id: stopping, in_controlled_shutdown: true, ..Default::default() };
     let state =

@@ -368,9 +368,11 @@ fn a_limit_of_the_lag_in_messages_is_named() {
 fn a_file_that_does_not_load_leaves_its_node_unchecked() {
     let local = node_1(&format!("num.partitions=many\n{SASL}\nottla.http.listener=nowhere"));
     let report = judge(&Description::default(), Some(&local), Findings::default());
-    assert_eq!(codes(&report.findings, Blocks), ["config-refused", "config-refused"]);
-    let details = ["listener.name.clients.gssapi.sasl.jaas.config", "num.partitions=many (server.properties, line 9)"];
-    assert!(details.iter().all(|detail| report.findings.iter().any(|it| it.details == [*detail])), "{report:#?}");
+    assert_eq!(codes(&report.findings, Blocks), ["config-refused"; 3]);
+    let count = |detail: &str| report.findings.iter().filter(|it| it.details == [detail]).count();
+    // Kerberos is the default mechanism of the listener, and of the connections to other brokers.
+    assert_eq!(count("listener.name.clients.gssapi.sasl.jaas.config"), 2, "{report:#?}");
+    assert_eq!(count("num.partitions=many (server.properties, line 9)"), 1, "{report:#?}");
     assert!(has(&report, "config-not-loaded"));
 }
 
