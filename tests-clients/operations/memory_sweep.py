@@ -1,5 +1,6 @@
 """Tries every API, private query and HTTP route as `memory.py` tries the worst ones, and prints the peak of memory for each."""
 
+import itertools
 import os
 
 import cramjam
@@ -14,13 +15,15 @@ from memory import (
     ContainedCluster,
     FullNode,
 )
-from nodes import expect, expect_equal, run
+from memory_groups import GROUPS, MEMBERS, NodeWithMembers, member_id
+from nodes import expect, expect_equal, run, wait_until
 
 # isort: split
 from batches import record
 
 TRANSACTIONAL_BATCH = 0x10
 SINGLE_SEGMENT = 0x20
+GROUP_RESOURCE = 32
 
 
 def responses_about_the_whole_cluster_fit(cluster):
@@ -127,7 +130,67 @@ def exports_that_are_larger_than_the_memory_fit(cluster):
     full.expect_within_limit()
 
 
+def try_describing(full: NodeWithMembers, api: str, version: int, field: str, group: str) -> None:
+    """A request that names the group ten times stands for one about ten such groups, and may be refused."""
+    full.try_api(f"{api} of {group}", full.node.address, api, version, {field: [group]})
+    full.try_api(f"{api} of ten times {group}", full.node.address, api, version, {field: [group] * 10}, must_serve=False)
+    with full.connect(full.node.address) as wire:
+        (described,) = wire.ask(api, version, {field: [group]})["groups"]
+    expect_equal((described["groupState"], len(described["members"])), ("Stable", MEMBERS), f"the state and the members of {group}")
+
+
+def try_share_fetches(full: NodeWithMembers) -> None:
+    """Each of sixteen groups has the same backlog. Together they fetch twice as much as the node has memory."""
+    topics, groups = full.topics[:2 * LIMIT_MIB // AT_ONCE], [f"backlog.{number}" for number in range(AT_ONCE)]
+    with full.connect(full.node.address) as wire:
+        for topic in topics:
+            full.produce(wire, topic, 0, [record(value=bytes(MIB - 1000))], codec="none")
+        configs = [{"name": "share.auto.offset.reset", "value": "earliest"}]
+        resources = [{"resourceType": GROUP_RESOURCE, "resourceName": group, "configs": configs} for group in groups]
+        wire.ask("IncrementalAlterConfigs", 1, {"resources": resources})
+    waiting = [(group, full.join("share", group, topics, members=1)) for group in groups]
+
+    def fetch_backlog() -> int:
+        (group, assigned), sizes, epochs = waiting.pop(), {}, itertools.count()
+        request = {"groupId": group, "memberId": member_id(0), "maxWaitMs": 500, "minBytes": 1, "maxRecords": 500, "batchSize": 500,
+                   "topics": [{"topicId": topic["topicId"], "partitions": [{}]} for topic in assigned]}
+
+        def has_all() -> bool:
+            response = wire.ask("ShareFetch", 2, request | {"shareSessionEpoch": next(epochs)})
+            expect_equal(response["errorCode"], 0, f"the error of a ShareFetch of {group}")
+            sizes.update({topic["topicId"]: len(partition["records"]) for topic in response["responses"]
+                          for partition in topic["partitions"] if partition["acquiredRecords"]})
+            return len(sizes) == len(topics)
+
+        with full.connect(full.node.address) as wire:
+            wait_until(has_all, f"{group} has its backlog")
+        return sum(sizes.values())
+
+    full.burst("ShareFetch of a backlog", fetch_backlog, must_serve=True)
+
+
+def groups_with_members_fit(cluster: ContainedCluster) -> None:
+    """The groups of the other scenarios only have offsets. Here one of each kind has members that subscribe to all topics."""
+    full = NodeWithMembers(cluster)
+    full.join_classic(GROUPS["classic"])
+    for kind in ("consumer", "share", "streams"):
+        full.join(kind, GROUPS[kind], full.topics)
+    try_describing(full, "DescribeGroups", 5, "groups", GROUPS["classic"])
+    for kind in ("consumer", "share", "streams"):
+        try_describing(full, f"{kind.title()}GroupDescribe", 1, "groupIds", GROUPS[kind])
+    for times in (1, 10):
+        request = {"groups": [{"groupId": GROUPS["share"], "topics": None}] * times}
+        full.try_api(f"DescribeShareGroupOffsets of {times}", full.node.address, "DescribeShareGroupOffsets", 1, request, must_serve=times == 1)
+    for path in [path for path, methods in full.routes.items() if path.startswith("/group") and "get" in methods]:
+        arguments = full.arguments(path)
+        for chosen in [{"group": group} for group in GROUPS.values()] if "group" in arguments else [{}]:
+            # The name of a topic would filter out every group.
+            full.try_route(path, **{name: value for name, value in arguments.items() if name != "name"} | chosen)
+    try_share_fetches(full)
+    full.expect_within_limit()
+
+
 if __name__ == "__main__":
     run(responses_about_the_whole_cluster_fit, requests_with_long_lists_fit, http_routes_fit, the_most_costly_batches_fit,
-        writes_that_need_a_transaction_records_or_users_fit, exports_that_are_larger_than_the_memory_fit,
+        writes_that_need_a_transaction_records_or_users_fit, exports_that_are_larger_than_the_memory_fit, groups_with_members_fit,
         side_by_side=1, cluster_type=ContainedCluster, all_need=["plain"])
