@@ -16,7 +16,7 @@ ASSIGNMENT = [[1, 2, 3], [2, 3, 1], [3, 1, 2]]
 
 
 def start_old_cluster(cluster):
-    for node_id in cluster.voters:
+    for node_id in cluster.first_nodes:
         cluster[node_id].binary = OLD
     cluster.start_all(KEYS)
     for topic in TOPICS:
@@ -82,7 +82,7 @@ def node_by_node_under_a_new_controller(cluster):
 def upgrade_all_at_once(cluster, stop):
     clients = start_old_cluster(cluster)
     stop()
-    for node_id in cluster.voters:
+    for node_id in cluster.first_nodes:
         cluster[node_id].binary = cluster.binary
     cluster.start_all()
     clients.finish_and_check()

@@ -7,8 +7,9 @@ import time
 
 import upgrade
 from directories import directories_with, move
-from nodes import expect_equal, run, wait_until
-from upgrade import OLD, make_active, restart, start_old_cluster
+from nodes import Cluster, expect_equal, run, wait_until
+from shapes import needs
+from upgrade import OLD, check_mixed_cluster, make_active, restart, start_old_cluster
 from workload import TOPICS
 
 
@@ -62,11 +63,42 @@ def a_log_that_a_dropped_move_has_left_in_its_old_directory_is_served(cluster):
     cluster.wait_until_healthy()
 
 
+def replace_in_turn(cluster: Cluster, *steps: tuple[list[int], object]) -> None:
+    """Each step restarts some nodes, one by one, with a binary."""
+    clients = start_old_cluster(cluster)
+    for step, (ids, binary) in enumerate(steps):
+        for node_id in ids:
+            restart(cluster, clients, cluster[node_id], binary)
+        check_mixed_cluster(cluster, f"step-{step}")
+    clients.finish_and_check()
+
+
+@needs("separate", "2-dirs")
+def separate_controllers_are_upgraded_before_brokers_with_two_directories(cluster: Cluster) -> None:
+    replace_in_turn(cluster, (cluster.voters, cluster.binary), (cluster.brokers, cluster.binary))
+
+
+@needs("separate", "2-dirs")
+def brokers_with_two_directories_are_upgraded_before_separate_controllers_and_rolled_back(cluster: Cluster) -> None:
+    replace_in_turn(cluster, (cluster.brokers, cluster.binary), (cluster.voters, cluster.binary), (cluster.first_nodes, OLD))
+
+
+@needs("separate", "2-dirs")
+def separate_controllers_and_brokers_with_two_directories_are_killed_and_then_upgraded(cluster: Cluster) -> None:
+    upgrade.upgrade_all_at_once(cluster, lambda: cluster.kill(*cluster.first_nodes))
+
+
 if __name__ == "__main__":
-    run(a_log_that_a_dropped_move_has_left_in_its_old_directory_is_served,
+    plain = (
+        a_log_that_a_dropped_move_has_left_in_its_old_directory_is_served,
         a_mixed_cluster_heals_onto_an_old_broker_and_can_be_rolled_back,
         upgrade.node_by_node_under_an_old_controller,
         upgrade.node_by_node_under_a_new_controller,
         upgrade.all_nodes_are_stopped_and_then_upgraded,
         upgrade.all_nodes_are_killed_and_then_upgraded,
-        side_by_side=2, all_need=["plain"])
+    )
+    run(*map(needs("plain"), plain),
+        separate_controllers_are_upgraded_before_brokers_with_two_directories,
+        brokers_with_two_directories_are_upgraded_before_separate_controllers_and_rolled_back,
+        separate_controllers_and_brokers_with_two_directories_are_killed_and_then_upgraded,
+        side_by_side=2, all_need=["no-racks", "equal-configs"])
