@@ -36,7 +36,7 @@ class FaultyDisk:
         launcher = node.home / "with-faulty-disk"
         launcher.write_text(f'#!/bin/sh\nexec "{sys.executable}" "{os.path.abspath(__file__)}" {node.host} "{node.binary}" "$@"\n')
         launcher.chmod(0o755)
-        node.binary = launcher
+        node.binary, node.cluster.may_set_aside = launcher, True
         threading.Thread(target=self._serve, daemon=True).start()
 
     def repair(self):

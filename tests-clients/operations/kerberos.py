@@ -186,6 +186,8 @@ def three_nodes_replicate_past_their_tickets_a_rotation_and_an_outage_of_the_kdc
         replicate(cluster, written)
         expect(rotates or not any("Kerberos" in line for node in cluster.running() for line in node.log().splitlines() if " WARN " in line),
                "a node has had no valid ticket")
+    # Without tickets the nodes are cut off from each other.
+    cluster.may_set_aside = True
     kdc.stop()
     for node in cluster.running():
         wait_until(lambda node=node: CAUSES["kdc"] in node.get()[1] and CAUSES["kdc"] in node.log(), f"node {node.id} misses the KDC")

@@ -136,7 +136,7 @@ class Node:
             "ottla.disk.warning.free.bytes": 0,
             "ottla.balance.disk.percent.max": 100,
             # Earlier releases do not know this key.
-            "ottla.task.threads": None if str(self.binary) == os.environ.get("OTTLA_OLD") else TASK_THREADS,
+            "ottla.task.threads": None if self.is_old() else TASK_THREADS,
         }
         if self.id not in self.cluster.voters:
             keys |= {"process.roles": "broker", "listeners": f"PLAINTEXT://{self.address}"}
@@ -153,6 +153,9 @@ class Node:
         expect(not self.is_running(), f"node {self.id} is started twice")
         self.keys |= keys or {}
         self.environment |= environment or {}
+        # An earlier release may not record which elections were safe, and a node that has failed has handed nothing over.
+        if self.is_old() or (self.process and self.process.returncode != 0):
+            self.cluster.may_set_aside = True
         self.write_config()
         variables = self.cluster.environment | self.environment
         with self.cluster.lock, open(self._log_file, "ab") as log:
@@ -160,6 +163,9 @@ class Node:
             self._log_start = log.tell()
             self.process = subprocess.Popen(self.command(), env=variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         return self
+
+    def is_old(self) -> bool:
+        return str(self.binary) == os.environ.get("OTTLA_OLD")
 
     def is_running(self):
         return self.process is not None and self.process.poll() is None
@@ -171,6 +177,10 @@ class Node:
 
     def signal(self, number):
         """Sends a signal. After SIGSTOP it waits, since on a busy machine other threads run on until one has taken the signal."""
+        if number in (signal.SIGTERM, signal.SIGINT):
+            self.cluster.stopped_since_in_sync.add(self.id)
+        if number in (signal.SIGKILL, signal.SIGSTOP) or len(self.cluster.stopped_since_in_sync) > 1:
+            self.cluster.may_set_aside = True
         self.process.send_signal(number)
         if number == signal.SIGSTOP:
             os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
@@ -216,6 +226,7 @@ class Node:
     def wipe_data(self):
         """Gives the stopped node empty disks."""
         expect(not self.is_running(), f"the disk of node {self.id} is replaced while it runs")
+        self.cluster.may_set_aside = True
         shutil.rmtree(self.data)
         for directory in self.log_dirs:
             directory.mkdir(parents=True)
@@ -264,6 +275,10 @@ class Cluster:
         # The variables of all nodes and commands.
         self.environment = {}
         self.nodes = {}
+        # Whether a partition may have lost its whole ISR, or a disk its data. Whatever injects such a fault sets this.
+        self.may_set_aside = False
+        # The nodes that were stopped cleanly since all replicas were last known to be in sync. Two may have been a whole ISR.
+        self.stopped_since_in_sync = set()
         self.lock, self.is_closed = threading.Lock(), False
         self._cleanups, self._records_made = [], 0
         self._reservation, self._network = reserve_network()
@@ -340,16 +355,23 @@ class Cluster:
     def wait_until_healthy(self, seconds=TIMEOUT_SECONDS):
         """Waits until every running node is ready and `ottla cluster health` finds no problem.
 
-        Records that are set aside do not count: any outage under load may leave some, and they stay until they are removed.
+        Strays and records that are set aside stay until they are removed, so they do not count once `may_set_aside` is true. A change
+        of leader within the ISR, as at the clean stop of one node, must leave none, even if it truncates records.
         """
+        problems = []
+
         def is_healthy():
             health = self.health()
-            problems = [key for key, value in health.items() if value and key not in ("moves", "node_advice")]
-            return health.get("healthy") or problems == ["brokers_with_records_set_aside"]
+            problems[:] = [key for key, value in health.items() if value and key not in ("moves", "node_advice")]
+            return health.get("healthy") or (self.may_set_aside and problems == ["brokers_with_records_set_aside"])
 
         for node in self.running():
             node.wait_until_ready(seconds=seconds)
-        wait_until(is_healthy, "the cluster is healthy", seconds)
+        try:
+            wait_until(is_healthy, "the cluster is healthy", seconds)
+        except Failed as error:
+            raise Failed(f"{error}; the last report has {problems}") from None
+        self.stopped_since_in_sync.clear()
 
     def active_controller(self):
         """Waits until exactly one running node says that it is the active controller, and returns its id."""

@@ -35,6 +35,7 @@ class Relays:
 
     def drop_all(self):
         """Swallows from now on whatever is sent on the connections that exist."""
+        self.cluster.may_set_aside = True
         self.dropped |= set(self.client_ids)
 
     def accept(self, server, target):

@@ -95,6 +95,8 @@ def three_restart_scripts_at_once_never_stop_two_brokers(cluster):
     def restart(node):
         command(cluster, "broker", "maintenance", node.id, "--wait", "--yes", via=everybody)
         expect(one_is_down.acquire(blocking=False), f"broker {node.id} may stop while another is down")
+        # The lease is granted only if the other two are in sync, so these restarts must set nothing aside.
+        cluster.stopped_since_in_sync.clear()
         wait_for_metric(cluster, "ottla_broker_in_maintenance", f'id="{node.id}"')
         for topic in TOPICS:
             wait_until(lambda topic=topic: node.id not in dict(cluster.partitions(topic)), f"broker {node.id} leads nothing of {topic}")
