@@ -53,23 +53,23 @@ impl Cluster {
 fn a_move_back_is_accepted_at_every_moment_of_a_move() {
     with_nodes(1, &["log.dirs=/a,/b"], |cluster| async move {
         cluster.create(&[1]).await;
-        cluster.move_to("/a").await;
-        cluster.machines[&1].slow_down_disk(seconds(0.01));
-        let (mut delay, mut too_late_to_cancel) = (Duration::ZERO, 0);
-        loop {
-            cluster.until_in("/a").await;
-            cluster.world.sleep(seconds(0.5)).await;
-            cluster.move_to("/b").await;
-            cluster.world.sleep(delay).await;
-            if cluster.is_in("/b") && too_late_to_cancel > 0 {
-                break;
-            }
-            let was_moving = cluster.is_in("/a");
+        let (mut cancelled, mut too_late) = (0, 0);
+        for delay in (0..500).map(|step| Duration::from_micros(20 * step)) {
             cluster.move_to("/a").await;
-            too_late_to_cancel += usize::from(was_moving && cluster.is_in("/b"));
-            delay += seconds(0.003);
-            assert!(delay < seconds(1.0), "no request has arrived while a move was committed");
+            cluster.world.sleep(seconds(0.2)).await;
+            let epoch = cluster.partition().partition_epoch;
+            let move_back = async {
+                cluster.world.sleep(delay).await;
+                let was_moving = cluster.is_in("/a");
+                cluster.move_to("/a").await;
+                was_moving
+            };
+            let ((), was_moving) = tokio::join!(biased; cluster.move_to("/b"), move_back);
+            cluster.world.sleep(seconds(0.2)).await;
+            cancelled += usize::from(cluster.partition().partition_epoch == epoch);
+            too_late += usize::from(was_moving && cluster.partition().partition_epoch == epoch + 2);
         }
+        assert!(cancelled > 0 && too_late > 0, "{cancelled} moves were cancelled, and {too_late} were past that");
     });
 }
 
