@@ -258,7 +258,8 @@ impl ShareGroupContext {
                         (group, partition),
                         summary.start
                     );
-                    if summary.done_end == end {
+                    // The start offset of a partition that has never had a record is still -1.
+                    if summary.done_end.max(0) == end {
                         break;
                     }
                     calls.pause(Duration::from_millis(50)).await;

@@ -297,6 +297,19 @@ impl Nodes {
         lag
     }
 
+    pub fn has_leaderless_partition(&self) -> bool {
+        self.image().is_some_and(|image| image.topics.leaderless().next().is_some())
+    }
+
+    /// The names and partition counts of the topics that do not set `min.insync.replicas`.
+    pub fn topics_with_default_min_isr(&self) -> Vec<(String, usize)> {
+        let image = self.image().unwrap_or_default();
+        let has_default =
+            |name: &str| image.configs.value(&metadata::Resource::topic(name), "min.insync.replicas").is_none();
+        let topics = image.topics.iter().filter(|topic| has_default(&topic.name));
+        topics.map(|topic| (topic.name.to_string(), topic.partitions.len())).collect()
+    }
+
     /// Names the partitions whose ISR is not full, each with its leader, ISR and ELR.
     pub fn describe_shrunk_isrs(&self) -> String {
         let (image, mut lines) = (self.image().unwrap_or_default(), Vec::new());

@@ -89,7 +89,9 @@ const INSPECTION_INTERVAL: Duration = Duration::from_millis(5);
 const LARGE_INSPECTION_INTERVAL: Duration = Duration::from_millis(250);
 /// The range of the random interval between two faults.
 const FAULT_INTERVAL_MS: std::ops::Range<u64> = 20..1_500;
-/// Within this time after the last fault, all ISRs must be full, all partitions writable, and all requests answered.
+/// Within this time after the last fault, all partitions must have a leader. The waits for absent voters and replicas
+/// can take 25 s of it. Within this time after that, all ISRs must be full, all partitions writable, and all requests
+/// answered.
 const HEALED_MAX: Duration = Duration::from_secs(30);
 /// How long after the last fault an operator steps in.
 const OPERATOR_AFTER: Duration = Duration::from_secs(20);
@@ -302,16 +304,22 @@ impl ClusterRun {
         let mut may_need_operator = self.done.strikes.contains_key(&ClusterFault::DiskWiped);
         let nodes = self.cluster.nodes.clone();
         let mut allowance = CatchUpAllowance::new(began, nodes.lag_outside_isr());
+        let mut led_since = began;
         while !self.have_all_records() {
             if may_need_operator && self.now() - began > OPERATOR_AFTER {
                 may_need_operator = false;
                 self.elect_where_a_lost_disk_may_have_had_the_only_copy().await;
             }
             allowance.observe(self.now(), nodes.is_catch_up_paced(), || nodes.lag_outside_isr());
+            let deadline = if nodes.has_leaderless_partition() {
+                led_since = self.now();
+                began + HEALED_MAX
+            } else {
+                led_since + HEALED_MAX + allowance.granted()
+            };
             let waited = self.now() - began;
-            let is_in_time = waited < HEALED_MAX + allowance.granted();
             assert!(
-                is_in_time,
+                self.now() < deadline,
                 "{waited:?} after the last fault, an ISR is still not full: {}",
                 nodes.describe_shrunk_isrs()
             );
@@ -319,7 +327,7 @@ impl ClusterRun {
         }
         self.done.healed_in = self.now() - began;
         self.done.granted_to_catch_up = allowance.granted();
-        let began = began + allowance.granted();
+        let began = led_since + allowance.granted();
         while places.iter().zip(&ends).any(|(place, end)| self.known_end(*place) <= *end) {
             self.wait(began, "a partition accepts no new records").await;
         }
@@ -337,13 +345,16 @@ impl ClusterRun {
     }
 
     /// Only an operator may elect a leader if a lost disk had the last eligible replica. That can happen to a relaxed
-    /// topic whose other replicas have crashed, and to `__consumer_offsets`, whose `min.insync.replicas` is 1 by default.
+    /// topic whose other replicas have crashed, and to one with the default `min.insync.replicas` of 1, such as
+    /// `__consumer_offsets`.
     async fn elect_where_a_lost_disk_may_have_had_the_only_copy(&mut self) {
         let mut admin = Admin::new(self.env(), self.cluster.shared.clone(), self.chance.fork());
         for topic in topics(self.cluster.ids().len()).iter().filter(|topic| topic.promise == Guarantee::Relaxed) {
             admin.elect_uncleanly(topic.name, topic.partitions).await;
         }
-        admin.elect_uncleanly("__consumer_offsets", transactions::INTERNAL_PARTITIONS).await;
+        for (topic, partitions) in self.cluster.nodes.topics_with_default_min_isr() {
+            admin.elect_uncleanly(&topic, partitions).await;
+        }
     }
 
     async fn wait(&self, since: Instant, for_what: &str) {
