@@ -95,7 +95,8 @@ def java_and_librdkafka_log_in_and_acls_apply_to_the_mapped_principal(cluster: C
     allowed, other = "Svc-Billing/app.ottla.test", "Billing"
     cases = [{"name": name, "mechanism": "GSSAPI", "user": user, "password": str(kdc.add(user)), "bootstrap": node.address, "topic": "letters"}
              for name, user in (("allowed", allowed), ("other", other))]
-    java = [shutil.which("java"), "-Xmx128m", "-XX:TieredStopAtLevel=1", "-cp", Cache(ROOT / "target/cache").with_java_programs()]
+    log_to_stderr = f"-Dlog4j2.configurationFile={ROOT / 'tests-clients/java/log4j2.properties'}"
+    java = [shutil.which("java"), "-Xmx128m", "-XX:TieredStopAtLevel=1", log_to_stderr, "-cp", Cache(ROOT / "target/cache").with_java_programs()]
     done = execute(cluster, *java, "Login", json.dumps(cases))
     expect(re.search(r"^allowed ok$(?s:.*)^other .*AuthorizationException", done.stdout, re.MULTILINE), f"Java has printed {done.stdout}{done.stderr}")
 
