@@ -102,6 +102,12 @@ unsafe fn release(start: *mut u8, size_bytes: usize) {
 /// again at once, and would pay a page fault for each 4 KiB. A small machine pays that, and stays within its memory.
 pub fn configure(memory_bytes: u64) {
     ALLOCATOR.is_small_host.store(memory_bytes < SMALL_HOST_BYTES, Ordering::Relaxed);
+    // zstd takes its windows from glibc, which by default learns to keep freed blocks of up to 32 MiB for each thread.
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    if memory_bytes < SMALL_HOST_BYTES {
+        // SAFETY: The call sets a number under glibc's own lock.
+        unsafe { libc::mallopt(libc::M_MMAP_THRESHOLD, LARGE_BLOCK_BYTES as libc::c_int) };
+    }
     let delay_ms = ((memory_bytes >> 30) * 1000).clamp(PURGE_DELAY_MS_MIN, PURGE_DELAY_MS_MAX);
     // SAFETY: The call sets a number that the allocator reads atomically.
     unsafe { libmimalloc_sys::mi_option_set(PURGE_DELAY, delay_ms as _) }

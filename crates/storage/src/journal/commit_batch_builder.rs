@@ -1,5 +1,5 @@
 //! Builds one commit batch (a group commit to the journal) in a buffer aligned for O_DIRECT: a header sector, then the
-//! records. The buffer is reused, and grows with the largest commit.
+//! records. The buffer is reused, unless a huge batch has made it grow.
 use ::record::Offset;
 use bytes::Bytes;
 use env::AlignedBuffer;
@@ -7,6 +7,9 @@ use env::AlignedBuffer;
 use super::header::{CommitBatchHeader, SECTOR};
 use super::record::{self, ALIGN, Body, DATA_BYTES, HEAD_BYTES};
 use super::{BLOCK, JournalPosition};
+
+/// Only a commit with a huge batch needs a larger buffer. No budget counts it, so it is not kept.
+const KEPT_BYTES_MAX: usize = 16 << 20;
 
 pub(crate) struct CommitBatchBuilder {
     buffer: AlignedBuffer,
@@ -25,6 +28,9 @@ impl CommitBatchBuilder {
     }
 
     pub fn clear(&mut self) {
+        if self.buffer.len() > KEPT_BYTES_MAX {
+            *self = Self::new(self.incarnation, BLOCK);
+        }
         self.used = self.used.max(self.len);
         self.len = SECTOR;
         self.records = 0;
@@ -125,6 +131,21 @@ impl CommitBatchBuilder {
             place,
             incarnation: self.incarnation,
             ..template
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_buffer_of_a_huge_commit_is_freed() {
+        for (size_bytes, kept_bytes) in [(KEPT_BYTES_MAX, KEPT_BYTES_MAX), (KEPT_BYTES_MAX + 1, BLOCK)] {
+            let mut builder = CommitBatchBuilder::new(1, BLOCK);
+            builder.reserve(size_bytes);
+            builder.clear();
+            assert_eq!(builder.buffer.len(), kept_bytes);
         }
     }
 }
