@@ -137,7 +137,7 @@ impl ModelBuilder<'_> {
         let largest = loads.iter().flatten().map(|load| load.size_bytes).max().unwrap_or(0);
         for ((index, partition), load) in topic.partitions.iter().zip(loads) {
             let id = (topic.id, index);
-            let size_bytes = load.map_or(largest, |load| load.size_bytes);
+            let size_bytes = load.map_or(largest, |load| load.size_bytes).max(self.size_while_moving(id, partition));
             let rates = load.and_then(|load| load.rates).unwrap_or_default();
             let mut modelled = model::Partition {
                 topic: self.model.topics.len(),
@@ -166,6 +166,17 @@ impl ModelBuilder<'_> {
             is_internal: topic.is_internal(),
             min_isr,
         });
+    }
+
+    /// The largest reported replica of a partition that moves or has just moved, and otherwise 0. Its new replica may
+    /// lead already, although that broker's last report has only the part that it had copied by then.
+    fn size_while_moving(&self, id: PartitionId, partition: &Partition) -> u64 {
+        let history = &self.state.balancing.history;
+        if !partition.is_reassigning() && !history.has_just_moved(id) {
+            return 0;
+        }
+        let brokers = partition.replicas.iter().chain(history.brokers_just_left(id));
+        brokers.filter_map(|broker| replica_bytes(self.loads, *broker, id)).max().unwrap_or(0)
     }
 
     fn replica(&mut self, id: PartitionId, partition: &Partition, broker: BrokerId, size_bytes: u64) -> model::Replica {

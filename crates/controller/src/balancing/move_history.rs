@@ -167,6 +167,11 @@ impl MoveHistory {
         self.ended.contains_key(&id)
     }
 
+    /// The brokers that a partition has left, if its move has just ended.
+    pub fn brokers_just_left(&self, id: PartitionId) -> impl Iterator<Item = &BrokerId> {
+        self.ended.get(&id).into_iter().flat_map(|(_, left)| left.iter())
+    }
+
     /// The brokers whose reported disk use may still include a replica that has moved away.
     pub fn just_relieved(&self) -> BTreeSet<BrokerId> {
         self.ended.values().flat_map(|(_, left)| left.iter().copied()).collect()
