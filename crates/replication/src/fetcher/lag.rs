@@ -1,5 +1,5 @@
 //! How far a replica outside the ISR is behind its leader, and which of the two fetchers should therefore have it. A
-//! Fetch response has only offsets, so bytes are estimated by the size of the records that were fetched last.
+//! Fetch response has only offsets, so bytes are estimated by the mean size of the records that were fetched last.
 use std::time::Duration;
 
 use env::Instant;
@@ -27,7 +27,10 @@ pub(super) struct Lag {
 pub(super) struct Served {
     pub at: Instant,
     pub high_watermark: Offset,
+    /// The mean over the last `sampled_bytes`, which are at most [`FAR_BYTES`] or one response. By a single small response
+    /// with a large record, the replica would seem far behind, and each change of the fetcher costs time.
     pub bytes_per_offset: f64,
+    sampled_bytes: u64,
 }
 
 /// What one response has brought for a partition.
@@ -54,7 +57,12 @@ impl Lag {
     pub fn update(&mut self, progress: &Progress, lane: Lane, is_throttled: bool, lag_max: Duration) -> Lane {
         let Progress { from, end, bytes, high_watermark, at, .. } = *progress;
         if end > from {
-            self.served = Some(Served { at, high_watermark, bytes_per_offset: bytes as f64 / (end - from) as f64 });
+            let earlier_bytes = self.served.map_or(0, |it| it.sampled_bytes.min(FAR_BYTES.saturating_sub(bytes)));
+            let earlier = self.served.filter(|_| earlier_bytes > 0);
+            let earlier_offsets = earlier.map_or(0.0, |it| earlier_bytes as f64 / it.bytes_per_offset);
+            let sampled_bytes = earlier_bytes + bytes;
+            let bytes_per_offset = sampled_bytes as f64 / (earlier_offsets + (end - from) as f64);
+            self.served = Some(Served { at, high_watermark, bytes_per_offset, sampled_bytes });
         }
         let offsets = (high_watermark - end).max(0) as u64;
         self.bytes = offsets.max(self.served.map_or(0.0, |served| offsets as f64 * served.bytes_per_offset) as u64);
@@ -102,6 +110,15 @@ mod tests {
         assert_eq!(lane_after(Lane::InSync, false, &[near]), Lane::InSync);
         assert_eq!(lane_after(Lane::InSync, true, &[near]), Lane::CatchUp);
         assert_eq!(lane_after(Lane::InSync, false, &[far]), Lane::CatchUp);
+    }
+
+    #[test]
+    fn one_large_record_does_not_make_a_replica_far_behind_but_many_do() {
+        let large = |from| Progress { bytes: 100 << 10, ..response(from, from + 1, 4000, Some(false), 0) };
+        let mut responses = vec![response(0, 1000, 4000, Some(false), 0), large(1000)];
+        assert_eq!(lane_after(Lane::InSync, false, &responses), Lane::InSync);
+        responses.extend((1001..1050).map(large));
+        assert_eq!(lane_after(Lane::InSync, false, &responses), Lane::CatchUp);
     }
 
     #[test]
