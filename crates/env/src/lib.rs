@@ -28,7 +28,7 @@ pub use clock::{Clock, ClusterTime, Instant};
 pub use disk::{Disk, File, OpenOptions};
 pub use net::{Connection, ListenOptions, Listener, Net};
 pub use rng::Rng;
-pub use spawn::{Next, Spawn, Worker, WorkerHandle};
+pub use spawn::{Next, Spawn, Worker, WorkerHandle, one_shot_worker};
 pub use tls::{Tls, TlsClient, TlsServer};
 
 pub type BoxFuture<T> = std::pin::Pin<Box<dyn Future<Output = T> + Send>>;

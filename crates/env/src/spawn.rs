@@ -32,6 +32,18 @@ pub struct ThreadUsage {
     pub time: Duration,
 }
 
+/// A worker whose only step is `job`, for blocking work that needs a short-lived thread.
+pub fn one_shot_worker(job: impl FnOnce() + Send + 'static) -> Box<dyn Worker> {
+    struct OneShot<F>(Option<F>);
+    impl<F: FnOnce() + Send> Worker for OneShot<F> {
+        fn step(&mut self) -> Next {
+            self.0.take().into_iter().for_each(|job| job());
+            Next::Stop
+        }
+    }
+    Box::new(OneShot(Some(job)))
+}
+
 pub trait Worker: Send {
     fn step(&mut self) -> Next;
     /// How long it is worth keeping a core busy for the next wake-up, instead of sleeping at once. This is only a hint.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::{Env, Next, Worker};
+use env::{Env, one_shot_worker};
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::{Cause, KerberosError};
@@ -46,7 +46,7 @@ impl Calls {
                 drop(sender.send(call()));
                 drop((turn, thread));
             };
-            env.spawn.worker("kerberos", Box::new(Job(Some(Box::new(job)))));
+            env.spawn.worker("kerberos", one_shot_worker(job));
             receiver.await.map_err(|_| KerberosError::new(Cause::Other, "the process is ending"))?
         })
         .await
@@ -65,17 +65,6 @@ impl Calls {
                 Err(KerberosError::new(cause, format!("{awaited} has not responded in {} s", self.timeout.as_secs())))
             }
         }
-    }
-}
-
-struct Job(Option<Box<dyn FnOnce() + Send>>);
-
-impl Worker for Job {
-    fn step(&mut self) -> Next {
-        if let Some(job) = self.0.take() {
-            job();
-        }
-        Next::Stop
     }
 }
 
