@@ -2,7 +2,7 @@
 //! takes an estimate before its handler starts, and waits its turn if the budget is exhausted.
 //!
 //! A permit for a large batch is taken before work memory, and that before a broker's memory. Nothing waits in the
-//! opposite order, so the console cannot deadlock with its own broker. The permit for a listed batch is taken after
+//! opposite order, so the console cannot deadlock with its own broker. The permit for a page's Fetch is taken after
 //! work memory, and is held only for one fetch.
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +35,7 @@ pub struct WorkMemory {
     /// A download or an export keeps one of these for as long as it has a large record.
     large_batches: Arc<Semaphore>,
     /// Pages, searches and tails fetch only from brokers that cannot search, and must not wait for a slow download.
-    listed_batches: Arc<Semaphore>,
+    page_fetches: Arc<Semaphore>,
     clock: Arc<dyn Clock>,
 }
 
@@ -48,7 +48,7 @@ impl WorkMemory {
         let kib_max = (bytes_max / KIB).min(u32::MAX as usize);
         let batches = || Arc::new(Semaphore::new((bytes_max / LARGE_BATCH_BYTES).max(1)));
         let kib = Arc::new(Semaphore::new(kib_max));
-        WorkMemory { kib, kib_max, large_batches: batches(), listed_batches: batches(), clock }
+        WorkMemory { kib, kib_max, large_batches: batches(), page_fetches: batches(), clock }
     }
 
     /// Takes the memory for the handler of a route, in a cluster with this many partitions.
@@ -80,7 +80,7 @@ impl WorkMemory {
         leaders: Leaders,
         request: SearchRequest,
     ) -> Result<Search, ApiError> {
-        let permits = if request.payload_bytes_max.is_none() { &self.large_batches } else { &self.listed_batches };
+        let permits = if request.payload_bytes_max.is_none() { &self.large_batches } else { &self.page_fetches };
         Ok(Box::pin(Search::open(session, leaders, request)).await?.with_fetch_permits(permits.clone()))
     }
 }
