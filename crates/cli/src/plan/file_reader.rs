@@ -182,6 +182,14 @@ impl FileReader {
                 return Err(lacks(what, example));
             }
         }
+        let too_many = || {
+            let what = format!("the combinations of ACLs take more than {} MiB", ACL_BYTES_MAX >> 20);
+            Problem::new(node.line, what).remedy("name the resources by a prefix, such as `topic: orders-*`")
+        };
+        let lengths = [principals.len(), hosts.len(), resources.len(), listed("operations").len()];
+        if lengths.into_iter().fold(2 * size_of::<Acl>(), usize::saturating_mul) > ACL_BYTES_MAX - self.acl_bytes {
+            return Err(too_many());
+        }
         for (key, resource) in resources {
             let resource_type = resource_code(key).expect("the keys are names of resource types");
             let (pattern_type, resource_name) = resource_pattern(key, resource, fields.get("pattern").copied())?;
@@ -192,8 +200,7 @@ impl FileReader {
                     {
                         self.acl_bytes += 2 * size_of::<Acl>() + principal.len() + resource_name.len() + host.len();
                         if self.acl_bytes > ACL_BYTES_MAX {
-                            let what = format!("the combinations of ACLs take more than {} MiB", ACL_BYTES_MAX >> 20);
-                            return Err(Problem::new(node.line, what));
+                            return Err(too_many());
                         }
                         let acl = Acl {
                             principal: principal.clone(),

@@ -50,6 +50,13 @@ fn every_way_to_write_the_same_file_gives_the_same_plan() {
 }
 
 #[test]
+fn a_file_of_json_is_not_read_ahead_as_a_whole() {
+    let quotes = format!("\"{}\",", "'".repeat(1000)).repeat(600);
+    let plan = planned(&format!("\n{{\"x-long\": [{quotes}1],\n\"topics\": [{{\"name\": \"a b\"}}]}}"));
+    assert!(plan.as_ref().is_err_and(|error| error.starts_with("ottla: f, line 3: ")), "{plan:?}");
+}
+
+#[test]
 fn a_name_is_text_whatever_yaml_would_make_of_it() {
     for name in ["no", "1e3", "010", "0x1F", "1.10", "2026-01-01", "1_000", "true", ".inf"] {
         assert!(planned(&format!("topics: [{{name: {name}}}]")).unwrap().starts_with(&format!("+ topic {name}\n")));
@@ -117,6 +124,9 @@ fn a_mistake_is_refused_with_its_line_and_cause() {
         (format!("x-0: &a0 a\n{bomb}"), 8, "aliases expanded"),
         (format!("x-a: {}{}", "[".repeat(100), "]".repeat(100)), 1, "nested"),
         (format!("acls: [{{allow: {long}, operations: all, topic: &n {names:?}, host: *n}}]"), 1, "combinations"),
+        // The operation is wrong, and would be found first if the combinations were built one by one.
+        (format!("acls: [{{allow: &n {names:?}, operations: [nothing], topic: *n, host: *n}}]"), 1, "combinations"),
+        (format!("topics:\n- [{}]", "[],".repeat(170_000)), 2, "one entry has more than 500000"),
     ] {
         let error = planned(&text).expect_err(&text);
         let is_expected = error.starts_with(&format!("ottla: f, line {line}: ")) && error.contains(cause);

@@ -1,5 +1,6 @@
 //! Parses YAML into a tree that knows its lines, with aliases and merge keys resolved. Every scalar stays text: only its
 //! key says whether `no`, `1e3` or `010` is a name or a number.
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -12,6 +13,10 @@ const EXPANDED_BYTES_MAX: usize = 256 << 20;
 /// What a node counts for beside its text.
 const NODE_BYTES: usize = 64;
 const DEPTH_MAX: usize = 32;
+/// The parser keeps all tokens of a list or map in brackets that might be a key, before it returns the first. Each of
+/// [`INDICATORS`] stands for a few tokens, and it may read this many of them for one event.
+const LOOKAHEAD_INDICATORS_MAX: usize = 500_000;
+const INDICATORS: &str = ",:?[]{}\"'&*!#";
 const TYPOGRAPHIC_QUOTES: [char; 8] = ['“', '”', '„', '‘', '’', '‚', '«', '»'];
 
 #[derive(Clone, Debug)]
@@ -69,10 +74,21 @@ pub fn parse(text: &str) -> Result<Vec<Node>, Problem> {
     }
     let (mut documents, mut open) = (Vec::new(), Vec::<OpenCollection>::new());
     let (mut anchors, mut total_bytes) = (BTreeMap::<usize, Node>::new(), 0);
-    let mut parser = Parser::new_from_str(&text);
-    while let Some(event) = parser.next_event() {
+    let (indicators, mut line) = (Cell::new(0), 1);
+    let mut parser = Parser::new_from_iter(with_document_start(&text).take_while(|letter| {
+        indicators.set(indicators.get() + usize::from(INDICATORS.contains(*letter)));
+        indicators.get() <= LOOKAHEAD_INDICATORS_MAX
+    }));
+    loop {
+        let event = parser.next_event();
+        if indicators.replace(0) > LOOKAHEAD_INDICATORS_MAX {
+            let what =
+                format!("one entry has more than {LOOKAHEAD_INDICATORS_MAX} commas, colons, quotes and brackets");
+            return Err(Problem::new(line, what).remedy("write long lists with one entry on each line, after a -"));
+        }
+        let Some(event) = event else { break };
         let (event, span) = event.map_err(|error| syntax_problem(&error, &text))?;
-        let line = span.start.line();
+        line = span.start.line();
         let (node, anchor) = match event {
             Event::Scalar(text, style, anchor, tag) => {
                 let is_quoted = check_tag(tag.as_deref(), line)? || style != ScalarStyle::Plain;
@@ -115,6 +131,13 @@ pub fn parse(text: &str) -> Result<Vec<Node>, Problem> {
         open.last_mut().map_or(&mut documents, |parent| &mut parent.items).push(node);
     }
     Ok(documents)
+}
+
+/// Puts `---` before a file of JSON. On that line its map cannot be a key, so the parser does not read all of it ahead.
+fn with_document_start(text: &str) -> impl Iterator<Item = char> {
+    let content = text.trim_start_matches('\n');
+    let marker = if content.starts_with('{') { "--- " } else { "" };
+    text[..text.len() - content.len()].chars().chain(marker.chars()).chain(content.chars())
 }
 
 fn too_deep(line: usize) -> Problem {
