@@ -8,6 +8,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use super::field_condition::FieldCondition;
+use super::json_escapes;
 use super::pattern::{Pattern, TooCostly};
 
 /// The most header and field conditions of one search.
@@ -20,7 +21,7 @@ const FIELD_BYTES_MAX: usize = 64 << 20;
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Filter {
-    /// The key, the value, or the name or value of a header contains this text.
+    /// The key, the value, or the name or value of a header contains this text, as it is or with the escapes of JSON.
     pub text: Option<String>,
     /// One of those contains a match of this regular expression.
     pub pattern: Option<String>,
@@ -57,6 +58,8 @@ pub(super) struct Matcher {
     /// A match contains at least one byte string of each of these lists.
     clues: Vec<Vec<Occurrences>>,
     text: Option<Finder<'static>>,
+    /// The spellings of `text` inside a JSON string. It runs only on records that have a backslash.
+    escaped_text: Option<Pattern>,
     patterns: Vec<Pattern>,
     key: Option<String>,
     headers: Vec<(String, Option<String>)>,
@@ -90,14 +93,21 @@ impl Matcher {
         matcher.field_passes = matcher.fields.iter().map(FieldCondition::passes).sum();
         let mut clues: Vec<Vec<Vec<u8>>> = filter.key.iter().map(|key| vec![key.as_str().into()]).collect();
         let mut patterns = Vec::from_iter(filter.pattern.clone());
-        match &filter.text {
-            Some(text) if filter.ignore_case => patterns.push(regex_syntax::escape(text)),
-            Some(text) => {
-                matcher.text = Some(Finder::new(text).into_owned());
-                clues.push(vec![text.as_str().into()]);
+        let escaped = filter.text.as_ref().and_then(|text| json_escapes::pattern(text, filter.ignore_case));
+        match (&filter.text, escaped) {
+            (Some(text), escaped) if filter.ignore_case => {
+                patterns.push(escaped.unwrap_or_else(|| regex_syntax::escape(text)));
             }
-            None => {}
+            (Some(text), None) => clues.push(vec![text.as_str().into()]),
+            (Some(text), Some(escaped)) => {
+                let compiled =
+                    Pattern::new(&escaped, false).map_err(|why| format!("the text cannot be used: {why}"))?;
+                clues.extend([vec![text.as_str().into(), vec![b'\\']], vec![compiled.clue.clone()]]);
+                matcher.escaped_text = Some(compiled);
+            }
+            (None, _) => {}
         }
+        matcher.text = filter.text.as_ref().filter(|_| !filter.ignore_case).map(|text| Finder::new(text).into_owned());
         for pattern in patterns {
             let compiled = Pattern::new(&pattern, filter.ignore_case);
             let compiled = compiled.map_err(|why| format!("the pattern {pattern:?} cannot be used: {why}"))?;
@@ -118,7 +128,7 @@ impl Matcher {
 
     /// Whether the time of [`Self::matches`] may be long even for a short record.
     pub fn has_pattern(&self) -> bool {
-        !self.patterns.is_empty()
+        !self.patterns.is_empty() || self.escaped_text.is_some()
     }
 
     /// Must be called before [`Self::has_clues`] gets the body of another batch.
@@ -157,7 +167,11 @@ impl Matcher {
         }
         let is_candidate = self.key.as_ref().is_none_or(|key| record.key == Some(key.as_bytes()))
             && self.headers.iter().all(has_header)
-            && self.text.as_ref().is_none_or(|text| parts().any(|part| text.find(part).is_some()))
+            && (self.text.as_ref().is_none_or(|text| parts().any(|part| text.find(part).is_some()))
+                || match &mut self.escaped_text {
+                    Some(escaped) => escaped.is_in_any(parts().filter(|part| part.contains(&b'\\')))?,
+                    None => false,
+                })
             && self.fields.iter().all(|field| field.is_met(value))
             // Only the few values that meet the conditions are validated, which needs no stack either.
             && (self.fields.is_empty() || serde_json::from_slice::<IgnoredAny>(value).is_ok());

@@ -4,6 +4,7 @@ mod decimal;
 mod field_condition;
 mod filter;
 mod found_record;
+mod json_escapes;
 mod json_path;
 mod pattern;
 mod scan;

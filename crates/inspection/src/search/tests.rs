@@ -137,6 +137,20 @@ fn text_key_header_and_time_are_tested_in_their_own_places() {
 }
 
 #[test]
+fn a_text_is_found_in_the_escapes_of_json() {
+    let text = |text: &str, ignore_case| Filter { text: Some(text.to_owned()), ignore_case, ..Filter::default() };
+    let cities = ["München", r"M\u00fcnchen", r"M\u00FCnchen", r"M\u00dcNCHEN", r"M\u00f6nchen", "Munchen"];
+    assert_eq!(matching(text("München", false), &cities), [0, 1, 2]);
+    assert_eq!(matching(text("münchen", true), &cities), [0, 1, 2, 3]);
+    let others = [r"\ud83d\ude00", r#"a\/b \"c\" \u003cd\u003e"#, r#"a/b "c" <d>"#, "a/b c d"];
+    assert_eq!(matching(text("😀", false), &others), [0]);
+    assert_eq!(matching(text(r#"a/b "c" <d>"#, false), &others), [1, 2]);
+    for longest in ["/".repeat(1024), "ü".repeat(512)] {
+        assert_eq!((text(&longest, false).check(), text(&longest, true).check()), (Ok(()), Ok(())));
+    }
+}
+
+#[test]
 fn only_literals_that_a_pattern_requires_are_its_clues() {
     let values = ["order-17", "refund-17", "-17", "größe order", "reorder ü"];
     assert_eq!(matching(pattern(r"(order|refund)-\d+"), &values), [0, 1]);
