@@ -68,6 +68,7 @@ class SecuredCluster(Cluster):
             "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "super.users": "User:admin;User:ANONYMOUS",
             "auto.create.topics.enable": "false",
+            "ottla.cluster.name": "flights-production",
             # A test elects the preferred leaders, which the controller would otherwise do every five minutes.
             "auto.leader.rebalance.enable": "false",
             "group.initial.rebalance.delay.ms": 0,

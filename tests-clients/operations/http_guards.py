@@ -82,9 +82,10 @@ def the_page_is_embedded_and_works_under_any_prefix(cluster):
 
 
 def a_read_only_console_and_the_metrics_port_change_nothing(cluster):
-    node = start(cluster[1], {"ottla.console.read.only": "true"})
+    node = start(cluster[1], {"ottla.console.read.only": "true", "ottla.cluster.name": "staging"})
     api, metrics = Api(node), Api(node, port=HTTP_PORT)
     expect(api.get("session").json["read_only"], "the session does not say that it is read-only")
+    expect_equal(api.get("session").json["cluster_name"], "staging", "the name of the cluster")
     paths = api.get("openapi.json").json["paths"]
     writes = {path[1:] for path, methods in paths.items() if "post" in methods and not path.startswith("/session")}
     for path in sorted(writes | {"topic/create", "topic/create?dry_run=true"}):

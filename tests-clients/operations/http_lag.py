@@ -89,13 +89,29 @@ def assigned_partitions_count_and_unassigned_ones_do_not(cluster):
             wait_until(lambda moved=moved: described(api, moved, "lag", "topics") == ["2", 1], "the old topic does not count")
             expect_equal(described(api, moved, "oldest_record")[0]["topic"], "orders", "the topic of the oldest record")
 
+            def listed(path, *keys, group=moved):
+                rows = [row for row in api.get(path).expect(200).json["items"] if row.get("group", group) == group]
+                return [[row[key] for key in keys] for row in rows]
+
+            wait_until(lambda: listed("groups", "lag", "topics", "topics_unassigned") == [["2", 1, 1]], "the list leaves the old topic out")
+            expect_equal(listed("groups?topic=old", "lag", "topics_unassigned"), [[None, 1]], "the group on the old topic's screen")
+            wait_until(lambda moved=moved: api.get(f"groups/history?group={moved}").json["lag"][-1] == 2, "the chart leaves it out")
+            if protocol == "classic":
+                expect_equal(listed("topics?filter=old", "groups", "lag"), [[0, None]], "the readers of the old topic")
+            refused = cluster.ottla("group", "delete-offsets", moved, "--topic", "orders")
+            expect(refused.returncode and "still reads orders" in refused.stderr, refused.stderr)
+
             def marks(group=moved):
                 return [(row["topic"], row["is_unassigned"]) for row in api.get(f"group/offsets?group={group}").json["items"]]
 
             api.post("group/delete-offsets", {"group": moved, "topic": "orders"}).expect(409, "still reads orders")
             api.post("group/delete-offsets?dry_run=true", {"group": moved, "topic": "old"}).expect(200, '"subject":"old/0"')
             expect_equal(marks(), [("old", True), ("orders", False)], "the offsets")
-            api.post("group/delete-offsets", {"group": moved, "topic": "old"}).expect(200)
+            if protocol == "classic":
+                api.post("group/delete-offsets", {"group": moved, "topic": "old"}).expect(200)
+            else:
+                deleted = cluster.ottla("group", "delete-offsets", moved, "--topic", "old")
+                expect(deleted.returncode == 0 and "auto.offset.reset" in deleted.stderr, deleted.stderr)
             expect_equal(marks(), [("orders", False)], "the offsets after the deletion")
             api.post("group/delete-offsets", {"group": moved, "topic": "old"}).expect(404)
 

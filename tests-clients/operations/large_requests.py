@@ -109,7 +109,7 @@ def query_body(name, arguments):
 
 
 # The values of the arguments of GET routes.
-ARGUMENTS = {"group": GROUP, "limit": 1000, "name": TOPIC, "offset": 0, "part": "value", "partition": 0, "principal": "User:0",
+ARGUMENTS = {"broker": 1, "group": GROUP, "limit": 1000, "name": TOPIC, "offset": 0, "part": "value", "partition": 0, "principal": "User:0",
              "resource": "topic", "topic": TOPIC}
 ROUTES_NOT_TRIED = {
     "/session/login": "its body has at most 32 KiB, and its response is one cookie",

@@ -1,11 +1,13 @@
 //! `ottla consume` prints the records of topics, with or without a consumer group. Without one it commits no offsets.
 use std::io::{self, Write};
+use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use client::admin::topics;
 use client::consumer::fetcher::Flow;
 use client::consumer::{Consumer, RecordSink};
 use client::offset_lookup::{OffsetRange, OffsetSpec};
+use client::search::Leaders;
 use env::Env;
 use record::{Record, TopicPartition};
 
@@ -13,6 +15,7 @@ use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
 use crate::record_format::Format;
 use crate::standard_streams::Console;
+use crate::transaction::warn_of_held_back;
 
 #[derive(Args, Debug)]
 pub struct Consume {
@@ -70,12 +73,22 @@ enum Isolation {
 
 /// Formatted records are written to stdout in chunks of about this size.
 const OUT_BYTES: usize = 64 * 1024;
+/// A leader that hangs must not hold up the other partitions for the sake of a warning.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub async fn run(consume: Consume, env: Env, console: &mut Console) -> Result<(), Failure> {
     let (session, rack) = consume.connect.session_and_rack(&env, console)?;
     let partitions = topics::select_partitions(&session, &consume.topics, &consume.partition).await?;
     let mut range = consume.offset.unwrap_or(OffsetRange { start: OffsetSpec::Start, end: None });
     range.end = range.end.or(consume.exit.then_some(OffsetSpec::End));
+    if consume.isolation == Isolation::ReadCommitted {
+        for topic in &consume.topics {
+            let leaders = Leaders::of(&session, topic, &consume.partition, LOOKUP_TIMEOUT).await?;
+            // The consumer itself reports what fails here.
+            let offsets = leaders.without_retries().offsets_held_back().await.unwrap_or(0);
+            warn_of_held_back(offsets, topic, "--isolation read_uncommitted", console);
+        }
+    }
     let interrupted = console.interrupted();
     let printer = RecordPrinter { console, format: consume.format, left: consume.num, out: Vec::new() };
     let consumer = Consumer::new(session, range, printer, interrupted)

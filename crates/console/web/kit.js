@@ -10,7 +10,7 @@ export { Dialog, closeDialog, openDialog, toast } from './components/dialog.js';
 export { Button, Checkbox, SearchField, Segmented, Select, TextArea, TextField, useForm } from './components/form.js';
 export * from './components/history.js';
 export * from './components/icon.js';
-export { Card, Facts, Meter, PageHeader, Stat, Tabs } from './components/layout.js';
+export { Card, Facts, Meter, PageHeader, Stat, Tabs, setTitle } from './components/layout.js';
 export { Empty, ErrorNotice, ErrorState, Loaded, Loading, Notice, Problems } from './components/states.js';
 export { PagedTable, Table } from './components/table.js';
 export * from './components/text.js';

@@ -35,7 +35,7 @@ pub struct GroupLag {
     pub state: String,
     pub coordinator: i32,
     pub members: Option<u32>,
-    /// The sum of the lag in the partitions whose end offset is known.
+    /// The sum of the lag in the partitions whose end offset is known, without those of unassigned topics.
     pub lag: Option<u64>,
     /// The age of the oldest record that the group has not committed, by the record's timestamp.
     pub lag_ms: Option<u64>,
@@ -52,6 +52,9 @@ pub struct TopicLag {
     pub partitions_unknown: u32,
     pub lag: Option<u64>,
     pub lag_ms: Option<u64>,
+    /// Whether the group runs, but no member subscribes to this topic. Older releases do not tell.
+    #[serde(default)]
+    pub is_unassigned: bool,
 }
 
 #[derive(Clone, Copy, Debug, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
@@ -93,7 +96,7 @@ impl TopicLag {
             partitions += 1;
             partitions_unknown += u32::from(lag.is_none());
         }));
-        TopicLag { topic: topic.to_owned(), partitions, partitions_unknown, lag, lag_ms }
+        TopicLag { topic: topic.to_owned(), partitions, partitions_unknown, lag, lag_ms, is_unassigned: false }
     }
 }
 
@@ -109,8 +112,14 @@ impl GroupLag {
     pub fn retain_topics(&mut self, keep: &mut dyn FnMut(&str) -> bool) -> bool {
         let count = self.topics.len();
         self.topics.retain(|topic| keep(&topic.topic));
-        (self.lag, self.lag_ms) = total_lag(&mut self.topics.iter().map(|topic| (topic.lag, topic.lag_ms)));
+        let total = total_lag(&mut self.read_topics().map(|topic| (topic.lag, topic.lag_ms)));
+        (self.lag, self.lag_ms) = total;
         self.topics.len() == count
+    }
+
+    /// The topics without those in which only old offsets are left.
+    pub fn read_topics(&self) -> impl Iterator<Item = &TopicLag> {
+        self.topics.iter().filter(|topic| !topic.is_unassigned)
     }
 }
 

@@ -12,6 +12,7 @@ use crate::raw_config_values::Settings;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ConsoleConfig {
+    pub cluster_name: Option<String>,
     pub listener: HttpListener,
     /// The Kafka listener whose security the console has. `None` on a controller-only node.
     pub security_listener: Option<String>,
@@ -35,6 +36,7 @@ impl ConsoleConfig {
             return Ok(None);
         }
         Ok(Some(ConsoleConfig {
+            cluster_name: settings.some_text("ottla.cluster.name").map(str::to_owned),
             listener,
             security_listener,
             is_read_only: settings.boolean("ottla.console.read.only"),

@@ -51,6 +51,23 @@ export default {
     await admin.see('No replica is moving');
   },
 
+  async 'a broker has a page with its configs, without secrets and only for those who may read them'({ admin, guest }) {
+    await admin.open('brokers');
+    await admin.main.getByRole('link', { name: 'Broker 2', exact: true }).click();
+    await admin.see('rack zone-b');
+    await admin.main.getByLabel('Hide defaults').check();
+    await admin.row('broker.rack').filter({ hasText: 'zone-b' }).filter({ hasText: "Broker's file" }).waitFor();
+    assert.doesNotMatch(JSON.stringify((await admin.api('broker/configs?broker=2')).json), /ScramLoginModule required/);
+    await admin.check('broker');
+    await admin.open('broker', { name: '77' });
+    await admin.see('The cluster has no such broker');
+    assert.equal((await admin.api('broker/configs?broker=77')).status, 404);
+
+    guest.allow(403);
+    await guest.open('broker', { name: '2' });
+    await guest.see('Ask an administrator for DescribeConfigs on the cluster');
+  },
+
   async 'a user without ACLs sees the brokers and changes nothing'({ guest }) {
     await guest.open('brokers');
     assert.equal(await guest.row('Active').count(), 3);

@@ -110,6 +110,8 @@ export default {
     await ottla(['produce', 'groups-new'], 'first\nsecond\n');
     await control('start-reader');
     defer(() => control('stop-reader'));
+    await admin.open('groups');
+    await admin.row('groups-moved').getByText('Old offsets').waitFor();
     await admin.open('group', { name: 'groups-moved' });
     await admin.see('The group has not committed in 1 assigned partition');
     await admin.see('The lag leaves out 2 records');
@@ -118,7 +120,7 @@ export default {
     assert.doesNotMatch(await admin.main.innerText(), /has waited longest/);
     await admin.check('group-moved');
     await admin.click('Delete its offsets');
-    assert.match(await admin.preview(), /--delete-offsets .*groups-moved.*groups-old/);
+    assert.match(await admin.preview(), /^ottla group delete-offsets --topic groups-old groups-moved$/);
     await admin.confirm();
     await eventually(async () => assert.equal(await admin.row('groups-old').count(), 0));
   },

@@ -13,6 +13,8 @@ const VIEWS = [
   ['groups', {}, 'flight-dashboard'],
   ['group', { name: 'nightly-report' }, 'flights'],
   ['brokers', {}, 'zone-a'],
+  ['broker', { name: 1 }, 'advertised.listeners'],
+  ['broker', { name: 3 }, 'This broker is down or fenced'],
   ['clients', {}, 'flight-ingest'],
   ['clients', { tab: 'transactions' }, 'booking-service-1'],
   ['access', {}, 'viewer'],
@@ -46,6 +48,8 @@ export default {
     await admin.see('2 of 3');
     await admin.main.locator('.findings').getByText(/broker 3/i).first().waitFor();
     await admin.check('overview-outage');
+    await admin.main.locator('.findings').getByRole('link', { name: 'Broker 3' }).first().click();
+    await admin.see('This broker is down or fenced');
 
     await control('start');
     isBack = true;
@@ -65,5 +69,16 @@ export default {
     await admin.see(/leader of flights-/);
     await admin.confirm();
     await until(async () => (await due()) === 0, 'every partition has its preferred leader');
+  },
+
+  // By now the transaction of `traffic.py` is old enough, so this test need not wait for that.
+  async 'the overview links to a transaction that has been open for a minute'({ admin }) {
+    const age = async () => (await admin.api('transactions?filter=booking-service-1')).json.items?.[0]?.age_ms;
+    await admin.page.waitForTimeout(Math.max(0, 60_000 - (await until(age, 'the transaction has an age'))));
+    await admin.open('overview');
+    const finding = admin.main.locator('.findings li', { hasText: 'has been open for more than a minute' });
+    await finding.getByRole('link', { name: 'bookings' }).waitFor();
+    await finding.getByRole('link', { name: 'Open transactions' }).click();
+    await admin.row('booking-service-1').first().waitFor();
   },
 };

@@ -15,6 +15,8 @@ export default {
     await until(async () => /\d (min|h)/.test(await legend('Slowest group')), 'the chart has a lag');
     await admin.main.getByRole('table', { name: 'Busiest topics' }).getByRole('link', { name: 'flights', exact: true }).waitFor();
     await admin.row('nightly-report').waitFor();
+    await admin.page.getByRole('banner').getByText('flights-production').waitFor();
+    assert.equal(await admin.page.title(), 'Overview · flights-production · Ottla');
     await admin.check('overview');
 
     await Promise.all([admin.page.waitForResponse(/v1\/history\?range=1h/), admin.click('1 hour')]);
@@ -24,7 +26,7 @@ export default {
   async 'a user without ACLs is not told that the cluster is empty'({ guest, viewer }) {
     await guest.open('overview');
     await guest.see('You see a part of this cluster');
-    assert.doesNotMatch(await guest.main.innerText(), /no topics yet|flights/);
+    assert.doesNotMatch(await guest.main.innerText(), /no topics yet|flights|AUTHORIZATION_FAILED/);
     await viewer.open('overview');
     await viewer.row('flight-dashboard').waitFor();
     assert.doesNotMatch(await viewer.main.innerText(), /nightly-report|airports/);

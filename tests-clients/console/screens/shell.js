@@ -20,6 +20,7 @@ export default {
     await tab.open('topics', { filter: 'delayed' });
     await logIn('wrong');
     await tab.page.getByRole('alert').waitFor();
+    await tab.see('Cluster flights-production');
     await tab.check('login');
     await logIn(given.password);
     await tab.row('flights.delayed').waitFor();

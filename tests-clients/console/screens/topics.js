@@ -110,6 +110,7 @@ export default {
     await admin.click('Delete records');
     await admin.preview({ 'What to delete': 'end' });
     await admin.see('Delete 2 offsets');
+    await admin.see('Up to 2 records will be deleted');
     await ottla(['produce', 'topics-trimmed'], 'd\n');
     await admin.confirm('topics-trimmed');
     assert.equal(await records(), 'd');
@@ -125,13 +126,24 @@ export default {
     assert.equal(await records(), 'e');
   },
 
+  async 'a long name leaves room for the last column of the list'(context) {
+    const { admin } = context;
+    await ownTopic(context, `topics-${'x'.repeat(200)}`, '-p', '1');
+    await admin.open('topics');
+    await admin.see('topics-xxx');
+    const { x, width } = await admin.main.getByRole('columnheader', { name: 'Behind by' }).boundingBox();
+    assert.ok(x + width <= admin.page.viewportSize().width, `the column ends at ${x + width} px`);
+  },
+
   async 'a topic is deleted once its name is typed, but not a newer one of that name'(context) {
     const { admin, ottla } = context;
     await ownTopic(context, 'topics-deleted', '-p', '1');
+    await ottla(['produce', 'topics-deleted'], 'a\nb\nc\n');
     admin.allow(404, 409);
     await admin.open('topic', { name: 'topics-deleted', tab: 'partitions' });
     await admin.click('Delete the topic');
     assert.equal(await admin.preview(), 'ottla topic delete topics-deleted');
+    await admin.see('Up to 3 records will be deleted');
     await admin.dialog.getByLabel(/to confirm/).fill('topics');
     await admin.page.keyboard.press('Enter');
     await ottla(['topic', 'delete', '--yes', 'topics-deleted']);

@@ -166,7 +166,9 @@ impl MeasuredGroup {
 
     pub fn totals(&self, coordinator: BrokerId) -> GroupLag {
         let topics = self.offsets.chunk_by(|left, right| left.topic.id == right.topic.id).map(|offsets| {
-            TopicLag::of(&offsets[0].topic.name, &mut offsets.iter().map(|offset| (offset.lag(), offset.lag_ms)))
+            let name: &str = &offsets[0].topic.name;
+            let lag = TopicLag::of(name, &mut offsets.iter().map(|offset| (offset.lag(), offset.lag_ms)));
+            TopicLag { is_unassigned: self.summary.unsubscribed_topics.contains(name), ..lag }
         });
         let group = GroupLag {
             group: self.summary.group_id.to_string(),

@@ -1,5 +1,6 @@
 //! `ottla group` lists groups, shows their members, lag and rebalances, resets their offsets and deletes them.
 mod delete;
+mod delete_offsets;
 mod offsets_csv;
 mod rebalances;
 mod reset_offsets;
@@ -16,6 +17,7 @@ use crate::connection_args::ConnectionArgs;
 use crate::standard_streams::Console;
 use crate::table_output::{Output, Table, to_json};
 use delete::Delete;
+use delete_offsets::DeleteOffsets;
 use rebalances::Rebalances;
 use reset_offsets::Seek;
 
@@ -23,6 +25,8 @@ use reset_offsets::Seek;
 pub enum GroupCommand {
     /// Delete empty groups, with their committed offsets
     Delete(Delete),
+    /// Delete a group's offsets in a topic that none of its members reads; the group may be running
+    DeleteOffsets(DeleteOffsets),
     /// Show a group's members, its committed offsets, and its lag in records and in seconds
     Describe(Describe),
     /// List all groups
@@ -68,6 +72,7 @@ pub struct List {
 pub async fn run(command: GroupCommand, env: Env, console: &mut Console) -> Result<(), Failure> {
     match command {
         GroupCommand::Delete(delete) => delete.run(env, console).await,
+        GroupCommand::DeleteOffsets(delete) => delete.run(env, console).await,
         GroupCommand::Describe(describe) => describe.run(env, console).await,
         GroupCommand::List(list) => list.run(env, console).await,
         GroupCommand::Rebalances(rebalances) => rebalances.run(env, console).await,
@@ -92,6 +97,9 @@ impl List {
         table.print(self.output, console)?;
         if listed.groups.iter().flat_map(|group| &group.topics).any(|topic| topic.partitions_unknown > 0) {
             console.say("the lag leaves out partitions that have no leader, or whose leader does not respond");
+        }
+        if listed.groups.iter().flat_map(|group| &group.topics).any(|topic| topic.is_unassigned) {
+            console.say("the lag leaves out topics that a running group no longer reads; see `ottla group describe`");
         }
         console.end(listed.failures.into_values().collect())
     }

@@ -1,7 +1,7 @@
 //! `ottla topic trim` deletes all records before an offset or a time, after showing how many that is.
 
 use clap::Args;
-use client::admin::{delete_records, topics};
+use client::admin::{change_risks, delete_records, topics};
 use client::offset_lookup::OffsetSpec;
 use env::Env;
 
@@ -48,6 +48,7 @@ impl Trim {
         let total: i64 = plan.iter().map(|deletion| deletion.deleted_offsets).sum();
         Table::of(&["TOPIC", "PARTITION", "START", "NEW_START", "END", "GOES"], &plan).print(self.output, console)?;
         console.flush()?;
+        change_risks::of_deleted_offsets(total).into_iter().for_each(|risk| console.warn_once(risk));
         if self.dry_run || total == 0 {
             console.say(if total == 0 { "there is nothing to delete" } else { "nothing was deleted" });
             return Ok(());

@@ -14,8 +14,11 @@ use crate::offset_syntax::{parse_range, parse_time};
 use crate::record_format::{Format, put_text};
 use crate::standard_streams::Console;
 use crate::table_output::{counted, size};
+use crate::transaction::warn_of_held_back;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+/// With `--follow`, the search looks for an open transaction this often, until it has warned of one.
+const HELD_BACK_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Args, Debug)]
 pub struct Search {
@@ -162,8 +165,14 @@ impl Search {
         if matches!(self.format, SearchFormat::Csv) {
             console.write(record_text::CSV_HEADER.as_bytes())?;
         }
+        let mut held_back_due = if self.uncommitted { Instant::NEVER } else { env.clock.now() };
         loop {
-            let leaders = Leaders::of(&session, &self.topic, &self.partition, session.timeout()).await?;
+            let mut leaders = Leaders::of(&session, &self.topic, &self.partition, session.timeout()).await?;
+            if env.clock.now() >= held_back_due {
+                let offsets = leaders.offsets_held_back().await?;
+                warn_of_held_back(offsets, &self.topic, "--uncommitted", console);
+                held_back_due = if offsets > 0 { Instant::NEVER } else { env.clock.now() + HELD_BACK_INTERVAL };
+            }
             let mut search = search::Search::open(&session, leaders, request.clone()).await?;
             while self.left(tally) > 0
                 && let Some(found) = search.next(self.left(tally)).await?

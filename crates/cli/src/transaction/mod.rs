@@ -36,3 +36,14 @@ fn print_open(open: &[OpenTransaction], output: Output, console: &mut Console) -
     Table::of(&["TOPIC", "PARTITION", "START_OFFSET", "PRODUCER", "EPOCH", "SILENT_S"], open).print(output, console)?;
     console.flush()
 }
+
+/// Warns if a result lacks `offsets` of a topic because of an open transaction. `flag` makes the command read them.
+pub fn warn_of_held_back(offsets: i64, topic: &str, flag: &str, console: &mut Console) {
+    if offsets > 0 {
+        let (noun, verb) = if offsets == 1 { ("offset", "waits") } else { ("offsets", "wait") };
+        console.say(&format!(
+            "warning: {offsets} newer {noun} of {topic} {verb} behind an open transaction; {flag} reads the records, and \
+             `ottla transaction list` shows the transactions"
+        ));
+    }
+}

@@ -138,6 +138,7 @@ fn what_is_trimmed_is_gone() {
     let tried = parsed(&format!("topic trim {topic} --to 4 --dry-run -o json"));
     let first = row(&tried, "partition", 0);
     assert_eq!((&first["start"], &first["new_start"], &first["goes"]), (&json!(0), &json!(4), &json!(4)));
+    ran(&format!("topic trim {topic} --to 4 --dry-run")).expect(0, "Up to 8 records will be deleted");
     assert_eq!(offsets(0), "0,1,2,3,4,5,6,7,8,9,", "a dry run deletes nothing");
     ok(&format!("topic trim {topic} --to 4 -p 0"));
     assert_eq!((offsets(0).as_str(), offsets(1).as_str()), ("4,5,6,7,8,9,", "0,1,2,3,4,5,6,7,8,9,"));

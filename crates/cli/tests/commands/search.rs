@@ -68,7 +68,10 @@ fn aborted_and_open_transactions_are_searched_only_on_request() {
         }
     }
     fed(&format!("produce {topic}"), "after\n").expect(0, "");
-    assert_eq!(search(&topic, "-f %o,"), "2,");
+    let line = format!("topic search {topic} -f %o,");
+    for found in [ran(&line), RunningCommand::start_without_queries(&line).end()] {
+        assert_eq!(found.expect(0, &format!("2 newer offsets of {topic} wait behind an open transaction")).out, "2,");
+    }
     assert_eq!(search(&topic, "--uncommitted -f %o,"), "0,2,4,5,");
     let state = |line| serde_json::from_str::<Value>(line).unwrap()["transaction"].clone();
     assert_eq!(

@@ -141,6 +141,7 @@ fn read_committed_leaves_out_aborted_records_and_ends_at_an_open_transaction() {
     // This waits until both markers are written.
     assert_eq!(read("--isolation read_committed --num 1"), "1,");
     assert_eq!(read("--isolation read_committed --exit"), "1,");
+    ran(&format!("consume {topic} --isolation read_committed --exit")).expect(0, "behind an open transaction");
     assert_eq!(read("--exit"), "0,1,2,");
     open.commit();
     assert_eq!(read("--isolation read_committed --num 2"), "1,2,");

@@ -5,11 +5,14 @@ use inspection::unstable_partitions::{ListUnstablePartitions, PARTITIONS_MAX};
 use protocol::ErrorCode;
 use record::TopicPartition;
 
-use super::PartialResult;
 use super::open_transactions::{OpenTransaction, open_on};
 use super::transactions::{self, Transaction};
+use super::{PartialResult, permissions};
 use crate::inspect::{self, BROKER_TIMEOUT};
 use crate::{Error, Session, Topics};
+
+/// Few transactions last longer than a producer's default `transaction.timeout.ms`.
+const LONG_SECONDS: i64 = 60;
 
 pub struct BlockingTransaction {
     pub open: OpenTransaction,
@@ -25,6 +28,25 @@ pub enum Owner {
     None,
     /// A coordinator has not responded.
     Unknown,
+}
+
+/// Returns the transactions that have been open for a minute. This is polled, so it returns none instead of waiting for
+/// a broker that hangs, or of sending a request that would be denied and logged.
+pub async fn long_open(session: &Session) -> Result<Vec<BlockingTransaction>, Error> {
+    let session = &session.with_timeout_max(BROKER_TIMEOUT);
+    let mut topics = BTreeSet::new();
+    for response in inspect::ask_all(session, &ListUnstablePartitions {}).await?.into_values() {
+        topics.extend(response?.partitions.into_iter().map(|partition| partition.topic));
+    }
+    if topics.is_empty() || !permissions::may_read_topics(session, &Vec::from_iter(topics)).await? {
+        return Ok(Vec::new());
+    }
+    let (mut found, _) = Box::pin(list(session)).await?;
+    found.retain(|it| match it.owner {
+        Owner::InProgress { age_ms, .. } => age_ms.is_some_and(|age_ms| age_ms >= LONG_SECONDS * 1000),
+        Owner::None | Owner::Unknown => it.open.silent_s >= LONG_SECONDS,
+    });
+    Ok(found)
 }
 
 pub async fn list(session: &Session) -> PartialResult<BlockingTransaction> {

@@ -130,10 +130,14 @@ pub async fn of_deletion(session: &Session, topic: &str) -> Option<String> {
     let session = &impatient(session);
     topic_status::one(session, topic).await.ok()?;
     match Box::pin(offsets_before(session, &[topic.to_owned()], OffsetSpec::End)).await {
-        Ok((_, 0)) => None,
-        Ok((_, all)) => Some(format!("Up to {} will be deleted, and cannot be restored.", records(all))),
+        Ok((_, all)) => of_deleted_offsets(all),
         Err(_) => Some("All its records will be deleted. They cannot be counted now.".to_owned()),
     }
+}
+
+/// Says what the deletion of so many offsets costs. Compaction and transactions leave offsets without a record.
+pub fn of_deleted_offsets(count: i64) -> Option<String> {
+    (count > 0).then(|| format!("Up to {} will be deleted, and cannot be restored.", records(count)))
 }
 
 fn impatient(session: &Session) -> Session {

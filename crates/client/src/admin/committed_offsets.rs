@@ -8,9 +8,13 @@ use protocol::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic
 use protocol::offset_fetch_response::OffsetFetchResponse;
 use record::TopicPartition;
 
+use super::groups;
 use crate::offset_lookup::Offsets;
 use crate::request_routing::{by_topic, first_error};
 use crate::{Error, Session};
+
+pub const DELETION_WARNING: &str =
+    "if the group reads this topic again, it will start where its auto.offset.reset says";
 
 /// Fetches the offsets that a group has committed for `partitions`, or for all partitions.
 pub async fn fetch(session: &Session, group: &str, partitions: Option<&[TopicPartition]>) -> Result<Offsets, Error> {
@@ -66,6 +70,21 @@ pub(crate) async fn commit(
         Some(ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration | ErrorCode::UnknownMemberId) => Ok(false),
         _ => Error::check(&format!("group {group}: commit"), code, None).map(|()| true),
     }
+}
+
+/// Fetches a group's offsets in a topic. Fails if it has none, or if a member has a partition of that topic.
+pub async fn of_unread_topic(session: &Session, group: &str, topic: &str) -> Result<Offsets, Error> {
+    let members = groups::describe(session, group).await?.members;
+    let mut offsets = fetch(session, group, None).await?;
+    offsets.retain(|partition, _| *partition.topic == *topic);
+    if offsets.is_empty() {
+        return Err(Error::not_found(format!("group {group} has no committed offsets in {topic}")));
+    }
+    if members.iter().flat_map(|member| &member.partitions).any(|partition| *partition.topic == *topic) {
+        let error = Error::new(format!("group {group} still reads {topic}"));
+        return Err(error.hint("stop the members that subscribe to this topic first"));
+    }
+    Ok(offsets)
 }
 
 /// Deletes the committed offsets of `partitions` (KIP-496).

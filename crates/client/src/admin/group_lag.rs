@@ -22,7 +22,7 @@ pub struct GroupLags {
     pub failures: BTreeMap<i32, Error>,
 }
 
-/// The groups that have offsets in a topic.
+/// The groups that have offsets in a topic, unless they have gone on to other topics.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TopicGroups {
     pub groups: u32,
@@ -34,7 +34,7 @@ pub struct TopicGroups {
 impl GroupLags {
     pub fn by_topic(&self) -> BTreeMap<&str, TopicGroups> {
         let mut topics: BTreeMap<&str, TopicGroups> = BTreeMap::new();
-        for lag in self.groups.iter().flat_map(|group| &group.topics) {
+        for lag in self.groups.iter().flat_map(GroupLag::read_topics) {
             let topic = topics.entry(&lag.topic).or_default();
             topic.groups += 1;
             (topic.lag_max, topic.lag_ms_max) = (topic.lag_max.max(lag.lag), topic.lag_ms_max.max(lag.lag_ms));

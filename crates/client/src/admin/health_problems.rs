@@ -22,6 +22,12 @@ pub struct HealthProblem {
     pub remedy: Option<String>,
     /// Whether clients cannot do something now, or records are at risk.
     pub is_outage: bool,
+    /// The nodes that the sentence names.
+    #[serde(skip)]
+    pub nodes: Vec<i32>,
+    /// The topics of the partitions that the sentence names.
+    #[serde(skip)]
+    pub topics: Vec<String>,
 }
 
 impl HealthProblem {
@@ -41,7 +47,30 @@ impl HealthProblem {
             sentence,
             remedy: remedy.map(str::to_owned),
             is_outage: false,
+            nodes: Vec::new(),
+            topics: Vec::new(),
         }
+    }
+
+    fn of_nodes(title: &'static str, sentences: [&str; 2], ids: &[i32], remedy: Option<&str>) -> HealthProblem {
+        HealthProblem::list(title, sentences, ids, remedy).on_nodes(ids.iter().copied())
+    }
+
+    /// Each name is `topic-partition` or `topic-partition@broker`. The users' own topics are named first.
+    fn of_partitions(
+        title: &'static str,
+        sentences: [&str; 2],
+        names: &[String],
+        remedy: Option<&str>,
+    ) -> HealthProblem {
+        let mut names: Vec<&str> = names.iter().map(String::as_str).collect();
+        names.sort_by_key(|name| name.starts_with("__"));
+        let topics = names.iter().take(NAMED_MAX).filter_map(|name| Some(name.rsplit_once('-')?.0.to_owned()));
+        HealthProblem { topics: distinct(topics), ..HealthProblem::list(title, sentences, &names, remedy) }
+    }
+
+    fn on_nodes(self, ids: impl Iterator<Item = i32>) -> HealthProblem {
+        HealthProblem { nodes: distinct(ids.take(NAMED_MAX)), ..self }
     }
 
     fn outage(self) -> HealthProblem {
@@ -60,13 +89,13 @@ pub fn list(report: &HealthReport) -> Vec<HealthProblem> {
     let mut problems = Vec::new();
     problems.extend(report.majority_missing.then(|| missing_majority(report.voters.as_deref().unwrap_or_default())));
     problems.extend([
-        HealthProblem::list(
+        HealthProblem::of_nodes(
             "brokers away",
             ["Broker {} is down or fenced.", "Brokers {} are down or fenced."],
             &report.brokers_away,
             None,
         ),
-        HealthProblem::list(
+        HealthProblem::of_nodes(
             "controllers away",
             ["Controller {} does not respond.", "Controllers {} do not respond."],
             &report.controllers_away,
@@ -78,27 +107,28 @@ pub fn list(report: &HealthReport) -> Vec<HealthProblem> {
             &disks,
             Some(disks_remedy),
         )
+        .on_nodes(report.disks_failing.iter().map(|it| it.broker))
         .outage(),
-        HealthProblem::list(
+        HealthProblem::of_partitions(
             "partitions without a leader",
             ["The partition {} has no leader.", "The partitions {} have no leader."],
             &report.partitions_leaderless,
             None,
         )
         .outage(),
-        HealthProblem::list(
+        HealthProblem::of_partitions(
             "partitions with a replica out of sync",
             ["The partition {} is under-replicated.", "The partitions {} are under-replicated."],
             &report.partitions_out_of_sync,
             None,
         ),
-        HealthProblem::list(
+        HealthProblem::of_nodes(
             "brokers with records set aside",
             ["Broker {} has set records aside.", "Brokers {} have set records aside."],
             set_aside,
             Some(&notices.collect::<Vec<_>>().join("\n")),
         ),
-        HealthProblem::list(
+        HealthProblem::of_partitions(
             "replicas that cannot be elected",
             ["The replica {} cannot be elected.", "The replicas {} cannot be elected."],
             &report.replicas_unelectable,
@@ -113,6 +143,7 @@ pub fn list(report: &HealthReport) -> Vec<HealthProblem> {
     problems.push(HealthProblem {
         count,
         ..HealthProblem::list("moves that make no progress", ["Moves make no progress."; 2], &brokers, None)
+            .on_nodes(stalled().filter_map(|it| it.broker))
     });
     problems.retain(|problem| problem.count > 0);
     problems
@@ -127,19 +158,19 @@ fn of_nodes(nodes: &NodeFindings) -> [HealthProblem; 3] {
     let NodeFindings { nodes_unreachable, node_problems, faulty_ranges, .. } = nodes;
     let damaged = faulty_ranges.iter().map(|it| format!("{}-{}@{}", it.range.topic, it.range.partition, it.broker));
     [
-        HealthProblem::list(
+        HealthProblem::of_nodes(
             "nodes that cannot be reached",
             ["Node {} cannot be reached.", "Nodes {} cannot be reached."],
             &distinct(nodes_unreachable.iter().map(|it| it.node)),
             Some(&lines(nodes_unreachable).join("\n")),
         ),
-        HealthProblem::list(
+        HealthProblem::of_nodes(
             "nodes that report a problem",
             ["Node {} reports a problem.", "Nodes {} report problems."],
             &distinct(node_problems.iter().map(|it| it.node)),
             Some(&lines(node_problems).join("\n")),
         ),
-        HealthProblem::list(
+        HealthProblem::of_partitions(
             "replicas with damaged records",
             ["The replica {} has damaged records.", "The replicas {} have damaged records."],
             &distinct(damaged),
@@ -171,7 +202,7 @@ fn missing_majority(voters: &[i32]) -> HealthProblem {
     );
     HealthProblem {
         count: voters.len().max(1),
-        ..HealthProblem::list(
+        ..HealthProblem::of_nodes(
             "controllers without a majority",
             ["The controllers have no majority."; 2],
             voters,
@@ -194,7 +225,16 @@ fn waiting_elections(waiting: &WaitingElections) -> HealthProblem {
     };
     let title = "elections that wait for brokers";
     let sentence = "The election of leaders is waiting.".to_owned();
-    HealthProblem { count: waiting.partitions, title, which: brokers, sentence, remedy: Some(remedy), is_outage: true }
+    HealthProblem {
+        count: waiting.partitions,
+        title,
+        which: brokers,
+        sentence,
+        remedy: Some(remedy),
+        is_outage: true,
+        nodes: waiting.brokers.iter().copied().take(NAMED_MAX).collect(),
+        topics: vec![waiting.first.topic.to_string()],
+    }
 }
 
 pub fn elect_command(WaitingElections { partitions, first, .. }: &WaitingElections) -> String {

@@ -11,6 +11,7 @@ use protocol::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use crate::{CallError, Error, Session, inspect};
 
 // The bits of Kafka's `AclOperation` codes.
+const READ: i32 = 1 << 3;
 const DELETE: i32 = 1 << 6;
 const ALTER: i32 = 1 << 7;
 const DESCRIBE: i32 = 1 << 8;
@@ -84,6 +85,10 @@ pub(super) async fn may_describe_cluster(session: &Session) -> Result<bool, Erro
 pub(super) async fn topics_with_readable_configs(session: &Session, names: &[String]) -> Result<Vec<String>, Error> {
     let denied = topics_without(session, names, DESCRIBE_CONFIGS).await?;
     Ok(names.iter().filter(|name| !denied.contains(*name)).cloned().collect())
+}
+
+pub(super) async fn may_read_topics(session: &Session, names: &[String]) -> Result<bool, Error> {
+    Ok(topics_without(session, names, READ).await?.is_empty())
 }
 
 /// Returns those of the topics on which the caller lacks an operation.

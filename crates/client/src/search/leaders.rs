@@ -8,7 +8,7 @@ use protocol::list_offsets_request::ListOffsetsRequest;
 use record::TopicPartition;
 
 use crate::admin::topics::select_partitions;
-use crate::offset_lookup::request_topics;
+use crate::offset_lookup::{LATEST, request_topics};
 use crate::{Connection, Error, ErrorKind, Session, partition_name};
 
 pub struct Leaders {
@@ -51,6 +51,15 @@ impl Leaders {
             self.by_partition.split_off(&first_dropped);
         }
         before
+    }
+
+    /// Counts the offsets that a `read_committed` reader cannot see yet, because they are behind an open transaction.
+    pub async fn offsets_held_back(&mut self) -> Result<i64, Error> {
+        // In this order, records that arrive between the two lookups are not counted.
+        let high_watermarks = self.list_offsets(LATEST, false, &|_| true).await?;
+        let stable = self.list_offsets(LATEST, true, &|_| true).await?;
+        let held_back = |(index, stable): (&i32, &Listed)| Some(high_watermarks.get(index)?.offset - stable.offset);
+        Ok(stable.iter().filter_map(held_back).filter(|count| *count > 0).sum())
     }
 
     /// Looks up `timestamp` in those partitions that are wanted and have not failed.

@@ -2,6 +2,7 @@
 mod access;
 mod brokers;
 mod clients;
+mod configs;
 mod groups;
 mod history;
 mod overview;

@@ -1,4 +1,8 @@
 //! The route of the overview: what is wrong now, the size of the cluster, and its current rates.
+use std::collections::BTreeSet;
+
+use client::admin::blocking_transactions::{self, BlockingTransaction};
+use client::admin::health::HealthReport;
 use client::admin::health_problems::{self, HealthProblem};
 use client::admin::overview;
 use inspection::takeover::TakeoverState;
@@ -9,6 +13,7 @@ use serde::Serialize;
 use crate::{ApiError, Caller, NoArguments, Routes};
 
 const BUSIEST_TOPICS: usize = 5;
+const TOPICS_LINKED_MAX: usize = 5;
 
 pub fn routes(api: &mut Routes) {
     api.read("/overview", "Show what is wrong now, the size of the cluster and its current rates", describe);
@@ -21,7 +26,7 @@ struct Overview {
     cluster_id: Option<String>,
     /// It is null if the check has failed or is not allowed, and the metadata shows no problem either.
     healthy: Option<bool>,
-    /// What `ottla cluster health` would print.
+    /// What `ottla cluster health` would print, and transactions that have been open for a minute. The worst come first.
     findings: Vec<Finding>,
     /// It is null unless a takeover from Kafka is open or finishing, which the route `/takeover` then describes.
     takeover: Option<TakeoverState>,
@@ -48,16 +53,29 @@ struct Finding {
     text: String,
     /// A command that shows more, or that the text proposes.
     command: Option<String>,
+    /// What the finding is about.
+    subjects: Vec<Subject>,
+}
+
+#[derive(Debug, Eq, Ord, PartialEq, PartialOrd, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "lowercase", tag = "kind")]
+enum Subject {
+    Broker { id: i32 },
+    Moves,
+    Quorum,
+    Topic { name: String },
+    Transactions,
 }
 
 /// An error means that clients cannot do something now, or that records are at risk.
-#[derive(Serialize)]
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 enum Severity {
     Error,
-    Info,
     Warning,
+    Info,
 }
 
 #[derive(Serialize)]
@@ -68,27 +86,15 @@ struct BusyTopic {
 }
 
 async fn describe(caller: Caller, _: NoArguments) -> Result<Overview, ApiError> {
-    let overview::Overview { cluster_id, topic_count, health, health_failure, traffic } =
-        Box::pin(overview::describe(&caller.session, DECODERS)).await?;
-    let mut findings: Vec<Finding> = health_problems::list(&health).into_iter().map(finding).collect();
-    let healthy = (health_failure.is_none() || !findings.is_empty()).then_some(health.healthy);
-    let advice = health_problems::advice(&health).into_iter();
-    findings.extend(advice.map(|text| Finding { severity: Severity::Info, text, command: None }));
-    if let Some(moves) = &health.moves {
-        let info = |text, command: &str| Finding { severity: Severity::Info, text, command: Some(command.to_owned()) };
-        if moves.moving > 0 {
-            findings
-                .push(info(format!("Partitions that are moving: {}.", moves.moving), "ottla partition list --moving"));
-        }
-        for broker in &moves.brokers {
-            findings
-                .push(info(format!("Broker {}: {}.", broker.id, broker.operations.join(", ")), "ottla broker list"));
-        }
-        for blocked in &moves.blocked {
-            let reason = blocked.message.trim_end_matches('.');
-            findings.push(info(format!("Moves are blocked: {reason}."), "ottla cluster health"));
-        }
-    }
+    let (described, long_open) = tokio::join!(
+        Box::pin(overview::describe(&caller.session, DECODERS)),
+        Box::pin(blocking_transactions::long_open(&caller.session)),
+    );
+    let overview::Overview { cluster_id, topic_count, health, health_failure, traffic } = described?;
+    let healthy = (health_failure.is_none() || !health_problems::list(&health).is_empty()).then_some(health.healthy);
+    let brokers: BTreeSet<i32> =
+        caller.session.client.cluster().brokers.keys().chain(&health.brokers_away).copied().collect();
+    let findings = findings(&health, &brokers, &long_open.unwrap_or_default());
     let busiest = traffic.busiest_topics().into_iter().take(BUSIEST_TOPICS);
     Ok(Overview {
         cluster_id,
@@ -108,12 +114,98 @@ async fn describe(caller: Caller, _: NoArguments) -> Result<Overview, ApiError> 
     })
 }
 
-fn finding(HealthProblem { sentence, remedy, is_outage, .. }: HealthProblem) -> Finding {
+/// A node that is not among `brokers` is only a controller.
+fn findings(health: &HealthReport, brokers: &BTreeSet<i32>, long_open: &[BlockingTransaction]) -> Vec<Finding> {
+    let node = |id: i32| if brokers.contains(&id) { Subject::Broker { id } } else { Subject::Quorum };
+    let mut findings: Vec<Finding> =
+        health_problems::list(health).into_iter().map(|problem| of_problem(problem, &node)).collect();
+    let mut inform = |text: String, command: Option<&str>, subject: Option<Subject>| {
+        let (command, subjects) = (command.map(str::to_owned), Vec::from_iter(subject));
+        findings.push(Finding { severity: Severity::Info, text, command, subjects });
+    };
+    let advised = health_problems::advice(health);
+    let is_cut = advised.len() < health.nodes.node_advice.len();
+    for (index, (text, notice)) in advised.iter().zip(&health.nodes.node_advice).enumerate() {
+        // The last line of a list that is cut only counts the rest.
+        inform(text.clone(), None, (!is_cut || index + 1 < advised.len()).then(|| node(notice.node)));
+    }
+    if let Some(moves) = &health.moves {
+        if moves.moving > 0 {
+            let text = format!("Partitions that are moving: {}.", moves.moving);
+            inform(text, Some("ottla partition list --moving"), Some(Subject::Moves));
+        }
+        for broker in &moves.brokers {
+            let text = format!("Broker {}: {}.", broker.id, broker.operations.join(", "));
+            inform(text, Some("ottla broker list"), Some(Subject::Broker { id: broker.id }));
+        }
+        for blocked in &moves.blocked {
+            let text = format!("Moves are blocked: {}.", blocked.message.trim_end_matches('.'));
+            inform(text, Some("ottla cluster health"), Some(Subject::Moves));
+        }
+    }
+    findings.extend(of_transactions(long_open));
+    findings.sort_by_key(|finding| finding.severity);
+    findings
+}
+
+fn of_problem(problem: HealthProblem, node: &dyn Fn(i32) -> Subject) -> Finding {
+    let HealthProblem { sentence, remedy, is_outage, nodes, topics, .. } = problem;
     let remedy = remedy.unwrap_or_default();
     let (advice, command) = remedy.split_once("\n  ").map_or((&*remedy, None), |(text, command)| (text, Some(command)));
+    let subjects: BTreeSet<Subject> =
+        nodes.into_iter().map(node).chain(topics.into_iter().map(|name| Subject::Topic { name })).collect();
     Finding {
         severity: if is_outage { Severity::Error } else { Severity::Warning },
         text: format!("{sentence} {}", advice.replace('\n', " ")).trim_end().to_owned(),
         command: command.map(str::to_owned),
+        subjects: subjects.into_iter().collect(),
+    }
+}
+
+fn of_transactions(long_open: &[BlockingTransaction]) -> Option<Finding> {
+    let partitions: BTreeSet<_> = long_open.iter().map(|it| (&it.open.topic, it.open.partition)).collect();
+    let place = match partitions.len() {
+        0 => return None,
+        1 => "1 partition".to_owned(),
+        count => format!("{count} partitions"),
+    };
+    let topics: BTreeSet<&String> = partitions.iter().map(|(topic, _)| *topic).collect();
+    let topics = topics.into_iter().take(TOPICS_LINKED_MAX).map(|name| Subject::Topic { name: name.clone() });
+    Some(Finding {
+        severity: Severity::Warning,
+        text: format!(
+            "In {place}, a transaction has been open for more than a minute. Consumers with read_committed wait for it."
+        ),
+        command: None,
+        subjects: topics.chain([Subject::Transactions]).collect(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn findings_come_worst_first_and_name_the_topics_of_users_before_internal_ones() {
+        let internal = (0..6).map(|index| format!("__consumer_offsets-{index}"));
+        let health = HealthReport {
+            brokers_away: vec![3],
+            controllers_away: vec![9],
+            partitions_leaderless: vec!["new-orders-1".to_owned()],
+            partitions_out_of_sync: internal.chain(["bills-0".to_owned()]).collect(),
+            ..HealthReport::default()
+        };
+        let found = findings(&health, &BTreeSet::from([1, 2, 3]), &[]);
+        assert!(found[3].text.starts_with("The partitions bills-0, __consumer_offsets-0"), "{}", found[3].text);
+        let topic = |name: &str| Subject::Topic { name: name.to_owned() };
+        assert_eq!(
+            found.into_iter().map(|finding| (finding.severity, finding.subjects)).collect::<Vec<_>>(),
+            [
+                (Severity::Error, vec![topic("new-orders")]),
+                (Severity::Warning, vec![Subject::Broker { id: 3 }]),
+                (Severity::Warning, vec![Subject::Quorum]),
+                (Severity::Warning, vec![topic("__consumer_offsets"), topic("bills")]),
+            ]
+        );
     }
 }

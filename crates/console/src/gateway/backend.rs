@@ -33,6 +33,7 @@ pub struct Login {
 }
 
 pub struct Settings {
+    pub cluster_name: Option<String>,
     pub node_id: i32,
     pub cluster_id: String,
     /// The port of the console's listener.

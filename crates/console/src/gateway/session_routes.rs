@@ -32,6 +32,8 @@ struct SessionInfo {
     node_id: i32,
     /// It is null if a login is needed.
     cluster_id: Option<String>,
+    /// `ottla.cluster.name`, if it is set.
+    cluster_name: Option<String>,
     version: &'static str,
 }
 
@@ -98,6 +100,7 @@ impl Console {
             read_only: settings.is_read_only,
             node_id: settings.node_id,
             cluster_id: identity.is_some().then(|| settings.cluster_id.clone()),
+            cluster_name: settings.cluster_name.clone(),
             version: env!("CARGO_PKG_VERSION"),
         })
     }

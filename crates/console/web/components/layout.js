@@ -1,5 +1,6 @@
 // The parts of a screen: its header, tabs, cards, tiles with one number, and lists of facts.
 import { useEffect } from '../vendor/preact-hooks.js';
+import { session } from '../lib/api.js';
 import { classes, html, visible } from '../lib/html.js';
 import { href, useRoute } from '../lib/route.js';
 import { Icon } from './icon.js';
@@ -9,13 +10,19 @@ import { Text } from './text.js';
 /** @typedef {import('./text.js').Tone} Tone */
 
 /**
+ * Sets the title of the browser's tab, which names the cluster too.
+ * @param {string} title
+ */
+export function setTitle(title) {
+  document.title = visible([title, session.get()?.cluster_name ?? session.get()?.cluster_id, 'Ottla'].filter(Boolean).join(' · '));
+}
+
+/**
  * The heading of a screen, and the title of the browser's tab. The children are the screen's actions.
  * @param {{ title: string, parent?: { label: string, screen: string }, badges?: Children, subtitle?: Children, children?: Children }} props
  */
 export function PageHeader({ title, parent, badges, subtitle, children }) {
-  useEffect(() => {
-    document.title = `${visible(title)} · Ottla`;
-  }, [title]);
+  useEffect(() => setTitle(title), [title]);
   return html`<div class="page-header">
     <div class="page-title">
       ${parent && html`<a class="parent" href=${href(parent.screen)}><${Icon} name="left" />${parent.label}</a>`}

@@ -15,6 +15,7 @@ import { createStore } from './store.js';
  * @property {number} node_id
  * @property {string} version
  * @property {string | null} cluster_id
+ * @property {string | null} cluster_name
  */
 /**
  * @template T

@@ -55,7 +55,7 @@ function LagNotices({ data }) {
     <//>`}
     ${(data.lag_seconds ?? Infinity) >= STUCK_SECONDS_MIN && html`<${HeldBack} offsets=${data.offsets_held_back}>Consumers with read_committed cannot go on until it ends.<//>`}
     ${unassigned.map(({ topic }) => html`<${Notice} title=${html`No member reads <${TopicLink} name=${topic} />`}>
-      <p>The figures below leave its old offsets out. The charts, the list of groups and the metrics count them until they are deleted.</p>
+      <p>The console leaves its old offsets out of the lag. Kafka's tools and the metrics count them until they are deleted.</p>
       <${ActionButton} small icon="trash" dialog=${DeleteOffsets} props=${{ group, topic }}>Delete its offsets<//>
     <//>`)}`;
 }

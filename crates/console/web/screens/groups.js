@@ -1,12 +1,13 @@
 // The list of groups of all kinds, with their lag.
-import { Card, Command, Empty, GroupLink, PageHeader, PagedTable, Segmented, Sparkline, formatInteger, html, useParam } from '../kit.js';
+import { Badge, Card, Command, Empty, GroupLink, PageHeader, PagedTable, Segmented, Sparkline, formatInteger, html, useParam } from '../kit.js';
 import { LagInSeconds, StateBadge, toneOf } from './groups/badges.js';
 
 /** @typedef {import('./groups/badges.js').Group} Group */
 
 /** @type {import('../components/table.js').Column<Group>[]} */
 const COLUMNS = [
-  { key: 'group', label: 'Group', sort: true, cell: (row) => html`<${GroupLink} name=${row.group} />` },
+  { key: 'group', label: 'Group', sort: true, cell: (row) => html`<${GroupLink} name=${row.group} /> ${row.topics_unassigned > 0
+    && html`<${Badge} title="The group has offsets in a topic that no member reads. The lag leaves them out.">Old offsets<//>`}` },
   { key: 'kind', label: 'Kind', sort: true, optional: true },
   { key: 'state', label: 'State', sort: true, optional: true, cell: (row) => html`<${StateBadge} state=${row.state} />` },
   { key: 'members', label: 'Members', sort: true, numeric: true, optional: true, cell: (row) => formatInteger(row.members) },

@@ -1,5 +1,6 @@
 // The screens, by their names in the URL. One with a `label` is in the navigation, and `g` followed by its `key` opens it.
 import Access from './access.js';
+import Broker from './broker.js';
 import Brokers from './brokers.js';
 import Clients from './clients.js';
 import Group from './group.js';
@@ -24,6 +25,7 @@ export const SCREENS = new Map([
   ['groups', { component: Groups, label: 'Groups', key: 'g' }],
   ['group', { component: Group, parent: 'groups' }],
   ['brokers', { component: Brokers, label: 'Brokers', key: 'b' }],
+  ['broker', { component: Broker, parent: 'brokers' }],
   ['clients', { component: Clients, label: 'Clients', key: 'c' }],
   ['access', { component: Access, label: 'Access', key: 'a' }],
 ]);

@@ -1,14 +1,15 @@
 // The first screen: what is wrong now, the cluster's figures and history, and what to do next with an empty cluster.
 import {
   ActionButton, Badge, Button, Card, Command, Empty, GroupLink, HistoryChart, HistoryNotes, Icon, Loaded, Meter, Notice, PageHeader,
-  RangePicker, Sentence, Sparkline, Stat, Table, TimeChart, TopicLink, formatByteRate, formatInteger, formatRate, formatSeconds, href,
+  Problems, RangePicker, Sentence, Sparkline, Stat, Table, TimeChart, TopicLink, formatByteRate, formatInteger, formatRate, formatSeconds, href,
   html, plural, useApi, useRange,
 } from '../kit.js';
 import { Takeover } from './overview/takeover.js';
 import { CreateTopic } from './topic/actions.js';
 
 /** @typedef {import('./topic/facts.js').Throughput} Throughput */
-/** @typedef {{ severity: 'error' | 'warning' | 'info', text: string, command: string | null }} Finding */
+/** @typedef {{ kind: 'broker', id: number } | { kind: 'topic', name: string } | { kind: 'moves' | 'quorum' | 'transactions' }} Subject */
+/** @typedef {{ severity: 'error' | 'warning' | 'info', text: string, command: string | null, subjects: Subject[] }} Finding */
 /** @typedef {{ topic: string, rates: Throughput }} BusyTopic */
 /** @typedef {{ group: string, lag: string | null, lag_seconds: number | null, trend: string | null, sparkline: (number | null)[] }} Group */
 /**
@@ -25,19 +26,31 @@ import { CreateTopic } from './topic/actions.js';
  * @property {number | null} connections
  * @property {Throughput | null} rates
  * @property {BusyTopic[]} busiest_topics
+ * @property {{ status: number, message: string }[]} problems
  */
 
 const TONES = { error: 'bad', warning: 'warn', info: 'info' };
 const GROUPS_SHOWN = 5;
+
+/** @param {Subject} subject */
+function linkTo(subject) {
+  if (subject.kind === 'topic') return html`<${TopicLink} name=${subject.name} tab="partitions" />`;
+  if (subject.kind === 'broker') return html`<a class="name" href=${href('broker', { name: subject.id })}>Broker ${subject.id}</a>`;
+  if (subject.kind === 'transactions') return html`<a class="name" href=${href('clients', { tab: 'transactions' })}>Open transactions</a>`;
+  return html`<a class="name" href=${href('brokers')}>${subject.kind === 'moves' ? 'Moves' : 'Metadata quorum'}</a>`;
+}
 
 /** @param {{ findings: Finding[] }} props */
 function Findings({ findings }) {
   if (!findings.length) return null;
   return html`<${Card} title="Needs attention" flush>
     <ul class="findings">
-      ${findings.map(({ severity, text, command }) => html`<li class=${TONES[severity]}>
+      ${findings.map(({ severity, text, command, subjects }) => html`<li class=${TONES[severity]}>
         <${Icon} name=${TONES[severity]} />
-        <p><span class="visually-hidden">${severity}: </span><${Sentence} text=${text} /></p>
+        <div>
+          <p><span class="visually-hidden">${severity}: </span><${Sentence} text=${text} /></p>
+          ${subjects.length > 0 && html`<div class="subjects">${subjects.map(linkTo)}</div>`}
+        </div>
         ${command && html`<${Command} text=${command} />`}
       </li>`)}
     </ul>
@@ -137,7 +150,8 @@ function Body({ cluster }) {
   const groups = useApi(cluster.topics ? 'groups' : null, { sort: '-lag_seconds', limit: GROUPS_SHOWN });
   // Whoever may not describe the cluster sees only the topics of their ACLs, so no topics does not mean an empty cluster.
   const isLimited = cluster.healthy === null && !cluster.rates;
-  return html`<${Findings} findings=${cluster.findings} />
+  return html`<${Problems} problems=${cluster.problems.filter(({ status }) => !isLimited || status !== 403)} />
+    <${Findings} findings=${cluster.findings} />
     ${cluster.takeover && html`<${Takeover} />`}
     ${isLimited && html`<${Notice} title="You see a part of this cluster">
       The figures count only the topics and groups that your ACLs allow. Health and traffic need Describe on the cluster.
@@ -155,5 +169,5 @@ export default function Overview() {
   return html`<${PageHeader} title="Overview" badges=${badge} subtitle=${id && html`Cluster <code>${id}</code>`}>
       ${topics > 0 && html`<${RangePicker} />`}
     <//>
-    <${Loaded} resource=${overview}>${(/** @type {Cluster} */ cluster) => html`<${Body} cluster=${cluster} />`}<//>`;
+    <${Loaded} quiet resource=${overview}>${(/** @type {Cluster} */ cluster) => html`<${Body} cluster=${cluster} />`}<//>`;
 }

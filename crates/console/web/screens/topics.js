@@ -13,7 +13,7 @@ const rate = (/** @type {number | undefined} */ bytes) => html`<span class=${byt
 
 /** @type {import('../components/table.js').Column<Topic>[]} */
 const COLUMNS = [
-  { key: 'topic', label: 'Topic', sort: true, cell: (row) => html`<div class="row"><${TopicLink} name=${row.topic} /><${TopicBadges} topic=${row} /></div>` },
+  { key: 'topic', label: 'Topic', sort: true, cell: (row) => html`<div class="row topic-name"><${TopicLink} name=${row.topic} /><${TopicBadges} topic=${row} /></div>` },
   {
     key: 'partitions',
     label: 'Partitions',

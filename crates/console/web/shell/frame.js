@@ -43,6 +43,9 @@ function Sidebar({ session: current, section }) {
   const logOut = () => post('session/logout', {}).then(session.set, () => {});
   return html`<header class="sidebar">
     <a class="brand" href=${href('overview')}><img src="logo.svg" alt="" width="26" height="26" />Ottla</a>
+    <p class="cluster-name" title=${`Cluster ${current.cluster_id}`}>
+      <${Text} value=${current.cluster_name ?? current.cluster_id} mono=${!current.cluster_name} />
+    </p>
     <button type="button" class="jump" aria-keyshortcuts="Control+K Meta+K" onClick=${() => openDialog(Palette)}>
       <${Icon} name="search" /><span>Go to…</span><kbd aria-hidden="true">${navigator.platform.startsWith('Mac') ? '⌘' : 'Ctrl'} K</kbd>
     </button>
@@ -54,6 +57,7 @@ function Sidebar({ session: current, section }) {
     <div class="node">
       ${current.read_only && html`<${Badge} tone="warn" title="ottla.console.read.only forbids all writes.">Read-only<//>`}
       <p>Node ${current.node_id} · Ottla ${current.version}</p>
+      <p>Times in ${new Intl.DateTimeFormat().resolvedOptions().timeZone}</p>
     </div>
     <div class="account">
       <span class="principal" title=${current.principal}>

@@ -1,16 +1,16 @@
 // The login form. It takes the credentials of a Kafka client: a user with a password, or an OAuth token.
-import { Button, ErrorNotice, Notice, Segmented, Sentence, TextArea, TextField, html, post, session, useEffect, useForm, useState } from '../kit.js';
+import { Button, ErrorNotice, Notice, Segmented, Sentence, Text, TextArea, TextField, html, post, session, setTitle, useEffect, useForm, useState } from '../kit.js';
 
 const METHODS = [{ value: 'password', label: 'Password' }, { value: 'token', label: 'OAuth token' }];
 
 /** @param {{ session: import('../lib/api.js').Session }} props */
-export function Login({ session: { login_methods: accepted, login_problem: problem, node_id: node } }) {
+export function Login({ session: { login_methods: accepted, login_problem: problem, node_id: node, cluster_name: name } }) {
   const methods = METHODS.filter(({ value }) => accepted.includes(value));
   const { values, field } = useForm({ method: methods[0]?.value, username: '', password: '', token: '' });
   const [error, setError] = useState(/** @type {Error | null} */ (null));
   const [isBusy, setBusy] = useState(false);
   useEffect(() => {
-    document.title = 'Log in · Ottla';
+    setTitle('Log in');
     /** @type {HTMLElement | null} */ (document.querySelector('input, textarea'))?.focus();
   }, []);
 
@@ -38,6 +38,7 @@ export function Login({ session: { login_methods: accepted, login_problem: probl
       <img src="logo.svg" alt="" width="44" height="44" />
       <div>
         <h1>Log in to Ottla</h1>
+        ${name && html`<p class="login-cluster">Cluster <strong><${Text} value=${name} /></strong></p>`}
         <p class="muted">Use the credentials of a Kafka client. Your ACLs decide what you can see and change.</p>
       </div>
       ${obstacle ? html`<${Notice} tone="warn"><${Sentence} text=${obstacle} /><//>` : form}

@@ -1,4 +1,5 @@
 //! Summaries of groups and their committed offsets, for monitoring.
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use inspection::groups::GroupKind;
@@ -15,6 +16,8 @@ pub struct GroupSummary {
     pub state: GroupState,
     pub members: usize,
     pub committed: Vec<CommittedOffset>,
+    /// The topics of `committed` that a running classic or consumer group no longer subscribes to.
+    pub unsubscribed_topics: BTreeSet<Box<str>>,
     /// The partitions of a share group. Their offsets are stored by the share coordinators.
     pub share_partitions: SharePartitions,
 }
@@ -56,8 +59,21 @@ impl<T> Groups<T> {
         let committed = self.offsets.committed(group_id, &self.image);
         let committed =
             committed.map(|(topic, partition, offset)| CommittedOffset { topic: topic.into(), partition, offset });
-        let (committed, share_partitions) = (committed.collect(), self.share_partitions(group_id));
-        Some(GroupSummary { group_id: group_id.into(), kind, state, members, committed, share_partitions })
+        let (committed, share_partitions): (Vec<_>, _) = (committed.collect(), self.share_partitions(group_id));
+        let unsubscribed_topics = self.unsubscribed_topics(group_id, &committed);
+        let group_id = group_id.into();
+        Some(GroupSummary { group_id, kind, state, members, committed, unsubscribed_topics, share_partitions })
+    }
+
+    fn unsubscribed_topics(&self, group_id: &str, committed: &[CommittedOffset]) -> BTreeSet<Box<str>> {
+        let subscribed = match (self.groups.get(group_id), self.consumers.get(group_id)) {
+            (Some(group), _) => group.known_subscribed_topics(),
+            (None, Some(group)) => group.subscribed_topics(),
+            (None, None) => BTreeSet::new(),
+        };
+        // A group without a subscription is stopped, is just starting, or assigns its partitions itself.
+        let is_left = |offset: &&CommittedOffset| !subscribed.is_empty() && !subscribed.contains(&*offset.topic);
+        committed.iter().filter(is_left).map(|offset| offset.topic.clone()).collect()
     }
 
     fn kind_state_and_members(&self, group_id: &str) -> Option<(GroupKind, GroupState, usize)> {

@@ -58,6 +58,7 @@ impl ConsoleListener {
         let mechanisms = security.sasl.as_ref().map_or(&[][..], |sasl| &sasl.mechanisms);
         let asks_for_certificates = security.tls.as_ref().is_some_and(|tls| tls.client_auth != ClientAuth::None);
         let settings = Settings {
+            cluster_name: console.cluster_name.clone(),
             node_id: config.node_id,
             cluster_id: broker.cluster_id.clone(),
             port: address.port(),

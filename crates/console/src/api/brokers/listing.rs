@@ -1,12 +1,14 @@
-//! Describes the brokers, their log directories and the metadata quorum.
+//! Describes the brokers, their configs, their log directories and the metadata quorum.
 use client::admin::brokers::BrokerListing;
+use client::admin::configs::{Resource, ResourceKind};
 use client::admin::log_dirs::LogDir;
 use client::admin::traffic::{self, BrokerLoad};
 use client::admin::{brokers, log_dirs, quorum};
 use client::inspect::BROKER_TIMEOUT;
 use inspection::traffic::Topics;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
+use crate::api::configs::Configs;
 use crate::{ApiError, Caller, Int64, NoArguments, Order, Page, Paging};
 
 /// A figure is null if the broker is down, or if the caller lacks Describe on the cluster.
@@ -87,6 +89,19 @@ fn row(load: Option<&BrokerLoad>, broker: BrokerListing) -> BrokerRow {
         produce_p99_ms: load.and_then(|load| load.produce_p99_ms),
         connections: load.map(|load| load.connections),
     }
+}
+
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct OneBroker {
+    /// The broker's id.
+    broker: i32,
+}
+
+pub async fn configs(caller: Caller, OneBroker { broker }: OneBroker) -> Result<Configs, ApiError> {
+    let session = caller.session.with_timeout_max(BROKER_TIMEOUT);
+    Configs::of(&session, Resource { kind: ResourceKind::Broker, name: broker.to_string() }).await
 }
 
 #[derive(Serialize)]

@@ -7,6 +7,7 @@ use crate::Routes;
 
 pub fn routes(api: &mut Routes) {
     api.list("/brokers", "Lists the brokers with their replicas, disk use and traffic.", listing::brokers);
+    api.read("/broker/configs", "Lists all configs of a running broker with their origins.", listing::configs);
     api.list("/brokers/log-dirs", "Lists the log directories of all running brokers.", listing::log_dirs);
     api.read("/quorum", "Describes the metadata quorum.", listing::quorum);
     api.read("/balancing", "Sums up the moves that are under way or planned, and what blocks them.", moves::balancing);

@@ -1,5 +1,5 @@
 //! Compares what the members of a group read with where the group has offsets. A coordinator measures only the latter,
-//! so its lag lacks partitions without a commit, and includes topics that the group no longer reads.
+//! so its lag lacks partitions without a commit.
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::admin::group_lag::GroupLagDetail;
@@ -15,8 +15,6 @@ pub(super) struct Assignment {
     /// The assigned partitions without an offset, in the topics that the caller may describe. The bounds are unknown
     /// while a leader is down.
     pub uncommitted: BTreeMap<TopicPartition, Option<OffsetBounds>>,
-    /// The topics with offsets of which no member has a partition.
-    pub unassigned_topics: BTreeSet<String>,
 }
 
 impl Assignment {
@@ -29,18 +27,11 @@ impl Assignment {
         }
         let described = groups::describe(session, &group.group).await?;
         let mut assigned = partitions_of(&described.members);
-        let mut unassigned_topics = BTreeSet::new();
-        // During a rebalance the assignment has gaps. Only in these two kinds does it name all that the group reads.
-        if described.state == "Stable" && matches!(described.kind, "classic" | "consumer") && !assigned.is_empty() {
-            let read: BTreeSet<&str> = assigned.iter().map(|partition| &*partition.topic).collect();
-            let unread = group.topics.iter().filter(|lag| !read.contains(lag.topic.as_str()));
-            unassigned_topics.extend(unread.map(|lag| lag.topic.clone()));
-        }
         for row in partitions {
             assigned.remove(&TopicPartition::new(row.topic.as_str(), row.partition));
         }
         let uncommitted = if assigned.is_empty() { BTreeMap::new() } else { with_bounds(session, assigned).await? };
-        Ok(Assignment { members: described.members, uncommitted, unassigned_topics })
+        Ok(Assignment { members: described.members, uncommitted })
     }
 }
 

@@ -206,16 +206,7 @@ pub(super) struct TopicOffsets {
 /// Unlike a reset, this works while the group has members. The coordinator refuses it if one subscribes to the topic.
 pub(super) async fn delete_offsets(caller: Caller, request: TopicOffsets) -> Result<Outcome, ApiError> {
     let (session, TopicOffsets { group: name, topic }) = (&caller.session, request);
-    let group = groups::describe(session, &name).await?;
-    let mut offsets = committed_offsets::fetch(session, &name, None).await?;
-    offsets.retain(|partition, _| *partition.topic == *topic);
-    if offsets.is_empty() {
-        return Err(ApiError::not_found(format!("group {name} has no committed offsets in {topic}")));
-    }
-    if group.members.iter().flat_map(|member| &member.partitions).any(|partition| *partition.topic == *topic) {
-        let error = ApiError::conflict(format!("group {name} still reads {topic}"));
-        return Err(error.remedy("stop the members that subscribe to this topic first"));
-    }
+    let offsets = committed_offsets::of_unread_topic(session, &name, &topic).await?;
     if !caller.is_dry_run {
         committed_offsets::delete(session, &name, &offsets.keys().cloned().collect::<Vec<_>>()).await?;
     }
@@ -224,10 +215,7 @@ pub(super) async fn delete_offsets(caller: Caller, request: TopicOffsets) -> Res
         before: Some(offset.to_string()),
         after: None,
     });
-    let lost = "if the group reads this topic again, it will start where its auto.offset.reset says".to_owned();
-    let outcome = Outcome::new(&caller, format!("Delete the offsets of {name} in {topic}."), Command::new(""));
-    // `ottla group seek` refuses a group with members.
-    let tool = "kafka-consumer-groups.sh --bootstrap-server \"$KAFKA_BOOTSTRAP_SERVERS\" --delete-offsets";
-    let command = format!("{tool} {} {}", quoted(&format!("--group={name}")), quoted(&format!("--topic={topic}")));
-    Ok(Outcome { command, ..outcome.changes(changes).warnings([lost]) })
+    let command = Command::new("group delete-offsets").flag("--topic", &topic).arguments([&name]);
+    let outcome = Outcome::new(&caller, format!("Delete the offsets of {name} in {topic}."), command);
+    Ok(outcome.changes(changes).warnings([committed_offsets::DELETION_WARNING.to_owned()]))
 }

@@ -8,7 +8,7 @@ use inspection::groups::{GroupKind, GroupLag, PartitionLag, TopicLag};
 use record::TopicPartition;
 use serde::Serialize;
 
-use super::assignment::Assignment;
+use super::assignment::{Assignment, partitions_of};
 use super::list::{GroupRow, without_offsets};
 use super::{OneGroup, read_session, seconds, unknown_lag};
 use crate::api::transactions::unstable_partitions;
@@ -48,7 +48,7 @@ struct GroupTopic {
     partitions: u32,
     lag: Option<Int64>,
     lag_seconds: Option<f64>,
-    /// Whether the group runs, but no member reads this topic. Then the lag in this description leaves the topic out.
+    /// Whether the group runs, but no member reads this topic. Then the group's lag leaves the topic out.
     is_unassigned: bool,
 }
 
@@ -133,6 +133,10 @@ async fn measure_as_client(session: &Session, name: &str) -> Result<GroupLagDeta
         Some(PartitionLag { topic: row.topic, partition: row.partition, committed, bounds, lag, lag_ms: None })
     });
     let partitions: Vec<PartitionLag> = partitions.collect();
+    let assigned = partitions_of(&progress.group.members);
+    let read: BTreeSet<&str> = assigned.iter().map(|partition| &*partition.topic).collect();
+    // During a rebalance the assignment has gaps. Only in these two kinds does it name all that the group reads.
+    let is_whole = progress.group.state == "Stable" && matches!(progress.group.kind, "classic" | "consumer");
     let group = GroupLag {
         group: progress.group.name,
         kind: GroupKind::ALL.into_iter().find(|kind| kind.name() == progress.group.kind),
@@ -141,10 +145,15 @@ async fn measure_as_client(session: &Session, name: &str) -> Result<GroupLagDeta
         members: Some(progress.group.members.len() as u32),
         ..Default::default()
     };
-    let topics = partitions
-        .chunk_by(|left, right| left.topic == right.topic)
-        .map(|rows| TopicLag::of(&rows[0].topic, &mut rows.iter().map(|row| (row.lag, row.lag_ms))));
+    let topics = partitions.chunk_by(|left, right| left.topic == right.topic).map(|rows| TopicLag {
+        is_unassigned: is_whole && !read.is_empty() && !read.contains(rows[0].topic.as_str()),
+        ..TopicLag::of(&rows[0].topic, &mut rows.iter().map(|row| (row.lag, row.lag_ms)))
+    });
     Ok(GroupLagDetail { group: group.with_topics(topics.collect()), coordinator_since_ms: None, partitions })
+}
+
+fn unassigned_topics(group: &GroupLag) -> BTreeSet<String> {
+    group.topics.iter().filter(|lag| lag.is_unassigned).map(|lag| lag.topic.clone()).collect()
 }
 
 /// Removes the partitions in which most of the lag is behind an open transaction, and returns the sum of that part.
@@ -167,8 +176,8 @@ pub(super) async fn describe(caller: Caller, OneGroup { group }: OneGroup) -> Re
     let session = read_session(&caller);
     let (detail, problems) = measure(&session, &group).await?;
     // A caller may see the lag in some topics without being allowed to see the members.
-    let Assignment { uncommitted, unassigned_topics, .. } =
-        Box::pin(Assignment::of(&session, &detail)).await.unwrap_or_default();
+    let Assignment { uncommitted, .. } = Box::pin(Assignment::of(&session, &detail)).await.unwrap_or_default();
+    let unassigned_topics = unassigned_topics(&detail.group);
     let GroupLagDetail { mut group, coordinator_since_ms, partitions: mut waiting } = detail;
     // A lag of zero seconds with a lag in records means that only transaction markers are left.
     waiting.retain(|row| {
@@ -192,13 +201,9 @@ pub(super) async fn describe(caller: Caller, OneGroup { group }: OneGroup) -> Re
         partitions: topic.partitions,
         lag: topic.lag.map(Int64::from),
         lag_seconds: seconds(topic.lag_ms),
-        is_unassigned: unassigned_topics.contains(&topic.topic),
+        is_unassigned: topic.is_unassigned,
     });
     let topic_lags = topic_lags.collect();
-    // The trend is that of all topics.
-    if !group.retain_topics(&mut |topic| !unassigned_topics.contains(topic)) {
-        group.trend = None;
-    }
     let records_uncommitted: Option<i64> = uncommitted.values().map(|bounds| bounds.map(|it| it.end - it.start)).sum();
     Ok(GroupDescription {
         topic_lags,
@@ -229,8 +234,9 @@ pub(super) async fn offsets(
     let session = read_session(&caller);
     let (detail, mut problems) = measure(&session, &group).await?;
     let assignment = Box::pin(Assignment::of(&session, &detail)).await;
-    let Assignment { members, uncommitted, unassigned_topics } =
+    let Assignment { members, uncommitted } =
         assignment.map_err(|error| problems.push(error.into())).unwrap_or_default();
+    let unassigned_topics = unassigned_topics(&detail.group);
     let mut assignees = groups::assignees(&members);
     let names = |members: Vec<&GroupMember>| members.into_iter().take(ASSIGNEES_MAX).map(MemberName::from).collect();
     let mut rows = Vec::with_capacity(detail.partitions.len());

@@ -36,6 +36,8 @@ pub(super) struct GroupRow {
     members: Option<u32>,
     /// The number of topics in which the group has offsets, or which are assigned to it before its first commit.
     topics: usize,
+    /// The number of topics in which a running group has offsets, but which no member reads. No other figure has them.
+    topics_unassigned: usize,
     /// The number of records that the group has not committed.
     lag: Option<Int64>,
     /// The age of the oldest of these records, by its timestamp.
@@ -46,9 +48,21 @@ pub(super) struct GroupRow {
 }
 
 impl From<GroupLag> for GroupRow {
-    fn from(GroupLag { group, kind, state, coordinator, members, lag, lag_ms, trend, topics }: GroupLag) -> GroupRow {
-        let (topics, lag, lag_seconds) = (topics.len(), lag.map(Int64::from), seconds(lag_ms));
-        GroupRow { group, kind, state, coordinator, members, topics, lag, lag_seconds, trend, sparkline: Vec::new() }
+    fn from(lag: GroupLag) -> GroupRow {
+        let topics = lag.read_topics().count();
+        GroupRow {
+            topics,
+            topics_unassigned: lag.topics.len() - topics,
+            group: lag.group,
+            kind: lag.kind,
+            state: lag.state,
+            coordinator: lag.coordinator,
+            members: lag.members,
+            lag: lag.lag.map(Int64::from),
+            lag_seconds: seconds(lag.lag_ms),
+            trend: lag.trend,
+            sparkline: Vec::new(),
+        }
     }
 }
 
@@ -57,7 +71,7 @@ const ORDERS: &[Order<GroupLag>] = &[
     ("kind", |a, b| a.kind.map(GroupKind::name).cmp(&b.kind.map(GroupKind::name))),
     ("state", |a, b| a.state.cmp(&b.state)),
     ("members", |a, b| a.members.cmp(&b.members)),
-    ("topics", |a, b| a.topics.len().cmp(&b.topics.len())),
+    ("topics", |a, b| a.read_topics().count().cmp(&b.read_topics().count())),
     ("lag", |a, b| a.lag.cmp(&b.lag)),
     ("lag_seconds", |a, b| a.lag_ms.cmp(&b.lag_ms)),
 ];
@@ -71,10 +85,10 @@ pub(super) fn without_offsets(topic: &str) -> TopicLag {
     TopicLag::of(topic, &mut std::iter::empty())
 }
 
-/// Gives the running groups that have never committed the topics that are assigned to them.
+/// Gives the running groups that have committed in none of their topics the topics that are assigned to them.
 async fn add_assigned_topics(caller: &Caller, all: &mut [GroupLag]) -> Result<(), Error> {
     let has_no_offsets =
-        |group: &&mut GroupLag| group.topics.is_empty() && group.members.is_some_and(|count| count > 0);
+        |group: &&mut GroupLag| group.read_topics().next().is_none() && group.members.is_some_and(|count| count > 0);
     let uncommitted: Vec<&mut GroupLag> = all.iter_mut().filter(has_no_offsets).take(ASSIGNMENTS_MAX).collect();
     if uncommitted.is_empty() {
         return Ok(());
@@ -90,7 +104,7 @@ async fn add_assigned_topics(caller: &Caller, all: &mut [GroupLag]) -> Result<()
         let assigned = partitions_of(&described.members);
         let topics: BTreeSet<&str> =
             assigned.iter().filter(|it| visible.contains(&*it.topic)).map(|it| &*it.topic).collect();
-        group.topics = topics.into_iter().map(without_offsets).collect();
+        group.topics.extend(topics.into_iter().map(without_offsets));
     }
     Ok(())
 }
@@ -98,10 +112,10 @@ async fn add_assigned_topics(caller: &Caller, all: &mut [GroupLag]) -> Result<()
 /// The groups that have never committed, and to which this topic is assigned.
 async fn uncommitted_readers(caller: &Caller, topic: &str) -> Result<Vec<GroupLag>, Error> {
     let mut all = group_lag::list(&caller.session, &ListGroupLag::default()).await?.groups;
-    all.retain(|group| group.topics.is_empty());
+    all.retain(|group| group.read_topics().next().is_none());
     add_assigned_topics(caller, &mut all).await?;
     all.retain_mut(|group| {
-        group.topics.retain(|lag| lag.topic == topic);
+        group.topics.retain(|lag| lag.topic == topic && !lag.is_unassigned);
         !group.topics.is_empty()
     });
     Ok(all)

@@ -5,7 +5,7 @@ use std::slice;
 
 use client::Topic;
 use client::admin::delete_records::{self, RecordDeletion};
-use client::admin::{group_lag, permissions, topic_status, topics};
+use client::admin::{change_risks, group_lag, permissions, topic_status, topics};
 use client::offset_lookup::OffsetSpec;
 use inspection::groups::ListGroupLag;
 use serde::{Deserialize, Serialize};
@@ -103,7 +103,8 @@ pub async fn trim(caller: Caller, trim: Trim) -> Result<Outcome<TrimBounds>, Api
     if !trim.partitions.is_empty() {
         command = command.flag("--partition", trim.partitions.iter().map(i32::to_string).collect::<Vec<_>>().join(","));
     }
-    let summary = match plan.iter().fold(0, |sum: i64, deletion| sum.saturating_add(deletion.deleted_offsets)) {
+    let total = plan.iter().fold(0, |sum: i64, deletion| sum.saturating_add(deletion.deleted_offsets));
+    let summary = match total {
         0 => format!("Delete nothing: {} has no records before that point.", trim.topic),
         1 => format!("Delete 1 offset of {}.", trim.topic),
         total => format!("Delete {total} offsets of {}.", trim.topic),
@@ -113,10 +114,9 @@ pub async fn trim(caller: Caller, trim: Trim) -> Result<Outcome<TrimBounds>, Api
         before: Some(deletion.start.to_string()),
         after: Some(deletion.new_start.to_string()),
     });
-    let warning = "The records cannot be restored, and groups that have not read them never will.";
     let at_most = plan.iter().map(|it| LogStart { partition: it.partition, offset: Int64(it.new_start) }).collect();
     let outcome = Outcome::new(&caller, summary, command.arguments(names)).changes(changes);
-    Ok(outcome.warnings((!plan.is_empty()).then(|| warning.to_owned())).details(TrimBounds { topic_id, at_most }))
+    Ok(outcome.warnings(change_risks::of_deleted_offsets(total)).details(TrimBounds { topic_id, at_most }))
 }
 
 /// A partition without a limit keeps all its records.
@@ -134,14 +134,16 @@ pub async fn delete(caller: Caller, asked: TopicDeletion) -> Result<Outcome<Topi
     let topic = deletable(&caller, &name, asked.topic_id.as_deref()).await?;
     let topic_id = topic.id.to_string();
     // The warning about groups is a courtesy, and its failure must not block the deletion.
-    let groups = group_lag::list(session, &ListGroupLag { topic: Some(name.clone()) }).await;
+    let readers = ListGroupLag { topic: Some(name.clone()) };
+    let (groups, loss) =
+        tokio::join!(group_lag::list(session, &readers), Box::pin(change_risks::of_deletion(session, &name)));
     let groups: Vec<String> = groups.into_iter().flat_map(|lags| lags.groups).map(|lag| lag.group).collect();
     if !caller.is_dry_run {
         succeeded(topics::delete_by_id(session, &[(&name, topic.id)]).await?)?;
         let _ = topics::await_deleted(session, slice::from_ref(&name)).await;
     }
 
-    let mut warnings = vec!["All its records are deleted, and cannot be restored.".to_owned()];
+    let mut warnings = Vec::from_iter(loss);
     if !groups.is_empty() {
         let named = groups[..groups.len().min(GROUPS_NAMED_MAX)].join(", ");
         let others = groups.len().saturating_sub(GROUPS_NAMED_MAX);

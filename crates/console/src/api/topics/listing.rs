@@ -1,7 +1,7 @@
 //! The list of topics, the same facts for one topic, and its configs.
 use std::cmp::Ordering;
 
-use client::admin::configs::{self, Resource, ResourceKind};
+use client::admin::configs::{Resource, ResourceKind};
 use client::admin::group_lag::{self, GroupLags};
 use client::admin::topic_layouts::Moves;
 use client::admin::{topic_status, traffic};
@@ -11,6 +11,7 @@ use inspection::traffic::{Throughput, Topics};
 use serde::{Deserialize, Serialize};
 
 use super::TopicName;
+use crate::api::configs::Configs;
 use crate::{ApiError, Caller, Int64, Order, Page, Paging};
 
 #[derive(Deserialize)]
@@ -59,22 +60,6 @@ pub struct TopicDetails {
     #[serde(flatten)]
     summary: TopicSummary,
     problems: Vec<ApiError>,
-}
-
-#[derive(Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct TopicConfigs {
-    configs: Vec<TopicConfig>,
-}
-
-#[derive(Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct TopicConfig {
-    key: String,
-    value: Option<String>,
-    /// Kafka's `ConfigSource`, such as `DYNAMIC_TOPIC_CONFIG` or `DEFAULT_CONFIG`.
-    origin: &'static str,
-    documentation: Option<String>,
 }
 
 const ORDERS: &[Order<TopicSummary>] = &[
@@ -129,16 +114,8 @@ fn sum(mut values: impl Iterator<Item = Option<i64>>) -> Option<Int64> {
     values.try_fold(0, |sum: i64, value| Some(sum.saturating_add(value?))).map(Int64)
 }
 
-pub async fn configs(caller: Caller, TopicName { topic }: TopicName) -> Result<TopicConfigs, ApiError> {
-    let entries =
-        configs::describe(&caller.session, &Resource { kind: ResourceKind::Topic, name: topic }, None).await?;
-    let config = |entry: configs::ConfigEntry| TopicConfig {
-        value: entry.masked_value(),
-        origin: entry.origin(),
-        key: entry.key,
-        documentation: entry.documentation,
-    };
-    Ok(TopicConfigs { configs: entries.into_iter().map(config).collect() })
+pub async fn configs(caller: Caller, TopicName { topic }: TopicName) -> Result<Configs, ApiError> {
+    Configs::of(&caller.session, Resource { kind: ResourceKind::Topic, name: topic }).await
 }
 
 impl TopicSummary {

@@ -1,7 +1,7 @@
 // The table of brokers. Each figure is shaded by how far it lies above or below the mean of the running brokers.
 import {
   ActionButton, ActionDialog, Badge, Card, Checkbox, Loaded, Table, Text,
-  formatByteRate, formatBytes, formatDuration, formatInteger, formatPercent, html, useApi, useForm,
+  formatByteRate, formatBytes, formatDuration, formatInteger, formatPercent, href, html, useApi, useForm,
 } from '../../kit.js';
 
 /**
@@ -12,7 +12,7 @@ import {
  */
 
 /** The mean needs all brokers, so they are fetched as one page of the greatest size. */
-const BROKERS_MAX = 1000;
+export const BROKERS_MAX = 1000;
 /** A figure that differs from the mean by this share has the full colour. */
 const DEVIATION_MAX = 0.5;
 
@@ -20,7 +20,7 @@ const DEVIATION_MAX = 0.5;
  * `floor` is the least mean that deviations are measured against, so that a nearly idle cluster does not look skewed.
  * @type {{ key: string, label: string, format: (value: any) => string, floor: number, optional?: boolean }[]}
  */
-const FIGURES = [
+export const FIGURES = [
   { key: 'leaders', label: 'Leaders', format: formatInteger, floor: 10 },
   { key: 'replicas', label: 'Replicas', format: formatInteger, floor: 10, optional: true },
   { key: 'replica_bytes', label: 'Data', format: formatBytes, floor: 2 ** 20, optional: true },
@@ -49,8 +49,8 @@ function heatColumn({ key, label, format, floor, optional }, brokers) {
   return { key, label, sort: true, numeric: true, optional, cell };
 }
 
-/** @param {{ broker: Broker, moves: BrokerMoves | undefined }} props */
-function State({ broker, moves }) {
+/** @param {{ broker: Broker, moves?: BrokerMoves }} props */
+export function State({ broker, moves }) {
   const since = broker.fenced_for_ms === null ? '' : ` for ${formatDuration(broker.fenced_for_ms)}`;
   return html`<span class="broker-state">
     ${broker.state === 'active' ? html`<${Badge} dot tone="good">Active<//>` : html`<${Badge} dot tone="bad">Fenced${since}<//>`}
@@ -86,7 +86,7 @@ export function HeatMap({ balancing }) {
   /** @type {(brokers: Broker[]) => import('../../components/table.js').Column<Broker>[]} */
   const columns = (brokers) => [
     { key: 'id', label: 'Broker', sort: true, cell: ({ id, address, rack }) =>
-      html`<b>${id}</b> ${rack && html`<span class="hint"><${Text} value=${rack} /></span>`}<div class="hint nowrap broker-address">${address}</div>` },
+      html`<a class="name" href=${href('broker', { name: id })} aria-label=${`Broker ${id}`}>${id}</a> ${rack && html`<span class="hint"><${Text} value=${rack} /></span>`}<div class="hint nowrap broker-address">${address}</div>` },
     { key: 'state', label: 'State', cell: (broker) => html`<${State} broker=${broker} moves=${balancing?.brokers.find(({ id }) => id === broker.id)} />` },
     ...FIGURES.map((figure) => heatColumn(figure, brokers)),
     { key: 'actions', label: 'Actions', actions: true, cell: (broker) => html`<${DrainButton} broker=${broker} />` },

@@ -9,6 +9,7 @@ import { Badge, Icon, formatSeconds, html } from '../../kit.js';
  * @property {number} coordinator
  * @property {number | null} members
  * @property {number} topics
+ * @property {number} topics_unassigned
  * @property {string | null} lag
  * @property {number | null} lag_seconds
  * @property {'falling' | 'rising' | 'steady' | null} trend
