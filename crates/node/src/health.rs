@@ -26,8 +26,8 @@ use self::address_check::AddressCheck;
 use self::node_status::{NodeReport, RunningStatus, StartingStatus};
 use self::peer_queries::PeerQueries;
 use self::queries::NodeQueries;
-use crate::auth::certificates::Certificates;
 use crate::auth::connection_security::OutboundEnvs;
+use crate::auth::renewable_credentials::RenewableCredentials;
 use crate::cluster::broker_lifecycle::BrokerLifecycle;
 use crate::cluster::cluster_metadata::ClusterMetadata;
 use crate::cluster::restart_verdict::RestartVerdict;
@@ -130,7 +130,7 @@ pub(crate) async fn begin(
 pub(crate) struct Monitors {
     pub clock: Arc<dyn Clock>,
     pub disks: Arc<DiskHealth>,
-    pub certificates: Arc<Certificates>,
+    pub credentials: Arc<RenewableCredentials>,
     pub listeners: Arc<ListenerStatus>,
     pub sockets: Arc<crate::listeners::socket_server::SocketServer>,
 }
@@ -141,7 +141,7 @@ impl NodeProbe for Monitors {
     }
 
     fn certificates(&self) -> Vec<(String, Vec<CertificateLifetime>)> {
-        self.certificates.listeners().into_iter().map(|(name, stores)| (name, stores.lifetimes())).collect()
+        self.credentials.certificates.listeners().into_iter().map(|(name, stores)| (name, stores.lifetimes())).collect()
     }
 
     fn disks(&self) -> Vec<DiskSample> {
@@ -162,11 +162,11 @@ pub(crate) struct ControllerStatus {
 
 impl RunningStatus for ControllerStatus {
     fn health(&self) -> NodeReport {
-        let Monitors { clock, disks, certificates, .. } = &*self.monitors;
+        let Monitors { clock, disks, credentials, .. } = &*self.monitors;
         let has_leader = self.metrics.quorum.role().leader_id.is_some();
         let not_ready = (!has_leader).then(|| "the controller quorum has no leader".to_owned());
         let mut advice: Vec<String> = disks.notice().into_iter().chain(clock::notice(&**clock)).collect();
-        advice.extend(certificates.notices(clock.wall_ms()));
+        advice.extend(credentials.notices(clock.wall_ms()));
         advice.extend(self.monitors.sockets.notice());
         NodeReport { not_ready: disks.not_ready().or(not_ready), advice, ..NodeReport::default() }
     }
@@ -237,7 +237,7 @@ impl RunningStatus for BrokerStatus {
         // A rolling change of the retention has this notice until most brokers are done, and must not wait for its end.
         advice.extend(source.broker.replicas.deletion_hold_notices());
         advice.extend(monitors.sockets.notice());
-        advice.extend(monitors.certificates.notices(monitors.clock.wall_ms()));
+        advice.extend(monitors.credentials.notices(monitors.clock.wall_ms()));
         advice.extend(clock::notice(&*monitors.clock));
         let out_of_sync = out_of_sync(&source.broker.image(), source.broker.node_id);
         NodeReport { is_dead: has_none, not_ready, problems: notices, advice, of_partitions, out_of_sync }

@@ -61,10 +61,10 @@ impl SharedServer {
     ) -> Result<SharedServer, StartError> {
         crate::settings::unsupported_classes::check(config, place.is_new)?;
         let configs = Arc::new(NodeConfigs::new(config));
-        let securities = ListenerSecurities::open(env, config, &configs.certificates).await?;
+        let securities = ListenerSecurities::open(env, config, &configs.credentials).await?;
         let audit = audit_log(env, config)?;
         let socket_server = SocketServer::new(env, config, &configs, memory, descriptors, securities, audit);
-        let outbound = OutboundEnvs::open(env, config, &configs.certificates).await?;
+        let outbound = OutboundEnvs::open(env, config, &configs.credentials).await?;
         let listeners = listen(env, config, &config.controller_listeners).await?;
         let (endpoints, addresses) = (
             advertised(&config.controller_advertised, &config.controller_listeners, &listeners),
@@ -125,8 +125,8 @@ impl SharedServer {
     pub async fn rehearse(env: &Env, config: &Config) -> Result<(), StartError> {
         crate::settings::unsupported_classes::check(config, true)?;
         let configs = NodeConfigs::new(config);
-        ListenerSecurities::open(env, config, &configs.certificates).await?;
-        OutboundEnvs::open(env, config, &configs.certificates).await?;
+        ListenerSecurities::open(env, config, &configs.credentials).await?;
+        OutboundEnvs::open(env, config, &configs.credentials).await?;
         audit_log(env, config)?;
         let _of_controller = listen(env, config, &config.controller_listeners).await?;
         let _of_broker = listen(env, config, &config.listeners).await?;
@@ -141,11 +141,11 @@ impl SharedServer {
     }
 
     pub fn monitors(&self, listeners: Arc<ListenerStatus>) -> Arc<Monitors> {
-        let (clock, certificates) = (self.env.clock.clone(), self.configs.certificates.clone());
+        let (clock, credentials) = (self.env.clock.clone(), self.configs.credentials.clone());
         Arc::new(Monitors {
             clock,
             disks: self.disks.clone(),
-            certificates,
+            credentials,
             listeners,
             sockets: self.socket_server.clone(),
         })

@@ -5,8 +5,8 @@ use node_config::Config;
 use takeover::check::{self, HostFacts};
 use takeover::conversion::{self, Owner};
 
-use crate::auth::certificates::Certificates;
 use crate::auth::connection_security::{ListenerSecurities, OutboundEnvs};
+use crate::auth::renewable_credentials::RenewableCredentials;
 use crate::settings::component_settings;
 use crate::settings::memory_budget::MemoryBudget;
 use crate::start_error::StartError;
@@ -24,9 +24,9 @@ pub async fn inspect_host(
     memory_bytes: u64,
     open_files_max: u64,
 ) -> (HostFacts, Option<NodeCredentials>) {
-    let certificates = Certificates::new();
-    let listeners = ListenerSecurities::open(env, config, &certificates).await;
-    let outbound = OutboundEnvs::open(env, config, &certificates).await;
+    let credentials = RenewableCredentials::new();
+    let listeners = ListenerSecurities::open(env, config, &credentials).await;
+    let outbound = OutboundEnvs::open(env, config, &credentials).await;
     let memory = MemoryBudget::of(config, memory_bytes);
     let (limits, fitting) = (memory.partition_limits(config), memory.fit(config));
     let storage = component_settings::settings(&fitting, &memory, open_files_max);
@@ -36,7 +36,7 @@ pub async fn inspect_host(
         cluster_partitions_max: limits.cluster_partitions_max,
         request_bytes_max: fitting.network.request_bytes_max,
         security_errors: listeners.as_ref().err().or(outbound.as_ref().err()).iter().map(ToString::to_string).collect(),
-        certificate_warnings: certificates.notices(env.clock.wall_ms()),
+        certificate_warnings: credentials.notices(env.clock.wall_ms()),
     };
     (
         facts,
@@ -50,7 +50,7 @@ pub(crate) async fn before_start(env: &Env, config: &Config) -> Result<(), Start
     if !config.is_takeover || !matches!(conversion::owner(env, config), Owner::Kafka | Owner::Nobody) {
         return Ok(());
     }
-    let outbound = OutboundEnvs::open(env, config, &Certificates::new()).await?;
+    let outbound = OutboundEnvs::open(env, config, &RenewableCredentials::new()).await?;
     let obstacles = Box::pin(check::obstacles_at_start(env, outbound.to_controllers, config)).await;
     if obstacles.is_empty() {
         return Ok(());

@@ -13,7 +13,6 @@ use env::{Clock, Disk, Env, Instant, TlsClient, TlsServer};
 use security::tls::tls_settings;
 
 use crate::auth::certificate_expiry;
-use crate::auth::jwks::RenewalFailures;
 
 const NO_TLS: &str = "this program was built without TLS";
 /// The maximum size of a keystore or truststore file.
@@ -27,10 +26,6 @@ pub(crate) struct Certificates {
     /// Starts the file watcher when the first TLS listener is opened, which may happen at runtime.
     watcher: Once,
     this: Weak<Self>,
-    /// Failures to refresh OAuth signing keys, which the health check reports together with certificate problems.
-    pub key_sets: RenewalFailures,
-    /// This node's Kerberos logins, whose problems the health check reports in the same way.
-    pub kerberos_logins: Mutex<Vec<Weak<kerberos::Login>>>,
 }
 
 #[derive(Clone)]
@@ -61,8 +56,6 @@ impl Certificates {
             changing: Mutex::default(),
             watcher: Once::new(),
             this: this.clone(),
-            key_sets: RenewalFailures::default(),
-            kerberos_logins: Mutex::default(),
         })
     }
 
@@ -133,9 +126,7 @@ impl Certificates {
     /// Health check notices about expired certificates and rejected store files. The node stays ready, because its open
     /// connections and other listeners still work, and the certificates of a cluster tend to expire together.
     pub fn notices(&self, now_ms: i64) -> Vec<String> {
-        let mut notices = self.key_sets.notices();
-        let logins = self.kerberos_logins.lock().clone();
-        notices.extend(logins.iter().filter_map(|login| Some(login.upgrade()?.problem()?.to_string())));
+        let mut notices = Vec::new();
         for (name, listener) in self.listeners() {
             let findings = certificate_expiry::find(&name, &listener.lifetimes(), now_ms);
             notices.extend(findings.into_iter().filter(|finding| finding.has_expired).map(|finding| finding.text));

@@ -12,8 +12,8 @@ use node_config::{Config, KerberosConfig, ListenerSecurity, OutboundCredentials,
 use oauth::TokenRefresher;
 use security::jwt::JwtValidator;
 
-use crate::auth::certificates::Certificates;
 use crate::auth::jwks;
+use crate::auth::renewable_credentials::RenewableCredentials;
 use crate::start_error::StartError;
 
 pub(crate) struct ListenerSecurities {
@@ -29,18 +29,18 @@ struct LoadedSecurity {
 }
 
 impl ListenerSecurities {
-    pub async fn open(env: &Env, config: &Config, certificates: &Certificates) -> Result<Self, StartError> {
+    pub async fn open(env: &Env, config: &Config, renewable: &RenewableCredentials) -> Result<Self, StartError> {
         let mut by_listener = BTreeMap::new();
         for (name, security) in &config.security {
             let failed = |error: String| StartError(format!("the listener {name} cannot be opened: {error}"));
             let tls = match &security.tls {
-                Some(settings) => Some(certificates.server(env, name, settings).map_err(failed)?),
+                Some(settings) => Some(renewable.certificates.server(env, name, settings).map_err(failed)?),
                 None => None,
             };
             let tokens = match security.sasl.as_ref().and_then(|sasl| sasl.tokens.as_ref()) {
-                Some(tokens) => Some(
-                    jwks::token_rules(env, tokens, &config.proxies, &certificates.key_sets).await.map_err(failed)?,
-                ),
+                Some(tokens) => {
+                    Some(jwks::token_rules(env, tokens, &config.proxies, &renewable.key_sets).await.map_err(failed)?)
+                }
                 None => None,
             };
             let gssapi = match security.sasl.as_ref().and_then(|sasl| sasl.kerberos.as_ref()) {
@@ -92,21 +92,21 @@ pub(crate) struct OutboundEnvs {
 }
 
 impl OutboundEnvs {
-    pub async fn open(env: &Env, config: &Config, certificates: &Certificates) -> Result<Self, StartError> {
+    pub async fn open(env: &Env, config: &Config, renewable: &RenewableCredentials) -> Result<Self, StartError> {
         let (brokers, controllers) = (&config.to_brokers_security, &config.to_controllers_security);
-        let to_brokers = credentials(env, config, brokers, certificates).await?;
+        let to_brokers = credentials(env, config, brokers, renewable).await?;
         // Brokers and controllers share one OAuth token or Kerberos ticket if both get it from the same source.
         let is_same = controllers.sasl == brokers.sasl;
         let to_controllers =
-            if is_same { to_brokers.clone() } else { credentials(env, config, controllers, certificates).await? };
-        let to_brokers = match outbound_env(env, brokers, to_brokers, certificates) {
+            if is_same { to_brokers.clone() } else { credentials(env, config, controllers, renewable).await? };
+        let to_brokers = match outbound_env(env, brokers, to_brokers, renewable) {
             Err(error) if config.cluster.is_alone(config.node_id) => {
                 tracing::warn!("{error}; that matters only once another broker joins");
                 env.clone()
             }
             opened => opened?,
         };
-        Ok(Self { to_brokers, to_controllers: outbound_env(env, controllers, to_controllers, certificates)? })
+        Ok(Self { to_brokers, to_controllers: outbound_env(env, controllers, to_controllers, renewable)? })
     }
 }
 
@@ -118,7 +118,7 @@ async fn credentials(
     env: &Env,
     config: &Config,
     login: &OutboundSecurity,
-    certificates: &Certificates,
+    renewable: &RenewableCredentials,
 ) -> Result<Option<Credentials>, StartError> {
     Ok(match &login.sasl {
         Some(OutboundCredentials::Password { mechanism, user, password }) => {
@@ -137,7 +137,7 @@ async fn credentials(
             if !config.cluster.is_alone(config.node_id) {
                 own.check().await.map_err(|error| failed(error.to_string()))?;
             }
-            certificates.kerberos_logins.lock().push(Arc::downgrade(&own));
+            renewable.kerberos_logins.lock().push(Arc::downgrade(&own));
             Some(Credentials::Kerberos(own))
         }
         None => None,
@@ -148,10 +148,10 @@ fn outbound_env(
     env: &Env,
     login: &OutboundSecurity,
     sasl: Option<Credentials>,
-    certificates: &Certificates,
+    renewable: &RenewableCredentials,
 ) -> Result<Env, StartError> {
     let tls = match &login.tls {
-        Some(settings) => Some(certificates.client(env, &login.listener, settings).map_err(failed)?),
+        Some(settings) => Some(renewable.certificates.client(env, &login.listener, settings).map_err(failed)?),
         None => None,
     };
     Ok(SecuritySettings { tls, sasl }.secure(env))

@@ -4,3 +4,4 @@ pub(crate) mod certificate_expiry;
 pub(crate) mod certificates;
 pub(crate) mod connection_security;
 pub(crate) mod jwks;
+pub(crate) mod renewable_credentials;

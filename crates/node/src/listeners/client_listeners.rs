@@ -204,8 +204,8 @@ impl ClientListeners {
                 let security =
                     BTreeMap::from([(name.clone(), config.added_security(dynamic, listener).map_err(failed)?)]);
                 let config = Box::new(Config { security, ..config.clone() });
-                let opened = ListenerSecurities::open(&self.env, &config, &self.configs.certificates).await;
-                let opened = opened.inspect_err(|_| self.configs.certificates.forget(name))?;
+                let opened = ListenerSecurities::open(&self.env, &config, &self.configs.credentials).await;
+                let opened = opened.inspect_err(|_| self.configs.credentials.certificates.forget(name))?;
                 warn(&config.security[name]);
                 Some(opened)
             }
@@ -213,7 +213,10 @@ impl ClientListeners {
         let image = self.broker.image();
         if added.is_some() && self.configs.dynamic(&image) != *dynamic {
             // The listener may have missed a change of its keystore or truststore while it was being opened.
-            self.configs.certificates.renew(&|listener, name| self.configs.value_of_listener(&image, listener, name));
+            self.configs
+                .credentials
+                .certificates
+                .renew(&|listener, name| self.configs.value_of_listener(&image, listener, name));
         }
         let addresses = addresses(&sockets);
         let acceptors = self.socket_server.serve_clients(&self.broker, name, sockets, added.as_ref());
@@ -229,7 +232,7 @@ impl ClientListeners {
         self.socket_server.close_listener(name, open.acceptors).await;
         self.status.counts.lock().remove(name);
         if self.configs.config().listener(name).is_none() {
-            self.configs.certificates.forget(name);
+            self.configs.credentials.certificates.forget(name);
         }
         tracing::info!(
             listener = name,

@@ -9,7 +9,7 @@ use metadata::{Image, Overrides, Resource, Update};
 use node_config::Config;
 use record::BrokerId;
 
-use crate::auth::certificates::Certificates;
+use crate::auth::renewable_credentials::RenewableCredentials;
 use crate::settings::component_settings;
 
 pub(crate) struct NodeConfigs {
@@ -18,7 +18,7 @@ pub(crate) struct NodeConfigs {
     /// The names of this broker's listeners in lower case.
     listeners: Vec<String>,
     log_dirs: Vec<PathBuf>,
-    pub certificates: Arc<Certificates>,
+    pub credentials: Arc<RenewableCredentials>,
     config: Config,
 }
 
@@ -29,7 +29,7 @@ impl NodeConfigs {
             fixed: component_settings::broker_configs(config),
             listeners: config.listeners.iter().map(|listener| listener.name.to_lowercase()).collect(),
             log_dirs: config.log_dirs.clone(),
-            certificates: Certificates::new(),
+            credentials: RenewableCredentials::new(),
             config: config.clone(),
         }
     }
@@ -102,7 +102,8 @@ impl NodeConfigs {
     /// Reads the certificates of all listeners again if this broker's configs were altered.
     pub fn renew_certificates(&self, update: &Update) {
         if update.delta.configs.contains(&Resource::Broker(self.node_id)) {
-            self.certificates
+            self.credentials
+                .certificates
                 .renew(&|listener: &str, name: &str| self.value_of_listener(&update.image, listener, name));
         }
     }

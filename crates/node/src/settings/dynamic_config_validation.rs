@@ -191,6 +191,7 @@ fn check_certificates(configs: &NodeConfigs, image: &Image, changes: &[(&str, Op
     let value_of = |listener: &str, name: &str| configs.changed_value_of_listener(image, changes, listener, name);
     listeners.into_iter().try_for_each(|listener| {
         configs
+            .credentials
             .certificates
             .check(listener, &value_of)
             .map_err(|why| invalid_dynamic(&format!("Validation of dynamic config update of SslFactory failed: {why}")))
