@@ -33,19 +33,20 @@ macro_rules! functions {
 
         fn load() -> Result<Functions, String> {
             // SAFETY: The names end with NUL, and each symbol has the signature that it is given here. The handler is
-            // registered after the library's destructors, so it runs before them.
+            // registered after the library's destructors, so it runs before them, and only by the load that succeeds.
             unsafe {
                 let library = libc::dlopen(FILE.as_ptr(), libc::RTLD_NOW | libc::RTLD_LOCAL);
                 if library.is_null() {
                     return Err(copied(libc::dlerror()));
                 }
-                libc::atexit(await_calls);
-                Ok(Functions {
+                let functions = Functions {
                     $($name: match libc::dlsym(library, concat!(stringify!($name), "\0").as_ptr().cast()) {
                         found if found.is_null() => return Err(copied(libc::dlerror())),
                         found => transmute::<Handle, unsafe extern "C" fn($($argument),*) $(-> $result)?>(found),
                     },)*
-                })
+                };
+                libc::atexit(await_calls);
+                Ok(functions)
             }
         }
     };
