@@ -6,6 +6,7 @@ use crate::blocking_calls::ACCEPTS;
 use crate::error::WRONG_KEY_VERSION;
 use crate::keytab::Keytab;
 use crate::library::{Accepted, Krb5, SecurityContext};
+use crate::replay_cache::with_replay_cache;
 use crate::{Cause, KerberosError, NO_SECURITY_LAYER};
 
 #[derive(Clone)]
@@ -64,14 +65,17 @@ impl Acceptor {
 }
 
 fn verify(keytab: &Keytab, token: &[u8]) -> Result<Accepted, KerberosError> {
-    let error = match SecurityContext::accept(&keytab.name, Some(&keytab.principal), token) {
+    let accept = |principal: Option<&str>| {
+        with_replay_cache(|cache| SecurityContext::accept(&keytab.name, principal, cache, token))
+    };
+    let error = match accept(Some(&keytab.principal)) {
         Ok(accepted) => return Ok(accepted),
         Err(error) => error,
     };
     // Java accepts the right key under a wrong version, as in many keytabs for Active Directory. The library does so
     // only if it may try the keys of all principals.
     if error.code == WRONG_KEY_VERSION
-        && let Ok(accepted) = SecurityContext::accept(&keytab.name, None, token)
+        && let Ok(accepted) = accept(None)
         && accepted.server == keytab.principal
     {
         return Ok(accepted);

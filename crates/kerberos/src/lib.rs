@@ -8,6 +8,7 @@ mod initiator;
 mod keytab;
 mod library;
 mod login;
+mod replay_cache;
 mod settings;
 
 pub use acceptor::{Acceptor, AcceptorExchange, AcceptorStep};

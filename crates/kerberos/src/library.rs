@@ -289,11 +289,13 @@ impl Library {
             .map_err(|_| KerberosError::new(Cause::Principal, "a name is not in UTF-8"))
     }
 
-    /// Returns the credentials in a keytab or a ticket cache, and their lifetime in seconds.
-    fn credentials(&self, usage: c_int, store: &str, name: &Owned<'_>) -> Outcome<(Owned<'_>, u32)> {
-        let (key, store, mut seconds) = (if usage == ACCEPT { c"keytab" } else { c"ccache" }, c_text(store)?, 0);
-        let (pair, mechanism) = ([key.as_ptr(), store.as_ptr()], KERBEROS);
-        let (stores, mechanisms) = (Set(1, &raw const pair), Set(1, &raw const mechanism));
+    /// Returns the credentials in a keytab or a ticket cache, and their lifetime in seconds. `stores` has the kind and
+    /// the name of each store.
+    fn credentials(&self, usage: c_int, stores: &[(&CStr, &str)], name: &Owned<'_>) -> Outcome<(Owned<'_>, u32)> {
+        let names = stores.iter().map(|(_, name)| c_text(name)).collect::<Outcome<Vec<_>>>()?;
+        let pairs: Vec<_> = stores.iter().zip(&names).map(|((kind, _), name)| [kind.as_ptr(), name.as_ptr()]).collect();
+        let (mechanism, mut seconds) = (KERBEROS, 0);
+        let (stores, mechanisms) = (Set(pairs.len() as u32, pairs.as_ptr()), Set(1, &raw const mechanism));
         // SAFETY: See the top of the file.
         unsafe {
             let mut own = Owned::new(|mut handle| _ = (self.gss_release_cred)(&mut 0, &mut handle));
@@ -365,10 +367,17 @@ pub(crate) enum Target {
 
 impl SecurityContext {
     /// Verifies a client's first token with the keys of `principal`, or with all keys of the keytab.
-    pub fn accept(keytab: &str, principal: Option<&str>, token: &[u8]) -> Outcome<Accepted> {
+    pub fn accept(
+        keytab: &str,
+        principal: Option<&str>,
+        replay_cache: Option<&str>,
+        token: &[u8],
+    ) -> Outcome<Accepted> {
         let library = Library::enter()?;
         let own = principal.map_or_else(|| Ok(library.no_name()), |text| library.name(text, &PRINCIPAL_NAME))?;
-        let (keys, _) = library.credentials(ACCEPT, keytab, &own)?;
+        let mut stores = vec![(c"keytab", keytab)];
+        stores.extend(replay_cache.map(|name| (c"rcache", name)));
+        let (keys, _) = library.credentials(ACCEPT, &stores, &own)?;
         let (mut context, mut client, mut server) = (Self(null_mut()), library.no_name(), library.no_name());
         let (accept, inquire, none) = (library.gss_accept_sec_context, library.gss_inquire_context, null_mut());
         // SAFETY: See the top of the file.
@@ -389,7 +398,7 @@ impl SecurityContext {
     /// Returns the first token for a server. This asks the KDC unless the cache has a ticket for that server.
     pub fn initiate(cache: &str, target: &Target) -> Outcome<(Self, Vec<u8>)> {
         let (library, mut context) = (Library::enter()?, Self(null_mut()));
-        let tickets = library.credentials(INITIATE, cache, &library.no_name());
+        let tickets = library.credentials(INITIATE, &[(c"ccache", cache)], &library.no_name());
         let (tickets, _) = tickets.map_err(|error| error.or_cause(Cause::TicketCache))?;
         let (_, token) = context.initiator_step(&library, tickets.handle, target, &[])?;
         Ok((context, token))
@@ -605,7 +614,7 @@ impl Krb5 {
 
     /// For how long the ticket-granting ticket of a cache is still valid.
     pub fn cache_lifetime(&self, name: &str) -> Outcome<Duration> {
-        match self.library.credentials(INITIATE, name, &self.library.no_name())? {
+        match self.library.credentials(INITIATE, &[(c"ccache", name)], &self.library.no_name())? {
             (_, 0) => Err(KerberosError::new(Cause::TicketCache, "the ticket has expired")),
             (_, seconds) => Ok(Duration::from_secs(seconds.into())),
         }
