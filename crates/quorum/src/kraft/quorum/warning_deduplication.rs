@@ -35,6 +35,7 @@ impl ProblemLog {
         | Anomaly::FetchRefused { .. }
         | Anomaly::FollowerKnowsMore { .. }
         | Anomaly::BadBatch { .. }
+        | Anomaly::VoterIdShared { .. }
         | Anomaly::TwoLeaders { .. } = anomaly
         {
             self.stall = Some((problem.clone(), now));

@@ -98,6 +98,9 @@ impl RaftStateMachine {
         {
             self.high_watermark_moved(now);
         }
+        if matches!(&self.state, EpochState::Leader(leading) if leading.is_voter_id_shared(from.id)) {
+            self.report_anomaly(Anomaly::VoterIdShared { id: from.id });
+        }
         self.response_for(from, ErrorCode::None, self.fetched(found))
     }
 

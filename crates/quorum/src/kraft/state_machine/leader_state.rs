@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use env::Instant;
+use protocol::Uuid;
 use record::{BrokerId, Offset};
 
 use super::voter_changes::PendingVoterChange;
@@ -46,6 +47,33 @@ pub struct ReplicaProgress {
     leader_end: Offset,
     /// The high watermark when the replica last fetched.
     high_watermark: Option<Offset>,
+    directories: DirectorySwitches,
+}
+
+/// How often the directory id in a voter's fetches has changed in quick succession. Only a static voter's can.
+#[derive(Clone, Copy, Debug, Default)]
+struct DirectorySwitches {
+    latest: Uuid,
+    count: u8,
+    switched_at: Instant,
+}
+
+impl DirectorySwitches {
+    /// A new disk and a late fetch of the old one cause fewer switches than this.
+    const OF_TWO_PROCESSES: u8 = 6;
+
+    fn note(&mut self, directory_id: Uuid, forgotten_after: Duration, now: Instant) {
+        if now - self.switched_at >= forgotten_after {
+            self.count = 0;
+        }
+        if directory_id != self.latest {
+            *self = Self { latest: directory_id, count: self.count.saturating_add(1), switched_at: now };
+        }
+    }
+
+    fn show_two_processes(&self) -> bool {
+        self.count >= Self::OF_TWO_PROCESSES
+    }
 }
 
 /// A fetch that waits for new records, or for a higher high watermark.
@@ -124,8 +152,15 @@ impl LeaderState {
         }
         progress.leader_end = log_end;
         progress.fetched_at = Some(now);
-        progress.end = Some(offset);
+        progress.directories.note(from.directory_id, self.quorum_timeout, now);
+        // What one of two processes has stored must not count, since the other may vote without it.
+        progress.end = (!progress.directories.show_two_processes()).then_some(offset);
         is_voter && self.advance()
+    }
+
+    /// Whether two processes with different disks take turns in fetching as this voter.
+    pub fn is_voter_id_shared(&self, id: BrokerId) -> bool {
+        self.voters.get(&id).is_some_and(|voter| voter.directories.show_two_processes())
     }
 
     /// Whether the high watermark has advanced since the last time that this was asked for the replica.
@@ -213,8 +248,6 @@ impl LeaderState {
 
 #[cfg(test)]
 mod tests {
-    use protocol::Uuid;
-
     use super::*;
     use crate::kraft::replica::Endpoints;
 

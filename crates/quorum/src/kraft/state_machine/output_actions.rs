@@ -170,6 +170,10 @@ pub enum Anomaly {
         id: BrokerId,
         address: Address,
     },
+    /// Two processes with different disks fetch from this leader as one static voter.
+    VoterIdShared {
+        id: BrokerId,
+    },
     TwoLeaders {
         epoch: LeaderEpoch,
         known: BrokerId,
@@ -281,6 +285,12 @@ impl fmt::Display for Anomaly {
                 f,
                 "this node does not vote: voter {id} of the cluster has another disk, and may still run elsewhere. If \
                  this node replaces it, run `ottla cluster voter remove {id}` and `ottla cluster voter add {id} {address}`"
+            ),
+            Anomaly::VoterIdShared { id } => write!(
+                f,
+                "two processes with different disks fetch the metadata log as voter {id}. Neither counts for commits \
+                 meanwhile, but both can vote, which may lose metadata. Stop the node that was replaced and disable its \
+                 service, or correct node.id"
             ),
             Anomaly::TwoLeaders { epoch, known, named } => write!(
                 f,

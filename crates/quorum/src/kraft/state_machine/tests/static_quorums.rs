@@ -282,6 +282,35 @@ fn a_replacement_without_a_leader_names_the_missing_majority_and_recovers_once_t
 }
 
 #[test]
+fn a_voter_whose_replaced_process_runs_again_counts_for_no_commit_until_one_of_them_stops() {
+    for seed in seeds(20) {
+        let (mut world, all) = static_quorum(seed, 3, None);
+        let (leader, old) = (all[0], all[1]);
+        let shared = (world.nodes[leader].id, Anomaly::VoterIdShared { id: world.nodes[old].id });
+        world.crash(old);
+        world.replaces_voter = true;
+        let replacement = replace_on_a_new_machine(&mut world, &all);
+        assert!(!world.machine(replacement).is_suspect() && !world.anomalies.contains(&shared), "seed {seed}");
+
+        world.replaces_voter = false;
+        list_voters(&mut world, &all);
+        world.start(old);
+        world.run_ms(2_000);
+        assert!(world.anomalies.contains(&shared), "seed {seed}");
+
+        world.partitions = vec![(leader, all[2])];
+        let committed = world.machine(leader).committed();
+        assert!(world.propose(leader));
+        world.run_ms(100);
+        assert_eq!(world.machine(leader).committed(), committed, "seed {seed}");
+
+        world.crash(old);
+        world.run_ms(1_000);
+        assert!(world.machine(leader).committed() > committed, "seed {seed}");
+    }
+}
+
+#[test]
 fn only_a_leader_that_has_waited_or_that_refuses_to_tell_ends_the_check_for_a_predecessor() {
     let identity = |identity| Ok(QuorumResponse::Identity(identity));
     let without_fetch = |epoch| {
