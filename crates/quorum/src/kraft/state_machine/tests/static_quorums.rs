@@ -290,6 +290,7 @@ fn a_voter_whose_replaced_process_runs_again_counts_for_no_commit_until_one_of_t
         world.crash(old);
         world.replaces_voter = true;
         let replacement = replace_on_a_new_machine(&mut world, &all);
+        world.run_ms(1_500);
         assert!(!world.machine(replacement).is_suspect() && !world.anomalies.contains(&shared), "seed {seed}");
 
         world.replaces_voter = false;
