@@ -3,6 +3,7 @@
 import ctypes.util
 import re
 import shutil
+import tempfile
 from pathlib import Path
 
 from .cache import Cache, NotHere, run, runtime
@@ -22,8 +23,13 @@ def with_kerberos(cache: Cache) -> Path:
     def make() -> None:
         shutil.rmtree(root, ignore_errors=True)
         root.mkdir()
-        libraries = LIBRARY.findall(run([apt_cache, "depends", "--recurse", "--important", *PROGRAMS]))
-        run([apt_get, "download", "-qq", *PROGRAMS, *libraries], cwd=root)
+        # The machine's package lists may be missing or outdated, and only root could update those.
+        with tempfile.TemporaryDirectory() as lists:
+            own_lists = ["-o", f"Dir::State::Lists={lists}", "-o", f"Dir::Cache={lists}/cache"]
+            Path(lists, "cache/archives/partial").mkdir(parents=True)
+            run([apt_get, *own_lists, "update", "-qq"])
+            libraries = LIBRARY.findall(run([apt_cache, *own_lists, "depends", "--recurse", "--important", *PROGRAMS]))
+            run([apt_get, *own_lists, "download", "-qq", *PROGRAMS, *libraries], cwd=root)
         for package in root.glob("*.deb"):
             run([dpkg_deb, "--extract", package, root])
             package.unlink()
