@@ -33,7 +33,7 @@ LONG = {
     # These compile Ottla again, or install a Debian system.
     "packages-cargo", "packages-debian", "packages-portable",
     # These start a KDC, and wait for its tickets to expire.
-    "operations-kerberos", "takeover-kerberos",
+    "operations-kerberos", "takeover-kerberos", "takeover-kerberos-4.4",
     # This sends thousands of generated requests.
     "operations-http_schema",
     # These are upgrades and migrations.

@@ -3,7 +3,7 @@
 `procedure.py` has the steps and what is checked after each, and `applications.py` the clients.
 """
 
-from kafka_nodes import KafkaNode, expect, expect_equal, run
+from kafka_nodes import KafkaCluster, KafkaNode, expect, expect_equal, run
 from procedure import GROUP_KINDS, Procedure
 from security import Kerberos, Secured
 
@@ -40,8 +40,12 @@ def a_secured_cluster_with_separate_controllers_is_replaced_and_given_back(clust
     there_and_back(Procedure(cluster, "3.9", Secured, voters=[1, 2, 3], brokers=[4, 5, 6]))
 
 
-def a_cluster_with_kerberos_on_all_listeners_is_replaced_and_given_back(cluster):
+def a_cluster_with_the_kerberos_of_3_9_on_all_listeners_is_replaced_and_given_back(cluster):
     there_and_back(Procedure(cluster, "3.9", Kerberos))
+
+
+def a_cluster_with_the_kerberos_of_4_4_on_all_listeners_is_replaced_and_given_back(cluster: KafkaCluster) -> None:
+    there_and_back(Procedure(cluster, "4.4", Kerberos))
 
 
 def the_active_controller_is_killed_at_each_step(cluster):
@@ -88,7 +92,8 @@ if __name__ == "__main__":
         kafka_4_1_with_a_dynamic_quorum_is_replaced_in_place_and_given_back,
         kafka_4_4_is_replaced_in_place_and_given_back,
         a_secured_cluster_with_separate_controllers_is_replaced_and_given_back,
-        a_cluster_with_kerberos_on_all_listeners_is_replaced_and_given_back,
+        a_cluster_with_the_kerberos_of_3_9_on_all_listeners_is_replaced_and_given_back,
+        a_cluster_with_the_kerberos_of_4_4_on_all_listeners_is_replaced_and_given_back,
         the_active_controller_is_killed_at_each_step,
         empty_directories_join_a_static_quorum,
         empty_directories_join_a_dynamic_quorum,

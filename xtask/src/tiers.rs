@@ -298,7 +298,7 @@ const LONG: &[Step] = &[
         SomeClients(Suites::Long, &["takeover-secured", "takeover-killed"]),
     ]),
     Step("clients/kerberos", "Kerberos with a real KDC, and a takeover with it", &[
-        SomeClients(Suites::Long, &["operations-kerberos", "takeover-kerberos"]),
+        SomeClients(Suites::Long, &["operations-kerberos", "takeover-kerberos", "takeover-kerberos-4.4"]),
     ]),
     Step("clients/takeover-variants", "takeovers with empty directories, their end, and Kafka alone", &[
         SomeClients(Suites::Long, &["takeover-empty", "takeover-finish", "takeover-baseline"]),
