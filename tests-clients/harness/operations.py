@@ -82,15 +82,16 @@ class ProxyOperations(Operations):
 
 
 class KerberosOperations(RawOperations):
-    """Starts a KDC, at which Java and kcat log in too."""
+    """Starts a KDC, at which Java, kcat and sarama log in too."""
 
-    client, version, language = "kafka-clients, kcat and Ottla's commands", "4.3.1 and 1.7.1", "Java, C, Rust"
+    client, version, language = "kafka-clients, kcat, sarama and Ottla's commands", "4.3.1, 1.7.1 and 1.61.1", "Java, C, Go, Rust"
 
     def prepare(self, cache):
         super().prepare(cache)
         runtime("cc", "build-essential")
         runtime("kcat", "kcat")
         with_kerberos(cache)
+        cache.with_go_program("kerberos")
         cache.with_java_programs()
 
 

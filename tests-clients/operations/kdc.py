@@ -10,23 +10,44 @@ from nodes import ROOT, TIMEOUT_SECONDS, Cluster, expect, wait_until
 from harness.cache import Cache
 from harness.mit_kerberos import with_kerberos
 
-REALM, KDC_PORT = "OTTLA.TEST", 21088
+REALM, PARTNER, KDC_PORT = "OTTLA.TEST", "PARTNER.TEST", 21088
 MODULE = "com.sun.security.auth.module.Krb5LoginModule required"
 AES_256, AES_128 = "aes256-cts-hmac-sha1-96", "aes128-cts-hmac-sha1-96"
 
 
 def jaas(principal: str, keytab: Path) -> str:
-    return f'{MODULE} useKeyTab=true storeKey=true keyTab="{keytab}" principal="{principal}@{REALM}";'
+    realm = "" if "@" in principal else f"@{REALM}"
+    return f'{MODULE} useKeyTab=true storeKey=true keyTab="{keytab}" principal="{principal}{realm}";'
 
 
 class Kdc:
-    """Starts the KDC, and gives the cluster's nodes and commands the variables that lead to it."""
+    """Starts the KDC, and gives the cluster's nodes and commands the variables that lead to it.
 
-    def __init__(self, cluster: Cluster, lifetime_seconds: int = 3600, libdefaults: str = "") -> None:
+    It serves each of `realms`. A principal without a realm is in the first.
+    """
+
+    def __init__(self, cluster: Cluster, lifetime_seconds: int = 3600, libdefaults: str = "", realms: tuple[str, ...] = (REALM,)) -> None:
         self.root, self.home, self.host = with_kerberos(Cache(ROOT / "target/cache")), cluster.home / "kdc", cluster.host(250)
         self.libraries = next(self.root.glob("usr/lib/*/krb5")).parent
         self.conf, hosts, address = self.home / "krb5.conf", self.home / "hosts", f"{self.host}:{KDC_PORT}"
         self.home.mkdir()
+        self.realms = realms
+        of_clients = "".join(f"""
+            {realm} = {{
+                kdc = {address}
+                primary_kdc = {address}
+            }}""" for realm in realms)
+        of_kdc = "".join(f"""
+            {realm} = {{
+                kdc_listen = {address}
+                kdc_tcp_listen = {address}
+                database_name = {self.home}/{realm}
+                key_stash_file = {self.home}/{realm}.stash
+                max_life = {lifetime_seconds}s
+                max_renewable_life = 1d
+                default_principal_flags = +preauth
+                supported_enctypes = {AES_256}:normal {AES_128}:normal
+            }}""" for realm in realms)
         self.conf.write_text(f"""[libdefaults]
             {libdefaults}
             default_realm = {REALM}
@@ -38,23 +59,9 @@ class Kdc:
             rdns = false
             qualify_shortname = ottla.test
             udp_preference_limit = 1
-        [realms]
-            {REALM} = {{
-                kdc = {address}
-                primary_kdc = {address}
-            }}
+        [realms]{of_clients}
         """.replace("\n        [", "\n["))
-        (self.home / "kdc.conf").write_text(f"""[realms]
-            {REALM} = {{
-                kdc_listen = {address}
-                kdc_tcp_listen = {address}
-                database_name = {self.home}/principals
-                key_stash_file = {self.home}/stash
-                max_life = {lifetime_seconds}s
-                max_renewable_life = 1d
-                default_principal_flags = +preauth
-                supported_enctypes = {AES_256}:normal {AES_128}:normal
-            }}
+        (self.home / "kdc.conf").write_text(f"""[realms]{of_kdc}
         [dbmodules]
             db_module_dir = {self.libraries}/krb5/plugins/kdb
         [logging]
@@ -65,7 +72,8 @@ class Kdc:
         options = f"-Djava.security.krb5.conf={self.conf} -Djdk.net.hosts.file={hosts}"
         cluster.environment |= {"KAFKA_OPTS": options, "JAVA_TOOL_OPTIONS": options, "KRB5RCACHEDIR": str(self.home)}
         self.variables = {"KRB5_CONFIG": str(self.conf), "KRB5_KDC_PROFILE": str(self.home / "kdc.conf"), "LD_LIBRARY_PATH": str(self.libraries)}
-        self.tool("sbin/kdb5_util", "create", "-s", "-P", "master")
+        for realm in realms:
+            self.tool("sbin/kdb5_util", "-r", realm, "create", "-s", "-P", "master")
         self.start()
         cluster.defer(self.stop)
 
@@ -75,8 +83,9 @@ class Kdc:
         expect(done.returncode == 0, f"{program} has failed with {words}: {done.stderr}")
         return done.stdout
 
-    def admin(self, *words: str | Path) -> None:
-        self.tool("sbin/kadmin.local", "-p", "root", *words)
+    def admin(self, *words: str | Path, realm: str | None = None) -> None:
+        """Runs a command in the realm of its last word, which is a principal, unless another is given."""
+        self.tool("sbin/kadmin.local", "-p", "root", "-r", realm or str(words[-1]).partition("@")[2] or REALM, *words)
 
     def start(self) -> None:
         def listens() -> bool:
@@ -84,7 +93,8 @@ class Kdc:
             with socket.socket() as probe:
                 return probe.connect_ex((self.host, KDC_PORT)) == 0
 
-        self.process = subprocess.Popen([self.root / "usr/sbin/krb5kdc", "-n"], env=self.variables, stdin=subprocess.DEVNULL,
+        realms = [word for realm in self.realms for word in ("-r", realm)]
+        self.process = subprocess.Popen([self.root / "usr/sbin/krb5kdc", "-n", *realms], env=self.variables, stdin=subprocess.DEVNULL,
                                         stderr=subprocess.DEVNULL)
         wait_until(listens, "the KDC listens")
 

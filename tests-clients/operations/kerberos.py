@@ -9,12 +9,16 @@ import signal
 import struct
 import subprocess
 import time
+from collections import Counter
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 from clocks import ShiftedClock
+from faulty_disk import FaultyDisk
 from gssapi_client import Initiator
-from kdc import AES_128, AES_256, MODULE, REALM, Kdc, jaas
+from kdc import AES_128, AES_256, MODULE, PARTNER, REALM, Kdc, jaas
+from memory import LIMIT_MIB, ContainedNode
 from nodes import (
     CLIENT_PORT,
     ROOT,
@@ -27,9 +31,10 @@ from nodes import (
     wait_until,
 )
 from raw_client import SCHEMAS
+from shapes import Shape
 
 # isort: split
-from connection import Connection
+from connection import Closed, Connection
 from harness.cache import Cache
 
 Variables = dict[str, str]
@@ -60,11 +65,16 @@ def client_file(cluster: Cluster, *lines: str) -> Path:
     return file
 
 
-def prepare(cluster: Cluster, voters: list[int], kdc: Kdc | None = None) -> Kdc:
-    """Configures Kerberos on all listeners, which is what Kafka's defaults mean. The commands log in as `admin`."""
-    kdc, cluster.voters = kdc or Kdc(cluster), voters
-    cluster.keys |= KEYS | (ALONE if len(voters) == 1 else {})
-    for node_id in voters:
+def prepare(cluster: Cluster, voters: list[int] | None, kdc: Kdc | None = None) -> Kdc:
+    """Configures Kerberos on all listeners, which is what Kafka's defaults mean. The commands log in as `admin`.
+
+    Without `voters` the cluster keeps its shape.
+    """
+    kdc = kdc or Kdc(cluster)
+    if voters:
+        cluster.voters = voters
+    cluster.keys |= KEYS | (ALONE if len(cluster.first_nodes) == 1 else {})
+    for node_id in cluster.first_nodes:
         give_entry(cluster[node_id], jaas(principal_of(cluster[node_id]), kdc.add(principal_of(cluster[node_id]))))
     admin = client_file(cluster, f"sasl.jaas.config={jaas('admin', kdc.add('admin'))}").rename(cluster.home / "admin.properties")
     cluster.environment["KAFKA_COMMAND_CONFIG"] = str(admin)
@@ -80,6 +90,12 @@ def ottla(cluster: Cluster, *words: object, variables: Variables | None = None, 
     done = execute(cluster, cluster.binary, *words, "-b", cluster.bootstrap(), "--timeout", f"{TIMEOUT_SECONDS}s", variables=variables, text=text)
     expect(done.returncode == 0 and "no effect" not in done.stderr, f"`ottla {words[0]}` has exited with {done.returncode}: {done.stderr}")
     return done.stdout
+
+
+def sarama_connects(cluster: Cluster, kdc: Kdc, node: Node, connections: int, handshake: int = 1) -> None:
+    done = execute(cluster, Cache(ROOT / "target/cache").with_go_program("kerberos"), "-conf", kdc.conf, "-keytab", kdc.keytab("admin"),
+                   "-user", "admin", "-realm", REALM, "-handshake", handshake, "-connections", connections, node.address)
+    expect_equal(Counter(done.stdout.splitlines()), {"ok": connections}, f"the outcomes of sarama {done.stderr}")
 
 
 def java_and_librdkafka_log_in_and_acls_apply_to_the_mapped_principal(cluster: Cluster) -> None:
@@ -129,6 +145,11 @@ def old_clients_reauthentication_and_replays(cluster: Cluster) -> None:
         initiator = Initiator(server)
         return send_token(connection, initiator.last_token(send_token(connection, initiator.first_token)["authBytes"], choice))
 
+    def expect_no_replay(token: bytes) -> None:
+        with begin() as connection:
+            connection.send(connection.frame("SaslAuthenticate", 2, {"authBytes": token}))
+            expect_equal(connection.fate(TIMEOUT_SECONDS), "closed", "the fate of a replay, which Java's clients retry")
+
     kdc, node = prepare(cluster, [1]), cluster[1]
     cluster.start_all({"listener.name.plaintext.gssapi.connections.max.reauth.ms": 600_000})
     server, os.environ["KRB5_CONFIG"] = f"{principal_of(node)}@{REALM}", str(kdc.conf)
@@ -149,9 +170,9 @@ def old_clients_reauthentication_and_replays(cluster: Cluster) -> None:
             connection.send(framed(initiator.last_token(connection.receive())) + connection.frame("Metadata", 1, {"topics": []}))
             expect_equal(len(connection.answer("Metadata", 1)["brokers"]), 1, "the number of brokers")
 
-    with begin() as connection:
-        connection.send(connection.frame("SaslAuthenticate", 2, {"authBytes": initiator.first_token}))
-        expect_equal(connection.fate(TIMEOUT_SECONDS), "closed", "the fate of a replay, which Java's clients retry")
+    expect_no_replay(initiator.first_token)
+    for handshake in (0, 1):
+        sarama_connects(cluster, kdc, node, 1, handshake)
     with begin() as connection:
         expect_equal(log_in(connection, "alice", b"\x04\x00\x10\x00")["errorCode"], AUTHENTICATION_FAILED, "the error for a security layer")
     with begin() as connection:
@@ -162,6 +183,22 @@ def old_clients_reauthentication_and_replays(cluster: Cluster) -> None:
         with begin() as connection:
             expect_equal(send_token(connection, malformed)["errorCode"], AUTHENTICATION_FAILED, f"the error for {malformed[:30]!r}")
     expect_equal(node.stop(), 0, "the exit code")
+
+    # Kafka needs no directory for its replay cache. The first clients arrive together.
+    node.start({"listener.name.plaintext.gssapi.connections.max.reauth.ms": 2000}, {"KRB5RCACHEDIR": str(cluster.home / "missing")})
+    node.wait_until_ready()
+    sarama_connects(cluster, kdc, node, 20)
+    with begin(version=0) as connection:
+        initiator = Initiator(server)
+        connection.send(framed(initiator.first_token))
+        connection.send(framed(initiator.last_token(connection.receive())))
+        expect_no_replay(initiator.first_token)
+        # A session ends also if raw tokens have begun it, with which no client learns of its lifetime (KAFKA-9241).
+        time.sleep(2.5)
+        with suppress(Closed):
+            connection.send(connection.frame("Metadata", 1, {"topics": []}))
+        expect_equal(connection.fate(TIMEOUT_SECONDS), "closed", "the fate of a session that has expired")
+    expect_equal(node.log().count("replay cache is in memory"), 1, "the number of log lines about the replay cache")
 
 
 def replicate(cluster: Cluster, written: list[str]) -> None:
@@ -198,6 +235,44 @@ def three_nodes_replicate_past_their_tickets_a_rotation_and_an_outage_of_the_kdc
     replicate(cluster, written)
     wait_until(lambda: not any("Kerberos" in node.get()[1] for node in cluster.running()), "the notices are gone")
     expect_equal(cluster.stop(1, 2, 3), [0, 0, 0], "the exit codes")
+
+
+def a_move_outlasts_tickets_restarts_and_a_stuck_disk_with_separate_controllers_and_little_memory(cluster: Cluster) -> None:
+    def is_moving() -> bool:
+        return "letters" in ottla(cluster, "partition", "list", "--moving")
+
+    cluster.take_shape(Shape("separate", "2-dirs"))
+    cluster.brokers, lifetime, skew, written = [1, 2, 3, 4], 12, 5, []
+    leader = cluster.nodes[1] = ContainedNode(cluster, 1)
+    kdc, target_disk = prepare(cluster, None, Kdc(cluster, lifetime, f"clockskew = {skew}")), FaultyDisk(cluster[4])
+    cluster.start_all({"connections.max.reauth.ms": 5000, "sasl.kerberos.ticket.renew.window.factor": 0.5})
+    ottla(cluster, "topic", "create", "letters", "--partitions", 1)
+    ottla(cluster, "partition", "move", "letters", "--to", "1,2,3", "--yes")
+    replicate(cluster, written)
+
+    # The stuck disk keeps the move open until all tickets from its beginning have expired.
+    target_disk.is_stuck, expired = True, time.monotonic() + lifetime + skew
+    ottla(cluster, "partition", "move", "letters", "--to", "1,2,4", "--yes", "--force", "--no-wait")
+    for node, ending in ((cluster[cluster.active_controller()], signal.SIGKILL), (leader, signal.SIGTERM)):
+        node.stop(ending)
+        replicate(cluster, written)
+        node.start().wait_until_ready()
+    sarama_connects(cluster, kdc, leader, 1000)
+    time.sleep(max(0, expired - time.monotonic()))
+    sarama_connects(cluster, kdc, cluster[4], 1)
+    replicate(cluster, written)
+    expect(is_moving(), "the move has ended although its target cannot write")
+
+    target_disk.repair()
+    wait_until(lambda: not is_moving(), "the move has ended")
+    cluster.wait_until_healthy()
+    peak_kib = int(re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{leader.process.pid}/status").read_text())[0])
+    expect(peak_kib < LIMIT_MIB * 1024 // 2, f"the logins have taken the node to {peak_kib} KiB")
+    print(f"# the node with the limit has needed {peak_kib >> 10} MiB\n", end="", flush=True)
+    # Only the new replica is left to serve the records.
+    for node_id in (1, 2):
+        expect_equal(cluster[node_id].stop(), 0, f"the exit code of node {node_id}")
+    expect_equal(ottla(cluster, "consume", "letters", "--offset", "start", "-e").split(), written, "the records")
 
 
 def a_node_replaces_its_ticket_for_a_peer_that_has_dropped_its_old_key(cluster: Cluster) -> None:
@@ -253,6 +328,36 @@ def a_short_host_name_is_completed_if_the_kdc_does_not_know_it(cluster: Cluster)
     node.start({"advertised.listeners": f"PLAINTEXT://{short}:{CLIENT_PORT}"}).wait_until_ready()
     done = execute(cluster, cluster.binary, "doctor", "-b", f"{short}:{CLIENT_PORT}")
     expect_equal(done.returncode, 0, f"the exit code of `doctor`, which has printed {done.stdout}")
+
+
+def other_realms_large_tickets_and_other_encryption_types(cluster: Cluster) -> None:
+    def entry(principal: str) -> str:
+        return f"sasl.jaas.config={jaas(principal, kdc.add(principal))}"
+
+    def topics(*lines: str, variables: Variables | None = None) -> str:
+        return ottla(cluster, "topic", "list", "--command-config", client_file(cluster, *lines), variables=variables)
+
+    # Active Directory's groups make tickets of up to 48 KiB. Here addresses do that, and `kinit -a` asks for them.
+    addresses = "\n".join(f"extra_addresses = 127.0.{number >> 8}.{number & 255}" for number in range(1, 3500))
+    kdc, node = prepare(cluster, [1], Kdc(cluster, libdefaults=addresses, realms=(REALM, PARTNER))), cluster[1]
+    cluster.start_all({"sasl.kerberos.principal.to.local.rules": f"RULE:[1:$1@$0](Carol@{PARTNER})s/.*/admin/,DEFAULT"})
+    ottla(cluster, "topic", "create", "letters")
+
+    carol = entry(f"Carol@{PARTNER}")
+    expect_diagnosis(cluster, "principal", f"krbtgt/{REALM}@{PARTNER}", carol)
+    for realm in kdc.realms:
+        kdc.admin("addprinc", "-pw", "trust", f"krbtgt/{REALM}@{PARTNER}", realm=realm)
+    expect("letters" in topics(carol), "a user of a trusted realm is not mapped by the rule")
+    expect_diagnosis(cluster, "principal", "the broker finds", entry(f"admin@{PARTNER}"))
+
+    cache = kdc.kinit("admin", "-a")
+    before = cache.stat().st_size
+    expect("letters" in topics(variables={"KRB5CCNAME": str(cache)}), "a large ticket is refused")
+    expect(cache.stat().st_size - before > 48 << 10, "the ticket for the broker is not large")
+
+    for kind in ("aes256-cts-hmac-sha384-192", "camellia128-cts-cmac"):
+        kdc.rotate(principal_of(node), "-e", kind)
+        expect("letters" in ottla(cluster, "topic", "list"), f"a ticket with {kind} is refused")
 
 
 def expect_diagnosis(cluster: Cluster, problem: str, text: str, *lines: str, variables: Variables | None = None) -> None:
@@ -355,11 +460,13 @@ def only_kerberos_needs_the_library(cluster: Cluster) -> None:
 
 if __name__ == "__main__":
     run(three_nodes_replicate_past_their_tickets_a_rotation_and_an_outage_of_the_kdc,
+        a_move_outlasts_tickets_restarts_and_a_stuck_disk_with_separate_controllers_and_little_memory,
         java_and_librdkafka_log_in_and_acls_apply_to_the_mapped_principal,
         old_clients_reauthentication_and_replays,
         a_node_replaces_its_ticket_for_a_peer_that_has_dropped_its_old_key,
         the_commands_log_in_by_keytab_or_ticket_cache,
         a_short_host_name_is_completed_if_the_kdc_does_not_know_it,
+        other_realms_large_tickets_and_other_encryption_types,
         doctor_names_the_mistakes_of_a_client,
         the_log_and_doctor_name_the_mistakes_of_a_broker,
         a_node_that_cannot_log_in_does_not_start_and_says_why,
