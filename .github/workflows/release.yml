@@ -29,7 +29,7 @@ jobs:
       - name: Install the tools
         run: |
           apt-get update
-          apt-get install --yes --no-install-recommends busybox ca-certificates netcat-openbsd python3-venv
+          apt-get install --yes --no-install-recommends busybox ca-certificates libgssapi-krb5-2 netcat-openbsd python3-venv
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Compare the tag with the version
         if: github.ref_type == 'tag'

@@ -16,6 +16,8 @@ EMPTY_DIRECTORIES = ("bitnami/kafka/data", "dev", "etc/kafka/secrets", "home/app
                      "tmp/kafka-logs", "tmp/kraft-combined-logs", "usr/sbin", "var/lib/kafka/data")
 # Each program has its name in the image, its name on this machine, and its package. Debian's busybox lacks `nc -z`.
 PROGRAMS = (("bash", "bash", "bash"), ("busybox", "busybox", "busybox"), ("nc", "nc.openbsd", "netcat-openbsd"))
+# Ottla loads this library only for Kerberos, so `ldd` does not list it.
+KERBEROS_LIBRARY = "libgssapi_krb5.so.2"
 # `kafka-tool` stands in for those of the first line. For the others it names the command that replaces them.
 KAFKA_TOOLS = ("kafka-broker-api-versions", "kafka-cluster", "kafka-storage", "kafka-topics",
                "kafka-acls", "kafka-configs", "kafka-console-consumer", "kafka-console-producer", "kafka-consumer-groups",
@@ -69,6 +71,10 @@ def system_files(ottla: Path) -> dict[str, Entry]:
         raise MissingTool(f"{PUBLIC_CAS} is missing (Debian: ca-certificates)")
     programs = {f"usr/bin/{name}": Path(tool(command, package)) for name, command, package in PROGRAMS}
     libraries = {path.lstrip("/"): Path(path) for program in (ottla, *programs.values()) for path in libraries_of(program)}
+    kerberos = next(path for path in libraries.values() if path.name == "libc.so.6").with_name(KERBEROS_LIBRARY)
+    if not kerberos.exists():
+        raise MissingTool(f"{kerberos} is missing (Debian: libgssapi-krb5-2)")
+    libraries |= {path.lstrip("/"): Path(path) for path in (str(kerberos), *libraries_of(kerberos))}
     copied = programs | libraries
     files: dict[str, Entry] = {name: path.read_bytes() for name, path in copied.items()}
     files["etc/ssl/certs/ca-certificates.crt"] = b"".join(path.read_bytes() for path in sorted(PUBLIC_CAS.glob("*.crt")))

@@ -5,10 +5,16 @@ import os
 import re
 import shlex
 import tarfile
+from pathlib import Path
 
 from clients import describe, expect_kept, expect_served, get
 from engine import Container, Network, enter_namespaces, image_settings, work
-from nodes import ROOT, TIMEOUT_SECONDS, expect, expect_equal, run
+from kdc import Kdc, jaas
+from nodes import ROOT, TIMEOUT_SECONDS, Cluster, expect, expect_equal, run
+
+# isort: split
+from harness.cache import Cache
+from harness.mit_kerberos import with_kerberos
 
 STORES = ROOT / "crates/tls/tests/stores"
 DEFAULT_CLUSTER_ID, EXAMPLE_CLUSTER_ID = "5L6g3nShT-eMCtK--X86sw", "4L6g3nShT-eMCtK--X86sw"
@@ -56,7 +62,7 @@ def the_archive_describes_one_image_for_docker_and_for_oci(_cluster):
         members = {f"/{member.name}": member for member in layer}
     for volume in {*settings["Volumes"], *OTHER_VOLUMES, "/opt/kafka"}:
         expect_equal((members[volume].uid, members[volume].gid, members[volume].mode), (1000, 0, 0o775), f"the owner of {volume}")
-    for package in ("bash", "busybox", "ca-certificates", "libc6", "netcat-openbsd"):
+    for package in ("bash", "busybox", "ca-certificates", "libc6", "libgssapi-krb5-2", "netcat-openbsd"):
         expect(f"/usr/share/doc/{package}/copyright" in members, f"the licence of {package} is missing")
 
 
@@ -286,6 +292,21 @@ def the_sasl_example_works(cluster):
     expect(not has_console(node), "the console of a secured node is on by default")
 
 
+def kerberos_works_with_a_read_only_root(cluster: Cluster) -> None:
+    network, kdc, principal = Network(cluster), Kdc(cluster), "kafka/localhost"
+    secrets = network.directory("secrets", {"krb5.conf": kdc.conf, "kafka.keytab": kdc.add(principal),
+                                            "jaas.conf": f"KafkaServer {{ {jaas(principal, Path('/etc/kafka/secrets/kafka.keytab'))} }};"})
+    variables = example("SASL_INTERNAL", "SASL_PLAINTEXT", 10008) | {
+        "KAFKA_SASL_KERBEROS_SERVICE_NAME": "kafka", "KAFKA_LOG_DIRS": OWN_VOLUME,
+        "KAFKA_OPTS": "-Djava.security.auth.login.config=/etc/kafka/secrets/jaas.conf -Djava.security.krb5.conf=/etc/kafka/secrets/krb5.conf"}
+    mounts = {"/etc/kafka/secrets": secrets, OWN_VOLUME: network.volume("data")}
+    Container(network, "broker", variables, mounts, {10008: 9092}, is_read_only=True).start().wait_until_healthy()
+    client = cluster.home / "client.properties"
+    client.write_text(f"security.protocol=SASL_PLAINTEXT\nsasl.jaas.config={jaas('alice', kdc.add('alice'))}")
+    done = cluster.run_ottla("doctor", "-b", "localhost:10008", "--command-config", client)
+    expect(done.returncode == 0 and "(GSSAPI) is accepted" in done.stdout, f"`doctor` has printed {done.stdout}{done.stderr}")
+
+
 def a_mounted_file_lies_below_the_variables_and_above_the_defaults(cluster):
     network = Network(cluster)
     lines = ["\ufefflog.dirs : /tmp/of-the-file", "# ottla.http.listener=", "node.id=7", "num.partitions=2", "process.roles=broker",
@@ -335,6 +356,8 @@ def controllers_and_brokers_of_a_cluster_get_no_defaults_of_a_single_node(cluste
 
 
 if __name__ == "__main__":
+    # The namespaces have no network from which to fetch the KDC.
+    with_kerberos(Cache(ROOT / "target/cache"))
     enter_namespaces()
     run(the_archive_describes_one_image_for_docker_and_for_oci, without_settings_it_is_one_node_that_keeps_its_data_in_the_volume,
         testcontainers_for_java_starts_it, testcontainers_for_go_starts_it, testcontainers_for_python_starts_it,
@@ -342,5 +365,6 @@ if __name__ == "__main__":
         a_new_container_finds_the_data_in_the_volume_of_another_image, an_init_container_waits_for_the_broker,
         the_log_directory_follows_the_mounts_and_no_volume_stays_empty_in_silence, the_other_tools_of_kafka_name_a_command_that_exists,
         the_plaintext_example_works_with_the_usual_health_checks, the_ssl_example_works, the_sasl_example_works,
+        kerberos_works_with_a_read_only_root,
         a_mounted_file_lies_below_the_variables_and_above_the_defaults, the_console_binds_no_more_interfaces_than_the_listeners,
         controllers_and_brokers_of_a_cluster_get_no_defaults_of_a_single_node, side_by_side=5)
