@@ -89,7 +89,8 @@ def as_service(command, socket_path, named=None, **options):
         socket_path.chmod(0o666)
         manager.settimeout(SECONDS_MAX)
         with running(command, env=VARIABLES | {"NOTIFY_SOCKET": str(named or socket_path)}, **options) as process:
-            assert manager.recv(64) == b"READY=1"
+            assert manager.recv(256).startswith(b"STATUS=")
+            assert manager.recv(256) == b"READY=1\nSTATUS="
             yield process
         assert manager.recv(64) == b"STOPPING=1"
 

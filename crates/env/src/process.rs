@@ -117,10 +117,17 @@ pub fn stderr_is_terminal() -> bool {
     io::stderr().is_terminal()
 }
 
+/// Whether stderr is the stream to systemd's journal, whose device and inode are in the variable JOURNAL_STREAM.
+pub fn stderr_is_journal() -> bool {
+    let stream = rustix::fs::fstat(io::stderr()).map(|stream| format!("{}:{}", stream.st_dev, stream.st_ino));
+    stream.is_ok_and(|stream| std::env::var("JOURNAL_STREAM").is_ok_and(|journal| journal == stream))
+}
+
 /// Whether the reader of stdout, such as `head`, has closed the pipe. The check prints nothing.
 pub fn stdout_is_closed() -> bool {
     let stdout = io::stdout();
-    let mut watched = [PollFd::new(&stdout, PollFlags::empty())];
+    // macOS reports no event at all unless one is requested.
+    let mut watched = [PollFd::new(&stdout, PollFlags::HUP)];
     let now = Timespec { tv_sec: 0, tv_nsec: 0 };
     // Linux reports a closed pipe as an error, and macOS as a hang-up.
     poll(&mut watched, Some(&now)).is_ok() && watched[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)

@@ -3,6 +3,7 @@ mod allocator;
 mod banner;
 mod dev_cluster;
 mod dev_ports;
+mod log_output;
 mod logger_names;
 mod logging_rate_limiter;
 mod quorum_command;

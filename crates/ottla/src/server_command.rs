@@ -11,6 +11,7 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
+use crate::log_output::LogOutput;
 use crate::logging_rate_limiter::{self, LogLimiter};
 use crate::signals::Signals;
 use crate::{allocator, banner, logger_names, ready_line, service_manager};
@@ -68,11 +69,11 @@ pub fn run(start: ServerOptions) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         // Exit code 2 is the convention for wrong usage.
         Err(Failure::Config(reason)) => {
-            eprintln!("{reason}");
+            LogOutput::stderr().print_error(&reason);
             ExitCode::from(2)
         }
         Err(Failure::Start(reason)) => {
-            eprintln!("ottla: {reason}");
+            LogOutput::stderr().print_error(&format!("ottla: {reason}"));
             ExitCode::FAILURE
         }
         Err(Failure::Unsealed) => ExitCode::FAILURE,
@@ -94,6 +95,7 @@ fn run_in(start: ServerOptions, log: Log, ephemeral: Option<&Path>) -> Result<()
     env.spawn
         .task("log limiter", Box::pin(logging_rate_limiter::report_every_minute(limiter.clone(), env.clock.clone())));
     env.spawn.task("allocator purge", Box::pin(allocator::purge_when_idle(env.clone())));
+    service_manager::notify_starting();
     let ended = match config.cluster.is_broker {
         true => runtime.block_on(serve(env, &config, console, log, supervision)),
         false => runtime.block_on(serve_controller(env, &config, console, log)),
@@ -122,7 +124,7 @@ fn start_log() -> Log {
     let filter = EnvFilter::try_from_env("OTTLA_LOG").unwrap_or_else(|_| EnvFilter::new("info"));
     let directives = filter.to_string();
     let log = tracing_subscriber::fmt()
-        .with_writer(std::io::stderr)
+        .with_writer(LogOutput::stderr())
         .with_ansi(env::process::stderr_is_terminal())
         .with_target(false)
         // Reporting a write error would panic if stderr is closed, and a broker must outlive the reader of its log.

@@ -1,4 +1,4 @@
-//! Tells systemd when a service of `Type=notify` is ready and when it stops, by the protocol of sd_notify(3).
+//! Tells systemd when a service of `Type=notify` starts, is ready and stops, by the protocol of sd_notify(3).
 use std::io;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
@@ -6,8 +6,13 @@ use std::time::Duration;
 /// A service manager that does not read its socket must not stall the node for longer.
 const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// `systemctl status` shows this text until the node is ready.
+pub fn notify_starting() {
+    notify("STATUS=The node recovers its logs, or waits for its cluster. Its log says for which nodes.");
+}
+
 pub fn notify_ready() {
-    notify("READY=1");
+    notify("READY=1\nSTATUS=");
 }
 
 pub fn notify_stopping() {
@@ -19,7 +24,7 @@ fn notify(state: &str) {
     if let Some((_, socket)) = variable.filter(|(_, socket)| !socket.is_empty())
         && let Err(error) = send(&socket, state)
     {
-        tracing::warn!(%error, socket, "the service manager could not be told {state}; see the variable NOTIFY_SOCKET");
+        tracing::warn!(%error, socket, "the service manager could not be told {state:?}; see the variable NOTIFY_SOCKET");
     }
 }
 

@@ -17,10 +17,12 @@ pub const O_DIRECT: i32 = 0;
 const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 pub fn sync_data(file: &fs::File) -> io::Result<()> {
-    // On macOS, `fsync` leaves the data in the disk's cache.
+    // On macOS, `fsync` leaves the data in the disk's cache. But SMB and some external disks offer nothing better.
     #[cfg(target_vendor = "apple")]
-    return Ok(rustix::fs::fcntl_fullfsync(file)?);
-    #[cfg(not(target_vendor = "apple"))]
+    match rustix::fs::fcntl_fullfsync(file) {
+        Err(rustix::io::Errno::INVAL | rustix::io::Errno::NOTSUP | rustix::io::Errno::NOTTY) => {}
+        synced => return Ok(synced?),
+    }
     Ok(rustix::fs::fsync(file)?)
 }
 
