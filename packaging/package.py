@@ -71,7 +71,7 @@ def write_checksums(dist: Path, written: list[Path]) -> None:
 def package(forms: list[str], given_binary: Path | None, dist: Path, work: Path) -> None:
     version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
     epoch = epoch_seconds()
-    stripped = binary.stripped(given_binary or binary.build_portable(), work / "ottla", version)
+    stripped = binary.stripped(given_binary or binary.build_portable(binary.machine()), work / "ottla", version)
     glibc = binary.oldest_glibc(stripped)
     print(f"Ottla {version} has {stripped.stat().st_size / 1e6:.1f} MB, and needs glibc {glibc[0]}.{glibc[1]}.")
     notices = work / "THIRD-PARTY-LICENSES"

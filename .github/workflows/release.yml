@@ -1,5 +1,5 @@
 # Builds all packages for amd64 and arm64, and tests those that are not containers.
-# For a tag such as v1.2.3, it attaches them to a draft release.
+# For a tag such as v1.2.3, it joins both images by an index, and attaches everything to a draft release.
 name: Release
 
 on:
@@ -59,6 +59,9 @@ jobs:
     permissions:
       contents: write
     steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
       - uses: actions/download-artifact@v8
         with:
           pattern: packages-*
@@ -73,6 +76,8 @@ jobs:
           sort --unique packages-*/SHA256SUMS >release/SHA256SUMS
           cd release
           sha256sum --check --strict SHA256SUMS
+          index=$(python3 "$GITHUB_WORKSPACE/packaging/join_images.py" ./*-amd64.oci.tar ./*-arm64.oci.tar)
+          sha256sum "$index" >>SHA256SUMS
           gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "Ottla ${GITHUB_REF_NAME#v}" \
             --notes "CHANGELOG.md lists the changes, and docs/install.md says how to install each file." ./*
         env:

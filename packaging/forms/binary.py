@@ -22,30 +22,35 @@ def machine() -> str:
     return platform.machine()
 
 
-def old_system() -> tuple[Path, Path]:
+def old_system(processor: str) -> tuple[Path, Path]:
     """Returns the root of a system with glibc 2.17, and the directory of a libgcc that runs there."""
-    prefix = from_conda_forge("glibc-2.17", f"sysroot_{CONDA_PLATFORMS[machine()]}=2.17", "libgcc=16.2.0")
-    return prefix / f"{machine()}-conda-linux-gnu/sysroot", prefix / "lib"
+    subdir = CONDA_PLATFORMS[processor]
+    name = "glibc-2.17" if processor == machine() else f"glibc-2.17-{processor}"
+    prefix = from_conda_forge(name, f"sysroot_{subdir}=2.17", "libgcc=16.2.0", subdir=subdir)
+    return prefix / f"{processor}-conda-linux-gnu/sysroot", prefix / "lib"
 
 
-def portable_command() -> tuple[list[str], dict[str, str]]:
-    """The command that builds the portable binary, and its variables."""
-    sysroot, libgcc = old_system()
-    target = f"{machine()}-unknown-linux-gnu"
+def portable_command(processor: str) -> tuple[list[str], dict[str, str]]:
+    """The command that builds the portable binary, and its variables. Another processor than this machine's needs a cross compiler."""
+    sysroot, libgcc = old_system(processor)
+    target = f"{processor}-unknown-linux-gnu"
     # Debian's gcc finds the machine's own start files and libraries in spite of --sysroot, unless -B and -L come first.
     link = [f"--sysroot={sysroot}", f"-B{sysroot}/usr/lib64", f"-L{sysroot}/usr/lib64", f"-L{libgcc}"]
     # With --target, the flags do not reach build scripts, and target/release/ottla stays as it is.
     command = [cargo(), "rustc", "--release", "--locked", "--package", "ottla", "--bin", "ottla", "--target", target]
     variables = {f"CFLAGS_{target.replace('-', '_')}": f"'--sysroot={sysroot}'", "CC_SHELL_ESCAPED_FLAGS": "1",
                  "CARGO_TARGET_DIR": str(TARGET)}
+    if processor != machine():
+        compiler = tool(f"{processor}-linux-gnu-gcc", f"gcc-{processor.replace('_', '-')}-linux-gnu")
+        variables[f"CARGO_TARGET_{target.replace('-', '_').upper()}_LINKER"] = compiler
     return [*command, "--", *(f"-Clink-arg={flag}" for flag in link)], variables
 
 
-def build_portable() -> Path:
+def build_portable(processor: str) -> Path:
     tool("cc", "build-essential")
-    command, variables = portable_command()
+    command, variables = portable_command(processor)
     run(*command, env=variables, shown=True)
-    built = TARGET / f"{machine()}-unknown-linux-gnu/release/ottla"
+    built = TARGET / f"{processor}-unknown-linux-gnu/release/ottla"
     if (needed := oldest_glibc(built)) > PORTABLE_GLIBC:
         raise Failure(f"{built} needs glibc {needed[0]}.{needed[1]}, so the linker has used this machine's libraries; "
                       "unset RUSTFLAGS, CC and LIBRARY_PATH")

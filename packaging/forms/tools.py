@@ -43,8 +43,11 @@ def run(*command: str | Path, cwd: Path = ROOT, env: Mapping[str, str] | None = 
     return done.stdout or ""
 
 
-def from_conda_forge(name: str, *packages: str) -> Path:
-    """Installs packages, given as `NAME=VERSION`, once into `target/cache/NAME`, and returns that directory."""
+def from_conda_forge(name: str, *packages: str, subdir: str | None = None) -> Path:
+    """Installs packages, given as `NAME=VERSION`, once into `target/cache/NAME`, and returns that directory.
+
+    `subdir` is conda's name of their platform, by default that of this machine.
+    """
     prefix, stamp, wanted = CACHE / name, CACHE / f"{name}.stamp", " ".join(packages)
     CACHE.mkdir(parents=True, exist_ok=True)
     with open(CACHE / f"{name}.lock", "w") as lock:
@@ -55,7 +58,7 @@ def from_conda_forge(name: str, *packages: str) -> Path:
                 raise MissingTool(f"`micromamba` or `conda` is needed to install {wanted} from conda-forge")
             shutil.rmtree(prefix, ignore_errors=True)
             run(installer, "create", "--yes", "--quiet", "--prefix", prefix, "--override-channels",
-                "--channel", "conda-forge", *packages)
+                "--channel", "conda-forge", *packages, env={"CONDA_SUBDIR": subdir} if subdir else None)
             stamp.write_text(wanted)
     return prefix
 

@@ -3,14 +3,27 @@
 import os
 import shutil
 import subprocess
+from pathlib import Path
 
-from .cache import HERE, NotHere, run, runtime
+from .cache import HERE, Cache, NotHere, run, runtime
 from .operations import Operations
 
 DEBIAN = {"busybox": "busybox", "bwrap": "bubblewrap", "cargo": "rustup, see rust-toolchain.toml", "dpkg-query": "dpkg", "ip": "iproute2",
           "nc.openbsd": "netcat-openbsd", "nsenter": "util-linux", "readelf": "binutils", "strip": "binutils", "umoci": "umoci"}
-CONDA_FORGE = ("docker-compose=5.5.1", "kubernetes-helm=4.2.0", "shellcheck=0.11.0")
+HELM = "kubernetes-helm=4.2.0"
 VALIDATOR = "kubernetes-validate==1.37.0"
+
+
+def with_conda_forge(cache: Cache, name: str, *packages: str) -> Path:
+    """Installs these packages into a directory of the cache, and returns that."""
+    micromamba, prefix = runtime("micromamba", "none; take it from conda-forge"), cache.root / name
+
+    def make() -> None:
+        shutil.rmtree(prefix, ignore_errors=True)
+        run([micromamba, "create", "--yes", "--quiet", "--prefix", prefix, "--override-channels", "--channel", "conda-forge", *packages])
+
+    cache.once(name, packages, make)
+    return prefix
 
 
 class Containers(Operations):
@@ -38,29 +51,26 @@ class Containers(Operations):
 
 
 class Orchestrated(Containers):
-    """Also needs the programs that read compose files and charts."""
+    """Also needs the programs that read charts."""
 
     def prepare(self, cache):
         super().prepare(cache)
         runtime("openssl", "openssl")
-        micromamba = runtime("micromamba", "none; take it from conda-forge")
-        tools, validator = cache.root / "container-tools", cache.root / "kubernetes-validate"
+        with_conda_forge(cache, "chart-tools", HELM, "shellcheck=0.11.0")
+        validator = cache.root / "kubernetes-validate"
 
         def install():
-            for directory in (tools, validator):
-                shutil.rmtree(directory, ignore_errors=True)
-            run([micromamba, "create", "--yes", "--quiet", "--prefix", tools, "--override-channels", "--channel", "conda-forge", *CONDA_FORGE])
+            shutil.rmtree(validator, ignore_errors=True)
             run([runtime("python3", "python3-venv"), "-m", "venv", validator])
             run([validator / "bin/pip", "install", "-q", "--disable-pip-version-check", VALIDATOR])
 
-        cache.once(tools.name, [*CONDA_FORGE, VALIDATOR], install)
+        cache.once(validator.name, [VALIDATOR], install)
 
     def variables(self, cache):
-        return [f"CONTAINER_TOOLS={cache.root / 'container-tools/bin'}", f"VALIDATOR={cache.root / 'kubernetes-validate'}"]
+        return [f"CONTAINER_TOOLS={cache.root / 'chart-tools/bin'}", f"VALIDATOR={cache.root / 'kubernetes-validate'}"]
 
 
 CONTAINER_SUITES = [
     Containers("image", "the image without settings, under the scripts of Testcontainers, with TLS, SASL, a mounted file and health checks"),
-    Orchestrated("compose", "the compose file for three nodes, of which one is killed"),
     Orchestrated("chart", "the chart is linted and validated; its pods start, are upgraded under load and restart, also with TLS and SASL"),
 ]

@@ -50,6 +50,9 @@ PACKAGE_SUITES = [
              seconds_max=900, needs_root=True),
     Packages("packages-portable", "portable_checks.py", "the portable release binary is built, and runs on glibc 2.17",
              PACKAGING | MICROMAMBA, seconds_max=3600),
+    Packages("packages-arm64", "arm64_checks.py", "the portable binary for arm64 is cross-compiled, and runs under qemu on glibc 2.17",
+             PACKAGING | MICROMAMBA | {"aarch64-linux-gnu-gcc": "gcc-aarch64-linux-gnu", "qemu-aarch64": "qemu-user", "rustup": "rustup"},
+             seconds_max=1800),
     Packages("packages-cargo", "cargo_checks.py", "`cargo install --locked` from a path and from a git URL",
              CARGO | {"git": "git"}, seconds_max=3600),
 ]

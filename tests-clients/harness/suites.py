@@ -19,6 +19,7 @@ from .operations import Guides, KerberosOperations, NamespaceOperations, Operati
 from .packages import PACKAGE_SUITES
 from .racks import FollowerReads, FollowerReadsBesideKafka, FollowerReadsFromKafka, FollowerReadsKilled
 from .results import FAILED, NOT_APPLICABLE, Check
+from .runtimes import RUNTIME_SUITES
 from .suite import OurProgram, Suite
 from .takeover import TAKEOVER_SUITES
 
@@ -878,6 +879,7 @@ SUITES += [
     Upgrade("upgrade_671052f8", "the same upgrades from a release that heals and moves replicas between log directories", release="671052f8"),
 ]
 SUITES += PACKAGE_SUITES
+SUITES += RUNTIME_SUITES
 SUITES += TAKEOVER_SUITES
 
 

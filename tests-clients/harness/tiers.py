@@ -20,8 +20,10 @@ LONG = {
     "kafka-python-own", "librdkafka-own", "rdkafka-own", "rskafka-own",
     # These fetch hundreds of megabytes.
     "flink", "spark",
-    # These fetch helm and docker-compose, and restart whole clusters.
-    "containers-chart", "containers-compose",
+    # This fetches helm, and restarts whole clusters.
+    "containers-chart",
+    # These start Docker, Kubernetes or systemd. `ci` has one short run of Compose.
+    "runtimes-docker", "runtimes-kubernetes", "runtimes-systemd", "runtimes-testcontainers",
     # These measure memory or need a fast broker.
     "churn", "events", "flights", "flights-cluster", "flights-secured", "growth", "hostile", "operations-memory_sweep",
     # These are variants of suites that `ci` runs.
@@ -31,7 +33,7 @@ LONG = {
     # The step `unit` runs the same tests against a broker in their own process.
     "ottla-commands",
     # These compile Ottla again, or install a Debian system.
-    "packages-cargo", "packages-debian", "packages-portable",
+    "packages-arm64", "packages-cargo", "packages-debian", "packages-portable",
     # These start a KDC, and wait for its tickets to expire.
     "operations-kerberos", "takeover-kerberos",
     # This sends thousands of generated requests.

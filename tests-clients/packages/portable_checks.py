@@ -14,12 +14,12 @@ from installed import (
     unpacked_tarball,
 )
 
-from forms.binary import old_system  # isort: skip
+from forms.binary import machine, old_system  # isort: skip
 
 
 def on_old_glibc():
     """The command that starts the tarball's binary."""
-    sysroot, libgcc = old_system()
+    sysroot, libgcc = old_system(machine())
     return [sysroot / "lib64/ld-2.17.so", "--library-path", f"{sysroot}/lib64:{libgcc}", unpacked_tarball() / "ottla"]
 
 
