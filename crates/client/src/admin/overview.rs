@@ -1,4 +1,5 @@
 //! The state of a cluster at a glance: its health, its size and its traffic. What cannot be had soon is left out.
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use inspection::traffic::Topics as TopicDetail;
@@ -14,6 +15,8 @@ const HEALTH_STEP_TIMEOUT: Duration = Duration::from_millis(1500);
 
 pub struct Overview {
     pub cluster_id: Option<String>,
+    /// The ids of all brokers, also of those that are away.
+    pub brokers: BTreeSet<i32>,
     /// The topics that the caller may describe, without internal ones.
     pub topic_count: usize,
     /// If the check has failed, the report has only what Metadata and DescribeCluster tell.
@@ -52,5 +55,6 @@ pub async fn describe(session: &Session, decoders: TaggedFieldDecoders) -> Resul
         }
     };
     let topic_count = cluster.topics.iter().filter(|topic| !topic.is_internal).count();
-    Ok(Overview { cluster_id: cluster.id.clone(), topic_count, health, health_failure, traffic: traffic? })
+    let brokers = cluster.brokers.keys().chain(&health.brokers_away).copied().collect();
+    Ok(Overview { cluster_id: cluster.id.clone(), brokers, topic_count, health, health_failure, traffic: traffic? })
 }

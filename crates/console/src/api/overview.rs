@@ -90,10 +90,8 @@ async fn describe(caller: Caller, _: NoArguments) -> Result<Overview, ApiError> 
         Box::pin(overview::describe(&caller.session, DECODERS)),
         Box::pin(blocking_transactions::long_open(&caller.session)),
     );
-    let overview::Overview { cluster_id, topic_count, health, health_failure, traffic } = described?;
+    let overview::Overview { cluster_id, brokers, topic_count, health, health_failure, traffic } = described?;
     let healthy = (health_failure.is_none() || !health_problems::list(&health).is_empty()).then_some(health.healthy);
-    let brokers: BTreeSet<i32> =
-        caller.session.client.cluster().brokers.keys().chain(&health.brokers_away).copied().collect();
     let findings = findings(&health, &brokers, &long_open.unwrap_or_default());
     let busiest = traffic.busiest_topics().into_iter().take(BUSIEST_TOPICS);
     Ok(Overview {
