@@ -100,6 +100,8 @@ def queries(topics, groups):
 
 # These list nodes, their addresses and their notices.
 QUERIES_NOT_GROWING = {"DescribeControllerHealth", "DescribeHealth", "IdentifyEndpoint", "ProbeAddresses", "ReportAddresses"}
+# This returns one principal.
+QUERIES_NOT_GROWING.add("FindConsoleLogin")
 
 
 def query_body(name, arguments):
@@ -114,6 +116,8 @@ ARGUMENTS = {"group": GROUP, "limit": 1000, "name": TOPIC, "offset": 0, "part": 
 ROUTES_NOT_TRIED = {
     "/session/login": "its body has at most 32 KiB, and its response is one cookie",
     "/session/logout": "it takes and returns nothing",
+    "/session/oidc/begin": "its body has at most 32 KiB, and its response is one URL",
+    "/session/oidc/finish": "its body has at most 32 KiB, and its response is one cookie",
 }
 
 

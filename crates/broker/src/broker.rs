@@ -1,10 +1,11 @@
 //! The `Broker` struct, which gives request handlers the metadata, replicas and coordinators of this node.
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use controller::ControllerHandle;
 use env::Env;
 use env::tls::Secret;
+use inspection::console_logins::{ConsoleLogin, FindConsoleLogin};
 use metadata::{Endpoint, Image, Topic};
 use network::audit_events::Audit;
 use network::error_counts::ErrorCounts;
@@ -60,6 +61,8 @@ pub struct Broker {
     pub share_coordinators: ShareCoordinators,
     pub latest_offsets: LatestOffsets,
     pub health: Arc<HealthQueriesRef>,
+    /// It is set when this broker's console starts.
+    pub console_logins: OnceLock<ConsoleLogins>,
     pub loggers: Arc<Loggers>,
     pub fetch_sessions: FetchSessions,
     pub searches: SearchQueue,
@@ -77,6 +80,9 @@ pub struct Broker {
     pub activity: Activity,
     pub settings: Settings,
 }
+
+/// Finds a login that this broker's console keeps.
+pub type ConsoleLogins = Box<dyn Fn(&FindConsoleLogin) -> Option<ConsoleLogin> + Send + Sync>;
 
 /// The broker configs that request handlers need.
 #[derive(Clone, Debug)]

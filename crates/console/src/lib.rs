@@ -14,7 +14,10 @@ mod work_memory;
 
 pub use api_error::ApiError;
 pub use caller::Caller;
-pub use gateway::{Backend, Console, Credentials, Login, Settings, serve_controller_notice};
+pub use gateway::{
+    AuthorizationCode, AuthorizationRequest, Backend, Console, Credentials, Login, Settings, SignOnError,
+    serve_controller_notice,
+};
 pub(crate) use inspection::Int64;
 pub(crate) use json_lines::{JsonLines, LineSender};
 pub(crate) use outcome::{Change, Command, Outcome};

@@ -2,6 +2,7 @@
 import { render } from './vendor/preact.js';
 import { ErrorNotice, Loading, html, refresh, session, useEffect, useState } from './kit.js';
 import { loadSession, unreachable } from './lib/api.js';
+import { finishSignOn, signOnError } from './lib/sign_on.js';
 import { Frame } from './shell/frame.js';
 import { Login } from './shell/login.js';
 
@@ -10,7 +11,7 @@ const RECONNECT_INTERVAL_MS = 2000;
 function App() {
   const [current, isUnreachable] = [session.use(), unreachable.use()];
   const [error, setError] = useState(/** @type {import('./lib/api.js').ApiError | null} */ (null));
-  useEffect(() => void loadSession().catch(setError), []);
+  useEffect(() => void finishSignOn().catch(signOnError.set).then(loadSession).catch(setError), []);
   const isWaiting = isUnreachable || (!current && !!error);
   useEffect(() => {
     if (!isWaiting) return undefined;

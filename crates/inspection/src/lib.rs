@@ -3,6 +3,7 @@
 pub mod access;
 pub mod advertised_addresses;
 pub mod clients;
+pub mod console_logins;
 pub mod groups;
 pub mod health;
 pub mod history;

@@ -5,14 +5,14 @@ use crate::acl_types::ANY_NAME;
 
 /// A CIDR range, such as `10.1.0.0/16` or `2001:db8::/32`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-struct Range {
+pub struct AddressRange {
     network: IpAddr,
     prefix_bits: u32,
 }
 
-impl Range {
+impl AddressRange {
     /// Parses a CIDR range. The error messages are those of the library that Kafka uses for this.
-    fn parse(text: &str) -> Result<Range, String> {
+    pub fn parse(text: &str) -> Result<AddressRange, String> {
         let nonsense = || format!("Could not parse [{text}]");
         let (address, prefix) = text.split_once('/').ok_or_else(nonsense)?;
         let network: IpAddr = address.parse().map_err(|_| nonsense())?;
@@ -23,11 +23,11 @@ impl Range {
             IpAddr::V6(_) if prefix_bits > 128 => {
                 Err(format!("{} - prefix length must be between 0 and 128", nonsense()))
             }
-            _ => Ok(Range { network, prefix_bits }),
+            _ => Ok(AddressRange { network, prefix_bits }),
         }
     }
 
-    fn has(&self, address: IpAddr) -> bool {
+    pub fn has(&self, address: IpAddr) -> bool {
         match (self.network, address) {
             (IpAddr::V4(network), IpAddr::V4(address)) => {
                 (network.to_bits() ^ address.to_bits()).checked_shr(32 - self.prefix_bits).unwrap_or(0) == 0
@@ -48,7 +48,7 @@ pub fn is_range(host: &str) -> bool {
 /// Validates an ACL host that is a CIDR range. Other hosts need no validation: any string is allowed, although a host
 /// name never matches a client's address.
 pub fn check_range(host: &str) -> Result<(), String> {
-    Range::parse(host).map(drop)
+    AddressRange::parse(host).map(drop)
 }
 
 /// A client's IP address, with a cached string form for matching against ACLs.
@@ -79,7 +79,7 @@ impl Host {
     pub fn matches(&self, pattern: &str) -> bool {
         pattern == ANY_NAME
             || match is_range(pattern) {
-                true => Range::parse(pattern).is_ok_and(|range| range.has(self.address)),
+                true => AddressRange::parse(pattern).is_ok_and(|range| range.has(self.address)),
                 false => pattern == self.text(),
             }
     }

@@ -44,7 +44,7 @@ mod topic_name;
 mod topics;
 
 pub use acl_filter::AclFilter;
-pub use acl_hosts::{Host, check_range, is_range};
+pub use acl_hosts::{AddressRange, Host, check_range, is_range};
 pub use acl_types::{ANY_NAME, ANY_PRINCIPAL, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
 pub use acls::{Acls, DelegationTokens, of_principal};
 pub use broker_intent::{Drain, MaintenanceLease};

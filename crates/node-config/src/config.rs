@@ -175,7 +175,7 @@ pub(crate) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
     let cluster = ClusterConfig::of(&settings, node_id(&settings), &listeners)?;
     let SecurityConfigs { security, to_brokers_security, to_controllers_security } =
         SecurityConfigs::of(&settings, &listeners, cluster.is_alone(node_id(&settings)))?;
-    let console = ConsoleConfig::of(&settings, &listeners).map_err(|problem| vec![problem])?;
+    let console = ConsoleConfig::of(&settings, &listeners, &security).map_err(|problem| vec![problem])?;
     let Listeners { listeners, advertised, inter_broker, controllers, controllers_advertised, .. } = listeners;
     let warn = |listener: &Listener| listener_warnings::warnings(listener, &security[&listener.name], access.as_ref());
     let mut notes: Vec<String> = listeners.iter().chain(&controllers).flat_map(warn).collect();

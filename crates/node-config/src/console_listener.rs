@@ -1,8 +1,13 @@
 //! Parses `ottla.console.*` and `ottla.http.hosts`.
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::Duration;
 
+use metadata::AddressRange;
+use oauth::openid::OpenIdSettings;
+
 use crate::authorizer::AuthorizerConfig;
+use crate::console_sign_on::sign_on;
 use crate::errors::Problem;
 use crate::http_listener::{HttpListener, http_listener};
 use crate::listener_security::ListenerSecurity;
@@ -20,12 +25,18 @@ pub struct ConsoleConfig {
     pub session_timeout: Duration,
     /// `ottla.http.hosts`
     pub hosts: Vec<String>,
+    pub trusted_proxies: Vec<AddressRange>,
+    pub sign_on: Option<OpenIdSettings>,
 }
 
 const SECURITY_LISTENER: &str = "ottla.console.security.listener.name";
 
 impl ConsoleConfig {
-    pub(crate) fn of(settings: &Settings, listeners: &Listeners) -> Result<Option<ConsoleConfig>, Problem> {
+    pub(crate) fn of(
+        settings: &Settings,
+        listeners: &Listeners,
+        security: &BTreeMap<String, ListenerSecurity>,
+    ) -> Result<Option<ConsoleConfig>, Problem> {
         let remedy = "write 127.0.0.1:9680, or nothing for no console";
         let Some(listener) = http_listener(settings, "ottla.console.listener", remedy)? else { return Ok(None) };
         let (security_listener, hosts) = (security_listener(settings, listeners)?, hosts(settings)?);
@@ -34,6 +45,10 @@ impl ConsoleConfig {
         if listener.is_default && (settings.some_text("ottla.http.listener").is_none() || security_listener.is_none()) {
             return Ok(None);
         }
+        let sign_on = match &security_listener {
+            Some(name) => sign_on(settings, name, security.get(name))?,
+            None => None,
+        };
         Ok(Some(ConsoleConfig {
             listener,
             security_listener,
@@ -41,6 +56,8 @@ impl ConsoleConfig {
             allows_passwords_without_tls: settings.boolean("ottla.console.allow.passwords.without.tls"),
             session_timeout: settings.ms("ottla.console.session.timeout.ms"),
             hosts,
+            trusted_proxies: trusted_proxies(settings)?,
+            sign_on,
         }))
     }
 
@@ -77,6 +94,22 @@ fn security_listener(settings: &Settings, listeners: &Listeners) -> Result<Optio
         _ => names.iter().find(|name| **name != listeners.inter_broker).or(names.first()),
     };
     Ok(chosen.map(|name| (*name).to_owned()))
+}
+
+fn trusted_proxies(settings: &Settings) -> Result<Vec<AddressRange>, Problem> {
+    const KEY: &str = "ottla.console.trusted.proxies";
+    let parse = |entry: &str| {
+        let range = match entry.trim().parse::<IpAddr>().map(|address| address.to_canonical()) {
+            Ok(address) => format!("{address}/{}", if address.is_ipv4() { 32 } else { 128 }),
+            Err(_) => entry.trim().to_owned(),
+        };
+        AddressRange::parse(&range).map_err(|_| Problem {
+            subject: settings.subject(KEY),
+            rule: format!("must have IP addresses or CIDR ranges, and {entry} is neither"),
+            remedy: "write for example 127.0.0.1,10.4.0.0/16".to_owned(),
+        })
+    };
+    settings.list(KEY).into_iter().map(parse).collect()
 }
 
 fn hosts(settings: &Settings) -> Result<Vec<String>, Problem> {

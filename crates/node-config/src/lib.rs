@@ -6,6 +6,7 @@ mod config;
 mod config_docs_page;
 mod config_value_sources;
 mod console_listener;
+mod console_sign_on;
 mod default_value_overrides;
 mod docker_secrets;
 pub mod dynamic_listeners;

@@ -142,6 +142,7 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
         handler_memory: HandlerMemory::new(memory.handler_limits(), env.clock.clone()),
         response_memory: ResponseMemory::new(memory.responses_bytes),
         health: socket_server.health.clone(),
+        console_logins: Default::default(),
         loggers: socket_server.loggers.clone(),
         quotas: socket_server.quotas.clone(),
         telemetry,

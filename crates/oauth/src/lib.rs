@@ -1,8 +1,10 @@
 //! Obtains the OAuth tokens with which a node or a command authenticates as a client: from an identity provider (RFC
-//! 6749) or from a file, according to Kafka's configs. The crate includes a small HTTP client.
+//! 6749) or from a file, according to Kafka's configs. `openid` obtains those of the console's users. The crate
+//! includes a small HTTP client.
 mod assertion;
 mod connection;
 pub mod http;
+pub mod openid;
 mod proxy;
 mod settings;
 mod token_refresher;
@@ -15,3 +17,4 @@ pub use settings::{
     provider_tls,
 };
 pub use token_refresher::TokenRefresher;
+pub use token_request::RetrievalError;

@@ -37,7 +37,6 @@ pub async fn token(env: &Env, source: &TokenSource) -> Result<Secret, RetrievalE
 }
 
 async fn from_provider(env: &Env, endpoint: &Endpoint) -> Result<Secret, RetrievalError> {
-    let wrong = |why: &str| format!("{} gives no token: {why}", http::redacted(&endpoint.url));
     let (headers, form) = headers_and_form(env, endpoint)?;
     let request = HttpRequest {
         url: &endpoint.url,
@@ -47,6 +46,16 @@ async fn from_provider(env: &Env, endpoint: &Endpoint) -> Result<Secret, Retriev
         proxies: &endpoint.proxies,
         timeout: endpoint.timeout,
     };
+    let body = token_response(env, request).await?;
+    let token = ["access_token", "id_token"].iter().filter_map(|name| body[name].as_str()).map(str::trim);
+    let token = token.into_iter().find(|token| !token.is_empty());
+    Ok(Secret::new(token.ok_or_else(|| no_token(&endpoint.url, "its response has neither access_token nor id_token"))?))
+}
+
+/// Sends a request to a token endpoint, and returns the JSON of a successful response.
+pub async fn token_response(env: &Env, request: HttpRequest<'_>) -> Result<Value, RetrievalError> {
+    let url = request.url;
+    let wrong = |why: &str| no_token(url, why);
     let answer =
         http::send(env, request).await.map_err(|why| RetrievalError { reason: wrong(&why), is_retriable: true })?;
     let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
@@ -54,9 +63,11 @@ async fn from_provider(env: &Env, endpoint: &Endpoint) -> Result<Secret, Retriev
         let reason = wrong(&format!("it responds with the status {}{}", answer.status, error_description(&body)));
         return Err(RetrievalError { reason, is_retriable: !NON_RETRIABLE_STATUSES.contains(&answer.status) });
     }
-    let token = ["access_token", "id_token"].iter().filter_map(|name| body[name].as_str()).map(str::trim);
-    let token = token.into_iter().find(|token| !token.is_empty());
-    Ok(Secret::new(token.ok_or_else(|| wrong("its response has neither access_token nor id_token"))?))
+    Ok(body)
+}
+
+fn no_token(url: &str, why: &str) -> String {
+    format!("{} gives no token: {why}", http::redacted(url))
 }
 
 /// Extracts the error code and description, which are not secret, from an error response (RFC 6749, 5.2).

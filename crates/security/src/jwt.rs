@@ -41,6 +41,9 @@ struct JsonWebKey {
 /// A function that verifies a signature, given the algorithm, the public key, the message and the signature.
 pub type IsSigned<'v> = dyn Fn(&str, &PublicKey, &[u8], &[u8]) -> bool + 'v;
 
+/// The error for a token that may become valid once the key set has been refreshed.
+pub const UNKNOWN_KEY: &str = "it is signed by a key that is not in the key set";
+
 /// Only public-key algorithms are accepted, because whoever validates with a shared secret can also forge tokens.
 const ALGORITHMS: [&str; 10] =
     ["ES256", "ES384", "ES512", "EdDSA", "PS256", "PS384", "PS512", "RS256", "RS384", "RS512"];
@@ -78,7 +81,7 @@ impl JwtValidator {
         let keys = self.keys.load();
         let Some(key) = keys.find(header["kid"].as_str(), algorithm) else {
             (self.on_unknown_key)();
-            return Err("it is signed by a key that is not in the key set".to_owned());
+            return Err(UNKNOWN_KEY.to_owned());
         };
         if !is_signed(algorithm, key, signed.as_bytes(), &signature) {
             return Err("its signature is wrong".to_owned());

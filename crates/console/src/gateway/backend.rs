@@ -1,4 +1,5 @@
 //! What the console needs from its node. The node decides who a client is, and the console only asks.
+use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,13 +7,33 @@ use std::time::Duration;
 use client::Session;
 use env::tls::Secret;
 use env::{BoxFuture, Connection};
+use inspection::console_logins::ConsoleLogin;
+use metadata::AddressRange;
 use security::Principal;
+use serde::{Deserialize, Serialize};
 
 pub trait Backend: Send + Sync {
     /// Admits a connection and does its TLS handshake. The principal is `None` if each request must have a login.
     fn accept(self: Arc<Self>, connection: Connection) -> BoxFuture<Option<(Connection, Option<Principal>)>>;
+    /// Whether clients at this address may connect.
+    fn admits(&self, address: IpAddr) -> bool;
     /// Verifies credentials, and records the outcome in the audit log.
     fn log_in(self: Arc<Self>, credentials: Credentials, address: IpAddr) -> BoxFuture<Option<Login>>;
+    /// Returns the request with which a browser goes to the identity provider.
+    fn begin_sign_on(self: Arc<Self>, redirect_uri: String) -> BoxFuture<Result<AuthorizationRequest, SignOnError>>;
+    /// Gets a token for the code and verifies it, and records the outcome in the audit log.
+    fn finish_sign_on(
+        self: Arc<Self>,
+        code: AuthorizationCode,
+        address: IpAddr,
+    ) -> BoxFuture<Result<Login, SignOnError>>;
+    /// Asks another broker for the login of a cookie with this hash.
+    fn find_login(
+        self: Arc<Self>,
+        broker: i32,
+        key: [u8; 32],
+        is_logout: bool,
+    ) -> BoxFuture<Result<Option<ConsoleLogin>, String>>;
     /// Returns a new Kafka client that every broker takes for this principal at this address.
     fn session(self: Arc<Self>, principal: &Principal, address: SocketAddr) -> Session;
     /// How many partitions the cluster has.
@@ -30,20 +51,62 @@ pub struct Login {
     pub principal: Principal,
     /// Returns false once the login has expired or its credential has changed.
     pub is_valid: Arc<dyn Fn() -> bool + Send + Sync>,
+    /// Where the user can also log out at the identity provider.
+    pub provider_logout_url: Option<String>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct AuthorizationRequest {
+    /// Where the user logs in at the identity provider.
+    pub url: String,
+    /// The caller must check that the provider's redirect has this state.
+    pub state: String,
+    /// The secret of PKCE, which the caller keeps until it has the code.
+    pub verifier: String,
+}
+
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct AuthorizationCode {
+    pub code: String,
+    pub verifier: String,
+    pub redirect_uri: String,
+}
+
+/// The reasons have no secrets.
+pub enum SignOnError {
+    CodeRefused(String),
+    NotConfigured,
+    ProviderUnavailable(String),
+    TokenRefused(String),
+}
+
+impl fmt::Display for SignOnError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            SignOnError::CodeRefused(reason) | SignOnError::ProviderUnavailable(reason) => {
+                write!(f, "single sign-on has failed: {reason}")
+            }
+            SignOnError::NotConfigured => f.write_str("this node has no single sign-on"),
+            SignOnError::TokenRefused(reason) => write!(f, "the broker refuses the provider's token: {reason}"),
+        }
+    }
 }
 
 pub struct Settings {
     pub node_id: i32,
     pub cluster_id: String,
-    /// The port of the console's listener.
-    pub port: u16,
     pub is_read_only: bool,
     /// The node's own names and `ottla.http.hosts`.
     pub hosts: Vec<String>,
+    pub trusted_proxies: Vec<AddressRange>,
     pub has_tls: bool,
     pub accepts_certificates: bool,
     pub accepts_passwords: bool,
     pub accepts_tokens: bool,
+    pub has_sign_on: bool,
     pub allows_passwords_without_tls: bool,
     pub session_timeout: Duration,
     /// `connection.failed.authentication.delay.ms`

@@ -94,7 +94,11 @@ mod tests {
     #[test]
     fn many_logins_of_one_user_do_not_end_those_of_another() {
         let (table, now) = (LoginTable::default(), Instant(0));
-        let login = |name: &str| Login { principal: Principal::user(name), is_valid: Arc::new(|| true) };
+        let login = |name: &str| Login {
+            principal: Principal::user(name),
+            is_valid: Arc::new(|| true),
+            provider_logout_url: None,
+        };
         table.insert(key(0), login("alice"), now, BACKOFF_MAX);
         (1..=LOGINS_MAX).for_each(|number| table.insert(key(number), login("bob"), now, BACKOFF_MAX));
         assert_eq!([0, 1, LOGINS_MAX].map(|number| table.find(&key(number), now).is_some()), [true, false, true]);

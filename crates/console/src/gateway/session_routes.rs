@@ -6,9 +6,9 @@ use env::tls::Secret;
 use security::Principal;
 use serde::{Deserialize, Serialize};
 
-use super::backend::Credentials;
+use super::backend::{Credentials, Login};
 use super::guards::api_path_of_page;
-use super::logins::{LoginKind, Peer};
+use super::logins::{Identity, LoginKind, Peer, Proof};
 use super::site::Console;
 use crate::ApiError;
 use crate::routes::json_response;
@@ -19,14 +19,18 @@ pub const LOGOUT: &str = "/session/logout";
 
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-struct SessionInfo {
+pub(super) struct SessionInfo {
     /// The caller, such as `User:alice`. It is null if a login is needed.
     principal: Option<String>,
     login: Option<LoginKind>,
-    /// Which of `password`, `token` and `certificate` the node accepts.
+    /// Which of `password`, `token`, `oidc` and `certificate` the node accepts.
     login_methods: Vec<&'static str>,
     /// Why no login can succeed on this connection.
     login_problem: Option<String>,
+    /// Why the login of the request's cookie could not be checked.
+    cookie_problem: Option<String>,
+    /// After a logout, where the user can also log out at the identity provider.
+    provider_logout_url: Option<String>,
     /// Whether the node refuses all writes.
     read_only: bool,
     node_id: i32,
@@ -46,13 +50,24 @@ struct LoginForm {
 }
 
 impl Console {
-    pub(super) async fn describe_session(&self, request: &Parts, peer: &Peer) -> Result<Response, ApiError> {
+    pub(super) async fn describe_session(&self, request: &Parts, peer: &Peer) -> Result<SessionInfo, ApiError> {
         let identity = match self.logins.identify(request, peer).await {
             // A browser also sends the credentials of a proxy's own login, and the page must still show its form.
-            Err(_) if api_path_of_page(request).is_some() => None,
+            Err(_) if api_path_of_page(request).is_some() => Identity::Unknown(None),
             identity => identity?,
         };
-        Ok(self.session_info(peer, identity.map(|(login, kind)| (login.principal, kind))))
+        Ok(match identity {
+            Identity::Known(principal, proof) => {
+                let kind = match proof {
+                    Proof::Connection if principal.is_anonymous() => LoginKind::None,
+                    Proof::Connection => LoginKind::Certificate,
+                    Proof::Cookie(_) => LoginKind::Form,
+                    Proof::Header(_) => LoginKind::Header,
+                };
+                self.session_info(peer, Some((principal, kind)))
+            }
+            Identity::Unknown(cookie_problem) => SessionInfo { cookie_problem, ..self.session_info(peer, None) },
+        })
     }
 
     pub(super) async fn log_in(&self, request: &Parts, peer: &Peer, body: &[u8]) -> Result<Response, ApiError> {
@@ -71,35 +86,49 @@ impl Console {
             }
             _ => return Err(ApiError::invalid("the body must have the strings username and password, or only token")),
         };
-        let login = self.logins.verify(credentials, peer.address.ip()).await?;
+        let login = self.logins.verify(credentials, peer).await?;
+        Ok(self.begin_session(request, peer, login).await)
+    }
+
+    pub(super) async fn begin_session(&self, request: &Parts, peer: &Peer, login: Login) -> Response {
         let info = self.session_info(peer, Some((login.principal.clone(), LoginKind::Form)));
-        Ok(([(header::SET_COOKIE, self.logins.begin_session(request, login))], info).into_response())
+        let cookie = self.logins.cookies.begin(request, login).await;
+        ([(header::SET_COOKIE, cookie)], json_response(&info)).into_response()
     }
 
     pub(super) async fn log_out(&self, request: &Parts, peer: &Peer) -> Result<Response, ApiError> {
-        let deletion = self.logins.end_session(request);
-        Ok(([(header::SET_COOKIE, deletion)], self.describe_session(request, peer).await?).into_response())
+        let (cookies, mut provider_logout_url) = (&self.logins.cookies, None);
+        for cookie in cookies.of_request(request) {
+            if let Ok(Some(login)) = cookies.find(cookie, true).await {
+                provider_logout_url = login.provider_logout_url;
+            }
+        }
+        let info = SessionInfo { provider_logout_url, ..self.describe_session(request, peer).await? };
+        Ok(([(header::SET_COOKIE, cookies.deletion(request))], json_response(&info)).into_response())
     }
 
-    fn session_info(&self, peer: &Peer, identity: Option<(Principal, LoginKind)>) -> Response {
+    fn session_info(&self, peer: &Peer, identity: Option<(Principal, LoginKind)>) -> SessionInfo {
         let settings = &self.settings;
         let methods = [
             ("password", settings.accepts_passwords),
             ("token", settings.accepts_tokens),
+            ("oidc", settings.has_sign_on),
             ("certificate", settings.accepts_certificates),
         ];
-        let problem = self.logins.check_transport(peer.address.ip()).err().filter(|_| identity.is_none());
-        json_response(&SessionInfo {
+        let problem = self.logins.check_transport(peer).err().filter(|_| identity.is_none());
+        SessionInfo {
             principal: identity.as_ref().map(|(principal, _)| principal.to_string()),
             login: identity.as_ref().map(|(_, kind)| *kind),
             login_methods: methods.into_iter().filter_map(|(name, is_accepted)| is_accepted.then_some(name)).collect(),
             login_problem: problem
                 .map(|it| format!("No login works: {}; {}.", it.message, it.remedy.unwrap_or_default())),
+            cookie_problem: None,
+            provider_logout_url: None,
             read_only: settings.is_read_only,
             node_id: settings.node_id,
             cluster_id: identity.is_some().then(|| settings.cluster_id.clone()),
             version: env!("CARGO_PKG_VERSION"),
-        })
+        }
     }
 }
 

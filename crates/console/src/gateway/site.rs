@@ -10,14 +10,17 @@ use axum::response::{IntoResponse, Response};
 use env::Env;
 use http_server::Buffers;
 use http_server::server::{Handler, HttpListener, Open};
+use inspection::console_logins::ConsoleLogin;
 use tokio::sync::oneshot;
 
 use super::backend::{Backend, Settings};
 use super::concurrency_limit::ConcurrencyLimit;
-use super::logins::{Logins, Peer, unauthorized};
+use super::logins::{Identity, Logins, Peer, unauthorized};
 use super::session_pool::SessionPool;
 use super::session_routes::{LOGIN, LOGOUT, SESSION};
-use super::{files, guards, request_body, stream_body};
+use super::sign_on_routes::{BEGIN, FINISH};
+use super::{files, forwarded_for, guards, request_body, stream_body};
+use crate::routes::json_response;
 use crate::{ApiError, Caller, Route, Routes, WorkMemory};
 
 const BODY_BYTES_MAX: usize = 2 << 20;
@@ -32,7 +35,7 @@ const RETRY_TIME_MAX: Duration = Duration::from_secs(15);
 pub struct Console {
     env: Env,
     pub(super) settings: Arc<Settings>,
-    backend: Arc<dyn Backend>,
+    pub(super) backend: Arc<dyn Backend>,
     buffers: Arc<Buffers>,
     memory: Arc<WorkMemory>,
     routes: Routes,
@@ -65,13 +68,20 @@ impl Console {
         }
     }
 
+    /// Returns a function that finds this console's logins for other brokers, by a cookie's hash and `is_logout`.
+    pub fn login_finder(&self) -> impl Fn(&[u8; 32], bool) -> Option<ConsoleLogin> + Send + Sync + use<> {
+        // The broker keeps this function, and the logins keep the broker.
+        let logins = Arc::downgrade(&self.logins);
+        move |key: &[u8; 32], is_logout: bool| logins.upgrade()?.cookies.find_here(key, is_logout)
+    }
+
     pub async fn serve(self, listener: HttpListener) {
         let (env, console) = (self.env.clone(), Arc::new(self));
         let open: Open = Box::new(move |connection| {
             let console = console.clone();
             Box::pin(async move {
                 let (connection, principal) = console.backend.clone().accept(connection).await?;
-                let peer = Peer { address: connection.peer, principal };
+                let peer = Peer { address: connection.peer, is_local: connection.peer.ip().is_loopback(), principal };
                 let handler: Handler =
                     Box::new(move |request| Box::pin(console.clone().respond(request, peer.clone())));
                 Some((connection, handler))
@@ -80,8 +90,10 @@ impl Console {
         http_server::server::serve(env, listener, open).await;
     }
 
-    async fn respond(self: Arc<Self>, request: Request, peer: Peer) -> Response {
+    async fn respond(self: Arc<Self>, request: Request, mut peer: Peer) -> Response {
         let (request, body) = request.into_parts();
+        let trusted = &self.settings.trusted_proxies;
+        peer.address.set_ip(forwarded_for::client_address(&request.headers, peer.address.ip(), trusted));
         let mut response = self.route(&request, body, &peer).await.unwrap_or_else(IntoResponse::into_response);
         if response.status() == StatusCode::UNAUTHORIZED {
             // For `Basic`, a browser would open its own dialog in front of the login form.
@@ -91,7 +103,8 @@ impl Console {
             response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
         }
         if response.status() == StatusCode::METHOD_NOT_ALLOWED {
-            let is_write = |path| matches!(path, LOGIN | LOGOUT) || self.routes.find(&Method::POST, path).is_ok();
+            let is_write =
+                |path| matches!(path, LOGIN | LOGOUT | BEGIN | FINISH) || self.routes.find(&Method::POST, path).is_ok();
             let allowed = if api_path(&request).is_some_and(is_write) { "POST" } else { "GET" };
             response.headers_mut().insert(header::ALLOW, HeaderValue::from_static(allowed));
         }
@@ -100,6 +113,10 @@ impl Console {
 
     async fn route(self: &Arc<Self>, request: &Parts, body: Body, peer: &Peer) -> Result<Response, ApiError> {
         guards::check_host(request, &self.settings.hosts)?;
+        if !self.backend.admits(peer.address.ip()) {
+            let message = format!("max.connections.per.ip allows {} no connections", peer.address.ip());
+            return Err(ApiError::new(StatusCode::FORBIDDEN, message));
+        }
         let Some(path) = api_path(request) else { return files::respond(request) };
         guards::check_origin(request, &self.settings.hosts)?;
         match path {
@@ -109,12 +126,17 @@ impl Console {
             }
             SESSION => {
                 guards::require_method(request, &Method::GET)?;
-                self.describe_session(request, peer).await
+                Ok(json_response(&self.describe_session(request, peer).await?))
             }
-            LOGIN | LOGOUT => {
+            LOGIN | LOGOUT | BEGIN | FINISH => {
                 guards::require_method(request, &Method::POST)?;
                 let (body, _) = request_body::read(request, body, LOGIN_BYTES_MAX, None, &*self.env.clock).await?;
-                if path == LOGIN { self.log_in(request, peer, &body).await } else { self.log_out(request, peer).await }
+                match path {
+                    LOGIN => self.log_in(request, peer, &body).await,
+                    BEGIN => self.begin_sign_on(peer, &body).await,
+                    FINISH => self.finish_sign_on(request, peer, &body).await,
+                    _ => self.log_out(request, peer).await,
+                }
             }
             _ => Ok(self.buffers.charge_response(self.call(request, path, body, peer).await?)),
         }
@@ -127,7 +149,10 @@ impl Console {
         body: Body,
         peer: &Peer,
     ) -> Result<Response, ApiError> {
-        let (login, _) = self.logins.identify(request, peer).await?.ok_or_else(|| unauthorized("a login is needed"))?;
+        let (principal, proof) = match self.logins.identify(request, peer).await? {
+            Identity::Known(principal, proof) => (principal, proof),
+            Identity::Unknown(problem) => return Err(unauthorized(problem.as_deref().unwrap_or("a login is needed"))),
+        };
         let route = self.routes.find(&request.method, path)?;
         let is_write = route.method == Method::POST;
         if is_write && self.settings.is_read_only {
@@ -135,7 +160,7 @@ impl Console {
                 ApiError::new(StatusCode::FORBIDDEN, "this console is read-only: ottla.console.read.only is set");
             return Err(error.remedy("make the change with an `ottla` command"));
         }
-        let permit = if route.is_stream { &self.streams } else { &self.requests }.acquire(&login.principal)?;
+        let permit = if route.is_stream { &self.streams } else { &self.requests }.acquire(&principal)?;
         self.check_memory()?;
         let query = request.uri.query().unwrap_or_default().to_owned();
         let (body, charge) = match is_write {
@@ -147,7 +172,7 @@ impl Console {
             true => None,
             false => Some(self.memory.for_request(route.path, body.len(), self.backend.partitions_count()).await?),
         };
-        let owner = (login.principal.clone(), peer.address.ip());
+        let owner = (principal, peer.address.ip());
         let session =
             self.sessions.take(&owner).unwrap_or_else(|| self.backend.clone().session(&owner.0, peer.address));
         let caller = Caller {
@@ -159,7 +184,8 @@ impl Console {
         // The session of a stream or of an abandoned request may have a request in flight, so it is not used again.
         if route.is_stream {
             let response = route.call(caller, &query, body).await;
-            return Ok(stream_body::guarded(response, login, permit, self.buffers.clone(), self.env.clock.clone()));
+            let ended = self.logins.clone().ended(proof);
+            return Ok(stream_body::guarded(response, ended, permit, self.buffers.clone(), self.env.clock.clone()));
         }
         let (this, method, path) = (self.clone(), request.method.clone(), route.path);
         let handling = async move {

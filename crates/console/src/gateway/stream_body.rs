@@ -12,16 +12,14 @@ use env::{BoxFuture, Clock};
 use futures_core::Stream;
 use http_server::Buffers;
 
-use super::backend::Login;
 use super::concurrency_limit::Permit;
 use super::text_download::marked_if_incomplete;
 
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const MEMORY_BACKOFF: Duration = Duration::from_millis(20);
 
 pub fn guarded(
     mut response: Response,
-    login: Login,
+    login_ended: BoxFuture<()>,
     permit: Permit,
     buffers: Arc<Buffers>,
     clock: Arc<dyn Clock>,
@@ -31,12 +29,6 @@ pub fn guarded(
     if let Some(length) = length {
         response.headers_mut().insert(header::CONTENT_LENGTH, length.into());
     }
-    let timer = clock.clone();
-    let login_ended = Box::pin(async move {
-        while (login.is_valid)() {
-            timer.sleep_until(timer.now() + CHECK_INTERVAL).await;
-        }
-    });
     response.map(|body| {
         let chunks = body.into_data_stream();
         let body = Body::from_stream(StreamBody {

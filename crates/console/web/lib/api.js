@@ -11,6 +11,9 @@ import { createStore } from './store.js';
  * @property {'none' | 'form' | 'header' | 'certificate' | null} login
  * @property {string[]} login_methods
  * @property {string | null} login_problem
+ * @property {string | null} cookie_problem
+ * @property {string | null} provider_logout_url
+ * @property {boolean} [has_ended] The page sets this if a request has found the login gone.
  * @property {boolean} read_only
  * @property {number} node_id
  * @property {string} version
@@ -52,6 +55,12 @@ export async function loadSession() {
   session.set(await get('session'));
 }
 
+/** A request that was under way at a logout must not replace what the logout has returned. */
+async function noteEndOfLogin() {
+  const current = await get('session');
+  if (session.get()?.principal) session.set({ ...current, has_ended: true });
+}
+
 /**
  * Runs a step of a request, and turns the browser's errors into ours. A request that the caller cancels keeps its AbortError.
  * @template T
@@ -81,7 +90,7 @@ async function request(path, args, init) {
   const isFromNode = response.ok || typeof body?.message === 'string';
   unreachable.set(!isFromNode && response.status >= 502);
   if (response.ok) return response;
-  if (response.status === 401 && !path.startsWith('session')) await loadSession();
+  if (response.status === 401 && !path.startsWith('session')) await noteEndOfLogin();
   throw new ApiError(response.status, isFromNode ? body : { message: `The response has the HTTP status ${response.status}.` });
 }
 

@@ -1,5 +1,6 @@
 // The login form. It takes the credentials of a Kafka client: a user with a password, or an OAuth token.
 import { Button, ErrorNotice, Notice, Segmented, Sentence, TextArea, TextField, html, post, session, useEffect, useForm, useState } from '../kit.js';
+import { LastLogin, SignOn } from './sign_on.js';
 
 const METHODS = [{ value: 'password', label: 'Password' }, { value: 'token', label: 'OAuth token' }];
 
@@ -11,7 +12,7 @@ export function Login({ session: { login_methods: accepted, login_problem: probl
   const [isBusy, setBusy] = useState(false);
   useEffect(() => {
     document.title = 'Log in · Ottla';
-    /** @type {HTMLElement | null} */ (document.querySelector('input, textarea'))?.focus();
+    /** @type {HTMLElement | null} */ (document.querySelector('.sign-on button, input, textarea'))?.focus();
   }, []);
 
   const onSubmit = async (/** @type {Event} */ event) => {
@@ -23,6 +24,7 @@ export function Login({ session: { login_methods: accepted, login_problem: probl
     await post('session/login', method === 'token' ? { token: token.trim() } : { username, password }).then(session.set, setError);
     setBusy(false);
   };
+  const hasSignOn = accepted.includes('oidc') && !problem;
   const form = html`<form class="stack" method="post" onSubmit=${onSubmit}>
     ${methods.length > 1 && html`<${Segmented} label="Login method" options=${methods} ...${field('method')} />`}
     ${values.method === 'token'
@@ -30,7 +32,7 @@ export function Login({ session: { login_methods: accepted, login_problem: probl
       : html`<${TextField} label="User" required name="username" autocomplete="username" ...${field('username')} />
           <${TextField} label="Password" required type="password" name="password" autocomplete="current-password" ...${field('password')} />`}
     ${error && html`<${ErrorNotice} error=${error} />`}
-    <${Button} kind="primary" type="submit" aria-disabled=${isBusy}>Log in<//>
+    <${Button} kind=${hasSignOn ? undefined : 'primary'} type="submit" aria-disabled=${isBusy}>Log in<//>
   </form>`;
   const obstacle = problem ?? (methods.length ? null : 'This node accepts only client certificates. Install yours in the browser, and load the page again.');
   return html`<main class="centered">
@@ -40,7 +42,9 @@ export function Login({ session: { login_methods: accepted, login_problem: probl
         <h1>Log in to Ottla</h1>
         <p class="muted">Use the credentials of a Kafka client. Your ACLs decide what you can see and change.</p>
       </div>
-      ${obstacle ? html`<${Notice} tone="warn"><${Sentence} text=${obstacle} /><//>` : form}
+      <${LastLogin} session=${session.get()} />
+      ${hasSignOn && html`<${SignOn} />`}
+      ${obstacle ? html`<${Notice} tone="warn"><${Sentence} text=${obstacle} /><//>` : hasSignOn ? html`<details><summary>Other ways to log in</summary>${form}</details>` : form}
     </div>
     <p class="hint">Node ${node}</p>
   </main>`;

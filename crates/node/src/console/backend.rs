@@ -4,21 +4,25 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use client::{Address, ConnectionOptions, Session};
-use console::{Backend, Credentials, Login};
+use console::{AuthorizationCode, AuthorizationRequest, Backend, Credentials, Login, SignOnError};
 use env::{BoxFuture, Connection, Env};
 use handlers::broker_apis::impersonation::ClientIdentity;
+use inspection::console_logins::{ConsoleLogin, FindConsoleLogin};
 use network::audit_events::{Event, truncated};
 use network::authentication::Authenticator;
 use security::Principal;
 
 use super::caller_network::{BrokerAccess, CallerNetwork};
 use super::credentials::{self, Verdict};
+use super::remote_logins::RemoteLogins;
+use super::single_sign_on::SingleSignOn;
 use crate::blocking_disk_tasks::on_worker;
 use crate::listeners::connection_limits::DynamicConnectionLimits;
 
 /// The listener in the audit log. The names of Kafka's listeners are in upper case, so none can have this one.
 const AUDITED_LISTENER: &str = "console";
 const TLS: &str = "TLS";
+const OIDC: &str = "OpenID Connect";
 
 pub(super) struct NodeBackend {
     pub access: Arc<BrokerAccess>,
@@ -26,20 +30,26 @@ pub(super) struct NodeBackend {
     pub listener: String,
     pub authenticator: Arc<Authenticator>,
     pub connection_limits: Arc<DynamicConnectionLimits>,
+    pub remote_logins: Arc<RemoteLogins>,
+    pub sign_on: Option<Arc<SingleSignOn>>,
 }
 
 impl Backend for NodeBackend {
     fn accept(self: Arc<Self>, connection: Connection) -> BoxFuture<Option<(Connection, Option<Principal>)>> {
         Box::pin(async move {
             let address = connection.peer.ip();
-            // Operators use a limit of 0 to keep hosts out.
-            if self.connection_limits.now().of_ip(address) == 0 {
+            if !self.admits(address) {
                 tracing::info!(%address, "a connection to the console is refused: max.connections.per.ip allows it none");
                 return None;
             }
             let accepted = self.handshake(connection).await;
             accepted.map_err(|reason| self.record(address, TLS, None, Err(&reason))).ok()
         })
+    }
+
+    /// Operators use a limit of 0 to keep hosts out.
+    fn admits(&self, address: IpAddr) -> bool {
+        self.connection_limits.now().of_ip(address) != 0
     }
 
     fn log_in(self: Arc<Self>, credentials: Credentials, address: IpAddr) -> BoxFuture<Option<Login>> {
@@ -53,6 +63,35 @@ impl Backend for NodeBackend {
             self.record(address, mechanism, user.as_deref(), outcome);
             login.ok()
         })
+    }
+
+    fn begin_sign_on(self: Arc<Self>, redirect_uri: String) -> BoxFuture<Result<AuthorizationRequest, SignOnError>> {
+        Box::pin(async move { self.sign_on.as_ref().ok_or(SignOnError::NotConfigured)?.begin(&redirect_uri).await })
+    }
+
+    fn finish_sign_on(
+        self: Arc<Self>,
+        code: AuthorizationCode,
+        address: IpAddr,
+    ) -> BoxFuture<Result<Login, SignOnError>> {
+        Box::pin(async move {
+            let login = self.sign_on.clone().ok_or(SignOnError::NotConfigured)?.finish(code).await;
+            match &login {
+                Ok(login) => self.record(address, OIDC, None, Ok(&login.principal)),
+                Err(error) => self.record(address, OIDC, None, Err(&error.to_string())),
+            }
+            login
+        })
+    }
+
+    fn find_login(
+        self: Arc<Self>,
+        broker: i32,
+        key: [u8; 32],
+        is_logout: bool,
+    ) -> BoxFuture<Result<Option<ConsoleLogin>, String>> {
+        let query = FindConsoleLogin { key, listener: self.listener.clone(), is_logout };
+        Box::pin(self.remote_logins.clone().find(broker, query))
     }
 
     fn partitions_count(&self) -> usize {

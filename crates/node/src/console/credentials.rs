@@ -2,6 +2,7 @@
 use std::sync::Arc;
 
 use console::{Credentials, Login};
+use env::Instant;
 use env::tls::Secret;
 use network::authentication::SaslContext;
 use security::Principal;
@@ -30,7 +31,9 @@ pub(super) fn verify(sasl: &Arc<SaslContext>, credentials: Credentials) -> Verdi
         Credentials::Token(token) => Verdict {
             mechanism: Mechanism::OAuthBearer.name(),
             user: sasl.judge().claimed_user(token.reveal()),
-            login: by_token(sasl, token).map_err(|reason| format!("a token is refused: {reason}")),
+            login: by_token(sasl, token)
+                .map(|(login, _)| login)
+                .map_err(|reason| format!("a token is refused: {reason}")),
         },
     }
 }
@@ -64,15 +67,17 @@ fn matching_credential(sasl: &SaslContext, hash: ScramHash, user: &str, password
     stored.filter(|stored| stored.stored_key.ct_eq(&given.stored_key).into())
 }
 
-fn by_token(sasl: &Arc<SaslContext>, token: Secret) -> Result<Login, String> {
+/// Returns the login, and when it expires.
+pub(super) fn by_token(sasl: &Arc<SaslContext>, token: Secret) -> Result<(Login, Instant), String> {
     if !sasl.settings.mechanisms.contains(&Mechanism::OAuthBearer) {
         return Err("OAUTHBEARER is not enabled".to_owned());
     }
     let proven = sasl.judge().bearer_token(token.reveal())?;
+    let (_, expires) = sasl.lifetime(Mechanism::OAuthBearer, &proven);
     // The token is verified at each use, since its provider may have withdrawn the key.
     let login =
         login(sasl, Mechanism::OAuthBearer, proven, move |sasl| sasl.judge().bearer_token(token.reveal()).is_ok());
-    if (login.is_valid)() { Ok(login) } else { Err("it has expired".to_owned()) }
+    if (login.is_valid)() { Ok((login, expires)) } else { Err("it has expired".to_owned()) }
 }
 
 /// The login ends when a Kafka client would have to authenticate again, or earlier if its credential changes.
@@ -84,5 +89,5 @@ fn login(
 ) -> Login {
     let (sasl, (_, ends)) = (sasl.clone(), sasl.lifetime(mechanism, &proven));
     let is_valid = Arc::new(move || sasl.env.clock.now() < ends && is_unchanged(&sasl));
-    Login { principal: proven.principal, is_valid }
+    Login { principal: proven.principal, is_valid, provider_logout_url: None }
 }

@@ -9,12 +9,16 @@ use env::tls::ClientAuth;
 use env::{Env, Listener};
 use http_server::Buffers;
 use http_server::server::HttpListener;
+use inspection::console_logins::FindConsoleLogin;
 use node_config::{Config, ConsoleConfig};
+use oauth::openid::OpenIdClient;
 use security::sasl::Mechanism;
 
 use super::backend::NodeBackend;
 use super::broker_probes::BrokerProbes;
 use super::caller_network::BrokerAccess;
+use super::remote_logins::RemoteLogins;
+use super::single_sign_on::SingleSignOn;
 use crate::listeners::socket_server::SocketServer;
 use crate::listeners::sockets::{listen_for_http, warn_about_taken_default};
 use crate::start_error::StartError;
@@ -60,30 +64,40 @@ impl ConsoleListener {
         let settings = Settings {
             node_id: config.node_id,
             cluster_id: broker.cluster_id.clone(),
-            port: address.port(),
             is_read_only: console.is_read_only,
             hosts,
+            trusted_proxies: console.trusted_proxies,
             has_tls: security.tls.is_some(),
             accepts_certificates: asks_for_certificates && security.sasl.is_none(),
             accepts_passwords: mechanisms
                 .iter()
                 .any(|mechanism| matches!(mechanism, Mechanism::Plain | Mechanism::Scram(_))),
             accepts_tokens: mechanisms.contains(&Mechanism::OAuthBearer),
+            has_sign_on: console.sign_on.is_some(),
             allows_passwords_without_tls: console.allows_passwords_without_tls,
             session_timeout: console.session_timeout,
             failure_delay: security.sasl.as_ref().map(|sasl| sasl.failure_delay).unwrap_or_default(),
         };
-        let access = BrokerAccess {
+        let access = Arc::new(BrokerAccess {
             env: env.clone(),
             broker: broker.clone(),
             inter_broker_listener: config.inter_broker_listener.clone(),
             limits: server.limits.clone(),
             probes: BrokerProbes::new(env.clone()),
-        };
+        });
+        // Handlers and the identity provider must not get the broker's own credentials, which the network of `env` has.
+        let plain = Env { net: own.net, ..env.clone() };
+        let authenticator = server.authenticator(broker, &name);
+        let sign_on = console.sign_on.zip(authenticator.sasl.clone()).map(|(settings, sasl)| {
+            let client = OpenIdClient::new(plain.clone(), settings, config.proxies.clone());
+            Arc::new(SingleSignOn::new(plain.clone(), client, sasl, console.session_timeout))
+        });
         let backend = NodeBackend {
-            access: Arc::new(access),
-            authenticator: server.authenticator(broker, &name),
-            listener: name,
+            remote_logins: RemoteLogins::new(access.clone()),
+            access,
+            authenticator,
+            sign_on,
+            listener: name.clone(),
             connection_limits: server.connection_limits.clone(),
         };
         let memory = broker.response_memory.clone();
@@ -94,8 +108,12 @@ impl ConsoleListener {
         };
         let buffers = Buffers::new(context.buffer_bytes_max, Box::new(charge));
         let memory = WorkMemory::new(context.work_bytes_max, env.clock.clone());
-        // Handlers get no network but that of their session, so they cannot use the broker's own credentials.
-        let console = Console::new(Env { net: own.net, ..env.clone() }, settings, Arc::new(backend), buffers, memory);
+        let console = Console::new(plain, settings, Arc::new(backend), buffers, memory);
+        let find = console.login_finder();
+        let find = move |query: &FindConsoleLogin| {
+            (query.listener == name).then(|| find(&query.key, query.is_logout)).flatten()
+        };
+        drop(broker.console_logins.set(Box::new(find)));
         let closing = server.limits.closing.clone();
         let listener = HttpListener { socket, connections_max: server.http_connections_max };
         let serving = async move {

@@ -5,3 +5,5 @@ mod caller_network;
 mod credentials;
 pub(crate) mod listener;
 mod memory_connection;
+mod remote_logins;
+mod single_sign_on;

@@ -1,6 +1,7 @@
 //! Finds the handler of a query of the crate `inspection`. Each handler checks the caller's ACLs itself.
 mod access;
 mod activity;
+mod console_logins;
 mod groups;
 mod health;
 mod refusal;
@@ -8,6 +9,7 @@ mod search;
 mod takeover;
 
 use inspection::advertised_addresses::{IdentifyEndpoint, ProbeAddresses};
+use inspection::console_logins::FindConsoleLogin;
 use inspection::groups::{ReadLogBounds, ReadRecordTimes};
 use inspection::health::{DescribeControllerHealth, DescribeHealth};
 use inspection::search::ScanRecords;
@@ -40,6 +42,7 @@ handlers! {
     activity::history,
     activity::traffic,
     activity::unstable_partitions,
+    console_logins::find,
     search::scan_records,
     groups::describe,
     groups::history,
@@ -56,12 +59,13 @@ handlers! {
 
 /// These queries do not wait for handler memory. A coordinator holds memory while it asks for logs, scans have the budget
 /// of fetched records, and a busy node must not look unreachable.
-const URGENT: [&str; 7] = [
+const URGENT: [&str; 8] = [
     ReadLogBounds::NAME,
     ReadRecordTimes::NAME,
     ScanRecords::NAME,
     DescribeControllerHealth::NAME,
     DescribeHealth::NAME,
+    FindConsoleLogin::NAME,
     IdentifyEndpoint::NAME,
     ProbeAddresses::NAME,
 ];
