@@ -31,6 +31,7 @@ from confluent_kafka.admin import (
 )
 from harness.canaries import PASSWORD
 from harness.control import Control
+from http_proxy import PORT, load_balancer
 from nodes import TIMEOUT_SECONDS, Cluster, expect
 from traffic import Traffic
 
@@ -126,6 +127,7 @@ def arguments():
     parser.add_argument("--ottla-binary", type=Path, default=ROOT / "target/ci/ottla")
     parser.add_argument("--home", type=Path, help="where the nodes keep their files; by default a temporary directory")
     parser.add_argument("--checkout", action="store_true", help="take the page from crates/console/web, not from the binary")
+    parser.add_argument("--nginx", action="store_true", help="go through nginx with its defaults, under a path and to all brokers in turn")
     parser.add_argument("--screenshots", type=Path, metavar="DIR", help="write each checked view as a light, a dark and a narrow PNG")
     parser.add_argument("--warm-up", type=float, default=0, metavar="SECONDS", help="let the charts fill before the tests begin")
     parser.add_argument("--serve", type=Path, metavar="FILE", help="run no tests, describe the cluster in FILE, and wait for a signal")
@@ -171,6 +173,9 @@ def main(given):
             "password": PASSWORD,
             "spareHost": cluster.host(9),
         }
+        if given.nginx:
+            load_balancer({"kafka": [cluster[node_id] for node_id in cluster.voters]})
+            facts |= {"consoles": [f"http://{cluster.host(9)}:{PORT}/kafka/"] * len(cluster.voters), "nginx": True}
         if given.serve:
             given.serve.write_text(json.dumps(facts))
             print(f"The console is at {facts['consoles'][0]}. The users {', '.join(USERS)} have the password {PASSWORD}", flush=True)

@@ -1,6 +1,8 @@
-"""The suite of `console/`, in which a browser uses the web console."""
+"""The suites of `console/`, in which a browser uses the web console."""
 
-from .cache import HERE, runtime
+from typing import Any
+
+from .cache import HERE, Cache, runtime
 from .operations import Operations
 
 
@@ -22,3 +24,30 @@ class Console(Operations):
 
     def command(self, run):
         return [run.cache.with_python(), HERE / "console" / "browser.py", "--ottla-binary", run.ottla, "--home", run.home]
+
+
+class ConsoleBehindNginx(Console):
+    def __init__(self) -> None:
+        super().__init__()
+        self.name, self.exercises = "console-nginx", "the same through nginx with its defaults, under a path, and to three brokers in turn"
+
+    def prepare(self, cache: Cache) -> None:
+        super().prepare(cache)
+        runtime("nginx", "nginx")
+
+    def command(self, run: Any) -> list[object]:
+        return [*super().command(run), "--nginx"]
+
+
+class SignOn(Operations):
+    client, version, language = "oidc-provider and Chromium", "9.13.3", "JavaScript, Python"
+
+    def __init__(self) -> None:
+        super().__init__("http_sign_on", "single sign-on through a real OpenID provider: behind nginx, with short tokens, during faults")
+
+    def prepare(self, cache: Cache) -> None:
+        super().prepare(cache)
+        runtime("chromium", "chromium")
+        runtime("nginx", "nginx")
+        cache.with_console_tools()
+        cache.npm_packages("openid")

@@ -9,7 +9,7 @@ from . import librdkafka, results
 from .broker import LOGIN_KEYS, PROVIDER, free_port, port_is_free, with_listeners
 from .cache import HERE, LIBRDKAFKA, RDKAFKA, RSKAFKA, NotHere, runtime
 from .canaries import KEY_PASSWORD, NODE_PASSWORD, PASSWORD, TOKEN_KEY
-from .console import Console
+from .console import Console, ConsoleBehindNginx, SignOn
 from .containers import CONTAINER_SUITES
 from .engines import Connect, ConnectExactlyOnce, ConnectExactlyOnceOverCluster, Flink, Spark, Streams, StreamsOverCluster
 from .examples import Examples
@@ -855,6 +855,8 @@ SUITES += [
     Operations("http_logins", "passwords, tokens, certificates and cookies at the console"),
     Operations("http_lag", "records behind an open transaction, partitions without a commit, and offsets that nobody reads"),
     ProxyOperations("http_proxy", "the console behind nginx, with its defaults and with the manual's block"),
+    ConsoleBehindNginx(),
+    SignOn(),
     RawOperations("http_callers", "ACLs, quotas and the audit log for the console's users on other brokers; a frozen broker"),
     Operations("memory", "the largest requests and downloads, sixteen at once, in a container of 256 MiB", waits_mostly=False),
     Operations("memory_sweep", "every API and HTTP route at the limits of such a container", waits_mostly=False, seconds_max=1800),

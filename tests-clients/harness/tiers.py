@@ -34,6 +34,8 @@ LONG = {
     "packages-cargo", "packages-debian", "packages-portable",
     # These start a KDC, and wait for its tickets to expire.
     "operations-kerberos", "takeover-kerberos",
+    # These start a browser again, and wait for tokens to expire.
+    "console-nginx", "operations-http_sign_on",
     # This sends thousands of generated requests.
     "operations-http_schema",
     # These are upgrades and migrations.

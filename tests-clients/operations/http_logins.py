@@ -1,12 +1,13 @@
 """Passwords, tokens, certificates and cookies at the console, which takes them from a Kafka listener."""
 
+import signal
 import ssl
 import time
 from http.client import HTTPException
 
-from api_client import Api, basic, plain, set_password, start
+from api_client import AUTHORIZER, Api, Reply, basic, plain, set_password, start
 from confluent_kafka.admin import ScramMechanism, UserScramCredentialDeletion
-from nodes import TIMEOUT_SECONDS, expect, expect_equal, run, wait_until
+from nodes import TIMEOUT_SECONDS, Cluster, expect, expect_equal, run, wait_until
 from oauth import EXPECTED, Key, Provider, audited
 from tls import Ca, pem
 
@@ -103,6 +104,53 @@ def a_login_ends_with_a_logout_and_with_its_password(cluster):
     deletion = UserScramCredentialDeletion("alice", ScramMechanism.SCRAM_SHA_512)
     admin.alter_user_scram_credentials([deletion])["alice"].result(TIMEOUT_SECONDS)
     wait_until(lambda: again.get("topics").status == 401, "a deleted user is logged out")
+
+
+def a_login_and_its_end_hold_at_every_broker(cluster: Cluster) -> None:
+    nodes = [start(cluster[node_id], PASSWORDS, "SASL_PLAINTEXT") for node_id in (1, 2)]
+    cluster.wait_until_healthy()
+    cluster.create_topic("letters", [[1]])
+    add_user(nodes[0], "alice", "first")
+    leaving, staying = (Api(nodes[0]).log_in(username="alice", password="first").headers for _ in range(2))
+    streams = [Api(nodes[1], cookie).tail("letters") for cookie in (leaving, staying)]
+    name, value = leaving["Cookie"].split("=")
+    for wrong in (f"{value}x", f"2{value[1:]}", f"7{value[1:]}", f"-1{value[1:]}", "1.", ""):
+        Api(nodes[1], {"Cookie": f"{name}={wrong}"}).get("topics").expect(401, "a login is needed")
+
+    Api(nodes[1], leaving).post("session/logout", {}).expect(200, '"principal":null')
+    expect_equal([Api(node, cookie).principal() for cookie in (leaving, staying) for node in nodes], [None] * 2 + ["User:alice"] * 2, "the logins")
+    expect_end(streams[0])
+    add_user(nodes[0], "alice", "second")
+    Api(nodes[1], staying).get("topics").expect(401)
+    expect_end(streams[1])
+
+    other = Api(nodes[1]).log_in(username="paul", password="paul-secret").headers
+    nodes[1].stop(signal.SIGKILL)
+    expect("broker 2 keeps this login" in Api(nodes[0], other).get("session").expect(200).json["cookie_problem"], "no reason is given")
+    Api(nodes[0], other).log_in(username="paul", password="paul-secret").get("topics").expect(200)
+
+
+def only_trusted_proxies_name_the_address_of_a_client(cluster: Cluster) -> None:
+    proxy, office, barred = cluster.host(9), "192.0.2.1", "192.0.2.3"
+    node = start(cluster[1], plain("secured", "paul") | AUTHORIZER | {
+        "super.users": "User:ANONYMOUS",
+        "ottla.console.trusted.proxies": f"10.0.0.0/8, {proxy}",
+        "max.connections.per.ip.overrides": f"{barred}:0",
+        "connection.failed.authentication.delay.ms": 0,
+    }, "SASL_PLAINTEXT")
+    cluster.create_topic("letters", [[1]])
+    added = cluster.ottla("acl", "add", "--allow", "User:paul", "--host", office, "--operation", "describe", "--topic", "letters")
+    expect(added.returncode == 0, added.stderr)
+
+    def get(forwarded: str, source: str = proxy, password: str | None = None) -> Reply:
+        return Api(node, basic("paul", password) | {"X-Forwarded-For": forwarded}, source=source).get("topics")
+
+    wait_until(lambda: b"letters" in get(f"{office}, 10.1.1.1").expect(200).body, "the ACL for the client's address applies")
+    for reply in (get(f"{office}, 192.0.2.2"), get(office, source=cluster.host(10))):
+        expect(b"letters" not in reply.expect(200).body, "an address that the client has claimed is believed")
+    get(barred).expect(403, "max.connections.per.ip")
+    wait_until(lambda: get("192.0.2.2", password="guess").status == 429, "there is a backoff")
+    get(office).expect(200)
 
 
 def tokens_and_cookies_expire(cluster):
@@ -203,4 +251,6 @@ if __name__ == "__main__":
         passwords_are_those_of_the_enabled_mechanisms,
         guessing_is_slowed_down,
         a_login_ends_with_a_logout_and_with_its_password,
+        a_login_and_its_end_hold_at_every_broker,
+        only_trusted_proxies_name_the_address_of_a_client,
     )

@@ -9,7 +9,8 @@ from http.client import IncompleteRead
 from types import SimpleNamespace
 
 from api_client import Api, basic, plain, start
-from nodes import CONSOLE_PORT, ROOT, expect, expect_equal, run, wait_until
+from nodes import CONSOLE_PORT, ROOT, Node, expect, expect_equal, run, wait_until
+from oauth import audited
 
 PORT, NAME = 21880, "tools.example.com"
 API = "/kafka/api/v1"
@@ -19,14 +20,14 @@ FORM = {"username": "paul", "password": "paul-secret"}
 NOTICE = b"ERROR: this export is incomplete: orders/0 has more than 4 MiB at offset 300; `ottla topic search` exports larger records"
 
 
-def nginx(node, block, headers=None):
+def nginx(node, block, headers=None, upstreams=""):
     """Starts nginx in front of a node's console, with `block` as the contents of its server. Returns a client of nginx."""
     home, host = node.cluster.home / "nginx", node.cluster.host(9)
     home.mkdir()
     paths = "".join(f"{kind}_temp_path {kind};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
     block = block.replace("127.0.0.1:9680", f"{node.host}:{CONSOLE_PORT}")
     (home / "nginx.conf").write_text(f"""daemon off; master_process off; user root root; pid nginx.pid; events {{}}
-        http {{ access_log off; {paths} server {{ listen {host}:{PORT}; {block} }} }}""")
+        http {{ access_log off; {paths} {upstreams} server {{ listen {host}:{PORT}; {block} }} }}""")
     process = subprocess.Popen([shutil.which("nginx"), "-p", home, "-c", "nginx.conf", "-e", "error.log"], stdin=subprocess.DEVNULL)
     node.cluster.defer(process.wait)
     node.cluster.defer(process.kill)
@@ -42,6 +43,13 @@ def nginx(node, block, headers=None):
 
 def with_defaults(node, headers=None):
     return nginx(node, "location /kafka { proxy_pass http://127.0.0.1:9680; }", headers)
+
+
+def load_balancer(clusters: dict[str, list[Node]]) -> None:
+    """Starts nginx with its defaults. It strips the path of each name, and sends the requests to that name's nodes in turn."""
+    servers = {name: "".join(f"server {node.host}:{CONSOLE_PORT};" for node in nodes) for name, nodes in clusters.items()}
+    locations = "".join(f"location /{name}/ {{ proxy_pass http://{name}/; }}" for name in clusters)
+    nginx(next(iter(clusters.values()))[0], locations, upstreams="".join(f"upstream {name} {{ {of} }}" for name, of in servers.items()))
 
 
 def write_orders(cluster):
@@ -101,11 +109,14 @@ def the_page_logs_in_with_the_defaults(cluster):
 
 
 def the_block_of_the_manual_works(cluster):
-    node = start(cluster[1], plain("secured", "paul") | {"ottla.http.hosts": NAME}, "SASL_PLAINTEXT")
+    node = start(cluster[1], plain("secured", "paul") | {"ottla.http.hosts": NAME, "ottla.console.trusted.proxies": "127.0.0.1"}, "SASL_PLAINTEXT")
     proxy = nginx(node, re.search(r"```nginx\n(.*?)```", (ROOT / "docs/http-api.md").read_text(), re.DOTALL)[1], PAGE)
     expect(proxy.get("/kafka").expect(301).headers["Location"].endswith("/kafka/"), "the slash is not added")
     proxy.get("/kafka/").expect(200, "<html")
     proxy.headers = PAGE | {"Cookie": proxy.post(f"{API}/session/login", FORM).expect(200).headers["Set-Cookie"].split(";")[0]}
+    client = Api(proxy.node, PAGE | {"X-Forwarded-For": "192.0.2.1"}, source=cluster.host(20), port=PORT)
+    client.post(f"{API}/session/login", FORM).expect(200)
+    wait_until(lambda: audited(node, event="login", host=cluster.host(20)), "the audit log has the client's own address")
     largest = b'{"topic": "letters"}'.ljust(2 << 20)
     proxy.request("POST", f"{API}/topic/create?dry_run=true", largest, {"Content-Type": "application/json"}).expect(200)
     proxy.get(f"{API}/topics?filter={'x' * 20_000}").expect(200)

@@ -1,7 +1,7 @@
 // The screen of a topic's records, and the routes behind it.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
-import { ODD, ODD_SHOWN, until } from '../tab.js';
+import { ODD, ODD_SHOWN, given, until } from '../tab.js';
 
 const START_MS = 1_790_000_000_000;
 const COUNT = 600;
@@ -162,7 +162,10 @@ export default {
     // The first record fills a response, so the export has begun when it comes to the one that must be skipped.
     await ottla(['produce', 'records-costly'], `word${' '.repeat(300_000)}\nü${' a'.repeat(400_000)}\n`);
     const costly = new URLSearchParams({ topic: 'records-costly', regex: String.raw`\b[a-z]{4,40}\b` });
-    await assert.rejects(admin.page.request.get(`${admin.url}api/v1/records/jsonl?${costly}`), /aborted|hang up|ECONNRESET/);
+    const exported = admin.page.request.get(`${admin.url}api/v1/records/jsonl?${costly}`);
+    // With its defaults nginx speaks HTTP/1.0 to the node, where a transfer cannot fail.
+    if (given.nginx) assert.match(await (await exported).text(), /\nERROR: this export is incomplete: .*\n?$/);
+    else await assert.rejects(exported, /aborted|hang up|ECONNRESET/);
     const searched = lines(await (await admin.page.request.get(`${admin.url}api/v1/records/search?${costly}`)).text());
     assert.match(searched.flatMap(({ warnings }) => warnings).join(), /offset 1 was skipped, because the conditions would take too long/);
     for (const [path, status] of [

@@ -24,7 +24,7 @@ export default {
     await logIn(given.password);
     await tab.row('flights.delayed').waitFor();
     assert.equal(await tab.main.getByRole('row').count(), 2);
-    assert.deepEqual((await tab.page.context().cookies()).map(({ path }) => path), ['/api/v1']);
+    assert.deepEqual((await tab.page.context().cookies()).map(({ path }) => path), [new URL('api/v1', tab.url).pathname]);
 
     await tab.click('Log out');
     await tab.see('Log in to Ottla');
