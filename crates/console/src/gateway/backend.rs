@@ -96,6 +96,7 @@ impl fmt::Display for SignOnError {
 }
 
 pub struct Settings {
+    pub cluster_name: Option<String>,
     pub node_id: i32,
     pub cluster_id: String,
     pub is_read_only: bool,

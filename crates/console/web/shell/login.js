@@ -1,17 +1,17 @@
 // The login form. It takes the credentials of a Kafka client: a user with a password, or an OAuth token.
-import { Button, ErrorNotice, Notice, Segmented, Sentence, TextArea, TextField, html, post, session, useEffect, useForm, useState } from '../kit.js';
+import { Button, ErrorNotice, Notice, Segmented, Sentence, Text, TextArea, TextField, html, post, session, setTitle, useEffect, useForm, useState } from '../kit.js';
 import { LastLogin, SignOn } from './sign_on.js';
 
 const METHODS = [{ value: 'password', label: 'Password' }, { value: 'token', label: 'OAuth token' }];
 
 /** @param {{ session: import('../lib/api.js').Session }} props */
-export function Login({ session: { login_methods: accepted, login_problem: problem, node_id: node } }) {
+export function Login({ session: { login_methods: accepted, login_problem: problem, node_id: node, cluster_name: name } }) {
   const methods = METHODS.filter(({ value }) => accepted.includes(value));
   const { values, field } = useForm({ method: methods[0]?.value, username: '', password: '', token: '' });
   const [error, setError] = useState(/** @type {Error | null} */ (null));
   const [isBusy, setBusy] = useState(false);
   useEffect(() => {
-    document.title = 'Log in · Ottla';
+    setTitle('Log in');
     /** @type {HTMLElement | null} */ (document.querySelector('.sign-on button, input, textarea'))?.focus();
   }, []);
 
@@ -40,7 +40,8 @@ export function Login({ session: { login_methods: accepted, login_problem: probl
       <img src="logo.svg" alt="" width="44" height="44" />
       <div>
         <h1>Log in to Ottla</h1>
-        <p class="muted">Use the credentials of a Kafka client. Your ACLs decide what you can see and change.</p>
+        ${name && html`<p class="login-cluster">Cluster <strong><${Text} value=${name} /></strong></p>`}
+        <p class="muted">${!hasSignOn && 'Use the credentials of a Kafka client. '}Your ACLs decide what you can see and change.</p>
       </div>
       <${LastLogin} session=${session.get()} />
       ${hasSignOn && html`<${SignOn} />`}
