@@ -13,7 +13,14 @@ function Details({ broker }) {
   const isRunning = broker.state === 'active';
   const configs = useApi(isRunning ? 'broker/configs' : null, { broker: broker.id }, { every: CONFIGS_INTERVAL_MS });
   const hint = html`<code>ottla config set broker ${broker.id} KEY=VALUE</code> changes those that need no restart.`;
-  return html`<div class="stats">${FIGURES.map(({ key, label, format }) => html`<${Stat} label=${label} value=${format(broker[key])} />`)}</div>
+  const shown = Object.fromEntries(FIGURES.map(({ key, format }) => [key, format(broker[key])]));
+  return html`<div class="stats">
+      <${Stat} label="Replicas" value=${shown.replicas} hint=${`Leader of ${shown.leaders}`} />
+      <${Stat} label="Data" value=${shown.replica_bytes} hint=${`Fullest disk: ${shown.disk_percent}`} />
+      <${Stat} label="Produced" value=${shown.bytes_in} hint=${`Latency p99: ${shown.produce_p99_ms}`} />
+      <${Stat} label="Consumed" value=${shown.bytes_out} />
+      <${Stat} label="Connections" value=${shown.connections} hint="Of clients" />
+    </div>
     ${isRunning
       ? html`<${ConfigTable} title="Configuration" subtitle=${hint} resource=${configs} own="DYNAMIC_BROKER_CONFIG" />`
       : html`<${Empty} icon="warn" title="This broker is down or fenced">Only the broker itself knows its configs. Its log says why it is away.<//>`}`;

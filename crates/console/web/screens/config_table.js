@@ -40,7 +40,7 @@ export function ConfigTable({ resource, own, title, subtitle, actions }) {
   /** @type {import('../components/table.js').Column<Config>[]} */
   const columns = [
     { key: 'key', label: 'Key', sort: true, cell: (row) => html`<${Key} name=${row.key} /><p class="hint optional">${row.documentation}</p>` },
-    { key: 'value', label: 'Value', cell: (row) => html`<div class="config-value"><${Text} mono value=${row.value} max=${200} /></div><p class="hint">${meaningOf(row.key, row.value)}</p>` },
+    { key: 'value', label: 'Value', cell: (row) => html`<div class="config-value"><${Text} mono value=${row.value} max=${1000} /></div><p class="hint">${meaningOf(row.key, row.value)}</p>` },
     { key: 'origin', label: 'Origin', optional: true, sort: (row) => Object.keys(ORIGINS).indexOf(row.origin), cell: (row) => html`<${Origin} origin=${row.origin} own=${own} />` },
   ];
   if (actions) columns.push({ key: 'actions', label: 'Actions', actions: true, cell: actions });
