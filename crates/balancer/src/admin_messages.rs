@@ -8,11 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::plan::{Blocked, Move};
 
-/// The tag of the field, in requests and responses.
-pub const TAG: u32 = 0x0774_6c71;
-/// An empty field with this tag marks an AlterPartitionReassignments request whose replicas a command has chosen, and
-/// not its user. Such a request pins no partition.
-pub const PLANNED_TAG: u32 = 0x0774_6c7f;
 /// The longest JSON of a request. It holds 10,000 assignments with topic names of the greatest length.
 pub const REQUEST_BYTES_MAX: usize = 4 * 1024 * 1024;
 
@@ -25,7 +20,7 @@ pub enum Request {
     /// Checks the operation again, and does all of it or nothing. Repeating it does no harm.
     Run(Operation),
     /// Checks assignments that only add or only remove replicas, as [`Operation::Move`] would. The new replication
-    /// factor is no risk in itself here. The command then starts them with [`PLANNED_TAG`].
+    /// factor is no risk in itself here. The command then starts them with the tagged field `IS_PLANNED`.
     PreviewFactorChange {
         assignments: Vec<Assignment>,
         force: bool,

@@ -7,9 +7,6 @@ use protocol::{ApiKey, DecodeError, ErrorCode, View};
 
 use crate::call_error::CallError;
 
-/// The private tagged field of ApiVersions in which a node reports its wall clock on request. Only Ottla's nodes do.
-pub const CLOCK_REPORT_TAG: u32 = 0x0774_6c69;
-
 /// The versions of each API that one broker supports.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Versions {

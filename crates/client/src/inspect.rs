@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use inspection::advertised_addresses::IdentifyEndpoint;
-use inspection::{Query, QueryError, Request, TAG};
+use inspection::{Query, QueryError, Request};
 use protocol::describe_cluster_request::DescribeClusterRequest;
 use protocol::describe_cluster_response::DescribeClusterResponse;
+use protocol::private_fields::QUERY;
 use protocol::{ApiKey, ErrorCode, TaggedField};
 
 use crate::{Connection, Error, ErrorKind, Hint, Purpose, Session, Topics};
@@ -77,12 +78,15 @@ pub fn result<Q: Query>(broker: i32, response: DescribeClusterResponse) -> Resul
 }
 
 fn wrap(json: Bytes) -> DescribeClusterRequest {
-    DescribeClusterRequest { unknown_tagged_fields: vec![TaggedField { tag: TAG, value: json }], ..Default::default() }
+    DescribeClusterRequest {
+        unknown_tagged_fields: vec![TaggedField { tag: QUERY, value: json }],
+        ..Default::default()
+    }
 }
 
 fn unwrap(broker: i32, response: DescribeClusterResponse) -> Result<Bytes, Error> {
     Error::check(&format!("broker {broker}"), response.error_code, response.error_message.as_deref())?;
-    let field = response.unknown_tagged_fields.into_iter().find(|field| field.tag == TAG);
+    let field = response.unknown_tagged_fields.into_iter().find(|field| field.tag == QUERY);
     field.map(|field| field.value).ok_or_else(|| Error {
         code: Some(ErrorCode::UnsupportedVersion),
         hint: Some(Hint::Text("this needs brokers that run this release of Ottla or a later one".to_owned())),

@@ -27,7 +27,7 @@ mod tls_sasl;
 pub mod voters_tagged_field;
 
 pub use address::{Address, BadAddress};
-pub use api_versions::{CLOCK_REPORT_TAG, Versions};
+pub use api_versions::Versions;
 pub use call_error::{CallError, ConnectFailure};
 pub use connection::{Connection, Pending, Response};
 pub use connector::reach;

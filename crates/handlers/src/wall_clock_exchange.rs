@@ -1,11 +1,11 @@
 //! Nodes compare their wall clocks through a private tagged field of ApiVersions, which brokers and controllers both
 //! serve. Kafka nodes ignore the field. Clients never see it, because only a request with the field gets it back.
 use bytes::{Buf, BufMut};
-use client::CLOCK_REPORT_TAG as TAG;
 use env::{Clock, ClusterTime};
 use protocol::TaggedField;
 use protocol::api_versions_request::{ApiVersionsRequest, ApiVersionsRequestView};
 use protocol::api_versions_response::ApiVersionsResponse;
+use protocol::private_fields::CLOCK_REPORT;
 use record::BrokerId;
 
 /// The wire value for a node that has no confirmed cluster time (the wall-clock time that the nodes agree on).
@@ -30,14 +30,14 @@ impl ClockReport {
         ApiVersionsRequest {
             client_software_name: "ottla".to_owned(),
             client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
-            unknown_tagged_fields: vec![TaggedField { tag: TAG, value: Default::default() }],
+            unknown_tagged_fields: vec![TaggedField { tag: CLOCK_REPORT, value: Default::default() }],
             ..Default::default()
         }
     }
 
     /// Parses the report in a response, or returns `None` if there is none. Later versions may append to the field.
     pub fn of(response: &ApiVersionsResponse) -> Option<ClockReport> {
-        let mut value = &response.unknown_tagged_fields.iter().find(|field| field.tag == TAG)?.value[..];
+        let mut value = &response.unknown_tagged_fields.iter().find(|field| field.tag == CLOCK_REPORT)?.value[..];
         Some(ClockReport {
             node_id: BrokerId(value.try_get_i32().ok()?),
             machine_ms: value.try_get_i64().ok()?,
@@ -53,7 +53,7 @@ pub(crate) fn fields_for(
     node_id: BrokerId,
     clock: &dyn Clock,
 ) -> Vec<TaggedField> {
-    if !request.unknown_tagged_fields.to_fields(&[]).iter().any(|field| field.tag == TAG) {
+    if !request.unknown_tagged_fields.to_fields(&[]).iter().any(|field| field.tag == CLOCK_REPORT) {
         return Vec::new();
     }
     let mut value = Vec::new();
@@ -67,5 +67,5 @@ pub(crate) fn fields_for(
     if let Some(machine_id) = clock.machine_id() {
         value.put_u128(machine_id);
     }
-    vec![TaggedField { tag: TAG, value: value.into() }]
+    vec![TaggedField { tag: CLOCK_REPORT, value: value.into() }]
 }

@@ -15,4 +15,4 @@ pub mod traffic;
 pub mod unstable_partitions;
 
 pub use int64::Int64;
-pub use query::{Query, QueryError, REQUEST_BYTES_MAX, Request, TAG};
+pub use query::{Query, QueryError, REQUEST_BYTES_MAX, Request};

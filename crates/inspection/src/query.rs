@@ -5,7 +5,6 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-pub const TAG: u32 = 0x0774_6c72;
 /// The longest JSON of a request.
 pub const REQUEST_BYTES_MAX: usize = 1 << 20;
 

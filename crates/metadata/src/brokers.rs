@@ -5,11 +5,12 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use protocol::Uuid;
+use protocol::private_fields::HAS_LOST_RECORDS;
 use protocol::register_broker_record::{BrokerEndpoint, BrokerFeature, RegisterBrokerRecord};
 use record::BrokerId;
 
 use crate::copy_on_write_map::PersistentMap;
-use crate::tagged_fields::{self, HAS_LOST_RECORDS};
+use crate::tagged_fields;
 use crate::{JournalPositions, MetadataVersion, ottla_version};
 
 /// Kafka's `BrokerRegistration`.

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use protocol::TaggedField;
+use protocol::private_fields::DELETED_TOPIC_IDS;
 use record::TopicId;
 
 use crate::copy_on_write_map::PersistentMap;
@@ -11,8 +12,6 @@ use crate::copy_on_write_map::PersistentMap;
 /// How many deleted topics are remembered. The logs of older ones are long gone, unless their log directory was offline
 /// the whole time.
 const KEPT_MAX: usize = 10_000;
-/// The tagged field of a snapshot's first record that lists the deleted topic ids, oldest first. Kafka skips it.
-const TAG: u32 = 0x0774_6c6b;
 
 #[derive(Clone, Debug, Default)]
 pub struct RemovedTopics {
@@ -40,7 +39,7 @@ impl RemovedTopics {
 
     /// Decodes the deleted topics from the tagged fields of a snapshot's first record, if they are there.
     pub(crate) fn of_tagged_fields(fields: &[TaggedField]) -> Option<Self> {
-        let (ids, _) = fields.iter().find(|field| field.tag == TAG)?.value.as_chunks();
+        let (ids, _) = fields.iter().find(|field| field.tag == DELETED_TOPIC_IDS)?.value.as_chunks();
         let mut removed = Self::default();
         ids.iter().for_each(|id| removed.push(TopicId(*id)));
         Some(removed)
@@ -48,7 +47,7 @@ impl RemovedTopics {
 
     pub(crate) fn to_tagged_fields(&self) -> Vec<TaggedField> {
         let ids: Vec<u8> = self.iter().flat_map(|id| id.0).collect();
-        (!ids.is_empty()).then(|| TaggedField { tag: TAG, value: ids.into() }).into_iter().collect()
+        (!ids.is_empty()).then(|| TaggedField { tag: DELETED_TOPIC_IDS, value: ids.into() }).into_iter().collect()
     }
 
     /// Merges two lists of deleted topics without duplicates. The topics of `later` come last.

@@ -3,13 +3,12 @@
 //! ignores these fields. None of this is in the metadata log, so a new controller starts afresh.
 
 use bytes::{Buf, BufMut, Bytes};
+use protocol::private_fields::{DISK_REPORTS, FAILING_DISKS};
 use protocol::{TaggedField, Uuid};
 use record::BrokerId;
 
 use crate::directory_id;
 
-const REPORTS_TAG: u32 = 0x0774_6c66;
-const FAILING_TAG: u32 = 0x0774_6c67;
 /// At most this many disks are read from one field.
 const DISKS_MAX: usize = 4096;
 /// The wire value for a commit latency that was not measured.
@@ -128,12 +127,12 @@ impl DiskReport {
             bytes.put_u32(report.commit_ms_low.unwrap_or(NOT_MEASURED));
             bytes.put_u32(report.commit_ms_high.unwrap_or(NOT_MEASURED));
         }
-        TaggedField { tag: REPORTS_TAG, value: bytes.into() }
+        TaggedField { tag: DISK_REPORTS, value: bytes.into() }
     }
 
     /// Decodes the disk reports from the tagged fields of a BrokerHeartbeat. Kafka's brokers send none.
     pub fn from_fields(fields: &[TaggedField]) -> Vec<DiskReport> {
-        let entries = read_all(fields, REPORTS_TAG, |bytes| {
+        let entries = read_all(fields, DISK_REPORTS, |bytes| {
             let (directory, path, state, may_demote) = get_disk(bytes)?;
             let mut commit_ms = || Some(Some(bytes.try_get_u32().ok()?).filter(|ms| *ms != NOT_MEASURED));
             let (commit_ms_low, commit_ms_high) = (commit_ms()?, commit_ms()?);
@@ -151,11 +150,11 @@ impl FailingDisk {
             put_disk(&mut bytes, disk.directory, &disk.path, state, disk.is_demoted);
             bytes.put_i32(disk.broker.0);
         }
-        (!disks.is_empty()).then(|| TaggedField { tag: FAILING_TAG, value: bytes.into() })
+        (!disks.is_empty()).then(|| TaggedField { tag: FAILING_DISKS, value: bytes.into() })
     }
 
     pub fn from_fields(fields: &[TaggedField]) -> Vec<FailingDisk> {
-        let entries = read_all(fields, FAILING_TAG, |bytes| {
+        let entries = read_all(fields, FAILING_DISKS, |bytes| {
             let (directory, path, state, is_demoted) = get_disk(bytes)?;
             Some(FailingDisk { broker: BrokerId(bytes.try_get_i32().ok()?), directory, path, state, is_demoted })
         });

@@ -5,9 +5,10 @@
 use std::collections::BTreeMap;
 
 use protocol::broker_registration_request::BrokerRegistrationRequest;
+use protocol::private_fields::{JOURNAL_POSITIONS, LAST_RUN};
 use protocol::{Reader, TaggedField, Uuid, Writer};
 
-use crate::tagged_fields::{self, JOURNAL_POSITIONS, LAST_RUN};
+use crate::tagged_fields;
 
 /// The maximum number of log directories that is accepted when journal positions are decoded.
 const DIRECTORIES_MAX: usize = 1_000;

@@ -2,10 +2,11 @@
 //! of BrokerHeartbeat. Reports form a series: the first ones list every replica, and later ones only those that have
 //! changed. None of this is in the metadata log.
 
+use protocol::private_fields::{LOAD_REPORT, REACHABILITY, RECENT_WRITE_RATES};
 use protocol::{Reader, TaggedField, Uuid, Writer};
 use record::{BrokerId, TopicId};
 
-use crate::tagged_fields::{self, LOAD_REPORT, REACHABILITY, RECENT_WRITE_RATES};
+use crate::tagged_fields;
 use crate::{Broker, PartitionId};
 
 /// The most replicas, directories and fenced brokers in one report. Together they keep its main field within 64 KiB.

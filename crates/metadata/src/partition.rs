@@ -2,6 +2,7 @@
 
 use protocol::partition_change_record::PartitionChangeRecord;
 use protocol::partition_record::PartitionRecord;
+use protocol::private_fields::{LOSSY_EPOCH, RESET_BY_RECOVERY};
 use protocol::{TaggedField, Uuid};
 use record::{BrokerId, LeaderEpoch, TopicId};
 use smallvec::SmallVec;
@@ -44,12 +45,6 @@ pub struct Partition {
     pub is_reset_by_recovery: bool,
 }
 
-/// The tag of `lossy_epoch` in a `PartitionRecord`. Records without it, as in Kafka's snapshots, say nothing about past
-/// elections, so their current leader epoch is assumed to have possibly lost records.
-const LOSSY_EPOCH_TAG: u32 = 0x0774_6c6b;
-/// The tag of an empty field in a `PartitionRecord` that sets `is_reset_by_recovery`.
-const RESET_BY_RECOVERY_TAG: u32 = 0x0774_6cc0;
-
 /// The value of `PartitionChangeRecord.leader` that keeps the leader as it is.
 const NO_LEADER_CHANGE: i32 = -2;
 
@@ -70,7 +65,9 @@ impl Partition {
 
     pub(crate) fn of_record(record: &PartitionRecord) -> Result<Partition, ReplayError> {
         let replicas = brokers(&record.replicas);
-        let tagged = record.unknown_tagged_fields.iter().find(|field| field.tag == LOSSY_EPOCH_TAG);
+        // A record without the field, as in Kafka's snapshots, says nothing about past elections. So its current leader
+        // epoch is assumed to have possibly lost records.
+        let tagged = record.unknown_tagged_fields.iter().find(|field| field.tag == LOSSY_EPOCH);
         let lossy_epoch = tagged.and_then(|field| Some(i32::from_be_bytes(field.value[..].try_into().ok()?)));
         let partition = Partition {
             directories: directories(&record.directories, replicas.len())?,
@@ -84,7 +81,7 @@ impl Partition {
             leader_epoch: LeaderEpoch(record.leader_epoch),
             partition_epoch: record.partition_epoch,
             lossy_epoch: LeaderEpoch(lossy_epoch.unwrap_or(record.leader_epoch)),
-            is_reset_by_recovery: record.unknown_tagged_fields.iter().any(|field| field.tag == RESET_BY_RECOVERY_TAG),
+            is_reset_by_recovery: record.unknown_tagged_fields.iter().any(|field| field.tag == RESET_BY_RECOVERY),
             replicas,
         };
         match record.partition_id >= 0 {
@@ -99,9 +96,9 @@ impl Partition {
             (version.has_eligible_leader_replicas() && !replicas.is_empty()).then(|| numbers(replicas))
         };
         let lossy_epoch = (self.lossy_epoch != self.leader_epoch)
-            .then(|| TaggedField { tag: LOSSY_EPOCH_TAG, value: self.lossy_epoch.0.to_be_bytes().to_vec().into() });
+            .then(|| TaggedField { tag: LOSSY_EPOCH, value: self.lossy_epoch.0.to_be_bytes().to_vec().into() });
         let reset =
-            self.is_reset_by_recovery.then(|| TaggedField { tag: RESET_BY_RECOVERY_TAG, value: Default::default() });
+            self.is_reset_by_recovery.then(|| TaggedField { tag: RESET_BY_RECOVERY, value: Default::default() });
         PartitionRecord {
             partition_id: index,
             topic_id: Uuid(topic.0),

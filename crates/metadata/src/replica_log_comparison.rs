@@ -2,11 +2,12 @@
 //! as proposed in KIP-966. The reports are a tagged field of BrokerHeartbeat, which Kafka's controllers skip.
 
 use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
+use protocol::private_fields::LOG_REPORTS;
 use protocol::{Reader, Uuid, Writer};
 use record::{LeaderEpoch, Offset, TopicId};
 
 use crate::PartitionId;
-use crate::tagged_fields::{self, LOG_REPORTS};
+use crate::tagged_fields;
 
 /// The maximum number of log reports in one BrokerHeartbeat.
 pub const REPORTS_MAX: usize = 5_000;

@@ -1,15 +1,7 @@
-//! Ottla's private tagged fields in Kafka's requests and records, which Kafka and older releases skip. A malformed
+//! Writes and reads the values of Ottla's private tagged fields, which `protocol::private_fields` lists. A malformed
 //! field counts as absent. Trailing bytes are ignored, so that later releases can extend a field.
 
 use protocol::{DecodeErrorKind, Reader, TaggedField, Writer};
-
-pub(crate) const LOG_REPORTS: u32 = 0x0774_6c62;
-pub(crate) const JOURNAL_POSITIONS: u32 = 0x0774_6c63;
-pub(crate) const LAST_RUN: u32 = 0x0774_6c64;
-pub(crate) const HAS_LOST_RECORDS: u32 = 0x0774_6c65;
-pub(crate) const LOAD_REPORT: u32 = 0x0774_6c7a;
-pub(crate) const REACHABILITY: u32 = 0x0774_6cb8;
-pub(crate) const RECENT_WRITE_RATES: u32 = 0x0774_6cb9;
 
 /// Adds or replaces a field, and keeps the tags ascending, as the protocol requires.
 pub(crate) fn set(fields: &mut Vec<TaggedField>, tag: u32, write: impl FnOnce(&mut Writer<'_>)) {

@@ -17,6 +17,7 @@ mod frame;
 mod java_hash_order;
 mod message;
 mod metadata_record;
+pub mod private_fields;
 mod reader;
 mod records;
 mod request_size;

@@ -6,4 +6,5 @@ mod random_messages;
 mod java_oracle;
 mod kafka_protocol_crate;
 mod malformed_input;
+mod private_fields;
 mod round_trips;

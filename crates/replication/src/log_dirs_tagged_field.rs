@@ -2,9 +2,9 @@
 //! truncation. `ottla cluster health` reads it, and Kafka's clients skip it.
 use protocol::TaggedField;
 use protocol::describe_log_dirs_response::DescribeLogDirsResult;
+use protocol::private_fields::LOG_DIR_NOTICE;
 use storage::LogDir;
 
-const TAG: u32 = 0x0774_6c6c;
 /// The first version of DescribeLogDirs with tagged fields.
 pub const VERSION_MIN: i16 = 2;
 
@@ -20,11 +20,11 @@ pub fn write(directory: &LogDir, version: i16) -> Vec<TaggedField> {
     });
     let notices = storage::set_aside_backups::notice(directory).into_iter().chain(strays);
     let notice = notices.reduce(|one, other| format!("{one}; {other}")).filter(|_| version >= VERSION_MIN);
-    notice.map(|notice| TaggedField { tag: TAG, value: notice.into() }).into_iter().collect()
+    notice.map(|notice| TaggedField { tag: LOG_DIR_NOTICE, value: notice.into() }).into_iter().collect()
 }
 
 /// Extracts the text about stray logs and saved records from a DescribeLogDirs result.
 pub fn read(result: &DescribeLogDirsResult) -> Option<String> {
-    let field = result.unknown_tagged_fields.iter().find(|field| field.tag == TAG)?;
+    let field = result.unknown_tagged_fields.iter().find(|field| field.tag == LOG_DIR_NOTICE)?;
     Some(String::from_utf8_lossy(&field.value).into_owned())
 }

@@ -2,10 +2,11 @@
 //! retried while brokers or the controller restart, since repeating them does no harm.
 use std::collections::BTreeSet;
 
-use balancer::admin_messages::{LISTED_MAX, Operation, Preview, Request, Response, Status, TAG};
+use balancer::admin_messages::{LISTED_MAX, Operation, Preview, Request, Response, Status};
 use balancer::plan::Move;
 use protocol::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
 use protocol::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
+use protocol::private_fields::ADMIN_MESSAGE;
 use protocol::{ApiKey, ErrorCode, TaggedField};
 
 use crate::{Error, ErrorKind, Hint, Session};
@@ -93,7 +94,8 @@ async fn send(session: &Session, request: &Request) -> Result<Option<Response>, 
             false => error,
         }
     })?;
-    let response = fields.iter().find(|field| field.tag == TAG).map(|field| Response::from_json(&field.value));
+    let response =
+        fields.iter().find(|field| field.tag == ADMIN_MESSAGE).map(|field| Response::from_json(&field.value));
     response.transpose().map_err(|error| {
         Error::new(format!("the controller's response cannot be read: {error}"))
             .hint("use the command of the release that the cluster runs")
@@ -106,7 +108,7 @@ async fn send_once(session: &Session, request: &Request) -> Result<Vec<TaggedFie
     if connection.version_of(ApiKey::ListPartitionReassignments, 0..=0).is_err() {
         return Ok(Vec::new());
     }
-    let unknown_tagged_fields = vec![TaggedField { tag: TAG, value: request.to_json().into() }];
+    let unknown_tagged_fields = vec![TaggedField { tag: ADMIN_MESSAGE, value: request.to_json().into() }];
     let timeout_ms = session.timeout_ms();
     let (code, message, fields) = if let Request::Run(_) = request {
         let request = AlterPartitionReassignmentsRequest { timeout_ms, unknown_tagged_fields, ..Default::default() };

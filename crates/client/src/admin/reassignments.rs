@@ -1,11 +1,12 @@
 //! Changes the replication factor of topics, with AlterPartitionReassignments. Replicas that remain do not move.
 use std::collections::{BTreeMap, BTreeSet};
 
-use balancer::admin_messages::{Assignment, PLANNED_TAG, Preview, Request};
+use balancer::admin_messages::{Assignment, Preview, Request};
 use balancer::plan::{Blocked, Cause};
 use protocol::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
+use protocol::private_fields::IS_PLANNED;
 use protocol::{ErrorCode, TaggedField};
 use record::TopicPartition;
 use serde::Serialize;
@@ -120,7 +121,7 @@ async fn min_isrs(
 pub async fn start(session: &Session, plan: &[Reassignment]) -> Result<Vec<Error>, Error> {
     let target = |it: &Reassignment| (TopicPartition::new(it.topic.as_str(), it.partition), Some(it.new.clone()));
     let targets: Vec<_> = plan.iter().map(target).collect();
-    let unpinned = TaggedField { tag: PLANNED_TAG, value: Default::default() };
+    let unpinned = TaggedField { tag: IS_PLANNED, value: Default::default() };
     Ok(alter(session, &targets, vec![unpinned]).await?.into_values().collect())
 }
 

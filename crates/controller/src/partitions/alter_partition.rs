@@ -3,6 +3,7 @@
 use metadata::{Partition, PartitionId, Replicas};
 use protocol::alter_partition_request::{AlterPartitionRequest, PartitionData as Wanted};
 use protocol::alter_partition_response::{AlterPartitionResponse, PartitionData, TopicData};
+use protocol::private_fields::ATTEMPT;
 use protocol::{ErrorCode, TaggedField};
 use record::{BrokerId, LeaderEpoch, TopicId};
 
@@ -12,20 +13,17 @@ use crate::controller_result::{Decision, ImageDraft, SoftStateUpdate};
 use crate::controller_state::ControllerState;
 use crate::planted_bugs::{Mutant, has};
 
-/// The tagged field in which an Ottla broker sends the request's sequence number. Kafka controllers ignore it.
-const ATTEMPT_TAG: u32 = 0x0774_6c61;
-
 /// Sets the request's sequence number, which increases within a broker epoch. The controller uses it to reject a
 /// delayed earlier request, whose sender may have assumed that it failed.
 pub fn set_attempt(request: &mut AlterPartitionRequest, number: u64) {
-    request.unknown_tagged_fields.retain(|field| field.tag != ATTEMPT_TAG);
+    request.unknown_tagged_fields.retain(|field| field.tag != ATTEMPT);
     let value = number.to_be_bytes().to_vec().into();
-    request.unknown_tagged_fields.push(TaggedField { tag: ATTEMPT_TAG, value });
+    request.unknown_tagged_fields.push(TaggedField { tag: ATTEMPT, value });
 }
 
 /// The request's sequence number, or `None` if the broker sends none.
 pub fn attempt(request: &AlterPartitionRequest) -> Option<u64> {
-    let field = request.unknown_tagged_fields.iter().find(|field| field.tag == ATTEMPT_TAG)?;
+    let field = request.unknown_tagged_fields.iter().find(|field| field.tag == ATTEMPT)?;
     Some(u64::from_be_bytes(field.value[..].try_into().ok()?))
 }
 

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use balancer::admin_messages::PLANNED_TAG;
 use metadata::{Partition, PartitionId, Replicas, Topic};
 use protocol::ErrorCode;
 use protocol::alter_partition_reassignments_request::{AlterPartitionReassignmentsRequest, ReassignablePartition};
@@ -15,6 +14,7 @@ use protocol::list_partition_reassignments_request::ListPartitionReassignmentsRe
 use protocol::list_partition_reassignments_response::{
     ListPartitionReassignmentsResponse, OngoingPartitionReassignment, OngoingTopicReassignment,
 };
+use protocol::private_fields::IS_PLANNED;
 use record::BrokerId;
 
 use super::{PartitionUpdater, can_lead};
@@ -46,7 +46,7 @@ pub fn reassign(
     state: &ControllerState,
     request: &AlterPartitionReassignmentsRequest,
 ) -> Decision<AlterPartitionReassignmentsResponse> {
-    let is_planned = request.unknown_tagged_fields.iter().any(|field| field.tag == PLANNED_TAG);
+    let is_planned = request.unknown_tagged_fields.iter().any(|field| field.tag == IS_PLANNED);
     decide(state, request, if is_planned { PinChange::Planned } else { PinChange::Assigned }, is_planned)
 }
 

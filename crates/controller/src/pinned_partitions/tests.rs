@@ -1,7 +1,8 @@
-use balancer::admin_messages::{Operation, PLANNED_TAG};
+use balancer::admin_messages::Operation;
 use protocol::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsTopic};
 use protocol::create_topics_request::CreatableTopic;
 use protocol::delete_topics_request::DeleteTopicsRequest;
+use protocol::private_fields::IS_PLANNED;
 use protocol::remove_topic_record::RemoveTopicRecord;
 use protocol::{ErrorCode, MetadataRecord, TaggedField, Uuid};
 
@@ -48,7 +49,7 @@ fn only_explicit_assignments_are_pinned() {
     grow(&mut world, 7, None);
     world.reassign_one("t", 0, Some(&[12]));
     let mut planned = reassignment("t", 1, Some(&[11, 12]));
-    planned.unknown_tagged_fields.push(TaggedField { tag: PLANNED_TAG, value: Default::default() });
+    planned.unknown_tagged_fields.push(TaggedField { tag: IS_PLANNED, value: Default::default() });
     world.execute(partitions::reassign(&world.state, &planned));
     world.execute(partitions::reassign(&world.state, &reassignment("t", 2, Some(&[99]))));
     assert!(world.partition_of("t", 1).is_reassigning());

@@ -14,6 +14,7 @@ use protocol::delete_acls_request::DeleteAclsRequestView;
 use protocol::delete_topics_request::DeleteTopicsRequestView;
 use protocol::elect_leaders_request::ElectLeadersRequestView;
 use protocol::incremental_alter_configs_request::IncrementalAlterConfigsRequestView;
+use protocol::private_fields::ADMIN_MESSAGE;
 use protocol::remove_raft_voter_request::RemoveRaftVoterRequestView;
 use protocol::unregister_broker_request::UnregisterBrokerRequestView;
 use protocol::unregister_controller_request::UnregisterControllerRequestView;
@@ -122,7 +123,7 @@ pub(crate) fn changes_at_controller(frame: &RequestFrame<'_>) -> Option<Subjects
 fn admin_request(frame: &RequestFrame<'_>) -> Option<Bytes> {
     let request = AlterPartitionReassignmentsRequestView::decode(frame.api_version, frame.body).ok()?;
     let fields = request.unknown_tagged_fields.to_fields(&[]);
-    fields.into_iter().find(|field| field.tag == balancer::admin_messages::TAG).map(|field| field.value)
+    fields.into_iter().find(|field| field.tag == ADMIN_MESSAGE).map(|field| field.value)
 }
 
 fn resource(kind: i8, name: &str) -> String {

@@ -17,13 +17,13 @@ use network::frame::Frame;
 use network::response_sender::Reply;
 use protocol::describe_cluster_request::{DescribeClusterRequest, DescribeClusterRequestView};
 use protocol::describe_cluster_response::DescribeClusterResponse;
+use protocol::private_fields::IMPERSONATION;
 use protocol::{ApiKey, ErrorCode, RequestFrame, TaggedField, View};
 use security::Principal;
 use security::sasl::Authenticated;
 
 use super::dispatch::BrokerConnection;
 
-const TAG: u32 = 0x0774_6c90;
 /// The version of DescribeCluster that carries the field.
 pub const VERSION: i16 = 0;
 
@@ -50,7 +50,7 @@ impl ClientIdentity {
     /// Returns the request that switches a connection to this client.
     pub fn request(&self) -> DescribeClusterRequest {
         let json = serde_json::json!([self.principal.to_string(), self.is_by_token, self.address, self.listener]);
-        let field = TaggedField { tag: TAG, value: json.to_string().into() };
+        let field = TaggedField { tag: IMPERSONATION, value: json.to_string().into() };
         DescribeClusterRequest { unknown_tagged_fields: vec![field], ..Default::default() }
     }
 
@@ -61,7 +61,7 @@ impl ClientIdentity {
 }
 
 pub fn is_acknowledged(response: &DescribeClusterResponse) -> bool {
-    response.error_code == 0 && response.unknown_tagged_fields.iter().any(|field| field.tag == TAG)
+    response.error_code == 0 && response.unknown_tagged_fields.iter().any(|field| field.tag == IMPERSONATION)
 }
 
 /// The handler of a socket on a broker listener.
@@ -85,10 +85,10 @@ impl SwitchableConnection {
     fn respond_to_switch(&self, frame: &[u8]) -> Option<RequestResult> {
         let frame = RequestFrame::parse(frame).ok().filter(|frame| frame.api_version == VERSION)?;
         let fields = DescribeClusterRequestView::decode(VERSION, frame.body).ok()?.unknown_tagged_fields.to_fields(&[]);
-        let outcome = self.switch(&fields.iter().find(|field| field.tag == TAG)?.value);
+        let outcome = self.switch(&fields.iter().find(|field| field.tag == IMPERSONATION)?.value);
         let mut response = DescribeClusterResponse::default();
         match outcome {
-            Ok(()) => response.unknown_tagged_fields.push(TaggedField { tag: TAG, value: Bytes::new() }),
+            Ok(()) => response.unknown_tagged_fields.push(TaggedField { tag: IMPERSONATION, value: Bytes::new() }),
             Err((code, message)) => (response.error_code, response.error_message) = (code.code(), Some(message)),
         }
         let encoded = protocol::encode_response(&response, frame.api_key, VERSION, frame.correlation_id);

@@ -1,8 +1,9 @@
 //! Decodes, authorizes and answers the private requests of the `ottla` commands, which are a tagged field of
 //! ListPartitionReassignments and AlterPartitionReassignments (`balancer::admin_messages`).
-use balancer::admin_messages::{Operation, Request, Response, TAG};
+use balancer::admin_messages::{Operation, Request, Response};
 use broker::required_acl_permissions::On;
 use network::audit_events::truncated;
+use protocol::private_fields::ADMIN_MESSAGE;
 use protocol::{ApiKey, ErrorCode, Message, TaggedField};
 
 use super::request_context::{ControllerCall, ControllerResult};
@@ -16,7 +17,7 @@ pub struct Outcome {
 
 /// Returns the JSON of the admin request among a request's tagged fields, if it has one.
 pub fn find(fields: &[TaggedField]) -> Option<&[u8]> {
-    fields.iter().find(|field| field.tag == TAG).map(|field| &field.value[..])
+    fields.iter().find(|field| field.tag == ADMIN_MESSAGE).map(|field| &field.value[..])
 }
 
 /// Handles an admin request. `response` builds the response of the API that has carried it.
@@ -37,7 +38,8 @@ pub async fn handle<M: Message>(
             Err(error) => (error, None, None),
         },
     };
-    let fields = answer.iter().map(|answer| TaggedField { tag: TAG, value: answer.to_json().into() }).collect();
+    let fields =
+        answer.iter().map(|answer| TaggedField { tag: ADMIN_MESSAGE, value: answer.to_json().into() }).collect();
     let mut reply = call.reply(&response(Outcome { error_code: error.code(), error_message, fields }))?;
     if let (ErrorCode::None, ApiKey::AlterPartitionReassignments, Some(Response::Refused { .. })) =
         (error, call.api_key, answer)

@@ -4,6 +4,7 @@ use metadata::Image;
 use protocol::ErrorCode;
 use protocol::describe_cluster_request::DescribeClusterRequestView;
 use protocol::describe_cluster_response::{DescribeClusterBroker, DescribeClusterResponse};
+use protocol::private_fields::QUERY;
 
 use super::request_context::{ControllerCall, ControllerResult};
 
@@ -29,7 +30,7 @@ pub async fn unregister_controller(call: ControllerCall) -> ControllerResult {
 pub async fn describe(call: ControllerCall) -> ControllerResult {
     let request: DescribeClusterRequestView<'_> = call.request()?;
     let fields = request.unknown_tagged_fields.to_fields(&[]);
-    if let Some(query) = fields.iter().find(|field| field.tag == inspection::TAG) {
+    if let Some(query) = fields.iter().find(|field| field.tag == QUERY) {
         return Box::pin(super::node_queries::handle(&call, &query.value)).await;
     }
     if let Err(error) = call.check(On::Cluster) {

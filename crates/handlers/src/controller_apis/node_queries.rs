@@ -3,8 +3,9 @@
 use broker::required_acl_permissions::On;
 use inspection::advertised_addresses::{EndpointType, IdentifyEndpoint, ProbeAddresses, ReportAddresses};
 use inspection::health::DescribeHealth;
-use inspection::{Query, QueryError, REQUEST_BYTES_MAX, Request, TAG};
+use inspection::{Query, QueryError, REQUEST_BYTES_MAX, Request};
 use protocol::describe_cluster_response::DescribeClusterResponse;
+use protocol::private_fields::QUERY;
 use protocol::{ApiKey, ErrorCode, TaggedField};
 
 use super::request_context::{ControllerCall, ControllerResult};
@@ -15,7 +16,7 @@ pub(super) async fn handle(call: &ControllerCall, json: &[u8]) -> ControllerResu
         let refusal = QueryError { code: error.code(), message: String::new() };
         serde_json::to_vec(&Err::<(), _>(refusal)).unwrap_or_default()
     });
-    let unknown_tagged_fields = vec![TaggedField { tag: TAG, value: json.into() }];
+    let unknown_tagged_fields = vec![TaggedField { tag: QUERY, value: json.into() }];
     call.reply(&DescribeClusterResponse { unknown_tagged_fields, ..Default::default() })
 }
 

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use balancer::admin_messages::{Operation, Request, Response, TAG};
+use balancer::admin_messages::{Operation, Request, Response};
 use broker::channels::controller_channel::{ControllerChannel, Purpose};
 use env::{Env, Instant};
 use protocol::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
+use protocol::private_fields::ADMIN_MESSAGE;
 use protocol::{ErrorCode, TaggedField};
 use tokio::sync::{Mutex, oneshot};
 
@@ -64,7 +65,7 @@ impl RestartVerdict {
         let preview = Request::Preview(Operation::BeginMaintenance { broker: self.node_id, force: false });
         let request = ListPartitionReassignmentsRequest {
             topics: Some(Vec::new()),
-            unknown_tagged_fields: vec![TaggedField { tag: TAG, value: preview.to_json().into() }],
+            unknown_tagged_fields: vec![TaggedField { tag: ADMIN_MESSAGE, value: preview.to_json().into() }],
             ..Default::default()
         };
         let unasked = |why: &dyn std::fmt::Display| format!("The active controller cannot be asked: {why}.");
@@ -73,7 +74,7 @@ impl RestartVerdict {
         if response.error_code != 0 {
             return Err(unasked(&ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError)));
         }
-        let field = response.unknown_tagged_fields.iter().find(|field| field.tag == TAG);
+        let field = response.unknown_tagged_fields.iter().find(|field| field.tag == ADMIN_MESSAGE);
         let field = field.ok_or_else(|| unasked(&"it runs Kafka or an older release of Ottla"))?;
         match Response::from_json(&field.value).map_err(|error| unasked(&error))? {
             Response::Accepted(_) => Ok(()),

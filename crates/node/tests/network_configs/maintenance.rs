@@ -1,8 +1,9 @@
 //! Tests the admin requests and the maintenance lease on three combined nodes.
-use balancer::admin_messages::{Operation, REQUEST_BYTES_MAX, Request, Response, TAG};
+use balancer::admin_messages::{Operation, REQUEST_BYTES_MAX, Request, Response};
 use protocol::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
 use protocol::create_acls_request::{AclCreation, CreateAclsRequest};
 use protocol::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
+use protocol::private_fields::ADMIN_MESSAGE;
 use protocol::remove_raft_voter_request::RemoveRaftVoterRequest;
 use protocol::{ErrorCode, TaggedField};
 use record::BrokerId;
@@ -22,11 +23,12 @@ fn with_three_voters<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(
 }
 
 fn field(json: Vec<u8>) -> Vec<TaggedField> {
-    vec![TaggedField { tag: TAG, value: json.into() }]
+    vec![TaggedField { tag: ADMIN_MESSAGE, value: json.into() }]
 }
 
 fn decoded(fields: &[TaggedField]) -> Response {
-    Response::from_json(&fields.iter().find(|field| field.tag == TAG).expect("a field").value).expect("a response")
+    Response::from_json(&fields.iter().find(|field| field.tag == ADMIN_MESSAGE).expect("a field").value)
+        .expect("a response")
 }
 
 /// Sends JSON in AlterPartitionReassignments, and returns the top-level error code with the response.

@@ -4,16 +4,14 @@
 use bytes::Bytes;
 use protocol::TaggedField;
 use protocol::fetch_response::PartitionDataView;
+use protocol::private_fields::{IS_AWAITED, REMOVAL_HORIZON};
 use record::Offset;
 use storage::RemovalHorizon;
 
-/// One byte, which is 1 if the high watermark waits for the follower.
-const IS_AWAITED: u32 = 0x0774_6c6c;
-/// The horizon's offset and its count of removals, with 8 bytes each.
-const REMOVAL_HORIZON: u32 = 0x0774_6ca0;
 /// The first version of Fetch with tagged fields.
 const VERSION_MIN: i16 = 12;
 
+/// `IS_AWAITED` has one byte, 1 or 0. `REMOVAL_HORIZON` has the offset and the count of removals, with 8 bytes each.
 pub fn write(is_awaited: Option<bool>, horizon: Option<RemovalHorizon>, version: i16) -> Vec<TaggedField> {
     let mut fields = Vec::new();
     if let (Some(is_awaited), VERSION_MIN..) = (is_awaited, version) {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use env::{BoxFuture, Connection, Env, File, ListenOptions, Listener, Net};
+use protocol::private_fields::{ADMIN_MESSAGE, QUERY};
 use tokio::io::AsyncWrite;
 
 pub fn around(env: Env) -> Env {
@@ -40,7 +41,7 @@ impl AsyncWrite for Sender {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let varint =
             |tag: u32| [tag as u8 | 0x80, (tag >> 7) as u8 | 0x80, (tag >> 14) as u8 | 0x80, (tag >> 21) as u8];
-        let tags = [balancer::admin_messages::TAG, inspection::TAG].map(varint);
+        let tags = [ADMIN_MESSAGE, QUERY].map(varint);
         let mut bytes = bytes.to_vec();
         // Only the first byte changes, so a short write cannot leave half of the change undone.
         if let Some(start) = bytes.array_windows().position(|window| tags.contains(window)) {

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use protocol::TaggedField;
 use protocol::api_versions_request::ApiVersionsRequest;
+use protocol::private_fields::CLOCK_REPORT;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::METADATA_VERSION;
-use crate::{CLOCK_REPORT_TAG, Connection, Error};
+use crate::{Connection, Error};
 
 #[derive(Clone, Copy, Debug, Eq, JsonSchema, PartialEq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -36,12 +37,12 @@ pub async fn identify(connection: &Connection, timeout: Duration) -> Result<Iden
     let request = ApiVersionsRequest {
         client_software_name: "ottla".to_owned(),
         client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
-        unknown_tagged_fields: vec![TaggedField { tag: CLOCK_REPORT_TAG, value: Default::default() }],
+        unknown_tagged_fields: vec![TaggedField { tag: CLOCK_REPORT, value: Default::default() }],
         ..Default::default()
     };
     let response = connection.call_within(&request, 3..=4, timeout).await?;
     Error::check("ApiVersions", response.error_code, None)?;
-    let is_ottla = response.unknown_tagged_fields.iter().any(|field| field.tag == CLOCK_REPORT_TAG);
+    let is_ottla = response.unknown_tagged_fields.iter().any(|field| field.tag == CLOCK_REPORT);
     let metadata_version = response.supported_features.iter().find(|feature| feature.name == METADATA_VERSION);
     Ok(Identity {
         kind: if is_ottla { NodeKind::Ottla } else { NodeKind::Kafka },

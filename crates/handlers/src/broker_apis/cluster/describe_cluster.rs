@@ -4,6 +4,7 @@ use metadata::disk_health::FailingDisk;
 use protocol::ErrorCode;
 use protocol::describe_cluster_request::DescribeClusterRequestView;
 use protocol::describe_cluster_response::{DescribeClusterBroker, DescribeClusterResponse};
+use protocol::private_fields::QUERY;
 
 use crate::broker_apis::inspection;
 use crate::broker_apis::request_context::{Call, RequestResult};
@@ -14,7 +15,7 @@ const ENDPOINT_CONTROLLERS: i8 = 2;
 pub async fn handle(call: Call) -> RequestResult {
     let request: DescribeClusterRequestView<'_> = call.request()?;
     let fields = request.unknown_tagged_fields.to_fields(&[]);
-    if let Some(query) = fields.iter().find(|field| field.tag == ::inspection::TAG) {
+    if let Some(query) = fields.iter().find(|field| field.tag == QUERY) {
         return Box::pin(inspection::handle(&call, &query.value)).await;
     }
     match request.endpoint_type {

@@ -11,9 +11,10 @@ use inspection::advertised_addresses::{IdentifyEndpoint, ProbeAddresses};
 use inspection::groups::{ReadLogBounds, ReadRecordTimes};
 use inspection::health::{DescribeControllerHealth, DescribeHealth};
 use inspection::search::ScanRecords;
-use inspection::{Query, REQUEST_BYTES_MAX, Request, TAG};
+use inspection::{Query, REQUEST_BYTES_MAX, Request};
 use network::connection::Handled;
 use protocol::describe_cluster_response::DescribeClusterResponse;
+use protocol::private_fields::QUERY;
 use protocol::{ErrorCode, TaggedField};
 
 use self::refusal::Refusal;
@@ -79,7 +80,7 @@ pub(super) async fn handle(call: &Call, json: &[u8]) -> RequestResult {
     let mut reservation = call.broker.response_memory.reserve();
     reservation.add(if is_scan { json.len() } else { 0 });
     let mut handled = call.reply(&DescribeClusterResponse {
-        unknown_tagged_fields: vec![TaggedField { tag: TAG, value: json.into() }],
+        unknown_tagged_fields: vec![TaggedField { tag: QUERY, value: json.into() }],
         cluster_id: call.broker.cluster_id.clone(),
         ..Default::default()
     })?;

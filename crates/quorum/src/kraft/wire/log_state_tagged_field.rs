@@ -3,12 +3,12 @@
 use bytes::{Buf, BufMut};
 use protocol::TaggedField;
 use protocol::describe_quorum_response::PartitionData;
+use protocol::private_fields::METADATA_LOG_STATE;
 use record::{LeaderEpoch, Offset, OffsetAndEpoch};
 
 use crate::kraft::message::{Identity, LogReport};
 
 /// The field holds the flags (1 byte), the last epoch (4), the end offset (8), and the cluster id (the rest).
-const TAG: u32 = 0x0774_6c6d;
 const FIXED_BYTES: usize = 13;
 const IS_ELECTABLE: u8 = 1;
 const IS_STARTING: u8 = 2;
@@ -27,12 +27,15 @@ pub fn encode(identity: &Identity) -> Option<TaggedField> {
     value.put_i64(report.last.offset.0);
     // The cluster id is included because DescribeCluster reports it only after a commit, which needs a leader.
     value.put_slice(identity.cluster_id.as_deref().unwrap_or_default().as_bytes());
-    Some(TaggedField { tag: TAG, value: value.into() })
+    Some(TaggedField { tag: METADATA_LOG_STATE, value: value.into() })
 }
 
 /// Decodes the log report and the cluster id into `identity`. A field that is too short counts as absent.
 pub fn decode(fields: &[TaggedField], identity: &mut Identity) {
-    let Some(field) = fields.iter().find(|field| field.tag == TAG && field.value.len() >= FIXED_BYTES) else { return };
+    let Some(field) = fields.iter().find(|field| field.tag == METADATA_LOG_STATE && field.value.len() >= FIXED_BYTES)
+    else {
+        return;
+    };
     let mut value = &field.value[..];
     let flags = value.get_u8();
     identity.log = Some(LogReport {

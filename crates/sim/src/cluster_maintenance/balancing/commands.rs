@@ -1,8 +1,9 @@
 //! What the operator of the balancing scenarios asks of the cluster.
-use balancer::admin_messages::{Request, Response, Status, TAG};
+use balancer::admin_messages::{Request, Response, Status};
 use protocol::TaggedField;
 use protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
 use protocol::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
+use protocol::private_fields::ADMIN_MESSAGE;
 
 use super::final_checks::SETTLED_MAX;
 use crate::cluster_maintenance::client::{CREATE_TOPICS_VERSION, Client};
@@ -12,13 +13,13 @@ use crate::cluster_maintenance::{EFFECT_MAX, Failure, Operator, cli_commands, wi
 impl Client {
     /// Asks the active controller what moves, and why something does not.
     pub async fn status(&mut self) -> Result<Status, String> {
-        let unknown_tagged_fields = vec![TaggedField { tag: TAG, value: Request::Status.to_json().into() }];
+        let unknown_tagged_fields = vec![TaggedField { tag: ADMIN_MESSAGE, value: Request::Status.to_json().into() }];
         let request =
             ListPartitionReassignmentsRequest { topics: Some(Vec::new()), unknown_tagged_fields, ..Default::default() };
         let broker = self.any_broker();
         let fields = self.call(broker, &request, 0).await.map_err(|error| error.to_string())?.unknown_tagged_fields;
         match Response::from_json(
-            &fields.iter().find(|field| field.tag == TAG).ok_or("no controller has responded")?.value,
+            &fields.iter().find(|field| field.tag == ADMIN_MESSAGE).ok_or("no controller has responded")?.value,
         )? {
             Response::Status(status) => Ok(status),
             other => Err(format!("{other:?}")),

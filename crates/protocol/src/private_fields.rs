@@ -1,0 +1,123 @@
+//! The table of all that Ottla adds to Kafka's protocol: tagged fields, which Kafka and older releases skip, and the
+//! queries that travel in one of them. The users of a field encode its value. `docs/private-protocol.md` is generated
+//! from this table.
+//!
+//! Tags and names never change, since nodes of different releases exchange them and the metadata log stores them.
+
+pub struct PrivateField {
+    pub name: &'static str,
+    pub tag: u32,
+    /// The module and the name of each structure that may carry the field. Only within one must tags differ.
+    pub structures: &'static [(&'static str, &'static str)],
+    pub description: &'static str,
+}
+
+/// Defines a constant for each tag, and [`FIELDS`].
+macro_rules! private_fields {
+    ($($(#[doc = $line:literal])+ $name:ident = $tag:literal in $($module:ident::$structure:ident),+;)*) => {
+        $(
+            $(#[doc = $line])+
+            pub const $name: u32 = $tag;
+            // This fails to compile if the table names a structure that the schemas do not have.
+            $(const _: usize = size_of::<crate::$module::$structure>();)+
+        )*
+
+        pub const FIELDS: &[PrivateField] = &[$(PrivateField {
+            name: stringify!($name),
+            tag: $name,
+            structures: &[$((stringify!($module), stringify!($structure))),+],
+            description: concat!($($line),+),
+        }),*];
+    };
+}
+
+private_fields! {
+    /// The request's sequence number, by which the controller rejects a delayed earlier request.
+    ATTEMPT = 0x0774_6c61 in alter_partition_request::AlterPartitionRequest;
+    /// The broker's logs of leaderless partitions, which an election compares.
+    LOG_REPORTS = 0x0774_6c62 in broker_heartbeat_request::BrokerHeartbeatRequest;
+    /// The position of each log directory's journal, which reveals a restart on an older copy of the disk.
+    JOURNAL_POSITIONS = 0x0774_6c63 in
+        broker_heartbeat_request::BrokerHeartbeatRequest,
+        register_broker_record::RegisterBrokerRecord,
+        broker_registration_change_record::BrokerRegistrationChangeRecord;
+    /// What the broker has found on its disks about its earlier process.
+    LAST_RUN = 0x0774_6c64 in broker_registration_request::BrokerRegistrationRequest;
+    /// It is empty, and marks a broker that may have lost records in a cluster without the ELR feature.
+    HAS_LOST_RECORDS = 0x0774_6c65 in register_broker_record::RegisterBrokerRecord;
+    /// The state and the commit latency of each of the broker's disks.
+    DISK_REPORTS = 0x0774_6c66 in broker_heartbeat_request::BrokerHeartbeatRequest;
+    /// The failing disks of the cluster.
+    FAILING_DISKS = 0x0774_6c67 in
+        broker_heartbeat_response::BrokerHeartbeatResponse,
+        describe_cluster_response::DescribeClusterResponse;
+    /// The node's wall clock and cluster time. A request asks for them with an empty field.
+    CLOCK_REPORT = 0x0774_6c69 in api_versions_request::ApiVersionsRequest, api_versions_response::ApiVersionsResponse;
+    /// The ids of recently deleted topics, in the first such record of a snapshot.
+    DELETED_TOPIC_IDS = 0x0774_6c6b in feature_level_record::FeatureLevelRecord;
+    /// The last leader epoch whose leader may have lacked acknowledged records.
+    LOSSY_EPOCH = 0x0774_6c6b in partition_record::PartitionRecord;
+    /// Whether the high watermark waits for the follower.
+    IS_AWAITED = 0x0774_6c6c in fetch_response::PartitionData;
+    /// A message about the directory's stray logs, and about records that were saved before a truncation.
+    LOG_DIR_NOTICE = 0x0774_6c6c in describe_log_dirs_response::DescribeLogDirsResult;
+    /// The state of the metadata log of a node that does not lead the quorum.
+    METADATA_LOG_STATE = 0x0774_6c6d in describe_quorum_response::PartitionData;
+    /// The voters that the broker knows. A request asks for them with an empty field.
+    VOTERS = 0x0774_6c70 in
+        describe_cluster_request::DescribeClusterRequest,
+        describe_cluster_response::DescribeClusterResponse;
+    /// A request of an `ottla` command to the active controller, or its response, as JSON.
+    ADMIN_MESSAGE = 0x0774_6c71 in
+        alter_partition_reassignments_request::AlterPartitionReassignmentsRequest,
+        alter_partition_reassignments_response::AlterPartitionReassignmentsResponse,
+        list_partition_reassignments_request::ListPartitionReassignmentsRequest,
+        list_partition_reassignments_response::ListPartitionReassignmentsResponse;
+    /// A query or its result, as JSON.
+    QUERY = 0x0774_6c72 in
+        describe_cluster_request::DescribeClusterRequest,
+        describe_cluster_response::DescribeClusterResponse;
+    /// The space of the log directories, and the sizes and traffic of replicas. The response says whether the
+    /// controller needs all replicas again.
+    LOAD_REPORT = 0x0774_6c7a in
+        broker_heartbeat_request::BrokerHeartbeatRequest,
+        broker_heartbeat_response::BrokerHeartbeatResponse;
+    /// It is empty, and says that a command has chosen the replicas, and not its user. Such a request pins no partition.
+    IS_PLANNED = 0x0774_6c7f in alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
+    /// The client for which an inter-broker connection acts from now on. The response confirms with an empty field.
+    IMPERSONATION = 0x0774_6c90 in
+        describe_cluster_request::DescribeClusterRequest,
+        describe_cluster_response::DescribeClusterResponse;
+    /// The leader's removal horizon, if the follower fetches below it.
+    REMOVAL_HORIZON = 0x0774_6ca0 in fetch_response::PartitionData;
+    /// The brokers that the sender has not reached.
+    REACHABILITY = 0x0774_6cb8 in broker_heartbeat_request::BrokerHeartbeatRequest;
+    /// The recent write rates of the replicas in the load report.
+    RECENT_WRITE_RATES = 0x0774_6cb9 in broker_heartbeat_request::BrokerHeartbeatRequest;
+    /// It is empty, and marks a partition that `ottla quorum recover` has reset, until its next election.
+    RESET_BY_RECOVERY = 0x0774_6cc0 in partition_record::PartitionRecord;
+}
+
+/// The name and the purpose of each query in the field [`QUERY`]. The crate `inspection` has their types. It does not
+/// import this crate, so a test compares the names.
+pub const QUERIES: &[(&str, &str)] = &[
+    ("check-access", "Asks the authorizer for a decision, and for the ACL that makes it."),
+    ("DescribeControllerHealth", "Makes a broker ask the controllers for their health."),
+    ("DescribeGroupLag", "Measures the lag of a group in each partition."),
+    ("DescribeHealth", "Returns the problems that a node knows of itself."),
+    ("DescribeHistory", "Returns the history of a broker, or of a topic on it."),
+    ("DescribeTakeover", "Returns what the metadata says about a takeover from Kafka."),
+    ("DescribeTraffic", "Returns the current rates of a broker and its topics."),
+    ("IdentifyEndpoint", "Asks which node listens at an address."),
+    ("list-denials", "Lists the requests that were denied recently."),
+    ("ListClients", "Lists the connected clients."),
+    ("ListGroupLag", "Lists the lag of the groups that a broker coordinates."),
+    ("ListRebalances", "Lists the recent rebalances of a group, and their causes."),
+    ("ListUnstablePartitions", "Lists the partitions on which a transaction is open."),
+    ("ProbeAddresses", "Makes a node connect to the caller's advertised address."),
+    ("ReadLagHistory", "Returns the history of the lag of the groups that a broker coordinates."),
+    ("ReadLogBounds", "Asks a leader for log start offsets and high watermarks."),
+    ("ReadRecordTimes", "Asks a leader when the records at some offsets were written."),
+    ("ReportAddresses", "Tells the active controller what the probes of a node's addresses have shown."),
+    ("scan_records", "Searches a partition for records."),
+];
