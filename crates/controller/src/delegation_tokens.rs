@@ -12,7 +12,7 @@ use protocol::renew_delegation_token_request::RenewDelegationTokenRequest;
 use protocol::renew_delegation_token_response::RenewDelegationTokenResponse;
 use protocol::{ErrorCode, Uuid};
 use security::Principal;
-use security::sasl::ScramHash;
+use security::sasl::token_hmac;
 
 use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::ControllerState;
@@ -37,11 +37,6 @@ impl Default for TokenOptions {
         const DAY_MS: i64 = 24 * 60 * 60 * 1000;
         Self { key: None, lifetime_max_ms: 7 * DAY_MS, renewal_ms: DAY_MS }
     }
-}
-
-/// The HMAC of a token, which is the password for authenticating as the token's owner.
-pub fn token_hmac(key: &Secret, id: &str) -> Vec<u8> {
-    ScramHash::Sha512.hmac(key.reveal().as_bytes(), id.as_bytes())
 }
 
 pub fn create_refused(error: ErrorCode) -> CreateDelegationTokenResponse {

@@ -56,7 +56,7 @@ pub use brokers::OldProcess;
 pub use configs::RequestOrigin;
 pub use configs::broker_validation::BrokerValidator;
 pub use controller_handle::{ControllerHandle, ControllerMetrics};
-pub use delegation_tokens::{TokenOptions, token_hmac};
+pub use delegation_tokens::TokenOptions;
 pub use event_loop::start;
 pub use metadata_loader::OnUpdate;
 pub use mutation_quota::MutationQuota;

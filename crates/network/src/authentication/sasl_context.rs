@@ -13,6 +13,7 @@ use security::Principal;
 use security::jwt::JwtValidator;
 use security::sasl::{
     Authenticated, CredentialProvider, DecoyCredential, Mechanism, ScramCredential, ScramHash, TokenCredential,
+    token_hmac,
 };
 use subtle::ConstantTimeEq;
 
@@ -100,7 +101,7 @@ impl CredentialProvider for CredentialChecks<'_> {
         if expires_ms <= self.server.env.clock.wall_ms() {
             return None;
         }
-        let password = BASE64.encode(controller::token_hmac(key, id));
+        let password = BASE64.encode(token_hmac(key, id));
         let DecoyCredential { salt, iterations } = self.decoy(hash, id, true);
         let credential = ScramCredential::of_password(hash, &password, salt, iterations);
         Some(TokenCredential { owner: token.owner.parse::<Principal>().ok()?, credential, expires_ms })

@@ -1,6 +1,7 @@
 //! SASL authentication with Kafka's mechanisms. Each authentication is a state machine that processes one message at a
 //! time. A [`CredentialProvider`] supplies the users, passwords and tokens.
 mod client;
+mod delegation_token;
 mod oauthbearer;
 mod plain;
 pub mod scram;
@@ -9,6 +10,7 @@ use std::fmt;
 use std::str::FromStr;
 
 pub use client::SaslClient;
+pub use delegation_token::token_hmac;
 pub use scram::{ScramCredential, ScramHash};
 
 use crate::Principal;

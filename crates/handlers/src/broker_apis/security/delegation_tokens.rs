@@ -17,6 +17,7 @@ use protocol::expire_delegation_token_response::ExpireDelegationTokenResponse;
 use protocol::renew_delegation_token_request::RenewDelegationTokenRequestView;
 use protocol::renew_delegation_token_response::RenewDelegationTokenResponse;
 use security::Principal;
+use security::sasl::token_hmac;
 
 use crate::broker_apis::forwarding;
 use crate::broker_apis::request_context::{Call, RequestResult};
@@ -107,7 +108,7 @@ pub fn description(
         is_asked_for && (is_of(token, &requester) || may_see())
     });
     let tokens = tokens.map(|token| {
-        let mut described = described(token, controller::token_hmac(key, &token.token_id));
+        let mut described = described(token, token_hmac(key, &token.token_id));
         if version < 3 {
             described.token_requester_principal_type.clear();
             described.token_requester_principal_name.clear();
