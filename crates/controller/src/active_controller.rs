@@ -78,8 +78,11 @@ impl ActiveController {
         let now = env.clock.now();
         let (image, has_open_transaction) = loader.stable();
         sessions.begin(&image, now);
+        let mut absences = loader.absences();
+        absences.observe(&image.brokers, now);
         let state = ControllerState {
-            balancing: Balancing::new(loader.absences(), &image, now, env.clock.wall_ms()),
+            balancing: Balancing::new(now, env.clock.wall_ms()),
+            absences,
             image,
             registered_at: loader.registered_at(),
             lease_timer: Default::default(),
@@ -226,8 +229,8 @@ impl ActiveController {
         };
         if written > 0 {
             self.counts.records.add(written as u64);
-            self.state.balancing.note_records(&records[..written], &self.state.image, self.state.now);
-            self.state.leaderless.get_mut().note_records(&records[..written], &self.state.image);
+            self.state.note_records(&records[..written]);
+            self.state.balancing.note_records(&records[..written], self.state.now);
             self.periodic.proposed(self.state.now);
             self.periodic.schedule_for_new_records(&self.state);
             let (end, proposed_at) = (self.state.next_offset, self.state.now);

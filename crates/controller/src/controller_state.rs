@@ -11,7 +11,7 @@ use protocol::{ErrorCode, MetadataRecord};
 use record::{BrokerId, Offset, TopicId};
 
 use crate::api_error::ApiError;
-use crate::balancing::Balancing;
+use crate::balancing::{Absences, Balancing};
 use crate::broker_sessions::BrokerSessions;
 use crate::controller_result::SoftStateUpdate;
 use crate::maintenance::LeaseTimer;
@@ -22,6 +22,7 @@ use crate::startup_config::ControllerOptions;
 pub struct ControllerState {
     pub image: Image,
     pub registered_at: Registrations,
+    pub absences: Absences,
     pub lease_timer: Cell<Option<LeaseTimer>>,
     pub balancing: Balancing,
     pub options: Arc<ControllerOptions>,
@@ -82,6 +83,7 @@ impl ControllerState {
         Box::new(Self {
             image: self.image.clone(),
             registered_at: self.registered_at.clone(),
+            absences: self.absences.clone(),
             lease_timer: self.lease_timer.clone(),
             balancing: self.balancing.clone(),
             options: self.options.clone(),
@@ -93,6 +95,14 @@ impl ControllerState {
             leaderless: RefCell::default(),
             ..*self
         })
+    }
+
+    /// Takes note of proposed records, which the image has already.
+    pub fn note_records(&mut self, records: &[MetadataRecord]) {
+        if records.iter().any(Absences::is_affected_by) {
+            self.absences.observe(&self.image.brokers, self.now);
+        }
+        self.leaderless.get_mut().note_records(records, &self.image);
     }
 
     /// Applies an operation's in-memory update after its proposal. `last` is the offset of the log's last record.

@@ -128,8 +128,7 @@ impl Exclusions {
             state.image.brokers.unfenced().filter_map(|broker| report_of(broker)).collect();
         let named: BTreeSet<BrokerId> = reports.iter().flat_map(|(_, it)| &it.unreached).copied().collect();
         let known_to_all = reports.iter().map(|(_, it)| it.newest_epoch).min().unwrap_or(i64::MAX);
-        let is_settled =
-            |id| state.now - state.balancing.absences.since(Location::of_broker(id), state.now) >= CONNECT_WAIT;
+        let is_settled = |id| state.now - state.absences.since(Location::of_broker(id), state.now) >= CONNECT_WAIT;
         for broker in state.image.brokers.unfenced().filter(|it| named.contains(&it.id) || it.epoch > known_to_all) {
             let others = || reports.iter().filter(|(id, _)| *id != broker.id);
             let failing: Vec<BrokerId> =

@@ -211,7 +211,7 @@ impl<'a> Assessor<'a> {
     }
 
     fn unchanged_for(&self, location: Location) -> Duration {
-        self.state.now - self.state.balancing.absences.since(location, self.state.now)
+        self.state.now - self.state.absences.since(location, self.state.now)
     }
 
     /// Holds if a fenced broker is evidently running.
@@ -242,7 +242,7 @@ impl<'a> Assessor<'a> {
         let rack = image.brokers.find(id)?.rack.as_deref();
         let in_rack = || members().filter(|broker| broker.rack.as_deref() == rack);
         // The brokers of an outage do not all return at the same moment.
-        let (absences, wait) = (&self.state.balancing.absences, self.settings.at_most_heal_wait(RESTART_WAIT));
+        let (absences, wait) = (&self.state.absences, self.settings.at_most_heal_wait(RESTART_WAIT));
         let is_away = |broker: &Broker| broker.fenced || absences.has_just_returned(broker.id, wait, self.state.now);
         let (away, all) = (members().filter(|broker| is_away(broker)).count(), members().count());
         let outage = match rack {

@@ -170,7 +170,7 @@ impl Round<'_> {
             // A target that only restarts keeps what it has copied.
             let is_in_maintenance = operations.maintenance().is_some_and(|lease| lease.broker == target);
             let wait = if is_in_maintenance { 10 * MINUTE } else { self.settings.at_most_heal_wait(MINUTE) };
-            let offline_for = state.now - state.balancing.absences.since(location, state.now);
+            let offline_for = state.now - state.absences.since(location, state.now);
             return (offline_for >= wait).then_some(CancelReason::TargetOffline);
         }
         let directories = &self.loads.of(target)?.directories;

@@ -77,7 +77,7 @@ impl Round<'_> {
             && self.events.dequeued.len() == balancing.agenda.queue.len()
             && !OwnedMove::all(&state.image).any(is_automatic);
         // The planner passes over partitions that a restarted broker is still catching up with.
-        let has_just_started = |id| state.now - balancing.absences.since(Location::of_broker(id), state.now) < MINUTE;
+        let has_just_started = |id| state.now - state.absences.since(Location::of_broker(id), state.now) < MINUTE;
         let awaits_isr = || state.image.brokers.unfenced().any(|broker| has_just_started(broker.id));
         if !is_done || balancing.counts.has_lagging && awaits_isr() {
             return;

@@ -41,7 +41,6 @@ const PLAN_AGE_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug, Default)]
 pub struct Balancing {
-    pub(super) absences: Absences,
     pub(super) active_since: Instant,
     active_since_wall_ms: i64,
     pub(super) history: MoveHistory,
@@ -92,27 +91,18 @@ struct Freshness {
 
 impl Balancing {
     /// The state of a controller that becomes active now.
-    pub fn new(mut absences: Absences, image: &Image, now: Instant, wall_ms: i64) -> Self {
-        absences.observe(&image.brokers, now);
+    pub fn new(now: Instant, wall_ms: i64) -> Self {
         let next_round_at = now + ROUND_INTERVAL_MIN;
-        Self {
-            absences,
-            active_since: now,
-            active_since_wall_ms: wall_ms,
-            must_count: true,
-            next_round_at,
-            ..Self::default()
-        }
+        Self { active_since: now, active_since_wall_ms: wall_ms, must_count: true, next_round_at, ..Self::default() }
     }
 
     pub fn next_round_at(&self) -> Instant {
         self.next_round_at
     }
 
-    /// Takes note of proposed records, which have led to `image`. A round follows soon if they may give it work.
-    pub fn note_records(&mut self, records: &[MetadataRecord], image: &Image, now: Instant) {
+    /// Takes note of proposed records. A round follows soon if they may give it work.
+    pub fn note_records(&mut self, records: &[MetadataRecord], now: Instant) {
         if records.iter().any(Absences::is_affected_by) {
-            self.absences.observe(&image.brokers, now);
             self.must_count = true;
         } else if !records.iter().any(may_change_plans) {
             return;
@@ -203,7 +193,7 @@ pub fn prepare_round(state: &mut ControllerState) -> Option<PlanningJob> {
     }
     if balancing.is_count_due(&state.image, now) {
         balancing.counts = ReplicaCounts::of(&state.image);
-        balancing.absences.set_offline(&balancing.counts.offline, now);
+        state.absences.set_offline(&balancing.counts.offline, now);
         (balancing.counted, balancing.must_count) = (Freshness { at: now, is_outdated: false }, false);
     }
     state.balancing.exclusions = Exclusions::of(state, &state.balancing.loads);

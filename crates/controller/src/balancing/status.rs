@@ -193,7 +193,7 @@ fn broker_status(
     broker: &Broker,
 ) -> BrokerStatus {
     let (id, operations, load) = (broker.id, &state.image.operations, loads.of(broker.id));
-    let fenced_for = state.now - state.balancing.absences.since(Location::of_broker(id), state.now);
+    let fenced_for = state.now - state.absences.since(Location::of_broker(id), state.now);
     let free_bytes = load.filter(|load| !load.directories.is_empty()).map(|load| {
         let by_file_system: BTreeMap<u16, u64> =
             load.directories.iter().map(|it| (it.file_system, it.free_bytes)).collect();

@@ -43,8 +43,11 @@ pub fn state(image: Image) -> ControllerState {
     };
     let sessions = Arc::new(BrokerSessions::new(SESSION));
     sessions.begin(&image, Instant(0));
+    let mut absences = Absences::default();
+    absences.observe(&image.brokers, Instant(0));
     ControllerState {
-        balancing: Balancing::new(Default::default(), &image, Instant(0), 0),
+        balancing: Balancing::new(Instant(0), 0),
+        absences,
         image,
         registered_at: Registrations::new(),
         lease_timer: Cell::default(),

@@ -48,9 +48,9 @@ impl TestController {
                 note_registration(&mut self.state.registered_at, record, self.state.next_offset);
                 self.state.next_offset = self.state.next_offset.next();
             }
-            self.state.balancing.note_records(&records, &image, self.state.now);
-            self.state.leaderless.get_mut().note_records(&records, &image);
             self.state.image = image;
+            self.state.note_records(&records);
+            self.state.balancing.note_records(&records, self.state.now);
         } else {
             self.written.clear();
         }

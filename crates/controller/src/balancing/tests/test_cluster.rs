@@ -154,7 +154,8 @@ impl TestCluster {
     pub fn fail_over(&mut self) {
         let state = &mut self.world.state;
         state.sessions.begin(&state.image, state.now);
-        state.balancing = Balancing::new(state.balancing.absences.clone(), &state.image, state.now, state.wall_ms);
+        state.absences.observe(&state.image.brokers, state.now);
+        state.balancing = Balancing::new(state.now, state.wall_ms);
     }
 
     fn send_heartbeat(&mut self, id: BrokerId) {
