@@ -18,12 +18,12 @@ use crate::balancing::{self, Agenda, Balancing};
 use crate::bootstrap::activation_records;
 use crate::broker_sessions::BrokerSessions;
 use crate::controller_handle::ControllerMetrics;
-use crate::controller_result::{Decision, ImageDraft, SoftStateUpdate, batch_lengths};
+use crate::controller_result::{Decision, ImageDraft, SoftStateUpdate, TaskOutcome, batch_lengths};
 use crate::controller_state::{ControllerState, note_registration};
 use crate::metadata_loader::MetadataLoader;
 use crate::metadata_log_interface::{MetadataLog, ProposeError};
 use crate::pending_request::QueuedRequest;
-use crate::periodic_tasks::{PeriodicTask, PeriodicTasks, RETRY_BACKOFF, TaskOutcome};
+use crate::periodic_tasks::{PeriodicTask, PeriodicTasks, RETRY_BACKOFF};
 use crate::startup_config::ControllerOptions;
 use crate::{brokers, delegation_tokens, durability_changes, maintenance, partitions, planner_thread};
 

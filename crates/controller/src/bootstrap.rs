@@ -10,8 +10,7 @@ use protocol::end_transaction_record::EndTransactionRecord;
 use protocol::feature_level_record::FeatureLevelRecord;
 
 use crate::controller_result::ImageDraft;
-use crate::controller_state::{ControllerState, ELIGIBLE_LEADER_REPLICAS};
-use crate::features::MIN_ISR;
+use crate::controller_state::{ControllerState, ELIGIBLE_LEADER_REPLICAS, MIN_ISR};
 use crate::planted_bugs::{Mutant, has};
 use crate::{pinned_partitions, scram_decoy_secret};
 

@@ -9,6 +9,7 @@ use env::Instant;
 use metadata::Image;
 use record::BrokerId;
 
+use crate::address_reports::AddressReports;
 use crate::broker_loads::BrokerLoads;
 use crate::disk_health::DiskHealth;
 use crate::move_metrics::MoveMetrics;
@@ -19,7 +20,7 @@ pub struct BrokerSessions {
     pub max: Duration,
     /// The health of the brokers' disks, as reported in heartbeats.
     pub disks: DiskHealth,
-    pub addresses: crate::maintenance::AddressReports,
+    pub addresses: AddressReports,
     pub loads: BrokerLoads,
     pub moves: MoveMetrics,
     /// The last heartbeat of each broker, or `None` while this node is not the active controller.

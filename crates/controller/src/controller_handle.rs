@@ -8,6 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use counters::{Counter, Histogram};
 use env::{Clock, Instant};
+use inspection::advertised_addresses::ReportAddresses;
 use metadata::Image;
 use metadata::disk_health::DiskReport;
 use metadata::load_report::LoadReport;
@@ -124,6 +125,10 @@ impl ControllerHandle {
 
     pub fn moves(&self) -> MoveSummary {
         self.sessions.moves.summary()
+    }
+
+    pub fn report_addresses(&self, report: ReportAddresses) {
+        self.sessions.addresses.record(report, self.clock.now());
     }
 
     /// Returns a handle that applies a client's mutation quota.

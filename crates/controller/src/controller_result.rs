@@ -1,6 +1,7 @@
 //! The result of a controller operation, like Kafka's `ControllerResult`: the records to write, the image with them
 //! applied, and the response. Computing it has no side effects.
 
+use env::Instant;
 use metadata::{Delta, Image, ReplayError, operation_state, takeover};
 use protocol::MetadataRecord;
 use record::BrokerId;
@@ -16,6 +17,15 @@ pub struct Decision<A> {
     pub draft: ImageDraft,
     pub response: A,
     pub note: Option<SoftStateUpdate>,
+}
+
+/// The result of a periodic task, which determines when it runs next.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum TaskOutcome {
+    /// The task has more work to do, and continues soon.
+    Again,
+    At(Instant),
+    Done,
 }
 
 impl<A> Decision<A> {

@@ -10,11 +10,11 @@ use metadata::{Image, PartitionId};
 use protocol::{ErrorCode, MetadataRecord};
 use record::{BrokerId, Offset, TopicId};
 
+use crate::absences::Absences;
 use crate::api_error::ApiError;
-use crate::balancing::{Absences, Balancing};
+use crate::balancing::Balancing;
 use crate::broker_sessions::BrokerSessions;
 use crate::controller_result::SoftStateUpdate;
-use crate::maintenance::LeaseTimer;
 use crate::metadata_log_interface::Quorum;
 use crate::partitions::LeaderlessPartitions;
 use crate::startup_config::ControllerOptions;
@@ -57,6 +57,20 @@ pub struct Heartbeat {
     pub shutdown_offset: Option<i64>,
 }
 
+/// What the controller has observed of the present maintenance lease. A new controller begins its times again, which
+/// only makes the lease longer.
+#[derive(Clone, Copy, Debug)]
+pub struct LeaseTimer {
+    /// Identifies the grant or renewal that the times belong to.
+    pub granted_at_offset: i64,
+    pub expires_at: Instant,
+    pub warn_at: Instant,
+    /// When this controller first saw a later process of the holder. Only what it hears after that is of that process.
+    pub restarted_at: Option<Instant>,
+    /// Whether the holder was a voter when it stopped. With a new disk it leaves the quorum, and then joins it again.
+    pub was_voter: bool,
+}
+
 /// The topic configs that affect leader elections and ISR changes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct TopicRules {
@@ -66,6 +80,7 @@ pub struct TopicRules {
     pub is_unclean_allowed: bool,
 }
 
+pub const MIN_ISR: &str = "min.insync.replicas";
 pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
 
 /// Updates the registration offsets if the record registers or unregisters a broker.

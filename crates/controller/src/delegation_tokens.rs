@@ -14,30 +14,11 @@ use protocol::{ErrorCode, Uuid};
 use security::Principal;
 use security::sasl::token_hmac;
 
-use crate::controller_result::{Decision, ImageDraft};
+use crate::controller_result::{Decision, ImageDraft, TaskOutcome};
 use crate::controller_state::ControllerState;
-use crate::periodic_tasks::TaskOutcome;
 
 /// The maximum number of expired tokens that one pass removes.
 const REMOVED_MAX: usize = 1000;
-
-/// The `delegation.token.*` configs.
-#[derive(Clone, Debug)]
-pub struct TokenOptions {
-    /// `delegation.token.secret.key`. Without it, delegation tokens are disabled.
-    pub key: Option<Secret>,
-    /// `delegation.token.max.lifetime.ms`
-    pub lifetime_max_ms: i64,
-    /// `delegation.token.expiry.time.ms`
-    pub renewal_ms: i64,
-}
-
-impl Default for TokenOptions {
-    fn default() -> Self {
-        const DAY_MS: i64 = 24 * 60 * 60 * 1000;
-        Self { key: None, lifetime_max_ms: 7 * DAY_MS, renewal_ms: DAY_MS }
-    }
-}
 
 pub fn create_refused(error: ErrorCode) -> CreateDelegationTokenResponse {
     CreateDelegationTokenResponse {

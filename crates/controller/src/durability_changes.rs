@@ -12,10 +12,9 @@ use protocol::config_record::ConfigRecord;
 use record::BrokerId;
 
 use crate::api_error::ApiError;
-use crate::balancing::{key_of, parse_id};
-use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX};
+use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX, TaskOutcome};
 use crate::controller_state::ControllerState;
-use crate::periodic_tasks::TaskOutcome;
+use crate::partition_keys::{key_of, parse_id};
 use crate::planted_bugs::{Mutant, has};
 
 pub const TOPIC_KEY: &str = "durability";

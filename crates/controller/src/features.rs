@@ -12,10 +12,9 @@ use protocol::update_features_response::{UpdatableFeatureResult, UpdateFeaturesR
 
 use crate::api_error::ApiError;
 use crate::controller_result::{Decision, ImageDraft};
-use crate::controller_state::{ControllerState, ELIGIBLE_LEADER_REPLICAS};
+use crate::controller_state::{ControllerState, ELIGIBLE_LEADER_REPLICAS, MIN_ISR};
 use crate::takeover;
 
-pub const MIN_ISR: &str = "min.insync.replicas";
 /// The feature of the Raft layer. Clients see it like the others, but its level is stored in Raft control records.
 const KRAFT_VERSION: &str = "kraft.version";
 

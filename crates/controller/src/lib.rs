@@ -4,11 +4,15 @@
 //!
 //! Networking, wire versions and authorization are handled by the caller.
 
+mod absences;
 mod acls;
 mod active_controller;
+mod address_reports;
+mod admin_refusals;
 mod admin_requests;
 mod api_error;
 mod balancing;
+mod balancing_keys;
 mod bootstrap;
 pub mod broker_loads;
 mod broker_sessions;
@@ -23,13 +27,18 @@ mod delegation_tokens;
 mod disk_health;
 mod durability_changes;
 mod event_loop;
+mod exclusions;
 mod features;
 mod kafka_compatibility;
+mod lost_racks;
 mod maintenance;
 mod metadata_loader;
 pub mod metadata_log_interface;
 pub mod move_metrics;
 mod mutation_quota;
+mod new_brokers;
+mod owned_moves;
+mod partition_keys;
 mod partition_limits;
 mod partitions;
 mod pending_request;
@@ -56,12 +65,11 @@ pub use brokers::OldProcess;
 pub use configs::RequestOrigin;
 pub use configs::broker_validation::BrokerValidator;
 pub use controller_handle::{ControllerHandle, ControllerMetrics};
-pub use delegation_tokens::TokenOptions;
 pub use event_loop::start;
 pub use metadata_loader::OnUpdate;
 pub use mutation_quota::MutationQuota;
 pub use partitions::{attempt, set_attempt};
 pub use startup_config::{
-    CheckBroker, ControllerOptions, ControllerTimeouts, Placement, SnapshotPolicy, TopicDefaults,
+    CheckBroker, ControllerOptions, ControllerTimeouts, Placement, SnapshotPolicy, TokenOptions, TopicDefaults,
 };
 pub use topics::delete_by_name;

@@ -9,7 +9,7 @@ use metadata::{Image, LoadError, Loader, MetadataVersion, Update};
 use protocol::MetadataRecord;
 use record::{Offset, OffsetAndEpoch};
 
-use crate::balancing::Absences;
+use crate::absences::Absences;
 use crate::controller_handle::ControllerMetrics;
 use crate::controller_state::{Registrations, note_registration};
 use crate::metadata_log_interface::{Batches, MetadataLog};

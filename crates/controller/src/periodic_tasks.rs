@@ -5,6 +5,7 @@ use std::time::Duration;
 use env::Instant;
 
 use crate::broker_sessions::BrokerSessions;
+use crate::controller_result::TaskOutcome;
 use crate::controller_state::ControllerState;
 use crate::{durability_changes, maintenance};
 
@@ -104,15 +105,6 @@ impl PeriodicTasks {
             sessions.extend_all(late, now);
         }
     }
-}
-
-/// The result of a periodic task, which determines when it runs next.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum TaskOutcome {
-    /// The task has more work to do, and continues soon.
-    Again,
-    At(Instant),
-    Done,
 }
 
 fn next_supervision(state: &ControllerState) -> Instant {

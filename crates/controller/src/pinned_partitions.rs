@@ -7,9 +7,9 @@ use balancer::plan::Reason;
 use metadata::{PartitionId, PinnedPartitions};
 use record::TopicId;
 
-use crate::balancing::OwnedMove;
 use crate::controller_result::{ImageDraft, RECORDS_MAX};
 use crate::controller_state::ControllerState;
+use crate::owned_moves::OwnedMove;
 
 /// What one AlterPartitionReassignments request does to the pins, so that each topic's entry is written once.
 #[derive(Default)]

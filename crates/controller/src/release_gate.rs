@@ -5,7 +5,9 @@
 use record::BrokerId;
 
 use crate::controller_state::ControllerState;
-use crate::takeover;
+
+const OPERATIONS_ARE_HELD: &str = "A takeover from Kafka is open, and Ottla stores no state of its own in the \
+                                   metadata until `ottla takeover finish` has ended it.";
 
 /// The brokers, fenced or not, and the voters that run Kafka or an older release, ordered by id.
 pub fn older_nodes(state: &ControllerState) -> Vec<BrokerId> {
@@ -18,7 +20,7 @@ pub fn older_nodes(state: &ControllerState) -> Vec<BrokerId> {
 /// being drained do not count, nor do those in `leaving`, since that is how an operator gets rid of them.
 pub fn check(state: &ControllerState, leaving: &[BrokerId]) -> Result<(), String> {
     if state.image.is_takeover_open() {
-        return Err(takeover::OPERATIONS_ARE_HELD.to_owned());
+        return Err(OPERATIONS_ARE_HELD.to_owned());
     }
     let mut nodes = older_nodes(state);
     nodes.retain(|id| !leaving.contains(id) && state.image.operations.drain_of(*id).is_none());

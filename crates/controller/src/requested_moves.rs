@@ -13,11 +13,13 @@ use protocol::alter_partition_reassignments_request::{
 };
 use record::{BrokerId, TopicId};
 
-use crate::admin_requests::{PartitionList, refused};
-use crate::balancing::{self, Exclusions, OwnedMove, Settings, Throttle, owned_move};
+use crate::admin_refusals::{PartitionList, refused};
+use crate::balancing::{self, Settings, Throttle, owned_move};
 use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX};
 use crate::controller_state::ControllerState;
-use crate::{partitions, pinned_partitions, release_gate};
+use crate::exclusions::Exclusions;
+use crate::owned_moves::OwnedMove;
+use crate::{lost_racks, partitions, pinned_partitions, release_gate};
 
 /// The most refusals, and the most warnings, in one response.
 const SENTENCES_MAX: usize = 20;
@@ -37,7 +39,7 @@ pub fn start(
     let mut by_topic: BTreeMap<TopicId, Vec<i32>> = BTreeMap::new();
     for (id, _) in assignments.iter().filter_map(|one| find(&state.image, &one.topic, one.partition)) {
         by_topic.entry(id.0).or_default().push(id.1);
-        balancing::forget_lost_rack(&mut draft, id);
+        lost_racks::forget(&mut draft, id);
     }
     by_topic.into_iter().for_each(|(topic, indexes)| pinned_partitions::pin(&mut draft, topic, indexes));
     Decision { draft, response: Response::Accepted(preview), note: None }

@@ -4,12 +4,11 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use env::tls::Secret;
 use metadata::Image;
 use metadata::configs::BrokerConfigs;
 use protocol::{ErrorCode, MetadataRecord};
 use record::BrokerId;
-
-use crate::delegation_tokens::TokenOptions;
 
 /// Validates changes of dynamic broker configs, which only the node can do since it knows its listeners, directories
 /// and certificates. A value of `None` deletes a config, and the flag marks cluster-wide defaults. Names are in Kafka's
@@ -106,5 +105,23 @@ impl Default for ControllerTimeouts {
 impl Default for SnapshotPolicy {
     fn default() -> Self {
         Self { after_bytes: 20 * 1024 * 1024, after: Some(Duration::from_secs(3600)) }
+    }
+}
+
+/// The `delegation.token.*` configs.
+#[derive(Clone, Debug)]
+pub struct TokenOptions {
+    /// `delegation.token.secret.key`. Without it, delegation tokens are disabled.
+    pub key: Option<Secret>,
+    /// `delegation.token.max.lifetime.ms`
+    pub lifetime_max_ms: i64,
+    /// `delegation.token.expiry.time.ms`
+    pub renewal_ms: i64,
+}
+
+impl Default for TokenOptions {
+    fn default() -> Self {
+        const DAY_MS: i64 = 24 * 60 * 60 * 1000;
+        Self { key: None, lifetime_max_ms: 7 * DAY_MS, renewal_ms: DAY_MS }
     }
 }

@@ -11,16 +11,13 @@ use metadata::{Broker, MetadataVersion, OperationState, Resource, ottla_version}
 use protocol::register_controller_record::RegisterControllerRecord;
 use record::BrokerId;
 
-use crate::admin_requests::refused;
+use crate::admin_refusals::refused;
 use crate::controller_result::{Decision, ImageDraft};
-use crate::controller_state::ControllerState;
-use crate::features::MIN_ISR;
+use crate::controller_state::{ControllerState, MIN_ISR};
 use crate::{brokers, scram_decoy_secret};
 
 pub const LEVELS_ARE_HELD: &str = "No feature level rises during a takeover from Kafka, so that every node can be given \
                                    back. `ottla takeover finish` ends the takeover and raises the levels.";
-pub const OPERATIONS_ARE_HELD: &str = "A takeover from Kafka is open, and Ottla stores no state of its own in the \
-                                       metadata until `ottla takeover finish` has ended it.";
 
 /// The most nodes that one request may name as gone.
 const UNREGISTER_MAX: usize = 1_000;

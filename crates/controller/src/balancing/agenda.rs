@@ -9,13 +9,13 @@ use balancer::planner;
 use metadata::PartitionId;
 use record::BrokerId;
 
-use super::exclusions::Exclusions;
 use super::intent::Intent;
 use super::model_builder;
 use super::move_slots::owned_move;
 use super::settings::Settings;
 use crate::broker_loads::ClusterLoad;
 use crate::controller_state::ControllerState;
+use crate::exclusions::Exclusions;
 
 /// The most moves in the queue. It is planned again before it runs empty.
 const QUEUE_MAX: usize = 20_000;

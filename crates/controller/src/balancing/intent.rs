@@ -8,18 +8,19 @@ use balancer::plan::{Blocked, Cause, Reason};
 use metadata::{Broker, Drain, Image, Partition, PartitionId, ReplicaMembership, directory_id};
 use record::BrokerId;
 
-use super::absences::Location;
-use super::exclusions::Exclusions;
-use super::lost_racks;
 use super::model_builder::{disk_percent, is_target, replica_bytes};
 use super::replica_counts::ReplicaCounts;
-use super::settings::{BALANCE_AFTER, HEAL_AFTER, MINUTE, Settings};
-use super::stored_state::{BalanceJob, new_brokers};
+use super::settings::{MINUTE, Settings};
+use super::stored_state::BalanceJob;
+use crate::absences::Location;
+use crate::balancing_keys::{BALANCE_AFTER, HEAL_AFTER};
 use crate::broker_loads::ClusterLoad;
 use crate::controller_state::ControllerState;
 use crate::disk_health::StuckDisk;
+use crate::exclusions::Exclusions;
+use crate::new_brokers::new_brokers;
 use crate::planted_bugs::{Mutant, has};
-use crate::release_gate;
+use crate::{lost_racks, release_gate};
 
 /// Balancing waits this long for a fenced broker. Without it a restart would change the goal, or end the job early.
 const RESTART_WAIT: Duration = Duration::from_secs(300);

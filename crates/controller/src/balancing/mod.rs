@@ -2,11 +2,8 @@
 //! controller just plans again. Each round has three steps: [`prepare_round`] observes and asks for a plan,
 //! [`decide_round`] produces the records and may be repeated, and [`conclude_round`] takes note of what was proposed.
 
-mod absences;
 mod agenda;
-mod exclusions;
 mod intent;
-mod lost_racks;
 mod model_builder;
 mod move_history;
 mod move_slots;
@@ -24,21 +21,17 @@ mod throttles;
 
 use balancer::cluster_model::ClusterModel;
 
-pub use self::absences::Absences;
 pub use self::agenda::Agenda;
-pub use self::exclusions::Exclusions;
-pub use self::lost_racks::forget as forget_lost_rack;
 pub use self::move_slots::owned_move;
 pub use self::operations::run;
 pub use self::round::decide as decide_round;
 pub use self::scheduler::{Balancing, conclude_round, prepare_round};
-pub use self::settings::{CLUSTER_WIDE_KEYS, Settings};
+pub use self::settings::Settings;
 pub use self::status::{needs_plan, status};
-pub use self::stored_state::{
-    OwnedMove, forget_broker, key_of, note_first_registration, parse_id, records_after_recovery, yield_to_operator,
-};
+pub use self::stored_state::records_after_recovery;
 pub use self::throttles::Throttle;
 use crate::controller_state::ControllerState;
+use crate::exclusions::Exclusions;
 
 /// The cluster as the planner sees it, without any replica that is to be healed or drained. No broker is excluded,
 /// since an operator may choose any.

@@ -8,12 +8,12 @@ use metadata::{Broker, Partition, PartitionId, Topic};
 use protocol::Uuid;
 use record::BrokerId;
 
-use super::exclusions::Exclusions;
 use super::intent::{HealScope, Intent};
-use super::lost_racks;
-use super::stored_state::cancelled_partitions;
 use crate::broker_loads::ClusterLoad;
 use crate::controller_state::ControllerState;
+use crate::exclusions::Exclusions;
+use crate::lost_racks;
+use crate::owned_moves::cancelled_partitions;
 
 /// Builds the model, with brokers ordered by id, topics by name and partitions by index.
 pub fn build(state: &ControllerState, loads: &ClusterLoad, intent: &Intent, exclusions: &Exclusions) -> ClusterModel {

@@ -11,9 +11,9 @@ use metadata::{Image, Partition, PartitionId, PersistentMap, Replicas};
 use record::BrokerId;
 
 use super::model_builder::replica_bytes;
-use super::stored_state::{OwnedMove, cancelled_partitions, is_cancelled, without};
 use crate::broker_loads::ClusterLoad;
 use crate::move_metrics::MoveMetrics;
+use crate::owned_moves::{OwnedMove, cancelled_partitions, is_cancelled, without};
 
 /// How long a partition is left alone after an operator has cancelled its move.
 const CANCELLED_FOR: Duration = Duration::from_secs(3600);

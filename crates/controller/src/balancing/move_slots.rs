@@ -6,10 +6,11 @@ use balancer::plan::{Move, Reason};
 use metadata::{Image, Partition, PartitionId, Replicas};
 use record::BrokerId;
 
-use super::lost_racks;
 use super::model_builder::is_target;
 use super::round::{Round, may_lead};
-use super::stored_state::{BalanceJob, OwnedMove, is_balancing, is_cancelled, without};
+use super::stored_state::{BalanceJob, is_balancing};
+use crate::lost_racks;
+use crate::owned_moves::{OwnedMove, is_cancelled, without};
 use crate::partitions::automatic_moves;
 use crate::planted_bugs::{Mutant, has};
 

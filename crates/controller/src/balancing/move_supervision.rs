@@ -5,15 +5,16 @@ use balancer::plan::Reason;
 use metadata::{Partition, PartitionId, Replicas};
 use record::BrokerId;
 
-use super::absences::Location;
-use super::lost_racks;
 use super::model_builder::{self, percent_used};
 use super::round::{Round, may_lead};
 use super::settings::MINUTE;
-use super::stored_state::{BalanceJob, OwnedMove, is_balancing};
+use super::stored_state::{BalanceJob, is_balancing};
 use super::throttles::Throttle;
+use crate::absences::Location;
 use crate::controller_result::ImageDraft;
 use crate::controller_state::ControllerState;
+use crate::lost_racks;
+use crate::owned_moves::OwnedMove;
 use crate::partitions::automatic_moves;
 
 /// Why the controller cancels one of its moves.

@@ -11,21 +11,20 @@ use balancer::planner;
 use metadata::{Drain, PartitionId};
 use record::BrokerId;
 
-use super::absences::Location;
 use super::agenda::goals;
-use super::exclusions::Exclusions;
 use super::intent::{Assessor, HealScope, Hold, Intent};
 use super::move_slots::owned_move;
 use super::replica_counts::ReplicaCounts;
-use super::stored_state::{
-    BalanceJob, OwnedMove, cancelled_partitions, cancelled_record, forget_broker, is_balancing, new_broker_record,
-    new_brokers,
-};
+use super::stored_state::{BalanceJob, is_balancing};
 use super::throttles::Throttle;
 use super::{model_builder, move_supervision};
+use crate::absences::Location;
 use crate::broker_loads::ClusterLoad;
 use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::ControllerState;
+use crate::exclusions::Exclusions;
+use crate::new_brokers::{forget_broker, new_broker_record, new_brokers};
+use crate::owned_moves::{OwnedMove, cancelled_partitions, cancelled_record};
 
 /// Decides an operation. For a preview, the caller drops the records. The planner runs only if `planned` is empty.
 pub fn run(state: &ControllerState, operation: &Operation, planned: &OnceLock<Preview>) -> Decision<Response> {

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use metadata::{Image, PartitionId};
 use record::BrokerId;
 
-use super::absences::Location;
-use super::lost_racks::LostRacks;
+use crate::absences::Location;
+use crate::lost_racks::LostRacks;
 
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaCounts {

@@ -6,15 +6,17 @@ use balancer::plan::{Cause, Reason};
 use metadata::{Broker, Drain, MaintenanceLease, OperationState, PartitionId};
 use record::BrokerId;
 
-use super::absences::Location;
+use super::model_builder;
 use super::move_supervision::CancelReason;
 use super::settings::{MINUTE, Settings};
-use super::stored_state::{BalanceJob, OwnedMove, cancelled_record, forget_broker, new_broker_record, new_brokers};
-use super::{lost_racks, model_builder};
+use super::stored_state::BalanceJob;
+use crate::absences::Location;
 use crate::broker_loads::ClusterLoad;
-use crate::brokers;
 use crate::controller_result::{Decision, ImageDraft, SoftStateUpdate};
 use crate::controller_state::ControllerState;
+use crate::new_brokers::{forget_broker, new_broker_record, new_brokers};
+use crate::owned_moves::{OwnedMove, cancelled_record};
+use crate::{brokers, lost_racks};
 
 /// A round stops after this many records, far below the limit of a batch. So a move and its entry are never split.
 const RECORDS_PER_ROUND: usize = 2_000;

@@ -11,20 +11,22 @@ use metadata::{Image, PartitionId, directory_id};
 use protocol::MetadataRecord;
 use record::BrokerId;
 
-use super::absences::Absences;
 use super::agenda::Agenda;
-use super::exclusions::Exclusions;
 use super::intent::{Assessor, Intent};
-use super::lost_racks;
 use super::move_history::MoveHistory;
 use super::move_supervision::CancelReason;
 use super::replica_counts::ReplicaCounts;
 use super::round::RoundEvents;
 use super::settings::Settings;
 use super::status::moves_status;
-use super::stored_state::{BalanceJob, OwnedMove, is_balancing, new_brokers, reason_name};
+use super::stored_state::{BalanceJob, is_balancing};
+use crate::absences::Absences;
 use crate::broker_loads::ClusterLoad;
 use crate::controller_state::ControllerState;
+use crate::exclusions::Exclusions;
+use crate::lost_racks;
+use crate::new_brokers::new_brokers;
+use crate::owned_moves::{OwnedMove, reason_name};
 use crate::planted_bugs::{Mutant, has};
 
 /// The interval of rounds while the metadata does not change. Timers and load reports are noticed within it.

@@ -5,13 +5,8 @@ use std::time::Duration;
 use configs::{Value, broker_key};
 use metadata::configs::Layers;
 
+use crate::balancing_keys::{BALANCE_AFTER, DISK_PERCENT_MAX, HEAL_AFTER};
 use crate::controller_state::ControllerState;
-
-pub const HEAL_AFTER: &str = "ottla.heal.after.ms";
-pub const BALANCE_AFTER: &str = "ottla.balance.after.ms";
-pub const DISK_PERCENT_MAX: &str = "ottla.balance.disk.percent.max";
-/// These configs are read by whichever node is the active controller, so a value for one broker has no meaning.
-pub const CLUSTER_WIDE_KEYS: [&str; 3] = [HEAL_AFTER, BALANCE_AFTER, DISK_PERCENT_MAX];
 
 pub const MINUTE: Duration = Duration::from_secs(60);
 

@@ -7,21 +7,22 @@ use balancer::plan::{Blocked, Cause, Move, Reason};
 use metadata::{Broker, Drain, Partition, PartitionId, Replicas};
 use record::BrokerId;
 
-use super::absences::Location;
 use super::agenda::Agenda;
-use super::exclusions::Exclusions;
 use super::intent::Assessor;
-use super::lost_racks;
 use super::model_builder::disk_percent;
 use super::move_history::copied_bytes;
 use super::replica_counts::ReplicaCounts;
 use super::round::removal_obstacle;
 use super::settings::{MINUTE, Settings};
-use super::stored_state::{BalanceJob, OwnedMove, new_brokers, without};
+use super::stored_state::BalanceJob;
 use super::throttles::Throttle;
+use crate::absences::Location;
 use crate::broker_loads::ClusterLoad;
 use crate::controller_state::ControllerState;
-use crate::release_gate;
+use crate::exclusions::Exclusions;
+use crate::new_brokers::new_brokers;
+use crate::owned_moves::{OwnedMove, without};
+use crate::{lost_racks, release_gate};
 
 pub fn status(state: &ControllerState) -> Status {
     let (loads, counts) = (state.sessions.loads.snapshot(), ReplicaCounts::of(&state.image));

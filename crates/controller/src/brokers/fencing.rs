@@ -8,11 +8,10 @@ use protocol::unregister_broker_response::UnregisterBrokerResponse;
 use record::BrokerId;
 
 use crate::api_error::ApiError;
-use crate::balancing;
-use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX, SoftStateUpdate, too_many_records};
+use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX, SoftStateUpdate, TaskOutcome, too_many_records};
 use crate::controller_state::ControllerState;
+use crate::new_brokers::forget_broker;
 use crate::partitions::{ShutdownKind, leave};
-use crate::periodic_tasks::TaskOutcome;
 
 /// Fences a broker: moves its leaderships to other brokers, and removes it from every ISR.
 pub fn fence(state: &ControllerState, draft: &mut ImageDraft, id: BrokerId) {
@@ -94,5 +93,5 @@ pub fn remove_registration(state: &ControllerState, draft: &mut ImageDraft, id: 
     let Some(broker) = state.image.brokers.find(id) else { return };
     leave(state, draft, id, ShutdownKind::Unregistered, |_| true);
     draft.push(UnregisterBrokerRecord { broker_id: id.value(), broker_epoch: broker.epoch, ..Default::default() });
-    balancing::forget_broker(draft, id);
+    forget_broker(draft, id);
 }

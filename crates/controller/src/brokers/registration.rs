@@ -12,9 +12,10 @@ use record::BrokerId;
 use crate::api_error::ApiError;
 use crate::controller_result::{Decision, ImageDraft, SoftStateUpdate};
 use crate::controller_state::ControllerState;
+use crate::durability_changes;
+use crate::new_brokers::note_first_registration;
 use crate::partitions::{ShutdownKind, leave};
 use crate::planted_bugs::{Mutant, has};
-use crate::{balancing, durability_changes};
 
 /// What is known about the previous process with the same broker id.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -84,7 +85,7 @@ pub fn register(
         has_lost_records,
     };
     if known.is_none() {
-        balancing::note_first_registration(state, &mut draft, &broker);
+        note_first_registration(state, &mut draft, &broker);
     }
     // Write the registration last: if only some batches of partition changes are written, the broker retries.
     draft.push(broker.to_record(state.image.metadata_version()));

@@ -12,8 +12,7 @@ use protocol::MetadataRecord;
 use protocol::clear_elr_record::ClearElrRecord;
 
 use crate::controller_result::ImageDraft;
-use crate::controller_state::ControllerState;
-use crate::features::MIN_ISR;
+use crate::controller_state::{ControllerState, MIN_ISR};
 use crate::planted_bugs::{Mutant, has};
 
 /// Returns the config records of `configs`, preceded by the partition changes that they require. The records may need

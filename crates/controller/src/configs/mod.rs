@@ -23,10 +23,9 @@ use record::BrokerId;
 
 use self::alter_config_ops::{Operation, changed_list};
 use crate::api_error::ApiError;
-use crate::balancing::CLUSTER_WIDE_KEYS;
+use crate::balancing_keys::CLUSTER_WIDE_KEYS;
 use crate::controller_result::{Decision, ImageDraft};
-use crate::controller_state::ControllerState;
-use crate::features::MIN_ISR;
+use crate::controller_state::{ControllerState, MIN_ISR};
 use crate::topics::check_topic_name;
 use crate::{durability_changes, kafka_compatibility, scram_decoy_secret};
 

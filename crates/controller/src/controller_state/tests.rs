@@ -5,8 +5,7 @@ use std::time::Duration;
 use metadata::configs::BrokerConfigs;
 
 use super::*;
-use crate::delegation_tokens::TokenOptions;
-use crate::startup_config::{ControllerTimeouts, Placement, SnapshotPolicy, TopicDefaults};
+use crate::startup_config::{ControllerTimeouts, Placement, SnapshotPolicy, TokenOptions, TopicDefaults};
 
 /// A seeded random number generator (SplitMix64).
 pub struct SeededRng(pub std::sync::atomic::AtomicU64);

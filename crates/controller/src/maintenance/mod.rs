@@ -5,7 +5,6 @@
 //! reach it, on request, or when the node has been stopped for an hour without a renewal. It never expires while the present process runs,
 //! since its operator may still stop it at any moment.
 
-mod address_reports;
 mod restart_safety;
 
 use std::time::Duration;
@@ -16,34 +15,18 @@ use metadata::{Image, MaintenanceLease, OperationState};
 use protocol::Uuid;
 use record::BrokerId;
 
-pub use self::address_reports::AddressReports;
 pub use self::restart_safety::has_contact;
 use self::restart_safety::{broker_in_use, is_voter_ready};
-use crate::admin_requests::refused;
-use crate::controller_result::{Decision, ImageDraft};
-use crate::controller_state::ControllerState;
-use crate::periodic_tasks::TaskOutcome;
-use crate::{partitions, release_gate};
+use crate::admin_refusals::refused;
+use crate::controller_result::{Decision, ImageDraft, TaskOutcome};
+use crate::controller_state::{ControllerState, LeaseTimer};
+use crate::{address_reports, partitions, release_gate};
 
 /// How often [`supervise`] runs while there is a lease, or a broker gets its leaderships back.
 pub const SUPERVISE_INTERVAL: Duration = Duration::from_secs(1);
 /// How many leaderships return in each interval, so that the clients do not all reconnect at once.
 const RETURNED_LEADERS_MAX: usize = 100;
 const LEASE_DURATION: Duration = Duration::from_secs(3600);
-
-/// What the controller has observed of the present lease. A new controller begins its times again, which only makes the
-/// lease longer.
-#[derive(Clone, Copy, Debug)]
-pub struct LeaseTimer {
-    /// Identifies the grant or renewal that the times belong to.
-    granted_at_offset: i64,
-    expires_at: Instant,
-    warn_at: Instant,
-    /// When this controller first saw a later process of the holder. Only what it hears after that is of that process.
-    restarted_at: Option<Instant>,
-    /// Whether the holder was a voter when it stopped. With a new disk it leaves the quorum, and then joins it again.
-    was_voter: bool,
-}
 
 /// Decides whether a node may be stopped now. Other nodes count only if they were heard from at `alive_since` or later.
 pub fn judge(state: &ControllerState, node: BrokerId, force: bool, alive_since: Option<Instant>) -> Response {

@@ -11,8 +11,8 @@ use inspection::advertised_addresses::AddressState;
 use metadata::{Broker, Image, Partition, Replicas};
 use record::BrokerId;
 
-use super::address_reports;
-use crate::admin_requests::PartitionList;
+use crate::address_reports;
+use crate::admin_refusals::PartitionList;
 use crate::controller_state::{ControllerState, TopicRulesCache};
 use crate::partitions::can_lead;
 

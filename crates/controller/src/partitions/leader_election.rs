@@ -10,10 +10,10 @@ use protocol::elect_leaders_response::{ElectLeadersResponse, PartitionResult, Re
 
 use super::{Election, PartitionUpdater};
 use crate::api_error::ApiError;
-use crate::balancing::{Exclusions, OwnedMove};
-use crate::controller_result::{Decision, ImageDraft};
+use crate::controller_result::{Decision, ImageDraft, TaskOutcome};
 use crate::controller_state::ControllerState;
-use crate::periodic_tasks::TaskOutcome;
+use crate::exclusions::Exclusions;
+use crate::owned_moves::OwnedMove;
 
 /// The maximum number of elections in one run of a periodic task (`MAX_ELECTIONS_PER_IMBALANCE`).
 const ELECTIONS_MAX: usize = 1000;

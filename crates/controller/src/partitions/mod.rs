@@ -29,9 +29,9 @@ pub use self::reassignment::{
 };
 pub use self::replica_directories::{assign, assign_refused};
 pub use self::unhealthy_disk_failover::demote;
-use crate::balancing::OwnedMove;
 use crate::controller_result::ImageDraft;
 use crate::controller_state::{ControllerState, TopicRules, TopicRulesCache};
+use crate::owned_moves::OwnedMove;
 
 /// Applies changes to partitions one by one, and collects their records.
 struct PartitionUpdater<'m> {

@@ -19,9 +19,9 @@ use record::BrokerId;
 
 use super::{PartitionUpdater, can_lead};
 use crate::api_error::ApiError;
-use crate::balancing::yield_to_operator;
 use crate::controller_result::{Decision, ImageDraft, too_many_records};
 use crate::controller_state::ControllerState;
+use crate::owned_moves::yield_to_operator;
 use crate::partition_limits::check_new_replicas;
 use crate::pinned_partitions::{PinChange, PinChanges};
 use crate::topics::check_assignment;

@@ -331,7 +331,7 @@ impl Scenario<'_> {
         invariants::check_config_change(&self.world.state, &before);
         // Controllers of Kafka and of older releases clear every ELR here, and this one must go on from that state too.
         let has_elr = before.metadata_version().has_eligible_leader_replicas();
-        let is_written = name == features::MIN_ISR && !self.world.written.is_empty();
+        let is_written = name == crate::controller_state::MIN_ISR && !self.world.written.is_empty();
         if has_elr && is_written && self.incarnations.is_multiple_of(2) {
             self.execute(|state| {
                 let mut draft = ImageDraft::of(&state.image);

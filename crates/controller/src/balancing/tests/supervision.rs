@@ -8,7 +8,7 @@ use protocol::remove_topic_record::RemoveTopicRecord;
 use record::BrokerId;
 
 use super::test_cluster::{GIB, TOPIC, TOPIC_ID, TestCluster, drain, on_three_brokers, remove};
-use crate::balancing::OwnedMove;
+use crate::owned_moves::OwnedMove;
 
 /// Five brokers, and one partition that moves from the draining broker 1 to the returned target and copies nothing.
 fn during_a_move(replicas: &[i32]) -> (TestCluster, i32) {

@@ -17,9 +17,10 @@ use protocol::topic_record::TopicRecord;
 use protocol::{MetadataRecord, Uuid};
 use record::{BrokerId, TopicId};
 
-use crate::balancing::{self, Balancing, OwnedMove};
+use crate::balancing::{self, Balancing};
 use crate::brokers::{self, OldProcess};
 use crate::controller_result::{Decision, ImageDraft};
+use crate::owned_moves::OwnedMove;
 use crate::partitions;
 use crate::tests::test_controller::{TestController, directories, heartbeat, registration};
 

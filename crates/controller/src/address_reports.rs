@@ -9,8 +9,6 @@ use env::sync::Mutex;
 use inspection::advertised_addresses::{AddressState, ReportAddresses};
 use record::BrokerId;
 
-use crate::ControllerHandle;
-
 /// A node repeats its report every few seconds until its addresses are accepted, so an older one is of a dead process.
 const EXPIRES_AFTER: Duration = Duration::from_secs(10);
 const REPORTS_MAX: usize = 2_000;
@@ -45,10 +43,4 @@ impl AddressReports {
 pub fn unreachable(report: &ReportAddresses) -> Option<String> {
     let problem = report.controller.problem().or(report.broker.problem())?;
     Some(format!("Node {} reports that {problem}.", report.node))
-}
-
-impl ControllerHandle {
-    pub fn report_addresses(&self, report: ReportAddresses) {
-        self.sessions.addresses.record(report, self.clock.now());
-    }
 }

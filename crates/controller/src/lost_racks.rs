@@ -7,9 +7,9 @@ use metadata::{Image, OperationState, Partition, PartitionId, PinnedPartitions};
 use protocol::config_record::ConfigRecord;
 use record::{BrokerId, TopicId};
 
-use super::stored_state::{key_of, parse_id};
-use crate::admin_requests::PartitionList;
+use crate::admin_refusals::PartitionList;
 use crate::controller_result::ImageDraft;
+use crate::partition_keys::{key_of, parse_id};
 
 const RACKS: &str = "racks.";
 

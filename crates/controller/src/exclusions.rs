@@ -9,10 +9,10 @@ use metadata::load_report::Reachability;
 use metadata::{Broker, Endpoint};
 use record::BrokerId;
 
-use super::absences::Location;
-use super::stored_state::new_brokers;
+use crate::absences::Location;
 use crate::broker_loads::ClusterLoad;
 use crate::controller_state::ControllerState;
+use crate::new_brokers::new_brokers;
 
 /// After a broker is unfenced, it and the others have this long to connect to each other and to report that.
 const CONNECT_WAIT: Duration = Duration::from_secs(10);
