@@ -38,6 +38,7 @@ pub struct ActiveController {
     spawn: Arc<dyn env::Spawn>,
     log: Arc<dyn MetadataLog>,
     state: ControllerState,
+    balancing: Balancing,
     /// Whether the activation records have been proposed. No request is handled before that.
     is_activated: bool,
     has_open_transaction: bool,
@@ -81,7 +82,6 @@ impl ActiveController {
         let mut absences = loader.absences();
         absences.observe(&image.brokers, now);
         let state = ControllerState {
-            balancing: Balancing::new(now, env.clock.wall_ms()),
             absences,
             image,
             registered_at: loader.registered_at(),
@@ -106,6 +106,7 @@ impl ActiveController {
             log,
             periodic: PeriodicTasks::new(&state),
             state,
+            balancing: Balancing::new(now, env.clock.wall_ms()),
             is_activated: false,
             has_open_transaction,
             deferred: VecDeque::new(),
@@ -130,8 +131,11 @@ impl ActiveController {
 
     fn activate(&mut self) {
         let open = self.has_open_transaction;
-        let decide =
-            |state: &ControllerState| Decision { draft: activation_records(state, open), response: (), note: None };
+        let decide = |state: &ControllerState, _: &Balancing| Decision {
+            draft: activation_records(state, open),
+            response: (),
+            note: None,
+        };
         self.is_activated = self.decide_internal(decide).is_some();
     }
 
@@ -149,7 +153,7 @@ impl ActiveController {
         }
         for _ in 0..TRIES_MAX {
             self.refresh_state();
-            let Some((draft, note)) = request.decide(&self.state) else {
+            let Some((draft, note)) = request.decide(&self.state, &self.balancing) else {
                 return request.respond(Some(ErrorCode::RequestTimedOut));
             };
             match self.execute(draft, note) {
@@ -167,10 +171,10 @@ impl ActiveController {
     }
 
     /// Runs an internal operation that belongs to no request. Returns `None` if it failed and must be retried.
-    fn decide_internal<A>(&mut self, decide: impl Fn(&ControllerState) -> Decision<A>) -> Option<A> {
+    fn decide_internal<A>(&mut self, decide: impl Fn(&ControllerState, &Balancing) -> Decision<A>) -> Option<A> {
         for _ in 0..TRIES_MAX {
             self.refresh_state();
-            let Decision { draft, response, note } = decide(&self.state);
+            let Decision { draft, response, note } = decide(&self.state, &self.balancing);
             match self.execute(draft, note) {
                 Ok(()) => return Some(response),
                 Err(DecisionError::Moved) => {}
@@ -230,7 +234,7 @@ impl ActiveController {
         if written > 0 {
             self.counts.records.add(written as u64);
             self.state.note_records(&records[..written]);
-            self.state.balancing.note_records(&records[..written], self.state.now);
+            self.balancing.note_records(&records[..written], self.state.now);
             self.periodic.proposed(self.state.now);
             self.periodic.schedule_for_new_records(&self.state);
             let (end, proposed_at) = (self.state.next_offset, self.state.now);
@@ -263,7 +267,7 @@ impl ActiveController {
     /// When [`Self::tick`] must be called next.
     pub fn next_tick(&self) -> Instant {
         match self.is_activated {
-            true => self.periodic.next(&self.state).1,
+            true => self.periodic.next(&self.state, &self.balancing).1,
             false => self.state.now + RETRY_BACKOFF,
         }
     }
@@ -274,13 +278,13 @@ impl ActiveController {
             return self.activate();
         }
         let now = self.clock.now();
-        let (task, due) = self.periodic.next(&self.state);
+        let (task, due) = self.periodic.next(&self.state, &self.balancing);
         if now < due {
             return;
         }
         self.state.wall_ms = self.clock.wall_ms();
         self.periodic.compensate_stall(&self.state.sessions, now - due, now);
-        let outcome = self.decide_internal(match task {
+        let decide = match task {
             PeriodicTask::Balance => return self.run_balancing_round(),
             PeriodicTask::SuperviseMaintenance => maintenance::supervise,
             PeriodicTask::ElectUncleanly => partitions::elect_uncleanly,
@@ -289,17 +293,18 @@ impl ActiveController {
             PeriodicTask::ExpireDurabilityChanges => durability_changes::sweep,
             PeriodicTask::ElectPreferred => partitions::elect_preferred,
             PeriodicTask::NoOp => no_op,
-        });
+        };
+        let outcome = self.decide_internal(|state, _| decide(state));
         self.periodic.done(task, outcome, &self.state);
     }
 
     fn run_balancing_round(&mut self) {
         self.refresh_state();
-        if let Some(job) = balancing::prepare_round(&mut self.state) {
+        if let Some(job) = balancing::prepare_round(&mut self.state, &mut self.balancing) {
             self.agenda = Some(planner_thread::start(&*self.spawn, move || job.run()));
         }
         let events = self.decide_internal(balancing::decide_round);
-        balancing::conclude_round(&mut self.state, events);
+        balancing::conclude_round(&self.state, &mut self.balancing, events);
     }
 
     /// Takes the planner's result once it is there, which makes a round due.
@@ -308,7 +313,7 @@ impl ActiveController {
         // The planner's thread ends without a result only if the process does.
         let agenda = ready!(Pin::new(agenda).poll(context)).unwrap_or_default();
         self.agenda = None;
-        self.state.balancing.take_agenda(agenda, self.clock.now());
+        self.balancing.take_agenda(agenda, self.clock.now());
         Poll::Ready(())
     }
 

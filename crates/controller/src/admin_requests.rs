@@ -10,10 +10,11 @@ use env::Instant;
 use protocol::ErrorCode;
 use record::BrokerId;
 
+use crate::balancing::{self, Balancing};
 use crate::controller_handle::ControllerHandle;
 use crate::controller_result::Decision;
 use crate::controller_state::ControllerState;
-use crate::{balancing, maintenance, planner_thread, requested_moves, takeover};
+use crate::{maintenance, planner_thread, requested_moves, takeover};
 
 /// How often a request checks whether the other nodes have shown that they are alive.
 const CONTACT_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -44,8 +45,10 @@ impl ControllerHandle {
             // The ISRs still list a node that has just died, so only nodes that are heard from after this moment count.
             // A refusal needs no such proof, and does not wait for it.
             let (arrived_at, preview) = (self.clock.now(), Request::Preview(operation.clone()));
-            let first =
-                self.send(Instant::NEVER, move |state| decide(state, &preview, None, &Planned::default())).await?;
+            let judge = move |state: &ControllerState, balancing: &Balancing| {
+                decide(state, balancing, &preview, None, &Planned::default())
+            };
+            let first = self.send_with_balancing(Instant::NEVER, judge).await?;
             if matches!(first, Response::Refused { .. }) {
                 return Ok(first);
             }
@@ -55,11 +58,12 @@ impl ControllerHandle {
             alive_since = Some(arrived_at);
         }
         let asked = request.clone();
-        let quickly = move |state: &ControllerState| match needs_planner(state, &asked) {
-            true => Decision::nothing(None),
-            false => decide(state, &asked, alive_since, &Planned::default()).map(Some),
-        };
-        match self.send(Instant::NEVER, quickly).await? {
+        let quickly =
+            move |state: &ControllerState, balancing: &Balancing| match needs_planner(state, balancing, &asked) {
+                true => Decision::nothing(None),
+                false => decide(state, balancing, &asked, alive_since, &Planned::default()).map(Some),
+            };
+        match self.send_with_balancing(Instant::NEVER, quickly).await? {
             Some(response) => Ok(response),
             None => self.decide_with_planner(request).await,
         }
@@ -69,24 +73,27 @@ impl ControllerHandle {
     /// with the plan and the newest state.
     async fn decide_with_planner(&self, request: Request) -> Result<Response, ErrorCode> {
         let permit = self.planner.clone().acquire_owned().await.map_err(|_| ErrorCode::NotController)?;
-        let copy = self.send(Instant::NEVER, |state| Decision::nothing(state.copy_for_planner())).await?;
+        let make_copy = |state: &ControllerState, balancing: &Balancing| {
+            Decision::nothing((state.copy_for_planner(), Box::new(balancing.clone())))
+        };
+        let (copy, balancing) = self.send_with_balancing(Instant::NEVER, make_copy).await?;
         // The thread has the permit, since it goes on even if the client disconnects.
         let planning = planner_thread::start(&*self.spawn, move || {
             let planned = Planned::default();
-            (decide(&copy, &request, None, &planned).response, request, copy, planned, permit)
+            (decide(&copy, &balancing, &request, None, &planned).response, request, copy, planned, permit)
         });
         let (response, request, copy, planned, _permit) = planning.await.map_err(|_| ErrorCode::NotController)?;
         let (Request::Run(operation), Response::Accepted(_)) = (&request, &response) else { return Ok(response) };
         let moved = if let Operation::Move { assignments, .. } = operation { assignments.clone() } else { Vec::new() };
         let planned_on = copy.image.topics.clone();
-        let again = move |state: &ControllerState| {
+        let again = move |state: &ControllerState, balancing: &Balancing| {
             // A move is stored with the replicas that it starts from, so these must not have changed.
             match requested_moves::are_unchanged(&moved, &planned_on, &state.image.topics) {
-                true => decide(state, &request, None, &planned),
-                false => decide(state, &request, None, &Planned::default()),
+                true => decide(state, balancing, &request, None, &planned),
+                false => decide(state, balancing, &request, None, &Planned::default()),
             }
         };
-        self.send(Instant::NEVER, again).await
+        self.send_with_balancing(Instant::NEVER, again).await
     }
 
     /// Writes the marker once every node has shown that it is alive, and then waits until every node has replayed it.
@@ -138,9 +145,9 @@ impl ControllerHandle {
     }
 }
 
-fn needs_planner(state: &ControllerState, request: &Request) -> bool {
+fn needs_planner(state: &ControllerState, balancing: &Balancing, request: &Request) -> bool {
     match request {
-        Request::Status => balancing::needs_plan(state),
+        Request::Status => balancing::needs_plan(state, balancing),
         Request::PreviewFactorChange { .. } => true,
         Request::Preview(operation) | Request::Run(operation) => {
             matches!(operation, Operation::Balance { .. } | Operation::Drain { .. } | Operation::Move { .. })
@@ -151,14 +158,15 @@ fn needs_planner(state: &ControllerState, request: &Request) -> bool {
 /// Decides a request. For the maintenance lease, only nodes that were heard from at `alive_since` or later count.
 pub fn decide(
     state: &ControllerState,
+    balancing: &Balancing,
     request: &Request,
     alive_since: Option<Instant>,
     planned: &Planned,
 ) -> Decision<Response> {
     let (operation, is_preview) = match request {
-        Request::Status => return Decision::nothing(Response::Status(balancing::status(state))),
+        Request::Status => return Decision::nothing(Response::Status(balancing::status(state, balancing))),
         Request::PreviewFactorChange { assignments, force } => {
-            return Decision::nothing(requested_moves::preview_factor_change(state, assignments, *force));
+            return Decision::nothing(requested_moves::preview_factor_change(state, balancing, assignments, *force));
         }
         Request::Preview(operation) => (operation, true),
         Request::Run(operation) => (operation, false),
@@ -167,9 +175,9 @@ pub fn decide(
         Operation::Balance { .. }
         | Operation::CancelBalance
         | Operation::Drain { .. }
-        | Operation::CancelDrain { .. } => balancing::run(state, operation, &planned.preview),
+        | Operation::CancelDrain { .. } => balancing::run(state, balancing, operation, &planned.preview),
         Operation::Move { assignments, force } => {
-            requested_moves::start(state, assignments, *force, &planned.assignments)
+            requested_moves::start(state, balancing, assignments, *force, &planned.assignments)
         }
         Operation::Unpin { topic, partitions } => requested_moves::unpin(state, topic, partitions),
         Operation::BeginMaintenance { broker, force } => {

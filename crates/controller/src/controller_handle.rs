@@ -65,6 +65,7 @@ use record::BrokerId;
 use security::Principal;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
+use crate::balancing::Balancing;
 use crate::broker_loads::ClusterLoad;
 use crate::broker_sessions::BrokerSessions;
 use crate::brokers::{self, OldProcess};
@@ -389,6 +390,15 @@ impl ControllerHandle {
         &self,
         deadline: Instant,
         decide: impl Fn(&ControllerState) -> Decision<A> + Send + 'static,
+    ) -> Result<A, ErrorCode> {
+        self.send_with_balancing(deadline, move |state, _| decide(state)).await
+    }
+
+    /// Like [`Self::send`], for the requests of commands, which also read the state of balancing.
+    pub(crate) async fn send_with_balancing<A: Send + 'static>(
+        &self,
+        deadline: Instant,
+        decide: impl Fn(&ControllerState, &Balancing) -> Decision<A> + Send + 'static,
     ) -> Result<A, ErrorCode> {
         let (reply, replied) = oneshot::channel();
         let request = Box::new(PendingRequest { deadline, decide, decided: None, reply });

@@ -12,7 +12,6 @@ use record::{BrokerId, Offset, TopicId};
 
 use crate::absences::Absences;
 use crate::api_error::ApiError;
-use crate::balancing::Balancing;
 use crate::broker_sessions::BrokerSessions;
 use crate::controller_result::SoftStateUpdate;
 use crate::metadata_log_interface::Quorum;
@@ -24,7 +23,6 @@ pub struct ControllerState {
     pub registered_at: Registrations,
     pub absences: Absences,
     pub lease_timer: Cell<Option<LeaseTimer>>,
-    pub balancing: Balancing,
     pub options: Arc<ControllerOptions>,
     pub rng: Arc<dyn env::Rng>,
     pub sessions: Arc<BrokerSessions>,
@@ -100,7 +98,6 @@ impl ControllerState {
             registered_at: self.registered_at.clone(),
             absences: self.absences.clone(),
             lease_timer: self.lease_timer.clone(),
-            balancing: self.balancing.clone(),
             options: self.options.clone(),
             rng: self.rng.clone(),
             sessions: self.sessions.clone(),

@@ -5,6 +5,7 @@ use env::Instant;
 use protocol::ErrorCode;
 use tokio::sync::oneshot;
 
+use crate::balancing::Balancing;
 use crate::controller_result::{Decision, ImageDraft, SoftStateUpdate};
 use crate::controller_state::ControllerState;
 
@@ -16,7 +17,11 @@ pub enum Message {
 pub trait QueuedRequest: Send {
     /// Handles the request, and stores the response until it may be sent. Returns `None` if the request has timed out
     /// in the queue. It is called again if the log end offset changed before the proposal.
-    fn decide(&mut self, state: &ControllerState) -> Option<(ImageDraft, Option<SoftStateUpdate>)>;
+    fn decide(
+        &mut self,
+        state: &ControllerState,
+        balancing: &Balancing,
+    ) -> Option<(ImageDraft, Option<SoftStateUpdate>)>;
     /// Sends the stored response, or an error in its place.
     fn respond(self: Box<Self>, refusal: Option<ErrorCode>);
 }
@@ -28,12 +33,16 @@ pub struct PendingRequest<A, F> {
     pub reply: oneshot::Sender<Result<A, ErrorCode>>,
 }
 
-impl<A: Send, F: FnMut(&ControllerState) -> Decision<A> + Send> QueuedRequest for PendingRequest<A, F> {
-    fn decide(&mut self, state: &ControllerState) -> Option<(ImageDraft, Option<SoftStateUpdate>)> {
+impl<A: Send, F: FnMut(&ControllerState, &Balancing) -> Decision<A> + Send> QueuedRequest for PendingRequest<A, F> {
+    fn decide(
+        &mut self,
+        state: &ControllerState,
+        balancing: &Balancing,
+    ) -> Option<(ImageDraft, Option<SoftStateUpdate>)> {
         if state.now > self.deadline {
             return None; // As in Kafka, the deadline limits the time in the queue, not the time to commit.
         }
-        let Decision { draft, response, note } = (self.decide)(state);
+        let Decision { draft, response, note } = (self.decide)(state, balancing);
         self.decided = Some(response);
         Some((draft, note))
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use env::Instant;
 
+use crate::balancing::Balancing;
 use crate::broker_sessions::BrokerSessions;
 use crate::controller_result::TaskOutcome;
 use crate::controller_state::ControllerState;
@@ -60,7 +61,7 @@ impl PeriodicTasks {
         self.supervise_maintenance_at = self.supervise_maintenance_at.min(next_supervision(state));
     }
 
-    pub fn next(&self, state: &ControllerState) -> (PeriodicTask, Instant) {
+    pub fn next(&self, state: &ControllerState, balancing: &Balancing) -> (PeriodicTask, Instant) {
         let idle_max = state.options.times.idle_max.filter(|_| !is_alone(state));
         let tasks = [
             (PeriodicTask::FenceStaleBrokers, self.fence_stale_at),
@@ -70,7 +71,7 @@ impl PeriodicTasks {
             (PeriodicTask::NoOp, idle_max.map_or(Instant::NEVER, |idle| self.proposed_at + idle)),
             (PeriodicTask::ElectPreferred, self.elect_preferred_at),
             (PeriodicTask::ElectUncleanly, self.elect_uncleanly_at),
-            (PeriodicTask::Balance, state.balancing.next_round_at()),
+            (PeriodicTask::Balance, balancing.next_round_at()),
         ];
         tasks.into_iter().min_by_key(|(_, due)| *due).expect("the list is not empty")
     }

@@ -14,7 +14,7 @@ use protocol::alter_partition_reassignments_request::{
 use record::{BrokerId, TopicId};
 
 use crate::admin_refusals::{PartitionList, refused};
-use crate::balancing::{self, Settings, Throttle, owned_move};
+use crate::balancing::{self, Balancing, Settings, Throttle, owned_move};
 use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX};
 use crate::controller_state::ControllerState;
 use crate::exclusions::Exclusions;
@@ -28,11 +28,12 @@ const SENTENCES_MAX: usize = 20;
 /// The planner checks the assignments only if `checked` is empty.
 pub fn start(
     state: &ControllerState,
+    balancing: &Balancing,
     assignments: &[Assignment],
     force: bool,
     checked: &OnceLock<CheckedAssignments>,
 ) -> Decision<Response> {
-    let (mut draft, preview) = match check(state, assignments, Purpose::Move, force, checked) {
+    let (mut draft, preview) = match check(state, balancing, assignments, Purpose::Move, force, checked) {
         Ok(accepted) => accepted,
         Err(reasons) => return Decision::nothing(Response::Refused { reasons, is_retriable: false }),
     };
@@ -46,7 +47,12 @@ pub fn start(
 }
 
 /// Checks the assignments of `ottla topic replicate`. The refusal is retriable while sizes or disks are unknown.
-pub fn preview_factor_change(state: &ControllerState, assignments: &[Assignment], force: bool) -> Response {
+pub fn preview_factor_change(
+    state: &ControllerState,
+    balancing: &Balancing,
+    assignments: &[Assignment],
+    force: bool,
+) -> Response {
     let loads = state.sessions.loads.snapshot();
     let has_reported = |broker: &Broker| {
         loads.of(broker.id).is_some_and(|it| it.epoch == broker.epoch && it.is_complete && !it.directories.is_empty())
@@ -55,7 +61,7 @@ pub fn preview_factor_change(state: &ControllerState, assignments: &[Assignment]
         let reason = format!("Broker {} has not reported its disks and replicas yet.", silent.id);
         return Response::Refused { reasons: vec![reason], is_retriable: true };
     }
-    match check(state, assignments, Purpose::FactorChange, force, &OnceLock::new()) {
+    match check(state, balancing, assignments, Purpose::FactorChange, force, &OnceLock::new()) {
         Ok((_, preview)) => Response::Accepted(preview),
         Err(reasons) => Response::Refused { reasons, is_retriable: false },
     }
@@ -71,6 +77,7 @@ enum Purpose {
 /// Returns the records that start the reassignments and their description, or the reasons to refuse them.
 fn check(
     state: &ControllerState,
+    balancing: &Balancing,
     assignments: &[Assignment],
     purpose: Purpose,
     force: bool,
@@ -83,7 +90,8 @@ fn check(
             assignments.len()
         )]);
     }
-    let check = || check_assignments(&balancing::model(state), assignments, Settings::of(state).disk_percent_max);
+    let check =
+        || check_assignments(&balancing::model(state, balancing), assignments, Settings::of(state).disk_percent_max);
     let CheckedAssignments { moves, refusals, warnings: mut risks, reductions } = checked.get_or_init(check).clone();
     if !refusals.is_empty() {
         return Err(shortened(refusals));

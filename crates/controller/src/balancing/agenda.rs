@@ -11,6 +11,7 @@ use record::BrokerId;
 
 use super::intent::Intent;
 use super::model_builder;
+use super::move_history::MoveHistory;
 use super::move_slots::owned_move;
 use super::settings::Settings;
 use crate::broker_loads::ClusterLoad;
@@ -49,11 +50,11 @@ pub struct RemainingMoves {
 
 impl Agenda {
     /// Builds no model if the intent asks for nothing.
-    pub fn of(state: &ControllerState, loads: &ClusterLoad, intent: Intent) -> Self {
+    pub fn of(state: &ControllerState, history: &MoveHistory, loads: &ClusterLoad, intent: Intent) -> Self {
         if intent.is_empty() {
             return Self::default();
         }
-        let model = model_builder::build(state, loads, &intent, &Exclusions::of(state, loads));
+        let model = model_builder::build(state, history, loads, &intent, &Exclusions::of(state, loads));
         let goals = goals(state, &intent);
         let mut next = planner::plan(&model, &Goals { moves_max: QUEUE_MAX, ..goals });
         let mut queue = std::mem::take(&mut next.moves);
@@ -61,7 +62,6 @@ impl Agenda {
         let is_at_rest = queue.is_empty() && state.image.topics.reassigning().next().is_none();
         let whole = if is_at_rest { next } else { planner::preview(&model, &goals) };
 
-        let history = &state.balancing.history;
         let relieves = |planned: &Move, is_one: &dyn Fn(BrokerId) -> bool| {
             planned.reason == Reason::RelieveDisk && owned_move(planned).removing().into_iter().any(is_one)
         };

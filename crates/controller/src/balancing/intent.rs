@@ -10,6 +10,7 @@ use record::BrokerId;
 
 use super::model_builder::{disk_percent, is_target, replica_bytes};
 use super::replica_counts::ReplicaCounts;
+use super::scheduler::Balancing;
 use super::settings::{MINUTE, Settings};
 use super::stored_state::BalanceJob;
 use crate::absences::Location;
@@ -72,6 +73,7 @@ impl Intent {
 
 pub struct Assessor<'a> {
     state: &'a ControllerState,
+    balancing: &'a Balancing,
     counts: &'a ReplicaCounts,
     loads: &'a ClusterLoad,
     exclusions: &'a Exclusions,
@@ -83,12 +85,14 @@ pub struct Assessor<'a> {
 impl<'a> Assessor<'a> {
     pub fn new(
         state: &'a ControllerState,
+        balancing: &'a Balancing,
         counts: &'a ReplicaCounts,
         loads: &'a ClusterLoad,
         exclusions: &'a Exclusions,
     ) -> Self {
         Self {
             state,
+            balancing,
             counts,
             loads,
             exclusions,
@@ -189,7 +193,7 @@ impl<'a> Assessor<'a> {
             return Some((Cause::Maintenance, format!("The broker is in maintenance.{remedy}")));
         }
         if has(Mutant::HealByWallClock) {
-            absent_for += state.balancing.wall_clock_lead(state);
+            absent_for += self.balancing.wall_clock_lead(state);
         }
         if absent_for < wait {
             let seconds = (wait - absent_for).as_secs() + 1;
@@ -259,7 +263,7 @@ impl<'a> Assessor<'a> {
     }
 
     fn new_controller_hold(&self, wait: Duration) -> Option<Hold> {
-        let is_new = self.state.now - self.state.balancing.active_since < wait.min(MINUTE);
+        let is_new = self.state.now - self.balancing.active_since < wait.min(MINUTE);
         is_new
             .then(|| (Cause::NoReports, "The controller has just been elected, and waits for all brokers.".to_owned()))
     }
@@ -432,7 +436,7 @@ impl<'a> Assessor<'a> {
             };
             let futile = || {
                 let why = "Moving replicas away has freed no space on it. Look for other files on its file system.";
-                self.state.balancing.history.is_relief_futile(broker.id).then(|| (Cause::NoSpace, why.to_owned()))
+                self.balancing.history.is_relief_futile(broker.id).then(|| (Cause::NoSpace, why.to_owned()))
             };
             let hold = hold.get_or_insert_with(|| self.automatic_hold().filter(|_| !self.intent.runs_job));
             match hold.clone().or_else(futile) {

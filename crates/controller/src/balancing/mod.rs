@@ -35,6 +35,7 @@ use crate::exclusions::Exclusions;
 
 /// The cluster as the planner sees it, without any replica that is to be healed or drained. No broker is excluded,
 /// since an operator may choose any.
-pub fn model(state: &ControllerState) -> ClusterModel {
-    model_builder::build(state, &state.sessions.loads.snapshot(), &intent::Intent::default(), &Exclusions::default())
+pub fn model(state: &ControllerState, balancing: &Balancing) -> ClusterModel {
+    let loads = state.sessions.loads.snapshot();
+    model_builder::build(state, &balancing.history, &loads, &intent::Intent::default(), &Exclusions::default())
 }

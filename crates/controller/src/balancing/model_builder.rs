@@ -9,6 +9,7 @@ use protocol::Uuid;
 use record::BrokerId;
 
 use super::intent::{HealScope, Intent};
+use super::move_history::MoveHistory;
 use crate::broker_loads::ClusterLoad;
 use crate::controller_state::ControllerState;
 use crate::exclusions::Exclusions;
@@ -16,9 +17,16 @@ use crate::lost_racks;
 use crate::owned_moves::cancelled_partitions;
 
 /// Builds the model, with brokers ordered by id, topics by name and partitions by index.
-pub fn build(state: &ControllerState, loads: &ClusterLoad, intent: &Intent, exclusions: &Exclusions) -> ClusterModel {
+pub fn build(
+    state: &ControllerState,
+    history: &MoveHistory,
+    loads: &ClusterLoad,
+    intent: &Intent,
+    exclusions: &Exclusions,
+) -> ClusterModel {
     let mut builder = ModelBuilder {
         state,
+        history,
         loads,
         intent,
         exclusions,
@@ -86,6 +94,7 @@ fn reserve(broker: &mut model::Broker, directory: Option<u16>, bytes: u64) {
 
 struct ModelBuilder<'a> {
     state: &'a ControllerState,
+    history: &'a MoveHistory,
     loads: &'a ClusterLoad,
     intent: &'a Intent,
     exclusions: &'a Exclusions,
@@ -150,13 +159,13 @@ impl ModelBuilder<'_> {
                 mobility: match () {
                     () if self.cancelled.contains(&id) => Mobility::Cancelled,
                     () if pinned.contains(index) => Mobility::Pinned,
-                    () if self.state.balancing.history.has_moved_enough(id, partition) => Mobility::RecentlyMoved,
+                    () if self.history.has_moved_enough(id, partition) => Mobility::RecentlyMoved,
                     () => Mobility::Free,
                 },
                 regains_rack: self.with_lost_racks.contains(&id)
                     && !pinned.contains(index)
                     && lost_racks::lacks_rack(&self.state.image, id, partition),
-                excluded_targets: self.state.balancing.history.failed_targets(id).map(BrokerId::value).collect(),
+                excluded_targets: self.history.failed_targets(id).map(BrokerId::value).collect(),
             };
             self.mark_lost(&mut modelled, partition, min_isr);
             self.model.partitions.push(modelled);
@@ -171,7 +180,7 @@ impl ModelBuilder<'_> {
     /// The largest reported replica of a partition that moves or has just moved, and otherwise 0. Its new replica may
     /// lead already, although that broker's last report has only the part that it had copied by then.
     fn size_while_moving(&self, id: PartitionId, partition: &Partition) -> u64 {
-        let history = &self.state.balancing.history;
+        let history = self.history;
         if !partition.is_reassigning() && !history.has_just_moved(id) {
             return 0;
         }
@@ -193,7 +202,7 @@ impl ModelBuilder<'_> {
             partition.removing.contains(&broker).then_some(Reassignment::Removing)
         };
         // The last report lacks what a lagging replica has yet to copy, and may be older than the end of a move.
-        let may_grow = !is_in_sync || self.state.balancing.history.has_just_moved(id);
+        let may_grow = !is_in_sync || self.history.has_just_moved(id);
         if may_grow && reassignment.is_none() && !self.state.image.is_offline(partition, broker) {
             reserve(modelled, directory, size_bytes.saturating_sub(held_bytes()));
         }

@@ -62,7 +62,7 @@ impl Slots {
 
 impl Round<'_> {
     pub fn start_moves(&mut self) {
-        let (state, balancing) = (self.state, &self.state.balancing);
+        let (state, balancing) = (self.state, self.balancing);
         if !balancing.has_usable_agenda() || balancing.agenda.queue.is_empty() {
             return;
         }
@@ -141,11 +141,15 @@ impl Round<'_> {
         if adding.iter().any(|id| self.draft.image().replica_room(*id) == Some(0)) {
             return false;
         }
-        if adding.iter().any(|id| state.balancing.exclusions.contains(*id)) {
+        if adding.iter().any(|id| self.balancing.exclusions.contains(*id)) {
             return false;
         }
         match adding.is_empty() {
-            true => owned.new_replicas.first().and_then(broker).is_some_and(|leader| may_lead(state, leader)),
+            true => owned
+                .new_replicas
+                .first()
+                .and_then(broker)
+                .is_some_and(|leader| may_lead(state, self.balancing, leader)),
             false => adding.iter().all(|id| broker(id).is_some_and(|target| is_target(state, self.loads, target))),
         }
     }

@@ -85,8 +85,11 @@ impl Round<'_> {
         let preferred = owned.new_replicas.first().filter(|broker| owned.old_replicas.first() != Some(broker));
         let preferred = preferred.and_then(|broker| self.state.image.brokers.find(*broker));
         // An operator may choose a leader that is excluded from automatic moves.
-        let may_lead = if owned.reason == Reason::Requested { model_builder::may_lead } else { may_lead };
-        if preferred.is_some_and(|broker| may_lead(self.state, broker)) {
+        let is_allowed = preferred.is_some_and(|broker| match owned.reason {
+            Reason::Requested => model_builder::may_lead(self.state, broker),
+            _ => may_lead(self.state, self.balancing, broker),
+        });
+        if is_allowed {
             automatic_moves::elect_preferred(self.state, &mut self.draft, id);
         }
         self.draft.push(OwnedMove::record(id, None));
@@ -100,8 +103,10 @@ impl Round<'_> {
         let Some(reason) = self.cancel_reason(id, partition, owned) else { return };
         // A leader with a damaged log would stall every target, so another leader is tried first.
         if reason == CancelReason::Stalled
-            && !state.balancing.history.has_changed_leader(id)
-            && automatic_moves::elect_another(state, &mut self.draft, id, |broker| may_lead(state, broker))
+            && !self.balancing.history.has_changed_leader(id)
+            && automatic_moves::elect_another(state, &mut self.draft, id, |broker| {
+                may_lead(state, self.balancing, broker)
+            })
         {
             return self.events.changed_leader.push(id);
         }
@@ -139,7 +144,7 @@ impl Round<'_> {
     /// be restarting, and may have one of the last copies of acknowledged records.
     pub fn is_lost(&self, id: PartitionId, partition: &Partition, broker: BrokerId) -> bool {
         let min_isr = self.state.topic_rules(id.0).map_or(1, |rules| rules.min_isr);
-        self.state.balancing.intent.heals(&self.state.image, partition, broker, min_isr).is_some()
+        self.balancing.intent.heals(&self.state.image, partition, broker, min_isr).is_some()
     }
 
     fn cancel_reason(&self, id: PartitionId, partition: &Partition, owned: &OwnedMove) -> Option<CancelReason> {
@@ -152,7 +157,7 @@ impl Round<'_> {
         if let Some(reason) = partition.adding.iter().find_map(|target| self.target_failure(partition, *target)) {
             return Some(reason);
         }
-        let stalled_for = state.now - state.balancing.history.stalled_since(id, partition)?;
+        let stalled_for = state.now - self.balancing.history.stalled_since(id, partition)?;
         let name = &image.topics.by_id(id.0)?.name;
         // Another target would not help against an operator's throttle. The status reports it instead.
         let is_throttled = || Throttle::of(state, (name, id.1), partition.leader, &partition.adding).is_some();
@@ -164,7 +169,7 @@ impl Round<'_> {
         if operations.drain_of(target).is_some() {
             return Some(CancelReason::TargetDrains);
         }
-        if state.balancing.exclusions.is_lasting(target) {
+        if self.balancing.exclusions.is_lasting(target) {
             return Some(CancelReason::TargetExcluded);
         }
         if let Some(location) = Location::of_offline_replica(&state.image, partition, target) {

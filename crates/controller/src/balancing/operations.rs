@@ -15,6 +15,7 @@ use super::agenda::goals;
 use super::intent::{Assessor, HealScope, Hold, Intent};
 use super::move_slots::owned_move;
 use super::replica_counts::ReplicaCounts;
+use super::scheduler::Balancing;
 use super::stored_state::{BalanceJob, is_balancing};
 use super::throttles::Throttle;
 use super::{model_builder, move_supervision};
@@ -27,10 +28,16 @@ use crate::new_brokers::{forget_broker, new_broker_record, new_brokers};
 use crate::owned_moves::{OwnedMove, cancelled_partitions, cancelled_record};
 
 /// Decides an operation. For a preview, the caller drops the records. The planner runs only if `planned` is empty.
-pub fn run(state: &ControllerState, operation: &Operation, planned: &OnceLock<Preview>) -> Decision<Response> {
+pub fn run(
+    state: &ControllerState,
+    balancing: &Balancing,
+    operation: &Operation,
+    planned: &OnceLock<Preview>,
+) -> Decision<Response> {
     let (loads, counts) = (state.sessions.loads.snapshot(), ReplicaCounts::of(&state.image));
     let exclusions = Exclusions::of(state, &loads);
-    let mut operator = Operator { state, loads, counts, exclusions, planned, draft: ImageDraft::of(&state.image) };
+    let mut operator =
+        Operator { state, balancing, loads, counts, exclusions, planned, draft: ImageDraft::of(&state.image) };
     let ids = |brokers: &[i32]| -> BTreeSet<BrokerId> { brokers.iter().copied().map(BrokerId).collect() };
     let outcome = match operation {
         Operation::Balance { bytes_max } => operator.balance(*bytes_max),
@@ -58,6 +65,7 @@ fn refused(reasons: Vec<String>) -> Refusal {
 
 struct Operator<'a> {
     state: &'a ControllerState,
+    balancing: &'a Balancing,
     loads: ClusterLoad,
     counts: ReplicaCounts,
     exclusions: Exclusions,
@@ -67,7 +75,7 @@ struct Operator<'a> {
 
 impl Operator<'_> {
     fn assessor(&self) -> Assessor<'_> {
-        Assessor::new(self.state, &self.counts, &self.loads, &self.exclusions)
+        Assessor::new(self.state, self.balancing, &self.counts, &self.loads, &self.exclusions)
     }
 
     fn check_cluster(&self, leaving: &[BrokerId]) -> Result<(), Refusal> {
@@ -263,7 +271,8 @@ impl Operator<'_> {
     /// Plans as the rounds will after the operation.
     fn plan(&self, intent: Intent, lifted: &[PartitionId]) -> Plan {
         let image = &self.state.image;
-        let mut model = model_builder::build(self.state, &self.loads, &intent, &self.exclusions);
+        let mut model =
+            model_builder::build(self.state, &self.balancing.history, &self.loads, &intent, &self.exclusions);
         for broker in &mut model.brokers {
             broker.is_target &= !broker.is_draining;
         }

@@ -8,6 +8,7 @@ use record::BrokerId;
 
 use super::model_builder;
 use super::move_supervision::CancelReason;
+use super::scheduler::Balancing;
 use super::settings::{MINUTE, Settings};
 use super::stored_state::BalanceJob;
 use crate::absences::Location;
@@ -23,6 +24,7 @@ const RECORDS_PER_ROUND: usize = 2_000;
 
 pub struct Round<'a> {
     pub state: &'a ControllerState,
+    pub balancing: &'a Balancing,
     pub loads: &'a ClusterLoad,
     pub settings: Settings,
     pub draft: ImageDraft,
@@ -43,15 +45,16 @@ pub struct RoundEvents {
     pub removed: Option<BrokerId>,
 }
 
-pub fn decide(state: &ControllerState) -> Decision<RoundEvents> {
+pub fn decide(state: &ControllerState, balancing: &Balancing) -> Decision<RoundEvents> {
     let mut round = Round {
         state,
-        loads: &state.balancing.loads,
+        balancing,
+        loads: &balancing.loads,
         settings: Settings::of(state),
         draft: ImageDraft::of(&state.image),
         events: RoundEvents::default(),
     };
-    for (id, owned) in &state.balancing.unwritten {
+    for (id, owned) in &balancing.unwritten {
         round.draft.push(OwnedMove::record(*id, Some(owned)));
     }
     round.supervise_moves();
@@ -70,7 +73,7 @@ impl Round<'_> {
 
     /// Ends the job, and the wait of new brokers for their share, once a plan of the newest state has nothing to start.
     fn end_balancing(&mut self) {
-        let (state, balancing) = (self.state, &self.state.balancing);
+        let (state, balancing) = (self.state, self.balancing);
         let intent = &balancing.intent;
         let is_automatic = |(_, owned): (_, Option<OwnedMove>)| owned.is_some_and(|it| it.reason != Reason::Requested);
         let is_done = (intent.runs_job || !intent.new_brokers.is_empty())
@@ -105,16 +108,16 @@ impl Round<'_> {
     }
 
     fn delete_stale_entries(&mut self) {
-        let (state, image) = (self.state, &self.state.image);
-        for id in state.balancing.history.expired_cancellations(state.now).take(RECORDS_PER_ROUND) {
+        let (state, balancing, image) = (self.state, self.balancing, &self.state.image);
+        for id in balancing.history.expired_cancellations(state.now).take(RECORDS_PER_ROUND) {
             self.draft.push(cancelled_record(id, false));
         }
         let is_gone = |id: &BrokerId| {
-            image.brokers.find(*id).is_none() && !state.balancing.counts.offline.contains_key(&Location::of_broker(*id))
+            image.brokers.find(*id).is_none() && !balancing.counts.offline.contains_key(&Location::of_broker(*id))
         };
         let with_entries = image.operations.draining().map(|(id, _)| id).chain(new_brokers(image));
         with_entries.filter(is_gone).for_each(|id| forget_broker(&mut self.draft, id));
-        for id in state.balancing.counts.lost_racks.restored.iter().take(RECORDS_PER_ROUND) {
+        for id in balancing.counts.lost_racks.restored.iter().take(RECORDS_PER_ROUND) {
             if lost_racks::is_restored(self.draft.image(), *id) {
                 lost_racks::forget(&mut self.draft, *id);
             }
@@ -130,7 +133,7 @@ impl Round<'_> {
 
     /// Unregisters one broker that is to be removed, once it is empty, stopped and no voter.
     fn remove_drained_broker(&mut self) {
-        let (state, counts) = (self.state, &self.state.balancing.counts);
+        let (state, counts) = (self.state, &self.balancing.counts);
         let removing = state.image.operations.draining().filter(|(_, drain)| *drain == Drain::Remove);
         let mut empty = removing.map(|(id, _)| id).filter(|id| counts.replicas(*id) == 0);
         let Some(id) = empty.find(|id| removal_obstacle(state, self.loads, *id).is_none()) else { return };
@@ -147,8 +150,8 @@ impl Round<'_> {
 }
 
 /// Whether a round may give a broker leaderships.
-pub fn may_lead(state: &ControllerState, broker: &Broker) -> bool {
-    model_builder::may_lead(state, broker) && !state.balancing.exclusions.contains(broker.id)
+pub fn may_lead(state: &ControllerState, balancing: &Balancing, broker: &Broker) -> bool {
+    model_builder::may_lead(state, broker) && !balancing.exclusions.contains(broker.id)
 }
 
 /// Why an empty broker cannot be unregistered yet.

@@ -76,11 +76,16 @@ enum Planning {
 }
 
 /// What the planner needs to make the next agenda.
-pub struct PlanningJob(Box<ControllerState>);
+pub struct PlanningJob {
+    state: Box<ControllerState>,
+    history: MoveHistory,
+    loads: ClusterLoad,
+    intent: Intent,
+}
 
 impl PlanningJob {
     pub fn run(self) -> Agenda {
-        Agenda::of(&self.0, &self.0.balancing.loads, self.0.balancing.intent.clone())
+        Agenda::of(&self.state, &self.history, &self.loads, self.intent)
     }
 }
 
@@ -185,8 +190,8 @@ impl Balancing {
 
 /// Brings the counts and the intent up to date. If a new plan is due, the caller must run the returned job, and pass its
 /// result to [`Balancing::take_agenda`].
-pub fn prepare_round(state: &mut ControllerState) -> Option<PlanningJob> {
-    let (now, balancing) = (state.now, &mut state.balancing);
+pub fn prepare_round(state: &mut ControllerState, balancing: &mut Balancing) -> Option<PlanningJob> {
+    let now = state.now;
     balancing.next_round_at = Instant::NEVER;
     balancing.loads = state.sessions.loads.snapshot();
     balancing.history.observe(&state.image, &balancing.loads, &state.sessions.moves, now);
@@ -198,12 +203,11 @@ pub fn prepare_round(state: &mut ControllerState) -> Option<PlanningJob> {
         state.absences.set_offline(&balancing.counts.offline, now);
         (balancing.counted, balancing.must_count) = (Freshness { at: now, is_outdated: false }, false);
     }
-    state.balancing.exclusions = Exclusions::of(state, &state.balancing.loads);
-    let Balancing { counts, loads, exclusions, .. } = &state.balancing;
-    let (intent, holds) = Assessor::new(state, counts, loads, exclusions).assess();
-    log_new_goals(&state.balancing.intent, &intent);
-    (state.balancing.intent, state.balancing.holds) = (intent, holds);
-    let balancing = &mut state.balancing;
+    balancing.exclusions = Exclusions::of(state, &balancing.loads);
+    let Balancing { counts, loads, exclusions, .. } = &*balancing;
+    let (intent, holds) = Assessor::new(state, balancing, counts, loads, exclusions).assess();
+    log_new_goals(&balancing.intent, &intent);
+    (balancing.intent, balancing.holds) = (intent, holds);
     if balancing.planning != Planning::Idle || !balancing.is_plan_due(&state.image, now) {
         return None;
     }
@@ -213,19 +217,29 @@ pub fn prepare_round(state: &mut ControllerState) -> Option<PlanningJob> {
         return None;
     }
     balancing.planning = Planning::Running;
-    Some(PlanningJob(state.copy_for_planner()))
+    Some(PlanningJob {
+        state: state.copy_for_planner(),
+        history: balancing.history.clone(),
+        loads: balancing.loads.clone(),
+        intent: balancing.intent.clone(),
+    })
 }
 
 /// Takes note of a round whose records were proposed, or of a failed one, and schedules the next.
-pub fn conclude_round(state: &mut ControllerState, events: Option<RoundEvents>) {
+pub fn conclude_round(state: &ControllerState, balancing: &mut Balancing, events: Option<RoundEvents>) {
     if let Some(events) = events {
         log_events(&state.image, &events);
-        note_events(state, events);
+        note_events(state, balancing, events);
     }
-    let balancing = &state.balancing;
-    let status = moves_status(state, &balancing.loads, &balancing.counts, &balancing.agenda, balancing.holds.clone());
+    let status = moves_status(
+        state,
+        &balancing.history,
+        &balancing.loads,
+        &balancing.counts,
+        &balancing.agenda,
+        balancing.holds.clone(),
+    );
     state.sessions.moves.publish(&status);
-    let balancing = &mut state.balancing;
     if balancing.planning == Planning::Done {
         balancing.planning = Planning::Idle;
     }
@@ -246,9 +260,9 @@ pub fn conclude_round(state: &mut ControllerState, events: Option<RoundEvents>) 
     };
 }
 
-fn note_events(state: &mut ControllerState, events: RoundEvents) {
+fn note_events(state: &ControllerState, balancing: &mut Balancing, events: RoundEvents) {
     let retry_at = state.now + Settings::of(state).stall_timeout();
-    let (now, balancing) = (state.now, &mut state.balancing);
+    let now = state.now;
     balancing.agenda.is_over_budget |= events.is_over_budget;
     let mut places = 0..;
     balancing

@@ -10,9 +10,10 @@ use record::BrokerId;
 use super::agenda::Agenda;
 use super::intent::Assessor;
 use super::model_builder::disk_percent;
-use super::move_history::copied_bytes;
+use super::move_history::{MoveHistory, copied_bytes};
 use super::replica_counts::ReplicaCounts;
 use super::round::removal_obstacle;
+use super::scheduler::Balancing;
 use super::settings::{MINUTE, Settings};
 use super::stored_state::BalanceJob;
 use super::throttles::Throttle;
@@ -24,28 +25,29 @@ use crate::new_brokers::new_brokers;
 use crate::owned_moves::{OwnedMove, without};
 use crate::{lost_racks, release_gate};
 
-pub fn status(state: &ControllerState) -> Status {
+pub fn status(state: &ControllerState, balancing: &Balancing) -> Status {
     let (loads, counts) = (state.sessions.loads.snapshot(), ReplicaCounts::of(&state.image));
-    let (intent, holds) = Assessor::new(state, &counts, &loads, &Exclusions::of(state, &loads)).assess();
+    let (intent, holds) = Assessor::new(state, balancing, &counts, &loads, &Exclusions::of(state, &loads)).assess();
     // A command asks right after its operation, before a round has planned for it.
-    let planned = (intent != state.balancing.agenda.intent).then(|| Agenda::of(state, &loads, intent));
-    let agenda = planned.as_ref().unwrap_or(&state.balancing.agenda);
+    let planned = (intent != balancing.agenda.intent).then(|| Agenda::of(state, &balancing.history, &loads, intent));
+    let agenda = planned.as_ref().unwrap_or(&balancing.agenda);
     Status {
         brokers: state.image.brokers.iter().map(|broker| broker_status(state, &loads, &counts, broker)).collect(),
-        ..moves_status(state, &loads, &counts, agenda, holds)
+        ..moves_status(state, &balancing.history, &loads, &counts, agenda, holds)
     }
 }
 
 /// Whether [`status`] would run the planner.
-pub fn needs_plan(state: &ControllerState) -> bool {
+pub fn needs_plan(state: &ControllerState, balancing: &Balancing) -> bool {
     let (loads, counts) = (state.sessions.loads.snapshot(), ReplicaCounts::of(&state.image));
-    let (intent, _) = Assessor::new(state, &counts, &loads, &Exclusions::of(state, &loads)).assess();
-    !intent.is_empty() && intent != state.balancing.agenda.intent
+    let (intent, _) = Assessor::new(state, balancing, &counts, &loads, &Exclusions::of(state, &loads)).assess();
+    !intent.is_empty() && intent != balancing.agenda.intent
 }
 
 /// The status without its brokers.
 pub fn moves_status(
     state: &ControllerState,
+    history: &MoveHistory,
     loads: &ClusterLoad,
     counts: &ReplicaCounts,
     agenda: &Agenda,
@@ -60,7 +62,7 @@ pub fn moves_status(
         let progress = progress_of(state, loads, &topic.name, id, partition);
         let reason = progress.planned.reason;
         remaining.add_under_way(id, reason, progress.planned.bytes - progress.copied_bytes);
-        if let Some((cause, broker, message)) = obstacle_of(state, loads, &topic.name, id, partition) {
+        if let Some((cause, broker, message)) = obstacle_of(state, history, loads, &topic.name, id, partition) {
             let broker = broker.map(BrokerId::value);
             let first = Blocked { reason, broker, cause, partitions: 0, message };
             obstacles.entry((reason, broker, cause)).or_insert(first).partitions += 1;
@@ -142,6 +144,7 @@ fn progress_of(
 /// Why a reassignment that is under way does not end, and the broker that is to blame.
 fn obstacle_of(
     state: &ControllerState,
+    history: &MoveHistory,
     loads: &ClusterLoad,
     topic: &str,
     id: PartitionId,
@@ -170,7 +173,7 @@ fn obstacle_of(
         let message = format!("The move of {topic}-{index} is stuck, since its target {offline} is offline. {remedy}");
         return Some((cause, Some(offline), message));
     }
-    let stalled_since = state.balancing.history.stalled_since(id, partition).filter(|_| loads.of(target).is_some());
+    let stalled_since = history.stalled_since(id, partition).filter(|_| loads.of(target).is_some());
     let stalled_for = stalled_since.map(|since| state.now - since).filter(|time| *time >= MINUTE);
     let stalled_for = stalled_for.filter(|time| *time >= Settings::of(state).stall_timeout());
     let write_rate = loads.write_peak(id, partition);

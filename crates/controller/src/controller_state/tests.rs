@@ -45,7 +45,6 @@ pub fn state(image: Image) -> ControllerState {
     let mut absences = Absences::default();
     absences.observe(&image.brokers, Instant(0));
     ControllerState {
-        balancing: Balancing::new(Instant(0), 0),
         absences,
         image,
         registered_at: Registrations::new(),

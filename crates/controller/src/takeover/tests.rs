@@ -10,15 +10,13 @@ use protocol::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest}
 use super::*;
 use crate::brokers::OldProcess;
 use crate::controller_state::ELIGIBLE_LEADER_REPLICAS;
-use crate::controller_state::tests::state;
 use crate::tests::operated_cluster::{accepted, assert_refused};
 use crate::tests::test_controller::{TestController, registration};
 use crate::{controllers, features};
 
 /// A cluster that Kafka 3.9 has created, whose brokers 11 to 13 have been replaced.
 fn taken_over() -> TestController {
-    let mut world =
-        TestController { state: state(Default::default()), loader: Default::default(), written: Vec::new() };
+    let mut world = TestController::unformatted();
     world.state.quorum.kraft_version = 0;
     let mut draft = ImageDraft::of(&world.state.image);
     draft.push(FeatureLevelRecord { name: MetadataVersion::FEATURE.into(), feature_level: 21, ..Default::default() });

@@ -137,6 +137,7 @@ impl TestController {
     pub fn operate(&mut self, operation: Operation) -> Response {
         self.execute(admin_requests::decide(
             &self.state,
+            &self.balancing,
             &Request::Run(operation),
             Some(self.state.now),
             &Default::default(),
@@ -146,6 +147,7 @@ impl TestController {
     pub fn preview_of(&mut self, operation: Operation) -> Response {
         let response = self.execute(admin_requests::decide(
             &self.state,
+            &self.balancing,
             &Request::Preview(operation),
             Some(self.state.now),
             &Default::default(),

@@ -10,6 +10,7 @@ use protocol::broker_registration_request::{BrokerRegistrationRequest, Feature, 
 use protocol::{MetadataRecord, Uuid};
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
+use crate::balancing::Balancing;
 use crate::bootstrap::activation_records;
 use crate::controller_result::Decision;
 use crate::controller_state::tests::{CLUSTER, state};
@@ -17,6 +18,7 @@ use crate::controller_state::{ControllerState, note_registration};
 
 pub struct TestController {
     pub state: ControllerState,
+    pub balancing: Balancing,
     pub loader: Loader,
     /// The encoded records of the last operation.
     pub written: Vec<Bytes>,
@@ -30,11 +32,18 @@ impl TestController {
 
     /// Like [`Self::new`], with the records that Kafka's format tool has written.
     pub fn formatted(records: Vec<MetadataRecord>) -> Self {
-        let mut world = Self { state: state(Image::default()), loader: Loader::default(), written: Vec::new() };
+        let mut world = Self::unformatted();
         Arc::get_mut(&mut world.state.options).expect("nothing shares them").bootstrap_records = records;
         let draft = activation_records(&world.state, false);
         world.execute(Decision { draft, response: (), note: None });
         world
+    }
+
+    /// Creates a controller whose log is empty.
+    pub fn unformatted() -> Self {
+        let state = state(Image::default());
+        let balancing = Balancing::new(state.now, state.wall_ms);
+        Self { state, balancing, loader: Loader::default(), written: Vec::new() }
     }
 
     pub fn execute<A>(&mut self, decision: Decision<A>) -> A {
@@ -50,7 +59,7 @@ impl TestController {
             }
             self.state.image = image;
             self.state.note_records(&records);
-            self.state.balancing.note_records(&records, self.state.now);
+            self.balancing.note_records(&records, self.state.now);
         } else {
             self.written.clear();
         }

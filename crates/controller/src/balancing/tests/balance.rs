@@ -54,12 +54,12 @@ fn a_plan_that_was_cut_short_does_not_end_the_job_as_balanced() {
     let mut cluster = TestCluster::new(3, &on_three_brokers(3));
     cluster.run(&BALANCE);
     cluster.world.pass(std::time::Duration::from_secs(1));
-    let state = &mut cluster.world.state;
-    let agenda = prepare_round(state).expect("a job needs a plan").run();
-    state.balancing.take_agenda(agenda, state.now);
-    assert_eq!(decide_round(state).response.balancing_end, Some(BalanceEnd::Balanced));
-    state.balancing.agenda.is_cut_short = true;
-    assert_eq!(decide_round(state).response.balancing_end, Some(BalanceEnd::Incomplete));
+    let (state, balancing) = (&mut cluster.world.state, &mut cluster.world.balancing);
+    let agenda = prepare_round(state, balancing).expect("a job needs a plan").run();
+    balancing.take_agenda(agenda, state.now);
+    assert_eq!(decide_round(state, balancing).response.balancing_end, Some(BalanceEnd::Balanced));
+    balancing.agenda.is_cut_short = true;
+    assert_eq!(decide_round(state, balancing).response.balancing_end, Some(BalanceEnd::Incomplete));
 }
 
 #[test]
@@ -67,15 +67,15 @@ fn a_job_ends_only_after_its_plan_and_even_if_a_partition_has_changed_meanwhile(
     let mut cluster = TestCluster::new(3, &on_three_brokers(3));
     cluster.run(&BALANCE);
     cluster.world.pass(std::time::Duration::from_secs(1));
-    let job = prepare_round(&mut cluster.world.state).expect("a job needs a plan");
+    let job = prepare_round(&mut cluster.world.state, &mut cluster.world.balancing).expect("a job needs a plan");
     cluster.set_isr(0, &[1, 2]);
     cluster.set_isr(0, &[1, 2, 3]);
-    let state = &mut cluster.world.state;
-    assert!(prepare_round(state).is_none(), "the planner is still running");
-    assert_eq!(decide_round(state).response.balancing_end, None);
-    state.balancing.take_agenda(job.run(), state.now);
-    assert!(prepare_round(state).is_none());
-    assert_eq!(decide_round(state).response.balancing_end, Some(BalanceEnd::Balanced));
+    let (state, balancing) = (&mut cluster.world.state, &mut cluster.world.balancing);
+    assert!(prepare_round(state, balancing).is_none(), "the planner is still running");
+    assert_eq!(decide_round(state, balancing).response.balancing_end, None);
+    balancing.take_agenda(job.run(), state.now);
+    assert!(prepare_round(state, balancing).is_none());
+    assert_eq!(decide_round(state, balancing).response.balancing_end, Some(BalanceEnd::Balanced));
 }
 
 #[test]
@@ -83,12 +83,12 @@ fn no_move_starts_from_the_old_agenda_while_the_planner_runs() {
     let mut cluster = uneven();
     cluster.run(&BALANCE);
     cluster.world.pass(std::time::Duration::from_secs(1));
-    let state = &mut cluster.world.state;
-    let agenda = prepare_round(state).expect("a job needs a plan").run();
-    state.balancing.agenda = agenda.clone();
-    assert!(decide_round(state).response.started.is_empty());
-    state.balancing.take_agenda(agenda, state.now);
-    assert!(!decide_round(state).response.started.is_empty());
+    let (state, balancing) = (&mut cluster.world.state, &mut cluster.world.balancing);
+    let agenda = prepare_round(state, balancing).expect("a job needs a plan").run();
+    balancing.agenda = agenda.clone();
+    assert!(decide_round(state, balancing).response.started.is_empty());
+    balancing.take_agenda(agenda, state.now);
+    assert!(!decide_round(state, balancing).response.started.is_empty());
 }
 
 #[test]

@@ -81,7 +81,7 @@ fn a_rolling_change_of_the_files_excludes_the_minority_and_in_a_tie_nobody() {
     cluster.start_with_file(4, FOREVER);
     let excluded = [1, 2, 3, 4].map(|id| {
         cluster.start_with_file(id, ONE_WEEK);
-        (1..=4).filter(|id| cluster.world.state.balancing.exclusions.contains(BrokerId(*id))).collect::<Vec<_>>()
+        (1..=4).filter(|id| cluster.world.balancing.exclusions.contains(BrokerId(*id))).collect::<Vec<_>>()
     });
     assert_eq!(excluded, [vec![1], vec![], vec![4], vec![]]);
 }

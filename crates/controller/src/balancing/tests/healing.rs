@@ -248,5 +248,5 @@ fn an_idle_cluster_writes_nothing_and_a_single_broker_is_not_woken() {
     let offset = cluster.world.state.next_offset;
     cluster.pass(60);
     assert_eq!(cluster.world.state.next_offset, offset);
-    assert_eq!(TestCluster::new(1, &[&[1]]).world.state.balancing.next_round_at(), env::Instant::NEVER);
+    assert_eq!(TestCluster::new(1, &[&[1]]).world.balancing.next_round_at(), env::Instant::NEVER);
 }

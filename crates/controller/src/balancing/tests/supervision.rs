@@ -36,7 +36,7 @@ fn a_broker_takes_part_in_four_large_moves_or_in_bundles_of_tiny_ones() {
         assert_eq!((status.moving.len(), status.remaining[0].moves), (expected, 70));
         cluster.set_isr(status.moving[0].planned.partition, &[1, 2, 3, 4]);
         let state = &cluster.world.state;
-        assert!(state.balancing.next_round_at() - state.now < std::time::Duration::from_millis(100));
+        assert!(cluster.world.balancing.next_round_at() - state.now < std::time::Duration::from_millis(100));
         cluster.pass(5);
         assert_eq!((cluster.status().moving.len(), cluster.started), (expected, expected + 1));
     }

@@ -156,7 +156,7 @@ impl TestCluster {
         let state = &mut self.world.state;
         state.sessions.begin(&state.image, state.now);
         state.absences.observe(&state.image.brokers, state.now);
-        state.balancing = Balancing::new(state.now, state.wall_ms);
+        self.world.balancing = Balancing::new(state.now, state.wall_ms);
     }
 
     fn send_heartbeat(&mut self, id: BrokerId) {
@@ -200,7 +200,7 @@ impl TestCluster {
                 self.catch_up();
             }
             self.running.clone().into_iter().for_each(|id| self.send_heartbeat(id));
-            if self.world.state.balancing.next_round_at() <= self.world.state.now {
+            if self.world.balancing.next_round_at() <= self.world.state.now {
                 self.round();
             }
         }
@@ -209,19 +209,22 @@ impl TestCluster {
     /// Runs a round. Its decision is made twice, as it is when the log has moved on before the proposal.
     fn round(&mut self) {
         let before = self.partitions();
-        if let Some(job) = balancing::prepare_round(&mut self.world.state) {
-            self.world.state.balancing.take_agenda(job.run(), self.world.state.now);
-            assert!(balancing::prepare_round(&mut self.world.state).is_none(), "a new agenda is used at once");
+        if let Some(job) = balancing::prepare_round(&mut self.world.state, &mut self.world.balancing) {
+            self.world.balancing.take_agenda(job.run(), self.world.state.now);
+            assert!(
+                balancing::prepare_round(&mut self.world.state, &mut self.world.balancing).is_none(),
+                "a new agenda is used at once"
+            );
         }
-        let dropped = balancing::decide_round(&self.world.state);
-        let decision = balancing::decide_round(&self.world.state);
+        let dropped = balancing::decide_round(&self.world.state, &self.world.balancing);
+        let decision = balancing::decide_round(&self.world.state, &self.world.balancing);
         assert_eq!(dropped.draft.records(), decision.draft.records());
         let events = self.world.execute(decision);
         for (id, _) in events.started.iter().filter(|(_, owned)| !owned.adding().is_empty()) {
             assert!(OwnedMove::under_way(&self.world.state.image, *id).is_some(), "the entry is in the same batch");
             self.started += 1;
         }
-        balancing::conclude_round(&mut self.world.state, Some(events));
+        balancing::conclude_round(&self.world.state, &mut self.world.balancing, Some(events));
         for ((_, old), (_, new)) in before.iter().zip(self.partitions()) {
             assert!(new.isr.len() >= old.isr.len().min(2), "a round took the ISR below its minimum: {old:?} {new:?}");
             assert!(old.leader.is_some() || *old == new, "a partition without a leader was changed");
@@ -270,7 +273,12 @@ impl TestCluster {
     }
 
     pub fn run(&mut self, operation: &Operation) -> Preview {
-        match self.world.execute(balancing::run(&self.world.state, operation, &Default::default())) {
+        match self.world.execute(balancing::run(
+            &self.world.state,
+            &self.world.balancing,
+            operation,
+            &Default::default(),
+        )) {
             Response::Accepted(preview) => preview,
             other => panic!("{other:?}"),
         }
@@ -278,14 +286,14 @@ impl TestCluster {
 
     /// The reasons for which an operation is refused. It must write nothing.
     pub fn refusal(&self, operation: &Operation) -> String {
-        let decision = balancing::run(&self.world.state, operation, &Default::default());
+        let decision = balancing::run(&self.world.state, &self.world.balancing, operation, &Default::default());
         let Response::Refused { reasons, .. } = decision.response else { panic!("{:?}", decision.response) };
         assert!(decision.draft.records().is_empty());
         reasons.join(" ")
     }
 
     pub fn status(&self) -> Status {
-        balancing::status(&self.world.state)
+        balancing::status(&self.world.state, &self.world.balancing)
     }
 
     pub fn blocked(&self) -> Vec<(Reason, Cause)> {
