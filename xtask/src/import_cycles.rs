@@ -1,5 +1,5 @@
-//! Finds import cycles among the files of a crate. A file imports another if its code, tests aside, names a path into it.
-//! A `mod` line is no import, but a re-export is.
+//! Finds import cycles and upward imports among the files of a crate. A file imports another if its code, tests aside,
+//! names a path into it. A `mod` line is no import, but a re-export is.
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A module's path from the crate's root, which is the empty path.
@@ -7,18 +7,34 @@ type Module = Vec<String>;
 
 /// Returns each cycle as a line such as `a.rs -> b/mod.rs -> a.rs`. `files` has the paths below `src/` with their code.
 pub fn find(files: &BTreeMap<String, String>) -> Vec<String> {
+    let graph = graph_of(files);
+    let (mut cycles, mut visited) = (Vec::new(), BTreeSet::new());
+    for file in graph.keys() {
+        search(&graph, file, &mut Vec::new(), &mut visited, &mut cycles);
+    }
+    cycles
+}
+
+/// Returns each import of a higher module as a line such as `a.rs -> b/mod.rs`. `upper` has top-level modules from the
+/// bottom up, and all others are below them.
+pub fn upward(files: &BTreeMap<String, String>, upper: &[&str]) -> Vec<String> {
+    let level = |file: &str| upper.iter().position(|module| file.split(['/', '.']).next() == Some(*module));
+    let mut found = Vec::new();
+    for (file, imports) in graph_of(files) {
+        found.extend(imports.iter().filter(|it| level(it) > level(&file)).map(|it| format!("{file} -> {it}")));
+    }
+    found
+}
+
+/// The files that each file imports.
+fn graph_of(files: &BTreeMap<String, String>) -> BTreeMap<String, BTreeSet<String>> {
     let modules: BTreeMap<Module, &str> = files.keys().map(|file| (module_of(file), file.as_str())).collect();
     let imports = |(module, file): (&Module, &&str)| {
         let paths = paths_in(&files[*file]);
         let imported = paths.iter().filter_map(|path| resolve(module, path, &modules));
         (file.to_string(), imported.filter(|other| other != file).map(str::to_owned).collect())
     };
-    let graph: BTreeMap<String, BTreeSet<String>> = modules.iter().map(imports).collect();
-    let (mut cycles, mut visited) = (Vec::new(), BTreeSet::new());
-    for file in graph.keys() {
-        search(&graph, file, &mut Vec::new(), &mut visited, &mut cycles);
-    }
-    cycles
+    modules.iter().map(imports).collect()
 }
 
 fn module_of(file: &str) -> Module {
@@ -111,6 +127,18 @@ mod tests {
         assert_eq!(found, ["a.rs -> b/mod.rs -> b/c.rs -> a.rs"]);
         let found = cycles(&[("b/mod.rs", "mod c; pub use c::C;"), ("b/c.rs", "use super::*;")]);
         assert_eq!(found, ["b/c.rs -> b/mod.rs -> b/c.rs"]);
+    }
+
+    #[test]
+    fn only_imports_of_higher_modules_are_upward() {
+        let files = [
+            ("core.rs", "use crate::low::a::A;"),
+            ("low/mod.rs", "use crate::{core, high};"),
+            ("low/a.rs", "use super::L;"),
+            ("high.rs", "use crate::{core, low};"),
+        ];
+        let files = files.iter().map(|(file, code)| (file.to_string(), code.to_string())).collect();
+        assert_eq!(super::upward(&files, &["low", "high"]), ["core.rs -> low/a.rs", "low/mod.rs -> high.rs"]);
     }
 
     #[test]

@@ -34,6 +34,21 @@ const MAY_NAME_ANYTHING: &[&str] = &["env", "kerberos", "tls", "bench"];
 /// Crates whose files may not import each other in a cycle.
 const ACYCLIC: &[&str] = &["network", "broker", "handlers", "node-config", "metrics", "node"];
 
+/// The modules of `controller` above its core, bottom up. No module may import a later one, nor the core any of them.
+const ABOVE_CONTROLLER_CORE: &[&str] = &[
+    "maintenance",
+    "balancing",
+    "requested_moves",
+    "periodic_tasks",
+    "pending_request",
+    "controller_handle",
+    "admin_requests",
+    "metadata_loader",
+    "active_controller",
+    "event_loop",
+    "lib",
+];
+
 /// Directories that tools fill, and that no check reads.
 const NOT_OURS: &[&str] = &[".git", ".venv", "node_modules", "ottla-data", "target"];
 
@@ -77,20 +92,24 @@ pub fn run(root: &Path) -> Result<String, String> {
     let mut files = 0;
     for (name, layer) in &packages {
         let (src, mut code) = (root.join("crates").join(name).join("src"), BTreeMap::new());
+        let is_acyclic = ACYCLIC.contains(&name.as_str());
         for path in rust_files(&src)? {
             let text = fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
             let place = path.strip_prefix(root).unwrap_or(&path);
             check_file(place, name, *layer, &text, &mut findings);
             files += 1;
-            if ACYCLIC.contains(&name.as_str()) && !is_unit_test(place) {
+            if (is_acyclic || name == "controller") && !is_unit_test(place) {
                 let lines = without_tests(&text).into_iter().filter_map(|line| line.split("//").next());
                 let file = path.strip_prefix(&src).unwrap_or(&path).display().to_string();
                 code.insert(file, lines.collect::<Vec<_>>().join("\n"));
             }
         }
-        for cycle in import_cycles::find(&code) {
-            let _ =
-                writeln!(findings, "crates/{name}: has the import cycle {cycle}; move what both need to a new file");
+        let (what, found) = match is_acyclic {
+            true => ("import cycle", import_cycles::find(&code)),
+            false => ("upward import", import_cycles::upward(&code, ABOVE_CONTROLLER_CORE)),
+        };
+        for files in found {
+            let _ = writeln!(findings, "crates/{name}: has the {what} {files}; move what both need to a new file");
         }
     }
     if findings.is_empty() { Ok(format!("{} crates, {files} files", packages.len())) } else { Err(findings) }
