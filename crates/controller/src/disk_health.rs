@@ -7,9 +7,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use env::Instant;
-use metadata::disk_health::{DiskReport, DiskState, FailingDisk, may_hold};
+use metadata::failing_disks::may_hold;
 use metadata::{Broker, Image};
 use protocol::Uuid;
+use protocol::disk_health::{DiskReport, DiskState, FailingDisk};
 use record::BrokerId;
 
 use crate::planted_bugs::{Mutant, has};
@@ -126,7 +127,7 @@ impl DiskHealth {
         let all = brokers.iter().flat_map(|(broker, known)| known.disks.iter().map(move |disk| (*broker, disk)));
         let failing = all.filter(|(_, disk)| disk.state.is_failing() || disk.history.is_demoted);
         let describe = |(broker, disk): (BrokerId, &Disk)| FailingDisk {
-            broker,
+            broker: broker.0,
             directory: disk.report.directory,
             path: disk.report.path.clone(),
             state: disk.state,

@@ -142,7 +142,7 @@ pub fn has_entries(image: &Image) -> bool {
 /// Deletes the entries on which no election depends any more.
 pub fn sweep(state: &ControllerState) -> Decision<TaskOutcome> {
     let image = &state.image;
-    let failing: Vec<BrokerId> = state.sessions.disks.failing().iter().map(|disk| disk.broker).collect();
+    let failing: Vec<BrokerId> = state.sessions.disks.failing().iter().map(|disk| BrokerId(disk.broker)).collect();
     let has_reached = |partition: &Partition, offset: i64| {
         let mut eligible = partition.isr.iter().chain(&partition.elr);
         let has_replayed = |broker: &BrokerId| state.heartbeats.get(broker).is_some_and(|it| it.offset >= offset);

@@ -1,6 +1,6 @@
 //! Writes the metrics of the storage engine: log directories, commits, checkpoints, compaction and memory.
 use http_server::prometheus_format::ScraperGone;
-use metadata::disk_health::DiskState;
+use protocol::disk_health::DiskState;
 use storage::{Counters, LogDir};
 
 use crate::metric_sources::{MetricsSource, NodeProbe, Reading};

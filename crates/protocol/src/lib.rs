@@ -12,6 +12,7 @@
 
 mod api_key;
 mod array;
+pub mod disk_health;
 mod error_code;
 mod frame;
 mod java_hash_order;

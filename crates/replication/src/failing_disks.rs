@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use metadata::disk_health::FailingDisk;
+use metadata::failing_disks::demotes;
 use protocol::Uuid;
+use protocol::disk_health::FailingDisk;
 use record::BrokerId;
 
 #[derive(Debug, Default)]
@@ -27,7 +28,7 @@ impl FailingDisks {
     /// Whether the controller keeps the replica that `broker` has in `directory` out of the ISR because of a failing
     /// disk.
     pub(crate) fn is_demoted(&self, broker: BrokerId, directory: Uuid) -> bool {
-        self.of_cluster.load().iter().any(|disk| disk.demotes(broker, directory))
+        self.of_cluster.load().iter().any(|disk| demotes(disk, broker, directory))
     }
 
     /// Whether new replicas should avoid this directory.

@@ -12,7 +12,6 @@ pub mod failing_disks;
 pub mod fetch_watch;
 mod fetcher;
 pub mod future_replica;
-pub mod health_decoders;
 mod lag_checks;
 pub mod leader;
 mod leaderless_log_reports;

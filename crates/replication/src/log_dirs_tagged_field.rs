@@ -1,7 +1,6 @@
 //! A tagged field of DescribeLogDirs responses, which reports stray logs and records that were saved before a
 //! truncation. `ottla cluster health` reads it, and Kafka's clients skip it.
 use protocol::TaggedField;
-use protocol::describe_log_dirs_response::DescribeLogDirsResult;
 use protocol::private_fields::LOG_DIR_NOTICE;
 use storage::LogDir;
 
@@ -21,10 +20,4 @@ pub fn write(directory: &LogDir, version: i16) -> Vec<TaggedField> {
     let notices = storage::set_aside_backups::notice(directory).into_iter().chain(strays);
     let notice = notices.reduce(|one, other| format!("{one}; {other}")).filter(|_| version >= VERSION_MIN);
     notice.map(|notice| TaggedField { tag: LOG_DIR_NOTICE, value: notice.into() }).into_iter().collect()
-}
-
-/// Extracts the text about stray logs and saved records from a DescribeLogDirs result.
-pub fn read(result: &DescribeLogDirsResult) -> Option<String> {
-    let field = result.unknown_tagged_fields.iter().find(|field| field.tag == LOG_DIR_NOTICE)?;
-    Some(String::from_utf8_lossy(&field.value).into_owned())
 }

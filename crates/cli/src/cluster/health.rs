@@ -6,7 +6,6 @@ use client::admin::health_problems::{self, elect_command};
 use client::admin::move_health::MoveHealth;
 use client::admin::takeover;
 use env::Env;
-use replication::health_decoders::DECODERS;
 use serde_json::json;
 
 use crate::command_error::{Exit, Failure};
@@ -27,7 +26,7 @@ pub struct Health {
 
 impl Health {
     pub async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
-        let report = health::check(&self.connect.session(&env, console)?, DECODERS).await?;
+        let report = health::check(&self.connect.session(&env, console)?, health::DECODERS).await?;
         match self.output {
             Output::Json => {
                 let mut json = to_json(&report);

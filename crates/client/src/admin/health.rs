@@ -7,6 +7,7 @@ use protocol::describe_cluster_request::DescribeClusterRequest;
 use protocol::describe_log_dirs_request::DescribeLogDirsRequest;
 use protocol::describe_log_dirs_response::DescribeLogDirsResult;
 use protocol::describe_topic_partitions_request::{Cursor, DescribeTopicPartitionsRequest, TopicRequest};
+use protocol::private_fields::LOG_DIR_NOTICE;
 use protocol::{ApiKey, TaggedField};
 use record::TopicPartition;
 use serde::Serialize;
@@ -69,7 +70,7 @@ pub struct WaitingElections {
     pub first: TopicPartition,
 }
 
-/// The decoders of Ottla's private tagged fields, which crates of higher layers define. Kafka's brokers send no such fields.
+/// The decoders of Ottla's private tagged fields. Kafka's brokers send no such fields.
 pub struct TaggedFieldDecoders {
     /// Reads the failing disks from a DescribeCluster response.
     pub failing_disks: fn(&[TaggedField]) -> Vec<FailingDisk>,
@@ -77,6 +78,8 @@ pub struct TaggedFieldDecoders {
     /// truncated.
     pub set_aside: fn(&DescribeLogDirsResult) -> Option<String>,
 }
+
+pub const DECODERS: TaggedFieldDecoders = TaggedFieldDecoders { failing_disks, set_aside: log_dir_notice };
 
 pub async fn check(session: &Session, decoders: TaggedFieldDecoders) -> Result<HealthReport, Error> {
     let cluster = session.client.metadata(Topics::All).await?;
@@ -167,6 +170,21 @@ async fn tagged_fields(session: &Session, unknown_tagged_fields: Vec<TaggedField
     }
     let request = DescribeClusterRequest { unknown_tagged_fields, ..Default::default() };
     Ok(connection.call_within(&request, 0..=2, session.timeout).await?.unknown_tagged_fields)
+}
+
+/// Reads the failing disks from the tagged fields of a DescribeCluster response. Kafka's brokers report none.
+fn failing_disks(fields: &[TaggedField]) -> Vec<FailingDisk> {
+    let disks = protocol::disk_health::FailingDisk::from_fields(fields).into_iter().map(|disk| {
+        let problem = disk.problem().to_owned();
+        FailingDisk { broker: disk.broker, directory: disk.path, problem, demoted: disk.is_demoted }
+    });
+    disks.collect()
+}
+
+/// Reads a log directory's message about stray logs, and about records that were saved when a log was truncated.
+fn log_dir_notice(result: &DescribeLogDirsResult) -> Option<String> {
+    let field = result.unknown_tagged_fields.iter().find(|field| field.tag == LOG_DIR_NOTICE)?;
+    Some(String::from_utf8_lossy(&field.value).into_owned())
 }
 
 /// Returns each broker's message about records that it saved when it truncated a log. The client needs Describe on the

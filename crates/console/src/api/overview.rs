@@ -1,9 +1,8 @@
 //! The route of the overview: what is wrong now, the size of the cluster, and its current rates.
 use client::admin::health_problems::{self, HealthProblem};
-use client::admin::overview;
+use client::admin::{health::DECODERS, overview};
 use inspection::takeover::TakeoverState;
 use inspection::traffic::Throughput;
-use replication::health_decoders::DECODERS;
 use serde::Serialize;
 
 use crate::{ApiError, Caller, NoArguments, Routes};

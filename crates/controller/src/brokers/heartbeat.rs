@@ -1,12 +1,12 @@
 //! Handles BrokerHeartbeat, which moves a broker between the fenced, unfenced and shutdown states
 //! (`BrokerHeartbeatManager.calculateNextBrokerState`).
 
-use metadata::disk_health::FailingDisk;
 use metadata::replica_log_comparison;
 use metadata::{Broker, JournalPositions, PartitionId};
 use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
 use protocol::broker_heartbeat_response::BrokerHeartbeatResponse;
 use protocol::broker_registration_change_record::BrokerRegistrationChangeRecord;
+use protocol::disk_health::FailingDisk;
 use protocol::{ErrorCode, Uuid};
 use record::BrokerId;
 

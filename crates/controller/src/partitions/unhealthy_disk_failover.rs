@@ -2,7 +2,7 @@
 //! no equivalent. Replicas on such disks hand leadership to ISR members on healthy disks, and leave the ISR if min ISR
 //! and at least two healthy replicas remain. They can still be elected if no other replica can.
 
-use metadata::disk_health::isr_floor;
+use metadata::failing_disks::{demotes, isr_floor};
 use metadata::{Partition, PartitionId, ReplicaMembership, Replicas};
 use record::BrokerId;
 
@@ -13,7 +13,7 @@ use crate::controller_state::ControllerState;
 /// Removes a broker's replicas on unhealthy disks from leadership and ISR, where other replicas can take over.
 pub fn demote(state: &ControllerState, draft: &mut ImageDraft, broker: BrokerId) {
     let mut failing = state.sessions.disks.failing();
-    failing.retain(|disk| disk.broker == broker && disk.is_demoted && disk.state.is_failing());
+    failing.retain(|disk| disk.broker == broker.0 && disk.is_demoted && disk.state.is_failing());
     if failing.is_empty() {
         return;
     }
@@ -22,7 +22,7 @@ pub fn demote(state: &ControllerState, draft: &mut ImageDraft, broker: BrokerId)
     for (id, _) in image.topics.of_broker(broker).filter(|(_, standing)| *standing == ReplicaMembership::InSync) {
         let Some(partition) = image.topics.partition(id) else { continue };
         let directory = partition.directory_of(broker);
-        if !directory.is_some_and(|directory| failing.iter().any(|disk| disk.demotes(broker, directory))) {
+        if !directory.is_some_and(|directory| failing.iter().any(|disk| demotes(disk, broker, directory))) {
             continue;
         }
         let is_good = |member: &BrokerId| {

@@ -9,9 +9,9 @@ use controller::ControllerHandle;
 use env::disk::Space;
 use env::sync::Mutex;
 use env::{Env, Instant};
-use metadata::disk_health::{DiskReport, DiskState, FailingDisk};
 use node_config::Config;
 use protocol::Uuid;
+use protocol::disk_health::{DiskReport, DiskState, FailingDisk};
 use quorum::kraft::Quorum;
 use record::BrokerId;
 use replication::Replicas;
@@ -188,7 +188,7 @@ impl DiskMonitor {
     fn statuses(&mut self, reports: &[DiskReport], failing: &[FailingDisk]) -> Vec<DiskStatus> {
         let (node_id, now) = (self.node_id, self.env.clock.now());
         let status = |(disk, report): (&mut Disk, &DiskReport)| {
-            let verdict = failing.iter().find(|known| known.broker == node_id && known.path == report.path);
+            let verdict = failing.iter().find(|known| known.broker == node_id.0 && known.path == report.path);
             let is_slow = verdict.is_some_and(|verdict| verdict.state == DiskState::Slow);
             let status = DiskStatus {
                 path: report.path.clone(),

@@ -1,7 +1,7 @@
 //! Derives the state of a disk and its recent commit times from periodic readings of a log directory's counters.
 use std::time::Duration;
 
-use metadata::disk_health::DiskState;
+use protocol::disk_health::DiskState;
 use storage::DiskActivity;
 
 /// The number of measurement windows over which commit times are evaluated.

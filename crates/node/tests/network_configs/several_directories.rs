@@ -1,12 +1,12 @@
 //! Tests brokers with several log directories whose controller is another node, so that its responses may come before
 //! its metadata: moves, restarts during them, metadata that names the wrong directory, and directories that fail.
 use env::sim::disk::{Call, Fault};
-use metadata::disk_health::DiskState;
 use protocol::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
 use protocol::assign_replicas_to_dirs_request::{AssignReplicasToDirsRequest, DirectoryData, PartitionData, TopicData};
 use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
+use protocol::disk_health::DiskState;
 use protocol::{ErrorCode, Uuid};
 use record::{BrokerId, TopicId};
 use storage::LogDir;

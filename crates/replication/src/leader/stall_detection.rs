@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use env::Instant;
 use metadata::Replicas;
-use metadata::disk_health::isr_floor;
+use metadata::failing_disks::isr_floor;
 use record::BrokerId;
 use smallvec::SmallVec;
 

@@ -1,7 +1,7 @@
 //! Tests the healing of a disk that stays stuck.
 
 use balancer::plan::{Cause, Reason};
-use metadata::disk_health::{DiskReport, DiskState};
+use protocol::disk_health::{DiskReport, DiskState};
 use record::BrokerId;
 
 use super::test_cluster::TestCluster;

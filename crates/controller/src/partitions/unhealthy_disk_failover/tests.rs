@@ -1,9 +1,9 @@
 use std::time::Duration;
 
 use env::Instant;
-use metadata::disk_health::{DiskReport, DiskState};
 use metadata::{Broker, Delta, Image, MetadataVersion, Resource};
 use protocol::alter_partition_request::{AlterPartitionRequest, PartitionData, TopicData};
+use protocol::disk_health::{DiskReport, DiskState};
 use protocol::topic_record::TopicRecord;
 use protocol::{ErrorCode, Uuid};
 use record::TopicId;

@@ -1,9 +1,9 @@
 //! Handles DescribeCluster on a broker listener, which lists the brokers for admin clients (KIP-700).
 use client::voters_tagged_field;
-use metadata::disk_health::FailingDisk;
 use protocol::ErrorCode;
 use protocol::describe_cluster_request::DescribeClusterRequestView;
 use protocol::describe_cluster_response::{DescribeClusterBroker, DescribeClusterResponse};
+use protocol::disk_health::FailingDisk;
 use protocol::private_fields::QUERY;
 
 use crate::broker_apis::inspection;

@@ -3,11 +3,9 @@
 //! ignores these fields. None of this is in the metadata log, so a new controller starts afresh.
 
 use bytes::{Buf, BufMut, Bytes};
-use protocol::private_fields::{DISK_REPORTS, FAILING_DISKS};
-use protocol::{TaggedField, Uuid};
-use record::BrokerId;
 
-use crate::directory_id;
+use crate::private_fields::{DISK_REPORTS, FAILING_DISKS};
+use crate::{TaggedField, Uuid};
 
 /// At most this many disks are read from one field.
 const DISKS_MAX: usize = 4096;
@@ -33,7 +31,7 @@ pub struct DiskReport {
 /// A disk that fails, or that has failed so recently that the controller still avoids it.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct FailingDisk {
-    pub broker: BrokerId,
+    pub broker: i32,
     pub directory: Uuid,
     pub path: String,
     pub state: DiskState,
@@ -148,7 +146,7 @@ impl FailingDisk {
         let mut bytes = Vec::new();
         for (disk, state) in entries(disks, |disk| disk.state) {
             put_disk(&mut bytes, disk.directory, &disk.path, state, disk.is_demoted);
-            bytes.put_i32(disk.broker.0);
+            bytes.put_i32(disk.broker);
         }
         (!disks.is_empty()).then(|| TaggedField { tag: FAILING_DISKS, value: bytes.into() })
     }
@@ -156,31 +154,15 @@ impl FailingDisk {
     pub fn from_fields(fields: &[TaggedField]) -> Vec<FailingDisk> {
         let entries = read_all(fields, FAILING_DISKS, |bytes| {
             let (directory, path, state, is_demoted) = get_disk(bytes)?;
-            Some(FailingDisk { broker: BrokerId(bytes.try_get_i32().ok()?), directory, path, state, is_demoted })
+            Some(FailingDisk { broker: bytes.try_get_i32().ok()?, directory, path, state, is_demoted })
         });
         refined(entries, |disk| disk.state, |one, other| one.broker == other.broker && one.path == other.path)
-    }
-
-    /// Whether this disk's failure excludes the replica of `broker` in `directory` from leadership and the ISR.
-    pub fn demotes(&self, broker: BrokerId, directory: Uuid) -> bool {
-        self.is_demoted && self.broker == broker && may_hold(self.directory, directory)
     }
 
     /// One word for what is wrong with the disk.
     pub fn problem(&self) -> &'static str {
         if self.state.is_failing() { self.state.name() } else { "recovering" }
     }
-}
-
-/// Whether the log directory `disk` may hold a replica that the metadata assigns to `directory`. A replica without an
-/// assigned directory may be in any of them.
-pub fn may_hold(disk: Uuid, directory: Uuid) -> bool {
-    !disk.is_zero() && (disk == directory || directory_id::is_reserved(directory))
-}
-
-/// The minimum ISR size to keep when a replica on a failing disk is removed: `min.insync.replicas`, at least 2.
-pub fn isr_floor(min_isr: usize) -> usize {
-    min_isr.max(2)
 }
 
 /// The entries of a field, each with the state to write. Earlier releases stop reading at a state that they do not know,
@@ -246,7 +228,7 @@ mod tests {
             assert_eq!(DiskReport::from_fields(&[truncated]), reports[..length * 2 / field.value.len()]);
         }
 
-        let failing = [FailingDisk { broker: BrokerId(3), directory, path, state: DiskState::Full, is_demoted: true }];
+        let failing = [FailingDisk { broker: 3, directory, path, state: DiskState::Full, is_demoted: true }];
         let fields = [field, FailingDisk::to_field(&failing).expect("a disk fails")];
         assert_eq!(FailingDisk::from_fields(&fields), failing);
         assert!(FailingDisk::to_field(&[]).is_none());
@@ -255,7 +237,7 @@ mod tests {
     #[test]
     fn a_state_that_earlier_releases_lack_follows_a_list_that_they_can_read() {
         let disk = |broker, state| {
-            let (broker, directory, path) = (BrokerId(broker), Uuid([7; 16]), "/data".to_owned());
+            let (directory, path) = (Uuid([7; 16]), "/data".to_owned());
             FailingDisk { broker, directory, path, state, is_demoted: true }
         };
         let disks = [disk(1, DiskState::OutOfInodes), disk(2, DiskState::Stuck)];
