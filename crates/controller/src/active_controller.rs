@@ -18,12 +18,12 @@ use crate::balancing::{self, Agenda, Balancing};
 use crate::bootstrap::activation_records;
 use crate::broker_sessions::BrokerSessions;
 use crate::controller_handle::ControllerMetrics;
-use crate::controller_result::{Decision, ImageDraft, SoftStateUpdate, batch_lengths};
+use crate::controller_result::{Decision, ImageDraft, SoftStateUpdate, TaskOutcome, batch_lengths};
 use crate::controller_state::{ControllerState, note_registration};
 use crate::metadata_loader::MetadataLoader;
 use crate::metadata_log_interface::{MetadataLog, ProposeError};
 use crate::pending_request::QueuedRequest;
-use crate::periodic_tasks::{PeriodicTask, PeriodicTasks, RETRY_BACKOFF, TaskOutcome};
+use crate::periodic_tasks::{PeriodicTask, PeriodicTasks, RETRY_BACKOFF};
 use crate::startup_config::ControllerOptions;
 use crate::{brokers, delegation_tokens, durability_changes, maintenance, partitions, planner_thread};
 
@@ -38,6 +38,7 @@ pub struct ActiveController {
     spawn: Arc<dyn env::Spawn>,
     log: Arc<dyn MetadataLog>,
     state: ControllerState,
+    balancing: Balancing,
     /// Whether the activation records have been proposed. No request is handled before that.
     is_activated: bool,
     has_open_transaction: bool,
@@ -78,8 +79,10 @@ impl ActiveController {
         let now = env.clock.now();
         let (image, has_open_transaction) = loader.stable();
         sessions.begin(&image, now);
+        let mut absences = loader.absences();
+        absences.observe(&image.brokers, now);
         let state = ControllerState {
-            balancing: Balancing::new(loader.absences(), &image, now, env.clock.wall_ms()),
+            absences,
             image,
             registered_at: loader.registered_at(),
             lease_timer: Default::default(),
@@ -103,6 +106,7 @@ impl ActiveController {
             log,
             periodic: PeriodicTasks::new(&state),
             state,
+            balancing: Balancing::new(now, env.clock.wall_ms()),
             is_activated: false,
             has_open_transaction,
             deferred: VecDeque::new(),
@@ -127,8 +131,11 @@ impl ActiveController {
 
     fn activate(&mut self) {
         let open = self.has_open_transaction;
-        let decide =
-            |state: &ControllerState| Decision { draft: activation_records(state, open), response: (), note: None };
+        let decide = |state: &ControllerState, _: &Balancing| Decision {
+            draft: activation_records(state, open),
+            response: (),
+            note: None,
+        };
         self.is_activated = self.decide_internal(decide).is_some();
     }
 
@@ -146,7 +153,7 @@ impl ActiveController {
         }
         for _ in 0..TRIES_MAX {
             self.refresh_state();
-            let Some((draft, note)) = request.decide(&self.state) else {
+            let Some((draft, note)) = request.decide(&self.state, &self.balancing) else {
                 return request.respond(Some(ErrorCode::RequestTimedOut));
             };
             match self.execute(draft, note) {
@@ -164,10 +171,10 @@ impl ActiveController {
     }
 
     /// Runs an internal operation that belongs to no request. Returns `None` if it failed and must be retried.
-    fn decide_internal<A>(&mut self, decide: impl Fn(&ControllerState) -> Decision<A>) -> Option<A> {
+    fn decide_internal<A>(&mut self, decide: impl Fn(&ControllerState, &Balancing) -> Decision<A>) -> Option<A> {
         for _ in 0..TRIES_MAX {
             self.refresh_state();
-            let Decision { draft, response, note } = decide(&self.state);
+            let Decision { draft, response, note } = decide(&self.state, &self.balancing);
             match self.execute(draft, note) {
                 Ok(()) => return Some(response),
                 Err(DecisionError::Moved) => {}
@@ -226,8 +233,8 @@ impl ActiveController {
         };
         if written > 0 {
             self.counts.records.add(written as u64);
-            self.state.balancing.note_records(&records[..written], &self.state.image, self.state.now);
-            self.state.leaderless.get_mut().note_records(&records[..written], &self.state.image);
+            self.state.note_records(&records[..written]);
+            self.balancing.note_records(&records[..written], self.state.now);
             self.periodic.proposed(self.state.now);
             self.periodic.schedule_for_new_records(&self.state);
             let (end, proposed_at) = (self.state.next_offset, self.state.now);
@@ -260,7 +267,7 @@ impl ActiveController {
     /// When [`Self::tick`] must be called next.
     pub fn next_tick(&self) -> Instant {
         match self.is_activated {
-            true => self.periodic.next(&self.state).1,
+            true => self.periodic.next(&self.state, &self.balancing).1,
             false => self.state.now + RETRY_BACKOFF,
         }
     }
@@ -271,13 +278,13 @@ impl ActiveController {
             return self.activate();
         }
         let now = self.clock.now();
-        let (task, due) = self.periodic.next(&self.state);
+        let (task, due) = self.periodic.next(&self.state, &self.balancing);
         if now < due {
             return;
         }
         self.state.wall_ms = self.clock.wall_ms();
         self.periodic.compensate_stall(&self.state.sessions, now - due, now);
-        let outcome = self.decide_internal(match task {
+        let decide = match task {
             PeriodicTask::Balance => return self.run_balancing_round(),
             PeriodicTask::SuperviseMaintenance => maintenance::supervise,
             PeriodicTask::ElectUncleanly => partitions::elect_uncleanly,
@@ -286,17 +293,18 @@ impl ActiveController {
             PeriodicTask::ExpireDurabilityChanges => durability_changes::sweep,
             PeriodicTask::ElectPreferred => partitions::elect_preferred,
             PeriodicTask::NoOp => no_op,
-        });
+        };
+        let outcome = self.decide_internal(|state, _| decide(state));
         self.periodic.done(task, outcome, &self.state);
     }
 
     fn run_balancing_round(&mut self) {
         self.refresh_state();
-        if let Some(job) = balancing::prepare_round(&mut self.state) {
+        if let Some(job) = balancing::prepare_round(&mut self.state, &mut self.balancing) {
             self.agenda = Some(planner_thread::start(&*self.spawn, move || job.run()));
         }
         let events = self.decide_internal(balancing::decide_round);
-        balancing::conclude_round(&mut self.state, events);
+        balancing::conclude_round(&self.state, &mut self.balancing, events);
     }
 
     /// Takes the planner's result once it is there, which makes a round due.
@@ -305,7 +313,7 @@ impl ActiveController {
         // The planner's thread ends without a result only if the process does.
         let agenda = ready!(Pin::new(agenda).poll(context)).unwrap_or_default();
         self.agenda = None;
-        self.state.balancing.take_agenda(agenda, self.clock.now());
+        self.balancing.take_agenda(agenda, self.clock.now());
         Poll::Ready(())
     }
 

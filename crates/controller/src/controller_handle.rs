@@ -8,8 +8,8 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use counters::{Counter, Histogram};
 use env::{Clock, Instant};
+use inspection::advertised_addresses::ReportAddresses;
 use metadata::Image;
-use metadata::disk_health::DiskReport;
 use metadata::load_report::LoadReport;
 use protocol::ErrorCode;
 use protocol::allocate_producer_ids_request::AllocateProducerIdsRequest;
@@ -44,6 +44,7 @@ use protocol::delete_acls_request::DeleteAclsRequest;
 use protocol::delete_acls_response::DeleteAclsResponse;
 use protocol::delete_topics_request::DeleteTopicsRequest;
 use protocol::delete_topics_response::DeleteTopicsResponse;
+use protocol::disk_health::DiskReport;
 use protocol::elect_leaders_request::ElectLeadersRequest;
 use protocol::elect_leaders_response::ElectLeadersResponse;
 use protocol::expire_delegation_token_request::ExpireDelegationTokenRequest;
@@ -64,6 +65,7 @@ use record::BrokerId;
 use security::Principal;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
+use crate::balancing::Balancing;
 use crate::broker_loads::ClusterLoad;
 use crate::broker_sessions::BrokerSessions;
 use crate::brokers::{self, OldProcess};
@@ -124,6 +126,10 @@ impl ControllerHandle {
 
     pub fn moves(&self) -> MoveSummary {
         self.sessions.moves.summary()
+    }
+
+    pub fn report_addresses(&self, report: ReportAddresses) {
+        self.sessions.addresses.record(report, self.clock.now());
     }
 
     /// Returns a handle that applies a client's mutation quota.
@@ -384,6 +390,15 @@ impl ControllerHandle {
         &self,
         deadline: Instant,
         decide: impl Fn(&ControllerState) -> Decision<A> + Send + 'static,
+    ) -> Result<A, ErrorCode> {
+        self.send_with_balancing(deadline, move |state, _| decide(state)).await
+    }
+
+    /// Like [`Self::send`], for the requests of commands, which also read the state of balancing.
+    pub(crate) async fn send_with_balancing<A: Send + 'static>(
+        &self,
+        deadline: Instant,
+        decide: impl Fn(&ControllerState, &Balancing) -> Decision<A> + Send + 'static,
     ) -> Result<A, ErrorCode> {
         let (reply, replied) = oneshot::channel();
         let request = Box::new(PendingRequest { deadline, decide, decided: None, reply });

@@ -12,10 +12,9 @@ use protocol::config_record::ConfigRecord;
 use record::BrokerId;
 
 use crate::api_error::ApiError;
-use crate::balancing::{key_of, parse_id};
-use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX};
+use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX, TaskOutcome};
 use crate::controller_state::ControllerState;
-use crate::periodic_tasks::TaskOutcome;
+use crate::partition_keys::{key_of, parse_id};
 use crate::planted_bugs::{Mutant, has};
 
 pub const TOPIC_KEY: &str = "durability";
@@ -143,7 +142,7 @@ pub fn has_entries(image: &Image) -> bool {
 /// Deletes the entries on which no election depends any more.
 pub fn sweep(state: &ControllerState) -> Decision<TaskOutcome> {
     let image = &state.image;
-    let failing: Vec<BrokerId> = state.sessions.disks.failing().iter().map(|disk| disk.broker).collect();
+    let failing: Vec<BrokerId> = state.sessions.disks.failing().iter().map(|disk| BrokerId(disk.broker)).collect();
     let has_reached = |partition: &Partition, offset: i64| {
         let mut eligible = partition.isr.iter().chain(&partition.elr);
         let has_replayed = |broker: &BrokerId| state.heartbeats.get(broker).is_some_and(|it| it.offset >= offset);

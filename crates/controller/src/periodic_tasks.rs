@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use env::Instant;
 
+use crate::balancing::Balancing;
 use crate::broker_sessions::BrokerSessions;
+use crate::controller_result::TaskOutcome;
 use crate::controller_state::ControllerState;
 use crate::{durability_changes, maintenance};
 
@@ -59,7 +61,7 @@ impl PeriodicTasks {
         self.supervise_maintenance_at = self.supervise_maintenance_at.min(next_supervision(state));
     }
 
-    pub fn next(&self, state: &ControllerState) -> (PeriodicTask, Instant) {
+    pub fn next(&self, state: &ControllerState, balancing: &Balancing) -> (PeriodicTask, Instant) {
         let idle_max = state.options.times.idle_max.filter(|_| !is_alone(state));
         let tasks = [
             (PeriodicTask::FenceStaleBrokers, self.fence_stale_at),
@@ -69,7 +71,7 @@ impl PeriodicTasks {
             (PeriodicTask::NoOp, idle_max.map_or(Instant::NEVER, |idle| self.proposed_at + idle)),
             (PeriodicTask::ElectPreferred, self.elect_preferred_at),
             (PeriodicTask::ElectUncleanly, self.elect_uncleanly_at),
-            (PeriodicTask::Balance, state.balancing.next_round_at()),
+            (PeriodicTask::Balance, balancing.next_round_at()),
         ];
         tasks.into_iter().min_by_key(|(_, due)| *due).expect("the list is not empty")
     }
@@ -104,15 +106,6 @@ impl PeriodicTasks {
             sessions.extend_all(late, now);
         }
     }
-}
-
-/// The result of a periodic task, which determines when it runs next.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum TaskOutcome {
-    /// The task has more work to do, and continues soon.
-    Again,
-    At(Instant),
-    Done,
 }
 
 fn next_supervision(state: &ControllerState) -> Instant {

@@ -13,11 +13,13 @@ use protocol::alter_partition_reassignments_request::{
 };
 use record::{BrokerId, TopicId};
 
-use crate::admin_requests::{PartitionList, refused};
-use crate::balancing::{self, Exclusions, OwnedMove, Settings, Throttle, owned_move};
+use crate::admin_refusals::{PartitionList, refused};
+use crate::balancing::{self, Balancing, Settings, Throttle, owned_move};
 use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX};
 use crate::controller_state::ControllerState;
-use crate::{partitions, pinned_partitions, release_gate};
+use crate::exclusions::Exclusions;
+use crate::owned_moves::OwnedMove;
+use crate::{lost_racks, partitions, pinned_partitions, release_gate};
 
 /// The most refusals, and the most warnings, in one response.
 const SENTENCES_MAX: usize = 20;
@@ -26,25 +28,31 @@ const SENTENCES_MAX: usize = 20;
 /// The planner checks the assignments only if `checked` is empty.
 pub fn start(
     state: &ControllerState,
+    balancing: &Balancing,
     assignments: &[Assignment],
     force: bool,
     checked: &OnceLock<CheckedAssignments>,
 ) -> Decision<Response> {
-    let (mut draft, preview) = match check(state, assignments, Purpose::Move, force, checked) {
+    let (mut draft, preview) = match check(state, balancing, assignments, Purpose::Move, force, checked) {
         Ok(accepted) => accepted,
         Err(reasons) => return Decision::nothing(Response::Refused { reasons, is_retriable: false }),
     };
     let mut by_topic: BTreeMap<TopicId, Vec<i32>> = BTreeMap::new();
     for (id, _) in assignments.iter().filter_map(|one| find(&state.image, &one.topic, one.partition)) {
         by_topic.entry(id.0).or_default().push(id.1);
-        balancing::forget_lost_rack(&mut draft, id);
+        lost_racks::forget(&mut draft, id);
     }
     by_topic.into_iter().for_each(|(topic, indexes)| pinned_partitions::pin(&mut draft, topic, indexes));
     Decision { draft, response: Response::Accepted(preview), note: None }
 }
 
 /// Checks the assignments of `ottla topic replicate`. The refusal is retriable while sizes or disks are unknown.
-pub fn preview_factor_change(state: &ControllerState, assignments: &[Assignment], force: bool) -> Response {
+pub fn preview_factor_change(
+    state: &ControllerState,
+    balancing: &Balancing,
+    assignments: &[Assignment],
+    force: bool,
+) -> Response {
     let loads = state.sessions.loads.snapshot();
     let has_reported = |broker: &Broker| {
         loads.of(broker.id).is_some_and(|it| it.epoch == broker.epoch && it.is_complete && !it.directories.is_empty())
@@ -53,7 +61,7 @@ pub fn preview_factor_change(state: &ControllerState, assignments: &[Assignment]
         let reason = format!("Broker {} has not reported its disks and replicas yet.", silent.id);
         return Response::Refused { reasons: vec![reason], is_retriable: true };
     }
-    match check(state, assignments, Purpose::FactorChange, force, &OnceLock::new()) {
+    match check(state, balancing, assignments, Purpose::FactorChange, force, &OnceLock::new()) {
         Ok((_, preview)) => Response::Accepted(preview),
         Err(reasons) => Response::Refused { reasons, is_retriable: false },
     }
@@ -69,6 +77,7 @@ enum Purpose {
 /// Returns the records that start the reassignments and their description, or the reasons to refuse them.
 fn check(
     state: &ControllerState,
+    balancing: &Balancing,
     assignments: &[Assignment],
     purpose: Purpose,
     force: bool,
@@ -81,7 +90,8 @@ fn check(
             assignments.len()
         )]);
     }
-    let check = || check_assignments(&balancing::model(state), assignments, Settings::of(state).disk_percent_max);
+    let check =
+        || check_assignments(&balancing::model(state, balancing), assignments, Settings::of(state).disk_percent_max);
     let CheckedAssignments { moves, refusals, warnings: mut risks, reductions } = checked.get_or_init(check).clone();
     if !refusals.is_empty() {
         return Err(shortened(refusals));

@@ -12,11 +12,13 @@
 
 mod api_key;
 mod array;
+pub mod disk_health;
 mod error_code;
 mod frame;
 mod java_hash_order;
 mod message;
 mod metadata_record;
+pub mod private_fields;
 mod reader;
 mod records;
 mod request_size;

@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 use client::admin::blocking_transactions::{self, BlockingTransaction};
 use client::admin::health::HealthReport;
 use client::admin::health_problems::{self, HealthProblem};
-use client::admin::overview;
+use client::admin::{health::DECODERS, overview};
 use inspection::takeover::TakeoverState;
 use inspection::traffic::Throughput;
-use replication::health_decoders::DECODERS;
 use serde::Serialize;
 
 use crate::{ApiError, Caller, NoArguments, Routes};

@@ -8,18 +8,20 @@ use balancer::plan::{Blocked, Cause, Reason};
 use metadata::{Broker, Drain, Image, Partition, PartitionId, ReplicaMembership, directory_id};
 use record::BrokerId;
 
-use super::absences::Location;
-use super::exclusions::Exclusions;
-use super::lost_racks;
 use super::model_builder::{disk_percent, is_target, replica_bytes};
 use super::replica_counts::ReplicaCounts;
-use super::settings::{BALANCE_AFTER, HEAL_AFTER, MINUTE, Settings};
-use super::stored_state::{BalanceJob, new_brokers};
+use super::scheduler::Balancing;
+use super::settings::{MINUTE, Settings};
+use super::stored_state::BalanceJob;
+use crate::absences::Location;
+use crate::balancing_keys::{BALANCE_AFTER, HEAL_AFTER};
 use crate::broker_loads::ClusterLoad;
 use crate::controller_state::ControllerState;
 use crate::disk_health::StuckDisk;
+use crate::exclusions::Exclusions;
+use crate::new_brokers::new_brokers;
 use crate::planted_bugs::{Mutant, has};
-use crate::release_gate;
+use crate::{lost_racks, release_gate};
 
 /// Balancing waits this long for a fenced broker. Without it a restart would change the goal, or end the job early.
 const RESTART_WAIT: Duration = Duration::from_secs(300);
@@ -71,6 +73,7 @@ impl Intent {
 
 pub struct Assessor<'a> {
     state: &'a ControllerState,
+    balancing: &'a Balancing,
     counts: &'a ReplicaCounts,
     loads: &'a ClusterLoad,
     exclusions: &'a Exclusions,
@@ -82,12 +85,14 @@ pub struct Assessor<'a> {
 impl<'a> Assessor<'a> {
     pub fn new(
         state: &'a ControllerState,
+        balancing: &'a Balancing,
         counts: &'a ReplicaCounts,
         loads: &'a ClusterLoad,
         exclusions: &'a Exclusions,
     ) -> Self {
         Self {
             state,
+            balancing,
             counts,
             loads,
             exclusions,
@@ -188,7 +193,7 @@ impl<'a> Assessor<'a> {
             return Some((Cause::Maintenance, format!("The broker is in maintenance.{remedy}")));
         }
         if has(Mutant::HealByWallClock) {
-            absent_for += state.balancing.wall_clock_lead(state);
+            absent_for += self.balancing.wall_clock_lead(state);
         }
         if absent_for < wait {
             let seconds = (wait - absent_for).as_secs() + 1;
@@ -211,7 +216,7 @@ impl<'a> Assessor<'a> {
     }
 
     fn unchanged_for(&self, location: Location) -> Duration {
-        self.state.now - self.state.balancing.absences.since(location, self.state.now)
+        self.state.now - self.state.absences.since(location, self.state.now)
     }
 
     /// Holds if a fenced broker is evidently running.
@@ -242,7 +247,7 @@ impl<'a> Assessor<'a> {
         let rack = image.brokers.find(id)?.rack.as_deref();
         let in_rack = || members().filter(|broker| broker.rack.as_deref() == rack);
         // The brokers of an outage do not all return at the same moment.
-        let (absences, wait) = (&self.state.balancing.absences, self.settings.at_most_heal_wait(RESTART_WAIT));
+        let (absences, wait) = (&self.state.absences, self.settings.at_most_heal_wait(RESTART_WAIT));
         let is_away = |broker: &Broker| broker.fenced || absences.has_just_returned(broker.id, wait, self.state.now);
         let (away, all) = (members().filter(|broker| is_away(broker)).count(), members().count());
         let outage = match rack {
@@ -258,7 +263,7 @@ impl<'a> Assessor<'a> {
     }
 
     fn new_controller_hold(&self, wait: Duration) -> Option<Hold> {
-        let is_new = self.state.now - self.state.balancing.active_since < wait.min(MINUTE);
+        let is_new = self.state.now - self.balancing.active_since < wait.min(MINUTE);
         is_new
             .then(|| (Cause::NoReports, "The controller has just been elected, and waits for all brokers.".to_owned()))
     }
@@ -431,7 +436,7 @@ impl<'a> Assessor<'a> {
             };
             let futile = || {
                 let why = "Moving replicas away has freed no space on it. Look for other files on its file system.";
-                self.state.balancing.history.is_relief_futile(broker.id).then(|| (Cause::NoSpace, why.to_owned()))
+                self.balancing.history.is_relief_futile(broker.id).then(|| (Cause::NoSpace, why.to_owned()))
             };
             let hold = hold.get_or_insert_with(|| self.automatic_hold().filter(|_| !self.intent.runs_job));
             match hold.clone().or_else(futile) {

@@ -11,20 +11,22 @@ use metadata::{Image, PartitionId, directory_id};
 use protocol::MetadataRecord;
 use record::BrokerId;
 
-use super::absences::Absences;
 use super::agenda::Agenda;
-use super::exclusions::Exclusions;
 use super::intent::{Assessor, Intent};
-use super::lost_racks;
 use super::move_history::MoveHistory;
 use super::move_supervision::CancelReason;
 use super::replica_counts::ReplicaCounts;
 use super::round::RoundEvents;
 use super::settings::Settings;
 use super::status::moves_status;
-use super::stored_state::{BalanceJob, OwnedMove, is_balancing, new_brokers, reason_name};
+use super::stored_state::{BalanceJob, is_balancing};
+use crate::absences::Absences;
 use crate::broker_loads::ClusterLoad;
 use crate::controller_state::ControllerState;
+use crate::exclusions::Exclusions;
+use crate::lost_racks;
+use crate::new_brokers::new_brokers;
+use crate::owned_moves::{OwnedMove, reason_name};
 use crate::planted_bugs::{Mutant, has};
 
 /// The interval of rounds while the metadata does not change. Timers and load reports are noticed within it.
@@ -41,7 +43,6 @@ const PLAN_AGE_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug, Default)]
 pub struct Balancing {
-    pub(super) absences: Absences,
     pub(super) active_since: Instant,
     active_since_wall_ms: i64,
     pub(super) history: MoveHistory,
@@ -75,11 +76,16 @@ enum Planning {
 }
 
 /// What the planner needs to make the next agenda.
-pub struct PlanningJob(Box<ControllerState>);
+pub struct PlanningJob {
+    state: Box<ControllerState>,
+    history: MoveHistory,
+    loads: ClusterLoad,
+    intent: Intent,
+}
 
 impl PlanningJob {
     pub fn run(self) -> Agenda {
-        Agenda::of(&self.0, &self.0.balancing.loads, self.0.balancing.intent.clone())
+        Agenda::of(&self.state, &self.history, &self.loads, self.intent)
     }
 }
 
@@ -92,27 +98,18 @@ struct Freshness {
 
 impl Balancing {
     /// The state of a controller that becomes active now.
-    pub fn new(mut absences: Absences, image: &Image, now: Instant, wall_ms: i64) -> Self {
-        absences.observe(&image.brokers, now);
+    pub fn new(now: Instant, wall_ms: i64) -> Self {
         let next_round_at = now + ROUND_INTERVAL_MIN;
-        Self {
-            absences,
-            active_since: now,
-            active_since_wall_ms: wall_ms,
-            must_count: true,
-            next_round_at,
-            ..Self::default()
-        }
+        Self { active_since: now, active_since_wall_ms: wall_ms, must_count: true, next_round_at, ..Self::default() }
     }
 
     pub fn next_round_at(&self) -> Instant {
         self.next_round_at
     }
 
-    /// Takes note of proposed records, which have led to `image`. A round follows soon if they may give it work.
-    pub fn note_records(&mut self, records: &[MetadataRecord], image: &Image, now: Instant) {
+    /// Takes note of proposed records. A round follows soon if they may give it work.
+    pub fn note_records(&mut self, records: &[MetadataRecord], now: Instant) {
         if records.iter().any(Absences::is_affected_by) {
-            self.absences.observe(&image.brokers, now);
             self.must_count = true;
         } else if !records.iter().any(may_change_plans) {
             return;
@@ -193,8 +190,8 @@ impl Balancing {
 
 /// Brings the counts and the intent up to date. If a new plan is due, the caller must run the returned job, and pass its
 /// result to [`Balancing::take_agenda`].
-pub fn prepare_round(state: &mut ControllerState) -> Option<PlanningJob> {
-    let (now, balancing) = (state.now, &mut state.balancing);
+pub fn prepare_round(state: &mut ControllerState, balancing: &mut Balancing) -> Option<PlanningJob> {
+    let now = state.now;
     balancing.next_round_at = Instant::NEVER;
     balancing.loads = state.sessions.loads.snapshot();
     balancing.history.observe(&state.image, &balancing.loads, &state.sessions.moves, now);
@@ -203,15 +200,14 @@ pub fn prepare_round(state: &mut ControllerState) -> Option<PlanningJob> {
     }
     if balancing.is_count_due(&state.image, now) {
         balancing.counts = ReplicaCounts::of(&state.image);
-        balancing.absences.set_offline(&balancing.counts.offline, now);
+        state.absences.set_offline(&balancing.counts.offline, now);
         (balancing.counted, balancing.must_count) = (Freshness { at: now, is_outdated: false }, false);
     }
-    state.balancing.exclusions = Exclusions::of(state, &state.balancing.loads);
-    let Balancing { counts, loads, exclusions, .. } = &state.balancing;
-    let (intent, holds) = Assessor::new(state, counts, loads, exclusions).assess();
-    log_new_goals(&state.balancing.intent, &intent);
-    (state.balancing.intent, state.balancing.holds) = (intent, holds);
-    let balancing = &mut state.balancing;
+    balancing.exclusions = Exclusions::of(state, &balancing.loads);
+    let Balancing { counts, loads, exclusions, .. } = &*balancing;
+    let (intent, holds) = Assessor::new(state, balancing, counts, loads, exclusions).assess();
+    log_new_goals(&balancing.intent, &intent);
+    (balancing.intent, balancing.holds) = (intent, holds);
     if balancing.planning != Planning::Idle || !balancing.is_plan_due(&state.image, now) {
         return None;
     }
@@ -221,19 +217,29 @@ pub fn prepare_round(state: &mut ControllerState) -> Option<PlanningJob> {
         return None;
     }
     balancing.planning = Planning::Running;
-    Some(PlanningJob(state.copy_for_planner()))
+    Some(PlanningJob {
+        state: state.copy_for_planner(),
+        history: balancing.history.clone(),
+        loads: balancing.loads.clone(),
+        intent: balancing.intent.clone(),
+    })
 }
 
 /// Takes note of a round whose records were proposed, or of a failed one, and schedules the next.
-pub fn conclude_round(state: &mut ControllerState, events: Option<RoundEvents>) {
+pub fn conclude_round(state: &ControllerState, balancing: &mut Balancing, events: Option<RoundEvents>) {
     if let Some(events) = events {
         log_events(&state.image, &events);
-        note_events(state, events);
+        note_events(state, balancing, events);
     }
-    let balancing = &state.balancing;
-    let status = moves_status(state, &balancing.loads, &balancing.counts, &balancing.agenda, balancing.holds.clone());
+    let status = moves_status(
+        state,
+        &balancing.history,
+        &balancing.loads,
+        &balancing.counts,
+        &balancing.agenda,
+        balancing.holds.clone(),
+    );
     state.sessions.moves.publish(&status);
-    let balancing = &mut state.balancing;
     if balancing.planning == Planning::Done {
         balancing.planning = Planning::Idle;
     }
@@ -254,9 +260,9 @@ pub fn conclude_round(state: &mut ControllerState, events: Option<RoundEvents>) 
     };
 }
 
-fn note_events(state: &mut ControllerState, events: RoundEvents) {
+fn note_events(state: &ControllerState, balancing: &mut Balancing, events: RoundEvents) {
     let retry_at = state.now + Settings::of(state).stall_timeout();
-    let (now, balancing) = (state.now, &mut state.balancing);
+    let now = state.now;
     balancing.agenda.is_over_budget |= events.is_over_budget;
     let mut places = 0..;
     balancing

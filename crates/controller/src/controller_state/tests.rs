@@ -5,8 +5,7 @@ use std::time::Duration;
 use metadata::configs::BrokerConfigs;
 
 use super::*;
-use crate::delegation_tokens::TokenOptions;
-use crate::startup_config::{ControllerTimeouts, Placement, SnapshotPolicy, TopicDefaults};
+use crate::startup_config::{ControllerTimeouts, Placement, SnapshotPolicy, TokenOptions, TopicDefaults};
 
 /// A seeded random number generator (SplitMix64).
 pub struct SeededRng(pub std::sync::atomic::AtomicU64);
@@ -43,8 +42,10 @@ pub fn state(image: Image) -> ControllerState {
     };
     let sessions = Arc::new(BrokerSessions::new(SESSION));
     sessions.begin(&image, Instant(0));
+    let mut absences = Absences::default();
+    absences.observe(&image.brokers, Instant(0));
     ControllerState {
-        balancing: Balancing::new(Default::default(), &image, Instant(0), 0),
+        absences,
         image,
         registered_at: Registrations::new(),
         lease_timer: Cell::default(),

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use balancer::admin_messages::PLANNED_TAG;
 use metadata::{Partition, PartitionId, Replicas, Topic};
 use protocol::ErrorCode;
 use protocol::alter_partition_reassignments_request::{AlterPartitionReassignmentsRequest, ReassignablePartition};
@@ -15,13 +14,14 @@ use protocol::list_partition_reassignments_request::ListPartitionReassignmentsRe
 use protocol::list_partition_reassignments_response::{
     ListPartitionReassignmentsResponse, OngoingPartitionReassignment, OngoingTopicReassignment,
 };
+use protocol::private_fields::IS_PLANNED;
 use record::BrokerId;
 
 use super::{PartitionUpdater, can_lead};
 use crate::api_error::ApiError;
-use crate::balancing::yield_to_operator;
 use crate::controller_result::{Decision, ImageDraft, too_many_records};
 use crate::controller_state::ControllerState;
+use crate::owned_moves::yield_to_operator;
 use crate::partition_limits::check_new_replicas;
 use crate::pinned_partitions::{PinChange, PinChanges};
 use crate::topics::check_assignment;
@@ -46,7 +46,7 @@ pub fn reassign(
     state: &ControllerState,
     request: &AlterPartitionReassignmentsRequest,
 ) -> Decision<AlterPartitionReassignmentsResponse> {
-    let is_planned = request.unknown_tagged_fields.iter().any(|field| field.tag == PLANNED_TAG);
+    let is_planned = request.unknown_tagged_fields.iter().any(|field| field.tag == IS_PLANNED);
     decide(state, request, if is_planned { PinChange::Planned } else { PinChange::Assigned }, is_planned)
 }
 

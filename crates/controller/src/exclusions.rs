@@ -9,10 +9,10 @@ use metadata::load_report::Reachability;
 use metadata::{Broker, Endpoint};
 use record::BrokerId;
 
-use super::absences::Location;
-use super::stored_state::new_brokers;
+use crate::absences::Location;
 use crate::broker_loads::ClusterLoad;
 use crate::controller_state::ControllerState;
+use crate::new_brokers::new_brokers;
 
 /// After a broker is unfenced, it and the others have this long to connect to each other and to report that.
 const CONNECT_WAIT: Duration = Duration::from_secs(10);
@@ -128,8 +128,7 @@ impl Exclusions {
             state.image.brokers.unfenced().filter_map(|broker| report_of(broker)).collect();
         let named: BTreeSet<BrokerId> = reports.iter().flat_map(|(_, it)| &it.unreached).copied().collect();
         let known_to_all = reports.iter().map(|(_, it)| it.newest_epoch).min().unwrap_or(i64::MAX);
-        let is_settled =
-            |id| state.now - state.balancing.absences.since(Location::of_broker(id), state.now) >= CONNECT_WAIT;
+        let is_settled = |id| state.now - state.absences.since(Location::of_broker(id), state.now) >= CONNECT_WAIT;
         for broker in state.image.brokers.unfenced().filter(|it| named.contains(&it.id) || it.epoch > known_to_all) {
             let others = || reports.iter().filter(|(id, _)| *id != broker.id);
             let failing: Vec<BrokerId> =
