@@ -43,7 +43,7 @@ def allow_alice(cluster: Cluster, topic: str) -> None:
 
 
 def topics(node: Node, cookie: dict[str, str]) -> list[str]:
-    return [topic["name"] for topic in Api(node, cookie).get("topics").expect(200).json["items"]]
+    return [topic["topic"] for topic in Api(node, cookie).get("topics").expect(200).json["items"]]
 
 
 def a_browser_logs_in_behind_nginx_beside_a_second_cluster(cluster: Cluster) -> None:
@@ -238,6 +238,7 @@ def logins_work_during_a_move_a_failed_disk_and_restarts(cluster: Cluster) -> No
     one.signal(signal.SIGCONT)
     wait_until(lambda: Api(two, early).principal() == ALICE, "the login is back with its broker")
     one.stop()
+    one.binary = cluster.binary
     one.start().wait_until_ready()
     expect_equal([Api(node, early).principal() for node in brokers], [None] * 3, "the login after the restart of its broker")
     expect_logins(brokers)
