@@ -111,6 +111,12 @@ def neither_program_touches_the_directories_of_the_other(cluster):
     node.format("--ignore-formatted")
     expect(checksums(node) == before, "kafka-storage.sh format has changed a directory of Ottla's")
 
+    if os.geteuid() == 0:
+        os.chown(node.directories[0] / "meta.properties", 1234, -1)
+        done = cluster.run_ottla("takeover", "give-back", "--config", node.config)
+        expect(done.returncode == 1 and "runs as root" in done.stderr and checksums(node) == before, f"a give-back by root: {done}")
+        os.chown(node.directories[0] / "meta.properties", 0, -1)
+
     # A folder in the place of one of Kafka's files stops the command after its commit point.
     obstacle = next(node.directories[0].glob("letters-*")) / "partition.metadata"
     (obstacle / "content").mkdir(parents=True)

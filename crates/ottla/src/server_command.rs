@@ -82,7 +82,7 @@ pub fn run(start: ServerOptions) -> ExitCode {
 fn run_in(start: ServerOptions, log: Log, ephemeral: Option<&Path>) -> Result<(), Failure> {
     let supervision = start.supervision;
     let config = load(start, ephemeral).map_err(Failure::Config)?;
-    crate::takeover_command::refuse_root(&config).map_err(Failure::Start)?;
+    crate::takeover_command::refuse_adoption_by_root(&config).map_err(Failure::Start)?;
     // By default one core is left to the thread that syncs the journal: most of a commit's latency is the hand-over
     // between busy threads.
     let runtime = start_threads(config.task_threads.unwrap_or_else(|| env::real::cores() - 1))?;

@@ -7,6 +7,7 @@ use env::Env;
 use serde_json::json;
 use takeover::conversion::{self, DamagedRecords, GiveBackOptions, GiveBackOutcome, GiveBackReport};
 
+use super::root_user::refuse_give_back_by_root;
 use crate::quorum_command::NodeConfig;
 
 #[derive(Args, Debug)]
@@ -37,6 +38,7 @@ impl GiveBack {
         if !has_file && !config.settings.iter().any(|setting| setting.source.is_written()) {
             return Err(Failure::new("no configuration was given; name the node's server.properties with --config"));
         }
+        refuse_give_back_by_root(&config).map_err(Failure::new)?;
         match (conversion::give_back(env, &config, &options), self.output) {
             (Ok(report), Output::Json) => console.print(&json!(report).to_string()),
             (Ok(report), Output::Table) => {

@@ -7,7 +7,7 @@ use clap::Subcommand;
 use cli::{Console, Failure};
 use env::Env;
 
-pub use root_user::refuse_root;
+pub use root_user::refuse_adoption_by_root;
 
 #[derive(Debug, Subcommand)]
 pub enum TakeoverCommand {
