@@ -70,6 +70,10 @@ impl PartitionIndexes {
         self.leaderless.of(())
     }
 
+    pub fn leaderless_after(&self, last: Option<PartitionId>) -> impl Iterator<Item = PartitionId> + use<'_> {
+        self.leaderless.after((), last)
+    }
+
     pub fn imbalanced(&self) -> impl Iterator<Item = PartitionId> + use<'_> {
         self.imbalanced.of(())
     }

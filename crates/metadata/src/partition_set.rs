@@ -10,6 +10,7 @@ const WORD_BITS: i32 = u64::BITS as i32;
 const WORDS: usize = 4;
 /// How many consecutive partitions share an entry.
 const BLOCK: i32 = WORD_BITS * WORDS as i32;
+const FIRST: PartitionId = (TopicId([0; 16]), i32::MIN);
 
 /// Holds one set of partitions for each `Owner`, such as a broker. No entry is without a bit.
 #[derive(Clone, Debug)]
@@ -64,7 +65,17 @@ impl<Owner: Copy + Ord> PartitionSets<Owner> {
 
     /// The owner's partitions, ordered by topic id and partition index.
     pub fn of(&self, owner: Owner) -> impl Iterator<Item = PartitionId> + use<'_, Owner> {
-        let blocks = self.0.range_from(&Block::new(owner, TopicId([0; 16]), i32::MIN));
+        self.starting_near(owner, FIRST)
+    }
+
+    /// Like [`Self::of`], for the partitions after this one. Most of the earlier ones are not visited.
+    pub fn after(&self, owner: Owner, last: Option<PartitionId>) -> impl Iterator<Item = PartitionId> + use<'_, Owner> {
+        self.starting_near(owner, last.unwrap_or(FIRST)).skip_while(move |id| Some(*id) <= last)
+    }
+
+    /// The owner's partitions from the block of this one on.
+    fn starting_near(&self, owner: Owner, from: PartitionId) -> impl Iterator<Item = PartitionId> + use<'_, Owner> {
+        let blocks = self.0.range_from(&Block::new(owner, from.0, from.1 - from.1.rem_euclid(BLOCK)));
         blocks.take_while(move |(block, _)| block.owner == owner).flat_map(|(block, words)| {
             let (topic, first) = (block.topic(), block.first_index);
             let places = (0..).zip(words).flat_map(|(at, word)| set_bits(*word).map(move |bit| at * WORD_BITS + bit));
@@ -80,4 +91,27 @@ fn set_bits(mut word: u64) -> impl Iterator<Item = i32> {
         word &= word - 1;
         Some(lowest)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reading_a_set_in_pages_visits_each_partition_about_once() {
+        const PAGE: usize = 5_000;
+        let of_topic = |topic: u8| (0..33_333).map(move |index| (TopicId([topic; 16]), index));
+        let all: Vec<PartitionId> = (1..=3).flat_map(of_topic).collect();
+        let mut sets = PartitionSets::<()>::default();
+        all.iter().for_each(|id| sets.update((), *id, false, true));
+        let (mut last, mut visited) = (None, 0);
+        for page in all.chunks(PAGE) {
+            assert_eq!(sets.after((), last).take(PAGE).collect::<Vec<_>>(), page);
+            let end = page[page.len() - 1];
+            visited += sets.starting_near((), last.unwrap_or(FIRST)).take_while(|id| *id <= end).count();
+            last = Some(end);
+        }
+        assert_eq!(sets.after((), last).next(), None);
+        assert!(visited <= all.len() + all.len().div_ceil(PAGE) * BLOCK as usize, "{visited} visits");
+    }
 }

@@ -148,6 +148,11 @@ impl Topics {
         self.sets.leaderless()
     }
 
+    /// Continues [`Self::leaderless`] after this partition, without a pass over the earlier ones.
+    pub fn leaderless_after(&self, last: Option<PartitionId>) -> impl Iterator<Item = PartitionId> + use<'_> {
+        self.sets.leaderless_after(last)
+    }
+
     /// The partitions that are not led by their preferred replica, including leaderless ones.
     pub fn imbalanced(&self) -> impl Iterator<Item = PartitionId> + use<'_> {
         self.sets.imbalanced()

@@ -23,7 +23,7 @@ impl Replicas {
             };
             Some(LogReport { partition: id, leader_epoch: assignment.leader_epoch, log })
         };
-        image.topics.leaderless().filter(|id| Some(*id) > after).filter_map(report).take(REPORTS_MAX).collect()
+        image.topics.leaderless_after(after).filter_map(report).take(REPORTS_MAX).collect()
     }
 
     /// How many of this broker's replicas have no leader.
