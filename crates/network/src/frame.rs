@@ -1,5 +1,5 @@
 //! Reads size-delimited request frames from a socket. The length prefix is not trusted: the buffer grows with the bytes
-//! received, and is preallocated only up to the size of the connection's previous frame.
+//! received, and is preallocated only up to the size of the connection's recent frames.
 use std::io;
 use std::sync::Arc;
 
@@ -14,7 +14,8 @@ use crate::request_memory::{Charge, FREE_BYTES, RequestMemory};
 pub struct FrameReader {
     receiver: Box<dyn Receive>,
     buffer: BytesMut,
-    /// The size of the previous frame. The buffer is preallocated up to this size on the word of a length prefix.
+    /// The size of the largest recent frame. The buffer is preallocated up to this size on the word of a length prefix.
+    /// A larger frame is copied when its buffer grows.
     believed_bytes: usize,
     charge: Option<Charge>,
     memory: Arc<RequestMemory>,
@@ -47,6 +48,8 @@ pub enum FrameError {
 /// The initial size of the read buffer. It is small because an idle connection keeps it.
 const BUFFER_BYTES_MIN: usize = 2 * 1024;
 const BELIEVED_BYTES_MAX: usize = 1024 * 1024;
+/// With each smaller frame, the believed size shrinks by this fraction.
+const BELIEF_DECAY: usize = 64;
 const PREFIX_BYTES: usize = 4;
 
 impl FrameReader {
@@ -98,7 +101,8 @@ impl FrameReader {
     }
 
     fn take(&mut self, bytes: usize) -> Frame {
-        self.believed_bytes = bytes.clamp(BUFFER_BYTES_MIN, BELIEVED_BYTES_MAX);
+        let recent_bytes = self.believed_bytes - self.believed_bytes / BELIEF_DECAY;
+        self.believed_bytes = bytes.max(recent_bytes).clamp(BUFFER_BYTES_MIN, BELIEVED_BYTES_MAX);
         // A large buffer is handed over whole. Splitting it would keep all its memory for an idle connection.
         let is_whole = bytes > FREE_BYTES && bytes == self.buffer.len();
         let frame = if is_whole { std::mem::take(&mut self.buffer) } else { self.buffer.split_to(bytes) };
@@ -110,7 +114,7 @@ impl FrameReader {
         Frame { bytes: frame.split_off(PREFIX_BYTES), _charge: charge }
     }
 
-    /// Grows the buffer towards `wanted` bytes, by at most the bytes received so far or the previous frame's size.
+    /// Grows the buffer towards `wanted` bytes, by at most the bytes received so far or the size of a recent frame.
     async fn make_room(&mut self, wanted: usize) -> Result<(), FrameError> {
         let have = self.buffer.len();
         if self.buffer.capacity() > have {

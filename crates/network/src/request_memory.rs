@@ -31,6 +31,8 @@ struct Allocations {
     receiving: BTreeMap<u64, Arc<IncomingFrame>>,
     /// The id of the one frame that may exceed the budget, until it is handled or the total fits again.
     beyond: Option<u64>,
+    /// A frame has been refused since memory was last freed. Otherwise freeing skips the shared lock of `freed`.
+    has_waiters: bool,
 }
 
 #[derive(Default)]
@@ -95,6 +97,7 @@ impl Allocations {
         if is_admitted {
             self.bytes += bytes;
         }
+        self.has_waiters |= !is_admitted;
         is_admitted
     }
 
@@ -196,8 +199,11 @@ impl Drop for Charge {
         if !self.complete {
             state.receiving.remove(&self.id);
         }
+        let has_waiters = std::mem::take(&mut state.has_waiters);
         drop(state);
-        self.memory.freed.notify_waiters();
+        if has_waiters {
+            self.memory.freed.notify_waiters();
+        }
     }
 }
 

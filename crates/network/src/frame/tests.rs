@@ -68,6 +68,23 @@ fn a_length_is_believed_up_to_what_the_last_frame_brought() {
 }
 
 #[test]
+fn a_smaller_frame_does_not_make_the_next_large_one_grow_its_buffer() {
+    run(async {
+        let (mut client, mut reader) = reader(100 * 1024 * 1024);
+        for length in [40_000, 20_000] {
+            client.write_all(&(length as i32).to_be_bytes()).await.expect("the stream has capacity");
+            client.write_all(&vec![7; length]).await.expect("the stream has capacity");
+            assert_eq!(reader.next().await.expect("a frame").bytes.len(), length);
+        }
+        client.write_all(&39_000_i32.to_be_bytes()).await.expect("the stream has capacity");
+        client.write_all(&[7; 3000]).await.expect("the stream has capacity");
+        drop(client);
+        assert!(matches!(reader.next().await, Err(FrameError::Truncated)));
+        assert_eq!(reader.buffer.capacity(), PREFIX_BYTES + 39_000);
+    });
+}
+
+#[test]
 fn a_large_frame_is_charged_until_it_has_been_served() {
     run(async {
         let (mut client, mut reader) = reader(1024 * 1024);
