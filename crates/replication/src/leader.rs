@@ -35,6 +35,8 @@ pub struct Leader {
     replication_factor: usize,
     /// See [`has_last_in_sync_replica`].
     is_last_in_sync: bool,
+    /// See [`lacks_replica`].
+    lacks_replica: bool,
     /// The ISR according to the metadata. It always includes this node.
     isr: Replicas,
     partition_epoch: i32,
@@ -92,6 +94,8 @@ pub(crate) struct FollowerStanding {
     pub is_awaited: bool,
     /// The ISR is below `min.insync.replicas`, or has lost all members but the leader.
     pub is_needed: bool,
+    /// See [`lacks_replica`].
+    pub lacks_replica: bool,
 }
 
 /// The contents of a follower's Fetch that has passed the leader epoch and divergence checks.
@@ -195,6 +199,7 @@ impl Leader {
             replicas: Replicas::new(),
             replication_factor: 0,
             is_last_in_sync: false,
+            lacks_replica: false,
             isr: Replicas::new(),
             partition_epoch: i32::MIN,
             pending: None,
@@ -229,6 +234,7 @@ impl Leader {
         self.replicas = assignment.replicas.clone();
         self.replication_factor = replication_factor(assignment);
         self.is_last_in_sync = has_last_in_sync_replica(assignment);
+        self.lacks_replica = lacks_replica(assignment);
         let node = self.node;
         self.followers.retain(|follower| assignment.replicas.contains(&follower.id));
         for &id in assignment.replicas.iter().filter(|id| **id != node) {
@@ -304,7 +310,8 @@ impl Leader {
         // A follower that has just restarted counts as soon as it is unfenced, if it was caught up recently.
         let is_awaited = self.counts(follower) || self.is_caught_up(follower);
         let is_awaited = is_awaited && !follower.has_lost_records(from, self.high_watermark);
-        Some(FollowerStanding { is_awaited, is_needed: self.is_last_in_sync || !self.is_enough_in_sync() })
+        let is_needed = self.is_last_in_sync || !self.is_enough_in_sync();
+        Some(FollowerStanding { is_awaited, is_needed, lacks_replica: self.lacks_replica })
     }
 
     /// Whether a live follower outside the ISR is on its way through the log below `end`. Until it has passed that
@@ -555,6 +562,11 @@ pub(crate) fn replication_factor(assignment: &metadata::Partition) -> usize {
 /// count.
 pub(crate) fn has_last_in_sync_replica(assignment: &metadata::Partition) -> bool {
     assignment.isr.len() == 1 && assignment.replicas.len() > assignment.adding.len() + 1
+}
+
+/// Whether the ISR has fewer members than the partition has replicas, without those that a reassignment is adding.
+pub(crate) fn lacks_replica(assignment: &metadata::Partition) -> bool {
+    assignment.isr.len() + assignment.adding.len() < assignment.replicas.len()
 }
 
 #[cfg(test)]

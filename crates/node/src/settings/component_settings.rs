@@ -228,6 +228,7 @@ pub(crate) fn replication(config: &Config, links: client::Links) -> ReplicationS
         lag_max: LagMax { time: set.lag_max, messages: set.lag_messages_max, stall: set.stall_timeout },
         fetch: FetchSettings {
             backoff_max: set.backoff_max,
+            fetchers: config.settings.number("num.replica.fetchers") as usize,
             partition_bytes_max: set.fetch_partition_bytes_max,
             bytes_min: set.fetch_bytes_min,
             response_bytes_max: set.fetch_response_bytes_max,

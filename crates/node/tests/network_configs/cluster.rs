@@ -49,6 +49,27 @@ pub fn with_nodes<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
     keys: &[&str],
     test: impl FnOnce(Cluster) -> F + Send + 'static,
 ) -> T {
+    with_nodes_in(Settings::seed(1), nodes, keys, test)
+}
+
+/// A simulation for measurements: it has no random stalls, and sockets with the buffers that Linux grows to.
+pub fn steady() -> Settings {
+    Settings {
+        hiccup_probability: 0.0,
+        network_hiccup_probability: 0.0,
+        slow_sync_probability: 0.0,
+        socket_bytes: 4_000_000..4_000_001,
+        ..Settings::seed(1)
+    }
+}
+
+/// Like [`with_nodes`], in a simulation with these settings.
+pub fn with_nodes_in<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+    settings: Settings,
+    nodes: i32,
+    keys: &[&str],
+    test: impl FnOnce(Cluster) -> F + Send + 'static,
+) -> T {
     let keys = keys.iter().map(|key| (*key).to_owned()).collect();
     let scenario = |world: World| async move {
         let machines = (1..=3).map(|id| (id, world.host(&format!("node-{id}")))).collect();
@@ -58,7 +79,7 @@ pub fn with_nodes<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         cluster.start(1..=nodes).await.expect("the nodes start");
         test(cluster).await
     };
-    env::sim::simulate(Settings::seed(1), scenario).0
+    env::sim::simulate(settings, scenario).0
 }
 
 impl Cluster {

@@ -13,7 +13,7 @@ use super::{assert_seconds, seconds};
 use crate::test_client::records::{batch_of, produce_request};
 
 pub const OF_TOPIC: i8 = 2;
-const OF_BROKER: i8 = 4;
+pub const OF_BROKER: i8 = 4;
 /// The rate, the list, and the entry that names the replica of partition 0 when broker 1 leads and broker 2 is added.
 const SIDES: [(&str, &str, &str); 2] = [
     ("leader.replication.throttled.rate", "leader.replication.throttled.replicas", "0:1"),

@@ -33,12 +33,14 @@ impl Partition {
     #[inline]
     pub fn follower_read(&self, follower: BrokerId, from: Offset, is_catch_up: impl FnOnce() -> bool) -> FollowerRead {
         let listed = Applicable { is_listed: self.is_leader_throttled(), ..Applicable::default() };
-        let Some(FollowerStanding { is_awaited, is_needed }) = self.standing_outside_isr(follower, from) else {
+        let Some(FollowerStanding { is_awaited, is_needed, lacks_replica }) = self.standing_outside_isr(follower, from)
+        else {
             return FollowerRead { limits: listed, is_awaited: None };
         };
         let is_behind = !is_awaited || has(Mutant::ThrottleCountingFollower);
         let is_paced = is_behind && !is_needed && (is_catch_up() || self.bytes_from(from) > FAR_BYTES);
-        FollowerRead { limits: Applicable { is_behind, is_paced, ..listed }, is_awaited: Some(is_awaited) }
+        let limits = Applicable { is_behind, is_paced, is_urgent: is_paced && lacks_replica, ..listed };
+        FollowerRead { limits, is_awaited: Some(is_awaited) }
     }
 
     /// Estimates the bytes from an offset to the end of the log, by the mean size of a record.

@@ -53,6 +53,8 @@ pub struct Applicable {
     pub is_behind: bool,
     /// It catches up at the steered rate. This implies `is_behind`.
     pub is_paced: bool,
+    /// Its partition lacks a replica, so the steered rate has a higher floor. This implies `is_paced`.
+    pub is_urgent: bool,
 }
 
 /// The growth of a log since a read that is longer ago than this says nothing about its present write rate.
@@ -113,7 +115,7 @@ impl ReplicationLimits {
             quota.written(bytes, now);
         }
         if limits.is_paced {
-            self.pace.copied(side, bytes, now);
+            self.pace.copied(side, bytes, limits.is_urgent, now);
         }
         if limits.is_behind {
             self.copied_bytes[side as usize].add(bytes);

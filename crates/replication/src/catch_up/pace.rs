@@ -27,6 +27,8 @@ struct PaceState {
     /// The snapshot of `delays` at `ticked_at`.
     delays: Distribution,
     sides: [SideState; 2],
+    /// A partition that lacks a replica has been copied since the last tick.
+    is_urgent: bool,
     logged_at: Option<Instant>,
 }
 
@@ -60,11 +62,13 @@ impl Pace {
 
     pub fn read_bytes_max(&self) -> u64 {
         let of_rate = |rate| ((rate as f64 * READ_TIME.as_secs_f64()) as u64).clamp(READ_BYTES_MIN, READ_BYTES_MAX);
-        self.state.lock().steering.limit().map_or(READ_BYTES_MAX, of_rate)
+        self.state.lock().steering.expected_rate().map_or(READ_BYTES_MAX, of_rate)
     }
 
-    pub fn copied(&self, side: Side, bytes: u64, now: Instant) {
-        let side = &mut self.advanced(now).sides[side as usize];
+    pub fn copied(&self, side: Side, bytes: u64, is_urgent: bool, now: Instant) {
+        let mut state = self.advanced(now);
+        state.is_urgent |= is_urgent;
+        let side = &mut state.sides[side as usize];
         side.limiter.record(bytes, now);
         side.copied_bytes += bytes;
     }
@@ -100,8 +104,14 @@ impl Pace {
 impl PaceState {
     fn new(now: Instant, delays: Distribution) -> Self {
         let side = || SideState { limiter: RateLimiter::new(BURST), copied_bytes: 0, written_bytes: 0 };
-        let mut state =
-            Self { steering: Steering::new(), ticked_at: now, delays, sides: [side(), side()], logged_at: None };
+        let mut state = Self {
+            steering: Steering::new(),
+            ticked_at: now,
+            delays,
+            sides: [side(), side()],
+            is_urgent: false,
+            logged_at: None,
+        };
         state.begin_tick(now);
         state
     }
@@ -114,6 +124,7 @@ impl PaceState {
             delays: delays.since(&self.delays),
             copied_bytes: leader.copied_bytes.max(follower.copied_bytes),
             written_bytes: leader.written_bytes.max(follower.written_bytes),
+            is_urgent: self.is_urgent,
         };
         self.steering.tick(&tick, is_pause);
         self.delays = delays;
@@ -125,14 +136,14 @@ impl PaceState {
                 bytes_per_second = rate,
                 ?delay,
                 ?baseline,
-                "producers wait longer than without catch-up, although replicas catch up at the lowest rate at which \
-                 they gain on their leaders; if that lasts, move fewer busy partitions at once"
+                "producers wait longer than without catch-up, although replicas catch up at the lowest rate that \
+                 the steering allows; if that lasts, move fewer busy partitions at once"
             );
         }
     }
 
     fn begin_tick(&mut self, now: Instant) {
-        self.ticked_at = now;
+        (self.ticked_at, self.is_urgent) = (now, false);
         for side in &mut self.sides {
             side.limiter.set_rate(self.steering.limit(), now);
             (side.copied_bytes, side.written_bytes) = (0, 0);

@@ -12,6 +12,10 @@ pub(super) struct Steering {
     phase: Phase,
     /// The rate in bytes per second while the phase is `Steering`.
     rate: f64,
+    /// For how much longer the probe may run. Without it, noise would keep `peak_rate` and so the floor near the start.
+    probe_left: Duration,
+    /// The last tick that copied anything has copied a partition that lacks a replica.
+    is_urgent: bool,
     /// The delay has not risen yet, so the rate doubles.
     is_starting: bool,
     write_rate: f64,
@@ -45,6 +49,8 @@ pub(super) struct Tick {
     pub copied_bytes: u64,
     /// The bytes that producers have written to the partitions that catch up.
     pub written_bytes: u64,
+    /// Some of the copied bytes were of a partition that lacks a replica.
+    pub is_urgent: bool,
 }
 
 /// The state of catch-up on a broker, for metrics.
@@ -65,7 +71,13 @@ impl CatchUpStatus {
 }
 
 impl Tick {
-    const NONE: Self = Self { elapsed: Duration::ZERO, delays: Distribution::NONE, copied_bytes: 0, written_bytes: 0 };
+    const NONE: Self = Self {
+        elapsed: Duration::ZERO,
+        delays: Distribution::NONE,
+        copied_bytes: 0,
+        written_bytes: 0,
+        is_urgent: false,
+    };
 
     fn add(&mut self, other: &Self) {
         self.elapsed += other.elapsed;
@@ -85,6 +97,8 @@ impl Steering {
         Self {
             phase: Phase::Measuring,
             rate: START_RATE,
+            probe_left: if has(Mutant::NoCatchUpFloor) { Duration::ZERO } else { PROBE_MAX },
+            is_urgent: false,
             is_starting: true,
             write_rate: 0.0,
             peak_rate: 0.0,
@@ -105,6 +119,11 @@ impl Steering {
         }
     }
 
+    /// The limit, or the highest rate that was reached if that is lower.
+    pub fn expected_rate(&self) -> Option<u64> {
+        self.limit().map(|limit| limit.min(self.peak_rate as u64))
+    }
+
     pub fn status(&self) -> CatchUpStatus {
         let state = match self.phase {
             Phase::Settling | Phase::Measuring => "measuring",
@@ -119,7 +138,12 @@ impl Steering {
     pub fn tick(&mut self, tick: &Tick, is_pause: bool) {
         let weight = tick.elapsed.div_duration_f64(WRITE_RATE_TIME).min(1.0);
         self.write_rate += (per_second(tick.written_bytes, tick.elapsed) - self.write_rate) * weight;
-        self.peak_rate = self.peak_rate.max(per_second(tick.copied_bytes, tick.elapsed));
+        let copied = per_second(tick.copied_bytes, tick.elapsed);
+        let is_rising = copied > PROBE_RISE * self.peak_rate;
+        self.peak_rate = self.peak_rate.max(copied);
+        if tick.copied_bytes > 0 {
+            self.is_urgent = tick.is_urgent;
+        }
         self.without_producers_for = match tick.delays.count() {
             0 => self.without_producers_for + tick.elapsed,
             _ => Duration::ZERO,
@@ -130,6 +154,8 @@ impl Steering {
                     phase: Phase::Unlimited,
                     write_rate: self.write_rate,
                     peak_rate: self.peak_rate,
+                    // A copy without a limit is as good as a probe.
+                    probe_left: if copied > START_RATE { Duration::ZERO } else { self.probe_left },
                     ..Self::new()
                 };
             }
@@ -137,6 +163,7 @@ impl Steering {
             Phase::Settling => self.enter(Phase::Measuring),
             Phase::Measuring => self.measure(tick, is_pause),
             Phase::Steering if is_pause => self.enter(Phase::Settling),
+            Phase::Steering if !self.probe_left.is_zero() => self.probe(tick.elapsed, copied, is_rising),
             Phase::Steering => self.steer(tick),
         }
     }
@@ -153,6 +180,18 @@ impl Steering {
         if let Some(delay) = self.gathered.delay().filter(|_| !is_pause) {
             (self.baseline, self.delay) = (delay, delay);
             self.enter(Phase::Steering);
+        }
+    }
+
+    /// Doubles the rate until the copy gets no faster. While the broker at the other end still measures its baseline,
+    /// the copy is below the start rate, and while that broker probes, the copy's rate rises.
+    fn probe(&mut self, elapsed: Duration, copied: f64, is_rising: bool) {
+        self.probe_left = self.probe_left.saturating_sub(elapsed);
+        let rate = self.rate.max(self.floor());
+        if copied >= PROBE_USED * rate {
+            self.rate = 2.0 * rate;
+        } else if copied > START_RATE && !is_rising {
+            (self.rate, self.probe_left) = (SHRINKAGE * self.peak_rate, Duration::ZERO);
         }
     }
 
@@ -179,7 +218,11 @@ impl Steering {
 
     /// The lowest rate to which the delay can drive catch-up.
     fn floor(&self) -> f64 {
-        let share = if has(Mutant::NoCatchUpFloor) { 0.0 } else { FLOOR_SHARE };
+        let share = match self.is_urgent {
+            _ if has(Mutant::NoCatchUpFloor) => 0.0,
+            true => URGENT_FLOOR_SHARE,
+            false => FLOOR_SHARE,
+        };
         self.gaining_rate().max(share * self.peak_rate)
     }
 

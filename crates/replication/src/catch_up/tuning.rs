@@ -14,8 +14,9 @@ pub const HANDOVER_WAIT_MAX: Duration = Duration::from_millis(100);
 
 // The size of reads, which is also the most that catch-up adds to one group commit.
 
-/// One read has the bytes of this time at the current rate.
-pub const READ_TIME: Duration = Duration::from_millis(2);
+/// One read has the bytes of this time at the current limit, or at the highest rate reached if that is lower. So even a
+/// saturated disk takes about this long for a commit, and a producer waits for two at most.
+pub const READ_TIME: Duration = Duration::from_millis(4);
 /// A smaller read would often be written to the journal first, and so twice.
 pub const READ_BYTES_MIN: u64 = 288 << 10;
 pub const READ_BYTES_MAX: u64 = 8 * MIB;
@@ -46,13 +47,23 @@ pub const GROW_BELOW: (f64, Duration) = (1.25, Duration::from_millis(3));
 /// The rate shrinks while the delay is above this factor of the baseline, plus this time.
 pub const SHRINK_ABOVE: (f64, Duration) = (1.5, Duration::from_millis(6));
 pub const START_RATE: f64 = (8 * MIB) as f64;
-/// The rate doubles until the delay first rises, and grows by this factor from then on.
+/// At first a probe doubles the rate in each tick, whatever the delay, to learn what the disks and the network can do.
+/// It ends after this time at the latest.
+pub const PROBE_MAX: Duration = Duration::from_secs(5);
+/// The probe doubles a rate of which this share is used.
+pub const PROBE_USED: f64 = 2.0 / 3.0;
+/// Otherwise it ends, unless the tick has copied this many times as fast as any earlier one.
+pub const PROBE_RISE: f64 = 1.25;
+/// After the probe the rate doubles until the delay first rises, and grows by this factor from then on.
 pub const GROWTH: f64 = 1.05;
 pub const SHRINKAGE: f64 = 0.5;
 /// The rate is never below this factor of the write rate of the partitions that catch up, plus this rate.
 pub const FLOOR: (f64, f64) = (1.25, MIB as f64);
 /// Except while the baseline is measured, the rate is also never below this share of the highest rate that catch-up has
 /// reached, which the disks and the network are known to sustain.
-pub const FLOOR_SHARE: f64 = 0.125;
+/// Syncs keep that rate below the disk's speed, of which this is to be a quarter.
+pub const FLOOR_SHARE: f64 = 0.4;
+/// The share for a partition that lacks a replica, which is to be half of the disk's speed.
+pub const URGENT_FLOOR_SHARE: f64 = 0.8;
 /// The write rate is a mean over about this time.
 pub const WRITE_RATE_TIME: Duration = Duration::from_secs(5);

@@ -1,5 +1,5 @@
 //! The replica fetcher's loop: fetch, append, wait until the records are durable, and fetch again. The leader treats
-//! all records below the fetch offset as durable on this follower. Both fetchers of a leader run this loop.
+//! all records below the fetch offset as durable on this follower. All fetchers of a leader run this loop.
 use client::{Address, Attempt, Connection, ConnectionOptions};
 use protocol::fetch_request::{FetchRequest, ReplicaState};
 use record::BrokerId;
@@ -90,7 +90,10 @@ impl Fetcher {
             }
             return None;
         };
-        let suffix = if self.lane == Lane::CatchUp { CLIENT_ID_SUFFIX } else { "-fetcher-0" };
+        let suffix = match self.lane {
+            Lane::CatchUp => CLIENT_ID_SUFFIX.to_owned(),
+            Lane::InSync => format!("-fetcher-{}", self.index - 1),
+        };
         let options = ConnectionOptions {
             client_id: format!("broker-{}{suffix}", common.node),
             request_timeout: common.settings.request_timeout,

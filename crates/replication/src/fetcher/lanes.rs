@@ -1,9 +1,13 @@
-//! The partitions that are followed from one leader, divided between its two fetchers.
+//! The partitions that are followed from one leader, divided between its fetchers: one for catch-up, and
+//! `num.replica.fetchers` for the others.
 //!
 //! A partition is in one lane at a time, and only the fetcher of that lane passes it on, between two of its requests. So
 //! two fetchers never append to one log, and the leader gets a partition's fetch offsets in their order.
+use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
+use env::Instant;
 use env::sync::{MappedMutexGuard, Mutex, MutexGuard};
 use metadata::{Image, Topic};
 use record::{BrokerId, LeaderEpoch};
@@ -13,18 +17,32 @@ use super::lane_partitions::{FollowedPartition, LanePartitions};
 use super::{FetcherContext, PartitionKey, key_of};
 use crate::Partition;
 use crate::catch_up::{Applicable, Side, is_listed};
-use crate::leader::{has_last_in_sync_replica, replication_factor};
+use crate::leader::{has_last_in_sync_replica, lacks_replica, replication_factor};
+
+/// The index of the catch-up lane. The in-sync lanes follow it.
+pub(super) const CATCH_UP: usize = 0;
+/// A higher `num.replica.fetchers` counts as this.
+pub(super) const IN_SYNC_LANES_MAX: usize = 16;
 
 #[derive(Default)]
 pub(super) struct Lanes {
-    lanes: Mutex<[LanePartitions; 2]>,
+    table: Mutex<LaneTable>,
     /// Notified when a lane's partitions or the cluster have changed.
-    changed: [Notify; 2],
+    changed: [Notify; 1 + IN_SYNC_LANES_MAX],
+}
+
+#[derive(Default)]
+struct LaneTable {
+    /// The lanes by index. One that is no longer needed stays, and is empty.
+    lanes: Vec<LanePartitions>,
+    in_sync_count: usize,
+    /// The in-sync lanes that may have partitions of another one, because `in_sync_count` has changed.
+    outdated: BTreeSet<usize>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Lane {
-    /// Replicas that are in the ISR or close to it. All are in one fetch session, and none is ever held back.
+    /// Replicas that are in the ISR or close to it. All of a lane are in one fetch session, and none is ever held back.
     InSync,
     /// Replicas that are far behind or throttled.
     CatchUp,
@@ -39,6 +57,8 @@ pub(crate) struct Standing {
     /// By how many members the ISR exceeds `min.insync.replicas`. It is negative below min ISR, and if the
     /// leader is the last of several replicas in the ISR.
     pub spare_replicas: i32,
+    /// See [`lacks_replica`].
+    pub lacks_replica: bool,
     /// The replica is in the ELR, or only the leader is in the ISR. So its log may be needed if the leader's is lost.
     pub may_be_last_copy: bool,
     /// `follower.replication.throttled.replicas` names the replica.
@@ -62,6 +82,7 @@ impl Standing {
             is_in_isr: of.isr.contains(&node),
             is_adding: of.adding.contains(&node),
             spare_replicas: if has_last_in_sync_replica(of) { spare_replicas.min(-1) } else { spare_replicas },
+            lacks_replica: lacks_replica(of),
             may_be_last_copy: of.elr.contains(&node) || of.isr.len() < 2,
             is_listed: lists(Side::Follower, node),
             is_leader_listed: of.leader.is_some_and(|leader| lists(Side::Leader, leader)),
@@ -70,7 +91,8 @@ impl Standing {
 
     pub(super) fn limits(&self, lane: Lane) -> Applicable {
         let is_behind = lane == Lane::CatchUp;
-        Applicable { is_listed: self.is_listed, is_behind, is_paced: is_behind && self.spare_replicas >= 0 }
+        let is_paced = is_behind && self.spare_replicas >= 0;
+        Applicable { is_listed: self.is_listed, is_behind, is_paced, is_urgent: is_paced && self.lacks_replica }
     }
 
     pub(super) fn is_throttled(&self, common: &FetcherContext) -> bool {
@@ -79,20 +101,55 @@ impl Standing {
 }
 
 impl Lane {
-    pub const BOTH: [Self; 2] = [Self::InSync, Self::CatchUp];
+    pub fn of(index: usize) -> Self {
+        if index == CATCH_UP { Self::CatchUp } else { Self::InSync }
+    }
+}
 
-    fn other(self) -> Self {
-        Self::BOTH[1 - self as usize]
+impl LaneTable {
+    /// The index of a partition's in-sync lane. As in Kafka, the partitions of a topic take the lanes in turn.
+    fn in_sync_index(&self, (topic, partition): PartitionKey) -> usize {
+        let first = usize::from(u16::from_be_bytes([topic.0[14], topic.0[15]]));
+        1 + (first + partition.unsigned_abs() as usize) % self.in_sync_count
     }
 }
 
 impl Lanes {
-    pub fn lock(&self, lane: Lane) -> MappedMutexGuard<'_, LanePartitions> {
-        MutexGuard::map(self.lanes.lock(), |lanes| &mut lanes[lane as usize])
+    /// Sets the number of in-sync lanes, and returns the indexes of the lanes that are new and need a fetcher. It must
+    /// be called before the first partition is added.
+    pub fn resize(&self, in_sync_count: usize) -> Range<usize> {
+        let mut table = self.table.lock();
+        let added = table.lanes.len()..table.lanes.len().max(1 + in_sync_count);
+        table.lanes.resize_with(added.end, LanePartitions::default);
+        if std::mem::replace(&mut table.in_sync_count, in_sync_count) != in_sync_count {
+            table.outdated.extend(1..added.start);
+            self.changed[..added.start].iter().for_each(Notify::notify_one);
+        }
+        added
     }
 
-    pub fn changed(&self, lane: Lane) -> &Notify {
-        &self.changed[lane as usize]
+    pub fn lock(&self, index: usize) -> MappedMutexGuard<'_, LanePartitions> {
+        MutexGuard::map(self.table.lock(), |table| &mut table.lanes[index])
+    }
+
+    pub fn changed(&self, index: usize) -> &Notify {
+        &self.changed[index]
+    }
+
+    pub fn wake_all(&self) {
+        let count = self.table.lock().lanes.len();
+        self.changed[..count].iter().for_each(Notify::notify_one);
+    }
+
+    /// When the leader last responded to the partition's in-sync fetcher, unless the partition has backed off since.
+    pub fn responded_at(&self, key: PartitionKey) -> Option<Instant> {
+        let table = self.table.lock();
+        let (lane, followed) = table.lanes.iter().skip(1).find_map(|lane| Some((lane, lane.followed.get(&key)?)))?;
+        lane.responded_at.filter(|at| followed.backoff.until <= *at)
+    }
+
+    pub fn failure_notices(&self, now: Instant) -> Vec<String> {
+        self.table.lock().lanes.iter().filter_map(|lane| lane.failing.notice(now)).collect()
     }
 
     /// Adds a partition, or applies a metadata change to it. That includes a new configuration or log directory.
@@ -105,8 +162,8 @@ impl Lanes {
     ) {
         let (key, now) = (key_of(partition), common.env.clock.now());
         partition.relink(Arc::downgrade(self));
-        let mut lanes = self.lanes.lock();
-        for (lane, partitions) in Lane::BOTH.into_iter().zip(&mut *lanes) {
+        let mut table = self.table.lock();
+        for (index, partitions) in table.lanes.iter_mut().enumerate() {
             let Some(known) = partitions.followed.get_mut(&key) else { continue };
             if known.epoch != epoch || !Arc::ptr_eq(&known.partition, partition) {
                 // The response to a request of the earlier epoch is ignored, so the partition may change lanes at once.
@@ -115,24 +172,24 @@ impl Lanes {
             }
             known.set_standing(standing, now);
             partitions.mark_changed(key);
-            match lane {
+            match Lane::of(index) {
                 Lane::InSync if standing.is_in_isr => _ = partitions.leaving.remove(&key),
                 Lane::CatchUp if standing.is_in_isr => _ = partitions.leaving.insert(key),
                 _ => {}
             }
-            return self.changed(lane).notify_one();
+            return self.changed(index).notify_one();
         }
         // Any other replica begins in the in-sync lane, so that a short restart costs no extra round trip.
         let catches_up = !standing.is_in_isr && (standing.is_adding || standing.is_throttled(common));
-        let lane = if catches_up { Lane::CatchUp } else { Lane::InSync };
-        lanes[lane as usize].insert(key, FollowedPartition::new(partition.clone(), epoch, standing, now));
+        let index = if catches_up { CATCH_UP } else { table.in_sync_index(key) };
+        table.lanes[index].insert(key, FollowedPartition::new(partition.clone(), epoch, standing, now));
         // A new leadership may be the first sign that the broker is back.
-        lanes[lane as usize].backoff.restart(now);
-        self.changed(lane).notify_one();
+        table.lanes[index].backoff.restart(now);
+        self.changed(index).notify_one();
     }
 
     pub fn forget(&self, key: PartitionKey) {
-        for (partitions, changed) in self.lanes.lock().iter_mut().zip(&self.changed) {
+        for (partitions, changed) in self.table.lock().lanes.iter_mut().zip(&self.changed) {
             if partitions.remove(key).is_some() {
                 changed.notify_one();
             }
@@ -140,22 +197,35 @@ impl Lanes {
     }
 
     pub fn mark_changed(&self, key: PartitionKey) {
-        for (partitions, changed) in self.lanes.lock().iter_mut().zip(&self.changed) {
+        for (partitions, changed) in self.table.lock().lanes.iter_mut().zip(&self.changed) {
             if partitions.mark_changed(key) {
                 changed.notify_one();
             }
         }
     }
 
-    /// Passes the leaving partitions to the other lane. Only the fetcher of `lane` may call this, while it has no
-    /// request in flight. Returns whether any partition is catching up.
-    pub fn pass_on(&self, lane: Lane) -> bool {
-        let mut lanes = self.lanes.lock();
-        while let Some(key) = lanes[lane as usize].leaving.pop_first() {
-            let followed = lanes[lane as usize].remove(key).expect("only a followed partition is leaving");
-            lanes[lane.other() as usize].insert(key, followed);
-            self.changed(lane.other()).notify_one();
+    /// Passes on the partitions that are leaving this lane, or belong to another in-sync lane. Only the fetcher of the
+    /// lane may call this, while it has no request in flight. Returns whether any partition is catching up.
+    pub fn pass_on(&self, index: usize) -> bool {
+        let mut table = self.table.lock();
+        while let Some(key) = table.lanes[index].leaving.pop_first() {
+            let to = if index == CATCH_UP { table.in_sync_index(key) } else { CATCH_UP };
+            self.pass(&mut table, key, index, to);
         }
-        !lanes[Lane::CatchUp as usize].followed.is_empty()
+        if table.outdated.remove(&index) {
+            let keys = table.lanes[index].followed.keys().copied();
+            let misplaced: BTreeSet<PartitionKey> = keys.filter(|key| table.in_sync_index(*key) != index).collect();
+            for key in misplaced {
+                let to = table.in_sync_index(key);
+                self.pass(&mut table, key, index, to);
+            }
+        }
+        !table.lanes[CATCH_UP].followed.is_empty()
+    }
+
+    fn pass(&self, table: &mut LaneTable, key: PartitionKey, from: usize, to: usize) {
+        let followed = table.lanes[from].remove(key).expect("only a followed partition is passed on");
+        table.lanes[to].insert(key, followed);
+        self.changed(to).notify_one();
     }
 }

@@ -1,6 +1,6 @@
-//! Replica fetchers. Each leader broker has two, with a task and a connection each. The in-sync fetcher requests all
-//! partitions that are in the ISR or close to it at once, in a fetch session. The catch-up fetcher has those that are far
-//! behind or throttled, so that their reads from disk and their limits delay no acknowledgement.
+//! Replica fetchers, with a task and a connection each. Each leader broker has `num.replica.fetchers` in-sync fetchers,
+//! which divide the partitions that are in the ISR or close to it, and request theirs at once in a fetch session. Its
+//! catch-up fetcher has those that are far behind or throttled, so that their reads and limits delay no acknowledgement.
 mod catch_up_queue;
 mod catch_up_writes;
 mod failing_partitions;
@@ -17,6 +17,7 @@ mod slow_directories;
 mod truncation;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ use arc_swap::ArcSwap;
 use client::Links;
 use env::sync::{MappedMutexGuard, Mutex};
 use env::{Env, Instant};
-use metadata::MetadataVersion;
+use metadata::{Image, MetadataVersion};
 use record::{BrokerId, LeaderEpoch, TopicId};
 use storage::LogDirs;
 use tokio::sync::Notify;
@@ -32,7 +33,7 @@ use tokio::sync::Notify;
 use self::catch_up_writes::CatchUpWrites;
 use self::lane_partitions::LanePartitions;
 pub(crate) use self::lanes::Standing;
-use self::lanes::{Lane, Lanes};
+use self::lanes::{CATCH_UP, IN_SYNC_LANES_MAX, Lane, Lanes};
 use self::old_formats::OldFormats;
 use self::slow_directories::SlowDirectories;
 use self::truncation::Asked;
@@ -45,6 +46,8 @@ use crate::{Partition, ReplicationSettings};
 pub struct FetchSettings {
     /// `replica.fetch.backoff.ms`: the maximum backoff after an error.
     pub backoff_max: Duration,
+    /// `num.replica.fetchers`, unless a dynamic config overrides it.
+    pub fetchers: usize,
     /// `replica.fetch.max.bytes`
     pub partition_bytes_max: i32,
     /// `replica.fetch.min.bytes`
@@ -63,6 +66,7 @@ impl Default for FetchSettings {
     fn default() -> Self {
         Self {
             backoff_max: Duration::from_secs(1),
+            fetchers: 1,
             partition_bytes_max: 1 << 20,
             bytes_min: 1,
             response_bytes_max: 10 << 20,
@@ -76,6 +80,8 @@ impl Default for FetchSettings {
 pub(crate) struct Fetchers {
     common: Arc<FetcherContext>,
     by_leader: Mutex<BTreeMap<BrokerId, Arc<Lanes>>>,
+    /// The number of in-sync fetchers for each leader. It is used only under the lock of `by_leader`.
+    in_sync_count: AtomicUsize,
 }
 
 /// The state that all replica fetchers of a node share.
@@ -114,6 +120,8 @@ struct Fetcher {
     common: Arc<FetcherContext>,
     leader: BrokerId,
     lane: Lane,
+    /// The index of its lane in `lanes`.
+    index: usize,
     lanes: Arc<Lanes>,
 }
 
@@ -144,14 +152,34 @@ impl Fetchers {
             catch_up_writes: CatchUpWrites::default(),
             old_formats: OldFormats::default(),
         };
-        Self { common: Arc::new(common), by_leader: Mutex::default() }
+        let in_sync_count = AtomicUsize::new(settings.fetch.fetchers.clamp(1, IN_SYNC_LANES_MAX));
+        Self { common: Arc::new(common), by_leader: Mutex::default(), in_sync_count }
+    }
+
+    /// Applies `num.replica.fetchers` of the metadata. Each fetcher passes partitions on after its current request.
+    pub fn configure(&self, image: &Image) {
+        let dynamic = image.configs.dynamic_broker_value(self.common.node, "num.replica.fetchers");
+        let count: usize = dynamic.and_then(|text| text.trim().parse().ok()).unwrap_or(self.common.settings.fetchers);
+        let by_leader = self.by_leader.lock();
+        self.in_sync_count.store(count.clamp(1, IN_SYNC_LANES_MAX), Ordering::Relaxed);
+        for (leader, lanes) in by_leader.iter() {
+            self.start_fetchers(*leader, lanes);
+        }
+    }
+
+    /// Starts the fetchers that this leader lacks.
+    fn start_fetchers(&self, leader: BrokerId, lanes: &Arc<Lanes>) {
+        for index in lanes.resize(self.in_sync_count.load(Ordering::Relaxed)) {
+            let fetcher = Fetcher::new(&self.common, leader, lanes, index);
+            self.common.env.spawn.task("fetcher", Box::pin(fetch_loop::run(fetcher)));
+        }
     }
 
     /// Updates the fetchers after brokers have registered, left or changed their addresses.
     pub fn cluster_changed(&self, cluster: ClusterView) {
         self.common.cluster.store(Arc::new(cluster));
         for lanes in self.by_leader.lock().values() {
-            Lane::BOTH.into_iter().for_each(|lane| lanes.changed(lane).notify_one());
+            lanes.wake_all();
         }
     }
 
@@ -160,10 +188,7 @@ impl Fetchers {
         let mut by_leader = self.by_leader.lock();
         let lanes = by_leader.entry(leader).or_insert_with(|| {
             let lanes = Arc::<Lanes>::default();
-            for lane in Lane::BOTH {
-                let fetcher = Fetcher { common: self.common.clone(), leader, lane, lanes: lanes.clone() };
-                self.common.env.spawn.task("fetcher", Box::pin(fetch_loop::run(fetcher)));
-            }
+            self.start_fetchers(leader, &lanes);
             lanes
         });
         lanes.follow(&self.common, partition, epoch, standing);
@@ -172,9 +197,7 @@ impl Fetchers {
     /// When the leader last responded, or `None` if the partition has been backing off after an error since then.
     pub fn responded_at(&self, partition: &Partition, leader: BrokerId) -> Option<Instant> {
         let lanes = self.by_leader.lock().get(&leader)?.clone();
-        let in_sync = lanes.lock(Lane::InSync);
-        let backoff = in_sync.followed.get(&key_of(partition))?.backoff;
-        in_sync.responded_at.filter(|at| backoff.until <= *at)
+        lanes.responded_at(key_of(partition))
     }
 
     /// Stops fetching the partition.
@@ -190,13 +213,13 @@ impl Fetchers {
     pub fn progress_notices(&self) -> Vec<String> {
         let (now, mut notices) = (self.common.env.clock.now(), self.common.slow_directories.notices());
         for lanes in self.by_leader.lock().values() {
-            notices.extend(Lane::BOTH.into_iter().filter_map(|lane| lanes.lock(lane).failing.notice(now)));
+            notices.extend(lanes.failure_notices(now));
         }
         notices
     }
 
     pub fn catching_up_count(&self) -> usize {
-        self.by_leader.lock().values().map(|lanes| lanes.lock(Lane::CatchUp).followed.len()).sum()
+        self.by_leader.lock().values().map(|lanes| lanes.lock(CATCH_UP).followed.len()).sum()
     }
 }
 
@@ -220,12 +243,16 @@ impl Partition {
 }
 
 impl Fetcher {
+    fn new(common: &Arc<FetcherContext>, leader: BrokerId, lanes: &Arc<Lanes>, index: usize) -> Self {
+        Self { common: common.clone(), leader, lane: Lane::of(index), index, lanes: lanes.clone() }
+    }
+
     fn partitions(&self) -> MappedMutexGuard<'_, LanePartitions> {
-        self.lanes.lock(self.lane)
+        self.lanes.lock(self.index)
     }
 
     fn changed(&self) -> &Notify {
-        self.lanes.changed(self.lane)
+        self.lanes.changed(self.index)
     }
 
     /// Backs off from the partition after an error, and doubles its backoff.

@@ -56,7 +56,7 @@ impl Fetcher {
     pub(super) async fn next_plan(&self, queue: &mut CatchUpQueue) -> FetchPlan {
         let common = &self.common;
         loop {
-            let (now, is_any_catching_up) = (common.env.clock.now(), self.lanes.pass_on(self.lane));
+            let (now, is_any_catching_up) = (common.env.clock.now(), self.lanes.pass_on(self.index));
             let slow = common.slow_directories.check(now);
             let poll_at = if slow.is_empty() { Instant::NEVER } else { now + DIRECTORY_POLL };
             let (backoff_end, review_at) = {

@@ -33,6 +33,7 @@ impl Replicas {
         }
         if !delta.configs.is_empty() {
             self.limits.configure(image, self.node_id);
+            self.fetchers.configure(image);
         }
         for directory in self.directories().online() {
             // The metadata of an adopted node may not have its registration yet.

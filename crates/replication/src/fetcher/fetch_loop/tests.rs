@@ -28,6 +28,7 @@ const IN_ISR: Standing = Standing {
     is_in_isr: true,
     is_adding: false,
     spare_replicas: 0,
+    lacks_replica: false,
     may_be_last_copy: false,
     is_listed: false,
     is_leader_listed: false,
@@ -59,9 +60,10 @@ fn with_follower<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(Foll
         let limits = Arc::new(ReplicationLimits::new(env.clock.clone(), settings.quota_windows));
         let configured = |opened: &LogDir| ConfiguredDir::new(opened.path().into(), Some(opened.clone()));
         let directories = LogDirs::new([&directory, &second_directory].map(configured).into());
-        let (common, lanes) = (Fetchers::new(env, BrokerId(1), &settings, directories, limits).common, Arc::default());
-        let [in_sync, catch_up] =
-            Lane::BOTH.map(|lane| Fetcher { common: common.clone(), leader: LEADER, lane, lanes: Arc::clone(&lanes) });
+        let common = Fetchers::new(env, BrokerId(1), &settings, directories, limits).common;
+        let lanes = Arc::<crate::fetcher::Lanes>::default();
+        assert_eq!(lanes.resize(1), 0..2);
+        let [catch_up, in_sync] = [0, 1].map(|index| Fetcher::new(&common, LEADER, &lanes, index));
         test(Follower { world, host, directory, second_disk, second_directory, in_sync, catch_up }).await;
     });
 }
@@ -164,7 +166,7 @@ fn a_new_replica_of_a_relaxed_topic_is_synced_before_it_is_fetched_and_delays_no
         follower.create(0, Durability::Relaxed, IN_ISR).await;
         let new = follower.create(1, Durability::Relaxed, ADDING).await;
         follower.catch_up.partitions().leaving.insert((new.topic_id(), 1));
-        follower.catch_up.lanes.pass_on(Lane::CatchUp);
+        follower.catch_up.lanes.pass_on(follower.catch_up.index);
         follower.host.stall_disk(SECOND);
         follower.append(&new).await;
         let mut session = FetchSessionHandler::default();
@@ -240,10 +242,10 @@ fn a_partition_that_leaves_and_returns_between_two_requests_is_not_forgotten() {
         follower.follow(&partitions[0], LeaderEpoch(4), IN_ISR);
         partitions[1].relink(std::sync::Weak::new());
         follower.in_sync.partitions().leaving.insert((TOPIC, 2));
-        follower.in_sync.lanes.pass_on(Lane::InSync);
+        follower.in_sync.lanes.pass_on(follower.in_sync.index);
         assert_eq!(follower.next(&mut session), "0@0 -1 -2");
         follower.follow(&partitions[2], EPOCH, IN_ISR);
-        follower.in_sync.lanes.pass_on(Lane::CatchUp);
+        follower.in_sync.lanes.pass_on(follower.catch_up.index);
         assert_eq!(follower.next(&mut session), "2@0");
     });
 }
