@@ -1,5 +1,4 @@
-//! `ottla bench` measures produce and consume throughput and latency from a single process. To drive a cluster to its
-//! limit, use the load generator in the repository's `bench/` directory.
+//! `ottla bench` measures produce and consume throughput and latency from a single process.
 mod consume;
 mod produce;
 mod report;

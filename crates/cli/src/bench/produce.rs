@@ -56,8 +56,11 @@ pub struct Produce {
     connect: ConnectionArgs,
 }
 
-/// Each record value is a slice of one random buffer, which is this many bytes longer than a value.
-const RANDOM_BYTES: usize = 64 << 10;
+/// The benchmark generates this many bytes of random records at its start, and writes them in turn. A new value for
+/// each record would take a third of its CPU time.
+const RANDOM_BYTES: usize = 256 << 10;
+/// A smaller record counts with this size, which bounds the number of records in memory and in a burst.
+const RECORD_BYTES_MIN: usize = 64;
 /// The benchmark generates at most this many bytes of records before it handles responses again.
 const BURST_BYTES: usize = 256 << 10;
 
@@ -68,22 +71,29 @@ impl Produce {
         let (batch_bytes, linger) = (self.batch_bytes as usize, self.linger);
         let config = ProducerConfig { acks, compression, batch_bytes, linger, ..ProducerConfig::default() };
         let producer = Producer::open(session, self.topic, config).await?;
-        let mut random = vec![0; RANDOM_BYTES + self.size as usize];
-        env.rng.fill(&mut random);
+        let size = self.size as usize;
+        let records =
+            (0..RANDOM_BYTES.div_ceil(size.max(RECORD_BYTES_MIN))).map(|_| random_record(size, &env)).collect();
         let run = ProduceBenchmark {
             began: env.clock.now(),
             report: Report::new(Some(self.num), env.clock.now()),
             waiting: BTreeMap::new(),
             appended: 0,
             goal: self.num,
-            random,
-            size: self.size as usize,
+            records,
+            size,
             rate: self.rate,
             producer,
             env,
         };
         run.measure(self.output, console).await
     }
+}
+
+fn random_record(size: usize, env: &Env) -> ProducerRecord {
+    let mut value = vec![0; size];
+    env.rng.fill(&mut value);
+    ProducerRecord { value: Some(value), ..ProducerRecord::default() }
 }
 
 struct ProduceBenchmark {
@@ -95,7 +105,7 @@ struct ProduceBenchmark {
     waiting: BTreeMap<i32, VecDeque<Instant>>,
     appended: u64,
     goal: u64,
-    random: Vec<u8>,
+    records: Vec<ProducerRecord>,
     size: usize,
     rate: Option<u64>,
 }
@@ -147,16 +157,17 @@ impl ProduceBenchmark {
     }
 
     fn make(&mut self, due: u64, now: Instant) {
+        let timestamp_ms = Some(self.env.clock.wall_ms());
         let mut made_bytes = 0;
         while self.appended < due && made_bytes < BURST_BYTES {
-            let at = (self.env.rng.next_u64() % RANDOM_BYTES as u64) as usize;
-            let value = self.random[at..at + self.size].to_vec();
+            let index = (self.appended % self.records.len() as u64) as usize;
             self.appended += 1;
             // Measure a late record's latency from the time when it was due, to avoid coordinated omission.
             let since = self.due_at(self.appended).map_or(now, |at| at.min(now));
-            let record = ProducerRecord { number: self.appended, value: Some(value), ..ProducerRecord::default() };
-            self.waiting.entry(self.producer.append(&record, now)).or_default().push_back(since);
-            made_bytes += self.size.max(64);
+            let record = &mut self.records[index];
+            (record.number, record.timestamp_ms) = (self.appended, timestamp_ms);
+            self.waiting.entry(self.producer.append(record, now)).or_default().push_back(since);
+            made_bytes += self.size.max(RECORD_BYTES_MIN);
         }
     }
 
