@@ -45,6 +45,12 @@ def create_topic(cluster: Cluster, topic: str, partitions: int) -> None:
     admin.create_topics([admin_library().NewTopic(topic, partitions, BROKERS)])[topic].result(60)
 
 
+def create_assigned_topic(cluster: Cluster, topic: str, assignment: list[list[int]], config: dict[str, str] | None = None) -> None:
+    admin = admin_library().AdminClient({"bootstrap.servers": cluster.bootstrap, "log_level": 0})
+    new = admin_library().NewTopic(topic, len(assignment), replica_assignment=assignment, config=config or {})
+    admin.create_topics([new])[topic].result(60)
+
+
 def delete_topic(cluster: Cluster, topic: str) -> None:
     admin = admin_library().AdminClient({"bootstrap.servers": cluster.bootstrap, "log_level": 0})
     admin.delete_topics([topic])[topic].result(60)

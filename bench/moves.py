@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Measures moves of replicas between four brokers: what they cost producers, how fast they are, and how a throttle holds.
+"""Measures moves of replicas between four idle brokers: how fast they are, and how a throttle holds.
 
 Kafka's own kafka-reassign-partitions starts each move, with its defaults unless a throttle is measured. The partitions move from
-the first three brokers to the fourth and back in turn, and are read from the disk. The producer writes to another topic, on the
-first three. The product `mixed` has three brokers of Apache Kafka and a fourth of Ottla. `rounds.py` has the method.
+the first three brokers to the fourth and back in turn, and are read from the disk. The product `mixed` has three brokers of
+Apache Kafka and a fourth of Ottla. `rounds.py` has the method, and `limits.py` measures moves beside a producer.
 """
 
 import argparse
@@ -13,13 +13,11 @@ import shutil
 import signal
 import subprocess
 import sys
-import threading
 import time
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import rounds
 from failover import ROOT
@@ -27,12 +25,11 @@ from generator import RECORD_BYTES
 from harness.broker import Broker, Kafka, Ottla, new_cluster_id
 from harness.cache import HERE, Cache
 from harness.cluster import BROKERS, Cluster
+from local_cluster import create_assigned_topic
 from rounds import Figures, Rounds, Subject
 
 MIB = 1 << 20
 PARTITIONS = 6
-# The records a second of the producer whose latency is measured.
-PACE = 1_000
 POLL_SECONDS = 0.05
 MOVE_SECONDS_MAX = 3_600
 # With the default, Kafka would remove the files of a moved replica a minute later, during another pass.
@@ -50,14 +47,6 @@ def wait_until(holds: Callable[[], bool], what: str) -> float:
     return time.monotonic()
 
 
-def p99_ms(latencies: list[tuple[float, float]], began: float, ended: float) -> float:
-    """The 99th percentile of the records that were sent in this time."""
-    within = sorted(seconds for sent, seconds in latencies if began <= sent <= ended)
-    if not within:
-        raise RuntimeError("no record was sent during the move; give it more --gib")
-    return within[int(len(within) * 0.99)] * 1000
-
-
 def disk_mib_per_second(directory: Path, size_bytes: int) -> float:
     """How fast one file is written and synced."""
     block, path = os.urandom(8 * MIB), directory / "disk-speed"
@@ -72,6 +61,16 @@ def disk_mib_per_second(directory: Path, size_bytes: int) -> float:
     return blocks * len(block) / MIB / seconds
 
 
+def drop_from_page_cache(cluster: Cluster, topic: str) -> None:
+    """The files must have been synced."""
+    for path in cluster.data.glob(f"*/data/{topic}-*/*.log"):
+        try:
+            with path.open("rb") as file:
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        except FileNotFoundError:
+            continue  # The replica has moved away, and is being deleted.
+
+
 class Moves:
     """The loads on one cluster."""
 
@@ -80,14 +79,9 @@ class Moves:
         self.cluster, self.tools, self.given = cluster, tools, given
         self.admin = AdminClient({"bootstrap.servers": cluster.bootstrap, "log_level": 0})
         self.sizes: dict[str, int] = {}
-        self.create("paced", [[(first + step) % BROKERS for step in range(BROKERS)] for first in range(BROKERS)], {})
 
     def pids(self) -> list[int]:
         return [broker.process.pid for broker in self.cluster.brokers]
-
-    def create(self, topic: str, assignment: list[list[int]], config: dict[str, str]) -> None:
-        from confluent_kafka.admin import NewTopic  # type: ignore[attr-defined, unused-ignore]
-        self.admin.create_topics([NewTopic(topic, len(assignment), replica_assignment=assignment, config=config)])[topic].result(60)
 
     def replicas(self, topic: str) -> list[list[int]]:
         partitions = self.admin.list_topics(topic, timeout=60).topics[topic].partitions
@@ -96,17 +90,13 @@ class Moves:
     def prepare(self, topic: str, size_bytes: int, partitions: int) -> None:
         """Fills the topic if it is new, and drops its files from the page cache."""
         if topic not in self.sizes:
-            self.create(topic, [[index % BROKERS] for index in range(partitions)], {"min.insync.replicas": "1"})
+            create_assigned_topic(self.cluster, topic, [[index % BROKERS] for index in range(partitions)], {"min.insync.replicas": "1"})
             fill = ["bench", "produce", topic, "-n", str(size_bytes // RECORD_BYTES), "-s", str(RECORD_BYTES)]
             subprocess.run([self.given.ottla_binary, *fill, "-b", self.cluster.bootstrap], check=True, stdout=subprocess.DEVNULL)
             self.sizes[topic] = size_bytes
         os.sync()
-        for path in self.cluster.data.glob(f"*/data/{topic}-*/*.log") if not self.given.cached else ():
-            try:
-                with path.open("rb") as file:
-                    os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-            except FileNotFoundError:
-                continue  # The replica has moved away, and is being deleted.
+        if not self.given.cached:
+            drop_from_page_cache(self.cluster, topic)
 
     def tool(self, *options: str) -> list[str]:
         return [*Kafka.with_classes(self.tools, LOG4J), "org.apache.kafka.tools.reassign.ReassignPartitionsCommand",
@@ -124,53 +114,6 @@ class Moves:
         if tool.returncode:
             raise RuntimeError(f"kafka-reassign-partitions has ended with {tool.returncode}")
         return began, ended
-
-    @contextmanager
-    def producer(self) -> Iterator[list[tuple[float, float]]]:
-        """Writes at a steady pace with acks=all. The list gets the time at which each record was sent, and its latency."""
-        from confluent_kafka import Producer  # type: ignore[import-not-found, unused-ignore]
-        producer = Producer({"bootstrap.servers": self.cluster.bootstrap, "linger.ms": 0, "socket.nagle.disable": True, "log_level": 0})
-        latencies: list[tuple[float, float]] = []
-        errors: list[object] = []
-        stop = threading.Event()
-
-        def delivered(sent: float, error: object, _: Any) -> None:
-            latencies.append((sent, time.monotonic() - sent))
-            errors.extend([error] if error else [])
-
-        def write() -> None:
-            due = time.monotonic()
-            while not stop.is_set():
-                producer.produce("paced", bytes(RECORD_BYTES), on_delivery=partial(delivered, time.monotonic()))
-                due += 1 / PACE
-                while (left := due - time.monotonic()) > 0:
-                    producer.poll(max(left, 0.001))
-            errors.extend(["a timeout"] if producer.flush(60) else [])
-
-        thread = threading.Thread(target=write)
-        thread.start()
-        try:
-            yield latencies
-        finally:
-            stop.set()
-            thread.join()
-        if errors:
-            raise RuntimeError(f"a record was not acknowledged: {errors[0]}")
-
-    def under_load(self) -> Figures:
-        self.prepare("moved", int(self.given.gib * 1024 * MIB), PARTITIONS)
-        disk = disk_mib_per_second(self.cluster.data, self.sizes["moved"])
-        with self.producer() as latencies:
-            time.sleep(1)  # The first records wait for connections and metadata.
-            quiet = time.monotonic()
-            time.sleep(self.given.seconds / 2)
-            before = (quiet, time.monotonic())
-            began, ended = self.move("moved")
-        p99_before, p99_during = p99_ms(latencies, *before), p99_ms(latencies, began, ended)
-        speed = self.sizes["moved"] / MIB / (ended - began)
-        return {"producer's p99 before the move, ms": p99_before, "producer's p99 during the move, ms": p99_during,
-                "that in % of twice the p99 before plus 10 ms": 100 * p99_during / (2 * p99_before + 10),
-                "move beside the producer, MiB/s": speed, "that move in % of the disk": 100 * speed / disk}
 
     def idle(self) -> Figures:
         self.prepare("moved", int(self.given.gib * 1024 * MIB), PARTITIONS)
@@ -190,7 +133,7 @@ class Moves:
         return {f"move throttled to {rate:,} bytes a second, % of that": 100 * self.sizes["throttled"] / (ended - began) / rate}
 
 
-LOADS: dict[str, Callable[[Moves], Figures]] = {"producers": Moves.under_load, "idle": Moves.idle, "throttle": Moves.throttled}
+LOADS: dict[str, Callable[[Moves], Figures]] = {"idle": Moves.idle, "throttle": Moves.throttled}
 
 
 def four_brokers(product: str, binary: Path, cache: Cache, home: Path) -> Cluster:
@@ -217,7 +160,7 @@ def main() -> None:
     parser.add_argument("--products", nargs="+", choices=["kafka", "ottla", "mixed"], default=["kafka", "ottla"])
     parser.add_argument("--loads", nargs="+", choices=list(LOADS), default=list(LOADS))
     parser.add_argument("--rounds", type=int, default=rounds.ROUNDS_MIN + 1, help="an even number has as many moves in each direction")
-    parser.add_argument("--seconds", type=int, default=20, help="how long a throttled move should take; half is the time before a move")
+    parser.add_argument("--seconds", type=int, default=20, help="how long a throttled move should take")
     parser.add_argument("--throttle", type=int, default=10_000_000, help="bytes a second")
     parser.add_argument("--cached", action="store_true", help="leave the moved files in the page cache")
     parser.add_argument("--no-warm-up", action="store_true", help="for a quick try; Kafka's figures are then not fit to be published")

@@ -1,11 +1,11 @@
-"""The requests that the measurements of failover send without a client library, so that no client's backoff is in their times."""
+"""The requests that the measurements send without a client library, so that no client's backoff is in their times."""
 
 import socket
 import struct
 import sys
 import time
 from collections.abc import Callable, Iterable
-from typing import NamedTuple
+from typing import BinaryIO, NamedTuple
 
 from programs import ROOT
 
@@ -35,15 +35,23 @@ def wait_until(what: str, holds: Callable[[], bool], poll_seconds: float = POLL_
         time.sleep(poll_seconds)
 
 
-def call(broker: Broker, api: int, version: int, body: bytes) -> Reader:
-    """Returns a reader that stands behind the correlation id of the response."""
+def frame(api: int, version: int, body: bytes) -> bytes:
     request = struct.pack(">hhih", api, version, 1, -1) + body
-    with socket.create_connection((broker.host, broker.port), timeout=TIMEOUT_SECONDS) as connection:
-        connection.sendall(struct.pack(">i", len(request)) + request)
-        with connection.makefile("rb") as stream:
-            response = Reader(stream.read(int.from_bytes(stream.read(4), "big")))
+    return struct.pack(">i", len(request)) + request
+
+
+def read_response(stream: BinaryIO) -> Reader:
+    """Returns a reader that stands behind the correlation id of the response."""
+    response = Reader(stream.read(int.from_bytes(stream.read(4), "big")))
     response.take("i")
     return response
+
+
+def call(broker: Broker, api: int, version: int, body: bytes) -> Reader:
+    with socket.create_connection((broker.host, broker.port), timeout=TIMEOUT_SECONDS) as connection:
+        connection.sendall(frame(api, version, body))
+        with connection.makefile("rb") as stream:
+            return read_response(stream)
 
 
 def string(text: str) -> bytes:
@@ -119,14 +127,29 @@ def crc32c(data: bytes) -> int:
     return crc ^ 0xFFFFFFFF
 
 
+def with_length(content: bytes) -> bytes:
+    """Puts the length before the content, as a zigzag varint."""
+    length, encoded = len(content) << 1, b""
+    while length >= 0x80:
+        length, encoded = length >> 7, encoded + bytes([length & 0x7F | 0x80])
+    return encoded + bytes([length]) + content
+
+
+def produce_request(partitions: Iterable[TopicPartition], value: bytes) -> bytes:
+    """The body of a request of version 3 that writes one record to each partition with acks=all."""
+    now_ms = int(time.time() * 1000)
+    record = with_length(b"\0\0\0\x01" + with_length(value) + b"\0")  # It has no key and no headers.
+    checked = struct.pack(">hiqqqhii", 0, 0, now_ms, now_ms, -1, -1, -1, 1) + record
+    batch = struct.pack(">qiibI", 0, 9 + len(checked), -1, 2, crc32c(checked)) + checked
+    return struct.pack(">hhi", -1, -1, 30_000) + by_topic(partitions, struct.pack(">i", len(batch)) + batch)
+
+
 def produce(broker: Broker, partitions: Iterable[TopicPartition]) -> set[TopicPartition]:
     """Writes one record to each partition with acks=all. Returns the partitions that have acknowledged it."""
-    now_ms = int(time.time() * 1000)
-    # The record has no key, the value "x" and no headers. Its numbers are zigzag varints.
-    checked = struct.pack(">hiqqqhii", 0, 0, now_ms, now_ms, -1, -1, -1, 1) + b"\x0e\0\0\0\x01\x02x\0"
-    batch = struct.pack(">qiibI", 0, 9 + len(checked), -1, 2, crc32c(checked)) + checked
-    topics = by_topic(partitions, struct.pack(">i", len(batch)) + batch)
-    response = call(broker, PRODUCE, 3, struct.pack(">hhi", -1, -1, 30_000) + topics)
+    return acknowledged_in(call(broker, PRODUCE, 3, produce_request(partitions, b"x")))
+
+
+def acknowledged_in(response: Reader) -> set[TopicPartition]:
     acknowledged = set()
     for _ in range(response.take("i")):
         topic = response.text()

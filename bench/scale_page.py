@@ -188,11 +188,11 @@ def image(results: Results) -> str:
     rows = (Row(words, f"image.{name}") for name, words in IMAGE.items())
     return "\n".join(["| | Ottla |", "|---|---|", *(f"| {row.words} | {row.cell(results.values('ottla', row.source))} |" for row in rows)])
 
-def replace_table(path: Path, name: str, table: str) -> None:
+def replace_table(path: Path, name: str, table: str, program: str = "scale.py") -> None:
     page = path.read_text()
-    found = re.search(rf"<!-- bench/scale\.py: {name} -->\n(.*?)<!-- end -->", page, re.DOTALL)
+    found = re.search(rf"<!-- bench/{re.escape(program)}: {name} -->\n(.*?)<!-- end -->", page, re.DOTALL)
     if found is None:
-        raise RuntimeError(f"{path} lacks the lines <!-- bench/scale.py: {name} --> and <!-- end --> around a table")
+        raise RuntimeError(f"{path} lacks the lines <!-- bench/{program}: {name} --> and <!-- end --> around a table")
     path.write_text(f"{page[:found.start(1)]}\n{table}\n\n{page[found.end(1):]}")
 
 

@@ -1,4 +1,4 @@
-//! The constants of catch-up. `bench/moves.py` measures their effect.
+//! The constants of catch-up. `bench/limits.py --rows 3` measures their effect.
 use std::time::Duration;
 
 const MIB: u64 = 1 << 20;
