@@ -80,6 +80,8 @@ class Run:
         topic = f"pass-{time.monotonic_ns()}"
         create_topic(cluster, topic, PARTITIONS)
         self.produce(cluster, topic, 2, batch_bytes=1)
+        wait_until(f"{topic} has its files", lambda: len({path.parent for path in cluster.data.glob(f"*/data/{topic}-*/*.log")})
+                   == PARTITIONS * len(cluster.brokers), poll_seconds=0.1)
         yield topic
         remove_topic(cluster, topic)
 
