@@ -108,6 +108,7 @@ pub const QUERIES: &[(&str, &str)] = &[
     ("DescribeHistory", "Returns the history of a broker, or of a topic on it."),
     ("DescribeTakeover", "Returns what the metadata says about a takeover from Kafka."),
     ("DescribeTraffic", "Returns the current rates of a broker and its topics."),
+    ("FindConsoleLogin", "Asks a broker whose login a cookie of its console stands for."),
     ("IdentifyEndpoint", "Asks which node listens at an address."),
     ("list-denials", "Lists the requests that were denied recently."),
     ("ListClients", "Lists the connected clients."),

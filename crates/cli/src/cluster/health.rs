@@ -26,7 +26,7 @@ pub struct Health {
 
 impl Health {
     pub async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
-        let report = health::check(&self.connect.session(&env, console)?, health::DECODERS).await?;
+        let report = health::check(&self.connect.session(&env, console)?).await?;
         match self.output {
             Output::Json => {
                 let mut json = to_json(&report);

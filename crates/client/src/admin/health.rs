@@ -70,18 +70,7 @@ pub struct WaitingElections {
     pub first: TopicPartition,
 }
 
-/// The decoders of Ottla's private tagged fields. Kafka's brokers send no such fields.
-pub struct TaggedFieldDecoders {
-    /// Reads the failing disks from a DescribeCluster response.
-    pub failing_disks: fn(&[TaggedField]) -> Vec<FailingDisk>,
-    /// Reads a log directory's message about records that were saved to separate files ("set aside") when a log was
-    /// truncated.
-    pub set_aside: fn(&DescribeLogDirsResult) -> Option<String>,
-}
-
-pub const DECODERS: TaggedFieldDecoders = TaggedFieldDecoders { failing_disks, set_aside: log_dir_notice };
-
-pub async fn check(session: &Session, decoders: TaggedFieldDecoders) -> Result<HealthReport, Error> {
+pub async fn check(session: &Session) -> Result<HealthReport, Error> {
     let cluster = session.client.metadata(Topics::All).await?;
     let brokers = cluster::brokers(session).await?;
     let mut report = HealthReport {
@@ -123,10 +112,10 @@ pub async fn check(session: &Session, decoders: TaggedFieldDecoders) -> Result<H
     }
     report.partitions_out_of_sync = out_of_sync.iter().map(|(id, _)| id.to_string()).collect();
     check_elections(session, &cluster, &mut report).await;
-    report.disks_failing = (decoders.failing_disks)(&tagged_fields(session, Vec::new()).await?);
+    report.disks_failing = failing_disks(&tagged_fields(session, Vec::new()).await?);
     report.takeover = takeover::unfinished(session).await;
     running.retain(|id| !silent.contains(id));
-    let notices = set_aside_notices(session, &running, decoders.set_aside).await;
+    let notices = set_aside_notices(session, &running).await;
     (report.brokers_with_records_set_aside, report.set_aside_notices) = notices.into_iter().unzip();
     let nodes = [&report.brokers_away, &report.controllers_away, &report.brokers_with_records_set_aside];
     let partitions = [&report.partitions_leaderless, &report.partitions_out_of_sync, &report.replicas_unelectable];
@@ -189,17 +178,13 @@ fn log_dir_notice(result: &DescribeLogDirsResult) -> Option<String> {
 
 /// Returns each broker's message about records that it saved when it truncated a log. The client needs Describe on the
 /// cluster.
-async fn set_aside_notices(
-    session: &Session,
-    brokers: &[i32],
-    decode: fn(&DescribeLogDirsResult) -> Option<String>,
-) -> BTreeMap<i32, String> {
+async fn set_aside_notices(session: &Session, brokers: &[i32]) -> BTreeMap<i32, String> {
     let timeout = session.timeout.min(RESPONSE_TIMEOUT);
     let describe = move |connection: Connection| async move {
         let request = DescribeLogDirsRequest { topics: Some(Vec::new()), ..Default::default() };
         // DescribeLogDirs has tagged fields from version 2 on.
         let response = connection.call_within(&request, 2..=4, timeout).await.ok()?;
-        response.results.iter().filter_map(decode).reduce(|all, next| format!("{all}; {next}"))
+        response.results.iter().filter_map(log_dir_notice).reduce(|all, next| format!("{all}; {next}"))
     };
     session.call_each(brokers.iter().map(|id| (*id, describe)), timeout).await
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use inspection::traffic::Topics as TopicDetail;
 
-use super::health::{self, HealthReport, TaggedFieldDecoders};
+use super::health::{self, HealthReport};
 use super::traffic::{self, ClusterTraffic};
 use super::{cluster, takeover};
 use crate::inspect::BROKER_TIMEOUT;
@@ -25,13 +25,13 @@ pub struct Overview {
     pub traffic: ClusterTraffic,
 }
 
-pub async fn describe(session: &Session, decoders: TaggedFieldDecoders) -> Result<Overview, Error> {
+pub async fn describe(session: &Session) -> Result<Overview, Error> {
     let (session, for_health) =
         (&session.with_timeout_max(BROKER_TIMEOUT), session.with_timeout_max(HEALTH_STEP_TIMEOUT));
     let (cluster, traffic, checked) = tokio::join!(biased;
         session.client.metadata(Topics::All),
         traffic::current(session, TopicDetail::Rates),
-        Box::pin(health::check(&for_health, decoders)),
+        Box::pin(health::check(&for_health)),
     );
     let cluster = cluster?;
     let (health, health_failure) = match checked {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use client::admin::blocking_transactions::{self, BlockingTransaction};
 use client::admin::health::HealthReport;
 use client::admin::health_problems::{self, HealthProblem};
-use client::admin::{health::DECODERS, overview};
+use client::admin::overview;
 use inspection::takeover::TakeoverState;
 use inspection::traffic::Throughput;
 use serde::Serialize;
@@ -86,7 +86,7 @@ struct BusyTopic {
 
 async fn describe(caller: Caller, _: NoArguments) -> Result<Overview, ApiError> {
     let (described, long_open) = tokio::join!(
-        Box::pin(overview::describe(&caller.session, DECODERS)),
+        Box::pin(overview::describe(&caller.session)),
         Box::pin(blocking_transactions::long_open(&caller.session)),
     );
     let overview::Overview { cluster_id, brokers, topic_count, health, health_failure, traffic } = described?;
