@@ -47,7 +47,7 @@ def topics(node: Node, cookie: dict[str, str]) -> list[str]:
 
 
 def a_browser_logs_in_behind_nginx_beside_a_second_cluster(cluster: Cluster) -> None:
-    """kafbat/kafka-ui#1893 and #1302, provectus/kafka-ui#4055 and #4127, grafana#17925, akhq#2013."""
+    """kafbat/kafka-ui#1893, provectus/kafka-ui#4055 and #4127, grafana#17925, akhq#2013."""
     site = f"http://{cluster.host(9)}:{PORT}"
     provider = Provider(cluster, redirectUris=[f"{site}/prod/", f"{site}/staging/"], groups=300)
     (cluster.home / "staging").mkdir()
@@ -68,6 +68,7 @@ def a_browser_logs_in_behind_nginx_beside_a_second_cluster(cluster: Cluster) -> 
 
 
 def a_code_is_worth_one_login_to_the_browser_that_has_asked_for_it(cluster: Cluster) -> None:
+    """The page has HTTPS and the node has not, as in kafbat/kafka-ui#1302 and provectus/kafka-ui#3796."""
     provider = Provider(cluster, groups=300)
     node = start_one(cluster, provider)
     api = Api(node)
@@ -77,6 +78,7 @@ def a_code_is_worth_one_login_to_the_browser_that_has_asked_for_it(cluster: Clus
     api.post("session/oidc/finish", first, {"Sec-Fetch-Site": "cross-site"}).expect(403)
     api.post("session/oidc/finish", first | {"code": 7}).expect(400)
     api.get("session/oidc/begin").expect(405)
+
     # A provider that ignores PKCE is played by one that gets the right challenge with another nonce.
     class OtherNonce(Api):
         def post(self, path: str, body: object, headers: object = None) -> object:
@@ -205,9 +207,11 @@ def logins_work_during_a_move_a_failed_disk_and_restarts(cluster: Cluster) -> No
     early = provider.log_in(Api(two), Api(one))
 
     def expect_logins(nodes: list[Node], *cookies: dict[str, str]) -> None:
+        began = time.monotonic()
         for cookie in (*cookies, provider.log_in(Api(nodes[-1]), Api(nodes[0]))):
             for node in nodes:
                 expect_equal(Api(node, cookie).principal(), ALICE, f"the principal at broker {node.id}")
+        print(f"# a login and its use took {time.monotonic() - began:.1f} s\n", end="", flush=True)
 
     wait_until(lambda: [topics(node, early) for node in brokers] == [["letters"]] * 3, "each broker shows what the ACLs allow")
     # The move cannot end while its target is frozen.
