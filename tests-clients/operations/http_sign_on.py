@@ -127,6 +127,13 @@ def a_login_lasts_as_long_as_the_provider_gives_tokens(cluster: Cluster) -> None
     Api(nodes[1], alice).get("topics").expect(401)
     expect("its token cannot be refreshed" in nodes[0].log(), "the log does not say why the login has ended")
 
+    provider.control(refreshes=True, tokenSeconds=6)
+    Api(nodes[1], provider.log_in(Api(nodes[0]), name="carol")).post("session/logout", {}).expect(200)
+    time.sleep(1)
+    done = provider.control()["refreshesDone"]
+    time.sleep(4)
+    expect_equal(provider.control()["refreshesDone"], done, "the number of refreshes after a logout")
+
 
 def other_kinds_of_clients_and_tokens_work(cluster: Cluster) -> None:
     """provectus/kafka-ui#4208."""

@@ -53,7 +53,8 @@ fn explained(error: SignOnError) -> ApiError {
         SignOnError::TokenRefused(_) => (
             StatusCode::UNAUTHORIZED,
             "the token must pass the listener's sasl.oauthbearer.* configs; ask the provider for such a token with \
-             ottla.console.oidc.scope or ottla.console.oidc.parameters, or choose another with ottla.console.oidc.token",
+             ottla.console.oidc.scope or ottla.console.oidc.parameters, or choose another token with \
+             ottla.console.oidc.token",
         ),
     };
     ApiError::new(status, error.to_string()).remedy(remedy)

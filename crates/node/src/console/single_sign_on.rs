@@ -1,16 +1,17 @@
-//! Logs a user in by OpenID Connect. The provider's token is validated as that of any Kafka client, and refreshed for as
-//! long as the login lasts. It never leaves the node, so the cookie stays small.
+//! Logs a user in by OpenID Connect. The provider's token is validated as that of any Kafka client, and refreshed for
+//! as long as the login lasts. It never leaves the node, so the cookie stays small.
 use std::sync::Arc;
 use std::time::Duration;
 
 use console::{AuthorizationCode, AuthorizationRequest, Login, SignOnError};
+use env::sync::Mutex;
 use env::tls::Secret;
 use env::{Env, Instant};
 use network::authentication::SaslContext;
 use oauth::RetrievalError;
 use oauth::openid::{OpenIdClient, Tokens};
 use security::jwt::UNKNOWN_KEY;
-use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 
 use super::credentials::by_token;
 
@@ -46,28 +47,33 @@ impl SingleSignOn {
         let Tokens { bearer, refresh, logout_url } = redeemed.map_err(of_provider)?;
         let (first, expires) = self.accept(bearer).await.map_err(SignOnError::TokenRefused)?;
         let principal = first.principal.clone();
-        let (sender, latest) = watch::channel(first);
+        let (latest, (mut login_in_use, held_by_login)) = (Arc::new(Mutex::new(first)), oneshot::channel::<()>());
         if let Some(refresh) = refresh {
             let (this, timeout) =
                 (self.clone(), self.env.clock.sleep_until(self.env.clock.now() + self.session_timeout));
+            let (latest, name) = (latest.clone(), principal.to_string());
             self.env.spawn.connection(Box::pin(async move {
                 tokio::select! { biased;
-                    () = sender.closed() => {}
+                    () = login_in_use.closed() => {}
                     () = timeout => {}
-                    reason = Box::pin(this.keep_refreshing(&sender, refresh, expires)) => {
-                        let principal = sender.borrow().principal.to_string();
-                        tracing::info!(principal, reason, "a login to the console will end, as its token cannot be refreshed");
+                    reason = Box::pin(this.keep_refreshing(&latest, refresh, expires)) => {
+                        tracing::info!(principal = name, reason, "a console login will end: its token cannot be refreshed");
                     }
                 }
             }));
         }
-        let is_valid = Arc::new(move || (latest.borrow().is_valid)());
+        let is_valid = Arc::new(move || {
+            // The refreshes stop when this function is dropped, as at a logout.
+            let _held = &held_by_login;
+            let is_valid = latest.lock().is_valid.clone();
+            is_valid()
+        });
         Ok(Login { principal, is_valid, provider_logout_url: logout_url })
     }
 
     /// Returns why it has stopped. Only this task uses the refresh token, since a provider may accept each one once.
-    async fn keep_refreshing(&self, latest: &watch::Sender<Login>, mut token: Secret, mut expires: Instant) -> String {
-        let (clock, principal) = (&self.env.clock, latest.borrow().principal.clone());
+    async fn keep_refreshing(&self, latest: &Mutex<Login>, mut token: Secret, mut expires: Instant) -> String {
+        let (clock, principal) = (&self.env.clock, latest.lock().principal.clone());
         loop {
             clock.sleep_until(clock.now() + (expires.since(clock.now()) / 2).max(REFRESH_INTERVAL_MIN)).await;
             let Tokens { bearer, refresh, .. } = match self.client.refresh(&token).await {
@@ -78,7 +84,7 @@ impl SingleSignOn {
             token = refresh.unwrap_or(token);
             match self.accept(bearer).await {
                 Ok((login, new_expiry)) if login.principal == principal => {
-                    latest.send_replace(login);
+                    *latest.lock() = login;
                     expires = new_expiry;
                 }
                 Ok((login, _)) => return format!("the new token names {}", login.principal),
