@@ -1,6 +1,6 @@
 //! Decides from which size an append bypasses the journal. Bypassing saves writing its bytes twice, but costs a sync of
 //! its segment. So the threshold is the number of bytes that this disk now writes in the time of such a sync. Both
-//! times are measured in group commits that use only the journal. This state machine knows no clock and no log.
+//! times are measured in the group commits. This state machine knows no clock and no log.
 use std::time::Duration;
 
 use crate::settings::Settings;
@@ -9,14 +9,24 @@ use crate::settings::Settings;
 const SMALL_COMMIT_BYTES: usize = 16 << 10;
 /// A group commit of at least this size measures the time of a byte.
 const LARGE_COMMIT_BYTES: usize = 32 << 10;
-/// The weight that the earlier measurements of a byte keep after a new one.
-const DECAY: f64 = 0.875;
-/// The same after a probe. Probes are rare, so each one counts for more.
-const PROBE_DECAY: f64 = 0.5;
-/// A slower group commit counts as this fast, so that one stall is soon forgotten.
+/// A measurement loses half its weight with this many later bytes. A throttled volume is fast until its allowance is
+/// spent, and then stalls, so only the mean over several of its periods tells its speed.
+const JOURNALED_HALF_LIFE_BYTES: f64 = (8 << 20) as f64;
+const BYPASSED_HALF_LIFE_BYTES: f64 = (32 << 20) as f64;
+/// It also does so in this time, so that a light load soon outweighs an earlier heavy one.
+const HALF_LIFE: Duration = Duration::from_secs(30);
+/// The cost of the segments' syncs counts in full once it has been measured over this many bytes.
+const CERTAIN_BYTES: f64 = (16 << 20) as f64;
+/// While appends use the journal, that cost fades this many times more slowly, until bypassing is tried again.
+const RETRY_RATIO: f64 = 16.0;
+/// A longer stall counts as this long, in seconds, so that it is soon forgotten.
+const STALL_SECONDS_MAX: f64 = 0.25;
 const BYTES_PER_SECOND_MIN: f64 = 5e6;
 /// The CPU time that the sync of a growing file takes, in seconds.
-const SYNC_CPU_SECONDS: f64 = 250e-6;
+const SYNC_CPU_SECONDS: f64 = 100e-6;
+/// Only this share of a segment's measured time counts against bypassing. Appends that wait for slower group commits
+/// grow, which makes up for the rest.
+const SEGMENT_TIME_SHARE: f64 = 0.5;
 /// While appends bypass the journal, one byte in this many is journaled, to measure the disk again.
 const PROBE_RATIO: usize = 32;
 const PROBE_INTERVAL_BYTES_MIN: usize = 8 << 20;
@@ -25,12 +35,38 @@ const PROBE_INTERVAL_BYTES_MIN: usize = 8 << 20;
 pub(crate) struct BypassThreshold {
     /// The time of a small group commit. It follows shorter ones at once, and longer ones slowly.
     sync: Option<Duration>,
-    /// The decaying sums of the large group commits: their time beyond `sync`, and their size.
-    seconds: f64,
-    bytes: f64,
+    /// The large group commits that have used only the journal.
+    journaled: RecentCommits,
+    /// The large group commits that have also written to segments.
+    bypassed: RecentCommits,
     /// The bytes in small appends that have been committed since the last measurement, and that measurement's size.
     unmeasured_bytes: usize,
     measured_bytes: usize,
+}
+
+/// Sums over group commits, in which the older ones count for less.
+#[derive(Debug, Default)]
+struct RecentCommits {
+    /// Their time, without the part that every group commit of their kind takes.
+    seconds: f64,
+    bytes: f64,
+    segments: f64,
+}
+
+impl RecentCommits {
+    fn age(&mut self, half_lives: f64) {
+        // This is close to 2^-x up to two half-lives, and unlike `exp2` it gives the same bits on every machine.
+        let weight = 1.0 / (1.0 + 0.7 * half_lives + 0.3 * half_lives * half_lives);
+        self.seconds *= weight;
+        self.bytes *= weight;
+        self.segments *= weight;
+    }
+
+    fn add(&mut self, time: Duration, bytes: usize, segments: usize) {
+        self.seconds += time.as_secs_f64().min(STALL_SECONDS_MAX + bytes as f64 / BYTES_PER_SECOND_MIN);
+        self.bytes += bytes as f64;
+        self.segments += segments as f64;
+    }
 }
 
 /// The sizes from which the next group commit bypasses the journal.
@@ -42,44 +78,81 @@ pub(crate) struct BypassLimits {
     pub total_bytes: usize,
 }
 
+/// What a group commit has written that bypassed the journal for some logs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BypassingCommit {
+    pub segments: usize,
+    /// Its bytes in the segments and in the journal.
+    pub bytes: usize,
+    /// Those of them whose path depended on the threshold.
+    pub small_bytes: usize,
+}
+
 impl BypassThreshold {
+    pub fn time_passed(&mut self, time: Duration) {
+        self.journaled.age(time.div_duration_f64(HALF_LIFE));
+        self.bypassed.age(time.div_duration_f64(HALF_LIFE));
+    }
+
     /// Notes a group commit that has written only to the journal.
     pub fn journaled(&mut self, bytes: usize, time: Duration) {
         if bytes <= SMALL_COMMIT_BYTES {
             self.sync = Some(self.sync.map_or(time, |sync| time.min(sync + sync / 64)));
         } else if bytes >= LARGE_COMMIT_BYTES {
-            let seconds = time.saturating_sub(self.sync.unwrap_or_default()).as_secs_f64();
-            let decay = if self.is_probe_due() { PROBE_DECAY } else { DECAY };
-            self.seconds = self.seconds * decay + seconds.min(bytes as f64 / BYTES_PER_SECOND_MIN);
-            self.bytes = self.bytes * decay + bytes as f64;
+            self.journaled.age(bytes as f64 / JOURNALED_HALF_LIFE_BYTES);
+            self.journaled.add(time.saturating_sub(self.sync.unwrap_or_default()), bytes, 0);
+            self.bypassed.age(bytes as f64 / (RETRY_RATIO * BYPASSED_HALF_LIFE_BYTES));
             (self.unmeasured_bytes, self.measured_bytes) = (0, bytes);
         }
     }
 
-    /// Notes a group commit that has also written to segments. `bytes` are those whose path depended on the threshold.
-    pub fn bypassed(&mut self, bytes: usize) {
-        self.unmeasured_bytes += bytes;
-    }
-
-    fn is_probe_due(&self) -> bool {
-        self.unmeasured_bytes >= PROBE_INTERVAL_BYTES_MIN.max(PROBE_RATIO * self.measured_bytes)
+    /// Notes a group commit that has also written to segments.
+    pub fn bypassed(&mut self, commit: BypassingCommit, time: Duration) {
+        self.unmeasured_bytes += commit.small_bytes;
+        if commit.bytes >= LARGE_COMMIT_BYTES {
+            self.bypassed.age(commit.bytes as f64 / BYPASSED_HALF_LIFE_BYTES);
+            self.bypassed.add(time.saturating_sub(self.segment_sync()), commit.bytes, commit.segments);
+        }
     }
 
     /// Returns `None` if the next group commit is to use only the journal.
     pub fn limits(&self, settings: &Settings) -> Option<BypassLimits> {
-        if self.is_probe_due() {
+        if self.unmeasured_bytes >= PROBE_INTERVAL_BYTES_MIN.max(PROBE_RATIO * self.measured_bytes) {
             return None;
         }
-        // A growing file waits for its data, and then for its inode.
-        let sync_seconds = 2.0 * self.sync.unwrap_or_default().as_secs_f64();
+        let byte_seconds = self.byte_seconds();
         let written_in = |seconds: f64| {
-            let bytes = if self.seconds > 0.0 { (seconds * self.bytes / self.seconds) as usize } else { usize::MAX };
-            bytes.clamp(settings.direct_bytes_min(), settings.direct_bytes)
+            // The quotient is infinite while nothing is measured, and the cast saturates.
+            ((seconds / byte_seconds) as usize).clamp(settings.direct_bytes_min(), settings.direct_bytes)
         };
+        let sync_seconds = self.segment_sync().as_secs_f64();
+        let expected_seconds = SYNC_CPU_SECONDS + sync_seconds / settings.syncers.max(1) as f64;
         Some(BypassLimits {
-            log_bytes: written_in(SYNC_CPU_SECONDS + sync_seconds / settings.syncers.max(1) as f64),
+            log_bytes: written_in(expected_seconds.max(SEGMENT_TIME_SHARE * self.segment_seconds(byte_seconds))),
             total_bytes: written_in(SYNC_CPU_SECONDS + sync_seconds).max(LARGE_COMMIT_BYTES.min(settings.direct_bytes)),
         })
+    }
+
+    /// A growing file waits for its data, and then for its inode.
+    fn segment_sync(&self) -> Duration {
+        2 * self.sync.unwrap_or_default()
+    }
+
+    /// The time of one byte.
+    fn byte_seconds(&self) -> f64 {
+        let mut seconds = self.journaled.seconds / self.journaled.bytes.max(1.0);
+        // Probes are rare. Bytes that bypass the journal in less time show sooner that the disk is fast again.
+        if self.bypassed.bytes >= CERTAIN_BYTES && self.unmeasured_bytes > 0 {
+            seconds = seconds.min(self.bypassed.seconds / self.bypassed.bytes);
+        }
+        seconds.min(1.0 / BYTES_PER_SECOND_MIN)
+    }
+
+    /// The time that each segment has added to a group commit beyond that of its bytes. It is long on a volume that
+    /// limits the number of writes.
+    fn segment_seconds(&self, byte_seconds: f64) -> f64 {
+        let RecentCommits { seconds, bytes, segments } = self.bypassed;
+        (seconds - bytes * byte_seconds) / segments.max(1.0) * (bytes / CERTAIN_BYTES).min(1.0)
     }
 }
 
@@ -87,33 +160,82 @@ impl BypassThreshold {
 mod tests {
     use super::*;
 
-    /// Measures commits of 1 MiB on a disk, and returns the two limits in KiB.
-    fn measure(threshold: &mut BypassThreshold, sync_us: u64, mib_per_second: u64, commits: usize) -> (usize, usize) {
-        threshold.journaled(100, Duration::from_micros(sync_us));
+    const MIB: f64 = (1 << 20) as f64;
+
+    /// A disk that waits for a sync, and then for whichever of its two limits takes longer.
+    #[derive(Clone, Copy)]
+    struct Volume {
+        sync_us: u64,
+        mib_per_second: f64,
+        writes_per_second: f64,
+        /// If it is not zero, the volume is fast, but stalls after so many seconds' worth of work to make up for it.
+        period_seconds: f64,
+    }
+
+    const LOCAL_SSD: Volume =
+        Volume { sync_us: 100, mib_per_second: 2000.0, writes_per_second: 2e5, period_seconds: 0.0 };
+    const SATURATED: Volume = Volume { sync_us: 300, mib_per_second: 40.0, writes_per_second: 9e3, ..LOCAL_SSD };
+
+    /// Commits appends of `kib` to each of `logs` logs until 1 GiB is written. Returns the share that was journaled.
+    fn journaled_share(threshold: &mut BypassThreshold, volume: Volume, logs: usize, kib: usize) -> f64 {
+        let sync = Duration::from_micros(volume.sync_us);
+        threshold.journaled(100, sync);
+        let bytes = logs * (kib << 10);
+        let commits = (1 << 30) / bytes;
+        let (mut journaled, mut owed) = (0, 0.0);
         for _ in 0..commits {
-            threshold.journaled(1 << 20, Duration::from_micros(sync_us + 1_000_000 / mib_per_second));
+            let limits = threshold.limits(&Settings::default());
+            let bypasses = limits.is_some_and(|limits| kib << 10 >= limits.log_bytes && bytes >= limits.total_bytes);
+            let writes = if bypasses { 2 * logs } else { 1 + (bytes >> 18) };
+            owed += (bytes as f64 / MIB / volume.mib_per_second).max(writes as f64 / volume.writes_per_second);
+            let waited =
+                Duration::from_secs_f64(if owed >= volume.period_seconds { std::mem::take(&mut owed) } else { 0.0 });
+            if bypasses {
+                threshold.bypassed(BypassingCommit { segments: logs, bytes, small_bytes: bytes }, 2 * sync + waited);
+            } else {
+                threshold.journaled(bytes, sync + waited);
+                journaled += 1;
+            }
         }
-        let limits = threshold.limits(&Settings::default()).expect("the disk has just been measured");
-        (limits.log_bytes >> 10, limits.total_bytes >> 10)
+        f64::from(journaled) / commits as f64
+    }
+
+    fn on_new_disk(volume: Volume, logs: usize, kib: usize) -> f64 {
+        journaled_share(&mut BypassThreshold::default(), volume, logs, kib)
     }
 
     #[test]
-    fn the_threshold_falls_with_the_bandwidth_and_rises_with_the_time_of_a_sync() {
-        let on_disk = |sync_us, mib_per_second| measure(&mut BypassThreshold::default(), sync_us, mib_per_second, 5);
-        assert_eq!(on_disk(100, 2000), (256, 256), "a local SSD");
-        assert_eq!(on_disk(1000, 125), (64, 256), "a cloud volume");
-        assert_eq!(on_disk(300, 20), (12, 32), "a share of a saturated volume");
-        assert_eq!(on_disk(10_000, 150), (256, 256), "a spinning disk");
+    fn small_appends_bypass_the_journal_only_where_bytes_are_dearer_than_syncs() {
+        assert_eq!(on_new_disk(LOCAL_SSD, 30, 32), 1.0);
+        assert_eq!(on_new_disk(Volume { sync_us: 10_000, mib_per_second: 150.0, ..LOCAL_SSD }, 30, 32), 1.0);
+        for (logs, kib) in [(30, 32), (1, 100)] {
+            let share = on_new_disk(SATURATED, logs, kib);
+            assert!(share < 0.05, "{share} with {logs} logs");
+        }
+    }
+
+    #[test]
+    fn a_throttle_that_stalls_now_and_then_counts_as_scarce_bandwidth() {
+        for (logs, kib) in [(30, 32), (1, 100)] {
+            let share = on_new_disk(Volume { period_seconds: 0.1, ..SATURATED }, logs, kib);
+            assert!(share < 0.15, "{share} with {logs} logs");
+        }
+    }
+
+    #[test]
+    fn a_limit_on_writes_keeps_small_appends_in_the_journal_until_it_is_lifted() {
+        let mut threshold = BypassThreshold::default();
+        let share = journaled_share(&mut threshold, Volume { writes_per_second: 500.0, ..SATURATED }, 30, 32);
+        assert!(share > 0.9, "{share}");
+        let share = journaled_share(&mut threshold, SATURATED, 30, 32);
+        assert!(share < 0.3, "{share}");
     }
 
     #[test]
     fn a_disk_that_is_fast_again_gets_its_threshold_back() {
         let mut threshold = BypassThreshold::default();
-        assert_eq!(measure(&mut threshold, 300, 20, 5), (12, 32));
-        threshold.bypassed(31 << 20);
-        assert!(threshold.limits(&Settings::default()).is_some());
-        threshold.bypassed(1 << 20);
-        assert_eq!(threshold.limits(&Settings::default()), None);
-        assert_eq!(measure(&mut threshold, 300, 2000, 40), (256, 256));
+        assert!(journaled_share(&mut threshold, SATURATED, 30, 32) < 0.05);
+        let share = journaled_share(&mut threshold, LOCAL_SSD, 30, 32);
+        assert!(share > 0.85, "{share}");
     }
 }

@@ -1,5 +1,6 @@
 //! A pool of threads that fsync files in parallel, so that many syncs cost about one disk round trip. The committer and
-//! the flusher each submit one set of files at a time, and help to sync it while they wait.
+//! the flusher each submit one set of files at a time, and help to sync it while they wait. The committer
+//! also submits the writes that bypass the journal.
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -7,6 +8,7 @@ use std::sync::Arc;
 use env::sync::Mutex;
 use env::{Next, Worker};
 
+use crate::journal_bypass::SegmentWrite;
 use crate::log_dir_shared_state::LogDirContext;
 use crate::segment::Segment;
 
@@ -18,6 +20,8 @@ pub(crate) enum SyncOwner {
 }
 
 pub(crate) enum SyncTarget {
+    /// A write that precedes the sync of its segment. The committer finds its outcome in it.
+    Write(Arc<SegmentWrite>),
     Segment(Arc<Segment>),
     Directory(Arc<Path>),
     /// So many segments and directories that their whole file system is synced.
@@ -93,6 +97,10 @@ impl LogDirContext {
             }
         };
         let failed = match sync {
+            SyncTarget::Write(write) => {
+                write.run(self);
+                None
+            }
             SyncTarget::Segment(segment) => {
                 self.counters.segment_syncs.add(1);
                 segment.sync().err().map(|error| ("a sync of a segment failed", error.to_string()))

@@ -17,7 +17,7 @@ use crate::flusher::{FULL_RETRY, FlusherJob};
 use crate::fsync_pool::SyncOwner;
 use crate::journal::record::{Body, SegmentPosition};
 use crate::journal::{BLOCK, CommitBatchBuilder, CommitBatchKind, JournalWriter, Placement};
-use crate::journal_bypass::DirectWrite;
+use crate::journal_bypass::{DIRECT_WRITES_MAX_LOWEST, DirectWrite};
 use crate::log::state::{AppendGate, LogOperation, LogState};
 use crate::log::{Log, LogListener};
 use crate::log_dir_shared_state::LogDirContext;
@@ -34,7 +34,12 @@ pub(crate) struct Committer {
     pub(crate) direct: Vec<DirectWrite>,
     /// Logs that may bypass the journal. After `plan_direct`, those for which the current group commit has no room.
     pub(crate) deferred: Vec<Weak<Log>>,
+    pub(crate) direct_writes_max: usize,
     pub(crate) threshold: BypassThreshold,
+    /// Whether the current group commit has waited for space, so that its time says nothing about the disk.
+    has_waited: bool,
+    /// When the last group commit ended.
+    completed_at: Instant,
     notifications: Vec<(Arc<dyn LogListener>, Offset)>,
     seal: Seal,
     /// When the current group commit began.
@@ -50,7 +55,7 @@ pub(crate) enum CommitStage {
     Gather,
     /// Writing large appends straight to their segments. This comes first, so that they can go into the journal instead
     /// if the write fails.
-    WriteDirect { next: usize },
+    WriteDirect,
     /// The group commit has been assembled and needs a position in the journal.
     Place { kind: CommitBatchKind },
     /// The journal file is full. The group commit waits for the sync of an empty commit that points to the next file.
@@ -93,7 +98,10 @@ impl Committer {
             captured: Vec::new(),
             direct: Vec::new(),
             deferred: Vec::new(),
+            direct_writes_max: DIRECT_WRITES_MAX_LOWEST,
             threshold: BypassThreshold::default(),
+            has_waited: false,
+            completed_at: Instant::default(),
             notifications: Vec::new(),
             seal: Seal::Done,
             begun_at: Instant::default(),
@@ -119,8 +127,7 @@ impl Committer {
         }
         self.plan_direct();
         if !self.direct.is_empty() {
-            self.stage = CommitStage::WriteDirect { next: 0 };
-            return self.write_direct();
+            return self.begin_direct_writes();
         }
         self.build()
     }
@@ -184,6 +191,7 @@ impl Committer {
             Placement::NextFile => self.write_next_file(kind),
             Placement::NoSpace => {
                 self.shared.settings.reached(RareState::JournalFull);
+                self.has_waited = true;
                 self.shared.wake_flusher();
                 Next::Idle
             }
@@ -226,6 +234,7 @@ impl Committer {
             return self.not_written(&error);
         }
         self.written_at = self.shared.env.clock.now();
+        self.begin_direct_syncs();
         self.acknowledge_relaxed();
         if self.shared.settings.has(Mutant::AcknowledgeBeforeSync) {
             self.publish(self.journal.next_number() - 1);
@@ -237,8 +246,9 @@ impl Committer {
 
     /// Handles a failed journal write. Journal files are preallocated, but some file systems still need new space: the
     /// write is then retried at the same position. Any other error takes the log directory offline.
-    fn not_written(&self, error: &io::Error) -> Next {
+    fn not_written(&mut self, error: &io::Error) -> Next {
         if env::disk::is_exhausted(error) {
+            self.has_waited = true;
             self.shared.set_shortage(Some(crate::Shortage::of(error)));
             self.shared.wake_flusher();
             return Next::At(self.shared.env.clock.now() + FULL_RETRY);
@@ -273,7 +283,10 @@ impl Committer {
         self.publish(number);
         let is_small = !self.captured.is_empty() && self.direct.is_empty() && self.builder.size_bytes() <= BLOCK;
         self.small_commit_time = is_small.then(|| now - self.begun_at);
-        self.measure_commit(self.builder.size_bytes(), now - self.begun_at);
+        self.threshold.time_passed(now - std::mem::replace(&mut self.completed_at, now));
+        if !std::mem::take(&mut self.has_waited) {
+            self.measure_commit(self.builder.size_bytes(), now - self.begun_at);
+        }
         if !self.captured.is_empty() {
             self.record_times(now);
             let at = now + self.shared.settings.seal_after;
@@ -371,7 +384,7 @@ impl Worker for Committer {
         self.shared.observed.is_committing.store(true, Ordering::Relaxed);
         let next = match self.stage {
             CommitStage::Gather => self.gather(),
-            CommitStage::WriteDirect { .. } => self.write_direct(),
+            CommitStage::WriteDirect => self.write_direct(),
             CommitStage::SyncDirect => self.sync_direct(),
             CommitStage::Place { .. } => self.place(),
             CommitStage::SyncNextFile { .. } => self.sync_next_file(),
@@ -430,25 +443,25 @@ impl LogCapture<'_> {
     }
 
     /// Adds one journal record to the group commit: consecutive record batches of one segment, or a reference to data
-    /// written straight to the segment. Returns false if there is nothing to add or no space.
+    /// written straight to the segment. Returns whether more of the log may follow.
     fn take_next_record(&mut self, log: &Arc<Log>, state: &mut LogState) -> bool {
         let from = state.ends().captured_end;
-        let is_next = |write: &&mut DirectWrite| write.from == from && write.is_written && Arc::ptr_eq(&write.log, log);
+        let is_next =
+            |write: &&mut DirectWrite| write.from == from && write.is_written() && Arc::ptr_eq(&write.log, log);
         if let Some(write) = self.direct.iter_mut().find(is_next) {
             self.builder.push(log.log_id(), from, &write.journal_record());
             write.is_recorded = true;
             state.capture(write.to, write.size_bytes as usize);
-            return true;
+            // What has arrived since may bypass the journal in the next group commit.
+            return false;
         }
-        let stop = self.direct.iter().filter(|write| write.is_written && Arc::ptr_eq(&write.log, log));
-        let stop = stop.map(|write| write.from).filter(|start| *start > from).min().unwrap_or(Offset(i64::MAX));
         let mut batches = state.tail().from(from).peekable();
         let Some(first) = batches.peek() else { return false };
         let room = self.commit_bytes_max.saturating_sub(self.builder.size_bytes());
         let place = first.place;
         let (mut count, mut size_bytes, mut end) = (0, 0, from);
         for batch in batches {
-            let continues = batch.place.segment == place.segment && batch.base < stop;
+            let continues = batch.place.segment == place.segment;
             // A group commit takes at least one record batch, however large.
             let fits = CommitBatchBuilder::data_record_bytes(size_bytes + batch.bytes.len()) <= room;
             if !continues || !(fits || (self.builder.is_empty() && count == 0)) {

@@ -3,13 +3,14 @@
 //! segment's sync.
 use std::collections::BTreeSet;
 use std::io::IoSlice;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use env::Next;
 use record::Offset;
 
+use crate::bypass_threshold::BypassingCommit;
 use crate::coverage_counters::RareState;
 use crate::flusher::FlusherJob;
 use crate::fsync_pool::{SyncOwner, SyncProgress, SyncTarget};
@@ -21,10 +22,14 @@ use crate::log_dir_shared_state::LogDirContext;
 use crate::segment::Segment;
 use crate::settings::Mutant;
 
-/// The most segment files whose sync one group commit waits for. Further data goes through the journal.
-const DIRECT_WRITES_MAX: usize = 16;
-/// The same while bandwidth is scarce. Further data then waits for the next group commit.
-const SMALL_DIRECT_WRITES_MAX: usize = 256;
+/// The range of the number of segment files whose sync one group commit waits for. The limit begins low, and follows the
+/// time of the group commits, so that a disk with slow syncs never looks stuck.
+pub(crate) const DIRECT_WRITES_MAX_LOWEST: usize = 16;
+const DIRECT_WRITES_MAX_HIGHEST: usize = 128;
+/// A slower group commit halves that limit. One that reaches the limit in half this time doubles it.
+const SLOW_COMMIT: Duration = Duration::from_millis(700);
+/// Unless bandwidth is scarce, a group commit writes this many times `commit_bytes_max` straight to segments.
+const FAST_DISK_COMMIT_FACTOR: usize = 4;
 /// The size limit of one write straight to a segment, which bounds the latency of its group commit.
 const WRITE_BYTES_MAX: usize = 16 << 20;
 /// No segment file is requested while the flusher has this many jobs. They come before the journal files for which
@@ -36,19 +41,53 @@ pub(crate) struct DirectWrite {
     pub from: Offset,
     pub to: Offset,
     pub size_bytes: u32,
-    place: SegmentPosition,
-    segment: Arc<Segment>,
-    parts: Vec<Bytes>,
-    /// Whether the write to the segment succeeded.
-    pub is_written: bool,
+    data: Arc<SegmentWrite>,
     /// Whether the journal record that refers to this segment write has been added to the group commit.
     pub is_recorded: bool,
 }
 
 impl DirectWrite {
+    /// Whether the write to the segment succeeded.
+    pub fn is_written(&self) -> bool {
+        self.data.crc.get().is_some()
+    }
+
     pub fn journal_record(&self) -> Body<'static> {
-        let crc = record::crc32c_of_parts(self.parts.iter().map(|part| &part[..]));
-        Body::DirectWrite { end: self.to, place: self.place, size_bytes: self.size_bytes, crc }
+        let crc = *self.data.crc.get().expect("only a completed write is recorded");
+        Body::DirectWrite { end: self.to, place: self.data.place, size_bytes: self.size_bytes, crc }
+    }
+}
+
+/// The part of a direct write that any thread of the pool may carry out.
+pub(crate) struct SegmentWrite {
+    segment: Arc<Segment>,
+    place: SegmentPosition,
+    parts: Vec<Bytes>,
+    /// The checksum of `parts`, once they are written.
+    crc: OnceLock<u32>,
+}
+
+impl SegmentWrite {
+    /// Writes the batches, and starts their writeback. After a failure they go through the journal instead. The flusher
+    /// will then meet the same error, and report it.
+    pub fn run(&self, shared: &LogDirContext) {
+        if shared.is_offline() {
+            return;
+        }
+        let slices: Vec<IoSlice<'_>> = self.parts.iter().map(|part| IoSlice::new(part)).collect();
+        let start = self.place.position;
+        let end = start + self.parts.iter().map(Bytes::len).sum::<usize>() as u32;
+        self.segment.preallocate(start..end);
+        match self.segment.write_at(&slices, start).and_then(|()| self.segment.start_writeback(start..end)) {
+            Ok(()) => {
+                self.crc.get_or_init(|| record::crc32c_of_parts(self.parts.iter().map(|part| &part[..])));
+                shared.counters.direct_writes.add(1);
+            }
+            Err(error) => {
+                shared.settings.reached(RareState::DirectWriteFailed);
+                tracing::debug!("a direct write to a segment failed: {error}");
+            }
+        }
     }
 }
 
@@ -66,27 +105,33 @@ impl Committer {
         };
         let bytes_min = limits.log_bytes;
         let is_bandwidth_scarce = bytes_min < settings.direct_bytes / 2;
-        let (writes_max, batch_bytes_min) = if is_bandwidth_scarce {
-            // Each segment keeps its file descriptor until it is synced.
-            ((self.shared.files.dirty_segments_max() / 4).clamp(DIRECT_WRITES_MAX, SMALL_DIRECT_WRITES_MAX), 0)
+        let (bytes_max, batch_bytes_min) = if is_bandwidth_scarce {
+            (settings.commit_bytes_max, 0)
         } else {
-            (DIRECT_WRITES_MAX, settings.direct_batch_bytes)
+            (FAST_DISK_COMMIT_FACTOR * settings.commit_bytes_max, settings.direct_batch_bytes)
         };
+        // Where syncs are slow and bytes are not, the journal takes the other logs.
+        let defers_further_logs = is_bandwidth_scarce || self.direct_writes_max >= self.direct_writes_max_highest();
         // The write of a single log must reach the total by itself, or it would be planned only to be dropped.
         let write_bytes_min = if self.deferred.len() == 1 { bytes_min.max(limits.total_bytes) } else { bytes_min };
         let mut total_bytes = 0;
         self.deferred.retain(|weak| {
-            let is_full = total_bytes >= settings.commit_bytes_max || self.direct.len() >= writes_max;
-            if is_bandwidth_scarce && is_full {
-                return true;
+            let has_all_writes = self.direct.len() >= self.direct_writes_max;
+            let is_full = total_bytes >= bytes_max || has_all_writes && defers_further_logs;
+            if is_full && is_bandwidth_scarce {
+                return true; // Nearly all qualify, and they may be thousands.
             }
             let Some(log) = weak.upgrade() else { return false };
             let mut state = log.state();
+            // An operation such as a new log start offset cannot share a group commit with a direct write of its log.
+            let qualifies = state.queues.pending_bytes() >= bytes_min
+                && state.gate() != AppendGate::Deleted
+                && !state.has_operations();
+            if qualifies && is_full {
+                return true;
+            }
             state.queues.leave_large();
-            if state.queues.pending_bytes() < bytes_min
-                || state.gate() == AppendGate::Deleted
-                || self.direct.len() >= writes_max
-            {
+            if !qualifies || has_all_writes {
                 return false;
             }
             if let Some(write) = plan(&log, &mut state, write_bytes_min, batch_bytes_min) {
@@ -98,6 +143,11 @@ impl Committer {
         if self.deferred.is_empty() && total_bytes < limits.total_bytes {
             self.direct.clear();
         }
+    }
+
+    /// Each segment keeps its file descriptor until it is synced.
+    fn direct_writes_max_highest(&self) -> usize {
+        (self.shared.files.dirty_segments_max() / 4).clamp(DIRECT_WRITES_MAX_LOWEST, DIRECT_WRITES_MAX_HIGHEST)
     }
 
     /// Takes the deferred logs out of the backlog, so that this group commit does not journal their data.
@@ -118,42 +168,60 @@ impl Committer {
         }
     }
 
-    /// Tells the threshold what a completed group commit has written, and how long its journal write and sync took.
+    /// Tells the threshold what a completed group commit has written, and how long that took.
     pub(crate) fn measure_commit(&mut self, journal_bytes: usize, time: Duration) {
         if self.direct.is_empty() {
             return self.threshold.journaled(journal_bytes, time);
         }
+        if time > SLOW_COMMIT {
+            self.direct_writes_max = (self.direct_writes_max / 2).max(DIRECT_WRITES_MAX_LOWEST);
+        } else if time < SLOW_COMMIT / 2 && self.direct.len() >= self.direct_writes_max {
+            self.direct_writes_max = (2 * self.direct_writes_max).min(self.direct_writes_max_highest());
+        }
         let sizes = self.direct.iter().map(|write| write.size_bytes as usize);
-        let small_bytes: usize = sizes.filter(|bytes| *bytes < self.shared.settings.direct_bytes).sum();
-        self.threshold.bypassed(journal_bytes + small_bytes);
+        let small_sizes = sizes.clone().filter(|bytes| *bytes < self.shared.settings.direct_bytes);
+        let commit = BypassingCommit {
+            segments: self.direct.len(),
+            bytes: journal_bytes + sizes.sum::<usize>(),
+            small_bytes: journal_bytes + small_sizes.sum::<usize>(),
+        };
+        self.threshold.bypassed(commit, time);
+    }
+
+    /// Hands the planned writes to the pool, so that large group commits use several cores.
+    pub(crate) fn begin_direct_writes(&mut self) -> Next {
+        for write in &self.direct {
+            self.shared.sync_later(SyncOwner::Committer, SyncTarget::Write(write.data.clone()));
+        }
+        let bytes: usize = self.direct.iter().map(|write| write.size_bytes as usize).sum();
+        self.wake_helpers((bytes / self.shared.settings.direct_bytes).min(self.direct.len() - 1));
+        self.stage = CommitStage::WriteDirect;
+        self.write_direct()
     }
 
     pub(crate) fn write_direct(&mut self) -> Next {
-        let CommitStage::WriteDirect { next } = &mut self.stage else { unreachable!("called only in this stage") };
-        let Some(write) = self.direct.get_mut(*next) else { return self.build() };
-        *next += 1;
-        let slices: Vec<IoSlice<'_>> = write.parts.iter().map(|part| IoSlice::new(part)).collect();
-        let segment = write.segment.clone();
-        match segment.write_at(&slices, write.place.position) {
-            Ok(()) => {
-                write.is_written = true;
-                self.shared.counters.direct_writes.add(1);
-                if self.shared.settings.has(Mutant::DirectWithoutSync) {
-                    return Next::Again;
-                }
-                if self.direct.len() > 1 {
-                    self.shared.sync_soon(SyncOwner::Committer, SyncTarget::Segment(segment));
-                } else {
-                    self.shared.sync_later(SyncOwner::Committer, SyncTarget::Segment(segment));
-                }
-            }
-            // The data goes through the journal instead. The flusher will hit the same error and report it.
-            Err(error) => {
-                self.shared.settings.reached(RareState::DirectWriteFailed);
-                tracing::debug!(log = %write.log.name(), "a direct write to a segment failed: {error}");
-            }
+        match self.shared.sync_next(SyncOwner::Committer) {
+            SyncProgress::Synced => Next::Again,
+            SyncProgress::Running => Next::Idle,
+            SyncProgress::Nothing => self.build(),
+            SyncProgress::Failed => Next::Stop,
         }
-        Next::Again
+    }
+
+    /// Hands the syncs of the segments to the pool. They begin after the journal write, which the disk has queued behind
+    /// their data. One commit of the file system's own journal then covers all the files.
+    pub(crate) fn begin_direct_syncs(&self) {
+        if self.shared.settings.has(Mutant::DirectWithoutSync) {
+            return;
+        }
+        for write in &self.direct {
+            self.shared.sync_later(SyncOwner::Committer, SyncTarget::Segment(write.data.segment.clone()));
+        }
+        self.wake_helpers(self.direct.len());
+    }
+
+    fn wake_helpers(&self, count: usize) {
+        (0..count.min(self.shared.settings.syncers)).for_each(|number| self.shared.wake_syncer(number));
     }
 
     pub(crate) fn sync_direct(&mut self) -> Next {
@@ -198,10 +266,12 @@ fn plan(log: &Arc<Log>, state: &mut LogState, bytes_min: usize, batch_bytes_min:
         from,
         to,
         size_bytes: size_bytes as u32,
-        place,
-        segment,
-        parts: state.tail().from(from).take(count).map(|batch| batch.bytes.clone()).collect(),
-        is_written: false,
+        data: Arc::new(SegmentWrite {
+            segment,
+            place,
+            parts: state.tail().from(from).take(count).map(|batch| batch.bytes.clone()).collect(),
+            crc: OnceLock::new(),
+        }),
         is_recorded: false,
     })
 }

@@ -66,13 +66,15 @@ fn sampled_sequences_survive_with_syncs_of_the_whole_file_system() {
 fn small_appends_that_bypass_the_journal_survive_among_journaled_ones() {
     let mut report = Report::default();
     let bounds = Bounds { outcomes_max: 8 * factor() as usize, second_crashes: 1, seed: seed(5) };
-    let cases: [(&[Op], u64); 3] = [
+    let cases: [(&[Op], u64); 4] = [
         // The later direct writes leave gaps in two segments, for batches that are only in the journal.
         (&[Op::AppendToAll, Op::Append, Op::AppendOther, Op::AppendToAll], 6),
         // The main log uses the journal until its new segment has a file.
         (&[Op::RollOnce, Op::AppendToAll, Op::AppendToAll], 5),
         // The deferred log is alone in the next group commit, which is then too small to bypass the journal.
         (&[Op::AppendToAllDeferred], 2),
+        // One of three writes fails, so its batch goes through the journal in the same group commit.
+        (&[Op::FailSegmentWrite, Op::AppendToAll, Op::AppendToAll], 5),
     ];
     for (sequence, expected) in cases {
         let direct_writes = run_with_lowered_threshold(sequence, Pace::Settled, &bounds, &mut report);

@@ -22,6 +22,7 @@ mod engine_black_box;
 mod follower;
 mod fuzz;
 mod give_back;
+mod journal_bypass;
 mod kafka_append;
 mod kafka_cleaner;
 mod many_logs;

@@ -55,3 +55,30 @@ fn a_fast_disk_journals_small_appends_to_save_their_syncs() {
         assert!(ratio > 1.9, "{ratio}");
     });
 }
+
+/// With 64 segments in each group commit, one would take nearly a second here.
+#[test]
+fn slow_syncs_limit_the_segments_of_a_group_commit() {
+    simulate(env::sim::Settings::seed(1), |world| async move {
+        let host = world.host("slow-syncs");
+        let dir = LogDir::open(&host.env(), ROOT.as_ref(), &identity(), Settings::default()).unwrap();
+        let create = |index| dir.create_log(TopicPartition::new("t", index), topic_id("t"), LogConfig::default(), None);
+        let logs: Vec<_> = (0..64).map(|index| create(index).unwrap()).collect();
+        let bytes = batch(0, 1, 256 << 10);
+        let mut commits_of_round = 0;
+        for round in 0..9 {
+            if round == 6 {
+                assert_eq!(commits_of_round, 1, "with fast syncs one group commit takes all");
+                host.slow_down_disk(Duration::from_millis(120));
+            }
+            let commits = dir.counters().commits;
+            assert!(logs.iter().all(|log| append(log, &bytes).is_ok()));
+            while logs.iter().any(|log| log.ends().durable_end < log.ends().log_end) {
+                world.sleep(Duration::from_micros(200)).await;
+            }
+            commits_of_round = dir.counters().commits - commits;
+            world.sleep(Duration::from_secs(5)).await;
+        }
+        assert!(commits_of_round >= 2, "{commits_of_round}");
+    });
+}

@@ -28,6 +28,8 @@ pub enum Op {
     /// Truncates below the high watermark, which backs up the removed records.
     CutCommitted,
     Delete,
+    /// Lets the second write to a segment from now on find no space, after it has written a part.
+    FailSegmentWrite,
     /// Makes the next file sync fail.
     FailSync,
     /// Fills the disk or, if it is already full, frees its space.
@@ -159,6 +161,7 @@ impl Model {
                 self.is_full ^= true;
                 test.disk.set_free_bytes(if self.is_full { 0 } else { 1 << 30 });
             }
+            Op::FailSegmentWrite => test.disk.inject(Fault::no_space(Call::Write).on_path(".log").after(1)),
             Op::FailSync => test.disk.inject(Fault::input_output(Call::SyncData)),
             Op::Duplicate => self.duplicate(test),
             Op::LogStart => self.move_log_start(test),
