@@ -77,6 +77,9 @@ TAKEOVER_SUITES = [
     Takeover("untouched", ["4.4"], "after adopt and give-back, Ottla and Kafka 4.4 answer as an untouched Kafka does", words=["4_4"]),
     Takeover("untouched", ["3.9", "4.0", "4.1"], "the same with Kafka 3.9, 4.0 and 4.1", name="takeover-untouched-older",
              words=["3_9", "4_0", "4_1"]),
+    Takeover("aged", ["3.9"], "a cluster that Kafka 3.9 has migrated from ZooKeeper is taken over, compacted and given back, and responds "
+             "as a copy does that was left alone", name="takeover-aged-3.9", words=["3_9"]),
+    Takeover("aged", ["3.9", "4.4"], "the same after an upgrade of that cluster to Kafka 4.4", name="takeover-aged-4.4", words=["4_4"]),
     Takeover("beside_kafka", ["3.9"], "`ottla takeover status`, `wait` and `finish`, other commands and the console beside Kafka 3.9"),
     Takeover("refusals", ["3.9"], "one node: each program beside the other, killed, and on the other's or half-converted directories",
              words=["neither_program"]),

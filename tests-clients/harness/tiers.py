@@ -37,7 +37,7 @@ LONG = {
     # This sends thousands of generated requests.
     "operations-http_schema",
     # These are upgrades and migrations.
-    "takeover-beside_kafka", "takeover-untouched-older",
+    "takeover-aged-3.9", "takeover-aged-4.4", "takeover-beside_kafka", "takeover-untouched-older",
     "handover", "handover-to-kafka", "new-levels", "new-levels-formatted", "operations-upgrade", "operations-upgrade_671052f8",
     "takeover-4.0", "takeover-4.1", "takeover-4.4", "takeover-baseline", "takeover-empty-dynamic", "takeover-empty-static",
     "takeover-finish", "takeover-killed", "takeover-mirror_maker", "takeover-older_releases", "takeover-secured",

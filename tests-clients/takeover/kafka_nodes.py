@@ -14,6 +14,7 @@ Scenarios are written as for `operations/nodes.py`, whose classes these extend:
         run(ottla_serves_the_records_of_kafka)
 """
 
+import re
 import shutil
 import signal
 import subprocess
@@ -35,6 +36,8 @@ CACHE = Cache(nodes.ROOT / "target/cache")
 KAFKA, OTTLA = "kafka", "ottla"
 # A JVM that shares a busy machine with others starts slowly.
 START_SECONDS_MAX = 240
+# The second line is that of ZooKeeper mode.
+STARTED = re.compile(r"Kafka Server started|\[KafkaServer id=\d+\] started")
 
 
 def eventually(check, *arguments):
@@ -136,7 +139,7 @@ class KafkaNode(nodes.Node):
     def wait_until_ready(self, path="/health/ready", seconds=START_SECONDS_MAX):
         def has_started():
             self.expect_running()
-            return "Kafka Server started" in self.log()
+            return STARTED.search(self.log())
 
         if self.program == KAFKA:
             wait_until(has_started, f"Kafka has started on node {self.id}", seconds)

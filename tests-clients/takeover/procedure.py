@@ -41,33 +41,17 @@ def abridged(error):
     return error if len(error) <= 600 else f"{error[:250]} ... {error[-350:]}"
 
 
-class Procedure:
-    """Starts Kafka and the applications. `shape` has the further arguments of `KafkaCluster.configure`."""
+class Operator:
+    """Runs the commands of a takeover, and checks the cluster and the logs of its nodes. It knows nothing of applications."""
 
-    def __init__(self, cluster, release, security=Plaintext, timeouts=LONG_TIMEOUTS, **shape):
+    def __init__(self, cluster, security):
         node_logs.check_the_rules()
-        self.cluster, self.began = cluster, time.monotonic()
-        kinds = GROUP_KINDS[release]
-        cluster.configure(release, directory_count=2, keys=KEYS | (SHARE_KEYS if "share" in kinds else {}) | timeouts, **shape)
-        self.security = security(cluster)
-        cluster.keys |= self.security.keys
-        cluster.format(*self.security.format_arguments, *(["--feature", "share.version=1"] if release == "4.1" else []))
-        cluster.start_kafka()
+        self.cluster, self.security, self.began = cluster, security, time.monotonic()
         self.command_config = write_properties(cluster.home / "admin.properties", self.security.java(ADMIN))
-        # The pairs of the broker's and the active controller's program through which the metadata was changed.
-        self.changed_through = set()
         # The nodes whose present process has followed a SIGKILL.
         self.recovering = set()
         self.expected_errors, self.remarked_errors = (), set()
         self.stalls = 0
-        self.administration = Administration(cluster, self.security)
-        self.applications = Applications(cluster, self.security, self.administration.admit_applications())
-        self.applications.start_groups(*kinds)
-        self.applications.wait_for_progress()
-        with self.client() as client:
-            self.levels = client.levels()
-        self.change_metadata()
-        self.remark(f"Kafka {release} runs at {self.levels}")
 
     def remark(self, text):
         print(f"# {time.monotonic() - self.began:5.1f} s: {text}", flush=True)
@@ -114,6 +98,68 @@ class Procedure:
                 return client.quorum()
 
         return self.cluster[wait_until(ask, "there is an active controller")["leaderId"]]
+
+    def stop(self, node):
+        node.stop_cleanly()
+        self.expect_clean_logs(node)
+        self.recovering.discard(node.id)
+
+    def settle(self):
+        """Checks that the cluster is whole when `wait` returns, and that each broker leads its partitions."""
+        self.command("wait", "--elect")
+        while symptom := next(self.unsettled_partitions(), None):
+            self.wait_after_stall(symptom)
+        with self.client() as client:
+            voters = wait_until(client.quorum, "there is an active controller")["currentVoters"]
+        expect_equal(sorted(voter["replicaId"] for voter in voters), self.cluster.voters, "the voters")
+        kinds = {node["id"]: node["kind"] for node in self.status()["nodes"]}
+        # The command may have no certificate for the controllers' listener, and only Ottla's brokers tell it what the controllers run.
+        sees_controllers = not self.security.hides_controllers or any(self.cluster[broker].program == OTTLA for broker in self.cluster.brokers)
+        expected = {node.id: node.program if node.is_broker or sees_controllers else "unknown" for node in self.cluster.all_nodes()}
+        expect_equal(kinds, expected, "the kinds of node that `status` shows")
+
+    def unsettled_partitions(self):
+        """Describes each partition that lacks its preferred leader or a replica in the metadata of some broker."""
+        for broker in self.cluster.brokers:
+            with self.client(broker) as client:
+                partitions = client.partitions()
+            for place, partition in partitions.items():
+                replicas = partition["replicaNodes"]
+                if (partition["leaderId"], sorted(partition["isrNodes"]), partition["offlineReplicas"]) != (replicas[0], sorted(replicas), []):
+                    yield f"{client.name} describes {place} as {partition}"
+
+    def expect_clean_logs(self, *nodes):
+        for node in nodes:
+            faults, others = node_logs.errors(node.program, node.log(), self.expected_errors)
+            for error in others:
+                if (node.id, error) not in self.remarked_errors:
+                    self.remarked_errors.add((node.id, error))
+                    self.remark(f"{node.program} on node {node.id} has logged {abridged(error)}")
+            expect(not faults, f"{node.program} on node {node.id} has logged {len(faults)} faults: {list(map(abridged, faults[:3]))}")
+            if node.program == KAFKA and node.id not in self.recovering:
+                expect_equal(node_logs.recoveries(node)[:3], [], f"what Kafka has recovered on node {node.id}")
+
+
+class Procedure(Operator):
+    """Starts Kafka and the applications. `shape` has the further arguments of `KafkaCluster.configure`."""
+
+    def __init__(self, cluster, release, security=Plaintext, timeouts=LONG_TIMEOUTS, **shape):
+        kinds = GROUP_KINDS[release]
+        cluster.configure(release, directory_count=2, keys=KEYS | (SHARE_KEYS if "share" in kinds else {}) | timeouts, **shape)
+        super().__init__(cluster, security(cluster))
+        cluster.keys |= self.security.keys
+        cluster.format(*self.security.format_arguments, *(["--feature", "share.version=1"] if release == "4.1" else []))
+        cluster.start_kafka()
+        # The pairs of the broker's and the active controller's program through which the metadata was changed.
+        self.changed_through = set()
+        self.administration = Administration(cluster, self.security)
+        self.applications = Applications(cluster, self.security, self.administration.admit_applications())
+        self.applications.start_groups(*kinds)
+        self.applications.wait_for_progress()
+        with self.client() as client:
+            self.levels = client.levels()
+        self.change_metadata()
+        self.remark(f"Kafka {release} runs at {self.levels}")
 
     def take_over(self, is_empty=False, disturb=None):
         """Replaces the nodes in the order that `status` gives: in place, or with empty directories."""
@@ -181,35 +227,6 @@ class Procedure:
         self.expect_clean_logs(*self.cluster.all_nodes())
         self.remark(f"node {node.id} has gone from {old_program} to {node.program}; the active controller is {self.active_controller().id}")
 
-    def stop(self, node):
-        node.stop_cleanly()
-        self.expect_clean_logs(node)
-        self.recovering.discard(node.id)
-
-    def settle(self):
-        """Checks that the cluster is whole when `wait` returns, and that each broker leads its partitions."""
-        self.command("wait", "--elect")
-        while symptom := next(self.unsettled_partitions(), None):
-            self.wait_after_stall(symptom)
-        with self.client() as client:
-            voters = wait_until(client.quorum, "there is an active controller")["currentVoters"]
-        expect_equal(sorted(voter["replicaId"] for voter in voters), self.cluster.voters, "the voters")
-        kinds = {node["id"]: node["kind"] for node in self.status()["nodes"]}
-        # The command may have no certificate for the controllers' listener, and only Ottla's brokers tell it what the controllers run.
-        sees_controllers = not self.security.hides_controllers or any(self.cluster[broker].program == OTTLA for broker in self.cluster.brokers)
-        expected = {node.id: node.program if node.is_broker or sees_controllers else "unknown" for node in self.cluster.all_nodes()}
-        expect_equal(kinds, expected, "the kinds of node that `status` shows")
-
-    def unsettled_partitions(self):
-        """Describes each partition that lacks its preferred leader or a replica in the metadata of some broker."""
-        for broker in self.cluster.brokers:
-            with self.client(broker) as client:
-                partitions = client.partitions()
-            for place, partition in partitions.items():
-                replicas = partition["replicaNodes"]
-                if (partition["leaderId"], sorted(partition["isrNodes"]), partition["offlineReplicas"]) != (replicas[0], sorted(replicas), []):
-                    yield f"{client.name} describes {place} as {partition}"
-
     def change_metadata(self):
         """Changes the metadata through a broker of each program that runs."""
         for program, broker in {self.cluster[broker].program: broker for broker in self.cluster.brokers}.items():
@@ -222,17 +239,6 @@ class Procedure:
         for broker in self.cluster.brokers:
             with self.client(broker) as client:
                 expect_equal(client.levels(), self.levels, f"the feature levels on {client.name}")
-
-    def expect_clean_logs(self, *nodes):
-        for node in nodes:
-            faults, others = node_logs.errors(node.program, node.log(), self.expected_errors)
-            for error in others:
-                if (node.id, error) not in self.remarked_errors:
-                    self.remarked_errors.add((node.id, error))
-                    self.remark(f"{node.program} on node {node.id} has logged {abridged(error)}")
-            expect(not faults, f"{node.program} on node {node.id} has logged {len(faults)} faults: {list(map(abridged, faults[:3]))}")
-            if node.program == KAFKA and node.id not in self.recovering:
-                expect_equal(node_logs.recoveries(node)[:3], [], f"what Kafka has recovered on node {node.id}")
 
     def kill_active_controller(self):
         """The applications must go on without it. Then it runs the same program again."""

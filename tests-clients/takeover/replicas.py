@@ -1,5 +1,6 @@
 """Reads every replica of every partition, the followers too, and compares them. A consumer with a rack may fetch from any replica."""
 
+import gzip
 import struct
 from collections import namedtuple
 from contextlib import ExitStack
@@ -11,10 +12,12 @@ from kafka_nodes import eventually, expect, expect_equal
 
 # The fields of a batch's header, and its records.
 Batch = namedtuple("Batch", "offset size leader_epoch magic crc attributes last_delta first_time last_time producer epoch sequence count body")
+Record = namedtuple("Record", "offset timestamp key value")
 HEADER = struct.Struct(">qiibIhiqqqhii")
 # The size of a batch does not count its first two fields.
 SIZE_END = 12
 COMPRESSION, TRANSACTIONAL, CONTROL = 0x07, 0x10, 0x20
+GZIP = 1
 READ_COMMITTED, EARLIEST = 1, -2
 FETCH_BYTES_MAX = 1 << 20
 # The replica id with which ListOffsets gets a response from a follower too.
@@ -34,7 +37,7 @@ class Replica:
         values = {}
         for batch, is_visible in self.batches:
             if is_visible and batch.offset < end:
-                values.update(records_of(batch))
+                values.update((record.key, record.value) for record in records_of(batch))
         return {key: value for key, value in values.items() if value is not None}
 
     def batches_between(self, start, end):
@@ -54,12 +57,11 @@ def batches_of(content):
 
 
 def records_of(batch):
-    """The key and the value of each record."""
     def varint():
         nonlocal at
         value = shift = 0
         while True:
-            byte, at = batch.body[at], at + 1
+            byte, at = body[at], at + 1
             value, shift = value | (byte & 0x7F) << shift, shift + 7
             if byte < 0x80:
                 return (value >> 1) ^ -(value & 1)
@@ -68,15 +70,16 @@ def records_of(batch):
         nonlocal at
         size = varint()
         at += max(size, 0)
-        return batch.body[at - size:at] if size >= 0 else None
+        return body[at - size:at] if size >= 0 else None
 
-    expect(not batch.attributes & COMPRESSION, f"the batch at offset {batch.offset} of a compacted topic is compressed")
-    at = 0
+    codec = batch.attributes & COMPRESSION
+    expect(codec <= GZIP, f"the batch at offset {batch.offset} has the codec {codec}")
+    body, at = gzip.decompress(batch.body) if codec and batch.count else batch.body, 0
     for _ in range(batch.count):
         end = varint() + at
         at += 1  # The attributes are followed by the deltas of the timestamp and the offset.
-        varint(), varint()
-        yield sized(), sized()
+        timestamp = batch.first_time + varint()
+        yield Record(batch.offset + varint(), timestamp, sized(), sized())
         at = end
 
 

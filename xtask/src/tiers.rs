@@ -303,6 +303,8 @@ const LONG: &[Step] = &[
     Step("clients/takeover-variants", "takeovers with empty directories, their end, and Kafka alone", &[
         SomeClients(Suites::Long, &["takeover-empty", "takeover-finish", "takeover-baseline"]),
     ]),
+    Step("clients/takeover-aged-3.9", "a takeover of a cluster from ZooKeeper", &[SomeClients(Suites::Long, &["takeover-aged-3.9"])]),
+    Step("clients/takeover-aged-4.4", "the same after its upgrade to Kafka 4.4", &[SomeClients(Suites::Long, &["takeover-aged-4.4"])]),
     Step("clients/takeover-others", "the other suites of takeovers", &[SomeClients(Suites::Long, &["takeover-"])]),
     Step("clients/others", "all other suites of this tier", &[SomeClients(Suites::Long, &[""])]),
     Step("operations/http", "the long variants of the HTTP API's suites", &[SomeClients(Suites::FullOperations, &["operations-http"])]),
