@@ -140,6 +140,22 @@ fn internal_segment_bytes_applies_and_is_described_only_where_it_is_set() {
 }
 
 #[test]
+fn a_broker_describes_parsed_values_and_its_synonyms_have_the_written_ones() {
+    for (name, written, parsed) in [
+        ("log.cleaner.io.max.bytes.per.second", "1000000004", "1.000000004E9"),
+        ("log.cleanup.policy", "delete, compact", "delete,compact"),
+        ("unclean.leader.election.enable", "TRUE", "true"),
+    ] {
+        let (image, fixed) = (image(&[(Resource::BrokerDefault, name, written)]), BrokerConfigs::default());
+        let asked = ConfigSelection { names: Some(vec![name]), synonyms: true, documentation: false };
+        let of = |broker| describe(&image, BrokerId(1), &fixed, (Resource::BROKER_TYPE, broker), &asked).unwrap();
+        assert_eq!(of("1")[0].value.as_deref(), Some(parsed));
+        assert_eq!(of("1")[0].synonyms[0].value.as_deref(), Some(written));
+        assert_eq!(of("")[0].value.as_deref(), Some(written), "the cluster's defaults are not parsed");
+    }
+}
+
+#[test]
 fn of_several_unknown_configs_the_first_in_kafka_s_order_is_named() {
     assert_eq!(answer(&[("alpha", "1"), ("retention.ms", "1"), ("zeta", "1")]), "Unknown topic config name: zeta");
 }

@@ -200,9 +200,14 @@ fn of_broker(layers: &Layers<'_>, selection: &ConfigSelection<'_>) -> DescribedC
         false => !key.internal || layers.of_source(Source::Static, key.name).is_some(),
     };
     let keys = broker_keys().iter().filter(|key| selection.wants(key.name) && is_shown(key));
-    let entries = keys.map(|key| DescribeConfigsResourceResult {
-        read_only: key.update_mode == UpdateMode::ReadOnly,
-        ..entry(key, broker_values(key, layers), selection)
+    let entries = keys.map(|key| {
+        let mut described = entry(key, broker_values(key, layers), selection);
+        described.read_only = key.update_mode == UpdateMode::ReadOnly;
+        // Kafka shows the parsed value. Only the synonyms have the text as it was written.
+        if described.config_source != Source::Default as i8 {
+            described.value = described.value.take().map(|text| key.shown(&text));
+        }
+        described
     });
     let set = [layers.dynamic, layers.dynamic_default, layers.fixed].into_iter().flatten().flat_map(Overrides::iter);
     let names: BTreeSet<&str> = set.map(|(name, _)| name).filter(|name| selection.wants(name)).collect();
