@@ -38,6 +38,9 @@ struct LaneTable {
     in_sync_count: usize,
     /// The in-sync lanes that may have partitions of another one, because `in_sync_count` has changed.
     outdated: BTreeSet<usize>,
+    /// The outdated lanes whose request began before that change. The leader may hold it for `replica.fetch.wait.max.ms`,
+    /// and would take a partition that waits behind it for stalled. So none changes lanes until this is empty.
+    unaware: BTreeSet<usize>,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -123,6 +126,7 @@ impl Lanes {
         table.lanes.resize_with(added.end, LanePartitions::default);
         if std::mem::replace(&mut table.in_sync_count, in_sync_count) != in_sync_count {
             table.outdated.extend(1..added.start);
+            table.unaware.extend(1..added.start);
             self.changed[..added.start].iter().for_each(Notify::notify_one);
         }
         added
@@ -205,14 +209,17 @@ impl Lanes {
     }
 
     /// Passes on the partitions that are leaving this lane, or belong to another in-sync lane. Only the fetcher of the
-    /// lane may call this, while it has no request in flight. Returns whether any partition is catching up.
+    /// lane may call this, while it has no request in flight. Returns whether a partition may change lanes soon.
     pub fn pass_on(&self, index: usize) -> bool {
         let mut table = self.table.lock();
         while let Some(key) = table.lanes[index].leaving.pop_first() {
             let to = if index == CATCH_UP { table.in_sync_index(key) } else { CATCH_UP };
             self.pass(&mut table, key, index, to);
         }
-        if table.outdated.remove(&index) {
+        if table.unaware.remove(&index) && table.unaware.is_empty() {
+            table.outdated.iter().for_each(|outdated| self.changed(*outdated).notify_one());
+        }
+        if table.unaware.is_empty() && table.outdated.remove(&index) {
             let keys = table.lanes[index].followed.keys().copied();
             let misplaced: BTreeSet<PartitionKey> = keys.filter(|key| table.in_sync_index(*key) != index).collect();
             for key in misplaced {
@@ -220,7 +227,7 @@ impl Lanes {
                 self.pass(&mut table, key, index, to);
             }
         }
-        !table.lanes[CATCH_UP].followed.is_empty()
+        !table.lanes[CATCH_UP].followed.is_empty() || !table.outdated.is_empty()
     }
 
     fn pass(&self, table: &mut LaneTable, key: PartitionKey, from: usize, to: usize) {

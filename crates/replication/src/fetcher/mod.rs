@@ -156,7 +156,7 @@ impl Fetchers {
         Self { common: Arc::new(common), by_leader: Mutex::default(), in_sync_count }
     }
 
-    /// Applies `num.replica.fetchers` of the metadata. Each fetcher passes partitions on after its current request.
+    /// Applies `num.replica.fetchers` of the metadata. Partitions change lanes once the current requests have ended.
     pub fn configure(&self, image: &Image) {
         let dynamic = image.configs.dynamic_broker_value(self.common.node, "num.replica.fetchers");
         let count: usize = dynamic.and_then(|text| text.trim().parse().ok()).unwrap_or(self.common.settings.fetchers);

@@ -56,7 +56,7 @@ impl Fetcher {
     pub(super) async fn next_plan(&self, queue: &mut CatchUpQueue) -> FetchPlan {
         let common = &self.common;
         loop {
-            let (now, is_any_catching_up) = (common.env.clock.now(), self.lanes.pass_on(self.index));
+            let (now, expects_handover) = (common.env.clock.now(), self.lanes.pass_on(self.index));
             let slow = common.slow_directories.check(now);
             let poll_at = if slow.is_empty() { Instant::NEVER } else { now + DIRECTORY_POLL };
             let (backoff_end, review_at) = {
@@ -66,7 +66,7 @@ impl Fetcher {
             };
             let mut plan = match self.lane {
                 _ if backoff_end > now => FetchPlan { next_due: backoff_end, ..FetchPlan::empty(self) },
-                Lane::InSync => self.plan_in_sync(is_any_catching_up),
+                Lane::InSync => self.plan_in_sync(expects_handover),
                 Lane::CatchUp => queue.plan(self),
             };
             if plan.unsafe_ends.is_empty() {
@@ -84,7 +84,7 @@ impl Fetcher {
     }
 
     /// Plans a request for all partitions of the in-sync lane, by looking only at those that have changed.
-    pub(super) fn plan_in_sync(&self, is_any_catching_up: bool) -> FetchPlan {
+    pub(super) fn plan_in_sync(&self, expects_handover: bool) -> FetchPlan {
         let (now, mut plan) = (self.common.env.clock.now(), FetchPlan::empty(self));
         let mut partitions = self.partitions();
         for key in partitions.take_changed(now) {
@@ -104,7 +104,7 @@ impl Fetcher {
             }
         }
         (plan.has_partitions, plan.next_due) = (partitions.has_positions(), partitions.next_due());
-        if is_any_catching_up {
+        if expects_handover {
             plan.wait_max = plan.wait_max.min(HANDOVER_WAIT_MAX);
         }
         plan

@@ -251,6 +251,25 @@ fn a_partition_that_leaves_and_returns_between_two_requests_is_not_forgotten() {
 }
 
 #[test]
+fn after_a_change_of_the_number_of_fetchers_no_partition_waits_behind_a_parked_fetch() {
+    with_follower(|follower| async move {
+        let _followed = follower.with_session().await;
+        let lanes = &follower.in_sync.lanes;
+        // Returns whether the lane's next request is a short one, and how many partitions each lane has.
+        let pass_on = |index: usize| {
+            let is_short = lanes.pass_on(index);
+            (is_short, [1, 2].map(|lane| lanes.lock(lane).followed.len()))
+        };
+        assert_eq!(lanes.resize(2), 2..3);
+        assert_eq!(pass_on(1), (false, [1, 2]));
+        assert!(lanes.resize(1).is_empty());
+        assert_eq!(pass_on(2), (true, [1, 2]), "the first lane's request is still parked");
+        assert_eq!(pass_on(1), (true, [1, 2]));
+        assert_eq!(pass_on(2), (false, [3, 0]));
+    });
+}
+
+#[test]
 fn a_full_request_closes_the_lost_session_and_lists_all_partitions_that_can_be_fetched() {
     with_follower(|follower| async move {
         let (_partitions, mut session) = follower.with_session().await;
