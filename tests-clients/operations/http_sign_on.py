@@ -146,6 +146,10 @@ def other_kinds_of_clients_and_tokens_work(cluster: Cluster) -> None:
     provider.start()
     expect_equal(Api(api.node, provider.log_in(api)).principal(), ALICE, "the first login with a new signing key")
 
+    start_one(cluster, provider, {"sasl.oauthbearer.expected.audience": "kafka,console"})
+    logout = api.post("session/logout", {}, provider.log_in(api)).json["provider_logout_url"]
+    expect_equal(query_of(logout), {"client_id": "console"}, "the parameters of the logout, if Kafka accepts both tokens")
+
     by_id_token = {"ottla.console.oidc.client.id": "public", "ottla.console.oidc.client.secret": None, "ottla.console.oidc.token": "id",
                    "ottla.console.oidc.parameters": None, "sasl.oauthbearer.expected.audience": "kafka,public"}
     start_one(cluster, provider, by_id_token)
@@ -244,7 +248,9 @@ def logins_work_during_a_move_a_failed_disk_and_restarts(cluster: Cluster) -> No
     expect_logins(brokers, early)
 
     one.signal(signal.SIGSTOP)
-    Api(two, early).get("topics").expect(401, "broker 1 keeps this login, and cannot be asked")
+    refusal = Api(two, early).get("topics").expect(401, "broker 1 keeps this login, and cannot be asked").json["message"]
+    expect(refusal.endswith("the log of broker 2 has the reason"), f"a caller without a login reads {refusal}")
+    wait_until(lambda: "keeps a console login cannot be asked" in two.log(), "the reason is logged")
     expect_logins([two, three])
     one.signal(signal.SIGCONT)
     wait_until(lambda: Api(two, early).principal() == ALICE, "the login is back with its broker")

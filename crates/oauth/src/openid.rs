@@ -55,8 +55,24 @@ pub struct Tokens {
     /// The token that names the user. It is not validated yet.
     pub bearer: Secret,
     pub refresh: Option<Secret>,
-    /// Where the browser can end the user's session at the provider.
-    pub logout_url: Option<String>,
+    pub logout: Option<ProviderLogout>,
+}
+
+/// Where the browser can end the user's session at the provider.
+pub struct ProviderLogout {
+    url: String,
+    id_token: Secret,
+}
+
+impl ProviderLogout {
+    /// The URL gets into the browser's history, so it has the ID token as a hint only if nobody can log in with that.
+    pub fn into_url(self, is_credential: impl FnOnce(&Secret) -> bool) -> String {
+        if self.id_token.reveal().len() > LOGOUT_HINT_BYTES_MAX || is_credential(&self.id_token) {
+            return self.url;
+        }
+        let hint = Serializer::new(String::new()).append_pair("id_token_hint", self.id_token.reveal()).finish();
+        with_query(&self.url, &hint)
+    }
 }
 
 impl OpenIdClient {
@@ -95,16 +111,11 @@ impl OpenIdClient {
         let now_ms = self.env.clock.wall_ms() - settings.clock_skew.as_millis() as i64;
         check_id_token(id_token.reveal(), &metadata.issuer, &settings.client_id, &nonce_of(verifier), now_ms)
             .map_err(|why| format!("the provider's ID token {why}"))?;
-        let logout_url = metadata.end_session_endpoint.as_ref().map(|endpoint| {
-            let mut query = Serializer::new(String::new());
-            query.append_pair("client_id", &settings.client_id);
-            // A token that Kafka accepts must not get into the browser's history.
-            if !settings.uses_id_token && id_token.reveal().len() <= LOGOUT_HINT_BYTES_MAX {
-                query.append_pair("id_token_hint", id_token.reveal());
-            }
-            with_query(endpoint, &query.finish())
+        let logout = metadata.end_session_endpoint.as_ref().map(|endpoint| {
+            let query = Serializer::new(String::new()).append_pair("client_id", &settings.client_id).finish();
+            ProviderLogout { url: with_query(endpoint, &query), id_token }
         });
-        Ok(Tokens { logout_url, ..self.tokens(&response)? })
+        Ok(Tokens { logout, ..self.tokens(&response)? })
     }
 
     pub async fn refresh(&self, token: &Secret) -> Result<Tokens, RetrievalError> {
@@ -116,7 +127,7 @@ impl OpenIdClient {
 
     fn tokens(&self, response: &Value) -> Result<Tokens, RetrievalError> {
         let bearer = required_token(response, if self.settings.uses_id_token { "id_token" } else { "access_token" })?;
-        Ok(Tokens { bearer, refresh: required_token(response, "refresh_token").ok(), logout_url: None })
+        Ok(Tokens { bearer, refresh: required_token(response, "refresh_token").ok(), logout: None })
     }
 
     async fn request_tokens(
@@ -290,6 +301,17 @@ mod tests {
             assert!(check(name, value).is_err_and(|error| error.contains(why)), "{name}");
         }
         assert!(["", "opaque", "e30.W10."].iter().all(|token| check_id_token(token, "", "", "", 0).is_err()));
+    }
+
+    #[test]
+    fn the_url_of_a_logout_has_no_token_with_which_one_can_log_in() {
+        let url = |token: &str, is_credential: bool| {
+            let logout = ProviderLogout { url: "https://id/end?client_id=c".to_owned(), id_token: Secret::new(token) };
+            logout.into_url(|_| is_credential)
+        };
+        assert_eq!(url("a.b.c", false), "https://id/end?client_id=c&id_token_hint=a.b.c");
+        assert_eq!(url("a.b.c", true), "https://id/end?client_id=c");
+        assert_eq!(url(&"a".repeat(LOGOUT_HINT_BYTES_MAX + 1), false), "https://id/end?client_id=c");
     }
 
     #[test]

@@ -73,7 +73,12 @@ impl Cookies {
             return Ok(self.find_here(&key, is_logout));
         }
         let found = self.backend.clone().find_login(node_id, key, is_logout).await;
-        found.map_err(|reason| format!("broker {node_id} keeps this login, and cannot be asked: {reason}"))
+        found.map_err(|reason| {
+            // Anybody can send such a cookie, and the reason may name the address of the inter-broker listener.
+            tracing::info!(broker = node_id, reason, "the broker that keeps a console login cannot be asked");
+            let own = self.settings.node_id;
+            format!("broker {node_id} keeps this login, and cannot be asked; the log of broker {own} has the reason")
+        })
     }
 
     pub fn find_here(&self, key: &Key, is_logout: bool) -> Option<ConsoleLogin> {

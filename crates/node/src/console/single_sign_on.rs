@@ -44,8 +44,11 @@ impl SingleSignOn {
     pub async fn finish(self: Arc<Self>, given: AuthorizationCode) -> Result<Login, SignOnError> {
         let _permit = self.permit()?;
         let redeemed = self.client.redeem(&given.code, &given.verifier, &given.redirect_uri).await;
-        let Tokens { bearer, refresh, logout_url } = redeemed.map_err(of_provider)?;
+        let Tokens { bearer, refresh, logout } = redeemed.map_err(of_provider)?;
         let (first, expires) = self.accept(bearer).await.map_err(SignOnError::TokenRefused)?;
+        // The listener may accept the ID token too, as when the console's client id is among its audiences.
+        let is_credential = |token: &Secret| by_token(&self.sasl, token.clone()).is_ok();
+        let logout_url = logout.map(|logout| logout.into_url(is_credential));
         let principal = first.principal.clone();
         let (latest, (mut login_in_use, held_by_login)) = (Arc::new(Mutex::new(first)), oneshot::channel::<()>());
         if let Some(refresh) = refresh {
