@@ -30,7 +30,7 @@ impl Follower {
 
     fn notices(&self) -> Vec<String> {
         let by_leader = env::sync::Mutex::new([(LEADER, self.in_sync.lanes.clone())].into());
-        Fetchers { common: self.in_sync.common.clone(), by_leader }.progress_notices()
+        Fetchers { common: self.in_sync.common.clone(), by_leader, in_sync_count: 1.into() }.progress_notices()
     }
 }
 
