@@ -66,6 +66,7 @@ export default {
     await admin.click('Abort', row);
     assert.equal(await admin.preview(), 'ottla transaction abort --topic clients-held --partition 0 --start-offset 0');
     await admin.see(/It is not hanging: clients-stuck has it in progress/);
+    await admin.see('Up to 3 records will be aborted');
     assert.equal(await startOffset(), 0, 'the dry run has aborted nothing');
     await admin.confirm('clients-held');
     await row.waitFor({ state: 'detached' });

@@ -2,7 +2,7 @@
 //! confirmation before an unclean election, which may lose records.
 
 use clap::{ArgGroup, Args};
-use client::admin::elections;
+use client::admin::{change_risks, elections};
 use env::Env;
 
 use crate::command_error::Failure;
@@ -67,6 +67,11 @@ impl Elect {
                 false => "no record is at risk",
             };
             console.say(&format!("{}: nothing is copied, and {risk}", counted(due.len() as u64, "election")));
+        }
+        if self.unclean && !due.is_empty() {
+            for risk in change_risks::of_unclean_elections(&session, &due).await {
+                console.warn_once(risk);
+            }
         }
         if due.is_empty() || self.dry_run {
             return Ok(());

@@ -1,6 +1,6 @@
 //! `ottla transaction abort` shows an open transaction, and then aborts it on one partition by writing an abort marker.
 use clap::Args;
-use client::admin::{open_transactions, topics};
+use client::admin::{change_risks, open_transactions, topics};
 use client::partition_name;
 use env::Env;
 
@@ -56,6 +56,7 @@ impl Abort {
             // Continue despite the error, since a broken coordinator may be the reason why the user runs this command.
             Err(error) => console.say(&format!("cannot tell whether it is hanging: {error}")),
         }
+        console.warn_once(change_risks::of_abort(&session, &open).await);
         if self.dry_run {
             console.say("nothing was aborted");
             return Ok(());

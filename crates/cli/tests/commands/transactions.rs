@@ -80,6 +80,7 @@ fn a_transaction_is_aborted_on_one_partition() {
     let tried = ran(&format!("{abort} --dry-run"));
     assert_eq!(tried.code, 0, "{}", tried.err);
     assert!(tried.err.contains(&format!("it is not hanging: {id} has it in progress")), "{}", tried.err);
+    assert!(tried.err.contains("Up to 1 record will be aborted"), "{}", tried.err);
     assert_eq!(producer.last_stable_offset(&topic, 0), 3, "a dry run aborts nothing");
 
     let shown = parsed(&abort);
@@ -118,7 +119,8 @@ fn transactions_that_no_coordinator_knows_are_found_and_aborted() {
     assert_eq!(hanging("--longer-than 1h"), json!([]));
 
     let aborted = ran(&format!("transaction abort --topic {topic} --partition 0 --start-offset 0"));
-    assert_eq!((aborted.code, aborted.err), (0, format!("aborted on {topic}/0\n")));
+    let loss = "warning: Up to 1 record will be aborted. Consumers with read_committed will never get them.";
+    assert_eq!((aborted.code, aborted.err), (0, format!("{loss}\naborted on {topic}/0\n")));
     assert_eq!(producer.last_stable_offset(&topic, 0), 2);
     assert_eq!(hanging(""), json!([]));
     ok(&format!("transaction abort --topic {topic} --partition 1 --start-offset 0"));

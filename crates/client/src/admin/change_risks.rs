@@ -7,14 +7,18 @@ use std::time::Duration;
 use configs::{ConfigKey, Unit};
 
 use super::configs::{ChangePreview, Resource, ResourceKind, describe};
+use super::elections::Election;
+use super::open_transactions::OpenTransaction;
 use super::topic_layouts::Moves;
 use super::topics::{self, TopicSettings};
 use super::{config_overrides, config_units, delete_records, topic_status};
-use crate::offset_lookup::OffsetSpec;
-use crate::{Error, Session, Topics};
+use crate::offset_lookup::{self, OffsetSpec};
+use crate::{Error, Partition, Session, Topics};
 
 /// A broker that is down must not hold up the change for the sake of a number in a warning.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The logs of this many partitions are looked up before an unclean election.
+const ELECTIONS_MEASURED_MAX: usize = 10;
 const RISKY_KEYS: [&str; 8] = [
     "cleanup.policy",
     "delete.retention.ms",
@@ -138,6 +142,43 @@ pub async fn of_deletion(session: &Session, topic: &str) -> Option<String> {
 /// Says what the deletion of so many offsets costs. Compaction and transactions leave offsets without a record.
 pub fn of_deleted_offsets(count: i64) -> Option<String> {
     (count > 0).then(|| format!("Up to {} will be deleted, and cannot be restored.", records(count)))
+}
+
+/// Says what the abort of a transaction on one partition costs. Other producers' records may lie between its own.
+pub async fn of_abort(session: &Session, open: &OpenTransaction) -> String {
+    let (session, partition) = (impatient(session), open.topic_partition());
+    let bounds = Box::pin(offset_lookup::bounds(&session, slice::from_ref(&partition))).await.unwrap_or_default();
+    let amount = match bounds.get(&partition).map(|it| it.end - open.start_offset) {
+        Some(count @ 1..) => format!("Up to {}", records(count)),
+        _ => format!("Its records from offset {} on", open.start_offset),
+    };
+    format!("{amount} will be aborted. Consumers with read_committed will never get them.")
+}
+
+/// Says where the running replicas' logs end. Only the replicas that are away know how many records came after that.
+pub async fn of_unclean_elections(session: &Session, elections: &[Election]) -> Vec<String> {
+    let (session, mut risks) = (impatient(session), Vec::new());
+    let measured = &elections[..elections.len().min(ELECTIONS_MEASURED_MAX)];
+    for of_topic in measured.chunk_by(|left, right| left.topic == right.topic) {
+        let Ok(topic) = topic_status::one(&session, &of_topic[0].topic).await else { break };
+        let is_elected = |partition: &&Partition| of_topic.iter().any(|it| it.partition == partition.index);
+        let partitions: Vec<&Partition> = topic.partitions.iter().filter(is_elected).collect();
+        let Ok(logs) = Box::pin(topic_status::replica_logs(&session, &topic.name, &partitions)).await else { break };
+        for Election { topic, partition, running, .. } in of_topic {
+            let end = |id: &i32| Some(format!("{} on broker {id}", logs.get(*partition, *id)?.end?));
+            let ends = running.iter().filter_map(end).collect::<Vec<_>>().join(" and ");
+            if !ends.is_empty() {
+                risks.push(format!("The running replicas of {topic}/{partition} end at offset {ends}."));
+            }
+        }
+    }
+    if !risks.is_empty() && measured.len() < elections.len() {
+        risks.push(format!("Only {} partitions were looked up; --partition selects others.", measured.len()));
+    }
+    let loss =
+        "All records beyond the new leader's log end will be lost. Only the replicas that are away know how many.";
+    risks.push(loss.to_owned());
+    risks
 }
 
 fn impatient(session: &Session) -> Session {

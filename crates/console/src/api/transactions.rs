@@ -1,7 +1,7 @@
 //! The routes of transactions: the transactional ids, the open transactions that hold readers back, and their abort.
 use client::admin::blocking_transactions::{self, BlockingTransaction, Owner};
 use client::admin::transactions::{self, Transaction};
-use client::admin::{open_transactions, topics};
+use client::admin::{change_risks, open_transactions, topics};
 use client::inspect::{self, BROKER_TIMEOUT};
 use client::{Session, partition_name};
 use inspection::unstable_partitions::{ListUnstablePartitions, UnstablePartition};
@@ -155,6 +155,7 @@ async fn abort(caller: Caller, arguments: AbortTransaction) -> Result<Outcome, A
         // A broken coordinator may be the reason for the abort, so this is no error.
         Err(error) => Some(format!("It is unknown whether the transaction is hanging: {error}.")),
     };
+    let loss = change_risks::of_abort(session, &open).await;
     if !caller.is_dry_run {
         open_transactions::abort(session, &open).await?;
     }
@@ -162,7 +163,6 @@ async fn abort(caller: Caller, arguments: AbortTransaction) -> Result<Outcome, A
     let name = partition_name(&place);
     let summary = format!("Abort the transaction that starts at offset {start_offset} of {name}.");
     let subject = format!("producer {} on {name}", open.producer_id);
-    let loss = "Consumers with read_committed will never get its records in this partition.".to_owned();
     Ok(Outcome::new(&caller, summary, command.flag("--start-offset", start_offset))
         .changes([Change { subject, before: Some("open".to_owned()), after: Some("aborted".to_owned()) }])
         .warnings(owner.into_iter().chain([loss])))
