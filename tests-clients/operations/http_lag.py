@@ -86,18 +86,21 @@ def assigned_partitions_count_and_unassigned_ones_do_not(cluster):
             wait_until(lambda new=new: new in readers("orders"), "the topic lists the group")
             expect(new not in readers("old"), "another topic lists the group")
 
-            wait_until(lambda moved=moved: described(api, moved, "lag", "topics") == ["2", 1], "the old topic does not count")
+            wait_until(lambda moved=moved: described(api, moved, "lag", "topics_unassigned") == ["2", 1], "the old topic does not count")
             expect_equal(described(api, moved, "oldest_record")[0]["topic"], "orders", "the topic of the oldest record")
 
             def listed(path, *keys, group=moved):
                 rows = [row for row in api.get(path).expect(200).json["items"] if row.get("group", group) == group]
                 return [[row[key] for key in keys] for row in rows]
 
-            wait_until(lambda: listed("groups", "lag", "topics", "topics_unassigned") == [["2", 1, 1]], "the list leaves the old topic out")
-            expect_equal(listed("groups?topic=old", "lag", "topics_unassigned"), [[None, 1]], "the group on the old topic's screen")
+            wait_until(lambda: listed("groups", "lag", "lag_unassigned", "topics") == [["2", "7", 2]], "the list leaves the old topic out")
+            expect_equal(listed("groups?topic=old", "lag", "topics_unassigned"), [["7", 1]], "the group on the old topic's screen")
+            for flags, lags in ((["--lag"], [2, 7]), (["--topic", "old"], [7, 7])):
+                rows = json.loads(cluster.ottla("group", "list", *flags, "-o", "json").stdout)
+                expect_equal([[row["lag"], row["lag_unassigned"]] for row in rows if row["group"] == moved], [lags], f"the lag with {flags}")
             wait_until(lambda moved=moved: api.get(f"groups/history?group={moved}").json["lag"][-1] == 2, "the chart leaves it out")
             if protocol == "classic":
-                expect_equal(listed("topics?filter=old", "groups", "lag"), [[0, None]], "the readers of the old topic")
+                expect_equal(listed("topics?filter=old", "groups", "groups_unassigned", "lag"), [[1, 1, None]], "the readers of the old topic")
             refused = cluster.ottla("group", "delete-offsets", moved, "--topic", "orders")
             expect(refused.returncode and "still reads orders" in refused.stderr, refused.stderr)
 

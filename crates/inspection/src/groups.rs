@@ -11,7 +11,7 @@ use crate::history::Range;
 /// Asks a broker for the groups that it coordinates. The measurement may be two seconds old.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub struct ListGroupLag {
-    /// Only the groups with offsets in this topic, and only their lag in it.
+    /// Only the groups with offsets in this topic, and only their lag in it, even if they no longer read it.
     pub topic: Option<String>,
 }
 
@@ -121,6 +121,16 @@ impl GroupLag {
     pub fn read_topics(&self) -> impl Iterator<Item = &TopicLag> {
         self.topics.iter().filter(|topic| !topic.is_unassigned)
     }
+
+    /// The lag in records in the topics in which only old offsets are left. It is `None` without such topics.
+    pub fn lag_unassigned(&self) -> Option<u64> {
+        total_lag(&mut self.topics.iter().filter(|topic| topic.is_unassigned).map(|topic| (topic.lag, None))).0
+    }
+
+    /// Whether the group has no members, and is further behind than a chart of this range is long.
+    pub fn is_abandoned_for(&self, range: Range) -> bool {
+        self.members == Some(0) && self.lag_ms.is_some_and(|lag_ms| lag_ms > range.step_ms() * range.steps() as u64)
+    }
 }
 
 /// Adds up the lag in records, and takes the highest lag in time. The time is unknown, not zero, if records are waiting
@@ -184,6 +194,8 @@ impl Query for ReadLagHistory {
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub struct LagHistories {
     pub total: LagSeries,
+    /// The total without the groups that are [abandoned](GroupLag::is_abandoned_for). Older releases do not tell it.
+    pub active: Option<LagSeries>,
     pub groups: BTreeMap<String, LagSeries>,
     /// Whether the memory bound of the history has dropped samples.
     pub truncated: bool,

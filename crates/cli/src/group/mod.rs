@@ -88,18 +88,20 @@ impl List {
             return Table::of(&["GROUP", "STATE", "TYPE", "PROTOCOL"], groups).print(self.output, console);
         }
         let listed = group_lag::list(&session, &ListGroupLag { topic: self.topic }).await?;
-        let mut table = Table::new(&["GROUP", "STATE", "TYPE", "MEMBERS", "LAG", "LAG_SECONDS", "TREND"]);
+        let mut table =
+            Table::new(&["GROUP", "STATE", "TYPE", "MEMBERS", "LAG", "LAG_SECONDS", "TREND", "LAG_UNASSIGNED"]);
         for group in &listed.groups {
             let seconds = group.lag_ms.map(|lag_ms| lag_ms as f64 / 1000.0);
             let numbers = [json!(group.members), json!(group.lag), json!(seconds), json!(group.trend)];
-            table.row([json!(group.group), json!(group.state), json!(group.kind)].into_iter().chain(numbers).collect());
+            let names = [json!(group.group), json!(group.state), json!(group.kind)];
+            table.row(names.into_iter().chain(numbers).chain([json!(group.lag_unassigned())]).collect());
         }
         table.print(self.output, console)?;
         if listed.groups.iter().flat_map(|group| &group.topics).any(|topic| topic.partitions_unknown > 0) {
             console.say("the lag leaves out partitions that have no leader, or whose leader does not respond");
         }
         if listed.groups.iter().flat_map(|group| &group.topics).any(|topic| topic.is_unassigned) {
-            console.say("the lag leaves out topics that a running group no longer reads; see `ottla group describe`");
+            console.say("LAG_UNASSIGNED is the lag in topics that a running group no longer reads");
         }
         console.end(listed.failures.into_values().collect())
     }

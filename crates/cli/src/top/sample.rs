@@ -57,6 +57,8 @@ pub(super) struct GroupRow {
     pub members: Option<u32>,
     pub lag: Option<u64>,
     pub lag_ms: Option<u64>,
+    /// The lag in the topics that the group no longer reads, which `lag` leaves out.
+    pub lag_unassigned: Option<u64>,
     pub trend: Option<LagTrend>,
 }
 
@@ -103,6 +105,7 @@ impl Sample {
             fetch_p99_ms: load.fetch_p99_ms,
         }));
         sample.groups.extend(groups.groups.into_iter().map(|it| GroupRow {
+            lag_unassigned: it.lag_unassigned(),
             group: it.group,
             state: it.state,
             members: it.members,

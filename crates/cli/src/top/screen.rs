@@ -175,6 +175,7 @@ mod tests {
                 members: None,
                 lag: Some(7),
                 lag_ms: None,
+                lag_unassigned: None,
                 trend: None,
             }],
             problems: vec!["broker 2\x07 does not respond".to_owned(); 30],

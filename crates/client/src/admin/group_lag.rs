@@ -22,11 +22,13 @@ pub struct GroupLags {
     pub failures: BTreeMap<i32, Error>,
 }
 
-/// The groups that have offsets in a topic, unless they have gone on to other topics.
+/// The groups that have offsets in a topic.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TopicGroups {
     pub groups: u32,
-    /// The lag of the group that has the most.
+    /// How many of them run, but no longer read the topic.
+    pub groups_unassigned: u32,
+    /// The highest lag of the other groups.
     pub lag_max: Option<u64>,
     pub lag_ms_max: Option<u64>,
 }
@@ -34,10 +36,14 @@ pub struct TopicGroups {
 impl GroupLags {
     pub fn by_topic(&self) -> BTreeMap<&str, TopicGroups> {
         let mut topics: BTreeMap<&str, TopicGroups> = BTreeMap::new();
-        for lag in self.groups.iter().flat_map(GroupLag::read_topics) {
+        for lag in self.groups.iter().flat_map(|group| &group.topics) {
             let topic = topics.entry(&lag.topic).or_default();
             topic.groups += 1;
-            (topic.lag_max, topic.lag_ms_max) = (topic.lag_max.max(lag.lag), topic.lag_ms_max.max(lag.lag_ms));
+            if lag.is_unassigned {
+                topic.groups_unassigned += 1;
+            } else {
+                (topic.lag_max, topic.lag_ms_max) = (topic.lag_max.max(lag.lag), topic.lag_ms_max.max(lag.lag_ms));
+            }
         }
         topics
     }
@@ -110,6 +116,7 @@ pub async fn history(session: &Session, query: &ReadLagHistory) -> Result<(LagHi
         match result {
             Ok(histories) => {
                 merged.total.merge(&histories.total);
+                merged.active.get_or_insert_default().merge(histories.active.as_ref().unwrap_or(&histories.total));
                 merged.groups.extend(histories.groups);
                 merged.truncated |= histories.truncated;
             }

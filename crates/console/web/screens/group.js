@@ -76,7 +76,7 @@ function Details({ data, topics }) {
       <${Stat} label="Lag" value=${formatInteger(data.lag)} hint=${`Records, in ${plural(partitions, 'partition')} with an offset`} />
       <${Stat} label="Behind by" value=${formatSeconds(data.lag_seconds)} tone=${toneOf(data)} hint=${data.trend ? TRENDS[data.trend] : 'Age of the oldest waiting record'} />
       <${Stat} label="Members" value=${formatInteger(data.members)} hint=${`Broker ${data.coordinator} coordinates`} />
-      <${Stat} label="Topics" value=${formatInteger(data.topics)} hint=${html`<span class="topic-names">${names}${read.length > TOPICS_NAMED_MAX && ', …'}</span>`} />
+      <${Stat} label="Topics" value=${formatInteger(data.topics - data.topics_unassigned)} hint=${html`<span class="topic-names">${names}${read.length > TOPICS_NAMED_MAX && ', …'}</span>`} />
     </div>
     <${Charts} group=${group} />
     <${Tabs} tabs=${tabs} keep=${['name', 'range']} />

@@ -93,9 +93,10 @@ function FirstSteps() {
 /** @param {{ range: string }} props */
 function LagChart({ range }) {
   const history = useApi('groups/history', { range });
-  /** @param {{ times_ms: number[], lag_seconds: (number | null)[] }} data */
-  const chart = (data) => html`<${TimeChart} label="The highest lag over time" times=${data.times_ms} format=${formatSeconds}
-    series=${[{ label: 'Slowest group', values: data.lag_seconds, color: 3 }]} />`;
+  /** @param {{ times_ms: number[], lag_seconds: (number | null)[], active_lag_seconds: (number | null)[] }} data */
+  const chart = ({ times_ms: times, lag_seconds: all, active_lag_seconds: active }) => html`
+    <${TimeChart} label="The highest lag over time" times=${times} format=${formatSeconds} series=${[{ label: 'Slowest group', values: active, color: 3 }]} />
+    ${(all.at(-1) ?? 0) > (active.at(-1) ?? 0) && html`<p class="hint">Without stopped groups that are up to ${formatSeconds(all.at(-1))} behind.</p>`}`;
   return html`<${Card} title="Lag"><${Loaded} resource=${history} quiet>${chart}<//><//>`;
 }
 

@@ -26,6 +26,8 @@ pub(super) struct LagChart {
     lag: Vec<Option<f64>>,
     /// The highest lag in seconds.
     lag_seconds: Vec<Option<f64>>,
+    /// The same without the groups that have no members, and are further behind than the range is long.
+    active_lag_seconds: Vec<Option<f64>>,
     /// What a reader of the chart should know.
     notes: Vec<&'static str>,
     problems: Vec<ApiError>,
@@ -41,12 +43,15 @@ pub(super) async fn history(caller: Caller, arguments: LagHistoryArguments) -> R
     let (histories, failures) = group_lag::history(&caller.session, &query).await?;
     let (step_ms, steps, now_ms) = (query.range.step_ms(), query.range.steps(), caller.env.clock.wall_ms());
     let mut series = LagSeries { records: vec![None; steps], seconds: vec![None; steps] };
+    let mut active = series.clone();
     series.merge(&histories.total);
+    active.merge(&histories.active.unwrap_or_default());
     Ok(LagChart {
         step_ms,
         times_ms: (0..steps as i64).rev().map(|steps_ago| now_ms - steps_ago * step_ms as i64).collect(),
         lag: series.records,
         lag_seconds: series.seconds,
+        active_lag_seconds: active.seconds,
         notes: histories.truncated.then_some(TRUNCATED).into_iter().collect(),
         problems: failures.into_iter().map(ApiError::from).collect(),
     })

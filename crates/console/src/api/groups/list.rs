@@ -36,12 +36,14 @@ pub(super) struct GroupRow {
     members: Option<u32>,
     /// The number of topics in which the group has offsets, or which are assigned to it before its first commit.
     topics: usize,
-    /// The number of topics in which a running group has offsets, but which no member reads. No other figure has them.
+    /// How many of these topics a running group no longer reads. The lag leaves them out, unless `topic` names one.
     topics_unassigned: usize,
     /// The number of records that the group has not committed.
     lag: Option<Int64>,
     /// The age of the oldest of these records, by its timestamp.
     lag_seconds: Option<f64>,
+    /// The lag in records in the topics that the group no longer reads.
+    lag_unassigned: Option<Int64>,
     trend: Option<LagTrend>,
     /// The lag in records in the last five minutes, in steps of ten seconds. Only the list without `topic` has it.
     sparkline: Vec<Option<f64>>,
@@ -49,10 +51,10 @@ pub(super) struct GroupRow {
 
 impl From<GroupLag> for GroupRow {
     fn from(lag: GroupLag) -> GroupRow {
-        let topics = lag.read_topics().count();
         GroupRow {
-            topics,
-            topics_unassigned: lag.topics.len() - topics,
+            topics: lag.topics.len(),
+            topics_unassigned: lag.topics.len() - lag.read_topics().count(),
+            lag_unassigned: lag.lag_unassigned().map(Int64::from),
             group: lag.group,
             kind: lag.kind,
             state: lag.state,
@@ -71,7 +73,7 @@ const ORDERS: &[Order<GroupLag>] = &[
     ("kind", |a, b| a.kind.map(GroupKind::name).cmp(&b.kind.map(GroupKind::name))),
     ("state", |a, b| a.state.cmp(&b.state)),
     ("members", |a, b| a.members.cmp(&b.members)),
-    ("topics", |a, b| a.read_topics().count().cmp(&b.read_topics().count())),
+    ("topics", |a, b| a.topics.len().cmp(&b.topics.len())),
     ("lag", |a, b| a.lag.cmp(&b.lag)),
     ("lag_seconds", |a, b| a.lag_ms.cmp(&b.lag_ms)),
 ];

@@ -48,9 +48,11 @@ pub struct TopicSummary {
     min_insync_replicas: Option<Int64>,
     /// How many groups have offsets in the topic.
     groups: u32,
-    /// The highest lag of one of these groups, in records.
+    /// How many of these groups run, but no longer read the topic.
+    groups_unassigned: u32,
+    /// The highest lag of one of the other groups, in records.
     lag: Option<Int64>,
-    /// The highest lag of one of these groups, in seconds.
+    /// The highest lag of one of the other groups, in seconds.
     lag_seconds: Option<f64>,
 }
 
@@ -170,6 +172,7 @@ fn add_lag(rows: &mut [TopicSummary], lags: GroupLags) -> Vec<Error> {
     for row in rows {
         if let Some(readers) = by_topic.get(row.topic.as_str()) {
             row.groups = readers.groups;
+            row.groups_unassigned = readers.groups_unassigned;
             row.lag = readers.lag_max.map(Int64::from);
             row.lag_seconds = readers.lag_ms_max.map(|ms| ms as f64 / 1000.0);
         }

@@ -327,12 +327,12 @@ impl<T> ClassicGroup<T> {
         self.subscribed_topics.is_some()
     }
 
-    /// Whether the group subscribes to a topic. If subscriptions cannot be decoded, all topics count as subscribed.
     /// The topics of the current generation. There are none if the members' subscriptions cannot be read.
     pub fn known_subscribed_topics(&self) -> BTreeSet<&str> {
         self.subscribed_topics.iter().flatten().map(String::as_str).collect()
     }
 
+    /// Whether the group subscribes to a topic. If subscriptions cannot be decoded, all topics count as subscribed.
     pub fn is_subscribed_to(&self, topic: &str) -> bool {
         self.subscribed_topics.as_ref().map_or(self.uses_consumer_protocol(), |topics| topics.contains(topic))
     }

@@ -7,7 +7,7 @@ use broker::group_lag::{self, local_logs};
 use broker::required_acl_permissions::On;
 use coordinator::group::GroupSummary;
 use inspection::groups::{
-    CoordinatedGroups, DescribeGroupLag, GroupKind, GroupLag, GroupLagDetail, LagHistories, ListGroupLag,
+    CoordinatedGroups, DescribeGroupLag, GroupKind, GroupLag, GroupLagDetail, LagHistories, LagSeries, ListGroupLag,
     ReadLagHistory, ReadLogBounds, ReadRecordTimes, RecordTime,
 };
 use inspection::rebalances::{ListRebalances, Rebalances};
@@ -30,12 +30,18 @@ pub(super) async fn list(call: &Call, query: ListGroupLag) -> Result<Coordinated
     let is_loading = call.broker.groups.is_loading();
     let snapshot = group_lag::snapshot(&call.broker).await;
     let is_wanted = |topic: &str| query.topic.as_deref().is_none_or(|wanted| wanted == topic);
-    let mut groups = Vec::new();
+    let mut groups: Vec<GroupLag> = Vec::new();
     for chunk in snapshot.groups.chunks(GROUPS_PER_TURN) {
         let visible = chunk.iter().filter(|group| may_describe(call, On::Group(&group.group)));
         let restricted = visible.cloned().map(|group| restrict(call, group, &is_wanted));
         groups.extend(restricted.filter(|group| query.topic.is_none() || !group.topics.is_empty()));
         yield_now().await;
+    }
+    if query.topic.is_some() {
+        // Whoever asks about one topic gets the lag in it, also of a group that no longer reads it.
+        for group in &mut groups {
+            (group.lag, group.lag_ms) = group.topics.first().map_or((None, None), |topic| (topic.lag, topic.lag_ms));
+        }
     }
     Ok(CoordinatedGroups { groups, is_loading })
 }
@@ -69,7 +75,7 @@ pub(super) async fn history(call: &Call, query: ReadLagHistory) -> Result<LagHis
         true => snapshot.groups.iter().collect(),
         false => query.groups.iter().filter_map(|group| snapshot.find(group)).collect(),
     };
-    let mut histories = LagHistories::default();
+    let (mut histories, mut active) = (LagHistories::default(), LagSeries::default());
     for (index, group) in groups.into_iter().enumerate() {
         if index % GROUPS_PER_TURN == 0 {
             yield_now().await;
@@ -83,11 +89,14 @@ pub(super) async fn history(call: &Call, query: ReadLagHistory) -> Result<LagHis
         let series = group_lag::series(&history, query.range);
         histories.truncated |= history.truncated;
         histories.total.merge(&series);
+        if !group.is_abandoned_for(query.range) {
+            active.merge(&series);
+        }
         if !query.groups.is_empty() {
             histories.groups.insert(group.group.clone(), series);
         }
     }
-    Ok(histories)
+    Ok(LagHistories { active: Some(active), ..histories })
 }
 
 pub(super) async fn rebalances(call: &Call, query: ListRebalances) -> Result<Rebalances, Refusal> {
