@@ -131,6 +131,11 @@ export class Tab {
     await within.getByRole('button', { name, exact: true }).first().click();
   }
 
+  /** Waits until the button with this name is disabled for lack of a permission, such as "Delete on the topic". */
+  async seeDenied(name, permission) {
+    await this.main.getByRole('button', { name, exact: true, disabled: true }).and(this.main.getByTitle(`This needs ${permission}.`)).first().waitFor();
+  }
+
   /** Fills the open dialog's fields by their labels, and waits for the dry run. Returns the command, or null after an error. */
   async preview(fields = {}) {
     await this.dialog.waitFor();

@@ -3,6 +3,7 @@ export { useEffect, useId, useLayoutEffect, useMemo, useRef, useState } from './
 export { ApiError, get, post, refresh, session, stream, useApi } from './lib/api.js';
 export * from './lib/format.js';
 export { classes, html, visible } from './lib/html.js';
+export { useDenied } from './lib/permissions.js';
 export * from './lib/route.js';
 export { ActionButton, ActionDialog, Changes } from './components/action.js';
 export * from './components/chart.js';

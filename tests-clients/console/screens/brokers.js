@@ -53,9 +53,10 @@ export default {
 
   async 'a broker has a page with its configs, without secrets and only for those who may read them'({ admin, guest }) {
     await admin.open('brokers');
-    await admin.main.getByRole('link', { name: 'Broker 2', exact: true }).click();
+    assert.equal(await admin.main.getByRole('link', { name: 'Broker 2', exact: true }).getAttribute('href'), '#/broker?name=2');
+    // Locators and axe-core take their time for each row, so the filter leaves only a few of the hundreds.
+    await admin.open('broker', { name: '2', filter: 'broker.ra', changed: 'true' });
     await admin.see('rack zone-b');
-    await admin.main.getByLabel('Hide defaults').check();
     await admin.row('broker.rack').filter({ hasText: 'zone-b' }).filter({ hasText: "Broker's file" }).waitFor();
     assert.doesNotMatch(JSON.stringify((await admin.api('broker/configs?broker=2')).json), /ScramLoginModule required/);
     await admin.check('broker');
@@ -75,9 +76,6 @@ export default {
     for (const [path, body] of [
       ['balancing/start', {}], ['balancing/cancel', {}], ['brokers/drain', { broker: 1, force: true }], ['brokers/cancel-drain', { broker: 1 }],
     ]) assert.equal((await guest.api(path, body)).status, 403, path);
-    await guest.click('Balance');
-    assert.equal(await guest.preview(), null);
-    await guest.see(/CLUSTER_AUTHORIZATION_FAILED/);
-    await guest.click('Cancel');
+    for (const name of ['Balance', 'Drain, broker 1']) await guest.seeDenied(name, 'Alter on the cluster');
   },
 };

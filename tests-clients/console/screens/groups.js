@@ -176,11 +176,10 @@ export default {
     const move = { topic: 'flights', partition: 0, old: null, new: '1' };
     assert.equal((await viewer.api('group/reset', { group: 'flight-groups-hidden', offsets: [move] })).status, 403);
     await viewer.open('group', { name: 'flight-groups-hidden' });
-    await viewer.click('Delete');
-    await viewer.preview();
-    await viewer.click('Delete');
-    await viewer.see('GROUP_AUTHORIZATION_FAILED');
-    await viewer.click('Cancel');
+    await viewer.seeDenied('Delete', 'Delete on the group');
+    await viewer.seeDenied('Reset offsets', 'Read on the group');
+    assert.equal((await viewer.api('group/delete', { group: 'flight-groups-hidden' })).status, 403);
+    assert.deepEqual((await viewer.api('access/own?resource=group&name=flight-dashboard')).json.denied, ['Read', 'Delete']);
     assert.deepEqual(await committed(), [4, 4]);
   },
 };

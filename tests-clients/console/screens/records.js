@@ -181,16 +181,15 @@ export default {
   async 'reading needs Read, and producing needs Write'({ viewer, ottla, defer }) {
     await open(viewer, 'flights');
     assert.equal((await keys(viewer)).length, 50);
-    await viewer.click('Produce');
-    await viewer.preview({ Value: 'forbidden' });
-    await viewer.click('Send');
-    await viewer.see(/AUTHORIZATION_FAILED/);
-    await viewer.click('Cancel');
+    await viewer.seeDenied('Produce', 'Write on the topic');
+    assert.equal((await viewer.api('records/produce', { topic: 'flights', value: 'forbidden' })).status, 403);
 
     const acl = ['--allow', 'viewer', '--operation', 'describe', '--topic', 'odd-records'];
     await ottla(['acl', 'add', ...acl]);
     defer(() => ottla(['acl', 'remove', ...acl, '--yes']));
     await until(async () => (await viewer.api('records/histogram?topic=odd-records')).status === 200, 'Describe is allowed');
+    await viewer.open('topic', { name: 'odd-records' });
+    await viewer.see('Groups that read it');
     await open(viewer, 'odd-records');
     await viewer.see('You are not authorized to see this');
     const place = '&partition=0&offset=0';

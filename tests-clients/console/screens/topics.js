@@ -28,6 +28,8 @@ export default {
 
   async 'a topic shows its charts, readers, writers, partitions and configuration'({ admin }) {
     await admin.open('topic', { name: 'flights' });
+    await admin.main.getByRole('button', { name: 'Live tail' }).waitFor();
+    await admin.main.getByRole('link', { name: 'Activity' }).click();
     await admin.row('flight-ingest').waitFor();
     await admin.row(/nightly-report.*Empty/).waitFor();
     assert.equal(await admin.main.locator('canvas').count(), 2);
@@ -131,8 +133,8 @@ export default {
     await ownTopic(context, `topics-${'x'.repeat(200)}`, '-p', '1');
     await admin.open('topics');
     await admin.see('topics-xxx');
-    const { x, width } = await admin.main.getByRole('columnheader', { name: 'Behind by' }).boundingBox();
-    assert.ok(x + width <= admin.page.viewportSize().width, `the column ends at ${x + width} px`);
+    const hidden = await admin.main.getByRole('group', { name: 'Topics' }).evaluate((list) => list.scrollWidth - list.clientWidth);
+    assert.equal(hidden, 0, `${hidden} px of the list are hidden`);
   },
 
   async 'a topic is deleted once its name is typed, but not a newer one of that name'(context) {
@@ -190,26 +192,24 @@ export default {
     await viewer.open('topics');
     assert.deepEqual(await names(viewer), ['flights', 'flights.delayed']);
 
-    const denied = async (button, fields) => {
-      await viewer.click(button);
-      assert.equal(await viewer.preview(fields), null, button);
-      await viewer.see('TOPIC_AUTHORIZATION_FAILED');
-      await viewer.click('Cancel');
-    };
-    await denied('Create topic', { Name: 'flights.new' });
-    await viewer.open('topic', { name: 'flights' });
+    await viewer.click('Create topic');
+    assert.equal(await viewer.preview({ Name: 'flights.new' }), null);
+    await viewer.see('TOPIC_AUTHORIZATION_FAILED');
+    await viewer.click('Cancel');
+    await viewer.open('topic', { name: 'flights', tab: 'activity' });
     await viewer.row('flight-dashboard').waitFor();
     await viewer.open('topic', { name: 'flights', tab: 'configuration', filter: 'retention.ms' });
-    await denied('Change retention.ms', { Value: '1' });
-    await denied('Reset retention.ms');
-    await denied('Add partitions');
-    await denied('Delete records', { 'What to delete': 'end' });
-    await denied('Delete the topic');
+    await viewer.seeDenied('Change retention.ms', 'AlterConfigs on the topic');
+    await viewer.seeDenied('Reset retention.ms', 'AlterConfigs on the topic');
+    await viewer.seeDenied('Add partitions', 'Alter on the topic');
+    await viewer.seeDenied('Delete records', 'Delete on the topic');
+    await viewer.seeDenied('Delete the topic', 'Delete on the topic');
 
-    // The broker denies the writes themselves too, not only their dry runs.
+    // The broker denies the writes themselves, and their dry runs.
     const writes = { create: {}, alter: { set: { 'retention.ms': '1' } }, 'add-partitions': { total: 13 }, trim: { to: 'end' }, delete: {} };
     for (const [action, body] of Object.entries(writes)) {
-      assert.equal((await viewer.api(`topic/${action}`, { topic: action === 'create' ? 'flights.new' : 'flights', ...body })).status, 403, action);
+      const request = { topic: action === 'create' ? 'flights.new' : 'flights', ...body };
+      for (const query of ['?dry_run=true', '']) assert.equal((await viewer.api(`topic/${action}${query}`, request)).status, 403, action + query);
     }
     assert.equal((await described(ottla, 'flights')).partitions.length, 12);
   },

@@ -1,22 +1,25 @@
 //! Checks the caller's authorized operations (KIP-430), for dry runs of requests that have no `validate_only`, and to
-//! leave out optional requests that would be denied.
+//! leave out optional requests and offers that would be denied.
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use inspection::access::{AccessReason, CheckAccess};
 use protocol::ErrorCode;
 use protocol::describe_cluster_request::DescribeClusterRequest;
+use protocol::describe_groups_request::DescribeGroupsRequest;
 use protocol::metadata_request::{MetadataRequest, MetadataRequestTopic};
 
 use crate::{CallError, Error, Session, inspect};
 
 // The bits of Kafka's `AclOperation` codes.
 const READ: i32 = 1 << 3;
+const WRITE: i32 = 1 << 4;
 const DELETE: i32 = 1 << 6;
 const ALTER: i32 = 1 << 7;
 const DESCRIBE: i32 = 1 << 8;
 const CLUSTER_ACTION: i32 = 1 << 9;
 const DESCRIBE_CONFIGS: i32 = 1 << 10;
+const ALTER_CONFIGS: i32 = 1 << 11;
 /// The value of a bit field that the broker has not filled in.
 const OMITTED: i32 = i32::MIN;
 
@@ -69,13 +72,50 @@ pub async fn own_standing(session: &Session) -> Result<Option<Standing>, Error> 
 
 /// Returns those of the topics that the caller may not delete, each with the error that the attempt would get.
 pub async fn undeletable_topics(session: &Session, names: &[String]) -> Result<Vec<(String, Error)>, Error> {
-    // ALL on the cluster allows deleting any topic. It has no bit, but only it and super users have both of these.
-    if on_cluster(session).await? & (ALTER | CLUSTER_ACTION) == ALTER | CLUSTER_ACTION {
+    if may_delete_any_topic(session).await? {
         return Ok(Vec::new());
     }
     let denied = topics_without(session, names, DELETE).await?;
     let (code, message) = (ErrorCode::TopicAuthorizationFailed.code(), Some("this needs the operation DELETE"));
     Ok(denied.into_iter().map(|name| (name.clone(), Error::from_code(&name, code, message))).collect())
+}
+
+/// ALL on the cluster allows this. It has no bit, but only it and super users have both ALTER and CLUSTER_ACTION.
+async fn may_delete_any_topic(session: &Session) -> Result<bool, Error> {
+    Ok(on_cluster(session).await? & (ALTER | CLUSTER_ACTION) == ALTER | CLUSTER_ACTION)
+}
+
+/// Returns which of Alter and AlterConfigs the caller is known to lack on the cluster.
+pub async fn denied_on_cluster(session: &Session) -> Result<Vec<&'static str>, Error> {
+    let allowed = on_cluster(session).await?;
+    // A caller without Describe is told of no operation. Alter implies Describe, but AlterConfigs does not.
+    Ok(missing(if allowed & DESCRIBE == 0 { ALTER } else { ALTER | ALTER_CONFIGS }, allowed))
+}
+
+/// Returns which of Read, Write, Delete, Alter and AlterConfigs the caller is known to lack on a topic.
+pub async fn denied_on_topic(session: &Session, name: &str) -> Result<Vec<&'static str>, Error> {
+    let allowed = on_topics(session, &[name.to_owned()]).await?.pop().map_or(OMITTED, |(_, allowed)| allowed);
+    let delete = if allowed & DELETE == 0 && !may_delete_any_topic(session).await? { DELETE } else { 0 };
+    Ok(missing(READ | WRITE | delete | ALTER | ALTER_CONFIGS, allowed))
+}
+
+/// Returns which of Read and Delete the caller is known to lack on a group.
+pub async fn denied_on_group(session: &Session, name: &str) -> Result<Vec<&'static str>, Error> {
+    let groups = vec![name.to_owned()];
+    let request = DescribeGroupsRequest { groups, include_authorized_operations: true, ..Default::default() };
+    // Before version 6, a group that is not classic is reported as dead, but with the operations.
+    let response =
+        session.call_coordinator(name, &request, 3..=5, |it| it.groups.first().map_or(0, |it| it.error_code)).await?;
+    let group = response.groups.first().filter(|group| group.error_code == 0);
+    Ok(missing(READ | DELETE, group.map_or(OMITTED, |group| group.authorized_operations)))
+}
+
+/// Names those of the `wanted` operations that are not `allowed`.
+fn missing(wanted: i32, allowed: i32) -> Vec<&'static str> {
+    let names =
+        [(READ, "Read"), (WRITE, "Write"), (DELETE, "Delete"), (ALTER, "Alter"), (ALTER_CONFIGS, "AlterConfigs")];
+    let denied = if allowed == OMITTED { 0 } else { wanted & !allowed };
+    names.into_iter().filter(|(bit, _)| denied & bit != 0).map(|(_, name)| name).collect()
 }
 
 pub(super) async fn may_describe_cluster(session: &Session) -> Result<bool, Error> {
@@ -93,6 +133,12 @@ pub(super) async fn may_read_topics(session: &Session, names: &[String]) -> Resu
 
 /// Returns those of the topics on which the caller lacks an operation.
 async fn topics_without(session: &Session, names: &[String], operation: i32) -> Result<BTreeSet<String>, Error> {
+    let topics = on_topics(session, names).await?.into_iter();
+    Ok(topics.filter(|(_, allowed)| *allowed != OMITTED && allowed & operation == 0).map(|(name, _)| name).collect())
+}
+
+/// Returns the caller's operations on each of the topics.
+async fn on_topics(session: &Session, names: &[String]) -> Result<Vec<(String, i32)>, Error> {
     let topic = |name: &String| MetadataRequestTopic { name: Some(name.clone()), ..Default::default() };
     let request = MetadataRequest {
         topics: Some(names.iter().map(topic).collect()),
@@ -101,7 +147,5 @@ async fn topics_without(session: &Session, names: &[String], operation: i32) -> 
         ..Default::default()
     };
     let topics = session.call_any(&request, 8..=12).await?.topics.into_iter();
-    let denied = topics
-        .filter(|it| it.topic_authorized_operations != OMITTED && it.topic_authorized_operations & operation == 0);
-    Ok(denied.filter_map(|topic| topic.name).collect())
+    Ok(topics.filter_map(|topic| Some((topic.name?, topic.topic_authorized_operations))).collect())
 }

@@ -4,6 +4,7 @@ import { useEffect, useLayoutEffect, useRef, useState } from '../vendor/preact-h
 import { post, refresh, session } from '../lib/api.js';
 import { plural } from '../lib/format.js';
 import { html } from '../lib/html.js';
+import { useDenied } from '../lib/permissions.js';
 import { Dialog, closeDialog, openDialog, toast } from './dialog.js';
 import { Button, TextField } from './form.js';
 import { ErrorNotice, Loading, Notice } from './states.js';
@@ -16,12 +17,14 @@ import { Command, Sentence, Text } from './text.js';
 const CHANGES_SHOWN_MAX = 200;
 
 /**
- * A button that opens `dialog` with `props`. It is disabled on a read-only console.
- * @param {{ dialog: import('./dialog.js').Component, props?: object, [ofButton: string]: any }} props
+ * A button that opens `dialog` with `props`. It is disabled on a read-only console, and if the user lacks the operation
+ * that it `needs`, such as `['Delete', 'topic', name]` or `['Alter', 'cluster']`.
+ * @param {{ dialog: import('./dialog.js').Component, props?: object, needs?: string[], [ofButton: string]: any }} props
  */
-export function ActionButton({ dialog, props, ...button }) {
-  const readOnly = session.use()?.read_only && { disabled: true, title: 'This console is read-only.' };
-  return html`<${Button} ...${button} ...${readOnly} onClick=${() => openDialog(dialog, props)} />`;
+export function ActionButton({ dialog, props, needs: [operation, resource, name] = [], ...button }) {
+  const isDenied = useDenied(resource, name)?.includes(operation);
+  const obstacle = session.use()?.read_only ? 'This console is read-only.' : isDenied && `This needs ${operation} on the ${resource}.`;
+  return html`<${Button} ...${button} ...${obstacle && { disabled: true, title: obstacle }} onClick=${() => openDialog(dialog, props)} />`;
 }
 
 /** @param {{ outcome: Outcome }} props */

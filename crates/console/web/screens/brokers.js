@@ -89,10 +89,10 @@ export default function Brokers() {
   /** @type {Balancing | undefined} */
   const balancing = useApi('balancing', {}, { every: 2000 }).data;
   return html`<${PageHeader} title="Brokers">
-      <${ActionButton} dialog=${Elect}>Elect preferred leaders<//>
+      <${ActionButton} dialog=${Elect} needs=${['Alter', 'cluster']}>Elect preferred leaders<//>
       ${balancing?.job_runs
-        ? html`<${ActionButton} icon="stop" dialog=${StopBalancing}>Stop balancing<//>`
-        : html`<${ActionButton} kind="primary" dialog=${Balance}>Balance<//>`}
+        ? html`<${ActionButton} icon="stop" dialog=${StopBalancing} needs=${['Alter', 'cluster']}>Stop balancing<//>`
+        : html`<${ActionButton} kind="primary" dialog=${Balance} needs=${['Alter', 'cluster']}>Balance<//>`}
     <//>
     <${HeatMap} balancing=${balancing} />
     <${Moves} balancing=${balancing} />

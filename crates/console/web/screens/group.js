@@ -56,7 +56,7 @@ function LagNotices({ data }) {
     ${(data.lag_seconds ?? Infinity) >= STUCK_SECONDS_MIN && html`<${HeldBack} offsets=${data.offsets_held_back}>Consumers with read_committed cannot go on until it ends.<//>`}
     ${unassigned.map(({ topic }) => html`<${Notice} title=${html`No member reads <${TopicLink} name=${topic} />`}>
       <p>The console leaves its old offsets out of the lag. Kafka's tools and the metrics count them until they are deleted.</p>
-      <${ActionButton} small icon="trash" dialog=${DeleteOffsets} props=${{ group, topic }}>Delete its offsets<//>
+      <${ActionButton} small icon="trash" dialog=${DeleteOffsets} needs=${['Delete', 'group', group]} props=${{ group, topic }}>Delete its offsets<//>
     <//>`)}`;
 }
 
@@ -92,8 +92,8 @@ export default function Group({ name }) {
   return html`<${PageHeader} title=${name} parent=${{ label: 'Groups', screen: 'groups' }}
       badges=${data && html`<${StateBadge} state=${data.state} />${data.kind && html`<${Badge}>${data.kind} group<//>`}`}>
       ${data && html`${undos.has(name) && html`<${ActionButton} icon="undo" dialog=${Undo} props=${{ group: name }}>Undo the reset<//>`}
-        <${ActionButton} icon="edit" dialog=${Reset} props=${{ group: name, topics }}>Reset offsets<//>
-        <${ActionButton} kind="danger" icon="trash" dialog=${Delete} props=${{ group: name }}>Delete<//>`}
+        <${ActionButton} icon="edit" dialog=${Reset} needs=${['Read', 'group', name]} props=${{ group: name, topics }}>Reset offsets<//>
+        <${ActionButton} kind="danger" icon="trash" dialog=${Delete} needs=${['Delete', 'group', name]} props=${{ group: name }}>Delete<//>`}
     <//>
     <${Loaded} resource=${resource}>${(/** @type {Description} */ loaded) => html`<${Details} data=${loaded} topics=${topics} />`}<//>`;
 }

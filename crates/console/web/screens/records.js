@@ -91,7 +91,7 @@ export default function Records({ topic }) {
         <${Segmented} label="Order" options=${ORDERS} value=${params.order ?? 'newest'} onChange=${setOrder} />
         <div class="row push">
           <${Button} icon="download" disabled=${!commands} onClick=${() => openDialog(Export, { selection, commands })}>Export<//>
-          <${ActionButton} kind="primary" icon="send" dialog=${Produce} props=${{ topic, onWritten }}>Produce<//>
+          <${ActionButton} kind="primary" icon="send" dialog=${Produce} needs=${['Write', 'topic', topic]} props=${{ topic, onWritten }}>Produce<//>
         </div>
       </div>
       <${RecordTable} topic=${topic} mode=${mode} listing=${listing} onWritten=${onWritten}

@@ -1,7 +1,7 @@
 // One topic: its figures, history, writers and readers, and tabs for its records, partitions and configuration.
 import {
-  ActionButton, Card, HistoryChart, HistoryNotes, Loaded, PageHeader, RangePicker, Stat, Tabs, formatByteRate, formatBytes,
-  formatInteger, formatRate, html, plural, useApi, useRange,
+  ActionButton, Card, HistoryChart, HistoryNotes, Loaded, Loading, PageHeader, RangePicker, Stat, Tabs, formatByteRate, formatBytes,
+  formatInteger, formatRate, html, plural, useApi, useDenied, useRange,
 } from '../kit.js';
 import { TopicClients } from './clients.js';
 import { GroupTable } from './groups.js';
@@ -37,18 +37,24 @@ export default function TopicScreen({ name }) {
   const resource = useApi('topic', { topic: name });
   /** @type {Topic | undefined} */
   const found = resource.data;
+  const denied = useDenied(found && 'topic', name);
   /** @param {Topic} topic */
-  const tabs = (topic) => html`<${Tabs} tabs=${[
-    { id: 'activity', label: 'Activity', render: () => html`<${Activity} topic=${topic} />` },
-    { id: 'records', label: 'Records', render: () => html`<${Records} topic=${name} />` },
-    { id: 'partitions', label: 'Partitions', count: formatInteger(topic.partitions), render: () => html`<${Partitions} topic=${name} />` },
-    { id: 'configuration', label: 'Configuration', render: () => html`<${Configuration} topic=${name} />` },
-  ]} />`;
+  const tabs = (topic) => {
+    if (!denied) return html`<${Loading} />`;
+    const records = { id: 'records', label: 'Records', render: () => html`<${Records} topic=${name} />` };
+    const activity = { id: 'activity', label: 'Activity', render: () => html`<${Activity} topic=${topic} />` };
+    return html`<${Tabs} tabs=${[
+      // A topic opens on its records, unless they are binary or would be denied.
+      ...(topic.internal || denied.includes('Read') ? [activity, records] : [records, activity]),
+      { id: 'partitions', label: 'Partitions', count: formatInteger(topic.partitions), render: () => html`<${Partitions} topic=${name} />` },
+      { id: 'configuration', label: 'Configuration', render: () => html`<${Configuration} topic=${name} />` },
+    ]} />`;
+  };
   return html`<${PageHeader} title=${name} parent=${{ label: 'Topics', screen: 'topics' }} badges=${found && html`<${TopicBadges} topic=${found} />`}>
       ${found && !found.internal && html`
-        <${ActionButton} icon="plus" dialog=${AddPartitions} props=${{ topic: found }}>Add partitions<//>
-        <${ActionButton} dialog=${DeleteRecords} props=${{ topic: found }}>Delete records<//>
-        <${ActionButton} kind="danger" icon="trash" label="Delete the topic" dialog=${DeleteTopic} props=${{ topic: found }} />`}
+        <${ActionButton} icon="plus" dialog=${AddPartitions} needs=${['Alter', 'topic', name]} props=${{ topic: found }}>Add partitions<//>
+        <${ActionButton} dialog=${DeleteRecords} needs=${['Delete', 'topic', name]} props=${{ topic: found }}>Delete records<//>
+        <${ActionButton} kind="danger" icon="trash" label="Delete the topic" dialog=${DeleteTopic} needs=${['Delete', 'topic', name]} props=${{ topic: found }} />`}
     <//>
     <${Loaded} resource=${resource}>${tabs}<//>`;
 }

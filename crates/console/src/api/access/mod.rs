@@ -1,6 +1,7 @@
 //! The routes of the screen Access: SCRAM users, ACLs, quotas, and the authorizer's decisions.
 mod acls;
 mod decisions;
+mod own_permissions;
 mod quotas;
 mod users;
 
@@ -18,5 +19,6 @@ pub fn routes(api: &mut Routes) {
     api.write("/quotas/set", "Set limits of a quota", quotas::set);
     api.write("/quotas/delete", "Remove limits of a quota", quotas::delete);
     api.read("/access/check", "Ask the authorizer what a principal may do with a resource, and why", decisions::check);
+    api.read("/access/own", "List the operations that the caller lacks on a resource", own_permissions::describe);
     api.list("/access/denials", "List the requests that the brokers have denied lately", decisions::denials);
 }

@@ -99,7 +99,7 @@ const COLUMNS = [
     label: 'Actions',
     actions: true,
     cell: (acl) => html`<${ActionButton} small kind="quiet" icon="trash" label=${`Remove the ACLs of ${acl.principal} on ${acl.resource} ${acl.name}`}
-      dialog=${RemoveAcl} props=${{ acl }} />`,
+      dialog=${RemoveAcl} needs=${['Alter', 'cluster']} props=${{ acl }} />`,
   },
 ];
 
@@ -116,7 +116,7 @@ export function WithAuthorizer({ children }) {
 }
 
 export function Acls() {
-  const toolbar = html`<span class="push"><${ActionButton} kind="primary" icon="plus" dialog=${AddAcl}>Add ACLs<//></span>`;
+  const toolbar = html`<span class="push"><${ActionButton} kind="primary" icon="plus" dialog=${AddAcl} needs=${['Alter', 'cluster']}>Add ACLs<//></span>`;
   const empty = html`<${Empty} icon="access" title="No ACLs">Only super users have access, unless <code>allow.everyone.if.no.acl.found</code> is true.<//>`;
   return html`<${WithAuthorizer}><${Card} flush>
     <${PagedTable} label="ACLs" path="acls" columns=${COLUMNS} sort="principal" rowKey=${JSON.stringify} toolbar=${toolbar} empty=${empty} />

@@ -38,7 +38,7 @@ function Decisions({ question }) {
       actions: true,
       // A further ACL cannot override one that denies.
       cell: ({ operation, allowed, acl }) => !allowed && !acl && html`<${ActionButton} small kind="quiet" icon="plus" label=${`Allow ${operation}`}
-        dialog=${AddAcl} props=${{ principal, resource, name, host: host ?? '', operations: [operation] }} />`,
+        dialog=${AddAcl} needs=${['Alter', 'cluster']} props=${{ principal, resource, name, host: host ?? '', operations: [operation] }} />`,
     },
   ];
   return html`<${Loaded} resource=${useApi('access/check', question)}>

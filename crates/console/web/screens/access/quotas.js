@@ -77,13 +77,13 @@ const COLUMNS = [
     key: 'actions',
     label: 'Actions',
     actions: true,
-    cell: (quota) => html`<${ActionButton} small kind="quiet" icon="edit" label=${`Change the quota of ${nameOf(quota.entity)}`} dialog=${SetQuota} props=${{ quota }} />
-      <${ActionButton} small kind="quiet" icon="trash" label=${`Remove the quota of ${nameOf(quota.entity)}`} dialog=${RemoveQuota} props=${{ quota }} />`,
+    cell: (quota) => html`<${ActionButton} small kind="quiet" icon="edit" label=${`Change the quota of ${nameOf(quota.entity)}`} dialog=${SetQuota} needs=${['AlterConfigs', 'cluster']} props=${{ quota }} />
+      <${ActionButton} small kind="quiet" icon="trash" label=${`Remove the quota of ${nameOf(quota.entity)}`} dialog=${RemoveQuota} needs=${['AlterConfigs', 'cluster']} props=${{ quota }} />`,
   },
 ];
 
 export function Quotas() {
-  const toolbar = html`<span class="push"><${ActionButton} kind="primary" icon="plus" dialog=${SetQuota}>Set quota<//></span>`;
+  const toolbar = html`<span class="push"><${ActionButton} kind="primary" icon="plus" dialog=${SetQuota} needs=${['AlterConfigs', 'cluster']}>Set quota<//></span>`;
   const empty = html`<${Empty} icon="clock" title="No quotas">No client is throttled. A default for all users keeps one of them from slowing the others.<//>`;
   return html`<${Card} flush>
     <${PagedTable} label="Quotas" path="quotas" columns=${COLUMNS} sort="entity" rowKey=${(/** @type {Quota} */ quota) => JSON.stringify(quota.entity)}

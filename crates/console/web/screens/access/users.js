@@ -52,13 +52,13 @@ const COLUMNS = [
     key: 'actions',
     label: 'Actions',
     actions: true,
-    cell: ({ name }) => html`<${ActionButton} small kind="quiet" icon="edit" label=${`Change the password of ${name}`} dialog=${SetPassword} props=${{ user: name }} />
-      <${ActionButton} small kind="quiet" icon="trash" label=${`Delete ${name}`} dialog=${DeleteUser} props=${{ user: name }} />`,
+    cell: ({ name }) => html`<${ActionButton} small kind="quiet" icon="edit" label=${`Change the password of ${name}`} dialog=${SetPassword} needs=${['Alter', 'cluster']} props=${{ user: name }} />
+      <${ActionButton} small kind="quiet" icon="trash" label=${`Delete ${name}`} dialog=${DeleteUser} needs=${['Alter', 'cluster']} props=${{ user: name }} />`,
   },
 ];
 
 export function Users() {
-  const toolbar = html`<span class="push"><${ActionButton} kind="primary" icon="plus" dialog=${SetPassword}>Create user<//></span>`;
+  const toolbar = html`<span class="push"><${ActionButton} kind="primary" icon="plus" dialog=${SetPassword} needs=${['Alter', 'cluster']}>Create user<//></span>`;
   const empty = html`<${Empty} icon="user" title="No SCRAM users">
     Create one for a listener with SASL/SCRAM. Users of PLAIN, OAuth and certificates are not kept in the cluster, so they are not listed.
   <//>`;

@@ -77,7 +77,7 @@ function CancelDrain({ broker }) {
 function DrainButton({ broker: { id, operations } }) {
   const isDraining = operations.some((operation) => ['draining', 'drained', 'removing'].includes(operation));
   const [dialog, verb] = isDraining ? [CancelDrain, 'Stop drain'] : [Drain, 'Drain'];
-  return html`<${ActionButton} small kind="quiet" dialog=${dialog} props=${{ broker: id }} aria-label=${`${verb}, broker ${id}`}>${verb}<//>`;
+  return html`<${ActionButton} small kind="quiet" dialog=${dialog} needs=${['Alter', 'cluster']} props=${{ broker: id }} aria-label=${`${verb}, broker ${id}`}>${verb}<//>`;
 }
 
 /** @param {{ balancing: Balancing | undefined }} props */

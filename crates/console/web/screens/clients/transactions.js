@@ -60,7 +60,7 @@ const OPEN_COLUMNS = [
   { key: 'transactional_id', label: 'Transaction', sort: true, optional: true, cell: (open) => html`<${Owner} open=${open} />` },
   { key: 'age_ms', label: 'Open for', sort: true, numeric: true, optional: true, cell: (open) => html`<${Age} open=${open} />` },
   { key: 'records_held_back', label: 'Records held', sort: true, numeric: true, cell: (open) => formatInteger(open.records_held_back) },
-  { key: 'actions', label: 'Actions', actions: true, cell: (open) => html`<${ActionButton} small dialog=${Abort} props=${{ open }}>Abort<//>` },
+  { key: 'actions', label: 'Actions', actions: true, cell: (open) => html`<${ActionButton} small dialog=${Abort} needs=${['Alter', 'cluster']} props=${{ open }}>Abort<//>` },
 ];
 
 /** @type {import('../../components/table.js').Column<Transaction>[]} */

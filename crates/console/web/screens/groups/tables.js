@@ -50,8 +50,8 @@ export function Offsets({ group, topics }) {
     { key: 'members', label: 'Assigned to', optional: true, cell: ({ members }) =>
       html`<${Text} value=${members.length ? members.map((member) => member.client_id || member.id).join(', ') : null} max=${120} />` },
     { key: 'actions', label: 'Actions', actions: true, optional: true, cell: ({ topic, partition, is_unassigned: isUnassigned }) => (isUnassigned
-      ? html`<${ActionButton} small kind="quiet" icon="trash" label=${`Delete the offsets in ${topic}`} dialog=${DeleteOffsets} props=${{ group, topic }} />`
-      : html`<${ActionButton} small kind="quiet" icon="edit" label=${`Reset ${topic}/${partition}`} dialog=${Reset} props=${{ group, topics, topic, partition }} />`) },
+      ? html`<${ActionButton} small kind="quiet" icon="trash" label=${`Delete the offsets in ${topic}`} dialog=${DeleteOffsets} needs=${['Delete', 'group', group]} props=${{ group, topic }} />`
+      : html`<${ActionButton} small kind="quiet" icon="edit" label=${`Reset ${topic}/${partition}`} dialog=${Reset} needs=${['Read', 'group', group]} props=${{ group, topics, topic, partition }} />`) },
   ];
   return html`<${Card} flush>
     <${PagedTable} quiet label="Offsets" path="group/offsets" args=${{ group }} columns=${columns} sort="topic" pageSize=${25}

@@ -10,7 +10,7 @@ const OWN = 'DYNAMIC_TOPIC_CONFIG';
 /** @param {{ topic: string }} props */
 export function Configuration({ topic }) {
   const actions = (/** @type {Config} */ config) => html`
-    ${config.origin === OWN && html`<${ActionButton} small kind="quiet" icon="undo" label=${`Reset ${config.key}`} dialog=${ResetConfig} props=${{ topic, config }} />`}
-    <${ActionButton} small kind="quiet" icon="edit" label=${`Change ${config.key}`} dialog=${EditConfig} props=${{ topic, config }} />`;
+    ${config.origin === OWN && html`<${ActionButton} small kind="quiet" icon="undo" label=${`Reset ${config.key}`} dialog=${ResetConfig} needs=${['AlterConfigs', 'topic', topic]} props=${{ topic, config }} />`}
+    <${ActionButton} small kind="quiet" icon="edit" label=${`Change ${config.key}`} dialog=${EditConfig} needs=${['AlterConfigs', 'topic', topic]} props=${{ topic, config }} />`;
   return html`<${ConfigTable} resource=${useApi('topic/configs', { topic })} own=${OWN} actions=${actions} />`;
 }
