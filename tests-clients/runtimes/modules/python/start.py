@@ -2,7 +2,7 @@
 
 import sys
 
-from testcontainers.kafka import KafkaContainer
+from testcontainers.community.kafka import KafkaContainer
 
 container = KafkaContainer(sys.argv[-1])
 with container.with_kraft() if "--kraft" in sys.argv else container:
