@@ -3,8 +3,8 @@
 import docker_engine
 from clients import get
 from docker_engine import Project
-from nodes import Cluster, expect_equal, run
-from sandbox import built, call
+from nodes import Cluster, expect_equal, run, wait_until
+from sandbox import attempt, built
 
 
 def three_nodes_serve_the_host_and_new_containers_find_the_data(cluster: Cluster) -> None:
@@ -12,10 +12,13 @@ def three_nodes_serve_the_host_and_new_containers_find_the_data(cluster: Cluster
     project.up()
     expect_equal(get("127.0.0.1", 9680, "/api/v1/session")[0], 200, "the status of the console")
     project.shell("ottla-2", "ottla topic create letters -b ottla-1:9092")
-    call(cluster.binary, "produce", "letters", "-b", "localhost:19092", input="hello\n")
+    # On a busy machine a command may time out while a leader is elected. A repeated record does not change the first.
+    produce = [cluster.binary, "produce", "letters", "-b", "localhost:19092"]
+    wait_until(lambda: attempt(*produce, input="hello\n").returncode == 0, "the record is acknowledged")
     project.compose("down", "--timeout=0")
     project.up()
-    expect_equal(call(cluster.binary, "consume", "letters", "--offset=start", "--num=1", "-b", "localhost:39092"), "hello\n", "the records")
+    consume = [cluster.binary, "consume", "letters", "--offset=start", "--num=1", "-b", "localhost:39092"]
+    expect_equal(wait_until(lambda: attempt(*consume).stdout, "the record is read"), "hello\n", "the first record")
 
 
 if __name__ == "__main__":

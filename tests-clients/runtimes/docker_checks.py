@@ -10,7 +10,7 @@ from docker_engine import Project
 from image_archives import empty_image
 from image_checks import OTHER_VOLUMES, OWN_VOLUME
 from nodes import ROOT, Cluster, expect, expect_equal, run, wait_until
-from sandbox import built, call
+from sandbox import attempt, built, call
 
 LOCAL = {"bootstrap.servers": "localhost:9092"}
 
@@ -31,7 +31,7 @@ def one_node_serves_and_stops_cleanly_as_any_user_without_privileges(cluster: Cl
     wait_until_healthy(container)
     expect_served(LOCAL)
     expect_equal(get("127.0.0.1", 9680, "/api/v1/session")[0], 200, "the status of the console")
-    expect("anonymous volume" in call("docker", "logs", container), "the log does not say that a new container would lack the data")
+    expect("anonymous volume" in attempt("docker", "logs", container).stderr, "the log does not say that a new container would lack the data")
     call("docker", "stop", "--time=60", container)
     expect_equal(call("docker", "wait", container), "0\n", "the exit code")
     call("docker", "start", container)

@@ -41,6 +41,7 @@ def start() -> None:
     control = ["--kubeconfig=kubeconfig", "--leader-elect=false", "--secure-port=0"]
     # On a busy machine the node must not be taken for lost.
     Daemon("kube-controller-manager", *control, "--service-account-private-key-file=accounts.key", "--node-monitor-grace-period=10m",
+           f"--flex-volume-plugin-dir={work()}/volume-plugins",
            "--controllers=disruption,endpointslice,garbagecollector,namespace,nodelifecycle,persistentvolume-binder,pvc-protection,"
            "serviceaccount,statefulset")
     Daemon("kube-scheduler", *control)

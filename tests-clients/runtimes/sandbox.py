@@ -57,7 +57,7 @@ def enter(forms: str) -> None:
     if INSIDE in os.environ:
         return isolate()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    with tempfile.TemporaryDirectory(prefix="ottla-sandbox-") as directory:
+    with tempfile.TemporaryDirectory(prefix="ottla-sandbox-", ignore_cleanup_errors=True) as directory:
         Path(directory).chmod(0o755)
         call(sys.executable, ROOT / "packaging/package.py", "--binary", argument("--ottla-binary"), "--only", forms, "--output", f"{directory}/dist")
         # Below the test's own cgroup, the machine's limits still hold.
