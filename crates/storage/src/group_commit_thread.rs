@@ -36,8 +36,8 @@ pub(crate) struct Committer {
     pub(crate) deferred: Vec<Weak<Log>>,
     pub(crate) direct_writes_max: usize,
     pub(crate) threshold: BypassThreshold,
-    /// Whether the current group commit has waited for space, so that its time says nothing about the disk.
-    has_waited: bool,
+    /// When the current group commit began, or got the space for which it had to wait. `None` during that wait.
+    measured_from: Option<Instant>,
     /// When the last group commit ended.
     completed_at: Instant,
     notifications: Vec<(Arc<dyn LogListener>, Offset)>,
@@ -100,7 +100,7 @@ impl Committer {
             deferred: Vec::new(),
             direct_writes_max: DIRECT_WRITES_MAX_LOWEST,
             threshold: BypassThreshold::default(),
-            has_waited: false,
+            measured_from: None,
             completed_at: Instant::default(),
             notifications: Vec::new(),
             seal: Seal::Done,
@@ -122,6 +122,7 @@ impl Committer {
             self.deferred.append(&mut queue.large);
         }
         self.begun_at = self.shared.env.clock.now();
+        self.measured_from = Some(self.begun_at);
         if self.shared.observed.is_probe_due.swap(false, Ordering::Acquire) && self.seal == Seal::Done {
             self.seal = Seal::Needed { at: self.begun_at };
         }
@@ -191,7 +192,7 @@ impl Committer {
             Placement::NextFile => self.write_next_file(kind),
             Placement::NoSpace => {
                 self.shared.settings.reached(RareState::JournalFull);
-                self.has_waited = true;
+                self.measured_from = None;
                 self.shared.wake_flusher();
                 Next::Idle
             }
@@ -223,6 +224,7 @@ impl Committer {
 
     fn write(&mut self) -> Next {
         let CommitStage::Write { kind } = self.stage else { unreachable!("only a placed commit batch is written") };
+        self.measured_from.get_or_insert_with(|| self.shared.env.clock.now());
         let (mut header, place) = self.journal.next_header(kind);
         if self.shared.settings.has(Mutant::HeaderAheadOfSync) {
             header.durable_commit = header.number;
@@ -248,7 +250,7 @@ impl Committer {
     /// write is then retried at the same position. Any other error takes the log directory offline.
     fn not_written(&mut self, error: &io::Error) -> Next {
         if env::disk::is_exhausted(error) {
-            self.has_waited = true;
+            self.measured_from = None;
             self.shared.set_shortage(Some(crate::Shortage::of(error)));
             self.shared.wake_flusher();
             return Next::At(self.shared.env.clock.now() + FULL_RETRY);
@@ -284,9 +286,7 @@ impl Committer {
         let is_small = !self.captured.is_empty() && self.direct.is_empty() && self.builder.size_bytes() <= BLOCK;
         self.small_commit_time = is_small.then(|| now - self.begun_at);
         self.threshold.time_passed(now - std::mem::replace(&mut self.completed_at, now));
-        if !std::mem::take(&mut self.has_waited) {
-            self.measure_commit(self.builder.size_bytes(), now - self.begun_at);
-        }
+        self.measure_commit(self.builder.size_bytes(), now - self.measured_from.expect("the write has set it"));
         if !self.captured.is_empty() {
             self.record_times(now);
             let at = now + self.shared.settings.seal_after;

@@ -169,8 +169,11 @@ fn lower_threshold(test: &Harness) {
     let log = test.create("slow");
     test.run_for(Duration::from_secs(2));
     // The batch is large enough to be measured. It goes through the journal, since its segment has no file yet.
+    let written = test.dir.counters().journal_bytes + (32 << 10);
     harness::append(&log, &harness::batch(0, 1, 32 << 10)).unwrap();
-    assert!(test.process.step_named("committer"), "the group commit begins");
+    while test.dir.counters().journal_bytes < written {
+        assert!(test.process.step_any(), "the group commit is written");
+    }
     test.process.set_now(env::Clock::now(&*test.process) + Duration::from_millis(10));
     test.run_for(Duration::from_secs(2));
     assert_eq!(log.acknowledged_end(), log.ends().log_end, "the slow group commit has ended");
