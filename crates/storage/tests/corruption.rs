@@ -143,6 +143,28 @@ fn any_flipped_bit_in_a_commit_of_several_logs_is_survived_or_reported() {
     counts.assert_marked();
 }
 
+/// A bad sector can cover the end of one log's journal record and the beginning of another's.
+#[test]
+fn damage_across_two_records_of_a_commit_is_survived_or_reported() {
+    let image = Image::killed();
+    let mut counts = OutcomeCounts::default();
+    for (path, content) in image.files().into_iter().filter(|(path, _)| path.starts_with("lane/lane-")) {
+        let u32_at = |at: usize| u32::from_be_bytes(content[at..at + 4].try_into().unwrap()) as usize;
+        for commit in (0..content.len()).step_by(4096).filter(|at| content[*at..].starts_with(b"OTTLAGRP")) {
+            let mut record = commit + 512;
+            for _ in 1..u32_at(commit + 12) {
+                let end = record + u32_at(record + 4);
+                record = end.next_multiple_of(8);
+                let damage = |disk: &_| {
+                    (end - 2..record + 24).for_each(|at| corruption_harness::flip(disk, &path, at as u64, 0x5a));
+                };
+                counts.count(&path, with_label(&format!("byte {end} of {path}"), || image.check_recovery(damage)));
+            }
+        }
+    }
+    counts.assert_marked();
+}
+
 /// The CRC does not cover the leader epoch, and for an unsynced `durability=relaxed` log only the files have it.
 #[test]
 fn any_flipped_bit_in_the_first_leader_epoch_of_a_log_is_survived_or_reported() {

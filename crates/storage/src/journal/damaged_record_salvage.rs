@@ -131,18 +131,24 @@ fn records_of(content: &[u8], commit: u64, incarnation: u64, place: JournalPosit
             rest = behind;
             continue;
         }
+        let is_valid_at = |at: &usize| *at == rest.len() || JournalRecord::decode(&rest[*at..], incarnation).is_some();
+        let next_valid = (ALIGN..rest.len()).step_by(ALIGN).find(is_valid_at).unwrap_or(rest.len());
         // The damaged record's length is trusted if a valid record follows there. Otherwise the damaged record ends at
         // the next valid record, or at the end of the commit.
-        let claimed = claimed_size(rest)
-            .filter(|size| *size == rest.len() || JournalRecord::decode(&rest[*size..], incarnation).is_some());
-        let steps = || (ALIGN..rest.len()).step_by(ALIGN);
-        let size = claimed.or_else(|| steps().find(|at| JournalRecord::decode(&rest[*at..], incarnation).is_some()));
-        let size = size.unwrap_or(rest.len());
+        let claimed = claimed_size(rest).filter(is_valid_at);
         let place = JournalPosition { file_number: place.file_number, at };
-        match repair_record(&rest[..size], incarnation, commit, place).or_else(|| lost_record(&rest[..size], commit)) {
-            Some(record) => salvaged.records.push(record),
-            None => salvaged.is_incomplete = true,
-        }
+        let repaired = |size: usize| Some((repair_record(&rest[..size], incarnation, commit, place)?, size));
+        let (record, size) = match repaired(next_valid).or_else(|| repaired(claimed.filter(|it| *it > next_valid)?)) {
+            Some((record, size)) => (Some(record), size),
+            None => {
+                // Unless both agree, the damaged bytes may hide records of other logs.
+                salvaged.is_incomplete |= claimed != Some(next_valid);
+                let size = claimed.unwrap_or(next_valid);
+                (lost_record(&rest[..size], commit), size)
+            }
+        };
+        salvaged.is_incomplete |= record.is_none();
+        salvaged.records.extend(record);
         rest = &rest[size..];
     }
     salvaged

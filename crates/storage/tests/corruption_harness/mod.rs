@@ -76,13 +76,14 @@ impl Image {
         test.run();
         // One group commit writes straight to two segments, and journals the batch of a third log.
         let before = test.dir.counters();
-        for (topic, tag, value_bytes) in [("a", 111, 10_000), ("b", 211, 10_000), ("r", 299, 100)] {
+        for (topic, tag, value_bytes) in [("a", 111, 10_000), ("b", 211, 10_000), ("r", 298, 100)] {
             append(&test.log(topic), &batch(tag, 1, value_bytes)).unwrap();
         }
         test.run();
         let after = test.dir.counters();
         assert_eq!((after.commits - before.commits, after.direct_writes - before.direct_writes), (1, 2));
         test.create("late");
+        append(&test.log("late"), &batch(299, 1, 5000)).unwrap();
         append(&test.log("late"), &batch(300, 1, 100)).unwrap();
         append(&test.log("r"), &batch(301, 1, 100)).unwrap();
         test.run_for(Duration::from_millis(1500));
