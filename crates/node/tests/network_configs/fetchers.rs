@@ -1,5 +1,5 @@
 //! Tests `num.replica.fetchers`.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::ApiKey;
 use protocol::fetch_request::FetchRequest;
@@ -19,12 +19,13 @@ impl Cluster {
             self.fill(partition, 1, 1).await;
         }
         assert_seconds(self.world.now().since(began), 0.0..0.4);
-        let mut counts = BTreeMap::new();
+        let mut named: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
         for sent in self.recorder.sent(BROKER_PORT, ApiKey::Fetch).iter().filter(|sent| sent.at > began) {
-            let named: usize = sent.decode::<FetchRequest>().topics.iter().map(|topic| topic.partitions.len()).sum();
-            *counts.entry(sent.frame().client_id.unwrap_or_default().to_owned()).or_default() += named;
+            let partitions = sent.decode::<FetchRequest>().topics.into_iter().flat_map(|topic| topic.partitions);
+            let of_fetcher = named.entry(sent.frame().client_id.unwrap_or_default().to_owned()).or_default();
+            of_fetcher.extend(partitions.map(|partition| partition.partition));
         }
-        counts
+        named.into_iter().map(|(fetcher, partitions)| (fetcher, partitions.len())).collect()
     }
 }
 
