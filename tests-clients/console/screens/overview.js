@@ -12,7 +12,7 @@ export default {
     await until(async () => /^[1-9].*B\/s$/.test(await legend('Produced')), 'the chart has a throughput');
     await until(async () => /\d m?s$/.test(await legend('Produce p99')), 'the chart has a latency');
     // The group `nightly-report` has stopped at records that are nearly an hour old.
-    await admin.see(/^Without stopped groups that are up to \d.* (min|h) behind/);
+    await admin.see(/^Without stopped groups that are up to \d+ (min|h).* behind/);
     await until(async () => /\d/.test(await legend('Slowest group')), 'the chart has a lag');
     const { json: lag } = await admin.api('groups/history?group=nightly-report&range=1d');
     assert.ok(lag.active_lag_seconds.at(-1) > 0, 'a chart of a day shows a group that is an hour behind');
