@@ -67,6 +67,7 @@ class AgedTakeover(Operator):
             is_last_attempt = time.monotonic() > deadline
             self.responses = found = Survey(self.workload).responses
             problems = [*differences(found.portable, expected.portable), *(differences(found.exact, before.exact) if keeps_exact else ())]
+            problems += differences(found.of_kafka, {request: expected.of_kafka.get(request) for request in found.of_kafka})
             problems += [f"the search {search} has found {wrong}" for search, wrong in found.wrong_searches.items()
                          if expected.wrong_searches.get(search) != wrong]
             if not problems or is_last_attempt:
@@ -89,20 +90,20 @@ class AgedTakeover(Operator):
         self.stop(node)
         start()
         node.wait_until_ready()
-        self.settle()
-        self.compare(f"after node {node.id} has gone from {old_program} to {node.program}", keeps_exact=True)
+        # The controllers are compared once, when all of them have changed.
+        if node.is_broker or all(other.program == node.program for other in self.cluster.all_nodes()):
+            self.settle()
+            self.compare(f"after node {node.id} has gone from {old_program} to {node.program}", keeps_exact=True)
 
     def adopt_overrides(self, node: KafkaNode) -> None:
         """The check blocks until the file has what Kafka gets on its command line."""
         findings = self.command("check", "--config", node.config, exit_codes=(BLOCKED,))["findings"]
-        lines = [line for finding in findings if finding["code"] == "config-mismatch" for line in finding["lines"]]
-        wanted = dict(line.split("=", 1) for line in lines)
-        # From Kafka 4.1 on, a dynamic default of the cluster overrules the brokers' `min.insync.replicas`.
-        lines = [line for finding in findings if finding["code"] == "config-differences" for line in finding["lines"]]
-        expect("log.retention.hours" in wanted, f"the retention does not block: {findings}")
-        wanted |= dict(line.split("=", 1) for line in lines)
+        lines = {finding["code"]: finding["lines"] for finding in findings}
+        expect("log.retention.hours=-1" in lines.get("config-mismatch", ()), f"the retention does not block: {findings}")
+        expect("lag-in-messages" in lines, f"the check does not name replica.lag.max.messages: {findings}")
+        # A key that a dynamic config overrules only differs.
+        wanted = dict(line.split("=", 1) for line in lines["config-mismatch"] + lines.get("config-differences", []))
         expect_equal(wanted, OVERRIDES, "the lines that the check asks for")
-        expect(any(finding["code"] == "lag-in-messages" for finding in findings), "the check does not name replica.lag.max.messages")
         node.keys |= wanted
         node.write_config()
 

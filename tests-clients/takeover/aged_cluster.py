@@ -36,7 +36,8 @@ KEYS = LONG_TIMEOUTS | {
     "log.cleaner.min.cleanable.ratio": 0.001,
     "log.index.interval.bytes": 256,
     "log.index.size.max.bytes": 4096,
-    "log.initial.task.delay.ms": 0,
+    # Without a delay, Kafka's retention races with the start of its cleaner.
+    "log.initial.task.delay.ms": 5000,
     "log.retention.check.interval.ms": 500,
     "log.segment.delete.delay.ms": 1000,
     "metadata.log.max.record.bytes.between.snapshots": 32_768,

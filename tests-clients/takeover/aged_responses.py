@@ -7,7 +7,9 @@ from typing import Any
 from administration import BROKER_CONFIG, GROUP_CONFIG, TOPIC_CONFIG, acl_filter
 from aged_workload import HOUR_MS, LATEST, TOPICS, Workload
 from cluster_client import GROUPS, Message
+from kafka_nodes import KAFKA
 from replicas import (
+    COMPRESSION,
     CONTROL,
     EARLIEST,
     READ_COMMITTED,
@@ -17,10 +19,13 @@ from replicas import (
 )
 
 MAX_TIMESTAMP = -3
+GZIP_HEADER_BYTES = 10
 # The sources of configs that were set for a topic, for a broker, for all brokers, or for a group.
 DYNAMIC_SOURCES = {1, 2, 3, 8}
 # These also count where a topic inherits them.
 VITAL_CONFIGS = {"cleanup.policy", "min.insync.replicas", "retention.bytes", "retention.ms", "segment.ms"}
+# Kafka 4 has removed these. Ottla keeps them for the way back, and does not show them.
+REMOVED_CONFIGS = {"message.format.version", "message.timestamp.difference.max.ms"}
 # The batches of a round are a second apart.
 OFFSETS_IN_ROUND_MS = (0, 15_000, 30_000, 45_000, HOUR_MS)
 
@@ -33,6 +38,8 @@ class Responses:
     portable: dict[tuple[Any, ...], Any] = field(default_factory=dict)
     # These show leader epochs, random ids or a broker's clock. They must survive the replacement of a node.
     exact: dict[tuple[Any, ...], Any] = field(default_factory=dict)
+    # Only Kafka is asked for these.
+    of_kafka: dict[tuple[Any, ...], Any] = field(default_factory=dict)
     # The searches by timestamp that have not found the first record from that time on. Kafka fails so behind empty segments.
     wrong_searches: dict[tuple[Any, ...], Any] = field(default_factory=dict)
 
@@ -105,8 +112,11 @@ class Survey:
     def ask_configs(self, broker: int, resource_type: int, name: str) -> None:
         request = {"resources": [{"resourceType": resource_type, "resourceName": name, "configurationKeys": None}]}
         configs = self.client.to_broker(broker, "DescribeConfigs", 4, request)["results"][0]["configs"]
-        self.portable["DescribeConfigs", broker, resource_type, name] = sorted(
-            (it["name"], it["value"], it["configSource"]) for it in configs if it["configSource"] in DYNAMIC_SOURCES or it["name"] in VITAL_CONFIGS)
+        shown = sorted((it["name"], it["value"], it["configSource"]) for it in configs
+                       if it["configSource"] in DYNAMIC_SOURCES or it["name"] in VITAL_CONFIGS)
+        self.portable["DescribeConfigs", broker, resource_type, name] = [it for it in shown if it[0] not in REMOVED_CONFIGS]
+        if self.client.cluster[broker].program == KAFKA:
+            self.responses.of_kafka["DescribeConfigs", broker, resource_type, name] = [it for it in shown if it[0] in REMOVED_CONFIGS]
 
     def ask_partition(self, topic: str, index: int, is_compacted: bool) -> None:
         leader = self.client.leader(topic, index)
@@ -126,8 +136,9 @@ class Survey:
                 self.ask_leader(topic, index, replica)
 
     def portable_batch(self, batch: Any, is_visible: bool) -> tuple[Any, ...]:
-        # A marker's key says whether it commits. Its value has the coordinator's epoch.
-        content = next(records_of(batch)).key if batch.attributes & CONTROL else (batch.first_time, batch.last_time, hash(batch.body))
+        # A marker's key says whether it commits. Its value has the coordinator's epoch. A gzip header has the time of day.
+        body = batch.body[GZIP_HEADER_BYTES if batch.attributes & COMPRESSION else 0:]
+        content = next(records_of(batch)).key if batch.attributes & CONTROL else (batch.first_time, batch.last_time, hash(body))
         return batch.offset, batch.count, batch.attributes, self.producer_names.get(batch.producer), batch.epoch, batch.sequence, content, is_visible
 
     def ask_leader(self, topic: str, index: int, replica: Replica) -> None:
@@ -143,9 +154,9 @@ class Survey:
                 right, found = next(later, (-1, -1)), self.client.list_offset(topic, index, time_ms, READ_COMMITTED)
                 if found != right:
                     self.responses.wrong_searches[topic, index, number, offset_ms] = found
-        epochs = sorted({batch.leader_epoch for batch, is_visible in replica.batches if is_visible
-                         and any(it.value is not None for it in records_of(batch._replace(count=1)))})
-        for epoch in epochs[:-1]:
+        # The end of the last epoch with a record depends on later elections.
+        last_epoch = max(batch.leader_epoch for batch, _ in replica.batches)
+        for epoch in range(last_epoch):
             wanted = {"topic": topic, "partitions": [{"partition": index, "leaderEpoch": epoch}]}
             self.exact["OffsetForLeaderEpoch", topic, index, epoch] = ask("OffsetForLeaderEpoch", 4, {"replicaId": -1, "topics": [wanted]})
         producers = ask("DescribeProducers", 0, {"topics": [{"name": topic, "partitionIndexes": [index]}]})["activeProducers"]
