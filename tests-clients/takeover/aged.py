@@ -84,11 +84,11 @@ class AgedTakeover(Operator):
         self.workload.run_round()
         self.compare(f"after round {self.workload.state.round}")
 
-    def replace(self, node: KafkaNode, start: Callable[[], object]) -> None:
+    def replace(self, node: KafkaNode, start: Callable[[KafkaNode], None]) -> None:
         old_program = node.program
         self.command("wait", "--node", node.id)
         self.stop(node)
-        start()
+        start(node)
         node.wait_until_ready()
         # The controllers are compared once, when all of them have changed.
         if node.is_broker or all(other.program == node.program for other in self.cluster.all_nodes()):
@@ -115,7 +115,7 @@ class AgedTakeover(Operator):
             if node.is_broker:
                 self.adopt_overrides(node)
             self.check("--config", node.config, "--deep")
-            self.replace(node, lambda node=node: self.start_ottla(node))
+            self.replace(node, self.start_ottla)
             if count == 1:
                 self.run_round()
 
@@ -125,6 +125,10 @@ class AgedTakeover(Operator):
             for partition in (f"single-{node.id - 1}", "latest-0"):
                 move_by_hand(node, partition)
         node.start_ottla()
+
+    def start_kafka(self, node: KafkaNode) -> None:
+        node.give_back()
+        node.start_kafka()
 
     def run_on_ottla(self) -> None:
         """Before each round, a broker and the active controller restart. So each round has new leader epochs."""
@@ -139,7 +143,7 @@ class AgedTakeover(Operator):
 
     def give_back(self) -> None:
         for node in self.cluster.all_nodes():
-            self.replace(node, lambda node=node: (node.give_back(), node.start_kafka()))
+            self.replace(node, self.start_kafka)
             if node.id == BROKERS[0]:
                 self.copy_internal_topics(node.id)
         expect_equal(self.status()["state"], "not-started", "the state after the way back")

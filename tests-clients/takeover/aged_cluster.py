@@ -131,7 +131,8 @@ class AgedCluster:
         with open(home / "zookeeper.log", "wb") as log:
             process = subprocess.Popen([*self.cluster.java, "org.apache.zookeeper.server.ZooKeeperServerMain", home / "zoo.cfg"],
                                        stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-        self.cluster.defer(lambda: (process.kill(), process.wait()))
+        self.cluster.defer(process.kill, before_kill=True)
+        self.cluster.defer(process.wait)
         return process
 
     def migrate(self) -> None:

@@ -49,7 +49,8 @@ def differences(found: dict[tuple[Any, ...], Any], expected: dict[tuple[Any, ...
         ours, theirs = found.get(request), expected.get(request)
         if ours != theirs:
             if isinstance(ours, list) and isinstance(theirs, list):
-                ours, theirs = [it for it in ours if it not in theirs][:3] or len(ours), [it for it in theirs if it not in ours][:3] or len(theirs)
+                only_ours, only_theirs = [it for it in ours if it not in theirs], [it for it in theirs if it not in ours]
+                ours, theirs = f"{len(ours)} with {only_ours}", f"{len(theirs)} with {only_theirs}"
             yield f"{request}: found {str(ours)[:400]}, expected {str(theirs)[:400]}"
 
 

@@ -37,8 +37,7 @@ COMPACTED = {"cleanup.policy": "compact", "delete.retention.ms": 100, "segment.b
 TOPICS: dict[str, tuple[list[list[int]], Message]] = {
     "letters": (EVERYWHERE, {"segment.bytes": 4 * SEGMENT_BYTES}),
     "balances": (EVERYWHERE, COMPACTED),
-    # The cleaner cannot merge such small segments, and leaves empty ones.
-    "latest": (EVERYWHERE, COMPACTED | {"segment.bytes": 400}),
+    "latest": (EVERYWHERE, COMPACTED),
     "expiring": ([[3, 1, 2]], {"segment.ms": HOUR_MS}),
     # Old tools have left these configs behind.
     "history": ([[2, 3, 1]], {"segment.ms": HOUR_MS, "message.format.version": "2.0", "message.timestamp.difference.max.ms": 400 * DAY_MS,
