@@ -36,7 +36,8 @@ KEYS = LONG_TIMEOUTS | {
     "log.cleaner.min.cleanable.ratio": 0.001,
     "log.index.interval.bytes": 256,
     "log.index.size.max.bytes": 4096,
-    "log.initial.task.delay.ms": 0,
+    # Without a delay, Kafka's retention races with the start of its cleaner.
+    "log.initial.task.delay.ms": 5000,
     "log.retention.check.interval.ms": 500,
     "log.segment.delete.delay.ms": 1000,
     "metadata.log.max.record.bytes.between.snapshots": 32_768,
@@ -130,7 +131,8 @@ class AgedCluster:
         with open(home / "zookeeper.log", "wb") as log:
             process = subprocess.Popen([*self.cluster.java, "org.apache.zookeeper.server.ZooKeeperServerMain", home / "zoo.cfg"],
                                        stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-        self.cluster.defer(lambda: (process.kill(), process.wait()))
+        self.cluster.defer(process.kill, before_kill=True)
+        self.cluster.defer(process.wait)
         return process
 
     def migrate(self) -> None:
