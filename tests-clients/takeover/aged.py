@@ -67,6 +67,7 @@ class AgedTakeover(Operator):
             is_last_attempt = time.monotonic() > deadline
             self.responses = found = Survey(self.workload).responses
             problems = [*differences(found.portable, expected.portable), *(differences(found.exact, before.exact) if keeps_exact else ())]
+            problems += differences(found.of_kafka, {request: expected.of_kafka.get(request) for request in found.of_kafka})
             problems += [f"the search {search} has found {wrong}" for search, wrong in found.wrong_searches.items()
                          if expected.wrong_searches.get(search) != wrong]
             if not problems or is_last_attempt:
@@ -83,26 +84,26 @@ class AgedTakeover(Operator):
         self.workload.run_round()
         self.compare(f"after round {self.workload.state.round}")
 
-    def replace(self, node: KafkaNode, start: Callable[[], object]) -> None:
+    def replace(self, node: KafkaNode, start: Callable[[KafkaNode], None]) -> None:
         old_program = node.program
         self.command("wait", "--node", node.id)
         self.stop(node)
-        start()
+        start(node)
         node.wait_until_ready()
-        self.settle()
-        self.compare(f"after node {node.id} has gone from {old_program} to {node.program}", keeps_exact=True)
+        # The controllers are compared once, when all of them have changed.
+        if node.is_broker or all(other.program == node.program for other in self.cluster.all_nodes()):
+            self.settle()
+            self.compare(f"after node {node.id} has gone from {old_program} to {node.program}", keeps_exact=True)
 
     def adopt_overrides(self, node: KafkaNode) -> None:
         """The check blocks until the file has what Kafka gets on its command line."""
         findings = self.command("check", "--config", node.config, exit_codes=(BLOCKED,))["findings"]
-        lines = [line for finding in findings if finding["code"] == "config-mismatch" for line in finding["lines"]]
-        wanted = dict(line.split("=", 1) for line in lines)
-        # From Kafka 4.1 on, a dynamic default of the cluster overrules the brokers' `min.insync.replicas`.
-        lines = [line for finding in findings if finding["code"] == "config-differences" for line in finding["lines"]]
-        expect("log.retention.hours" in wanted, f"the retention does not block: {findings}")
-        wanted |= dict(line.split("=", 1) for line in lines)
+        lines = {finding["code"]: finding["lines"] for finding in findings}
+        expect("log.retention.hours=-1" in lines.get("config-mismatch", ()), f"the retention does not block: {findings}")
+        expect("lag-in-messages" in lines, f"the check does not name replica.lag.max.messages: {findings}")
+        # A key that a dynamic config overrules only differs.
+        wanted = dict(line.split("=", 1) for line in lines["config-mismatch"] + lines.get("config-differences", []))
         expect_equal(wanted, OVERRIDES, "the lines that the check asks for")
-        expect(any(finding["code"] == "lag-in-messages" for finding in findings), "the check does not name replica.lag.max.messages")
         node.keys |= wanted
         node.write_config()
 
@@ -114,7 +115,7 @@ class AgedTakeover(Operator):
             if node.is_broker:
                 self.adopt_overrides(node)
             self.check("--config", node.config, "--deep")
-            self.replace(node, lambda node=node: self.start_ottla(node))
+            self.replace(node, self.start_ottla)
             if count == 1:
                 self.run_round()
 
@@ -124,6 +125,10 @@ class AgedTakeover(Operator):
             for partition in (f"single-{node.id - 1}", "latest-0"):
                 move_by_hand(node, partition)
         node.start_ottla()
+
+    def start_kafka(self, node: KafkaNode) -> None:
+        node.give_back()
+        node.start_kafka()
 
     def run_on_ottla(self) -> None:
         """Before each round, a broker and the active controller restart. So each round has new leader epochs."""
@@ -138,7 +143,7 @@ class AgedTakeover(Operator):
 
     def give_back(self) -> None:
         for node in self.cluster.all_nodes():
-            self.replace(node, lambda node=node: (node.give_back(), node.start_kafka()))
+            self.replace(node, self.start_kafka)
             if node.id == BROKERS[0]:
                 self.copy_internal_topics(node.id)
         expect_equal(self.status()["state"], "not-started", "the state after the way back")
