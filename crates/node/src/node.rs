@@ -71,7 +71,7 @@ pub struct Resources {
 
 impl Node {
     pub async fn start(env: Env, config: &Config, resources: Resources) -> Result<Node, StartError> {
-        Self::start_tuned(env, config, resources, Tuning::default()).await
+        Box::pin(Self::start_tuned(env, config, resources, Tuning::default())).await
     }
 
     /// Starts the node. The metadata starts first, because it determines the cluster id of the log directories, and so
