@@ -71,12 +71,6 @@ pub trait File: Send + Sync {
     /// Asks the kernel to start reading this range, so that reads of many files wait for the disk together.
     fn prefetch(&self, _range: Range<u64>) {}
 
-    /// Allocates blocks for this range ahead of the writes, without changing the length. It is only a hint.
-    fn preallocate(&self, _range: Range<u64>) {}
-
-    /// Frees the preallocated blocks beyond the length. No write to the file may be in progress.
-    fn release_preallocated(&self) {}
-
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }

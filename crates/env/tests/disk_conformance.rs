@@ -294,20 +294,3 @@ fn a_file_in_the_working_directory_is_replaced() {
     replaced.unwrap();
     assert_eq!(content.unwrap(), b"content");
 }
-
-#[test]
-fn preallocation_changes_neither_length_nor_content() {
-    on_both("preallocate", |disk, dir| {
-        let path = dir.join("a");
-        let file = disk.open(&path, OpenOptions::CREATE_NEW).unwrap();
-        file.write_all_at(&[IoSlice::new(b"before")], 0).unwrap();
-        file.preallocate(0..1 << 20);
-        assert_eq!(read_file(disk, &path, 100).unwrap(), b"before");
-        file.write_all_at(&[IoSlice::new(b", after")], 6).unwrap();
-        file.release_preallocated();
-        assert_eq!(read_file(disk, &path, 100).unwrap(), b"before, after");
-        if let Ok(real) = std::fs::metadata(&path) {
-            assert!(std::os::unix::fs::MetadataExt::blocks(&real) * 512 < 1 << 19, "the blocks are free again");
-        }
-    });
-}

@@ -77,7 +77,6 @@ impl SegmentWrite {
         let slices: Vec<IoSlice<'_>> = self.parts.iter().map(|part| IoSlice::new(part)).collect();
         let start = self.place.position;
         let end = start + self.parts.iter().map(Bytes::len).sum::<usize>() as u32;
-        self.segment.preallocate(start..end);
         match self.segment.write_at(&slices, start).and_then(|()| self.segment.start_writeback(start..end)) {
             Ok(()) => {
                 self.crc.get_or_init(|| record::crc32c_of_parts(self.parts.iter().map(|part| &part[..])));

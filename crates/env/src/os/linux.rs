@@ -61,19 +61,6 @@ pub fn prefetch(file: &fs::File, range: Range<u64>) {
     }
 }
 
-/// Only ext4 is known to gain. XFS preallocates by itself, and Btrfs would stop compressing the file.
-pub fn preallocate(file: &fs::File, range: Range<u64>) {
-    // The last free space is left to the records.
-    const FREE_BYTES_MIN: u64 = 2 << 30;
-    if let Ok(found) = rustix::fs::fstatfs(file)
-        && i128::from(found.f_type) == syncfs::EXT4
-        && found.f_bavail.saturating_mul(found.f_bsize as u64) >= FREE_BYTES_MIN
-    {
-        let len = range.end.saturating_sub(range.start);
-        let _ = rustix::fs::fallocate(file, rustix::fs::FallocateFlags::KEEP_SIZE, range.start, len);
-    }
-}
-
 pub fn file_system(path: &Path) -> Option<Box<dyn FileSystem>> {
     Some(Box::new(syncfs::FileSystem::of(path)?))
 }

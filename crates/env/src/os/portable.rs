@@ -37,8 +37,6 @@ pub fn evict_cached(_: &fs::File, _: Range<u64>) {}
 
 pub fn prefetch(_file: &fs::File, _range: Range<u64>) {}
 
-pub fn preallocate(_file: &fs::File, _range: Range<u64>) {}
-
 /// The bytes that one thread reads are not counted.
 pub fn disk_bytes_read() -> u64 {
     0

@@ -9,9 +9,8 @@ pub(super) struct FileSystem {
     device: u64,
 }
 
-pub(super) const EXT4: i128 = 0xEF53;
 /// The magic numbers of ext4 and XFS. Others may not pass the call on: FUSE, for example, reports success at once.
-const RELIABLE_TYPES: [i128; 2] = [EXT4, 0x5846_5342];
+const RELIABLE_TYPES: [i128; 2] = [0xEF53, 0x5846_5342];
 /// Before this version of Linux, `syncfs` ignored some errors.
 const KERNEL_MIN: (u32, u32) = (5, 17);
 

@@ -257,20 +257,6 @@ impl File for OpenFile {
         os::prefetch(&self.file, range);
     }
 
-    fn preallocate(&self, range: Range<u64>) {
-        os::preallocate(&self.file, range);
-    }
-
-    fn release_preallocated(&self) {
-        // A smaller excess may be the file system's own bookkeeping.
-        const EXCESS_BYTES_MIN: u64 = 64 << 10;
-        if let Ok(found) = self.file.metadata()
-            && found.blocks() * 512 >= found.len() + EXCESS_BYTES_MIN
-        {
-            let _ = self.file.set_len(found.len());
-        }
-    }
-
     fn modified_ms(&self) -> io::Result<i64> {
         let modified = self.file.metadata()?.modified()?;
         Ok(match modified.duration_since(UNIX_EPOCH) {

@@ -138,12 +138,4 @@ impl File for Counting<Arc<dyn File>> {
     fn prefetch(&self, range: Range<u64>) {
         self.inner.prefetch(range);
     }
-
-    fn preallocate(&self, range: Range<u64>) {
-        self.inner.preallocate(range);
-    }
-
-    fn release_preallocated(&self) {
-        self.inner.release_preallocated();
-    }
 }

@@ -16,9 +16,6 @@ use super::{FileKind, FilePosition, Segment, SegmentError, SegmentState, file_na
 /// Index entries are written once this many are pending. At 4 KiB apart, they cover 256 KiB of the log.
 const ENTRIES_DUE: usize = 64;
 
-/// The most that is preallocated beyond the end of a segment. It is also at most a quarter of the segment's size.
-const PREALLOCATED_BYTES_MAX: u64 = 2 << 20;
-
 /// The files that are removed with a segment. Producer snapshots are managed separately.
 const OWN_FILES: [FileKind; 4] =
     [FileKind::Log, FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TransactionIndex];
@@ -92,19 +89,6 @@ impl Segment {
         change()?;
         self.state.lock().writes += 1;
         Ok(())
-    }
-
-    /// Allocates blocks for this write and the next ones, if it is small. Otherwise each sync would also write the file
-    /// system's bitmap of blocks.
-    pub fn preallocate(&self, write: Range<u32>) {
-        let (start, end) = (u64::from(write.start), u64::from(write.end));
-        let step = (end / 8).next_power_of_two().min(PREALLOCATED_BYTES_MAX);
-        if start / step < end / step
-            && 2 * (end - start) <= step
-            && let Ok(file) = self.file()
-        {
-            file.preallocate(start..(end + 1).next_multiple_of(step));
-        }
     }
 
     /// Asks the kernel to start writeback. This guarantees no durability.
@@ -185,10 +169,6 @@ impl Segment {
             state.times.pending.extend(entry.filter(|entry| known.is_none_or(|known| entry.follows(&known))));
             state.summary.end()
         };
-        let file = self.state.lock().log.clone();
-        if let Some(file) = file {
-            file.release_preallocated();
-        }
         self.write_indexes(written)
     }
 
