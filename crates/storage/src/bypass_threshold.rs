@@ -22,8 +22,9 @@ const RETRY_RATIO: f64 = 16.0;
 /// A longer stall counts as this long, in seconds, so that it is soon forgotten.
 const STALL_SECONDS_MAX: f64 = 0.25;
 const BYTES_PER_SECOND_MIN: f64 = 5e6;
-/// The CPU time that the sync of a growing file takes, in seconds.
-const SYNC_CPU_SECONDS: f64 = 100e-6;
+/// The least that the sync of a growing file counts for, in seconds. It covers the CPU time and the file system's own
+/// writes, which a group commit's time does not show while other cores and the disk are idle.
+const SYNC_SECONDS_MIN: f64 = 400e-6;
 /// Only this share of a segment's measured time counts against bypassing. Appends that wait for slower group commits
 /// grow, which makes up for the rest.
 const SEGMENT_TIME_SHARE: f64 = 0.5;
@@ -98,7 +99,11 @@ impl BypassThreshold {
     pub fn journaled(&mut self, bytes: usize, time: Duration) {
         if bytes <= SMALL_COMMIT_BYTES {
             self.sync = Some(self.sync.map_or(time, |sync| time.min(sync + sync / 64)));
-        } else if bytes >= LARGE_COMMIT_BYTES {
+            return;
+        }
+        // On a saturated disk the few small commits may all have met a stall, while some larger one has not.
+        self.sync = self.sync.map(|sync| sync.min(time));
+        if bytes >= LARGE_COMMIT_BYTES {
             self.journaled.age(bytes as f64 / JOURNALED_HALF_LIFE_BYTES);
             self.journaled.add(time.saturating_sub(self.sync.unwrap_or_default()), bytes, 0);
             self.bypassed.age(bytes as f64 / (RETRY_RATIO * BYPASSED_HALF_LIFE_BYTES));
@@ -126,10 +131,10 @@ impl BypassThreshold {
             ((seconds / byte_seconds) as usize).clamp(settings.direct_bytes_min(), settings.direct_bytes)
         };
         let sync_seconds = self.segment_sync().as_secs_f64();
-        let expected_seconds = SYNC_CPU_SECONDS + sync_seconds / settings.syncers.max(1) as f64;
+        let expected_seconds = SYNC_SECONDS_MIN + sync_seconds / settings.syncers.max(1) as f64;
         Some(BypassLimits {
             log_bytes: written_in(expected_seconds.max(SEGMENT_TIME_SHARE * self.segment_seconds(byte_seconds))),
-            total_bytes: written_in(SYNC_CPU_SECONDS + sync_seconds).max(LARGE_COMMIT_BYTES.min(settings.direct_bytes)),
+            total_bytes: written_in(SYNC_SECONDS_MIN + sync_seconds).max(LARGE_COMMIT_BYTES.min(settings.direct_bytes)),
         })
     }
 

@@ -163,7 +163,7 @@ pub fn run_with_lowered_threshold(sequence: &[Op], pace: Pace, bounds: &Bounds, 
     test.dir.counters().direct_writes - before
 }
 
-/// Lets the engine measure a slow disk. From then on 500 pending bytes of a log bypass the journal, provided that all
+/// Lets the engine measure a slow disk. From then on 2,000 pending bytes of a log bypass the journal, provided that all
 /// such logs together have `direct_bytes`. No later group commit is large enough to be measured.
 fn lower_threshold(test: &Harness) {
     let log = test.create("slow");

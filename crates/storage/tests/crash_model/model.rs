@@ -219,7 +219,7 @@ impl Model {
     fn append_to_all(&mut self, test: &Harness, other_value_bytes: usize) {
         self.append_other(test, "other", other_value_bytes);
         self.append_other(test, "third", other_value_bytes);
-        self.append(test, 1500);
+        self.append(test, 2100);
     }
 
     fn append_other(&mut self, test: &Harness, name: &str, value_bytes: usize) {
