@@ -2,8 +2,9 @@
 //! file is kept ready, so that the committer rarely waits.
 use std::io::{ErrorKind, IoSlice};
 use std::sync::Arc;
+use std::time::Duration;
 
-use env::{AlignedBuffer, File, OpenOptions};
+use env::{AlignedBuffer, File, Instant, OpenOptions};
 
 use super::{Flusher, StepResult, Work, fatal, io_error};
 use crate::journal::BLOCK;
@@ -11,6 +12,8 @@ use crate::journal::writer::{JournalFile, journal_file_path, new_journal_file_pa
 use crate::log_dir_layout;
 
 const CHUNK_BYTES: usize = 1 << 20;
+/// The pause after each chunk of a file that is not needed soon. A whole file at once would stall a throttled volume.
+const CHUNK_PAUSE: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum NewFileStage {
@@ -22,6 +25,7 @@ enum NewFileStage {
 pub(super) struct NewJournalFile {
     slot: JournalFile,
     written_bytes: u64,
+    next_chunk_at: Instant,
     stage: NewFileStage,
     zeroes: AlignedBuffer,
 }
@@ -34,6 +38,10 @@ impl Flusher {
         let Some(mut new) = self.journal_file.take() else { return self.begin_journal_file() };
         let what = "a journal file cannot be made";
         if new.written_bytes < new.slot.size_bytes {
+            if self.now() < new.next_chunk_at && !self.needs_journal_file_soon() {
+                return Ok(Work::Later(self.journal_file.insert(new).next_chunk_at));
+            }
+            new.next_chunk_at = self.now() + CHUNK_PAUSE;
             let len = (new.slot.size_bytes - new.written_bytes).min(CHUNK_BYTES as u64) as usize;
             let written = new.slot.file.write_all_at(&[IoSlice::new(&new.zeroes[..len])], new.written_bytes);
             if written.is_ok() {
@@ -60,6 +68,12 @@ impl Flusher {
             self.shared.wake_committer();
         }
         Ok(Work::Done)
+    }
+
+    fn needs_journal_file_soon(&self) -> bool {
+        let journal = self.shared.journal.lock();
+        let is_filling = journal.published.place.at > self.shared.settings.journal_file_bytes / 4;
+        is_filling || journal.wanted_bytes.is_some() || self.closing.is_some()
     }
 
     fn begin_journal_file(&mut self) -> StepResult {
@@ -100,7 +114,13 @@ impl Flusher {
         };
         let slot = JournalFile { number, file, size_bytes };
         let zeroes = AlignedBuffer::new(CHUNK_BYTES.min(size_bytes as usize));
-        self.journal_file = Some(NewJournalFile { slot, written_bytes: 0, stage: NewFileStage::Write, zeroes });
+        self.journal_file = Some(NewJournalFile {
+            slot,
+            written_bytes: 0,
+            next_chunk_at: self.now(),
+            stage: NewFileStage::Write,
+            zeroes,
+        });
         Ok(Work::Done)
     }
 }
