@@ -33,6 +33,8 @@ MOVED_MIB = 1024
 TARGET, LEAVING = 2, 3
 # The records a second of the producer whose latency is measured.
 PACE = 1_000
+# The first records wait for connections and metadata, and the disk still works off the load.
+SETTLE_SECONDS = 6
 BASELINE_SECONDS = 4
 # A move that takes longer is judged by the bytes that have arrived by then.
 MOVE_SECONDS_MAX = 20
@@ -100,10 +102,9 @@ def move(run: Run, cluster: Cluster, name: str) -> Figures:
         wait_until("the stopped broker has left the ISRs",
                    lambda: all(LEAVING not in state.isr for state in partition_states(observer, topic).values()))
     os.sync()
-    disk = disk_mib_per_second(HOME, mib * MIB)
     drop_from_page_cache(cluster, topic)
     with light_producer(cluster) as latencies:
-        time.sleep(1)  # The first records wait for connections and metadata.
+        time.sleep(SETTLE_SECONDS)
         quiet = time.monotonic()
         time.sleep(BASELINE_SECONDS)
         began = time.monotonic()
@@ -112,6 +113,7 @@ def move(run: Run, cluster: Cluster, name: str) -> Figures:
         ended = time.monotonic()
         arrived = mib if has_moved() else sum(path.stat().st_size for path in cluster.brokers[TARGET].data.glob(f"{topic}-*/*.log")) / MIB
     wait_until(f"{topic} has moved", has_moved, POLL_SECONDS)
+    disk = disk_mib_per_second(HOME, mib * MIB)
     if name == HEAL:
         cluster.brokers[LEAVING].start()
     remove_topic(cluster, topic)
