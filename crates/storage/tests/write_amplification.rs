@@ -7,8 +7,8 @@ use storage::{LogConfig, LogDir, Settings};
 
 use crate::harness::{ROOT, append, batch, identity, topic_id};
 
-/// Appends a batch to each log whenever all earlier ones are durable, until 72 MiB are written. Each byte is written to
-/// its segment once, so the result is 1 plus the journal's share. The first third, which creates the files, is not counted.
+/// Appends a batch to each log whenever all earlier ones are durable, until 96 MiB are written. Each byte is written to
+/// its segment once, so the result is 1 plus the journal's share. The first half, which creates the files, is not counted.
 async fn bytes_for_each_byte(world: &World, mib_per_second: u64, logs: i32, batch_bytes: usize) -> f64 {
     let host = world.host(&format!("disk-{mib_per_second}-{logs}-{batch_bytes}"));
     let dir = LogDir::open(&host.env(), ROOT.as_ref(), &identity(), Settings::default()).unwrap();
@@ -17,11 +17,11 @@ async fn bytes_for_each_byte(world: &World, mib_per_second: u64, logs: i32, batc
     let logs: Vec<_> = (0..logs).map(|index| create(index).unwrap()).collect();
     let bytes = batch(0, 1, batch_bytes);
     let mut warm = dir.counters();
-    while dir.counters().appended_bytes < 72 << 20 {
+    while dir.counters().appended_bytes < 96 << 20 {
         while logs.iter().any(|log| log.ends().durable_end < log.ends().log_end) {
             world.sleep(Duration::from_micros(200)).await;
         }
-        if dir.counters().appended_bytes < 24 << 20 {
+        if dir.counters().appended_bytes < 48 << 20 {
             warm = dir.counters();
         }
         assert!(logs.iter().all(|log| append(log, &bytes).is_ok()));

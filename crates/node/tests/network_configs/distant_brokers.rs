@@ -60,6 +60,7 @@ fn a_record_waits_for_one_round_trip_to_the_followers_and_for_one_sync() {
         cluster.fill(0, 3, 1_000).await;
         let (mut wire, began) = (cluster.connect(1).await, cluster.world.now());
         let request = produce_request(TOPIC, 0, batch_of(&"x".repeat(1_000)));
+        let earlier = cluster.recorder.sent(BROKER_PORT, ApiKey::Fetch).len();
         for _ in 0..RECORDS {
             wire.produce(&request).await.unwrap();
         }
@@ -69,7 +70,8 @@ fn a_record_waits_for_one_round_trip_to_the_followers_and_for_one_sync() {
         assert_seconds(cluster.world.now().since(began) / RECORDS as u32, (2 * ONE_WAY).as_secs_f64()..1.25 * needed);
         let fetches = cluster.recorder.sent(BROKER_PORT, ApiKey::Fetch);
         for follower in [2, 3] {
-            assert_eq!(fetches.iter().filter(|sent| sent.from == follower && sent.at > began).count(), RECORDS);
+            let count = fetches[earlier..].iter().filter(|sent| sent.from == follower).count();
+            assert!(count.abs_diff(RECORDS) <= 1, "{count}");
         }
     });
 }

@@ -14,13 +14,13 @@ impl Cluster {
     /// Writes a record to each partition, and returns how many partitions each fetcher has then reported, by client id.
     async fn partitions_by_fetcher(&self) -> BTreeMap<String, usize> {
         self.world.sleep(seconds(2.0)).await;
-        let began = self.world.now();
+        let (began, earlier) = (self.world.now(), self.recorder.sent(BROKER_PORT, ApiKey::Fetch).len());
         for partition in 0..PARTITIONS {
             self.fill(partition, 1, 1).await;
         }
         assert_seconds(self.world.now().since(began), 0.0..0.4);
         let mut named: BTreeMap<String, BTreeSet<i32>> = BTreeMap::new();
-        for sent in self.recorder.sent(BROKER_PORT, ApiKey::Fetch).iter().filter(|sent| sent.at > began) {
+        for sent in self.recorder.sent(BROKER_PORT, ApiKey::Fetch).iter().skip(earlier) {
             let partitions = sent.decode::<FetchRequest>().topics.into_iter().flat_map(|topic| topic.partitions);
             let of_fetcher = named.entry(sent.frame().client_id.unwrap_or_default().to_owned()).or_default();
             of_fetcher.extend(partitions.map(|partition| partition.partition));

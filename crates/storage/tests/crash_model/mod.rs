@@ -149,9 +149,11 @@ pub fn run_one(sequence: &[Op], bounds: &Bounds, report: &mut Report) {
 pub fn run_with_lowered_threshold(sequence: &[Op], pace: Pace, bounds: &Bounds, report: &mut Report) -> u64 {
     let (test, mut model) = open_base();
     lower_threshold(&test);
-    // A log bypasses the journal only once its segment's file exists. These appends create the files.
-    model.apply(Op::AppendToAll, &test);
-    test.run_for(Duration::from_secs(2));
+    // A log bypasses the journal only once its segment's file exists. The first appends create the logs, and the second the files.
+    for _ in 0..2 {
+        model.apply(Op::AppendToAll, &test);
+        test.run_for(Duration::from_secs(2));
+    }
     // After two checkpoints no recovery has to replay this preparation.
     for _ in 0..2 {
         test.dir.checkpoint();
