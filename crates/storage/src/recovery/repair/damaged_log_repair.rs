@@ -54,6 +54,24 @@ impl LogRepair {
         Ok(())
     }
 
+    /// Recovers the intact batches of a direct write that fails its checksum. If all seem intact, the damage is in a field
+    /// that their own checksums do not cover, such as the leader epoch, and none can be trusted.
+    pub(super) fn note_damaged_direct_write(
+        &mut self,
+        log: &mut LogInRepair,
+        segment: &Arc<Segment>,
+        range: &JournaledRange,
+    ) -> Result<(), OpenError> {
+        let end = FilePosition { position: range.place.position + range.size_bytes, offset: range.to };
+        let damage = segment.scan_for_damage(end, &LeaderEpochs::default())?;
+        if log.noted >= range.to || damage.iter().any(|damage| damage.positions.end > range.place.position) {
+            return self.note_around_damage(log, segment, end);
+        }
+        segment.skip_to(end);
+        self.give_up(log, range.to);
+        Ok(())
+    }
+
     /// Recovers further valid batches from the last segment's file, up to `limit`, skipping damage.
     pub(super) fn note_around_damage(
         &mut self,

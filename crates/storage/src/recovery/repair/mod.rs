@@ -295,8 +295,7 @@ impl LogRepair {
             RangeSource::Direct { crc } => {
                 let Some(bytes) = self.read_direct_write(&segment, range, crc)? else {
                     if !is_dropped {
-                        let end = range.place.position + range.size_bytes;
-                        self.note_around_damage(log, &segment, FilePosition { position: end, offset: range.to })?;
+                        self.note_damaged_direct_write(log, &segment, range)?;
                     }
                     return Ok(());
                 };
