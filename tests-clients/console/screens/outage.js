@@ -6,7 +6,7 @@ import { until } from '../tab.js';
 const VIEWS = [
   ['overview', {}, 'Throughput'],
   ['topics', {}, 'airports'],
-  ['topic', { name: 'flights' }, 'Groups that read it'],
+  ['topic', { name: 'flights', tab: 'activity' }, 'Groups that read it'],
   ['topic', { name: 'flights', tab: 'records' }, /"origin"/],
   ['topic', { name: 'flights', tab: 'partitions' }, 'High watermark'],
   ['topic', { name: 'flights', tab: 'configuration' }, 'retention.ms'],
