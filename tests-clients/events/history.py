@@ -33,7 +33,8 @@ def faults(history):
                 continue
             for number, offset in offsets.items():
                 there = places.get(letter(writer, number))
-                if there != offset:
+                # librdkafka reports no offset for a batch that only the acknowledgement of a later one has confirmed.
+                if there is None or offset not in (None, there):
                     what = "is lost" if there is None else f"is at offset {there}"
                     found.append(f"partition {partition}: number {number} of {writer}, acknowledged at offset {offset}, {what}")
                     break
