@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Counts the instructions and allocations of a request on the hot paths of the release binary, by callgrind.
 
-    bench/instructions.py [--binary FILE] [--bench FILE] [--only NAME,..] [--top N] [--write]
+    bench/instructions.py [--binary FILE] [--only NAME,..] [--top N] [--write]
 
 Wall times are noisy, these counts are not. The broker runs under `valgrind --tool=callgrind`, once with some requests and once
 with more, and the difference is divided by the additional requests. `ours` counts functions of this repository's crates, with
@@ -16,14 +16,16 @@ import collections
 import os
 import re
 import shutil
-import subprocess
 import sys
 import tempfile
 import time
 import tomllib
+from functools import partial
 from pathlib import Path
 
 from programs import RELEASE, ROOT
+from raw_requests import create_single_replica_topic
+from single_requests import fetch, produce
 
 sys.path.insert(0, str(ROOT / "tests-clients"))
 from harness.broker import Ottla  # noqa: E402
@@ -39,23 +41,19 @@ TOLERANCE = {
 ATTEMPTS = 3  # Noise only adds, so the least figure is judged. `--write` takes the greatest.
 # Idle task threads spin before they park, so with several of them `all` would depend on the load of the machine.
 ONE_TASK_THREAD = {"ottla.task.threads": "1"}
-RUN_SECONDS_MAX = 120
 SETTLE_SECONDS = 1.5  # After a second the tails of logs are in their segments, from which all reads come then.
 
 # Writes are measured in memory, where nothing waits for a disk and the code is the same. Reads ask what is in the page cache,
 # which only a real file system can answer.
 MEMORY, DISK = Path("/dev/shm"), ROOT / "target"
-ONE = ["--connections", "1", "--in-flight", "1"]
-SMALL = ["produce", "--topic", "small", "--record-bytes", "100", *ONE]
-LARGE = ["produce", "--topic", "large", "--record-bytes", "1000", "--batch-records", "64", *ONE]
+SMALL = partial(produce, topic="small", records=1, record_bytes=100)
+LARGE = partial(produce, topic="large", records=64, record_bytes=1000)
 # By name: the place of the data, a load that comes first, the load, and the requests of the shorter and of the longer run.
 LOADS = {
-    "produce of one 100-byte record": (MEMORY, [], SMALL, 200, 1200),
-    "produce of 64 records of 1000 bytes": (MEMORY, [], LARGE, 100, 500),
-    "fetch of one small batch": (DISK, [*SMALL, "--requests", "200"],
-                                 ["fetch", "--topic", "small", "--connections", "1", "--max-bytes", "1"], 400, 1600),
-    "fetch of 1 MiB": (DISK, [*LARGE, "--requests", "80"],
-                       ["fetch", "--topic", "large", "--connections", "1"], 100, 600),
+    "produce of one 100-byte record": (MEMORY, None, SMALL, 200, 1200),
+    "produce of 64 records of 1000 bytes": (MEMORY, None, LARGE, 100, 500),
+    "fetch of one small batch": (DISK, partial(SMALL, requests=200), partial(fetch, topic="small", bytes_max=1), 400, 1600),
+    "fetch of 1 MiB": (DISK, partial(LARGE, requests=80), partial(fetch, topic="large", bytes_max=1 << 20), 100, 600),
 }
 
 
@@ -110,18 +108,18 @@ class Callgrind(Ottla):
                 f"--callgrind-out-file={self.home}/callgrind.out", *super().command()]
 
 
-def profile(binary, bench, place, before, load, requests):
+def profile(binary, place, before, load, requests):
     """Starts a broker, sends the load with this number of requests, stops the broker, and returns the profile."""
     home = Path(tempfile.mkdtemp(prefix="instructions-", dir=place if place.is_dir() else DISK))
     try:
         broker = Callgrind(binary, home / "broker", ONE_TASK_THREAD)
         broker.start()
         try:
-            for arguments in filter(None, (before, [*load, "--requests", str(requests)])):
-                subprocess.run([bench, "--address", broker.bootstrap, *arguments], check=True,
-                               stdout=subprocess.DEVNULL, timeout=RUN_SECONDS_MAX)
-                if arguments is before:
-                    time.sleep(SETTLE_SECONDS)
+            create_single_replica_topic(broker, load.keywords["topic"])
+            if before:
+                before(broker)
+                time.sleep(SETTLE_SECONDS)
+            load(broker, requests)
         finally:
             ended = broker.stop()
         # Under valgrind a stop may take too long, which gives the code 1. The counts are complete all the same.
@@ -132,8 +130,8 @@ def profile(binary, bench, place, before, load, requests):
         shutil.rmtree(home, ignore_errors=True)
 
 
-def measure(binary, bench, *load, few, many):
-    less, more = (profile(binary, bench, *load, requests) for requests in (few, many))
+def measure(binary, *load, few, many):
+    less, more = (profile(binary, *load, requests) for requests in (few, many))
     functions, allocations = more.per_request(less, many - few)
     crates = by_crate(functions)
     ours = {path.name.replace("-", "_") for path in (ROOT / "crates").iterdir()}
@@ -153,7 +151,6 @@ def is_within(figures, agreed):
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--binary", type=Path, default=RELEASE / "ottla")
-    parser.add_argument("--bench", type=Path, default=RELEASE / "bench")
     parser.add_argument("--only", type=lambda text: text.split(","), default=[])
     parser.add_argument("--top", type=int, default=0)
     parser.add_argument("--write", action="store_true")
@@ -172,12 +169,12 @@ def main():
     DISK.mkdir(exist_ok=True)
     for name, (*load, few, many) in chosen.items():
         old = agreed.get(name)
-        figures, details = measure(arguments.binary, arguments.bench, *load, few=few, many=many)
+        figures, details = measure(arguments.binary, *load, few=few, many=many)
         judged = max if arguments.write else min
         for _ in range(ATTEMPTS - 1):
             if not arguments.write and (old is None or is_within(figures, old)):
                 break
-            again, _ = measure(arguments.binary, arguments.bench, *load, few=few, many=many)
+            again, _ = measure(arguments.binary, *load, few=few, many=many)
             figures = {figure: judged(figures[figure], again[figure]) for figure in figures}
         found = (f"{old[figure] if old else '-'} -> {figures[figure]}" for figure in TOLERANCE)
         verdict = "" if old and is_within(figures, old) or arguments.write else "   TOO MUCH" if old else "   NOT AGREED ON"

@@ -78,7 +78,7 @@ def main() -> None:
     for number in (signal.SIGHUP, signal.SIGTERM):  # No broker, mount or device is left behind.
         signal.signal(number, lambda received, _: sys.exit(128 + received))
     if given.rows and given.binary is None:
-        build("ottla")
+        build()
     HOME.mkdir(parents=True, exist_ok=True)
     run = Run((given.binary or RELEASE / "ottla").resolve(), cache, given.rounds, given.scale, not given.no_kafka, given.profile)
     kept: dict[str, list[Figures]] = json.loads(FIGURES.read_text()) if FIGURES.exists() else {}

@@ -1,4 +1,4 @@
-"""Builds the measured programs, and knows where cargo puts them."""
+"""Builds the measured binary, and knows where cargo puts it."""
 
 import os
 import subprocess
@@ -8,6 +8,5 @@ ROOT = Path(__file__).resolve().parent.parent
 RELEASE = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "release"
 
 
-def build(*packages):
-    """Builds packages in release mode, by one command, or their common crates would be built twice."""
-    subprocess.run(["cargo", "build", "--quiet", "--release", *(f"--package={package}" for package in packages)], cwd=ROOT, check=True)
+def build():
+    subprocess.run(["cargo", "build", "--quiet", "--release", "--package=ottla"], cwd=ROOT, check=True)

@@ -14,7 +14,7 @@ sys.path.insert(0, str(ROOT / "tests-clients"))
 from harness.asking import Reader
 from harness.broker import Broker
 
-PRODUCE, METADATA, ELECT_LEADERS, DESCRIBE_QUORUM = 0, 3, 43, 55
+PRODUCE, METADATA, CREATE_TOPICS, ELECT_LEADERS, DESCRIBE_QUORUM = 0, 3, 19, 43, 55
 TIMEOUT_SECONDS = 120
 POLL_SECONDS = 0.02
 
@@ -91,6 +91,16 @@ def partition_states(broker: Broker, topic: str | None = None) -> dict[TopicPart
     return states
 
 
+def create_single_replica_topic(broker: Broker, topic: str, partitions: int = 1) -> None:
+    """Returns once all partitions have a leader."""
+    wanted = struct.pack(">i", 1) + string(topic) + struct.pack(">ihii", partitions, 1, 0, 0)
+    response = call(broker, CREATE_TOPICS, 4, wanted + struct.pack(">i?", 30_000, False))
+    response.take("i"), response.take("i"), response.text()  # throttle time, count and name
+    if error := response.take("h"):
+        raise RuntimeError(f"CreateTopics of {topic} has failed with error code {error}")
+    wait_until(f"{topic} has leaders", lambda: sum(state.leader >= 0 for state in partition_states(broker, topic).values()) == partitions)
+
+
 def active_controller(broker: Broker) -> int:
     """The node id of the quorum's leader."""
     topic = b"__cluster_metadata"
@@ -127,20 +137,26 @@ def crc32c(data: bytes) -> int:
     return crc ^ 0xFFFFFFFF
 
 
+def varint(value: int) -> bytes:
+    """An unsigned varint. A signed one that is not negative is that of twice the value."""
+    return bytes([value]) if value < 0x80 else bytes([value & 0x7F | 0x80]) + varint(value >> 7)
+
+
 def with_length(content: bytes) -> bytes:
-    """Puts the length before the content, as a zigzag varint."""
-    length, encoded = len(content) << 1, b""
-    while length >= 0x80:
-        length, encoded = length >> 7, encoded + bytes([length & 0x7F | 0x80])
-    return encoded + bytes([length]) + content
+    return varint(2 * len(content)) + content
+
+
+def batch_of(value: bytes, count: int = 1) -> bytes:
+    """A batch of records with this value, without keys and headers."""
+    now_ms = int(time.time() * 1000)
+    records = b"".join(with_length(b"\0\0" + varint(2 * delta) + b"\x01" + with_length(value) + b"\0") for delta in range(count))
+    checked = struct.pack(">hiqqqhii", 0, count - 1, now_ms, now_ms, -1, -1, -1, count) + records
+    return struct.pack(">qiibI", 0, 9 + len(checked), -1, 2, crc32c(checked)) + checked
 
 
 def produce_request(partitions: Iterable[TopicPartition], value: bytes) -> bytes:
     """The body of a request of version 3 that writes one record to each partition with acks=all."""
-    now_ms = int(time.time() * 1000)
-    record = with_length(b"\0\0\0\x01" + with_length(value) + b"\0")  # It has no key and no headers.
-    checked = struct.pack(">hiqqqhii", 0, 0, now_ms, now_ms, -1, -1, -1, 1) + record
-    batch = struct.pack(">qiibI", 0, 9 + len(checked), -1, 2, crc32c(checked)) + checked
+    batch = batch_of(value)
     return struct.pack(">hhi", -1, -1, 30_000) + by_topic(partitions, struct.pack(">i", len(batch)) + batch)
 
 

@@ -7,18 +7,20 @@ target/bench/scale.json once it has ended, so `--only` can repeat a part, and `-
 
 import argparse
 import json
+import os
 import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
 
-import bars
 import idle_partitions
 import rounds
+import rows
 import scale_page
 from cluster import GIB, PROPERTIES, Loads
 from generator import RECORD_BYTES, Generator
@@ -42,8 +44,7 @@ FIGURES = HOME / "scale.json"
 WIDE = 10_000
 # Kafka needs half a minute for each kill.
 KILLS = {"kafka": 3, "ottla": 50}
-ONE_BROKER = (bars.START, f"{bars.PRODUCER}, 100 partitions", f"{bars.CONSUMER}, 100 partitions", bars.FETCH_SMALL,
-              bars.COMMITS[1], bars.CONSUMERS[1000])
+ONE_BROKER = (rows.START, f"{rows.PRODUCER}, 100 partitions", f"{rows.CONSUMER}, 100 partitions", rows.COMMITS)
 
 
 class Run:
@@ -82,7 +83,7 @@ class Run:
                 subjects = {product: Subject(partial(of.throughput, partitions), of.pids) for product, of in loads.items()}
                 rounds.measure(f"{partitions} partitions", subjects, found)
                 for figures in found.get("ottla", []):
-                    figures |= disk()
+                    figures[scale_page.DISK] = 4 * syncs_per_second(64, 4 << 20)
             # Kafka comes last, since with 10,000 partitions it keeps the machine busy without any load.
             for product in sorted(found, reverse=True):
                 wide(loads[product], found[product])
@@ -110,11 +111,12 @@ class Run:
                         f"--json={file}", *chosen], check=True)
         found: Rounds = json.loads(file.read_text())["rounds"]
         for figures in found.get("ottla", []):
-            figures |= {scale_page.SYNCS: tool("disk", f"--directory={HOME}", "--rate=1e9", "--requests=5000")["writes_per_second"]}
+            figures[scale_page.SYNCS] = syncs_per_second(5000, 4096)
         return found
 
     def image(self) -> Rounds:
-        return {"ottla": [flat("image", tool("metadata")) for _ in range(self.count)]}
+        command = ["cargo", "run", "--quiet", "--release", "--package=controller", "--example=metadata_scale"]
+        return {"ottla": [flat("image", json.loads(subprocess.check_output(command, cwd=ROOT))) for _ in range(self.count)]}
 
 
 def flat(name: str, report: object) -> Figures:
@@ -124,15 +126,17 @@ def flat(name: str, report: object) -> Figures:
     return {name: report} if isinstance(report, int | float) else {}
 
 
-def tool(*arguments: str) -> Figures:
-    report: Figures = json.loads(subprocess.run([RELEASE / "bench", *arguments], check=True, stdout=subprocess.PIPE).stdout)
-    return report
-
-
-def disk() -> Figures:
-    """What the disk allows, if it writes 4 MiB between two syncs."""
-    report = tool("disk", f"--directory={HOME}", "--rate=1e9", "--requests=64", f"--bytes={4 << 20}")
-    return {scale_page.DISK: report["writes_per_second"] * 4}
+def syncs_per_second(count: int, size: int) -> float:
+    """What the disk alone allows, if it writes `size` bytes between two syncs. No sync waits for a growing file."""
+    block, file_bytes = b"x" * size, 32 << 20
+    with tempfile.TemporaryFile(dir=HOME, buffering=0) as file:
+        file.write(bytes(file_bytes))
+        os.fsync(file.fileno())
+        began = time.monotonic()
+        for number in range(count):
+            os.pwrite(file.fileno(), block, number * size % file_bytes)
+            os.fdatasync(file.fileno())
+        return count / (time.monotonic() - began)
 
 
 def wide(loads: Loads, found: list[Figures]) -> None:
@@ -190,7 +194,7 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # No broker is left behind.
     chosen = [part for part in PARTS if part in (given.only or PARTS)]
     if chosen:
-        build("ottla", "bench")
+        build()
     HOME.mkdir(parents=True, exist_ok=True)
     parts: dict[str, Rounds] = json.loads(FIGURES.read_text()) if given.only and FIGURES.exists() else {}
     run = Run(given.product or ["kafka", "ottla"], given.rounds, given.seconds, cache)

@@ -6,12 +6,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-import bars
 from generator import RECORD_BYTES
 from idle_partitions import CONSUMERS, STEPS, figure
 from latency_chart import chart
 from programs import ROOT
 from rounds import Figures, Rounds, number
+from rows import COMMITS, CONSUMER, IDLE_MEMORY, PRODUCER, START
 
 MANUAL, README = ROOT / "docs/performance.md", ROOT / "bench/README.md"
 CHART = ROOT / "docs/latency-over-partitions.svg"
@@ -121,16 +121,13 @@ TARGETS: dict[str, list[Row]] = {
         Row("10,000 partitions: from the restart until all ISRs are full, s", FULL_ISRS, most=5),
     ],
     "One broker": [
-        Row("from the first start to an acknowledged record, s", f"{bars.START}: to acknowledged produce, s"),
-        Row("memory of an idle node, MiB", f"{bars.SIZE}: RSS idle, MiB", most=25),
-        Row("offset commits a second of one consumer", f"{bars.COMMITS[1]}: per s"),
-        Row("that against the disk's syncs a second", quotient(f"{bars.COMMITS[1]}: per s", SYNCS), least=1),
-        Row("a consumer-protocol group of 1,000 settles, ms", f"{bars.CONSUMERS[1000]}: ms", most=0.33, of_kafka=True),
-        *(row for tool, verb in ((bars.PRODUCER, "producing to"), (bars.CONSUMER, "consuming")) for row in (
+        Row("from the first start to an acknowledged record, s", f"{START}: to acknowledged produce, s"),
+        Row("memory of an idle node, MiB", IDLE_MEMORY, most=25),
+        Row("offset commits a second of one consumer", f"{COMMITS}: per s"),
+        Row("that against the disk's syncs a second", quotient(f"{COMMITS}: per s", SYNCS), least=1),
+        *(row for tool, verb in ((PRODUCER, "producing to"), (CONSUMER, "consuming")) for row in (
             Row(f"{verb} 100 partitions: records a second", f"{tool}, 100 partitions: records/s", least=2, of_kafka=True),
             Row(f"{verb} 100 partitions: CPU seconds per GiB", f"{tool}, 100 partitions: CPU-s per GiB"))),
-        Row("catch-up over batches of 170 bytes: MiB/s", f"{bars.FETCH_SMALL}: MiB/s", least=1.5, of_kafka=True),
-        Row("catch-up over batches of 170 bytes: CPU seconds per GiB", f"{bars.FETCH_SMALL}: CPU-s per GiB", most=1, of_kafka=True),
     ],
 }
 # The rows of TARGETS that the manual shows too, without their targets.

@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
 """Measures a search inside three brokers against consumers that filter the same records, and what it costs producers.
 
-bench/README.md has the method. The program prints Markdown tables, and takes about a minute.
+bench/README.md has the method. The program prints Markdown tables, and takes about two minutes.
 """
 
 import argparse
+import base64
 import json
 import os
 import random
@@ -21,6 +22,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import rounds
 from local_cluster import create_topic  # This import makes the harness importable.
@@ -29,7 +31,7 @@ from rounds import Figures
 
 # isort: split
 from harness.broker import Broker, Ottla, free_port
-from harness.cache import Cache
+from harness.cache import Cache, run
 from harness.cluster import Cluster
 
 CODECS = ("none", "zstd")
@@ -45,6 +47,15 @@ PACE = 1_000
 # What the Overview asks for. A browser does so every five seconds, which would fall between the measured seconds.
 POLLED = ("overview", "history", "groups?sort=-lag_seconds&limit=5", "groups/history")
 POLL_SECONDS = 1
+# The 19 columns of the flights from New York in 2013. A cancelled flight lacks some.
+MAYBE_INT = ["null", "int"]
+FLIGHT_FIELDS: dict[str, object] = {
+    "year": "int", "month": "int", "day": "int", "dep_time": MAYBE_INT, "sched_dep_time": "int", "dep_delay": MAYBE_INT, "arr_time": MAYBE_INT,
+    "sched_arr_time": "int", "arr_delay": MAYBE_INT, "carrier": "string", "flight": "int", "tailnum": ["null", "string"], "origin": "string",
+    "dest": "string", "air_time": MAYBE_INT, "distance": "int", "hour": "int", "minute": "int",
+    "time_hour": {"type": "long", "logicalType": "timestamp-millis"}}
+FLIGHTS = 336_776
+DISTANCE_MIN = 4_995
 
 
 @dataclass(frozen=True)
@@ -74,14 +85,41 @@ def orders(count: int) -> Iterator[str]:
                f'"amount":{draw(40) % 1_000_000},"items":[{{"sku":"sku-{draw(16)}","count":{draw(3)}}}],"note":"{note}","trace":"{draw(128):032x}"}}\n')
 
 
+def flights() -> Iterator[str]:
+    """Generated flights as JSON, of which about one in 1,000 has the distance."""
+    draw = random.Random(1).randrange
+    for index in range(FLIGHTS):
+        month, day, hour, minute = 1 + index * 12 // FLIGHTS, draw(1, 29), draw(5, 24), draw(60)
+        flight = {
+            "year": 2013, "month": month, "day": day, "dep_time": draw(2400), "sched_dep_time": hour * 100 + minute, "dep_delay": draw(-20, 120),
+            "arr_time": draw(2400), "sched_arr_time": draw(2400), "arr_delay": draw(-40, 120), "carrier": ("UA", "B6", "EV", "DL")[draw(4)],
+            "flight": draw(1, 6000), "tailnum": f"N{draw(10_000, 99_999)}", "origin": ("EWR", "JFK", "LGA")[draw(3)],
+            "dest": ("ORD", "ATL", "LAX", "BOS")[draw(4)], "air_time": draw(20, 700), "distance": draw(80, 5000), "hour": hour, "minute": minute,
+            "time_hour": f"2013-{month:02}-{day:02}T{hour:02}:00:00Z"}
+        cancelled = {name: None for name, kind in FLIGHT_FIELDS.items() if kind == MAYBE_INT and index % 40 == 0}
+        yield json.dumps(flight | cancelled) + "\n"
+
+
+def add_avro_packages(cache: Cache) -> None:
+    requirements, folder = ROOT / "bench/avro-requirements.txt", cache.root / "bench-avro"
+
+    def make() -> None:
+        shutil.rmtree(folder, ignore_errors=True)
+        run([sys.executable, "-m", "pip", "install", "-q", "--disable-pip-version-check", "--target", folder, "-r", requirements])
+    cache.once("bench-avro", [requirements, sys.version], make)
+    sys.path.append(str(folder))
+
+
 class Bench:
     def __init__(self, binary: Path, home: Path, records: int) -> None:
-        self.binary, self.records = binary, records
+        self.binary, self.home, self.records = binary, home, records
+        registries = [f"127.0.0.1:{free_port()}" for _ in range(3)]
+        self.registry = f"http://{registries[-1]}"
         consoles = [f"127.0.0.1:{free_port()}" for _ in range(3)]
         self.api = f"http://{consoles[-1]}/api/v1/"
 
         def make(place: Path, properties: dict[str, str], port: int) -> Broker:
-            return Ottla(binary, place, properties | {"ottla.console.listener": consoles.pop()}, port)
+            return Ottla(binary, place, properties | {"ottla.console.listener": consoles.pop(), "ottla.registry.listener": registries.pop()}, port)
         self.cluster = Cluster(make, home, None)
 
     def command(self, *words: object) -> list[str]:
@@ -97,6 +135,28 @@ class Bench:
             self.ottla("produce", codec, "-z", codec, stdin=lines)
         create_topic(self.cluster, "latency", PARTITIONS)
 
+    def fill_flights(self) -> None:
+        schema = self.home / "flight.avsc"
+        schema.write_text(json.dumps({"type": "record", "name": "Flight", "fields": [{"name": name, "type": kind} for name, kind in FLIGHT_FIELDS.items()]}))
+        self.ottla("topic", "create", "flights", "-p", PARTITIONS, "-r", 1)
+        self.ottla("schema", "register", "flights-value", schema)
+        self.ottla("produce", "flights", "--value-schema", "-z", "none", stdin="".join(flights()).encode())
+
+    def compare_avro(self) -> Figures:
+        from confluent_kafka.schema_registry import SchemaRegistryClient  # type: ignore[import-not-found, unused-ignore]
+        from confluent_kafka.schema_registry.avro import AvroDeserializer  # type: ignore[import-not-found, unused-ignore]
+        from confluent_kafka.serialization import MessageField, SerializationContext  # type: ignore[import-not-found, unused-ignore]
+        decode: Any = AvroDeserializer(SchemaRegistryClient({"url": self.registry}))
+        context = SerializationContext("flights", MessageField.VALUE)
+        arguments = ("--field", f"distance >= {DISTANCE_MIN}", "--format", "json", "--no-decode")
+        query = Query("distance", arguments, None, lambda value: decode(value, context)["distance"] >= DISTANCE_MIN)
+        seconds, lines = self.search("flights", query)
+        found = [base64.b64decode(json.loads(line)["value_base64"]) for line in lines]
+        its_seconds, its_found = self.consume_with_librdkafka("flights", query)
+        if not found or sorted(found) != sorted(its_found):
+            raise RuntimeError(f"the search found {len(found)} flights, and the consumer {len(its_found)}")
+        return {"search": FLIGHTS / seconds / 1e6, "consumer": FLIGHTS / its_seconds / 1e6, "ratio": its_seconds / seconds}
+
     def search(self, topic: str, query: Query) -> tuple[float, list[bytes]]:
         began = time.monotonic()
         found = self.ottla("topic", "search", topic, *query.arguments)
@@ -109,7 +169,7 @@ class Bench:
             "bootstrap.servers": self.cluster.bootstrap, "group.id": "unused", "enable.auto.commit": False, "enable.auto.offset.store": False,
             "fetch.queue.backoff.ms": 1, "fetch.wait.max.ms": 10, "log_level": 0})
         consumer.list_topics(topic)
-        text, found, left, began = (query.text or "").encode(), [], self.records, time.monotonic()
+        text, found, left, began = (query.text or "").encode(), [], FLIGHTS if topic == "flights" else self.records, time.monotonic()
         consumer.assign([confluent_kafka.TopicPartition(topic, partition, 0) for partition in range(PARTITIONS)])
         while left:
             messages = consumer.consume(min(left, 1000), 30)
@@ -197,6 +257,14 @@ def measure_speed(bench: Bench, count: int) -> None:
                  f"Target of {SPEED_UP_MIN}", "Ratio to `ottla consume` and `grep`"], rows)
 
 
+def measure_avro(bench: Bench, count: int) -> None:
+    found = [bench.compare_avro() for _ in range(count)]
+    medians = rounds.medians(found)
+    cells = [rounds.number(medians["search"]), rounds.number(medians["consumer"]), rounds.with_spread(found, "ratio")]
+    print_table(["Search by", "Search, million records/s", "Python's confluent-kafka with AvroDeserializer, million records/s", "Ratio",
+                 f"Target of {SPEED_UP_MIN}"], [["Avro field `distance >= N`", *cells, verdict(medians["ratio"] >= SPEED_UP_MIN)]])
+
+
 def measure_latency(bench: Bench, count: int, seconds: float) -> None:
     bench.p99_ms(seconds / 3)
     found: dict[str, list[Figures]] = {topic: [] for topic in CODECS}
@@ -219,10 +287,13 @@ def main() -> None:
     parser.add_argument("--records", type=int, default=600_000, help="how many records are searched; at least 20,000")
     parser.add_argument("--rounds", type=int, default=rounds.ROUNDS_MIN)
     parser.add_argument("--seconds", type=float, default=3, help="how long each measurement of latency takes")
-    parser.add_argument("--only", choices=["speed", "latency"])
+    parser.add_argument("--only", choices=["speed", "avro", "latency"])
     parser.add_argument("--ottla-binary", type=Path, default=ROOT / "target/release/ottla")
     given = parser.parse_args()
-    Cache(ROOT / "target/cache").go_on_in_python()
+    cache = Cache(ROOT / "target/cache")
+    cache.go_on_in_python()
+    if given.only in (None, "avro"):
+        add_avro_packages(cache)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # No broker is left behind.
     home = ROOT / "target/bench/search"
     shutil.rmtree(home, ignore_errors=True)
@@ -231,11 +302,16 @@ def main() -> None:
         bench = Bench(given.ottla_binary.resolve(), home, given.records)
         cleanup.callback(bench.cluster.kill)
         bench.cluster.start()
-        bench.fill()
+        if given.only != "avro":
+            bench.fill()
+        if given.only in (None, "avro"):
+            bench.fill_flights()
         os.sync()  # Writing the records back would delay the producer.
-        if given.only != "latency":
+        if given.only in (None, "speed"):
             measure_speed(bench, given.rounds)
-        if given.only != "speed":
+        if given.only in (None, "avro"):
+            measure_avro(bench, given.rounds)
+        if given.only in (None, "latency"):
             measure_latency(bench, given.rounds, given.seconds)
 
 

@@ -5,8 +5,8 @@
 
 Each round writes to topics with short retention, `flush` and `relaxed`, and to a compacted topic whose keys come again and
 again. Then a paced load measures the latency. At the end memory and latency of the last rounds are compared with those of the
-first rounds after the warm-up. The data directory must be small, no request refused, and the compacted topic must have every
-key.
+first rounds after the warm-up. The data directory must be small, every record acknowledged, and the compacted topic must have
+every key.
 """
 
 import argparse
@@ -25,19 +25,18 @@ sys.path.insert(0, str(ROOT / "tests-clients"))
 from harness.broker import Ottla  # noqa: E402
 from observed import cpu_seconds, memory_mib  # noqa: E402
 
-BATCH_RECORDS, RECORD_BYTES = 200, 100
 KEYS = 100_000
-LOAD = ["--batch-records", str(BATCH_RECORDS), "--record-bytes", str(RECORD_BYTES)]
+LOAD = ["--size", "100", "--batch-bytes", "22000"]
 RETAINED = ["--partitions", "16", "--config", "retention.bytes=16777216", "--config", "segment.bytes=8388608"]
-COMPACTED = ["--partitions", "4", "--keys", str(KEYS), "--config", "cleanup.policy=compact",
-             "--config", "segment.bytes=8388608", "--config", "min.cleanable.dirty.ratio=0.2"]
-# Each topic with its settings and its share of a round's records.
-LOADS = [
-    ("retained", RETAINED, 0.5),
-    ("retained-relaxed", [*RETAINED, "--config", "durability=relaxed"], 0.3),
-    ("compacted", COMPACTED, 0.2),
-]
-CONNECTIONS = 8
+TOPICS = {
+    "retained": RETAINED,
+    "retained-relaxed": [*RETAINED, "--config", "durability=relaxed"],
+    "compacted": ["--partitions", "4", "--config", "cleanup.policy=compact", "--config", "segment.bytes=8388608",
+                  "--config", "min.cleanable.dirty.ratio=0.2"],
+    "paced": ["--partitions", "4", "--config", "retention.bytes=1048576", "--config", "segment.bytes=1048576"],
+}
+# Each topic with the options of its load and its share of a round's records.
+LOADS = [("retained", LOAD, 0.5), ("retained-relaxed", LOAD, 0.3), ("compacted", [*LOAD, "--keys", KEYS], 0.2)]
 PROPERTIES = {"log.retention.check.interval.ms": "5000", "log.cleaner.backoff.ms": "1000", "log.cleanup.policy": "delete"}
 SECONDS_MAX = 1800
 # The first rounds fill tables, caches and the journal, and are not compared.
@@ -48,29 +47,23 @@ DATA_MIB_MAX = 4096
 
 
 class Soak:
-    def __init__(self, broker, program, records, rounds):
-        self.broker, self.program = broker, program
-        self.requests = int(records / rounds / BATCH_RECORDS)
-        self.written = self.errors = 0
+    def __init__(self, broker, records):
+        self.broker, self.records = broker, records
+        self.written = 0
+        for topic, settings in TOPICS.items():
+            self.ottla("topic", "create", topic, *settings)
+
+    def ottla(self, *arguments):
+        return subprocess.check_output([self.broker.binary, *map(str, arguments), "-b", self.broker.bootstrap], timeout=SECONDS_MAX)
 
     def load(self, *arguments):
-        done = subprocess.run([self.program, "--address", self.broker.bootstrap, *arguments], check=True,
-                              capture_output=True, text=True, timeout=SECONDS_MAX)
-        return json.loads(done.stdout)
+        return json.loads(self.ottla("bench", "produce", *arguments, "--output", "json"))[0]
 
     def round(self):
         began, spent = time.monotonic(), cpu_seconds(self.broker.process.pid)
-        written = 0
-        for topic, settings, share in LOADS:
-            each = max(1, int(self.requests * share / CONNECTIONS))
-            report = self.load("produce", "--topic", topic, *settings, *LOAD, "--connections", str(CONNECTIONS),
-                               "--requests", str(each))
-            written += report["total_requests"] * BATCH_RECORDS
-            self.errors += report["errors"]
+        written = sum(self.load(topic, *options, "--num", int(self.records * share))["records"] for topic, options, share in LOADS)
         seconds = time.monotonic() - began
-        paced = self.load("produce", "--topic", "paced", "--partitions", "4", "--rate", "1000", "--connections", "4",
-                          "--seconds", "4", "--config", "retention.bytes=1048576", "--config", "segment.bytes=1048576")
-        self.errors += paced["errors"]
+        paced = self.load("paced", "--size", 100, "--rate", 1000, "--num", 4000, "--linger", "0ms")
         self.written += written
         return {
             "records": written,
@@ -94,19 +87,12 @@ def data_mib(directory):
     return blocks * 512 / (1 << 20)
 
 
-def keys_of(binary, broker):
+def keys_of(soak):
     """The keys of the compacted topic, which Ottla's own consumer reads from its start."""
-    command = [binary, "consume", "compacted", "--offset", "start", "--exit", "--format", "%k;",
-               "--bootstrap-server", broker.bootstrap]
-    consumer = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
-    out, error = consumer.communicate(timeout=SECONDS_MAX)
-    if consumer.returncode:
-        raise RuntimeError(f"consume: {error.decode(errors='replace')[-600:]}")
-    # A key has four arbitrary bytes, and a separator follows.
-    return {out[at:at + 4] for at in range(0, len(out), 5)}
+    return set(soak.ottla("consume", "compacted", "--offset", "start", "--exit", "--format", "%k ").split())
 
 
-def judged(rounds, soak, keys):
+def judged(rounds, keys):
     """Returns a sentence for each thing that is wrong."""
     wrong = []
     settled = rounds[WARM_UP:]
@@ -119,8 +105,6 @@ def judged(rounds, soak, keys):
             wrong.append(f"{figure} grew from {before:.1f} to {after:.1f}")
     if rounds[-1]["data_mib"] > DATA_MIB_MAX:
         wrong.append(f"the data directory has {rounds[-1]['data_mib']:.0f} MiB")
-    if soak.errors:
-        wrong.append(f"{soak.errors} requests were refused")
     if len(keys) != KEYS:
         wrong.append(f"the compacted topic has {len(keys)} keys of {KEYS}")
     return wrong
@@ -134,20 +118,19 @@ def main():
     options = parser.parse_args()
     if options.rounds < WARM_UP + 3:
         parser.error(f"at least {WARM_UP + 3} rounds: the first {WARM_UP} are the warm-up")
-    build("ottla", "bench")
+    build()
     home = Path(tempfile.mkdtemp(prefix="soak-", dir=RELEASE))
-    binary = RELEASE / "ottla"
-    broker = Ottla(binary, home / "broker", PROPERTIES)
+    broker = Ottla(RELEASE / "ottla", home / "broker", PROPERTIES)
     try:
         broker.start()
-        soak, rounds = Soak(broker, RELEASE / "bench", options.records, options.rounds), []
+        soak, rounds = Soak(broker, options.records / options.rounds), []
         for number in range(options.rounds):
             rounds.append(soak.round())
             print(f"round {number + 1}: " + ", ".join(f"{what} {value:,.1f}" for what, value in rounds[-1].items()),
                   flush=True)
-        wrong = judged(rounds, soak, keys_of(binary, broker))
+        wrong = judged(rounds, keys_of(soak))
         broker.kill_and_restart()
-        if len(keys := keys_of(binary, broker)) != KEYS:
+        if len(keys := keys_of(soak)) != KEYS:
             wrong.append(f"after a SIGKILL the compacted topic has {len(keys)} keys of {KEYS}")
     finally:
         broker.stop()

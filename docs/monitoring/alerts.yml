@@ -139,3 +139,79 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Produces to {{ $labels.topic }} fail
+      - alert: OttlaBucketNotOwned
+        expr: ottla_tier_ownership{state="not-owner"} == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The cluster of {{ $labels.instance }} does not own its bucket, and uploads nothing: see `ottla tier status`"
+      - alert: OttlaBucketOwnerUnknown
+        expr: ottla_tier_ownership{state="unknown"} == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot confirm that its cluster owns the bucket, and uploads nothing"
+      - alert: OttlaObjectStoreFails
+        expr: ottla_tier_store_failing == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Requests of {{ $labels.instance }} to the object store fail: `ottla cluster health` has the cause"
+      - alert: OttlaUploadsAreBehind
+        expr: ottla_tier_lag_seconds > 2 * ottla_tier_lag_limit_seconds
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Records on {{ $labels.instance }} have waited {{ $value | humanizeDuration }} for their upload
+      - alert: OttlaLogConflictsWithBucket
+        expr: ottla_tier_partitions{state="conflict"} > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Logs on {{ $labels.instance }} and the bucket have different records: see `ottla tier status --problems`"
+      - alert: OttlaRemoteObjectsMissing
+        expr: ottla_tier_missing_ranges > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Objects of partitions on {{ $labels.instance }} are missing in the bucket: check its lifecycle rules"
+      - alert: OttlaRemoteReadsFail
+        expr: rate(kafka_server_brokertopicmetrics_remotefetcherrors_total{topic=""}[5m]) > 0 and on (job, instance) ottla_build_info
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot read remote records, and their consumers wait"
+      # Unchanged metadata is backed up once in 1,440 leases, which is a day by default.
+      - alert: OttlaMetadataBackupIsOld
+        expr: ottla_tier_backup_age_seconds > 2 * 86400
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The last backup of the metadata is {{ $value | humanizeDuration }} old
+      - alert: OttlaTableHasStopped
+        expr: ottla_table_writers{state="stopped"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "A table on {{ $labels.instance }} gets no records until an operator acts: `ottla table list` says how"
+      - alert: OttlaTableIsBlocked
+        expr: ottla_table_writers{state="blocked"} > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot write a table: `ottla table list` has the cause"
+      - alert: OttlaTableIsBehind
+        expr: ottla_table_overdue_seconds > 900
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: A table on {{ $labels.instance }} lags {{ $value | humanizeDuration }} beyond its commit interval
+      - alert: OttlaTableMissedRecords
+        expr: increase(ottla_table_missed_records_total[1h]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Records were deleted before a table on {{ $labels.instance }} had them: see `ottla table describe`"
+      - alert: OttlaTableCannotDecode
+        expr: delta(ottla_table_failed_records[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "New rows of the table of {{ $labels.topic }} are not decoded: their column kafka_error says why"

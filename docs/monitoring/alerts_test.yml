@@ -158,3 +158,84 @@ tests:
           - { labels: '{alertname="OttlaFilesRunOut"}', value: 1 }
           - { labels: '{alertname="OttlaGroupIsBehind"}', value: 1 }
           - { labels: '{alertname="OttlaProducesFail"}', value: 1 }
+
+  - name: tiered storage is quiet after a restart, within its lag, and beside a Kafka whose remote reads fail
+    interval: 1m
+    input_series:
+      - { series: 'ottla_build_info{job="ottla", instance="a1"}', values: 1x30 }
+      - { series: 'ottla_tier_ownership{job="ottla", instance="a1", state="owner"}', values: 1x25 0x4 }
+      - { series: 'ottla_tier_ownership{job="ottla", instance="a1", state="unknown"}', values: 0x25 1x4 }
+      - { series: 'ottla_tier_ownership{job="ottla", instance="a1", state="not-owner"}', values: 0x30 }
+      - { series: 'ottla_tier_store_failing{job="ottla", instance="a1"}', values: 0x30 }
+      - { series: 'ottla_tier_lag_seconds{job="ottla", instance="a1"}', values: 1000x30 }
+      - { series: 'ottla_tier_lag_limit_seconds{job="ottla", instance="a1"}', values: 900x30 }
+      - { series: 'ottla_tier_partitions{job="ottla", instance="a1", state="waiting"}', values: 5x30 }
+      - { series: 'ottla_tier_partitions{job="ottla", instance="a1", state="conflict"}', values: 0x30 }
+      - { series: 'ottla_tier_missing_ranges{job="ottla", instance="a1"}', values: 0x30 }
+      - { series: 'ottla_tier_backup_age_seconds{job="ottla", instance="a1"}', values: 86400x30 }
+      - { series: 'kafka_server_brokertopicmetrics_remotefetcherrors_total{job="ottla", instance="a1"}', values: 3x30 }
+      - { series: 'kafka_server_brokertopicmetrics_remotefetcherrors_total{job="ottla", instance="k1"}', values: 0+5x30 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: []
+
+  - name: each failure of tiered storage has its alert
+    interval: 1m
+    input_series:
+      - { series: 'ottla_build_info{job="ottla", instance="a1"}', values: 1x30 }
+      - { series: 'ottla_tier_ownership{job="ottla", instance="a1", state="not-owner"}', values: 1x30 }
+      - { series: 'ottla_tier_ownership{job="ottla", instance="a2", state="unknown"}', values: 1x30 }
+      - { series: 'ottla_tier_store_failing{job="ottla", instance="a1"}', values: 1x30 }
+      - { series: 'ottla_tier_lag_seconds{job="ottla", instance="a1"}', values: 1900x30 }
+      - { series: 'ottla_tier_lag_limit_seconds{job="ottla", instance="a1"}', values: 900x30 }
+      - { series: 'ottla_tier_partitions{job="ottla", instance="a1", state="conflict"}', values: 1x30 }
+      - { series: 'ottla_tier_missing_ranges{job="ottla", instance="a1"}', values: 1x30 }
+      - { series: 'ottla_tier_backup_age_seconds{job="ottla", instance="a1"}', values: 180000x30 }
+      - { series: 'kafka_server_brokertopicmetrics_remotefetcherrors_total{job="ottla", instance="a1"}', values: 0+5x30 }
+      - { series: 'kafka_server_brokertopicmetrics_remotefetcherrors_total{job="ottla", instance="a1", topic="t"}', values: 0+5x30 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="OttlaBucketNotOwned"}', value: 1 }
+          - { labels: '{alertname="OttlaBucketOwnerUnknown"}', value: 1 }
+          - { labels: '{alertname="OttlaObjectStoreFails"}', value: 1 }
+          - { labels: '{alertname="OttlaUploadsAreBehind"}', value: 1 }
+          - { labels: '{alertname="OttlaLogConflictsWithBucket"}', value: 1 }
+          - { labels: '{alertname="OttlaRemoteObjectsMissing"}', value: 1 }
+          - { labels: '{alertname="OttlaRemoteReadsFail"}', value: 1 }
+          - { labels: '{alertname="OttlaMetadataBackupIsOld"}', value: 1 }
+
+  - name: a table is quiet during a short outage, and when its old failures move to this broker
+    interval: 1m
+    input_series:
+      - { series: 'ottla_build_info{job="ottla", instance="a1"}', values: 1x30 }
+      - { series: 'ottla_table_writers{job="ottla", instance="a1", state="stopped"}', values: 0x30 }
+      - { series: 'ottla_table_writers{job="ottla", instance="a1", state="blocked"}', values: 0x25 1x4 }
+      - { series: 'ottla_table_overdue_seconds{job="ottla", instance="a1"}', values: 60x30 }
+      - { series: 'ottla_table_missed_records_total{job="ottla", instance="a1"}', values: 7x30 }
+      - { series: 'ottla_table_failed_records{job="ottla", instance="a1", topic="t"}', values: _x20 3x10 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: []
+
+  - name: each failure of a table has its alert
+    interval: 1m
+    input_series:
+      - { series: 'ottla_build_info{job="ottla", instance="a1"}', values: 1x30 }
+      - { series: 'ottla_table_writers{job="ottla", instance="a1", state="stopped"}', values: 1x30 }
+      - { series: 'ottla_table_writers{job="ottla", instance="a1", state="blocked"}', values: 1x30 }
+      - { series: 'ottla_table_overdue_seconds{job="ottla", instance="a1"}', values: 1000x30 }
+      - { series: 'ottla_table_missed_records_total{job="ottla", instance="a1"}', values: 0x20 7x10 }
+      - { series: 'ottla_table_failed_records{job="ottla", instance="a1", topic="t"}', values: 0+1x30 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="OttlaTableHasStopped"}', value: 1 }
+          - { labels: '{alertname="OttlaTableIsBlocked"}', value: 1 }
+          - { labels: '{alertname="OttlaTableIsBehind"}', value: 1 }
+          - { labels: '{alertname="OttlaTableMissedRecords"}', value: 1 }
+          - { labels: '{alertname="OttlaTableCannotDecode"}', value: 1 }

@@ -37,6 +37,28 @@ sasl:
   # These users need no ACLs.
   superUsers: [admin]
 
+tier:
+  # The bucket for tiered storage and backups, such as s3://BUCKET/PREFIX, gs://BUCKET or az://CONTAINER.
+  url: ""
+  # A secret whose keys are the store's options, such as endpoint, region, access_key_id and secret_access_key. Its key
+  # backup.key, if it has one, becomes ottla.backup.key.
+  secretName: ""
+
+# Each of these opens its port on every pod, and adds a service such as ottla-registry. They have the TLS and the users of the
+# listener for clients. Without SASL, whoever reaches the service may do everything.
+console:
+  # The web console and the HTTP API, on port 9680. Without this, only `kubectl port-forward` reaches them.
+  enabled: false
+  serviceType: ClusterIP
+registry:
+  # The schema registry, on port 8081.
+  enabled: false
+  serviceType: ClusterIP
+proxy:
+  # The REST proxy, on port 8082. A consumer's `base_uri` names its pod, so consumers must be in the Kubernetes cluster.
+  enabled: false
+  serviceType: ClusterIP
+
 # Before a pod stops, it waits at most this long until the cluster can do without it.
 stopWaitSeconds: 300
 # If this is true, the pods run no node and have no probes, so that commands such as `ottla quorum recover` can use the volumes.

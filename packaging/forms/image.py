@@ -73,7 +73,7 @@ def settings() -> dict[str, object]:
     found: dict[str, object] = {}
     for line in stage.splitlines():
         match line.split(" ", 1):
-            case ["COPY", "--from=build /rootfs /"]:
+            case ["#", _] | ["COPY", "--from=build /rootfs /"]:
                 pass
             case ["CMD", words]:
                 found["Cmd"] = json.loads(words)

@@ -3,7 +3,9 @@
 #   docker compose -f packaging/image/compose.yaml up --wait
 #
 # Clients on this machine connect to localhost:19092, and those in other containers to ottla-1:9092.
-# The console is at http://localhost:9680. Nothing asks for a login, so the ports are published only on localhost.
+# The console is at http://localhost:9680, and the REST proxy at http://localhost:8082. Every node serves the schema registry on
+# its port 8081, and the first one also at http://localhost:8081.
+# Nothing asks for a login, so the ports are published only on localhost.
 name: ottla
 
 x-node: &node
@@ -28,6 +30,7 @@ x-settings: &settings
   KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: CONTAINERS:PLAINTEXT,CONTROLLER:PLAINTEXT,HOST:PLAINTEXT
   KAFKA_DEFAULT_REPLICATION_FACTOR: 3
   KAFKA_MIN_INSYNC_REPLICAS: 2
+  KAFKA_OTTLA_REGISTRY_LISTENER: 0.0.0.0:8081
 
 services:
   ottla-1:
@@ -37,7 +40,8 @@ services:
       KAFKA_NODE_ID: 1
       KAFKA_ADVERTISED_LISTENERS: CONTAINERS://ottla-1:9092,HOST://localhost:19092
       KAFKA_OTTLA_CONSOLE_LISTENER: 0.0.0.0:9680
-    ports: ["127.0.0.1:19092:9094", "127.0.0.1:9680:9680"]
+      KAFKA_OTTLA_PROXY_LISTENER: 0.0.0.0:8082
+    ports: ["127.0.0.1:19092:9094", "127.0.0.1:9680:9680", "127.0.0.1:8081:8081", "127.0.0.1:8082:8082"]
     volumes: ["data-1:/var/lib/kafka/data"]
   ottla-2:
     <<: *node

@@ -35,7 +35,7 @@ from http_proxy import PORT, load_balancer
 from nodes import TIMEOUT_SECONDS, Cluster, expect
 from traffic import Traffic
 
-SASL_PORT, CONSOLE_PORT = 21094, 21680
+SASL_PORT, CONSOLE_PORT, REGISTRY_PORT = 21094, 21680, 21681
 # The user `admin` is a super user, and `guest` has no ACL at all.
 ACLS = {
     "viewer": ["--operation describe,describe-configs,read --topic flights*", "--operation describe --group flight*"],
@@ -59,6 +59,7 @@ class SecuredCluster(Cluster):
                 "advertised.listeners": advertised,
                 "broker.rack": f"zone-{'abc'[node.id - 1]}",
                 "ottla.console.listener": f"{node.host}:{CONSOLE_PORT}",
+                "ottla.registry.listener": f"{node.host}:{REGISTRY_PORT}",
             }
         self.start_all({
             "listener.security.protocol.map": "CLIENTS:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",

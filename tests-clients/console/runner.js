@@ -22,8 +22,8 @@ const context = {
   /** Registers what has to be undone when the test ends, however it ends. */
   defer: (cleanup) => void cleanups.push(cleanup),
   /** A tab for this test alone, logged in as `user` unless that is null. */
-  async newTab(user, url = given.consoles[0]) {
-    const tab = await Tab.create(browser, url, user);
+  async newTab(user, url = given.consoles[0], timeZone) {
+    const tab = await Tab.create(browser, url, user, timeZone);
     tabs.push(tab);
     cleanups.push(() => tab.page.context().close());
     return tab;

@@ -58,9 +58,9 @@ export class Tab {
   #allowed = new Set();
 
   /** `user` is logged in, unless it is null. */
-  static async create(browser, url, user) {
+  static async create(browser, url, user, timezoneId = 'UTC') {
     const context = await browser.newContext({
-      viewport: WIDE, colorScheme: 'light', reducedMotion: 'reduce', locale: 'en-US', timezoneId: 'UTC',
+      viewport: WIDE, colorScheme: 'light', reducedMotion: 'reduce', locale: 'en-US', timezoneId,
       permissions: ['clipboard-read', 'clipboard-write'],
     });
     context.setDefaultTimeout(TIMEOUT_MS);

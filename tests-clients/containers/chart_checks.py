@@ -7,6 +7,7 @@ import shutil
 import socket
 import ssl
 import subprocess
+import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -20,13 +21,15 @@ from confluent_kafka.admin import (
     UserScramCredentialUpsertion,
 )
 from engine import call, enter_namespaces
-from nodes import ROOT, TIMEOUT_SECONDS, expect, expect_equal, run, wait_until
-from stateful_set import StatefulSet, by_kind, helm, render
+from nodes import ROOT, TIMEOUT_SECONDS, Cluster, expect, expect_equal, run, wait_until
+from stateful_set import StatefulSet, by_kind, helm, parse, render
 
 SECURED = {"tls": {"secretName": "certificate"}, "sasl": {"secretName": "users"}}
 SINGLE = {"replicas": 1, "controllers": 1}
 QUICK = {"group.initial.rebalance.delay.ms": 0, "offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
-EVERYTHING = SECURED | {
+HTTP_SERVICES = {"console": {"enabled": True, "serviceType": "NodePort"}, "registry": {"enabled": True}, "proxy": {"enabled": True}}
+EVERYTHING = SECURED | HTTP_SERVICES | {
+    "tier": {"url": "s3://logs/live", "secretName": "store"},
     "image": {"repository": "registry.example/ottla", "tag": "1", "pullSecrets": ["registry"]}, "replicas": 6, "controllers": 5,
     "clusterId": "4L6g3nShT-eMCtK--X86sw", "storage": {"size": "1Ti", "className": "fast"}, "priorityClassName": "high",
     "config": {"log.retention.bytes": 10_000_000_000, "auto.create.topics.enable": False, "ssl.principal.mapping.rules": r"RULE:^CN=(\w+)$/$1/"},
@@ -46,13 +49,15 @@ def manifests_are_valid_and_wrong_values_are_refused(cluster):
     call(*helm("lint", "--strict"), input=json.dumps(EVERYTHING))
     everything = render("kafka", EVERYTHING)
     valid = validate("valid.yaml", render("kafka", {}) + everything + render("kafka", {"repair": True}))
-    expect(valid.returncode == 0 and valid.stdout.count(" passed for ") == 9, f"the manifests are not valid: {valid}")
+    expect(valid.returncode == 0 and valid.stdout.count(" passed for ") == 12, f"the manifests are not valid: {valid}")
     expect(validate("misspelt.yaml", everything.replace("preStop:", "prestop:")).returncode != 0, "a misspelt field is valid")
     for line in ("log.retention.bytes=10000000000", "auto.create.topics.enable=false", r"ssl.principal.mapping.rules=RULE:^CN=(\\w+)$/$1/"):
         expect(f" {line}\n" in everything, f"server.properties lacks {line}")
     for release, values, cause in (
         ("kafka", {"replica": 3}, "replica"), ("kafka", {"replicas": 2}, "at least controllers"), ("kafka", {"controllers": 2}, "controllers"),
         ("kafka", {"config": {"log.dirs": "/tmp"}}, "sets itself"), ("kafka", {"config": {"a\nb": 1}}, "pattern"), ("1st", {}, "release name"),
+        ("kafka", {"registry": {"enable": True}}, "enable"), ("kafka", {"tier": {"secretName": "store"}}, "needs tier.url"),
+        ("kafka", {"tier": {"url": "file:///tmp"}}, "pattern"),
     ):
         refused = subprocess.run(helm("template", release), input=json.dumps(values), capture_output=True, text=True, check=False)
         expect(refused.returncode != 0 and cause in refused.stderr, f"{values} gives {refused.stderr or 'no error'}")
@@ -298,6 +303,22 @@ def one_pod_with_tls_alone_serves_and_does_not_wait_to_stop(cluster):
     expect("The pod waits" not in pods.pods[0].log(), "the hook has waited for what cannot happen")
 
 
+def the_store_and_the_backup_key_come_from_a_secret(cluster: Cluster) -> None:
+    """The endpoint is the node's own HTTP port, so every write to the store fails."""
+    store = {"endpoint": "http://127.0.0.1:9644\n", "allow_http": "true", "region": "eu-west-1", "access_key_id": "alice",
+             "secret_access_key": "hidden-secret", "backup.key": "0123456789\\abcdefghij\nnode.id=7 hidden-key"}
+    values = SINGLE | {"tier": {"url": "s3://logs/live", "secretName": "store"}, "config": QUICK}
+    pods = StatefulSet(cluster, "tiered", values, {"store": store})
+    pods.start()
+    pod = pods.pods[0]
+    bucket = json.loads(pod.shell("ottla tier status -o json"))["bucket"]
+    expect(bucket["url"].startswith("s3://logs/live/") and bucket["has_backup_key"], f"the controller has {bucket}")
+    lines = pod.shell("cat /run/ottla/server.properties").splitlines()
+    for line in ("ottla.tier.option.endpoint=http://127.0.0.1:9644", r"ottla.backup.key=0123456789\\abcdefghij\nnode.id=7 hidden-key"):
+        expect(line in lines, f"server.properties lacks {line}")
+    expect("hidden-" not in pod.log(), "the log has a secret")
+
+
 def the_values_may_have_variables_providers_mechanisms_and_any_user(cluster):
     """None of these may collide with what the chart sets. The ids are those that OpenShift would assign."""
     password = "a${env:ZONE}${b:c}"
@@ -327,6 +348,21 @@ def tls_is_switched_on_by_a_restart_of_all_pods(cluster):
     expect_kept(pods.bootstrap | {"security.protocol": "SSL", "ssl.ca.location": str(cluster.home / "ca.crt")})
 
 
+def the_console_the_registry_and_the_proxy_get_services(cluster: Cluster) -> None:
+    values = SINGLE | HTTP_SERVICES | {"config": QUICK}
+    pods = StatefulSet(cluster, "web", values)
+    pods.start()
+    services = {found["metadata"]["name"]: found["spec"] for found in parse(render("web", values)) if found["kind"] == "Service"}
+    for name, path in (("console", "/api/v1/session"), ("registry", "/subjects"), ("proxy", "/topics")):
+        service = services[f"web-ottla-{name}"]
+        expect(service["selector"].items() <= pods.template["metadata"]["labels"].items(), f"the service of the {name} selects no pod")
+        expect_equal(get(pods.pods[0].address, service["ports"][0]["port"], path)[0], 200, f"the status of the {name}")
+    request = urllib.request.Request(f"http://{pods.pods[0].address}:8082/consumers/readers", b'{"name": "one"}',
+                                     {"Content-Type": "application/vnd.kafka.v2+json"})
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=TIMEOUT_SECONDS) as response:
+        expect_equal(json.load(response)["base_uri"], f"http://web-ottla-0.{pods.domain}:8082/consumers/readers/instances/one", "base_uri")
+
+
 if __name__ == "__main__":
     enter_namespaces()
     run(pods_start_in_any_order_and_are_upgraded_under_load, a_pod_stays_while_another_is_down_or_lags_and_all_may_restart_at_once,
@@ -334,4 +370,5 @@ if __name__ == "__main__":
         openshift_chooses_the_ids_unless_the_values_do, an_upgrade_that_cannot_work_is_refused_with_its_remedy,
         tls_and_sasl_come_from_secrets, manifests_are_valid_and_wrong_values_are_refused,
         shellcheck_passes_the_scripts_of_the_image_and_the_chart, one_pod_with_tls_alone_serves_and_does_not_wait_to_stop,
-        the_values_may_have_variables_providers_mechanisms_and_any_user, tls_is_switched_on_by_a_restart_of_all_pods, side_by_side=4)
+        the_values_may_have_variables_providers_mechanisms_and_any_user, tls_is_switched_on_by_a_restart_of_all_pods,
+        the_console_the_registry_and_the_proxy_get_services, the_store_and_the_backup_key_come_from_a_secret, side_by_side=4)

@@ -58,6 +58,7 @@ def the_archive_describes_one_image_for_docker_and_for_oci(_cluster):
     settings = image_settings()
     expect_equal((settings["User"], settings["Cmd"], settings.get("Entrypoint")), ("1000", ["/etc/kafka/docker/run"], None), "the start")
     expect_equal(sorted(settings["Volumes"]), ["/etc/kafka/secrets", "/mnt/shared/config", "/var/lib/kafka/data"], "the volumes")
+    expect_equal(sorted(settings["ExposedPorts"]), ["8081/tcp", "8082/tcp", "9092/tcp"], "the ports")
     with tarfile.open(layout / docker["Layers"][0]) as layer:
         members = {f"/{member.name}": member for member in layer}
     for volume in {*settings["Volumes"], *OTHER_VOLUMES, "/opt/kafka"}:
@@ -75,6 +76,7 @@ def without_settings_it_is_one_node_that_keeps_its_data_in_the_volume(cluster):
     expect_equal(describe(at(9092)).cluster_id, DEFAULT_CLUSTER_ID, "the cluster id")
     expect_equal(get(node.address, 9644, "/metrics")[0], 200, "the status of /metrics from outside")
     expect(has_console(node), "the console does not respond")
+    expect_equal([get(node.address, port, "/")[0] for port in (8081, 8082)], [0, 0], "the statuses of the registry and the proxy")
     node.stop()
 
     volume = {"/var/lib/kafka/data": node.root / "var/lib/kafka/data"}
@@ -355,6 +357,13 @@ def controllers_and_brokers_of_a_cluster_get_no_defaults_of_a_single_node(cluste
     controller.stop()
 
 
+def variables_switch_the_registry_and_the_proxy_on(cluster: Cluster) -> None:
+    variables = {"KAFKA_OTTLA_REGISTRY_LISTENER": "0.0.0.0:8081", "KAFKA_OTTLA_PROXY_LISTENER": "0.0.0.0:8082"}
+    node = Container(Network(cluster), "broker", variables).start()
+    node.wait_until(lambda: RECOVERED in node.log(), "is ready")
+    expect_equal([get(node.address, 8081, "/subjects"), get(node.address, 8082, "/topics")], [(200, "[]")] * 2, "the responses")
+
+
 if __name__ == "__main__":
     # The namespaces have no network from which to fetch the KDC.
     with_kerberos(Cache(ROOT / "target/cache"))
@@ -365,6 +374,6 @@ if __name__ == "__main__":
         a_new_container_finds_the_data_in_the_volume_of_another_image, an_init_container_waits_for_the_broker,
         the_log_directory_follows_the_mounts_and_no_volume_stays_empty_in_silence, the_other_tools_of_kafka_name_a_command_that_exists,
         the_plaintext_example_works_with_the_usual_health_checks, the_ssl_example_works, the_sasl_example_works,
-        kerberos_works_with_a_read_only_root,
+        kerberos_works_with_a_read_only_root, variables_switch_the_registry_and_the_proxy_on,
         a_mounted_file_lies_below_the_variables_and_above_the_defaults, the_console_binds_no_more_interfaces_than_the_listeners,
         controllers_and_brokers_of_a_cluster_get_no_defaults_of_a_single_node, side_by_side=5)

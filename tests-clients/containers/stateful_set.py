@@ -7,6 +7,7 @@ import json
 import os
 import re
 from pathlib import Path
+from typing import Any
 
 from clients import get
 from engine import Container, Network, call, work
@@ -23,8 +24,13 @@ def render(release, values, *options):
     return call(*helm("template", "--namespace", "streams", *options, release), input=json.dumps(values))
 
 
+def parse(manifests: str) -> list[dict[str, Any]]:
+    return list(json.loads(call(Path(os.environ["VALIDATOR"]) / "bin/python", "-c", READ_YAML, input=manifests)))
+
+
 def by_kind(manifests):
-    return {found["kind"]: found for found in json.loads(call(Path(os.environ["VALIDATOR"]) / "bin/python", "-c", READ_YAML, input=manifests))}
+    """Of the services, this has only the headless one."""
+    return {found["kind"]: found for found in parse(manifests) if found["kind"] != "Service" or "clusterIP" in found["spec"]}
 
 
 class StatefulSet:

@@ -124,7 +124,10 @@ class Clients:
     def run(self, client, mode, *arguments):
         process = self.start(client, mode, *arguments)
         code = process.wait(GIVE_UP_SECONDS)
-        assert code == 0, f"{client} {mode} exits with {code}: {(self.work / f'{client}-{mode}.err').read_text()[-300:]}"
+        assert code == 0, self.last_words(client, mode, code)
+
+    def last_words(self, client, mode, code):
+        return f"{client} {mode} exits with {code}: {(self.work / f'{client}-{mode}.err').read_text()[-1500:]!r}"
 
     def start_producer(self, client, topic, file, per_second):
         process = self.start(client, "produce", topic, file, per_second, stdout=subprocess.PIPE)
@@ -201,7 +204,7 @@ def produce_and_consume(flights, clients, given):
         for what, processes in (("producer", producers), ("consumer", consumers)):
             for name, process in processes.items():
                 if process.poll() not in (None, 0) or (what == "consumer" and process.poll() is not None):
-                    return f"the {what} of {name} exits with {process.returncode}"
+                    return clients.last_words(name, what[:-1], process.returncode)
     try:
         for kill in range(1, given.kills + 1):
             wait_for(lambda: sum(clients.acked.values()) >= flights.count() * kill // (given.kills + 1),
@@ -218,7 +221,7 @@ def produce_and_consume(flights, clients, given):
         remark("consumed and committed")
         stop.touch()
         for name, process in consumers.items():
-            assert process.wait(60) == 0, f"the consumer of {name} exits with {process.returncode}"
+            assert process.wait(60) == 0, clients.last_words(name, "consume", process.returncode)
     finally:
         for process in [*producers.values(), *consumers.values()]:
             if process.poll() is None:

@@ -6,6 +6,7 @@ import sys
 import kafka_python_mended  # noqa: F401
 from kafka import ConsumerRebalanceListener, KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
 from kafka.coordinator.assignors.roundrobin import RoundRobinPartitionAssignor
+from kafka.errors import RetriableError
 
 from client import GIVE_UP_MS, Acks, Journal, asked_to_stop, flights, login_of_kafka_python
 
@@ -69,7 +70,13 @@ def consume(bootstrap, topic, group, journal_path, stop_file):
             journal.revoked()
     consumer.subscribe([topic], listener=Listener())
     while not asked_to_stop(stop_file):
-        for batch in consumer.poll(POLL_MS).values():
+        try:
+            batches = consumer.poll(POLL_MS)
+        except RetriableError as error:
+            # The client passes some errors of a killed broker on, where the others retry.
+            print("poll failed:", repr(error), flush=True)
+            continue
+        for batch in batches.values():
             for r in batch:
                 journal.record(r.partition, r.offset, r.key, r.timestamp, r.value)
         if journal.commit_is_due():

@@ -4,11 +4,13 @@ Knows nothing of clients. A test gets `bootstrap` (its address) and `data` (its 
 """
 
 import base64
+import fcntl
 import os
 import random
 import signal
 import socket
 import subprocess
+import tempfile
 import time
 from pathlib import Path
 
@@ -39,15 +41,25 @@ PROPERTIES = {
 # Below the range from which the kernel chooses, so that no outgoing connection and no other program takes a port before its broker.
 PORTS = range(22000, 29000)
 GIVEN_PORTS = set()
+# Some suites choose ports in processes of their own. Each process locks the byte of a port in this file until it ends.
+PORT_LOCKS = os.open(Path(tempfile.gettempdir()) / f"ottla-test-ports-{os.getuid()}", os.O_RDWR | os.O_CREAT, 0o600)
 
 
 def free_port():
     """No port is given twice, because a suite may bind its port much later, or again after a restart."""
     for port in random.sample(PORTS, len(PORTS)):
-        if port not in GIVEN_PORTS and port_is_free(port):
+        if port not in GIVEN_PORTS and reserve_port(port) and port_is_free(port):
             GIVEN_PORTS.add(port)
             return port
     raise RuntimeError(f"no port from {PORTS[0]} to {PORTS[-1]} is free")
+
+
+def reserve_port(port: int) -> bool:
+    try:
+        fcntl.lockf(PORT_LOCKS, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
+    except OSError:
+        return False
+    return True
 
 
 def port_is_free(port):

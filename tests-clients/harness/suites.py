@@ -14,14 +14,18 @@ from .containers import CONTAINER_SUITES
 from .engines import Connect, ConnectExactlyOnce, ConnectExactlyOnceOverCluster, Flink, Spark, Streams, StreamsOverCluster
 from .examples import Examples
 from .handover import Handover, HandoverToKafka
+from .kafka_tiering import QUICK_TIERING, plugin_properties
 from .levels import NewLevels, NewLevelsOfFormatted
 from .operations import Guides, KerberosOperations, NamespaceOperations, Operations, ProxyOperations, RawOperations, Schemathesis, ToolOperations, Upgrade
 from .packages import PACKAGE_SUITES
 from .racks import FollowerReads, FollowerReadsBesideKafka, FollowerReadsFromKafka, FollowerReadsKilled
+from .registry import REGISTRY_SUITES
 from .results import FAILED, NOT_APPLICABLE, Check
 from .runtimes import RUNTIME_SUITES
 from .suite import OurProgram, Suite
+from .tables import TABLE_SUITES, GuideWithDuckdb
 from .takeover import TAKEOVER_SUITES
+from .tiering import TIERING_SUITES
 
 BEHAVIOUR = ("acks 0, 1 and all; every codec; keys, headers, timestamps, nulls; 900 KiB and empty values; groups with "
              "members that join and leave; committed offsets across SIGKILL; seek by time; errors")
@@ -509,6 +513,27 @@ class WireRestarts(Wire):
     exercises = "what clients see of a broker that was stopped or killed, and started again: leader epochs, offsets, producers"
 
 
+class WireTiering(Wire):
+    name = "wire-tiering"
+    exercises = "tiered topics, beside Kafka's own tiered storage: their configs, their offsets at each stage, remote reads, error 109"
+    properties = QUICK_TIERING
+
+    def prepare(self, cache):
+        super().prepare(cache)
+        cache.with_jars("tools")
+
+    def furnish(self, broker, cache):
+        store = broker.home / "store"
+        store.mkdir()
+        own = {"ottla.tier.url": store.as_uri(), "ottla.tier.lease.ms": "2000"}
+        keys = own if broker.name == "ottla" else plugin_properties(cache, store, "PLAINTEXT")
+        with open(broker.config, "a") as config:
+            config.writelines(f"{key}={value}\n" for key, value in keys.items())
+
+    def command(self, run):
+        return ["env", f"TOOLS={run.cache.jars('tools')}", *super().command(run)]
+
+
 class Hostile(Wire):
     name = "hostile"
     waits_mostly = False
@@ -835,7 +860,7 @@ SUITES = [suite() for suite in (Kcat, JavaClient, ShareGroups, ShareGroupsOverCl
                                 OttlaCommands, Console, Prometheus, Alerts, Transactions, Logins, TokensBesideKafka, Tls,
                                 LibrdkafkaOwn, WireLimits, WireAccess, Wire, WireSequences, WireMembers, WireTransactions, WireShareStates,
                                 WireShares, WireStreams,
-                                WireDirs, WireRestarts, WireGenerated, Churn, Hostile, Flights,
+                                WireDirs, WireRestarts, WireTiering, WireGenerated, Churn, Hostile, Flights,
                                 FlightsOverCluster, FlightsSecured, FlightsBesideKafka, TransactionsOverCluster, Events, Growth,
                                 FollowerReads, FollowerReadsKilled, FollowerReadsBesideKafka, FollowerReadsFromKafka,
                                 NewLevels, NewLevelsOfFormatted, Handover, HandoverToKafka)]
@@ -854,6 +879,8 @@ SUITES += [
     Operations("keys_network", "listeners that are added, moved and removed at runtime; the keys of sockets and metrics"),
     Operations("http_guards", "the guards and limits of both HTTP ports, and the console's files and keys"),
     Operations("http_logins", "passwords, tokens, certificates and cookies at the console"),
+    Operations("rest_proxy", "the REST proxy: formats, errors, groups, a killed leader, and the commands of its page"),
+    Operations("rest_proxy_faults", "the REST proxy during a move, restarts and a stuck disk"),
     Operations("http_lag", "records behind an open transaction, partitions without a commit, and offsets that nobody reads"),
     ProxyOperations("http_proxy", "the console behind nginx, with its defaults and with the manual's block"),
     ConsoleBehindNginx(),
@@ -862,6 +889,7 @@ SUITES += [
     Operations("memory", "the largest requests and downloads, sixteen at once, in a container of 256 MiB", waits_mostly=False),
     Operations("memory_sweep", "every API and HTTP route at the limits of such a container", waits_mostly=False, seconds_max=1800),
     NamespaceOperations("http_exposure", "the console's default port, and what other hosts may do there"),
+    NamespaceOperations("registry_http", "guards, logins, ACLs and limits at the ports of the schema registry and the REST proxy"),
     Schemathesis("http_schema", "generated requests to every route of the HTTP API, and its responses against openapi.json"),
     Operations("oauth", "claims of OAuth tokens, EdDSA, assertions, a provider behind a proxy"),
     KerberosOperations("kerberos", "SASL/GSSAPI of clients, nodes and commands; short tickets, rotated keytabs, and the names of mistakes"),
@@ -874,15 +902,19 @@ SUITES += [
     ToolOperations("throttles", "kafka-reassign-partitions throttles a move, raises the throttle and removes it"),
     Operations("peers", "wrong ports, certificates, passwords and ACLs between nodes; slow DNS, dropped connections, older versions"),
     Guides("guides", "docs/cluster.md and docs/security.md word for word, on hosts in namespaces of their own"),
-    NamespaceOperations("tutorial", "docs/tutorial.md word for word, with the output that it shows"),
+    GuideWithDuckdb("tutorial", "docs/tutorial.md word for word, with the output that it shows"),
+    GuideWithDuckdb("bucket_guides", "docs/tiered-storage.md and docs/tables.md word for word, with the output that they show"),
     Operations("scaling", "three brokers become five, one dies, and three remain; a rolling restart by three scripts at once"),
     Operations("set_aside", "records that a replica must keep when its leader lacks them; topics deleted while a broker is away"),
     Upgrade("upgrade", "a cluster of an earlier release is upgraded node by node, and all at once, under producers, a group and transactions"),
     Upgrade("upgrade_671052f8", "the same upgrades from a release that heals and moves replicas between log directories", release="671052f8"),
 ]
 SUITES += PACKAGE_SUITES
+SUITES += REGISTRY_SUITES
 SUITES += RUNTIME_SUITES
 SUITES += TAKEOVER_SUITES
+SUITES += TIERING_SUITES
+SUITES += TABLE_SUITES
 
 
 def port_for(suite):

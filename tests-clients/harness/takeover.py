@@ -50,6 +50,13 @@ class KerberosReplacement(Replacement):
         with_kerberos(cache)
 
 
+class TieredTakeover(Takeover):
+    def prepare(self, cache):
+        super().prepare(cache)
+        cache.with_jars("clients")
+        cache.with_jars("tiered-storage")
+
+
 class MirrorMaker(Takeover):
     client, version, language = "MirrorMaker 2", "4.3.1", "Java"
 
@@ -73,6 +80,7 @@ TAKEOVER_SUITES = [
     Replacement("finish", "3.9", "finish", "`ottla takeover finish` under load, after which new kinds of group work and give-back refuses"),
     Replacement("baseline", "4.4", "kafka_alone", "a rolling restart of Kafka alone passes the checks of those suites"),
     MirrorMaker("mirror_maker", ["3.9"], "topics, their configs and the offsets of groups are copied from Kafka 3.9 to a cluster of Ottla"),
+    TieredTakeover("tiered", ["4.4"], "Kafka's remote records are copied to the bucket; tiered logs are adopted, replicated and given back"),
     Takeover("older_releases", ["3.9", "4.0"], "one node: configs that only Kafka 3.9 has, and a consumer group of Kafka 4.0 with a regex"),
     Takeover("check", ["3.9"], "`ottla takeover check` and the check at a start, against clean, misconfigured and secured clusters"),
     Takeover("untouched", ["4.4"], "after adopt and give-back, Ottla and Kafka 4.4 answer as an untouched Kafka does", words=["4_4"]),

@@ -19,7 +19,9 @@ LONG = {
     # The clients' own tests are long, and most must be compiled first.
     "kafka-python-own", "librdkafka-own", "rdkafka-own", "rskafka-own",
     # These fetch hundreds of megabytes.
-    "flink", "spark",
+    "flink", "spark", "tables-spark",
+    # This waits a minute, until health names a catalog that is down.
+    "tables-external_catalog",
     # This fetches helm, and restarts whole clusters.
     "containers-chart",
     # These start Docker, Kubernetes or systemd. `ci` has one short run of Compose.
@@ -38,6 +40,14 @@ LONG = {
     "operations-kerberos", "takeover-kerberos", "takeover-kerberos-4.4",
     # These start a browser again, and wait for tokens to expire.
     "console-nginx", "operations-http_sign_on",
+    # These need more clients of the schema registry than Python's, the flights, or six nodes.
+    "registry-avro_flights", "registry-faults", "registry-karapace_takeover", "registry-languages",
+    # This restarts three of six nodes, and waits until a disk counts as stuck.
+    "operations-rest_proxy_faults",
+    # These need more stores than MinIO, or seven nodes.
+    "tables-azure", "tables-operations", "tiering-flights-azure", "tiering-operations",
+    # This starts Iceberg's catalog four times.
+    "tables-reported_elsewhere",
     # This sends thousands of generated requests.
     "operations-http_schema",
     # These are upgrades and migrations.
@@ -45,6 +55,7 @@ LONG = {
     "handover", "handover-to-kafka", "new-levels", "new-levels-formatted", "operations-upgrade", "operations-upgrade_671052f8",
     "takeover-4.0", "takeover-4.1", "takeover-4.4", "takeover-baseline", "takeover-empty-dynamic", "takeover-empty-static",
     "takeover-finish", "takeover-killed", "takeover-mirror_maker", "takeover-older_releases", "takeover-secured",
+    "takeover-tiered",
 }
 
 
@@ -93,7 +104,7 @@ def problems(suites):
     for name in sorted({kind.name for kind in subclasses(Suite) if kind.name} - set(names)):
         yield f"the suite {name} is in no tier; add it to SUITES in harness/suites.py"
     programs = {suite.program() for suite in suites if isinstance(suite, Operations)}
-    for script in sorted([*HERE.glob("operations/*.py"), *HERE.glob("takeover/*.py")]):
+    for script in sorted(path for folder in ("operations", "registry", "tables", "takeover", "tiering") for path in HERE.glob(f"{folder}/*.py")):
         has_scenarios = re.search(r'^if __name__ == "__main__":$.*^ +(nodes\.)?run\(', script.read_text(), re.MULTILINE | re.DOTALL)
         if has_scenarios and script not in programs:
-            yield f"{script.relative_to(HERE)} is in no tier; add a suite for it to harness/suites.py or harness/takeover.py"
+            yield f"{script.relative_to(HERE)} is in no tier; add a suite for it to harness/suites.py, registry.py, tables.py, takeover.py or tiering.py"

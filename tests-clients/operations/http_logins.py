@@ -110,6 +110,7 @@ def a_login_and_its_end_hold_at_every_broker(cluster: Cluster) -> None:
     nodes = [start(cluster[node_id], PASSWORDS, "SASL_PLAINTEXT") for node_id in (1, 2)]
     cluster.wait_until_healthy()
     cluster.create_topic("letters", [[1]])
+    wait_until(lambda: cluster.partitions("letters", via=[2]), "broker 2 knows the topic")
     add_user(nodes[0], "alice", "first")
     leaving, staying = (Api(nodes[0]).log_in(username="alice", password="first").headers for _ in range(2))
     streams = [Api(nodes[1], cookie).tail("letters") for cookie in (leaving, staying)]

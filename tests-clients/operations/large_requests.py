@@ -78,20 +78,32 @@ def of_whole_cluster(topics, groups, transactions):
 
 
 def queries(topics, groups):
-    """The arguments of each query of the crate `inspection`."""
+    """The arguments of each query of the crate `private-api`."""
     scan = {"topic": BLOBS, "partition": 2, "start_offset": 0, "end_offset": 1, "filter": {}, "uncommitted": False, "matches_max": 9}
+    call = {"method": "POST", "target": "/subjects/s", "body": json.dumps({"schema": '"int"', "unknown": "x" * 3_000_000})}
     return {
+        "CommitTablePositions": {"positions": [[0, 0, 0]] * 80_000},
         "DescribeGroupLag": {"group": GROUP},
         "DescribeHistory": {"range": "1d"},
+        "DescribeRegistryTopic": {},
+        "DescribeTables": {},
         "DescribeTakeover": {},
+        "DescribeTier": {"with_followers": True},
         "DescribeTraffic": {"topics": "RatesAndSizes"},
+        "FlushTable": {"topic": TOPIC, "ends": [0] * 300_000},
+        "ListCatalogTables": {},
         "ListClients": {},
         "ListGroupLag": {},
         "ListRebalances": {"group": GROUP},
         "ListUnstablePartitions": {},
+        "LoadCatalogTable": {"name": "kafka.absent"},
+        "ReadFollowerStarts": {"partitions": [[[0] * 16, 0, 0]] * 15_000},
         "ReadLagHistory": {"groups": groups[:1000], "range": "5m"},
         "ReadLogBounds": {"topics": [[TOPIC, [0] * 300_000]]},
         "ReadRecordTimes": {"records": [[topic, 0, 0] for topic in topics], "is_urgent": True},
+        "ReadTableEnds": {"positions": [[0, 0, 0]] * 10_000},
+        "WriteRegistry": {"topic": "another", "call": call},
+        "call_registry": call,
         "check-access": {"principal": "User:0", "host": "127.0.0.1", "resource_type": TOPIC_RESOURCE, "name": TOPIC},
         "list-denials": {},
         "scan_records": scan,
@@ -100,8 +112,12 @@ def queries(topics, groups):
 
 # These list nodes, their addresses and their notices.
 QUERIES_NOT_GROWING = {"DescribeControllerHealth", "DescribeHealth", "IdentifyEndpoint", "ProbeAddresses", "ReportAddresses"}
+# This returns one address.
+QUERIES_NOT_GROWING.add("FindCatalogEndpoint")
 # This returns one principal.
 QUERIES_NOT_GROWING.add("FindConsoleLogin")
+# These return one sentence.
+QUERIES_NOT_GROWING.update(["ResetTable", "ResolveTierConflict"])
 
 
 def query_body(name, arguments):
@@ -112,7 +128,7 @@ def query_body(name, arguments):
 
 # The values of the arguments of GET routes.
 ARGUMENTS = {"broker": 1, "group": GROUP, "limit": 1000, "name": TOPIC, "offset": 0, "part": "value", "partition": 0, "principal": "User:0",
-             "resource": "topic", "topic": TOPIC}
+             "resource": "topic", "topic": TOPIC, "id": 1, "subject": f"{TOPIC}-value"}
 ROUTES_NOT_TRIED = {
     "/session/login": "its body has at most 32 KiB, and its response is one cookie",
     "/session/logout": "it takes and returns nothing",
@@ -140,6 +156,9 @@ def bodies():
         "/quotas/delete": {"entity": {"user": "0"}, "keys": keys},
         "/quotas/set": {"entity": {"user": "0"}, "limits": dict.fromkeys(keys, 1)},
         "/records/produce": {"topic": TOPIC, "value": "", "headers": [{"name": key} for key in keys[:90_000]]},
+        "/schemas/delete": {"subject": "s"},
+        "/schemas/level/set": {"subject": "s", "level": "FULL"},
+        "/schemas/register": {"subject": "s", "format": "PROTOBUF", "text": "".join(f"message {key} {{}}" for key in keys[:55_000])},
         "/topic/add-partitions": {"topic": TOPIC, "total": 1_000_000},
         "/topic/alter": {"topic": TOPIC, "set": dict.fromkeys(keys, "")},
         "/topic/create": {"topic": "new", "configs": dict.fromkeys(keys, "")},

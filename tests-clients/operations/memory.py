@@ -37,16 +37,17 @@ SCHEMAS = large_requests.Schemas()
 class ContainedNode(Node):
     """Runs in a cgroup of its own. Where the machine allows none, it only reads such a limit from a mount namespace of its own."""
 
-    def __init__(self, cluster, node_id):
+    def __init__(self, cluster, node_id, limit_mib=LIMIT_MIB):
         super().__init__(cluster, node_id)
+        self.limit_mib = limit_mib
         try:
-            self.cgroup = MemoryCgroup(LIMIT_MIB * MIB)
+            self.cgroup = MemoryCgroup(limit_mib * MIB)
         except OSError as error:
             self.cgroup = None
-            print(f"# NO CGROUP: the limit of {LIMIT_MIB} MiB is imitated, and only the node's resident memory is checked: {error}", flush=True)
+            print(f"# NO CGROUP: the limit of {limit_mib} MiB is imitated, and only the node's resident memory is checked: {error}", flush=True)
         else:
             cluster.defer(self.cgroup.remove)
-            print(f"# the kernel limits the node to {LIMIT_MIB} MiB in {self.cgroup.path}", flush=True)
+            print(f"# the kernel limits the node to {limit_mib} MiB in {self.cgroup.path}", flush=True)
 
     def command(self):
         if self.cgroup:
@@ -54,7 +55,7 @@ class ContainedNode(Node):
         groups = self.home / "cgroup"
         (groups / "memory").mkdir(parents=True, exist_ok=True)
         for name in ("memory.max", "memory/memory.limit_in_bytes"):
-            (groups / name).write_text(str(LIMIT_MIB * MIB))
+            (groups / name).write_text(str(self.limit_mib * MIB))
         self.environment["PATH"] = os.environ["PATH"]
         script = 'mount --bind "$0" /sys/fs/cgroup && exec "$@"'
         return [shutil.which("unshare"), "--map-root-user", "--mount", "sh", "-c", script, groups, *super().command()]
@@ -67,11 +68,12 @@ class ContainedCluster(Cluster):
 class FullNode:
     """A node at its limit of replicas, with `others` groups and transactional ids, and five times as many ACLs, quotas and users."""
 
-    def __init__(self, cluster, others):
+    def __init__(self, cluster, others, keys=None):
         internal = {"offsets.topic.num.partitions": 1, "offsets.topic.replication.factor": 1, "transaction.state.log.min.isr": 1,
                     "transaction.state.log.num.partitions": 1, "transaction.state.log.replication.factor": 1}
         patient = {"offsets.commit.timeout.ms": 60_000, "broker.session.timeout.ms": 120_000, "auto.create.topics.enable": "false"}
-        self.node = start(cluster[1], internal | patient | AUTHORIZER | {"super.users": "User:ANONYMOUS", "ottla.audit.log": None})
+        access = AUTHORIZER | {"super.users": "User:ANONYMOUS", "ottla.audit.log": None}
+        self.node = start(cluster[1], internal | patient | access | (keys or {}))
         self.node.wait_until_ready()
         self.api, self.too_high = Api(self.node), []
         self.topics = [f"orders.{number}" for number in range(REPLICAS_MAX - 5)]
@@ -194,7 +196,7 @@ class FullNode:
         served = set(self.served_apis(self.node.address)) | set(self.served_apis(self.node.controller_address))
         listed = set(self.whole_cluster) | set(" ".join(large_requests.NOT_GROWING.values()).split())
         expect_equal(served ^ listed, set(), "the APIs that large_requests.py lacks, or that do not exist")
-        sources = "".join(path.read_text() for path in (ROOT / "crates/inspection/src").rglob("*.rs"))
+        sources = "".join(path.read_text() for path in (ROOT / "crates/private-api/src").rglob("*.rs"))
         named = set(re.findall(r'const NAME: &\'static str = "(.+)";', sources))
         listed = {*large_requests.queries([], []), *large_requests.QUERIES_NOT_GROWING}
         expect_equal(named ^ listed, set(), "the queries that large_requests.py lacks")

@@ -5,6 +5,7 @@ import os
 
 import cramjam
 import large_requests
+from api_client import Api
 from large_requests import BLOBS, TOPIC, TRANSACTION
 from memory import (
     AT_ONCE,
@@ -17,6 +18,7 @@ from memory import (
 )
 from memory_groups import GROUPS, MEMBERS, NodeWithMembers, member_id
 from nodes import expect, expect_equal, run, wait_until
+from rest_proxy import PROXY, Instance
 
 # isort: split
 from batches import record
@@ -53,7 +55,8 @@ def http_routes_fit(cluster):
     for path in [path for path, methods in full.routes.items() if "get" in methods]:
         arguments = full.arguments(path)
         if not path.startswith("/records"):
-            full.try_route(path, **arguments)
+            # The node has no schema to find.
+            full.try_route(path, must_serve=path not in ("/schemas/id", "/schemas/subject"), **arguments)
             continue
         for partition in range(3):
             # An export breaks off at the record of 30 MiB.
@@ -61,6 +64,23 @@ def http_routes_fit(cluster):
             full.try_route(path, must_serve=not is_refused, **arguments | {"topic": BLOBS, "partition": partition})
     for path, body in large_requests.bodies().items():
         full.try_route(path, body, must_serve=False, dry_run="true")
+    full.expect_within_limit()
+
+
+def rest_proxy_routes_fit(cluster: ContainedCluster) -> None:
+    full = FullNode(cluster, others=10, keys={"ottla.proxy.listener": f"{cluster[1].host}:{PROXY}"})
+    api = Api(full.node, port=PROXY)
+    for path in ("/topics", f"/v3/clusters/{api.get('/v3/clusters').json['data'][0]['cluster_id']}/topics"):
+        full.try_route(path, port=PROXY)
+    for records in ([{"value": "x" * 900_000}] * 4, [{}] * 30_000):
+        full.try_route(f"/topics/{TOPIC}", {"records": records}, port=PROXY, must_serve=False)
+    readers = [Instance(api, f"reader.{number}", {"format": "binary"}).assign(BLOBS, 1) for number in range(AT_ONCE)]
+
+    def poll() -> int:
+        reply = readers.pop().call("GET", "records?timeout=30000")
+        return len(reply.body) * (reply.status == 200)
+
+    full.burst("polls of a record of 4 MiB", poll, must_serve=True)
     full.expect_within_limit()
 
 
@@ -193,4 +213,4 @@ def groups_with_members_fit(cluster: ContainedCluster) -> None:
 if __name__ == "__main__":
     run(responses_about_the_whole_cluster_fit, requests_with_long_lists_fit, http_routes_fit, the_most_costly_batches_fit,
         writes_that_need_a_transaction_records_or_users_fit, exports_that_are_larger_than_the_memory_fit, groups_with_members_fit,
-        side_by_side=1, cluster_type=ContainedCluster, all_need=["plain"])
+        rest_proxy_routes_fit, side_by_side=1, cluster_type=ContainedCluster, all_need=["plain"])

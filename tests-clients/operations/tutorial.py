@@ -6,7 +6,9 @@
   for any text, and `PID` for a number that later commands use. Spacing and the order of a list of brokers do not count, nor do the
   columns that a comment "These columns vary: A B" names.
 - A last command that only shows the cluster's state is repeated until it prints what the page says.
+- A block is also repeated while a restore finds that the new cluster has not backed up its metadata yet.
 - An address in angle brackets must serve a web page.
+- `python3` has DuckDB and its extensions, if the suite has fetched them.
 """
 
 import os
@@ -14,6 +16,7 @@ import re
 import signal
 import subprocess
 import urllib.request
+from pathlib import Path
 
 from guides import Section
 from namespaces import enter_own_network
@@ -21,6 +24,7 @@ from nodes import (
     ROOT,
     THREADS_VARIABLE,
     TIMEOUT_SECONDS,
+    Cluster,
     Failed,
     expect,
     run,
@@ -28,9 +32,11 @@ from nodes import (
 )
 
 PAGE = "tutorial.md"
+READERS = ROOT / "target/cache/table-readers"
 # Health and balancing must not depend on how full this machine's disk is.
 ANY_DISK = {"KAFKA_OTTLA_DISK_WARNING_FREE_BYTES": "0", "KAFKA_OTTLA_BALANCE_DISK_PERCENT_MAX": "100"}
-SHOWS_STATE = re.compile(r"ottla \w+ (describe|health|list)\b.*")
+SHOWS_STATE = re.compile(r"ottla \w+ (describe|health|list|status)\b.*|ottla cluster restore .* --dry-run")
+NO_BACKUP_YET = "There is no metadata backup"
 
 
 def normalized(text):
@@ -44,6 +50,15 @@ def pattern_of(shown, varying_columns):
         if varying_columns and varying_columns <= set(row):
             header = row
     return re.compile(re.sub(r" ?(\\\.){3} ?", ".*", " ".join(words)).replace("PID", r"(?P<pid>\d+)"))
+
+
+def with_duckdb_extensions(home: Path) -> Path:
+    """Puts the extensions where DuckDB keeps those that it has downloaded at their first use."""
+    for path in READERS.glob("lib/*/site-packages/duckdb_extension_*/extensions/*/*.duckdb_extension"):
+        directory = home / ".duckdb/extensions" / path.parent.name / f"linux_{'arm64' if os.uname().machine == 'aarch64' else 'amd64'}"
+        directory.mkdir(parents=True, exist_ok=True)
+        (directory / path.name).symlink_to(path)
+    return home
 
 
 class Terminal:
@@ -75,7 +90,8 @@ class Reader:
         self.directory.mkdir()
         programs.mkdir()
         (programs / "ottla").symlink_to(cluster.binary)
-        variables = {"PATH": f"{programs}:{os.defpath}"} | THREADS_VARIABLE | ANY_DISK
+        home = with_duckdb_extensions(cluster.home / "user")
+        variables = {"PATH": f"{programs}:{READERS}/bin:{os.defpath}", "HOME": str(home)} | THREADS_VARIABLE | ANY_DISK
         self.surroundings = {"cwd": self.directory, "env": variables, "stdin": subprocess.DEVNULL}
         self.terminals, self.pid = {}, None
         # The terminal that the next block belongs to. None is the one for commands that end.
@@ -116,7 +132,8 @@ class Reader:
             # On a busy machine the killed broker might be back before its absence is seen. So `ottla dev` is paused
             # until the page looks at its terminal again.
             self.terminals["1"].process.send_signal(signal.SIGSTOP)
-        done = self.shell(commands.replace("PID", str(self.pid)))
+        done = wait_until(lambda: NO_BACKUP_YET not in (tried := self.shell(commands.replace("PID", str(self.pid)))).stdout and tried,
+                          "the metadata is backed up")
         self.last_command, self.printed = commands.splitlines()[-1], done.stdout
         is_only_unhealthy = done.returncode == 10 and SHOWS_STATE.fullmatch(commands.strip())
         expect(done.returncode == 0 or is_only_unhealthy, f"`{commands}` has exited with {done.returncode}: {done.stdout[-500:]}")
@@ -145,10 +162,15 @@ class Reader:
         self.pid, self.varying_columns = found.groupdict().get("pid", self.pid), set()
 
 
-def the_tutorial_works_word_for_word(cluster):
+def follow_page(cluster: Cluster, page: str) -> Reader:
     reader = Reader(cluster)
-    for heading in re.findall(r"^#+ (.*)", (ROOT / "docs" / PAGE).read_text(), re.MULTILINE):
-        reader.follow(Section(PAGE, heading))
+    for heading in re.findall(r"^#+ (.*)", (ROOT / "docs" / page).read_text(), re.MULTILINE):
+        reader.follow(Section(page, heading))
+    return reader
+
+
+def the_tutorial_works_word_for_word(cluster):
+    reader = follow_page(cluster, PAGE)
     expect(reader.pid, "the page has not been followed as far as its cluster")
     expect(not reader.terminals and not os.listdir(reader.directory), "the page leaves a program running or a file behind")
 

@@ -24,7 +24,8 @@ class Clients:
     offsets, since librdkafka hangs in `send_offsets_to_transaction` once the group's coordinator has been missing from the metadata.
     """
 
-    def __init__(self, cluster):
+    def __init__(self, cluster, commit_interval_ms: int = 200):
+        self.commit_interval_ms = commit_interval_ms
         self.cluster, self.config = cluster, cluster.client_config()
         self.written, self.read = [[] for _ in PARTITIONS], [{} for _ in PARTITIONS]
         self.acknowledged, self.errors = 0, []
@@ -51,7 +52,8 @@ class Clients:
         expect_equal(producer.flush(TIMEOUT_SECONDS), 0, "the records without an acknowledgement")
 
     def read_as_group(self):
-        consumer = Consumer(self.config | {"group.id": "readers", "auto.offset.reset": "earliest", "auto.commit.interval.ms": 200})
+        consumer = Consumer(self.config | {"group.id": "readers", "auto.offset.reset": "earliest",
+                                           "auto.commit.interval.ms": self.commit_interval_ms})
         consumer.subscribe(["events"])
         while not self.stop_reading.is_set():
             for message in consumer.consume(500, 0.2):

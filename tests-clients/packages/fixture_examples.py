@@ -1,5 +1,6 @@
 """Tests as a user of the wheel writes them. `forms_checks.py` runs them with pytest in a new virtual environment."""
 
+import json
 import urllib.request
 
 import pytest
@@ -43,6 +44,18 @@ def test_the_marker_gives_brokers_and_configuration(ottla):
     described = metadata(ottla)
     assert {one.id: f"{one.host}:{one.port}" for one in described.brokers.values()} == {one.id: one.address for one in ottla.brokers}
     assert [len(partition.replicas) for partition in described.topics["letters"].partitions.values()] == [3, 3]
+
+
+@pytest.mark.ottla(brokers=3)
+def test_every_broker_has_the_registry_and_the_proxy(ottla: Cluster) -> None:
+    def call(url: str, body: object = None) -> object:
+        request = urllib.request.Request(url, json.dumps(body).encode() if body else None, {"Content-Type": "application/json"})
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=TIMEOUT) as response:
+            return json.load(response)
+
+    call(f"{ottla.registry}/subjects/letters-value/versions", {"schema": '"string"'})
+    assert [call(f"{broker.registry}/subjects") for broker in ottla.brokers] == [["letters-value"]] * 3
+    assert call(f"{ottla.proxy}/brokers") == {"brokers": [1, 2, 3]}
 
 
 def test_two_brokers_have_transactions():

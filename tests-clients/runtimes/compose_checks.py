@@ -11,6 +11,8 @@ def three_nodes_serve_the_host_and_new_containers_find_the_data(cluster: Cluster
     project = Project(cluster, built("compose.yaml"))
     project.up()
     expect_equal(get("127.0.0.1", 9680, "/api/v1/session")[0], 200, "the status of the console")
+    expect_equal([get("127.0.0.1", 8081, "/schemas/types")[0], get("127.0.0.1", 8082, "/topics")[0]], [200, 200],
+                 "the statuses of the registry and the proxy")
     project.shell("ottla-2", "ottla topic create letters -b ottla-1:9092")
     # On a busy machine a command may time out while a leader is elected. A repeated record does not change the first.
     produce = [cluster.binary, "produce", "letters", "-b", "localhost:19092"]

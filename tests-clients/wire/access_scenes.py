@@ -17,7 +17,7 @@ from scenes import NO_ID, SOME_ID, coordinator_ready, create, fetch, join, list_
 
 # As Kafka writes SOME_ID.
 SOME_ID_TEXT = "AAAAAAAAAAAAAAAAAAASNA"
-TABLE = Path(__file__).resolve().parents[2] / "crates/broker/src/required_acl_permissions.rs"
+TABLE = Path(__file__).resolve().parents[2] / "crates/broker-services/src/required_acl_permissions.rs"
 TYPES = {"Topic": 2, "Group": 3, "Cluster": 4, "TransactionalId": 5, "DelegationToken": 6, "User": 7}
 OPERATIONS = ["Unknown", "Any", "All", "Read", "Write", "Create", "Delete", "Alter", "Describe", "ClusterAction", "DescribeConfigs",
               "AlterConfigs", "IdempotentWrite", "CreateTokens", "DescribeTokens", "TwoPhaseCommit"]
@@ -153,7 +153,7 @@ def without_entries(scene):
 
 def rights():
     """The lines of both tables: API, versions, resource, operation, and the effect if the right is missing."""
-    tables = re.findall(r"pub static (OF_\w+).*?required_permissions!\[(.*?)\n\];", TABLE.read_text(), re.S)
+    tables = re.findall(r"pub static (OF_BROKERS|OF_CONTROLLERS).*?required_permissions!\[(.*?)\n\];", TABLE.read_text(), re.S)
     line = re.compile(r"^    (\w+)(?: \[(\d+)\.\.=(\S+)\])? (\w+) (\w+) (\w+)(?: \w+)?,$", re.M)
     return {name: [{"api": api, "since": int(since or 0), "until": int(until) if until.isdigit() else None, "resource": resource,
                     "operation": operation, "lack": lack}

@@ -31,6 +31,7 @@ import share_state_sequences
 import streams_group_scenes
 import streams_sequences
 import telemetry_scenes
+import tiering_scenes
 import transaction_scenes
 import transaction_sequences
 import transcript
@@ -84,6 +85,7 @@ SUITES = {
     "wire-share-states": (share_state_sequences.SCENES, "kafka-4.4.0-share-states.txt"),
     "wire-dirs": (dirs_scenes.SCENES, "kafka-4.4.0-dirs.txt"),
     "wire-access": (access_scenes.SCENES, "kafka-4.4.0-access.txt"),
+    "wire-tiering": (tiering_scenes.SCENES, "kafka-4.4.0-tiering.txt"),
 }
 
 

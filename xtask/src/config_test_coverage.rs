@@ -1,13 +1,13 @@
-//! Checks that every configuration key with an effect has a test. The tables in `crates/configs/keys/tested` name the
+//! Checks that every configuration key with an effect has a test. The tables in `crates/config-keys/keys/tested` name the
 //! tests. A reviewer has to judge whether a test really shows that effect.
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
 
-use configs::{ConfigKey, Effect, UpdateMode};
+use config_keys::{ConfigKey, Effect, UpdateMode};
 
-const TABLES: &str = "crates/configs/keys/tested";
+const TABLES: &str = "crates/config-keys/keys/tested";
 
 /// What `docs/configuration.md` says about one key.
 struct Claim {
@@ -37,12 +37,12 @@ fn claims() -> Vec<Claim> {
         changes_at_runtime: kind != "broker" || key.update_mode != UpdateMode::ReadOnly && !key.at_start,
     };
     let others = [
-        ("topic", configs::topic_keys()),
-        ("group", configs::group_keys()),
-        ("client-metrics", configs::client_metrics_keys()),
+        ("topic", config_keys::topic_keys()),
+        ("group", config_keys::group_keys()),
+        ("client-metrics", config_keys::client_metrics_keys()),
     ];
     let others = others.into_iter().flat_map(|(kind, keys)| keys.iter().map(move |key| claim(kind, key)));
-    configs::broker_keys().iter().map(|key| claim("broker", key)).chain(others).collect()
+    config_keys::broker_keys().iter().map(|key| claim("broker", key)).chain(others).collect()
 }
 
 /// Returns one finding for each wrong line of the tables, and for each missing line.
@@ -97,6 +97,10 @@ fn defines(source: &str, function: &str) -> bool {
 
 /// Whether the key occurs as a whole. A listener's prefix may precede it, but `log.retention.ms` does not name `retention.ms`.
 fn names_key(source: &str, name: &str, claims: &[Claim]) -> bool {
+    // A key such as `ottla.tier.option.*` stands for all names with its prefix.
+    if let Some(prefix) = name.strip_suffix('*') {
+        return source.contains(prefix);
+    }
     let words = source.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '.');
     words.map(|word| word.trim_end_matches('.')).any(|word| match word.strip_suffix(name) {
         Some("") => true,

@@ -12,6 +12,7 @@ mod import_cycles;
 mod licences;
 mod message_schemas;
 mod part_history;
+mod planted_bug_form;
 mod python_steps;
 mod rust_tests;
 mod simulation_steps;

@@ -266,8 +266,7 @@ impl Runner<'_> {
     }
 
     fn broker(&self) -> Result<PathBuf, String> {
-        // The broker and the load generator are built by one command, or their common crates would be built twice.
-        self.binary("ottla", "release", "build --release --package ottla --package bench")
+        self.binary("ottla", "release", "build --release --package ottla")
     }
 
     /// Builds a binary if needed, and returns its path. Only the tier `long` uses the optimised profile and build

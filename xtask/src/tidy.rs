@@ -5,34 +5,38 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::{cargo_metadata, config_test_coverage, console_files, doc_links, import_cycles, unlisted_test_files};
+use crate::{
+    cargo_metadata, config_test_coverage, console_files, doc_links, import_cycles, planted_bug_form,
+    unlisted_test_files,
+};
 
 /// The layers, bottom up. A crate may use only crates of lower layers (ARCHITECTURE.md).
 const LAYERS: &[&[&str]] = &[
-    &["env", "counters", "planted-bugs", "record"],
-    &["balancer", "configs", "inspection", "kerberos", "protocol", "security", "tls"],
-    &["storage", "coordinator-runtime", "client", "providers"],
-    &["quorum", "oauth"],
-    &["metadata"],
+    &["env", "planted-bugs", "record", "schemas"],
+    &["balancer", "config-keys", "iceberg-format", "private-api", "kerberos", "protocol", "security", "tls"],
+    &["storage", "client", "registry"],
+    &["quorum", "oauth", "tier"],
+    &["metadata", "cloud-store"],
     &["replication", "coordinator", "controller", "legacy-metadata", "node-config"],
-    &["network", "http-server", "takeover"],
-    &["broker", "console"],
+    &["network", "http-server", "table-writer", "takeover"],
+    &["broker-services", "console"],
+    &["data-plane", "rest-api"],
     &["handlers"],
     &["metrics"],
     &["node", "cli"],
-    &["ottla", "sim", "bench"],
+    &["ottla", "sim"],
 ];
 
 /// Crates in these layers are synchronous.
 const SYNCHRONOUS_LAYERS: std::ops::Range<usize> = 1..5;
 /// Crates in the synchronous layers that may be async anyway.
-const ASYNC_ALLOWED: &[&str] = &["client", "kerberos", "oauth", "quorum", "tls"];
+const ASYNC_ALLOWED: &[&str] = &["client", "cloud-store", "kerberos", "oauth", "quorum", "tier", "tls"];
 
-/// Crates that may use the banned names, since they wrap the operating system or measure it.
-const MAY_NAME_ANYTHING: &[&str] = &["env", "kerberos", "tls", "bench"];
+/// Crates that may use the banned names, since they wrap the operating system.
+const MAY_NAME_ANYTHING: &[&str] = &["env", "kerberos", "tls"];
 
 /// Crates whose files may not import each other in a cycle.
-const ACYCLIC: &[&str] = &["network", "broker", "handlers", "node-config", "metrics", "node"];
+const ACYCLIC: &[&str] = &["network", "broker-services", "data-plane", "handlers", "node-config", "metrics", "node"];
 
 /// The modules of `controller` above its core, bottom up. No module may import a later one, nor the core any of them.
 const ABOVE_CONTROLLER_CORE: &[&str] = &[
@@ -43,6 +47,7 @@ const ABOVE_CONTROLLER_CORE: &[&str] = &[
     "pending_request",
     "controller_handle",
     "admin_requests",
+    "bucket_requests",
     "metadata_loader",
     "active_controller",
     "event_loop",
@@ -158,13 +163,15 @@ fn check_file(place: &Path, package: &str, layer: usize, text: &str, findings: &
     }
     let sees_async = !SYNCHRONOUS_LAYERS.contains(&layer) || ASYNC_ALLOWED.contains(&package);
     let lines = without_tests(text);
+    planted_bug_form::check(place, &lines, findings);
     for (index, line) in lines.iter().enumerate() {
         let line = line.split("//").next().unwrap_or_default();
         let mut find = |what: &str, instead: &str| {
             let _ = writeln!(findings, "{}:{}: `{what}` is banned here; use {instead}", place.display(), index + 1);
         };
         if !MAY_NAME_ANYTHING.contains(&package) {
-            for (what, instead) in BANNED.iter().filter(|(what, _)| names(line, what)) {
+            let imported = imported_paths(&lines[index..]);
+            for (what, instead) in BANNED.iter().filter(|(what, _)| names(line, what) || names(&imported, what)) {
                 find(what, instead);
             }
         }
@@ -185,6 +192,28 @@ fn check_file(place: &Path, package: &str, layer: usize, text: &str, findings: &
         let _ =
             writeln!(findings, "{}:1: lacks a header; begin with `//!` and say what the file holds", place.display());
     }
+}
+
+/// If a `use` declaration begins in the first line, its paths with all groups written out: `a::{b, c}` as `a::b, a::c`.
+fn imported_paths(lines: &[&str]) -> String {
+    let (mut prefixes, mut paths) = (Vec::new(), String::new());
+    let Some((_, first)) =
+        lines[0].split_once("use ").filter(|(before, _)| before.trim().is_empty() || before.trim().starts_with("pub"))
+    else {
+        return paths;
+    };
+    let rest = lines[1..].iter().flat_map(|line| line.trim().chars());
+    let declaration: String = first.chars().chain(rest).take_while(|char| *char != ';').collect();
+    for part in declaration.split_inclusive(['{', '}', ',']).map(str::trim) {
+        match part.strip_suffix('{') {
+            Some(prefix) => prefixes.push(prefix),
+            None => paths.extend(prefixes.iter().copied().chain([part, " "])),
+        }
+        if part.ends_with('}') {
+            prefixes.pop();
+        }
+    }
+    paths
 }
 
 /// The lines of a file, of which those of `#[cfg(test)]` items are made empty. rustfmt ends an item on a line that has the
@@ -265,6 +294,19 @@ mod tests {
             found,
             "crates/x/src/x.rs:2: `Instant::now` is banned here; use the `now` you were given, or `env.clock.now()`\n"
         );
+    }
+
+    #[test]
+    fn a_banned_name_is_found_in_a_grouped_import() {
+        for (import, what) in [
+            ("use std::{fmt, fs};", "std::fs"),
+            ("pub use std::collections::{BTreeMap, HashMap};", "collections::HashMap"),
+            ("use std::{\n    io::{self, Read},\n    thread,\n};", "std::thread"),
+        ] {
+            let found = findings("server", 5, &format!("//! X.\n{import}\n"));
+            assert!(found.starts_with(&format!("crates/x/src/x.rs:2: `{what}` is banned")), "{found}");
+        }
+        assert_eq!(findings("server", 5, "//! X.\nuse std::{os::{unix, fs}, io};\nuse a::{b, fs};\n"), "");
     }
 
     #[test]

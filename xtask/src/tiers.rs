@@ -139,7 +139,6 @@ const CI: &[Step] = &[
         RustTests(Group::Oracle),
         Clients("--broker kafka --only ottla-commands"),
     ]),
-    Step("bugs", "the tests find every planted bug", &[RustTests(Group::PlantedBugs)]),
     Step("cluster-bugs", "the simulation of clusters finds the quickest planted bugs of replication", &[
         FindBug("clusters --count 40 --failovers --shape plain --bug FetchBeforeSync"),
         FindBug("clusters --count 40 --failovers --shape plain --bug IgnoreFollowerWithoutFetch"),
@@ -177,6 +176,26 @@ const CI: &[Step] = &[
         FindBug("balancing --count 4 --scenario late-return --shape plain --bug ReassignWithoutLeader"),
         FindBug("balancing --count 4 --scenario cancelled-drain --shape plain --bug RemoveBeforeAdd"),
     ]),
+    Step("registry", "the schema registry during faults, and its quickest planted bugs", &[
+        Simulate("clusters --count 2 --failovers --registry --strikes 8"),
+        Simulate("operators --count 4 --registry"),
+        FindBug("clusters --count 4 --failovers --registry --strikes 0 --shape plain --bug AnswerBeforeCommit"),
+        FindBug("clusters --count 4 --failovers --registry --strikes 6 --shape plain --bug DecideBeforeCaughtUp"),
+        FindBug("operators --count 4 --incident lost-reservations --shape plain --bug ForgetHighestId"),
+        FindBug("operators --count 4 --incident lost-registrations --shape plain --bug KeepStateAfterLoss"),
+        FindBug("clusters --count 4 --failovers --registry --strikes 0 --shape plain --bug NotFoundWithoutBarrier"),
+        FindBug("operators --count 4 --incident lost-registrations --shape plain --bug SkipIdReservation"),
+    ]),
+    Step("tiering", "tiered storage on a faulty store, a restore, and the quickest planted bugs", &[
+        Simulate("tiering --count 4 --incidents 1"),
+        FindBug("tiering --count 4 --incidents 1 --only restore --shape plain --bug ReportWithoutHead"),
+        FindBug("tiering --count 8 --incidents 1 --only store-outage --shape plain --bug UploadToHighWatermark"),
+    ]),
+    Step("tables", "Iceberg tables through a crash and a restore, and the quickest planted bugs of their writer", &[
+        Simulate("tiering --tables --count 2 --incidents 1"),
+        FindBug("tiering --tables --count 4 --incidents 1 --only store-errors --shape plain --bug PositionsOverwritten"),
+        FindBug("tiering --tables --count 4 --incidents 1 --only restore --shape plain --bug SkipLeaderEpochCheck"),
+    ]),
     Step("idle-partitions", "a replicated produce takes no more instructions beside 10,000 idle partitions", &[IdleInstructions]),
     Step("clients", "each client family, Kafka's recorded responses, operations", &[Clients("--broker ottla --tier ci")]),
 ];
@@ -184,7 +203,7 @@ const CI: &[Step] = &[
 #[rustfmt::skip]
 const LONG: &[Step] = &[
     Step("build/simulator", "the optimised simulator", &[BuildSimulator]),
-    Step("build/broker", "the release binary and the load generator", &[BuildBroker]),
+    Step("build/broker", "the release binary", &[BuildBroker]),
     Step("build/tests", "the Rust tests", &[Build]),
     Step("failed-seeds", "the seeds that have failed before", &[FailedSeeds]),
     Step("seeds", "new seeds of one broker", &[Simulate("seeds --from {from} --count {seeds} {progress}")]),
@@ -205,6 +224,52 @@ const LONG: &[Step] = &[
         FindBug("operators --count 4 --incident durability-switch --shape plain --bug ForgetEarlierDurability"),
         FindBug("operators --count 4 --incident clocks-in-turn --shape plain --bug JumpOnStaleClocks"),
         FindBug("operators --count 4 --incident old-copy --shape plain --bug OldCopyBeatsUncleanElection"),
+    ]),
+    Step("registry/clusters", "new seeds of clusters with clients of the schema registry", &[
+        Simulate("clusters --from {from} --count {clusters} --registry"),
+        Simulate("clusters --from {from} --count {clusters} --registry --failovers"),
+    ]),
+    Step("registry/operators", "the same with an operator", &[
+        Simulate("operators --from {from} --count {seeds} --registry"),
+        Simulate("operators --from {from} --count {clusters} --registry --moves"),
+        Simulate("operators --from {from} --count 40 --incident lost-registrations"),
+        Simulate("operators --from {from} --count 40 --incident lost-reservations"),
+        FindBug("operators --count 4 --incident lost-registrations --shape plain --bug IgnoreReservedIds"),
+    ]),
+    Step("tiering/seeds", "new seeds of clusters with tiered storage", &[Simulate("tiering --from {from} --count {clusters}")]),
+    // A test of `controller` finds `SpaceOfNewReplica`.
+    Step("tiering/upload-bugs", "they find the planted bugs of uploads and remote reads", &[
+        FindBug("tiering --count 20 --incidents 1 --only store-outage --shape plain --bug AbortedByMarker"),
+        FindBug("tiering --count 20 --incidents 1 --only lost-responses --shape plain --bug DeleteAfterUnknownOutcome"),
+        FindBug("tiering --count 40 --incidents 2 --only store-errors --shape plain --bug EntryBeforeObject"),
+        FindBug("tiering --count 20 --incidents 1 --only zombie --shape plain --bug HeadWithoutCondition"),
+        FindBug("tiering --count 20 --incidents 1 --only store-outage --shape plain --bug NoFullUploadAfterOutage"),
+        FindBug("tiering --count 20 --incidents 1 --only replaced-disk --shape plain --bug StartWithoutProducers"),
+        FindBug("tiering --count 20 --incidents 1 --only store-outage --shape plain --bug StoreErrorAsOutOfRange"),
+        FindBug("tiering --count 30 --incidents 1 --only zombie --shape plain --bug SweepIgnoresEpochs"),
+        FindBug("tiering --count 20 --incidents 1 --only crash --shape plain --bug SweepIgnoresPages"),
+        FindBug("tiering --count 20 --incidents 1 --only store-outage --shape plain --bug UploadToHighWatermark"),
+    ]),
+    Step("tiering/restore-bugs", "the same for the planted bugs of ownership, rollbacks and restores", &[
+        FindBug("tiering --count 30 --incidents 1 --only conflict --shape plain --bug DeleteLocalWithoutFit"),
+        FindBug("tiering --count 30 --incidents 1 --only conflict --shape plain --bug FitByEpochsAlone"),
+        FindBug("tiering --count 30 --incidents 1 --only restore --shape plain --bug KeepOffsetsOverRestore"),
+        FindBug("tiering --count 30 --incidents 1 --only restore --shape plain --bug NoMarkerAfterReset"),
+        FindBug("tiering --count 20 --incidents 1 --only copied-cluster --shape plain --bug NoOwnershipWait"),
+        FindBug("tiering --count 20 --incidents 1 --only copied-cluster --shape plain --bug PermitFromOldToken"),
+        FindBug("tiering --count 60 --incidents 1 --only restore,store-errors --shape plain --bug ReportWithoutClaim"),
+        FindBug("tiering --count 20 --incidents 1 --only restore --shape plain --bug ReportWithoutHead"),
+    ]),
+    Step("tables/upkeep", "a table stays small through 10,000 commits", &[RustTests(Group::TableUpkeep)]),
+    Step("tables/seeds", "new seeds of clusters with Iceberg tables", &[Simulate("tiering --tables --from {from} --count 200 --incidents 1")]),
+    Step("tables/bugs", "they find the planted bugs of the table writer", &[
+        FindBug("tiering --tables --count 30 --incidents 2 --only store-errors --shape plain --bug DeleteFilesAfterTimeout"),
+        FindBug("tiering --tables --count 20 --incidents 5 --only store-errors --without store-errors --shape plain --bug ExpiryDeletesSharedFile"),
+        FindBug("tiering --tables --count 20 --incidents 1 --only store-errors --shape plain --bug PositionsInSecondCommit"),
+        FindBug("tiering --tables --count 20 --incidents 1 --only store-errors --shape plain --bug PositionsOverwritten"),
+        FindBug("tiering --tables --count 30 --incidents 1 --only zombie --shape plain --bug RetryWithoutComparingPositions"),
+        FindBug("tiering --tables --count 20 --incidents 1 --only restore --shape plain --bug SkipLeaderEpochCheck"),
+        FindBug("tiering --tables --count 20 --incidents 1 --only registry-outage --shape plain --bug UnavailableRegistryIsUnknownId"),
     ]),
     Step("balancing", "new seeds of clusters that grow, shrink and heal", &[Simulate("balancing --from {from} --count 40")]),
     Step("balancing-bugs", "these scenarios find every planted bug of healing, balancing and catch-up", &[
@@ -229,6 +294,7 @@ const LONG: &[Step] = &[
         FindBug("balancing --count 20 --scenario unequal-disks --shape plain --bug SpaceByBroker"),
         FindBug("balancing --count 20 --scenario throttle --shape plain --bug ThrottleCountingFollower"),
     ]),
+    Step("test-bugs", "the Rust tests find their planted bugs", &[RustTests(Group::PlantedBugs)]),
     Step("bugs", "the simulation of one broker finds every planted bug", &[Simulate("bugs --count 20")]),
     Step("group-bugs", "the simulation of clusters finds every planted bug of groups", &[
         FindBug("clusters --count 40 --share-groups --shape plain --group-bug AcknowledgedUnwritten"),
@@ -259,6 +325,7 @@ const LONG: &[Step] = &[
     Step("churn", "the live heap of three nodes while clients, groups and topics come and go", &[RustTests(Group::Churn)]),
     Step("fuzz", "half a minute for each parser of files, SASL and TLS", &[
         LongerRustTests(" fuzz::", &[("OTTLA_FUZZ_SECONDS", "30"), ("OTTLA_FUZZ_SEED", "{from}")]),
+        LongerRustTests("::fuzz::", &[("OTTLA_FUZZ_SECONDS", "30"), ("OTTLA_FUZZ_SEED", "{from}")]),
     ]),
     Step("races", "a real cluster that pauses at random locks, for ten minutes", &[
         LongerRustTests("ottla races::a_cluster", &[("OTTLA_RACE_SECONDS", "600")]),
@@ -325,6 +392,7 @@ pub enum Group {
     Oracle,
     PlantedBugs,
     Churn,
+    TableUpkeep,
 }
 
 /// A test, named `CRATE MODULE::FUNCTION`, is in the group of the first of these words that its name contains, and otherwise
@@ -340,6 +408,7 @@ pub const GROUPS: &[(&str, Group)] = &[
     ("storage kafka_", Group::Oracle),
     ("planted_bug", Group::PlantedBugs),
     ("node memory_under_churn::", Group::Churn),
+    ("after_ten_thousand_commits", Group::TableUpkeep),
 ];
 
 #[cfg(test)]

@@ -1,11 +1,15 @@
-//! The private requests of `ottla broker`, `ottla cluster balance` and `ottla partition move` to the active controller.
+//! The private requests of `ottla broker`, `ottla cluster balance`, `ottla partition move`, `ottla tier` and the schema
+//! registry to the active controller.
 //!
 //! They travel as JSON in a tagged field of a request without topics: of ListPartitionReassignments if they change
 //! nothing, and otherwise of AlterPartitionReassignments. So they are forwarded, authorized and audited like those. A
 //! controller of Kafka or of an older release skips the field, and its response has none.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
+use crate::bucket_status::BucketStatus;
 use crate::plan::{Blocked, Move};
 
 /// The longest JSON of a request. It holds 10,000 assignments with topic names of the greatest length.
@@ -15,6 +19,7 @@ pub const REQUEST_BYTES_MAX: usize = 4 * 1024 * 1024;
 #[serde(rename_all = "kebab-case")]
 pub enum Request {
     Status,
+    BucketStatus,
     /// Returns what the operation would do, or why it would be refused.
     Preview(Operation),
     /// Checks the operation again, and does all of it or nothing. Repeating it does no harm.
@@ -71,6 +76,37 @@ pub enum Operation {
         unregister: Vec<i32>,
         min_insync_replicas: Option<i32>,
     },
+    Registry(RegistryOperation),
+    /// Makes this cluster the owner of the bucket, in a new generation. The preview's warnings say what is at stake.
+    ClaimBucket,
+}
+
+/// The highest schema id of each context. The default context is `.`.
+pub type SchemaIdMarks = BTreeMap<String, i32>;
+
+/// A change of the schema registry's state in the metadata. A `topic_id` is in Kafka's text form.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub enum RegistryOperation {
+    /// An operator makes the registry the only writer of a topic, whose highest ids are `marks`.
+    Claim { topic: String, marks: SchemaIdMarks },
+    /// The topic's leader claims it by itself, having seen a log end of 0 in this leader epoch.
+    ClaimEmpty { topic_id: String, leader_epoch: i32 },
+    /// Counts the ids up to `id` as given out in all contexts. The floor never falls.
+    RaiseFloor { id: i32 },
+    /// Counts the ids up to each mark as given out. A mark that is not above the stored one changes nothing.
+    RaiseMarks { topic_id: String, marks: SchemaIdMarks },
+    /// Ends the ownership, and keeps the marks.
+    Release,
+    /// Grants an id once. The response to a repetition is [`Response::SchemaIdTaken`].
+    Reserve { topic_id: String, context: String, id: i32 },
+}
+
+impl RegistryOperation {
+    /// Whether brokers send it, for which ClusterAction is enough.
+    pub fn is_of_broker(&self) -> bool {
+        matches!(self, Self::ClaimEmpty { .. } | Self::RaiseMarks { .. } | Self::Reserve { .. })
+    }
 }
 
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
@@ -85,6 +121,7 @@ pub struct Assignment {
 #[serde(rename_all = "kebab-case")]
 pub enum Response {
     Status(Status),
+    Bucket(Box<BucketStatus>),
     /// The response to a preview, and to an operation that was accepted.
     Accepted(Preview),
     /// Nothing was changed. Each reason is a sentence with the remedy.
@@ -92,6 +129,10 @@ pub enum Response {
         reasons: Vec<String>,
         /// Whether the same request may succeed later without the operator's help.
         is_retriable: bool,
+    },
+    /// The id of a [`RegistryOperation::Reserve`] is not above the highest one of its context.
+    SchemaIdTaken {
+        highest: i32,
     },
 }
 

@@ -58,8 +58,10 @@ pub struct Partition {
     /// are both the old and the new ones.
     pub replicas: SmallVec<[Replica; 3]>,
     pub leader: Option<i32>,
-    /// The size of one replica.
+    /// The space that one replica takes.
     pub size_bytes: u64,
+    /// If the partition is tiered: the part of it that the bucket lacks, and that a new replica copies.
+    pub untiered_bytes: Option<u64>,
     /// What producers write, in bytes per second.
     pub write_rate: u64,
     /// What consumers read, in bytes per second.
@@ -69,6 +71,13 @@ pub struct Partition {
     pub regains_rack: bool,
     /// Brokers that must not get a replica of this partition, because a move to them has failed recently.
     pub excluded_targets: Vec<i32>,
+}
+
+impl Partition {
+    /// What it costs to add a replica.
+    pub fn copy_bytes(&self) -> u64 {
+        self.untiered_bytes.unwrap_or(self.size_bytes)
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default)]

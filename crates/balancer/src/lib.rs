@@ -3,6 +3,7 @@
 //! what the `ottla` commands and that controller exchange.
 
 pub mod admin_messages;
+pub mod bucket_status;
 pub mod cluster_model;
 pub mod plan;
 pub mod planner;

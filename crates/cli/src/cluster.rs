@@ -1,6 +1,7 @@
 //! `ottla cluster` shows a cluster's brokers, controllers, features and APIs, and whether it is healthy, and balances it.
 mod balance;
 mod health;
+mod restore;
 mod voter;
 
 use clap::{Args, Subcommand};
@@ -13,6 +14,7 @@ use crate::connection_args::ConnectionArgs;
 use crate::standard_streams::Console;
 use crate::table_output::{Output, Table, listed, to_json};
 use health::Health;
+pub use restore::Restore;
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
@@ -23,6 +25,10 @@ pub enum ClusterCommand {
     Health(Health),
     /// Even out replicas, leaderships and disk use, and repair the spread over racks
     Balance(balance::Balance),
+    /// Restore a cluster whose disks are all lost from its bucket, on one empty and stopped controller
+    ///
+    /// It first shows what comes back and what is missing. It may be repeated until the node has started.
+    Restore(Restore),
     /// Add and remove voters of the metadata quorum
     #[command(subcommand)]
     Voter(voter::VoterCommand),
@@ -47,6 +53,7 @@ pub async fn run(command: ClusterCommand, env: Env, console: &mut Console) -> Re
         ClusterCommand::Info(info) => info.run(env, console).await,
         ClusterCommand::Health(health) => health.run(env, console).await,
         ClusterCommand::Balance(balance) => balance.run(env, console).await,
+        ClusterCommand::Restore(_) => Err(Failure::usage("only the `ottla` binary can restore a cluster")),
         ClusterCommand::Voter(command) => voter::run(command, env, console).await,
     }
 }

@@ -2,22 +2,24 @@
 //! tools take. librdkafka's property names work too.
 mod client_properties;
 mod pem_stores;
+mod registry_settings;
 
 use std::path::Path;
 use std::time::Duration;
 
 use client::{Credentials, SecuritySettings};
+use config_keys::providers::Host;
 use env::Env;
 use env::tls::{Secret, TlsSettings};
 use kerberos::{Login, LoginSettings};
 use oauth::{TokenRefresher, TokenSettings, TokenSource};
-use providers::Host;
 use security::jaas::{self, CLIENT_SECTION, JaasFile, LoginModule};
 use security::sasl::Mechanism;
 use security::tls::tls_settings;
 
 use crate::command_error::Failure;
-use client_properties::ClientProperties;
+use client_properties::{ClientProperties, PREFIXES};
+pub use registry_settings::RegistrySettings;
 
 /// The defaults that Kafka's Java client has for these properties.
 const DEFAULTS: [(&str, &str); 4] = [
@@ -27,20 +29,33 @@ const DEFAULTS: [(&str, &str); 4] = [
     ("ssl.truststore.type", "JKS"),
 ];
 
-/// Returns the TLS and SASL settings in `file`, and its `client.rack`. Adds warnings about the file to `warnings`.
+pub struct CommandConfig {
+    pub security: SecuritySettings,
+    pub rack: Option<String>,
+    /// An error here matters only to a command that uses a schema registry.
+    pub registry: Result<RegistrySettings, Failure>,
+}
+
+/// Returns the settings in `file`, or the defaults without one. Adds warnings about the file to `warnings`.
 pub fn read_file(
     env: &Env,
-    file: &Path,
+    file: Option<&Path>,
     variables: &[(String, String)],
     warnings: &mut Vec<String>,
-) -> Result<(SecuritySettings, Option<String>), Failure> {
+) -> Result<CommandConfig, Failure> {
     let host = Host { disk: Some(&*env.disk), variables };
+    let Some(file) = file else {
+        let registry = RegistrySettings::read(b"", host).map_err(Failure::usage);
+        return Ok(CommandConfig { security: SecuritySettings::default(), rack: None, registry });
+    };
     let in_file = |what: String| format!("{}: {what}", file.display());
     let mut of_file = Vec::new();
-    let bytes = host.read(file).map_err(|error| error.to_string());
-    let login = bytes.and_then(|bytes| read(env, host, &bytes, &mut of_file));
+    let failure = |what: String| Failure::usage(in_file(what));
+    let bytes = host.read(file).map_err(|error| failure(error.to_string()))?;
+    let login = read(env, host, &bytes, &mut of_file);
     warnings.extend(of_file.into_iter().map(in_file));
-    login.map_err(|what| Failure::usage(in_file(what)))
+    let (security, rack) = login.map_err(failure)?;
+    Ok(CommandConfig { security, rack, registry: RegistrySettings::read(&bytes, host).map_err(failure) })
 }
 
 fn read(
@@ -49,7 +64,7 @@ fn read(
     bytes: &[u8],
     warnings: &mut Vec<String>,
 ) -> Result<(SecuritySettings, Option<String>), String> {
-    let properties = ClientProperties::parse(bytes, host, warnings)?;
+    let properties = ClientProperties::parse(bytes, host, &PREFIXES, warnings)?;
     let login = security_settings(env, host, &properties)?;
     let rack = properties.given("client.rack").map(str::to_owned);
     let unread = properties.unread();

@@ -2,6 +2,7 @@
 use std::fmt;
 use std::io;
 
+use client::registry::RegistryError;
 use client::{Error, ErrorKind, Hint};
 
 /// The exit codes of the commands. They are documented, so scripts may rely on them.
@@ -16,7 +17,7 @@ pub enum Exit {
     NotAuthorized = 4,
     /// No broker responds, or a request has timed out.
     Unreachable = 5,
-    /// The command has found corrupt data or an unhealthy cluster.
+    /// The command has found corrupt data, an unhealthy cluster or an incompatible schema.
     Unhealthy = 10,
     /// The operation is refused now, but may be accepted later.
     NotNow = 11,
@@ -72,6 +73,23 @@ impl From<Error> for Failure {
             ErrorKind::Unreachable => Exit::Unreachable,
         };
         Failure { what: error.message, remedy: error.hint.map(remedy), exit, silent: false }
+    }
+}
+
+impl From<RegistryError> for Failure {
+    fn from(error: RegistryError) -> Failure {
+        let remedy = match error.code {
+            _ if error.is_unsupported() => {
+                return Failure::new("the brokers have no schema registry, since they run Kafka or an older release")
+                    .remedy("--schema-registry names the URL of one");
+            }
+            Some(401 | 40100..40200) => "set basic.auth.user.info or bearer.auth.token in the file of --command-config",
+            Some(404) => "check the URL of the schema registry",
+            Some(40401) => "`ottla schema list` lists the subjects",
+            Some(40402) => "`ottla schema list SUBJECT` lists the versions",
+            _ => return Error::from(error).into(),
+        };
+        Failure::from(Error::from(error)).remedy(remedy)
     }
 }
 

@@ -1,5 +1,5 @@
-//! `ottla completions` prints a shell completion script for commands, options, brokers, topics, groups, users and
-//! transactional ids. At each Tab the script runs `ottla`, which has one second to fetch the names.
+//! `ottla completions` prints a shell completion script for commands, options, brokers, topics, groups, users, subjects
+//! and transactional ids. At each Tab the script runs `ottla`, which has one second to fetch the names.
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::time::Duration;
@@ -8,11 +8,14 @@ use clap::{Args, ValueEnum};
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 use clap_complete::env::{CompleteEnv, Shells};
 use client::admin::{brokers, groups, topic_status, transactions, users};
+use client::registry::RegistryClient;
 use client::{Address, ConnectionOptions, Error, Session};
+use env::collections::ColdSort;
 use env::{BoxFuture, Env};
 
 use crate::command_config::read_file;
 use crate::command_error::Failure;
+use crate::registry_args::{URL_VARIABLE, over_http};
 use crate::standard_streams::Console;
 
 #[derive(Args, Debug)]
@@ -57,6 +60,7 @@ pub fn print_candidates(command: fn() -> clap::Command, arguments: Vec<OsString>
 pub enum NameKind {
     Brokers,
     Groups,
+    Subjects,
     Topics,
     TransactionalIds,
     Users,
@@ -74,6 +78,10 @@ pub(crate) fn groups() -> ArgValueCompleter {
     ArgValueCompleter::new(|start: &OsStr| candidates(NameKind::Groups, start))
 }
 
+pub(crate) fn subjects() -> ArgValueCompleter {
+    ArgValueCompleter::new(|start: &OsStr| candidates(NameKind::Subjects, start))
+}
+
 pub(crate) fn transactional_ids() -> ArgValueCompleter {
     ArgValueCompleter::new(|start: &OsStr| candidates(NameKind::TransactionalIds, start))
 }
@@ -89,13 +97,15 @@ fn candidates(names: NameKind, start: &OsStr) -> Vec<CompletionCandidate> {
     let (bootstrap, Ok(runtime)) = (bootstrap(), env::real::Runtime::new(1)) else { return Vec::new() };
     let found = runtime.block_on(async {
         let env = env::real::env();
-        match written(&["--command-config"], "KAFKA_COMMAND_CONFIG") {
-            // Completion runs without TLS support, so it gets no names from a cluster that requires TLS.
-            Some(file) => match read_file(&env, Path::new(&file), &env::process::variables(), &mut Vec::new()) {
-                Ok((security, _)) => live(security.secure(&env), &bootstrap, names).await,
-                Err(_) => Vec::new(),
-            },
-            None => live(env, &bootstrap, names).await,
+        let (file, variables) = (written(&["--command-config"], "KAFKA_COMMAND_CONFIG"), env::process::variables());
+        // Completion runs without TLS support, so it gets no names from a cluster that requires TLS.
+        let Ok(config) = read_file(&env, file.as_deref().map(Path::new), &variables, &mut Vec::new()) else {
+            return Vec::new();
+        };
+        let urls = written(&["--schema-registry"], URL_VARIABLE);
+        match config.registry.and_then(|settings| over_http(&env, urls, settings, &variables, TIME_MAX)) {
+            Ok(Some(registry)) if names == NameKind::Subjects => registry.subjects(false).await.unwrap_or_default(),
+            _ => live(config.security.secure(&env), &bootstrap, names).await,
         }
     });
     found.into_iter().filter(|name| name.starts_with(start)).map(CompletionCandidate::new).collect()
@@ -127,10 +137,11 @@ pub async fn live(env: Env, bootstrap: &str, names: NameKind) -> Vec<String> {
         Ok(match names {
             NameKind::Brokers => brokers::ids(&session).await?.iter().map(i32::to_string).collect(),
             NameKind::Groups => groups::names(&session).await?,
+            NameKind::Subjects => RegistryClient::of_brokers(&session).subjects(false).await?,
             NameKind::Topics => {
                 let topics = topic_status::all(&session).await?.into_iter().filter(|topic| !topic.is_internal);
                 let mut names: Vec<String> = topics.map(|topic| topic.name).collect();
-                names.sort_unstable();
+                names.cold_sort();
                 names
             }
             NameKind::TransactionalIds => transactions::ids(&session).await?,

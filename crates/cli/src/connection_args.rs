@@ -7,10 +7,10 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use client::{Address, ConnectionOptions, SecuritySettings, Session};
-use configs::{Unit, refuse_ambiguous, with_suffix};
+use config_keys::{Unit, refuse_ambiguous, with_suffix};
 use env::Env;
 
-use crate::command_config::read_file;
+use crate::command_config::{CommandConfig, RegistrySettings, read_file};
 use crate::command_error::Failure;
 use crate::standard_streams::Console;
 
@@ -36,23 +36,19 @@ pub struct ConnectionSettings {
     pub options: ConnectionOptions,
     pub security: SecuritySettings,
     pub rack: Option<String>,
+    pub registry: Result<RegistrySettings, Failure>,
 }
 
 impl ConnectionArgs {
     pub fn session(&self, env: &Env, console: &mut Console) -> Result<Session, Failure> {
-        Ok(self.session_and_rack(env, console)?.0)
+        let ConnectionSettings { bootstrap, options, security, .. } = self.settings(env, console)?;
+        Ok(Session::new(security.secure(env), bootstrap, options))
     }
 
     /// Whether the user has said which cluster to contact, or how.
     pub fn names_cluster(&self, console: &Console) -> bool {
         let has_variable = console.variables.iter().any(|(name, _)| name == "KAFKA_BOOTSTRAP_SERVERS");
         self.bootstrap_server.is_some() || self.command_config.is_some() || has_variable
-    }
-
-    /// Also returns the `client.rack` of the command config.
-    pub fn session_and_rack(&self, env: &Env, console: &mut Console) -> Result<(Session, Option<String>), Failure> {
-        let ConnectionSettings { bootstrap, options, security, rack } = self.settings(env, console)?;
-        Ok((Session::new(security.secure(env), bootstrap, options), rack))
     }
 
     pub fn settings(&self, env: &Env, console: &mut Console) -> Result<ConnectionSettings, Failure> {
@@ -72,10 +68,10 @@ impl ConnectionArgs {
         let of_variable = || console.variables.iter().find(|(name, _)| name == "KAFKA_COMMAND_CONFIG");
         let file = self.command_config.clone().or_else(|| of_variable().map(|(_, file)| file.into()));
         let mut warnings = Vec::new();
-        let read = file.map(|file| read_file(env, &file, &console.variables, &mut warnings));
+        let read = read_file(env, file.as_deref(), &console.variables, &mut warnings);
         warnings.into_iter().for_each(|warning| console.warn_once(warning));
-        let (security, rack) = read.transpose()?.unwrap_or_default();
-        Ok(ConnectionSettings { bootstrap, options, security, rack })
+        let CommandConfig { security, rack, registry } = read?;
+        Ok(ConnectionSettings { bootstrap, options, security, rack, registry })
     }
 }
 

@@ -1,5 +1,6 @@
 //! `ottla consume` prints the records of topics, with or without a consumer group. Without one it commits no offsets.
 use std::io::{self, Write};
+use std::pin::Pin;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -12,8 +13,9 @@ use env::Env;
 use record::{Record, TopicPartition};
 
 use crate::command_error::Failure;
-use crate::connection_args::ConnectionArgs;
+use crate::record_decoding::{DecodeArgs, DecodedParts, HeldRecord, RecordDecoder};
 use crate::record_format::Format;
+use crate::registry_args::{Connections, RegistryArgs};
 use crate::standard_streams::Console;
 use crate::transaction::warn_of_held_back;
 
@@ -57,7 +59,10 @@ pub struct Consume {
     isolation: Isolation,
 
     #[command(flatten)]
-    connect: ConnectionArgs,
+    decode: DecodeArgs,
+
+    #[command(flatten)]
+    connect: RegistryArgs,
 }
 
 /// The values of Kafka's `isolation.level`.
@@ -77,7 +82,9 @@ const OUT_BYTES: usize = 64 * 1024;
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub async fn run(consume: Consume, env: Env, console: &mut Console) -> Result<(), Failure> {
-    let (session, rack) = consume.connect.session_and_rack(&env, console)?;
+    let Connections { session, rack, registry } = consume.connect.open(&env, console)?;
+    let format = consume.format;
+    let decoder = consume.decode.decoder(registry, format.prints(), format == Format::Json, &env, console)?;
     let partitions = topics::select_partitions(&session, &consume.topics, &consume.partition).await?;
     let mut range = consume.offset.unwrap_or(OffsetRange { start: OffsetSpec::Start, end: None });
     range.end = range.end.or(consume.exit.then_some(OffsetSpec::End));
@@ -90,7 +97,7 @@ pub async fn run(consume: Consume, env: Env, console: &mut Console) -> Result<()
         }
     }
     let interrupted = console.interrupted();
-    let printer = RecordPrinter { console, format: consume.format, left: consume.num, out: Vec::new() };
+    let printer = RecordPrinter { console, format, decoder, held: None, left: consume.num, out: Vec::new() };
     let consumer = Consumer::new(session, range, printer, interrupted)
         .in_rack(consume.rack.or(rack))
         .read_committed(consume.isolation == Isolation::ReadCommitted);
@@ -103,6 +110,9 @@ pub async fn run(consume: Consume, env: Env, console: &mut Console) -> Result<()
 struct RecordPrinter<'a> {
     console: &'a mut Console,
     format: Format,
+    decoder: RecordDecoder,
+    /// The record at which the printer has stopped to fetch a schema.
+    held: Option<(TopicPartition, HeldRecord)>,
     /// How many more records to print, if `--num` sets a limit.
     left: Option<u64>,
     /// Formatted records that are not yet written to stdout.
@@ -116,16 +126,37 @@ impl RecordPrinter<'_> {
         self.out.clear();
         written
     }
-}
 
-impl RecordSink for RecordPrinter<'_> {
-    fn write(&mut self, partition: &TopicPartition, record: &Record<'_>) -> io::Result<Flow> {
-        self.format.put(&partition.topic, partition.partition, record, self.console.output_is_terminal, &mut self.out);
+    fn print(&mut self, partition: &TopicPartition, record: &Record<'_>, decoded: &DecodedParts) -> io::Result<Flow> {
+        let (topic, partition) = (&*partition.topic, partition.partition);
+        self.decoder.warn(decoded, topic, partition, record.offset.0, self.console);
+        self.format.put(topic, partition, record, decoded, self.console.output_is_terminal, &mut self.out);
         if self.out.len() >= OUT_BYTES {
             self.write_out()?;
         }
         self.left = self.left.map(|left| left - 1);
         Ok(if self.left == Some(0) { Flow::Stop } else { Flow::Continue })
+    }
+}
+
+impl RecordSink for RecordPrinter<'_> {
+    fn write(&mut self, partition: &TopicPartition, record: &Record<'_>) -> io::Result<Flow> {
+        match self.decoder.decode_cached(&partition.topic, record) {
+            Ok(decoded) => self.print(partition, record, &decoded),
+            Err(held) => {
+                self.held = Some((partition.clone(), held));
+                Ok(Flow::Stop)
+            }
+        }
+    }
+
+    fn resume(&mut self) -> Pin<Box<dyn Future<Output = io::Result<Flow>> + Send + '_>> {
+        Box::pin(async move {
+            let Some((partition, held)) = self.held.take() else { return Ok(Flow::Stop) };
+            let record = held.record();
+            let decoded = self.decoder.decode(&partition.topic, &record).await;
+            self.print(&partition, &record, &decoded)
+        })
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -4,6 +4,7 @@
 mod acl;
 mod bench;
 mod broker;
+mod change_args;
 mod cluster;
 mod command_config;
 mod command_error;
@@ -20,29 +21,34 @@ mod partition;
 mod plan;
 mod produce;
 mod quota;
+mod record_decoding;
 mod record_format;
+mod registry_args;
+mod schema;
 mod security;
 mod standard_streams;
+mod table;
 mod table_output;
 mod takeover;
 mod text_encoding;
+mod tier;
 mod top;
 mod topic;
 mod transaction;
 mod user;
 
 use clap::Subcommand;
-use env::Env;
+use env::{BoxFuture, Env};
 
 pub use self::takeover::TakeoverProgressCommand;
 pub use acl::AclCommand;
 pub use bench::BenchCommand;
 pub use broker::BrokerCommand;
-pub use cluster::ClusterCommand;
+pub use cluster::{ClusterCommand, Restore};
 pub use command_error::{Exit, Failure};
 pub use completions::Completions;
 pub use config::ConfigCommand;
-pub use connection_args::ConnectionArgs;
+pub use connection_args::{ConnectionArgs, size_in};
 pub use consume::Consume;
 pub use doctor::Doctor;
 pub use group::GroupCommand;
@@ -51,9 +57,12 @@ pub use partition::PartitionCommand;
 pub use plan::{ApplyCommand, ExportCommand, PlanCommand};
 pub use produce::Produce;
 pub use quota::QuotaCommand;
+pub use schema::SchemaCommand;
 pub use security::SecurityCommand;
 pub use standard_streams::Console;
-pub use table_output::{Output, counted, printable, size};
+pub use table::TableCommand;
+pub use table_output::{Output, Table, counted, printable, size, time_span};
+pub use tier::TierCommand;
 pub use top::Top;
 pub use topic::TopicCommand;
 pub use transaction::TransactionCommand;
@@ -65,7 +74,7 @@ pub enum Command {
     /// List, add and remove ACLs
     #[command(subcommand)]
     Acl(Box<AclCommand>),
-    /// Change topics, configs, ACLs and quotas to match a YAML file; shows the plan, and asks for confirmation
+    /// Change topics, configs, ACLs, quotas and schemas to match a YAML file; shows the plan, and asks for confirmation
     Apply(ApplyCommand),
     /// Measure a cluster's produce and consume throughput and latency
     #[command(subcommand)]
@@ -85,7 +94,7 @@ pub enum Command {
     Consume(Consume),
     /// Follow a connection step by step, and name what is wrong with it
     Doctor(Doctor),
-    /// Print the topics, configs, ACLs and quotas as a YAML file for `ottla plan`
+    /// Print the topics, configs, ACLs, quotas and schemas as a YAML file for `ottla plan`
     Export(ExportCommand),
     /// Show groups, reset their offsets and delete them
     #[command(subcommand)]
@@ -99,13 +108,22 @@ pub enum Command {
     /// Show what `ottla apply` would change
     Plan(PlanCommand),
     /// Produce records from stdin
-    Produce(Produce),
+    Produce(Box<Produce>),
     /// List, set and remove the quotas of users, client ids and IP addresses
     #[command(subcommand)]
     Quota(QuotaCommand),
+    /// List, print, register, check and delete the schemas of a schema registry
+    #[command(subcommand)]
+    Schema(Box<SchemaCommand>),
     /// Create certificates and settings for a secured cluster
     #[command(subcommand)]
     Security(SecurityCommand),
+    /// List, describe, flush and reset the Iceberg tables of topics
+    #[command(subcommand)]
+    Table(TableCommand),
+    /// Show the state of tiered storage, claim the bucket, and resolve conflicts with it
+    #[command(subcommand)]
+    Tier(TierCommand),
     /// Show brokers, topics, groups and clients by rate and lag, live
     Top(Top),
     /// Create, list, describe, change, trim and delete topics
@@ -119,8 +137,13 @@ pub enum Command {
     User(UserCommand),
 }
 
-/// Runs a command to its end. Returns the exit code.
-pub async fn run(command: Command, env: Env, mut console: Console) -> u8 {
+/// Runs a command to its end. Returns the exit code. The future is boxed so that it is compiled in this crate, and not
+/// in the one that awaits it.
+pub fn run(command: Command, env: Env, console: Console) -> BoxFuture<u8> {
+    Box::pin(dispatch(command, env, console))
+}
+
+async fn dispatch(command: Command, env: Env, mut console: Console) -> u8 {
     let done = match command {
         Command::Acl(command) => acl::run(*command, env, &mut console).await,
         Command::Apply(apply) => Box::pin(apply.run(env, &mut console)).await,
@@ -129,16 +152,19 @@ pub async fn run(command: Command, env: Env, mut console: Console) -> u8 {
         Command::Cluster(command) => Box::pin(cluster::run(command, env, &mut console)).await,
         Command::Completions(completions) => completions::run(&completions, &mut console),
         Command::Config(command) => config::run(command, env, &mut console).await,
-        Command::Consume(consume) => consume::run(consume, env, &mut console).await,
+        Command::Consume(consume) => Box::pin(consume::run(consume, env, &mut console)).await,
         Command::Doctor(doctor) => Box::pin(doctor.run(env, &mut console)).await,
         Command::Export(export) => Box::pin(export.run(env, &mut console)).await,
         Command::Group(command) => group::run(command, env, &mut console).await,
         Command::Log(command) => log::run(command, env, &mut console).await,
         Command::Partition(command) => Box::pin(partition::run(command, env, &mut console)).await,
         Command::Plan(plan) => Box::pin(plan.run(env, &mut console)).await,
-        Command::Produce(produce) => produce::run(produce, env, &mut console).await,
+        Command::Produce(produce) => Box::pin(produce::run(*produce, env, &mut console)).await,
         Command::Quota(command) => Box::pin(quota::run(command, env, &mut console)).await,
+        Command::Schema(command) => Box::pin(schema::run(*command, env, &mut console)).await,
         Command::Security(command) => security::run(command, &env, &mut console),
+        Command::Table(command) => Box::pin(table::run(command, env, &mut console)).await,
+        Command::Tier(command) => tier::run(command, env, &mut console).await,
         Command::Top(top) => Box::pin(top.run(env, &mut console)).await,
         Command::Topic(command) => topic::run(command, env, &mut console).await,
         Command::Transaction(command) => transaction::run(command, env, &mut console).await,

@@ -1,7 +1,12 @@
 //! Formats consumed records, either with the `%` placeholders that kcat and rpk use, or as one JSON object each.
 use client::record_text;
-use inspection::search::json_object;
+use client::registry::Decoded;
+use private_api::search::json_object;
 use record::Record;
+use schemas::SchemaId;
+use serde_json::Value;
+
+use crate::record_decoding::{DecodedParts, PARTS, part_name};
 
 /// The parsed value of the `--format` option of `ottla consume`.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -76,20 +81,57 @@ impl Format {
         Ok(Format::Template(parts))
     }
 
-    /// Formats one record and appends it to `out`.
-    pub fn put(&self, topic: &str, partition: i32, record: &Record<'_>, is_terminal: bool, out: &mut Vec<u8>) {
+    /// Whether the format prints the key, and the value.
+    pub fn prints(&self) -> [bool; 2] {
+        [FormatPart::Key, FormatPart::Value].map(|part| match self {
+            Format::Json => true,
+            Format::Template(parts) => parts.contains(&part),
+        })
+    }
+
+    /// Formats one record and appends it to `out`. The sizes are always those of the bytes.
+    pub fn put(
+        &self,
+        topic: &str,
+        partition: i32,
+        record: &Record<'_>,
+        decoded: &DecodedParts,
+        is_terminal: bool,
+        out: &mut Vec<u8>,
+    ) {
         match self {
-            Format::Json => {
-                put_text(json_object(topic, partition, record).to_string().as_bytes(), is_terminal, out);
-                out.push(b'\n');
-            }
+            Format::Json => put_json(&json_object(topic, partition, record), decoded, is_terminal, out),
             Format::Template(parts) => {
                 for part in parts {
-                    put_part(part, topic, partition, record, is_terminal, out);
+                    match (part, decoded) {
+                        (FormatPart::Key, [Decoded::Json { json, .. }, _])
+                        | (FormatPart::Value, [_, Decoded::Json { json, .. }]) => {
+                            put_text(json.as_bytes(), is_terminal, out)
+                        }
+                        _ => put_part(part, topic, partition, record, is_terminal, out),
+                    }
                 }
             }
         }
     }
+}
+
+/// Appends a line with a record's object, to which it adds what was decoded. That stays text, so no number is rounded.
+pub fn put_json(object: &Value, decoded: &DecodedParts, is_terminal: bool, out: &mut Vec<u8>) {
+    let mut line = object.to_string();
+    line.pop();
+    for (part, decoded) in PARTS.map(part_name).into_iter().zip(decoded) {
+        let (id, outcome) = match decoded {
+            Decoded::NoSchema => continue,
+            Decoded::Json { id, json, .. } => (id, format!(r#""{part}_decoded":{json}"#)),
+            Decoded::Undecodable { id, reason } => (id, format!(r#""{part}_error":{}"#, Value::from(&**reason))),
+        };
+        line += &match id {
+            SchemaId::Number(id) => format!(r#",{outcome},"{part}_schema_id":{id}"#),
+            SchemaId::Guid(guid) => format!(r#",{outcome},"{part}_schema_guid":"{guid}""#),
+        };
+    }
+    put_text((line + "}\n").as_bytes(), is_terminal, out);
 }
 
 fn put_part(part: &FormatPart, topic: &str, partition: i32, record: &Record<'_>, is_terminal: bool, out: &mut Vec<u8>) {
@@ -188,7 +230,7 @@ mod tests {
         let batch = BatchView::parse(&batch).unwrap();
         let record = Records::new(&batch, batch.body()).unwrap().next().unwrap().unwrap();
         let mut out = Vec::new();
-        Format::parse(format).unwrap().put("t", 3, &record, false, &mut out);
+        Format::parse(format).unwrap().put("t", 3, &record, &crate::record_decoding::NOT_DECODED, false, &mut out);
         String::from_utf8(out).unwrap()
     }
 

@@ -6,6 +6,7 @@ use client::admin::users::{self, Credential, MECHANISMS, PASSWORD_BYTES_MAX, mec
 use env::Env;
 use security::sasl::ScramHash;
 
+use crate::change_args::ChangeArgs;
 use crate::command_error::Failure;
 use crate::completions;
 use crate::connection_args::{ConnectionArgs, one_of};
@@ -65,6 +66,7 @@ pub struct Set {
 }
 
 #[derive(Args, Debug)]
+#[command(mut_arg("dry_run", |arg| arg.help("Only show which credentials would be deleted")))]
 pub struct Delete {
     /// Users to delete
     #[arg(required = true, add = completions::users())]
@@ -78,17 +80,8 @@ pub struct Delete {
     #[arg(long)]
     if_exists: bool,
 
-    /// Only show which credentials would be deleted
-    #[arg(short = 'd', long)]
-    dry_run: bool,
-
-    /// Do not ask for confirmation
-    #[arg(short, long)]
-    yes: bool,
-
-    /// Output format: a table or JSON
-    #[arg(short, long, value_enum, default_value_t)]
-    output: Output,
+    #[command(flatten)]
+    change: ChangeArgs,
 
     #[command(flatten)]
     connect: ConnectionArgs,
@@ -140,14 +133,14 @@ impl Delete {
         let mut credentials = users::list(&session).await?;
         credentials.retain(|it| self.users.contains(&it.user) && self.mechanism.is_none_or(|one| one == it.mechanism));
         let failures = if self.if_exists { Vec::new() } else { missing(&self.users, &credentials, self.mechanism) };
-        table(&credentials).print(self.output, console)?;
+        table(&credentials).print(self.change.output, console)?;
         console.flush()?;
         permissions::check_cluster_alter(&session).await?;
-        if self.dry_run || credentials.is_empty() {
+        if self.change.dry_run || credentials.is_empty() {
             console.say("nothing was deleted");
             return console.end(failures);
         }
-        console.confirm(&env, self.yes, "delete these credentials?", "nothing was deleted").await?;
+        console.confirm(&env, self.change.yes, "delete these credentials?", "nothing was deleted").await?;
         users::delete(&session, &credentials).await?;
         console.say("deleted; connections that are open stay authenticated");
         console.end(failures)

@@ -2,6 +2,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use env::collections::Collect;
 use protocol::api_versions_response::{ApiVersionsResponse, ApiVersionsResponseView};
 use protocol::{ApiKey, DecodeError, ErrorCode, View};
 
@@ -59,7 +60,7 @@ pub(crate) fn decode_negotiation(version: i16, body: &[u8]) -> Result<Negotiatio
     match ErrorCode::from_code(response.error_code) {
         Some(ErrorCode::None) => {
             let served = response.api_keys.iter().map(|api| (api.api_key, api.min_version..=api.max_version));
-            Ok(Negotiation::Versions(Versions { by_key: served.collect() }))
+            Ok(Negotiation::Versions(Versions { by_key: served.collect_map() }))
         }
         error => Ok(Negotiation::Refused(error.unwrap_or(ErrorCode::UnknownServerError))),
     }

@@ -1,10 +1,11 @@
-//! Sends the queries of [`inspection`] to brokers.
+//! Sends the queries of [`private_api`] to brokers.
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use inspection::advertised_addresses::IdentifyEndpoint;
-use inspection::{Query, QueryError, Request};
+use env::collections::Collect;
+use private_api::advertised_addresses::IdentifyEndpoint;
+use private_api::{Query, QueryError, Request};
 use protocol::describe_cluster_request::DescribeClusterRequest;
 use protocol::describe_cluster_response::DescribeClusterResponse;
 use protocol::private_fields::QUERY;
@@ -38,7 +39,7 @@ pub async fn own_principal(connection: &Connection, timeout: Duration) -> Option
 /// Asks all unfenced brokers at once, and returns the outcome of each by its id.
 pub async fn ask_all<Q: Query>(session: &Session, query: &Q) -> Result<BTreeMap<i32, Result<Q::Result, Error>>, Error> {
     let responses = exchange_with_all(session, encode(query)?).await?;
-    Ok(responses.into_iter().map(|(broker, response)| (broker, decode::<Q>(broker, response))).collect())
+    Ok(responses.into_iter().map(|(broker, response)| (broker, decode::<Q>(broker, response))).collect_map())
 }
 
 async fn exchange_with_all(session: &Session, json: Bytes) -> Result<Vec<(i32, Result<Bytes, Error>)>, Error> {

@@ -18,6 +18,7 @@ mod node_link_health;
 pub mod offset_lookup;
 pub mod producer;
 pub mod record_text;
+pub mod registry;
 mod request_queue;
 mod request_routing;
 pub mod search;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::Env;
+use env::collections::{ColdSort, Collect};
 use env::sync::Mutex;
 use protocol::find_coordinator_request::FindCoordinatorRequest;
 use protocol::metadata_request::{MetadataRequest, MetadataRequestTopic};
@@ -305,7 +306,7 @@ impl From<MetadataResponse> for Cluster {
                     replicas: partition.replica_nodes,
                 })
                 .collect();
-            partitions.sort_by_key(|partition| partition.index);
+            partitions.cold_sort_by_key(|partition| partition.index);
             Topic {
                 error: code(topic.error_code),
                 id: topic.topic_id,
@@ -315,7 +316,7 @@ impl From<MetadataResponse> for Cluster {
             }
         });
         Cluster {
-            brokers: brokers.collect(),
+            brokers: brokers.collect_map(),
             controller_id: response.controller_id,
             id: response.cluster_id,
             topics: topics.collect(),

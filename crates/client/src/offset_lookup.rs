@@ -1,6 +1,7 @@
 //! Resolves positions such as "an hour ago" to offsets, with ListOffsets requests to the partitions' leaders.
 use std::collections::BTreeMap;
 
+use env::collections::Collect;
 use protocol::ErrorCode;
 use protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use record::TopicPartition;
@@ -37,6 +38,8 @@ pub struct OffsetRange {
 pub const LATEST: i64 = -1;
 
 pub(crate) const EARLIEST: i64 = -2;
+/// The first offset on the leader's disk. Brokers before Kafka 3.5 refuse it.
+pub(crate) const EARLIEST_LOCAL: i64 = -4;
 
 /// A partition's log start offset, and the offset after its last record.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -89,7 +92,7 @@ pub async fn bounds(
         let end = ends[&partition].max(start);
         (partition, OffsetBounds { start, end })
     };
-    Ok(starts.into_iter().map(bounds).collect())
+    Ok(starts.into_iter().map(bounds).collect_map())
 }
 
 /// Resolves `point` to an offset in each partition. An offset below the log start becomes the log start offset. An

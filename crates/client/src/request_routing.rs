@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use env::collections::Collect;
 use env::{Env, Instant};
 use protocol::{ErrorCode, Request};
 use record::TopicPartition;
@@ -106,6 +107,11 @@ impl Session {
         true
     }
 
+    /// Fetches metadata, by which the session routes its requests from then on.
+    pub async fn metadata(&self, topics: Topics<'_>) -> Result<Arc<Cluster>, Error> {
+        Ok(self.client.metadata(topics).await?)
+    }
+
     /// Fetches the metadata of the named topics, without creating missing ones.
     pub(crate) async fn topics(&self, names: &[String]) -> Result<Arc<Cluster>, CallError> {
         self.client.metadata(Topics::Named { names, create: false }).await
@@ -116,7 +122,7 @@ impl Session {
         &self,
         partitions: impl IntoIterator<Item = &TopicPartition>,
     ) -> Result<Arc<Cluster>, CallError> {
-        let names: BTreeSet<&str> = partitions.into_iter().map(|partition| &*partition.topic).collect();
+        let names: BTreeSet<&str> = partitions.into_iter().map(|partition| &*partition.topic).collect_set();
         self.topics(&names.into_iter().map(str::to_owned).collect::<Vec<_>>()).await
     }
 
@@ -145,7 +151,7 @@ impl Session {
         timeout: Duration,
     ) -> BTreeMap<i32, T> {
         let outcomes = self.try_call_each(brokers, timeout).await;
-        outcomes.into_iter().filter_map(|(id, outcome)| Some((id, outcome.ok()?))).collect()
+        outcomes.into_iter().filter_map(|(id, outcome)| Some((id, outcome.ok()?))).collect_map()
     }
 
     /// Like `call_each`, and also returns why a broker could not be connected to.

@@ -1,6 +1,7 @@
 //! One page of a list, which is filtered, sorted and cut on the server.
 use std::cmp::Ordering;
 
+use env::collections::sorted_indexes;
 use serde::{Deserialize, Serialize};
 
 use crate::ApiError;
@@ -65,7 +66,7 @@ impl Paging {
             return Err(error.remedy(format!("sort by one of: {}", names.join(", "))));
         };
         let is_descending = self.sort.as_ref().is_some_and(|sort| sort.starts_with('-'));
-        let indexes = sorted_indexes(rows.len(), &|a, b| {
+        let indexes = sorted_indexes(rows.len(), &mut |a, b| {
             let (a, b) = (&rows[a], &rows[b]);
             (if is_descending { order(b, a) } else { order(a, b) }).then_with(|| tie(a, b))
         });
@@ -73,13 +74,6 @@ impl Paging {
         let items = indexes.into_iter().skip(self.offset).take(limit).filter_map(|index| slots[index].take());
         Ok(Page { items: items.collect(), total: slots.len(), problems: Vec::new() })
     }
-}
-
-/// Sorting indexes keeps one copy of the sort in the binary, instead of one for each kind of row.
-fn sorted_indexes(count: usize, order: &dyn Fn(usize, usize) -> Ordering) -> Vec<usize> {
-    let mut indexes: Vec<usize> = (0..count).collect();
-    indexes.sort_by(|a, b| order(*a, *b));
-    indexes
 }
 
 impl<T> Page<T> {

@@ -25,6 +25,10 @@ const PARTITION_BYTES: usize = 2 * KIB;
 const BODY_FACTOR: usize = 32;
 /// A page of records, those that wait for their turn, and their JSON.
 const RECORDS_BYTES: usize = 12 << 20;
+/// A schema of the largest size as the registry's response, as text, and parsed.
+const SCHEMAS_BYTES: usize = 8 << 20;
+/// The metadata of an Iceberg table as the broker's response, as text, and in the catalog's response.
+const TABLE_METADATA_BYTES: usize = 4 << 20;
 /// A search fetches a batch of up to 32 MiB, decompresses it to at most as much, and copies a record out of it.
 const LARGE_BATCH_BYTES: usize = 96 << 20;
 
@@ -55,9 +59,16 @@ impl WorkMemory {
     pub(crate) async fn for_request(&self, path: &str, body_bytes: usize, partitions: usize) -> Result<Work, ApiError> {
         let of_result = match path {
             "/records" | "/records/one" => RECORDS_BYTES,
+            "/records/produce" => SCHEMAS_BYTES + partitions * PARTITION_BYTES,
+            _ if path.starts_with("/schemas") => SCHEMAS_BYTES,
             _ => partitions * PARTITION_BYTES,
         };
         self.take(REQUEST_BYTES + body_bytes * BODY_FACTOR + of_result).await
+    }
+
+    /// Takes the memory for a request to the Iceberg catalog. A list has about one name for each topic.
+    pub(crate) async fn for_catalog(&self, is_table: bool, partitions: usize) -> Result<Work, ApiError> {
+        self.take(REQUEST_BYTES + if is_table { TABLE_METADATA_BYTES } else { partitions * PARTITION_BYTES }).await
     }
 
     /// Waits for this much memory, or for the whole budget if that is less.

@@ -5,6 +5,7 @@ export * from './lib/format.js';
 export { classes, html, visible } from './lib/html.js';
 export { useDenied } from './lib/permissions.js';
 export * from './lib/route.js';
+export { parseTime, zoneName } from './lib/time_zone.js';
 export { ActionButton, ActionDialog, Changes } from './components/action.js';
 export * from './components/chart.js';
 export { Dialog, closeDialog, openDialog, toast } from './components/dialog.js';

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use env::Instant;
+use env::collections::Collect;
 use env::sync::Mutex;
-use inspection::advertised_addresses::{AddressState, ReportAddresses};
+use private_api::advertised_addresses::{AddressState, ReportAddresses};
 use record::BrokerId;
 
 /// A node repeats its report every few seconds until its addresses are accepted, so an older one is of a dead process.
@@ -35,7 +36,7 @@ impl AddressReports {
     pub fn current(&self, now: Instant) -> BTreeMap<BrokerId, ReportAddresses> {
         let reports = self.0.lock();
         let current = reports.iter().filter(|(_, (_, at))| now < *at + EXPIRES_AFTER);
-        current.map(|(id, (report, _))| (*id, report.clone())).collect()
+        current.map(|(id, (report, _))| (*id, report.clone())).collect_map()
     }
 }
 

@@ -1,12 +1,13 @@
 //! Dispatches the private requests of the `ottla` commands (`balancer::admin_messages`). The caller has decoded and
 //! authorized them. A preview is decided like the operation itself, and its records are dropped.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use balancer::admin_messages::{Operation, Preview, Request, Response};
 use balancer::planner::CheckedAssignments;
 use env::Instant;
+use metadata::configs::has_store;
 use protocol::ErrorCode;
 use record::BrokerId;
 
@@ -14,7 +15,7 @@ use crate::balancing::{self, Balancing};
 use crate::controller_handle::ControllerHandle;
 use crate::controller_result::Decision;
 use crate::controller_state::ControllerState;
-use crate::{maintenance, planner_thread, requested_moves, takeover};
+use crate::{bucket_state, maintenance, planner_thread, requested_moves, schema_registry, takeover};
 
 /// How often a request checks whether the other nodes have shown that they are alive.
 const CONTACT_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -33,6 +34,11 @@ impl ControllerHandle {
     /// Handles a request of an `ottla` command. The error is NOT_CONTROLLER, or another reason that it was not decided.
     pub async fn administer(&self, request: Request) -> Result<Response, ErrorCode> {
         self.refusal.map_or(Ok(()), Err)?;
+        if bucket_state::is_about_bucket(&request) && has_store(&self.options.broker_configs) {
+            // A node that is still starting has none yet, and the command retries.
+            let admin = self.bucket_admin.get().and_then(Weak::upgrade).ok_or(ErrorCode::NotController)?;
+            return admin.handle(request).await;
+        }
         if let Request::Preview(operation) | Request::Run(operation) = &request
             && let Operation::FinishTakeover { unregister, min_insync_replicas } = operation.clone()
         {
@@ -148,6 +154,7 @@ impl ControllerHandle {
 fn needs_planner(state: &ControllerState, balancing: &Balancing, request: &Request) -> bool {
     match request {
         Request::Status => balancing::needs_plan(state, balancing),
+        Request::BucketStatus => false,
         Request::PreviewFactorChange { .. } => true,
         Request::Preview(operation) | Request::Run(operation) => {
             matches!(operation, Operation::Balance { .. } | Operation::Drain { .. } | Operation::Move { .. })
@@ -165,6 +172,7 @@ pub fn decide(
 ) -> Decision<Response> {
     let (operation, is_preview) = match request {
         Request::Status => return Decision::nothing(Response::Status(balancing::status(state, balancing))),
+        Request::BucketStatus => return Decision::nothing(Response::Bucket(Box::default())),
         Request::PreviewFactorChange { assignments, force } => {
             return Decision::nothing(requested_moves::preview_factor_change(state, balancing, assignments, *force));
         }
@@ -192,6 +200,8 @@ pub fn decide(
         Operation::FinishTakeover { unregister, min_insync_replicas } => {
             takeover::finish(state, unregister, *min_insync_replicas, alive_since)
         }
+        Operation::ClaimBucket => Decision::nothing(bucket_state::refusal_without_store(state)),
+        Operation::Registry(operation) => schema_registry::decide(state, operation),
     };
     if is_preview { Decision::nothing(decision.response) } else { decision }
 }

@@ -2,6 +2,7 @@
 //! of an empty log, and abort a metadata transaction that an earlier controller left open.
 
 use metadata::{Features, MetadataVersion, OperationState, Resource};
+use planted_bugs::planted;
 use protocol::MetadataRecord;
 use protocol::abort_transaction_record::AbortTransactionRecord;
 use protocol::begin_transaction_record::BeginTransactionRecord;
@@ -11,7 +12,6 @@ use protocol::feature_level_record::FeatureLevelRecord;
 
 use crate::controller_result::ImageDraft;
 use crate::controller_state::{ControllerState, ELIGIBLE_LEADER_REPLICAS, MIN_ISR};
-use crate::planted_bugs::{Mutant, has};
 use crate::{pinned_partitions, scram_decoy_secret};
 
 pub fn activation_records(state: &ControllerState, has_open_transaction: bool) -> ImageDraft {
@@ -25,9 +25,9 @@ pub fn activation_records(state: &ControllerState, has_open_transaction: bool) -
         // salts for unknown users are derived.
         scram_decoy_secret::add_if_missing(state, &mut draft);
         pinned_partitions::unpin_deleted_topics(state, &mut draft);
-        if has(Mutant::KeepLeaseInMemory) && state.image.operations.maintenance().is_some() {
+        planted!(KeepLeaseInMemory if state.image.operations.maintenance().is_some() => {
             draft.push(metadata::MaintenanceLease::record(None));
-        }
+        });
         return draft;
     }
     let mut first = state.options.bootstrap_records.clone();

@@ -7,6 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use env::Instant;
 use metadata::load_report::{DirectoryLoad, LoadReceipt, LoadReport, Reachability, ReplicaLoad};
 use metadata::{Image, Partition, PartitionId, PersistentMap};
+use planted_bugs::planted;
 use record::BrokerId;
 
 /// A broker may report this many replicas more than the cluster has partitions, since it learns late of deletions.
@@ -91,12 +92,17 @@ impl ClusterLoad {
     }
 
     /// The size and the rates of a partition: its leader's, or else the largest that another replica has reported.
+    /// A new replica of a tiered partition is small and grows, so there the largest replica gives the size.
     pub fn partition(&self, id: PartitionId, partition: &Partition) -> Option<ReplicaLoad> {
         let load_on = |broker: &BrokerId| self.of(*broker)?.replicas.get(&id).copied();
         let all = || partition.replicas.iter().filter_map(load_on);
         let load = partition.leader.as_ref().and_then(load_on).or_else(|| all().max_by_key(|load| load.size_bytes))?;
         let rates = load.rates.or_else(|| all().filter_map(|load| load.rates).max_by_key(|rates| rates.write));
-        Some(ReplicaLoad { rates, ..load })
+        // Only the leader knows for certain how far the partition is uploaded.
+        let untiered_bytes = load.untiered_bytes;
+        let largest = untiered_bytes.and_then(|_| all().map(|load| load.size_bytes).max());
+        planted!(SpaceOfNewReplica => let largest = largest.filter(|_| false));
+        Some(ReplicaLoad { size_bytes: largest.unwrap_or(load.size_bytes), untiered_bytes, rates })
     }
 
     /// The write rate of a partition that a throttle must exceed for a move to end.
@@ -178,7 +184,7 @@ mod tests {
 
     /// A report with the size of each of these partitions, or 0 for a removed one.
     fn report(sequence: u64, is_first: bool, is_complete: bool, sizes: &[(i32, u64)]) -> LoadReport {
-        let load = |size_bytes| (size_bytes > 0).then_some(ReplicaLoad { size_bytes, rates: None });
+        let load = |size_bytes| (size_bytes > 0).then_some(ReplicaLoad { size_bytes, ..ReplicaLoad::default() });
         let replicas = sizes.iter().map(|(index, size_bytes)| ((TOPIC, *index), load(*size_bytes))).collect();
         LoadReport { sequence, is_first, is_complete, replicas, ..Default::default() }
     }
@@ -205,18 +211,40 @@ mod tests {
     }
 
     #[test]
+    fn a_tiered_partition_takes_the_space_of_its_largest_replica_and_costs_what_its_leader_has_not_uploaded() {
+        let (loads, both) = (BrokerLoads::default(), image(&[ONE, TWO]));
+        let load = |size_bytes, untiered| ReplicaLoad { size_bytes, untiered_bytes: Some(untiered), rates: None };
+        for (broker, load) in [(ONE, load(30, 20)), (TWO, load(900, 900))] {
+            let report = LoadReport { replicas: vec![((TOPIC, 0), Some(load))], ..report(1, true, true, &[]) };
+            loads.on_heartbeat(broker, 5, report, &both, Instant(6));
+        }
+        let partition =
+            Partition { replicas: [ONE, TWO].into_iter().collect(), leader: Some(ONE), ..Default::default() };
+        assert_eq!(loads.snapshot().partition((TOPIC, 0), &partition), Some(load(900, 20)));
+        #[cfg(feature = "mutants")]
+        {
+            crate::plant(Some(crate::Mutant::SpaceOfNewReplica));
+            assert_eq!(loads.snapshot().partition((TOPIC, 0), &partition), Some(load(30, 20)));
+            crate::plant(None);
+        }
+    }
+
+    #[test]
     fn a_new_leader_has_the_rates_of_the_last_and_an_unregistered_broker_is_forgotten() {
         let (loads, both, rates) =
             (BrokerLoads::default(), image(&[ONE, TWO]), Some(Rates { write: 3, read: 4, write_peak: 3 }));
         let mut leading = LoadReport { fenced_fetchers: vec![TWO, BrokerId(9)], ..report(1, true, true, &[]) };
-        leading.replicas.push(((TOPIC, 0), Some(ReplicaLoad { size_bytes: 10, rates })));
+        leading.replicas.push(((TOPIC, 0), Some(ReplicaLoad { size_bytes: 10, untiered_bytes: None, rates })));
         loads.on_heartbeat(ONE, 5, leading, &both, Instant(6));
         loads.on_heartbeat(ONE, 5, report(2, false, true, &[(0, 12)]), &both, Instant(7));
         loads.on_heartbeat(TWO, 5, report(1, true, true, &[(0, 11)]), &both, Instant(7));
         let cluster = loads.snapshot();
         for (leader, size_bytes) in [(Some(TWO), 11), (None, 12)] {
             let partition = Partition { replicas: [ONE, TWO].into_iter().collect(), leader, ..Default::default() };
-            assert_eq!(cluster.partition((TOPIC, 0), &partition), Some(ReplicaLoad { size_bytes, rates }));
+            assert_eq!(
+                cluster.partition((TOPIC, 0), &partition),
+                Some(ReplicaLoad { size_bytes, untiered_bytes: None, rates })
+            );
         }
         assert_eq!([TWO, BrokerId(9)].map(|id| cluster.last_fetch_of(id)), [Some(Instant(6)), None]);
 

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use env::collections::ColdSort;
 use metadata::{Limit, QuotaEntity, QuotaEntityPart, quota_record};
 use protocol::alter_client_quotas_request::{
     AlterClientQuotasRequest, EntityData as RequestEntity, EntryData as RequestEntry,
@@ -90,7 +91,7 @@ fn invalid(text: impl Into<String>) -> ApiError {
 fn parts_of<'r>(entity: &EntityMap<'r>) -> Vec<(&'r str, Option<&'r str>)> {
     let order = HashOrder::sized(entity.len());
     let mut parts: Vec<_> = entity.iter().map(|(kind, name)| (*kind, *name)).collect();
-    parts.sort_by_key(|(kind, _)| order.place(kind));
+    parts.cold_sort_by_key(|(kind, _)| order.place(kind));
     parts
 }
 
@@ -125,7 +126,7 @@ fn alter_one(
     let mut records = Vec::new();
     let order = HashOrder::sized(asked.ops.len());
     let mut ops: Vec<_> = asked.ops.iter().collect();
-    ops.sort_by_key(|op| order.place(&op.key)); // Kafka reports the first invalid key in hash map order.
+    ops.cold_sort_by_key(|op| order.place(&op.key)); // Kafka reports the first invalid key in hash map order.
     for op in ops {
         let limit = match op.remove {
             true => None,

@@ -2,15 +2,15 @@
 //! complete response: if this node is not the active controller, each part of it carries the error.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use counters::{Counter, Histogram};
+use env::counters::{Counter, Histogram};
 use env::{Clock, Instant};
-use inspection::advertised_addresses::ReportAddresses;
 use metadata::Image;
 use metadata::load_report::LoadReport;
+use private_api::advertised_addresses::ReportAddresses;
 use protocol::ErrorCode;
 use protocol::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use protocol::allocate_producer_ids_response::AllocateProducerIdsResponse;
@@ -69,6 +69,7 @@ use crate::balancing::Balancing;
 use crate::broker_loads::ClusterLoad;
 use crate::broker_sessions::BrokerSessions;
 use crate::brokers::{self, OldProcess};
+use crate::bucket_state::BucketAdmin;
 use crate::configs::RequestOrigin;
 use crate::configs::broker_validation::BrokerValidator;
 use crate::controller_result::Decision;
@@ -101,6 +102,7 @@ pub struct ControllerHandle {
     pub(crate) counts: Arc<ControllerMetrics>,
     pub(crate) options: Arc<ControllerOptions>,
     pub(crate) sessions: Arc<BrokerSessions>,
+    pub(crate) bucket_admin: Arc<OnceLock<Weak<dyn BucketAdmin>>>,
 }
 
 /// The controller's metrics since this node started.

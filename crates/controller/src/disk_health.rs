@@ -7,13 +7,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use env::Instant;
+use env::collections::ColdSort;
 use metadata::failing_disks::may_hold;
 use metadata::{Broker, Image};
+use planted_bugs::planted;
 use protocol::Uuid;
 use protocol::disk_health::{DiskReport, DiskState, FailingDisk};
 use record::BrokerId;
-
-use crate::planted_bugs::{Mutant, has};
 
 /// A disk failure counts only when two heartbeats this far apart report it. After a stall of all disks, the delayed
 /// heartbeats arrive in any order, and the first must not be compared with stale reports of the others.
@@ -90,11 +90,11 @@ impl DiskHealth {
             let mut history = known.map(|known| known.history).unwrap_or_default();
             let was_demoted = history.is_demoted;
             let has_failed = report.may_demote && state.is_failing() && state != DiskState::Offline;
-            history.advance(
-                has_failed,
-                || has(Mutant::ResignWithoutEvidence) || peers().any(BrokerDisks::has_good_disk),
-                now,
-            );
+            let is_any_peer_good = || {
+                planted!(ResignWithoutEvidence => return true);
+                peers().any(BrokerDisks::has_good_disk)
+            };
+            history.advance(has_failed, is_any_peer_good, now);
             match (was_demoted, history.is_demoted) {
                 (false, true) => tracing::warn!(
                     %broker, directory = report.path,
@@ -149,8 +149,8 @@ impl DiskHealth {
     /// Whether the broker's replica in `directory` is known to be on a healthy disk.
     pub fn is_good(&self, broker: BrokerId, directory: Uuid) -> bool {
         let is_bad = |disk: &Disk| disk.state != DiskState::Good && may_hold(disk.report.directory, directory);
-        has(Mutant::ResignWithoutEvidence)
-            || self.brokers().get(&broker).is_some_and(|known| !known.disks.iter().any(is_bad))
+        planted!(ResignWithoutEvidence => return true);
+        self.brokers().get(&broker).is_some_and(|known| !known.disks.iter().any(is_bad))
     }
 
     pub fn is_demoted(&self, broker: BrokerId, directory: Uuid) -> bool {
@@ -199,6 +199,6 @@ fn is_slow<'a>(report: &DiskReport, peers: impl Iterator<Item = &'a BrokerDisks>
     let Some(own_ms) = report.commit_ms_low.filter(|ms| *ms > SLOW_MS_MIN) else { return false };
     let disks = peers.flat_map(|peer| &peer.disks).filter(|disk| !disk.report.directory.is_zero());
     let mut others_ms: Vec<u32> = disks.filter_map(|disk| disk.report.commit_ms_high).collect();
-    others_ms.sort_unstable();
+    others_ms.cold_sort();
     others_ms.get(others_ms.len() / 2).is_some_and(|median_ms| own_ms > median_ms.saturating_mul(SLOW_FACTOR))
 }

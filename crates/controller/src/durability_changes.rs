@@ -5,8 +5,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use env::collections::Collect;
 use metadata::configs::{Layers, Source};
 use metadata::{Image, OperationState, Partition, PartitionId, Resource, Topic};
+use planted_bugs::planted;
 use protocol::ErrorCode;
 use protocol::config_record::ConfigRecord;
 use record::BrokerId;
@@ -15,7 +17,6 @@ use crate::api_error::ApiError;
 use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX, TaskOutcome};
 use crate::controller_state::ControllerState;
 use crate::partition_keys::{key_of, parse_id};
-use crate::planted_bugs::{Mutant, has};
 
 pub const TOPIC_KEY: &str = "durability";
 pub const BROKER_KEY: &str = "log.durability";
@@ -44,7 +45,7 @@ pub fn is_relaxed(state: &ControllerState, image: &Image, id: PartitionId) -> bo
 /// broker that does not state its own.
 fn is_relaxed_on(state: &ControllerState, image: &Image, topic: &Topic, broker: BrokerId) -> bool {
     let layers = Layers::of_topic(&image.configs, &topic.name, broker, &state.options.broker_configs);
-    let (value, source) = layers.resolve(configs::topic_key(TOPIC_KEY).expect("the name is in the table"));
+    let (value, source) = layers.resolve(config_keys::topic_key(TOPIC_KEY).expect("the name is in the table"));
     let stated = stated_by(image, broker).filter(|_| matches!(source, Source::Static | Source::Default));
     stated.unwrap_or(&value.text()) == "relaxed"
 }
@@ -93,13 +94,14 @@ pub fn check_during_takeover(state: &ControllerState, after: &Image, resource: &
 
 /// Returns the records of `configs`, preceded by the entries for the resources whose durability they have `changed`.
 pub fn with_entries(state: &ControllerState, configs: ImageDraft, changed: &BTreeSet<Resource>) -> ImageDraft {
-    if changed.is_empty() || has(Mutant::ForgetEarlierDurability) {
+    planted!(ForgetEarlierDurability => return configs);
+    if changed.is_empty() {
         return configs;
     }
     let (before, after) = (&state.image, configs.image());
     let mut draft = ImageDraft::of(before);
     for topic in crate::configs::topics_affected_by(before, changed) {
-        let brokers: BTreeSet<BrokerId> = topic.partitions.iter().flat_map(|(_, it)| it.replicas.clone()).collect();
+        let brokers: BTreeSet<BrokerId> = topic.partitions.iter().flat_map(|(_, it)| it.replicas.clone()).collect_set();
         if ends_relaxed(state, after, topic, brokers.into_iter()) {
             let value = format!("{APPLYING},{}", state.next_offset.value());
             draft.push(OperationState::record(&format!("{WAS_RELAXED}{}", topic.id), Some(&value)));
@@ -115,7 +117,8 @@ pub fn with_entries(state: &ControllerState, configs: ImageDraft, changed: &BTre
 /// crash has been judged by the earlier file, so only the elections that are still to come need them.
 pub fn note_registration(state: &ControllerState, draft: &mut ImageDraft, broker: BrokerId) {
     let after = draft.image();
-    if stated_by(&state.image, broker) != stated_by(after, broker) && !has(Mutant::ForgetEarlierDurability) {
+    planted!(ForgetEarlierDurability => return);
+    if stated_by(&state.image, broker) != stated_by(after, broker) {
         outage_entries(state, after, after.topics.leaderless()).into_iter().for_each(|entry| draft.push(entry));
     }
 }

@@ -57,7 +57,20 @@ pub fn start(
     let clock = env.clock.clone();
     let quota = MutationQuota::default();
     let (spawn, planner) = (env.spawn.clone(), Arc::new(Semaphore::new(1)));
-    ControllerHandle { messages, image, clock, spawn, planner, ended, quota, refusal: None, counts, options, sessions }
+    ControllerHandle {
+        messages,
+        image,
+        clock,
+        spawn,
+        planner,
+        ended,
+        quota,
+        refusal: None,
+        counts,
+        options,
+        sessions,
+        bucket_admin: Arc::default(),
+    }
 }
 
 /// How long a closing controller waits for its proposals to be committed.

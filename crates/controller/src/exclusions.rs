@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use balancer::plan::{Blocked, Cause, Reason};
+use env::collections::{ColdSort, Collect};
 use metadata::load_report::Reachability;
 use metadata::{Broker, Endpoint};
 use record::BrokerId;
@@ -69,7 +70,7 @@ impl Exclusions {
 
     fn compare_configs(&mut self, state: &ControllerState) {
         let mut all = state.image.config_mismatches();
-        all.sort_by_key(|it| (it.broker, it.held_at.is_none(), !it.is_outvoted));
+        all.cold_sort_by_key(|it| (it.broker, it.held_at.is_none(), !it.is_outvoted));
         for of_broker in all.chunk_by(|one, other| one.broker == other.broker) {
             let (named, others) = of_broker.split_at(of_broker.len().min(MISMATCHES_NAMED_MAX));
             let mut sentences: Vec<String> = named.iter().map(ToString::to_string).collect();
@@ -81,7 +82,7 @@ impl Exclusions {
 
     /// Finds the addresses at which a connection succeeds, but leads to another broker.
     fn compare_addresses(&mut self, state: &ControllerState) {
-        let new: BTreeSet<BrokerId> = new_brokers(&state.image).collect();
+        let new: BTreeSet<BrokerId> = new_brokers(&state.image).collect_set();
         let mut by_host: BTreeMap<(&str, u16, &str), Vec<BrokerId>> = BTreeMap::new();
         let mut remote_ports: BTreeMap<(&str, u16), BrokerId> = BTreeMap::new();
         for broker in state.image.brokers.unfenced() {
@@ -126,7 +127,7 @@ impl Exclusions {
         };
         let reports: Vec<(BrokerId, &Reachability)> =
             state.image.brokers.unfenced().filter_map(|broker| report_of(broker)).collect();
-        let named: BTreeSet<BrokerId> = reports.iter().flat_map(|(_, it)| &it.unreached).copied().collect();
+        let named: BTreeSet<BrokerId> = reports.iter().flat_map(|(_, it)| &it.unreached).copied().collect_set();
         let known_to_all = reports.iter().map(|(_, it)| it.newest_epoch).min().unwrap_or(i64::MAX);
         let is_settled = |id| state.now - state.absences.since(Location::of_broker(id), state.now) >= CONNECT_WAIT;
         for broker in state.image.brokers.unfenced().filter(|it| named.contains(&it.id) || it.epoch > known_to_all) {

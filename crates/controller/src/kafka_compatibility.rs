@@ -3,11 +3,12 @@
 //! an unknown resource type or operation into UNKNOWN in its snapshots, and refuses all further changes to a resource
 //! that has an unknown key.
 
-use configs::KafkaRelease;
-use metadata::{Image, Operation, Resource, ottla_configs};
+use config_keys::KafkaRelease;
+use metadata::{Image, Operation, Resource};
 use protocol::ErrorCode;
 
 use crate::api_error::ApiError;
+use crate::durability_changes;
 
 /// Whether Kafka may still come to read the metadata. The registrations of Kafka's brokers count too, because the first
 /// controller of Ottla may become active before its own registration opens the takeover.
@@ -33,7 +34,7 @@ pub fn check_config(image: &Image, resource: &Resource, name: &str) -> Result<()
 /// that is stored already may be set again.
 fn check_own_config(image: &Image, resource: &Resource, name: &str) -> Result<(), ApiError> {
     let static_key = match resource {
-        Resource::Topic(_) if ottla_configs::outlives_topic(name) => format!("log.{name}"),
+        Resource::Topic(_) if name == durability_changes::TOPIC_KEY => durability_changes::BROKER_KEY.to_owned(),
         Resource::Broker(_) | Resource::BrokerDefault if name.starts_with("ottla.") => name.to_owned(),
         _ => return Ok(()),
     };

@@ -17,6 +17,8 @@ mod bootstrap;
 pub mod broker_loads;
 mod broker_sessions;
 mod brokers;
+mod bucket_requests;
+mod bucket_state;
 mod client_quotas;
 mod configs;
 mod controller_handle;
@@ -47,21 +49,25 @@ mod pinned_partitions;
 mod planner_thread;
 mod planted_bugs;
 mod producer_ids;
+mod registry_topic;
 mod release_gate;
 mod replica_placement;
 mod requested_moves;
+mod schema_registry;
 mod scram;
 mod scram_decoy_secret;
 mod startup_config;
 mod takeover;
 #[cfg(test)]
 mod tests;
+mod tiered_topics;
 mod topics;
 
 #[cfg(feature = "mutants")]
 pub use crate::planted_bugs::{Mutant, plant};
 pub use balancing::records_after_recovery;
 pub use brokers::OldProcess;
+pub use bucket_state::{BucketAdmin, BucketView};
 pub use configs::RequestOrigin;
 pub use configs::broker_validation::BrokerValidator;
 pub use controller_handle::{ControllerHandle, ControllerMetrics};

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use env::collections::Collect;
 use metadata::{Image, OperationState, Partition, PartitionId, PinnedPartitions};
 use protocol::config_record::ConfigRecord;
 use record::{BrokerId, TopicId};
@@ -95,7 +96,7 @@ fn earlier_racks(image: &Image, id: PartitionId) -> usize {
 }
 
 fn racks_of<'a>(image: &'a Image, replicas: &[BrokerId]) -> BTreeSet<&'a str> {
-    replicas.iter().filter_map(|id| image.brokers.find(*id)?.rack.as_deref()).collect()
+    replicas.iter().filter_map(|id| image.brokers.find(*id)?.rack.as_deref()).collect_set()
 }
 
 fn record(id: PartitionId, racks: Option<usize>) -> ConfigRecord {

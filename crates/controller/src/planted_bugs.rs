@@ -31,6 +31,8 @@ planted_bugs::declare! {
     KeepLeadershipOverRestart,
     /// Replicas on a stuck disk resign although no other disk is known to be good.
     ResignWithoutEvidence,
+    /// The planner takes the present size of a tiered replica for its space, although a new one is yet to grow.
+    SpaceOfNewReplica,
     /// The controller does not notice that a broker has come back with an older copy of its disk.
     TrustRestoredDisk,
 }

@@ -1,6 +1,8 @@
 //! Allocates blocks of producer ids (`ProducerIdControlManager`). No block is allocated twice, so two producers never
 //! share an id. Ids that a broker does not use are not reclaimed.
 
+use metadata::Image;
+use metadata::configs::is_tiered;
 use protocol::ErrorCode;
 use protocol::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use protocol::allocate_producer_ids_response::AllocateProducerIdsResponse;
@@ -12,6 +14,14 @@ use crate::controller_state::ControllerState;
 
 /// Kafka's `ProducerIdsBlock.PRODUCER_ID_BLOCK_SIZE`.
 const BLOCK_IDS: i32 = 1000;
+/// Where the ids follow the clock, they stay behind it unless more than a hundred blocks are allocated in a second.
+const IDS_PER_MS: i64 = 100;
+/// Ids that are ahead of the clock follow it at a distance of a multiple of this, which is 127 days.
+const PERIOD_IDS: i64 = 1 << 40;
+/// A burst of allocations may run this far ahead of the clock, so that it does not skip a period.
+const BURST_IDS_MAX: i64 = 10_000 * IDS_PER_MS;
+/// A ceiling leaves room for this many ids, which is 12 hours where they follow the clock.
+const HEADROOM_IDS: i64 = 1 << 32;
 
 pub fn allocate_refused(_: &AllocateProducerIdsRequest, code: ErrorCode) -> AllocateProducerIdsResponse {
     AllocateProducerIdsResponse { error_code: code.code(), ..Default::default() }
@@ -24,7 +34,7 @@ pub fn allocate(
     if let Err(error) = state.check_broker_epoch(BrokerId(request.broker_id), request.broker_epoch) {
         return Decision::nothing(allocate_refused(request, error.code));
     }
-    let first = state.image.next_producer_id.value();
+    let first = first_free_id(&state.image, state.wall_ms);
     let Some(next_producer_id) = first.checked_add(BLOCK_IDS.into()) else {
         return Decision::nothing(allocate_refused(request, ErrorCode::UnknownServerError));
     };
@@ -38,4 +48,63 @@ pub fn allocate(
     let response =
         AllocateProducerIdsResponse { producer_id_start: first, producer_id_len: BLOCK_IDS, ..Default::default() };
     Decision { draft, response, note: None }
+}
+
+/// An id above all that were allocated, and that will be before the bucket is told the next ceiling.
+pub fn ceiling(state: &ControllerState) -> i64 {
+    first_free_id(&state.image, state.wall_ms).saturating_add(HEADROOM_IDS)
+}
+
+/// Skips the ids below the ceiling of another history of this cluster, whose clock may have been ahead.
+pub fn skip_to(state: &ControllerState, next_producer_id: i64) -> Decision<()> {
+    let mut draft = ImageDraft::of(&state.image);
+    if next_producer_id > state.image.next_producer_id.value() {
+        draft.push(ProducerIdsRecord { broker_id: -1, broker_epoch: -1, next_producer_id, ..Default::default() });
+    }
+    Decision { draft, response: (), note: None }
+}
+
+/// The bucket keeps the state of producers when all disks return from an earlier day. A new producer with one of their
+/// ids would have its batches acknowledged as duplicates, and lost. So with tiered topics the ids follow the clock,
+/// which protects them until the controller has read the ceiling in the bucket.
+fn first_free_id(image: &Image, wall_ms: i64) -> i64 {
+    let next = image.next_producer_id.value();
+    if !image.configs.iter().any(|(_, configs)| is_tiered(configs)) {
+        return next;
+    }
+    let floor = wall_ms.max(0).saturating_mul(IDS_PER_MS);
+    // A restore, a quorum recovery or a wrong clock leaves the ids far ahead. They must still advance with the time.
+    match next.saturating_sub(floor) % PERIOD_IDS {
+        lead if lead > BURST_IDS_MAX => next.saturating_add(PERIOD_IDS - lead),
+        _ => next.max(floor),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::ottla_configs::config_record;
+    use metadata::{Delta, Resource};
+    use record::ProducerId;
+
+    use super::*;
+
+    #[test]
+    fn metadata_with_a_tiered_topic_gives_new_ids_after_a_rollback() {
+        let (mut image, now_ms) = (Image { next_producer_id: ProducerId(2000), ..Image::default() }, 1 << 40);
+        assert_eq!(first_free_id(&image, now_ms), 2000);
+        let record = config_record(&Resource::topic("letters"), None, "remote.storage.enable", Some("true"));
+        image.apply(record.into(), &mut Delta::default()).unwrap();
+        let end_of_lost_block = first_free_id(&image, now_ms) + i64::from(BLOCK_IDS);
+        assert!(first_free_id(&image, now_ms + 1000) >= end_of_lost_block);
+        image.next_producer_id = ProducerId(end_of_lost_block);
+        assert_eq!(first_free_id(&image, 0), end_of_lost_block, "a clock that goes back repeats no id");
+        for gap in [1 << 32, (1 << 40) - 5000, 400 * 86_400_000 * IDS_PER_MS] {
+            image.next_producer_id = ProducerId(now_ms * IDS_PER_MS + gap);
+            let first = first_free_id(&image, now_ms);
+            assert!(first >= image.next_producer_id.value());
+            assert_eq!(first_free_id(&image, now_ms + 1000), first + 1000 * IDS_PER_MS, "{gap} ahead of the clock");
+            image.next_producer_id = ProducerId(first + i64::from(BLOCK_IDS));
+            assert_eq!(first_free_id(&image, now_ms), image.next_producer_id.value(), "a burst skips nothing");
+        }
+    }
 }

@@ -6,14 +6,28 @@ use record::BrokerId;
 
 use crate::controller_state::ControllerState;
 
-const OPERATIONS_ARE_HELD: &str = "A takeover from Kafka is open, and Ottla stores no state of its own in the \
+pub const OPERATIONS_ARE_HELD: &str = "A takeover from Kafka is open, and Ottla stores no state of its own in the \
                                    metadata until `ottla takeover finish` has ended it.";
 
 /// The brokers, fenced or not, and the voters that run Kafka or an older release, ordered by id.
 pub fn older_nodes(state: &ControllerState) -> Vec<BrokerId> {
-    // This controller needs no registration to know its own release, and has none if it has no listener.
-    let other_voters = state.quorum.voters.iter().copied().filter(|id| *id != state.options.node_id);
-    state.image.nodes_without_balancing(other_voters)
+    state.image.nodes_without_balancing(other_voters(state))
+}
+
+/// This controller needs no registration to know its own release, and has none if it has no listener.
+fn other_voters(state: &ControllerState) -> impl Iterator<Item = BrokerId> {
+    state.quorum.voters.iter().copied().filter(|id| *id != state.options.node_id)
+}
+
+/// Returns the reason, with the remedy, if a node would not protect the schema registry's topic. A broker that is being
+/// drained counts too, since it may still lead that topic.
+pub fn check_schema_registry(state: &ControllerState) -> Result<(), String> {
+    check_none(&state.image.nodes_without_schema_registry(other_voters(state)))
+}
+
+/// Returns the reason, with the remedy, why tiered storage, backups and tables must wait.
+pub fn check_tiering(state: &ControllerState) -> Result<(), String> {
+    state.image.check_tiering(other_voters(state))
 }
 
 /// Returns the reason, with the remedy, if a takeover is open or a node runs Kafka or an older release. Brokers that are
@@ -24,6 +38,10 @@ pub fn check(state: &ControllerState, leaving: &[BrokerId]) -> Result<(), String
     }
     let mut nodes = older_nodes(state);
     nodes.retain(|id| !leaving.contains(id) && state.image.operations.drain_of(*id).is_none());
+    check_none(&nodes)
+}
+
+fn check_none(nodes: &[BrokerId]) -> Result<(), String> {
     let ids: Vec<String> = nodes.iter().map(BrokerId::to_string).collect();
     match &ids[..] {
         [] => Ok(()),

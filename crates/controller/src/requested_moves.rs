@@ -7,6 +7,7 @@ use std::sync::OnceLock;
 use balancer::admin_messages::{Assignment, LISTED_MAX, Preview, Response};
 use balancer::plan::{Blocked, Cause, Move};
 use balancer::planner::{CheckedAssignments, check_assignments};
+use env::collections::Collect;
 use metadata::{Broker, Image, Partition, PartitionId, Topics};
 use protocol::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
@@ -187,7 +188,7 @@ fn target_warnings(state: &ControllerState, moves: &[Move]) -> (Vec<String>, Vec
         !it.old_replicas.contains(&id) || it.new_replicas.first() == Some(&id) && it.old_replicas.first() != Some(&id)
     };
     let targets: BTreeSet<i32> =
-        moves.iter().flat_map(|it| it.new_replicas.iter().copied().filter(|id| is_target(it, *id))).collect();
+        moves.iter().flat_map(|it| it.new_replicas.iter().copied().filter(|id| is_target(it, *id))).collect_set();
     let findings = Exclusions::of(state, &state.sessions.loads.snapshot()).findings;
     let messages = |cause: Cause| {
         let applies = |it: &&Blocked| it.cause == cause && it.broker.is_some_and(|id| targets.contains(&id));

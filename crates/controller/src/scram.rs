@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use env::collections::Collect;
 use metadata::{ScramCredential, ScramMechanism};
 use protocol::alter_user_scram_credentials_request::{
     AlterUserScramCredentialsRequest, ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -26,7 +27,7 @@ const ITERATIONS_MAX: i32 = 16384;
 pub fn alter_refused(request: &AlterUserScramCredentialsRequest, code: ErrorCode) -> AlterUserScramCredentialsResponse {
     let users = request.deletions.iter().map(|deletion| &deletion.name);
     let users = users.chain(request.upsertions.iter().map(|upsertion| &upsertion.name));
-    response(users.map(|user| (&**user, Err(code.into()))).collect())
+    response(users.map(|user| (&**user, Err(code.into()))).collect_map())
 }
 
 /// The outcome for each user: a record, or an error.

@@ -4,6 +4,7 @@
 
 pub mod group;
 mod planted_bugs;
+pub mod runtime;
 mod shard_lifecycle;
 pub mod share_partition;
 pub mod share_state;

@@ -44,6 +44,10 @@ planted_bugs::declare! {
     // Bugs in streams groups.
     /// An active task is assigned to its new owner before the old one has revoked it.
     TargetFreesTasks,
+
+    // Bugs after a restore of the cluster.
+    /// Committed offsets and share states stay beyond the restored ends of their partitions.
+    KeepOffsetsOverRestore,
 }
 
 #[cfg(feature = "mutants")]

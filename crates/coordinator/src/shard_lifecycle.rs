@@ -1,5 +1,5 @@
 //! The lifecycle of a coordinator shard: loading, active and unloaded. All coordinators share it.
-use coordinator_runtime::{CoordinatorRuntime, Now, PartitionWriter, Responses, StateMachine, Step};
+use crate::runtime::{CoordinatorRuntime, Now, PartitionWriter, Responses, StateMachine, Step};
 use env::Instant;
 use record::Offset;
 

@@ -8,8 +8,8 @@ mod client_actions;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use coordinator::runtime::AppendError;
 use coordinator::{GroupConfig, GroupRecord, GroupRequest, GroupResponse, Responses};
-use coordinator_runtime::AppendError;
 use protocol::ErrorCode;
 use protocol::join_group_response::JoinGroupResponse;
 use protocol::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};

@@ -179,7 +179,7 @@ impl Scenario {
                 *counts.entry("topics grown").or_default() += 1;
             }
             96..98 => {
-                self.world.log.refuse_next = Some(coordinator_runtime::AppendError::NotEnoughReplicas);
+                self.world.log.refuse_next = Some(coordinator::runtime::AppendError::NotEnoughReplicas);
                 self.act(index, counts);
                 self.world.log.refuse_next = None;
             }

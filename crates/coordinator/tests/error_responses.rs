@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use coordinator::runtime::{AppendError, Now};
 use coordinator::{GroupConfig, GroupRequest, GroupResponse, GroupShard};
-use coordinator_runtime::{AppendError, Now};
 use protocol::ErrorCode;
 use protocol::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use protocol::leave_group_request::MemberIdentity;

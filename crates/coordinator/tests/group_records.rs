@@ -140,7 +140,7 @@ fn records_of_later_kafkas_are_skipped() {
         shard.replay(record::Offset(offset as i64), Some(&key), value.as_deref()).expect("skipped, or read");
     }
     let mut log = support::MemoryLog::default();
-    let now = coordinator_runtime::Now { at: env::Instant(0), wall_ms: 2000, expiry_ms: 2000 };
+    let now = coordinator::runtime::Now { at: env::Instant(0), wall_ms: 2000, expiry_ms: 2000 };
     assert!(shard.loaded(&mut log, record::Offset(5), record::Offset(5), now).is_empty());
     let group = OffsetFetchRequestGroup { group_id: "grüppe".into(), topics: None, ..Default::default() };
     let fetch = GroupRequest::OffsetFetch { group, require_stable: true };
@@ -167,7 +167,7 @@ fn the_partition_metadata_that_kafka_4_0_wrote_is_deleted_with_its_group() {
     shard.replay(record::Offset(0), Some(&topics_key), Some(&bytes("00000100"))).expect("it can be read");
     shard.replay(record::Offset(1), Some(&group_key), Some(&bytes("00000000000500"))).expect("it can be read");
     let mut log = support::MemoryLog::default();
-    let now = coordinator_runtime::Now { at: env::Instant(0), wall_ms: 2000, expiry_ms: 2000 };
+    let now = coordinator::runtime::Now { at: env::Instant(0), wall_ms: 2000, expiry_ms: 2000 };
     shard.loaded(&mut log, record::Offset(0), record::Offset(0), now);
     shard.request(&mut log, &support::caller(2), GroupRequest::DeleteGroups(vec!["g".into()]), "d".to_owned(), now);
     let written: Vec<_> = log.appended.iter().map(|record| (record.key(), record.value())).collect();
@@ -179,7 +179,7 @@ fn a_topic_that_is_deleted_during_the_load_takes_its_offsets_along() {
     let mut shard = shard();
     shard.replay(record::Offset(0), Some(&bytes(OFFSET_KEY)), Some(&bytes(OFFSET_VALUES[4]))).expect("it can be read");
     let mut log = support::MemoryLog::default();
-    let now = coordinator_runtime::Now { at: env::Instant(0), wall_ms: 2000, expiry_ms: 2000 };
+    let now = coordinator::runtime::Now { at: env::Instant(0), wall_ms: 2000, expiry_ms: 2000 };
     let topic = coordinator::DeletedTopic { name: "t".to_owned(), id: Uuid((1u128 << 64 | 2).to_be_bytes()) };
     assert!(shard.topics_deleted(&mut log, &[topic], now).is_empty());
     shard.replay(record::Offset(1), Some(&bytes(GROUP_KEY)), Some(&bytes(GROUP_VALUES[3]))).expect("it can be read");

@@ -16,6 +16,7 @@ mod error_responses;
 mod group_records;
 mod kafka_oracle;
 mod migration_oracle;
+mod runtime;
 mod share_coordinator;
 mod share_partition_simulation;
 mod share_partitions;

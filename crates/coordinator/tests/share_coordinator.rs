@@ -1,9 +1,9 @@
 //! Tests of the share coordinator: fencing, snapshots, pruning and the encoding of records.
 
+use coordinator::runtime::AppendError;
 use coordinator::share_state::{
     ShareKey, ShareStateRecord, Snapshot, StateChange, StateOperation, StateSummary, Update,
 };
-use coordinator_runtime::AppendError;
 use protocol::ErrorCode;
 use record::Offset;
 

@@ -140,7 +140,7 @@ impl Scenario {
                 *counts.entry("topics grown").or_default() += 1;
             }
             93..96 => {
-                self.world.log.refuse_next = Some(coordinator_runtime::AppendError::NotEnoughReplicas);
+                self.world.log.refuse_next = Some(coordinator::runtime::AppendError::NotEnoughReplicas);
                 self.send_heartbeat(index, counts);
                 self.world.log.refuse_next = None;
             }

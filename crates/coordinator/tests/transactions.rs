@@ -3,11 +3,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coordinator::runtime::{AppendError, Now, PartitionWriter};
 use coordinator::transaction::{
     Partitions, Producer, TransactionConfig, TransactionRecord, TransactionRequest, TransactionResponse,
     TransactionShard, TransactionState, TxnMarkers,
 };
-use coordinator_runtime::{AppendError, Now, PartitionWriter};
 use env::Instant;
 use protocol::ErrorCode;
 use record::{Offset, ProducerEpoch, ProducerId};

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use coordinator::group::MigrationPolicy;
+use coordinator::runtime::AppendError;
 use coordinator::{DeletedTopic, GroupConfig, GroupRequest, Responses};
-use coordinator_runtime::AppendError;
 use protocol::Uuid;
 use protocol::consumer_protocol_subscription::{ConsumerProtocolSubscription, TopicPartition};
 use protocol::encode_with_version;

@@ -7,8 +7,11 @@ compile_error!("Ottla needs Linux, or macOS for development. On Windows, use WSL
 pub mod buffer;
 pub mod child_process;
 pub mod clock;
+pub mod collections;
+pub mod counters;
 pub mod disk;
 pub mod net;
+pub mod objects;
 mod os;
 pub mod process;
 #[cfg(feature = "race-search")]
@@ -27,6 +30,7 @@ pub use buffer::AlignedBuffer;
 pub use clock::{Clock, ClusterTime, Instant};
 pub use disk::{Disk, File, OpenOptions};
 pub use net::{Connection, ListenOptions, Listener, Net};
+pub use objects::{ObjectStores, Objects};
 pub use rng::Rng;
 pub use spawn::{Next, Spawn, Worker, WorkerHandle, one_shot_worker};
 pub use tls::{Tls, TlsClient, TlsServer};
@@ -43,4 +47,6 @@ pub struct Env {
     pub spawn: Arc<dyn Spawn>,
     /// The TLS implementation, if the binary provides one.
     pub tls: Option<Arc<dyn Tls>>,
+    /// The object stores other than directories, if the binary provides them.
+    pub stores: Option<Arc<dyn ObjectStores>>,
 }

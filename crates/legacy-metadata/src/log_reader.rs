@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use env::collections::ColdSort;
 use env::{Disk, File, OpenOptions};
 
 use crate::log_entries::{Entry, Inspected, LogId, Snapshot};
@@ -87,7 +88,7 @@ pub fn inspect(disk: &dyn Disk, directory: &Path) -> Result<Inspected, OpenError
     let base = snapshot.as_ref().map(|snapshot| snapshot.last).unwrap_or_default();
 
     let mut numbers: Vec<u64> = names.iter().filter_map(|name| parse_file_name(name)).collect();
-    numbers.sort_unstable();
+    numbers.cold_sort();
     let mut opened = Vec::new();
     for (place, &number) in numbers.iter().enumerate() {
         let is_last = place + 1 == numbers.len();

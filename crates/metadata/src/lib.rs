@@ -34,12 +34,15 @@ mod regex;
 mod replay;
 mod replica_counts;
 pub mod replica_log_comparison;
+pub mod restored_ends;
+pub mod schema_registry;
 mod scram;
 pub mod shared_configs;
 mod snapshot;
 pub mod supported_features;
 mod tagged_fields;
 pub mod takeover;
+pub mod tier;
 mod topic_name;
 mod topics;
 

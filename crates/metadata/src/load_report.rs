@@ -2,7 +2,7 @@
 //! of BrokerHeartbeat. Reports form a series: the first ones list every replica, and later ones only those that have
 //! changed. None of this is in the metadata log.
 
-use protocol::private_fields::{LOAD_REPORT, REACHABILITY, RECENT_WRITE_RATES};
+use protocol::private_fields::{LOAD_REPORT, REACHABILITY, RECENT_WRITE_RATES, UNTIERED_BYTES};
 use protocol::{Reader, TaggedField, Uuid, Writer};
 use record::{BrokerId, TopicId};
 
@@ -57,6 +57,9 @@ pub struct DirectoryLoad {
 pub struct ReplicaLoad {
     /// For a replica that a reassignment adds, this is what has been copied so far.
     pub size_bytes: u64,
+    /// If the partition is tiered: the bytes that the bucket lacks, as far as this replica knows. A new replica copies
+    /// only those. Older releases do not report this.
+    pub untiered_bytes: Option<u64>,
     /// Only a leader measures rates, and it needs a few seconds for the first.
     pub rates: Option<Rates>,
 }
@@ -96,16 +99,11 @@ impl LoadReport {
             self.replicas.iter().for_each(|(id, load)| write_replica(to, *id, *load));
         });
         let rates = (0..).zip(&self.replicas).filter_map(|(place, (_, load))| Some((place, (*load)?.rates?)));
-        let peaks: Vec<(u16, Rates)> = rates.filter(|(_, rates)| rates.write_peak > rates.write).collect();
-        if !peaks.is_empty() {
-            tagged_fields::set(fields, RECENT_WRITE_RATES, |to| {
-                to.unsigned_varint(peaks.len() as u32);
-                for (place, rates) in peaks {
-                    to.u16(place);
-                    write_amount(to, rates.write_peak);
-                }
-            });
-        }
+        let peaks = rates.filter(|(_, rates)| rates.write_peak > rates.write);
+        add_amounts(fields, RECENT_WRITE_RATES, peaks.map(|(place, rates)| (place, rates.write_peak)).collect());
+        let untiered =
+            (0..).zip(&self.replicas).filter_map(|(place, (_, load))| Some((place, (*load)?.untiered_bytes?)));
+        add_amounts(fields, UNTIERED_BYTES, untiered.collect());
         if let Some(Reachability { newest_epoch, unreached }) = &self.reachability {
             tagged_fields::set(fields, REACHABILITY, |to| {
                 to.i64(*newest_epoch);
@@ -129,16 +127,38 @@ impl LoadReport {
             replicas: tagged_fields::list(from, REPLICAS_MAX, read_replica),
             reachability,
         })?;
-        let peaks = tagged_fields::read(fields, RECENT_WRITE_RATES, |from| {
-            tagged_fields::list(from, REPLICAS_MAX, |from| (usize::from(from.u16()), read_amount(from)))
-        });
-        for (place, peak) in peaks.into_iter().flatten() {
+        for (place, peak) in amounts(fields, RECENT_WRITE_RATES) {
             if let Some((_, Some(ReplicaLoad { rates: Some(rates), .. }))) = report.replicas.get_mut(place) {
                 rates.write_peak = rates.write.max(peak);
             }
         }
+        for (place, bytes) in amounts(fields, UNTIERED_BYTES) {
+            if let Some((_, Some(load))) = report.replicas.get_mut(place) {
+                load.untiered_bytes = Some(bytes);
+            }
+        }
         Some(report)
     }
+}
+
+/// Adds a field with an amount for some replicas, each named by its place in the report. Older controllers skip it.
+fn add_amounts(fields: &mut Vec<TaggedField>, tag: u32, amounts: Vec<(u16, u64)>) {
+    if !amounts.is_empty() {
+        tagged_fields::set(fields, tag, |to| {
+            to.unsigned_varint(amounts.len() as u32);
+            for (place, amount) in amounts {
+                to.u16(place);
+                write_amount(to, amount);
+            }
+        });
+    }
+}
+
+fn amounts(fields: &[TaggedField], tag: u32) -> Vec<(usize, u64)> {
+    let amounts = tagged_fields::read(fields, tag, |from| {
+        tagged_fields::list(from, REPLICAS_MAX, |from| (usize::from(from.u16()), read_amount(from)))
+    });
+    amounts.unwrap_or_default()
 }
 
 impl Reachability {
@@ -188,6 +208,7 @@ fn read_replica(from: &mut Reader<'_>) -> (PartitionId, Option<ReplicaLoad>) {
     let (id, kind) = ((TopicId(from.uuid().0), from.i32()), from.i8());
     let load = (kind != REMOVED).then(|| ReplicaLoad {
         size_bytes: read_amount(from),
+        untiered_bytes: None,
         rates: (kind == WITH_RATES).then(|| {
             let write = read_amount(from);
             Rates { write, read: read_amount(from), write_peak: write }
@@ -208,15 +229,18 @@ fn read_amount(from: &mut Reader<'_>) -> u64 {
 mod tests {
     use super::*;
 
-    const LEADER: ReplicaLoad =
-        ReplicaLoad { size_bytes: 5 << 40, rates: Some(Rates { write: 7, read: 9, write_peak: 8 }) };
+    const LEADER: ReplicaLoad = ReplicaLoad {
+        size_bytes: 5 << 40,
+        untiered_bytes: Some(6),
+        rates: Some(Rates { write: 7, read: 9, write_peak: 8 }),
+    };
 
     #[test]
     fn a_report_is_read_as_it_was_written_and_a_truncated_one_is_absent() {
         let topic = TopicId([3; 16]);
         let directory =
             DirectoryLoad { id: Uuid([1; 16]), used_bytes: 2, free_bytes: 3, file_system: 4, takes_replicas: true };
-        let follower = ReplicaLoad { rates: None, ..LEADER };
+        let follower = ReplicaLoad { rates: None, untiered_bytes: None, ..LEADER };
         let report = LoadReport {
             sequence: 12,
             is_first: false,

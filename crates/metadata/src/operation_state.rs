@@ -1,6 +1,7 @@
-//! What the controller stores about draining, maintenance, balancing and pinned partitions. A record of an unknown type
-//! would stop Kafka's nodes, so each entry is a cluster-wide broker default named `ottla.state.<key>`, which they keep.
-//! The image holds the entries apart from the configs, so no config request reads or changes them.
+//! What the controller stores about draining, maintenance, balancing, pinned partitions and the schema registry. A record
+//! of an unknown type would stop Kafka's nodes, so each entry is a cluster-wide broker default named
+//! `ottla.state.<key>`, which they keep. The image holds the entries apart from the configs, so no config request reads
+//! or changes them.
 
 use std::sync::Arc;
 

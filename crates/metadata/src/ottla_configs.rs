@@ -9,7 +9,8 @@ use crate::Resource;
 
 const PREFIX: &str = "ottla.topic.";
 /// The names of the topic configs that Kafka does not know.
-const OWN: &[&str] = &["durability"];
+const OWN: &[&str] =
+    &["durability", "ottla.backup", "ottla.table", "ottla.table.commit.ms", "ottla.table.name", "ottla.table.writers"];
 
 /// Builds the record that sets or deletes a config. For a topic config, `topic` must be the topic's id.
 pub fn config_record(resource: &Resource, topic: Option<TopicId>, name: &str, value: Option<&str>) -> ConfigRecord {

@@ -5,23 +5,46 @@ use std::ops::RangeInclusive;
 
 use record::BrokerId;
 
-use crate::Image;
+use crate::{Broker, Image};
 
 pub const FEATURE: &str = "ottla.version";
 /// From level 1 on, a broker reports its logs of leaderless partitions.
-pub const LEVELS: RangeInclusive<i16> = 0..=BALANCING;
+pub const LEVELS: RangeInclusive<i16> = 0..=TIERING;
 /// From this level on, a node takes part in healing, draining, balancing and maintenance.
 const BALANCING: i16 = 2;
+/// From this level on, a node protects the topic that the schema registry owns.
+const SCHEMA_REGISTRY: i16 = 3;
+/// From this level on, a node knows tiered topics, backups and tables.
+const TIERING: i16 = 4;
+
+impl Broker {
+    pub fn supports_tiering(&self) -> bool {
+        self.features.get(FEATURE).is_some_and(|levels| *levels.end() >= TIERING)
+    }
+}
 
 impl Image {
     /// The registered brokers and the `voters` that run Kafka or a release without balancing, ordered by id. A voter
     /// without any registration is among them, since nothing shows what it runs.
     pub fn nodes_without_balancing(&self, voters: impl IntoIterator<Item = BrokerId>) -> Vec<BrokerId> {
+        self.nodes_below(BALANCING, voters.into_iter().collect())
+    }
+
+    /// Like [`Self::nodes_without_balancing`], for the schema registry.
+    pub fn nodes_without_schema_registry(&self, voters: impl IntoIterator<Item = BrokerId>) -> Vec<BrokerId> {
+        self.nodes_below(SCHEMA_REGISTRY, voters.into_iter().collect())
+    }
+
+    /// Like [`Self::nodes_without_balancing`], for tiered storage and tables.
+    pub fn nodes_without_tiering(&self, voters: impl IntoIterator<Item = BrokerId>) -> Vec<BrokerId> {
+        self.nodes_below(TIERING, voters.into_iter().collect())
+    }
+
+    fn nodes_below(&self, level: i16, voters: Vec<BrokerId>) -> Vec<BrokerId> {
         let is_old_voter = |id: &BrokerId| match self.controllers.find(*id) {
-            Some(controller) => !controller
-                .features
-                .iter()
-                .any(|known| known.name == FEATURE && known.max_supported_version >= BALANCING),
+            Some(controller) => {
+                !controller.features.iter().any(|known| known.name == FEATURE && known.max_supported_version >= level)
+            }
             // The broker of a combined node is the same process, and its registration is checked below.
             None => self.brokers.find(*id).is_none(),
         };
@@ -29,7 +52,7 @@ impl Image {
         let old_brokers = self
             .brokers
             .iter()
-            .filter(|broker| broker.features.get(FEATURE).is_none_or(|levels| *levels.end() < BALANCING));
+            .filter(|broker| broker.features.get(FEATURE).is_none_or(|levels| *levels.end() < level));
         nodes.extend(old_brokers.map(|broker| broker.id));
         nodes.sort_unstable();
         nodes.dedup();

@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Bound::{Included, Unbounded};
 
-use configs::{ConfigKey, UpdateMode, Value, broker_key, topic_key};
+use config_keys::{ConfigKey, UpdateMode, Value, broker_key, topic_key};
 use protocol::config_record::ConfigRecord;
 use record::BrokerId;
 
-use crate::configs::{BrokerConfigs, Layers};
+use crate::configs::{BrokerConfigs, Layers, TIER_URL};
 use crate::{Broker, Image, OperationState, Resource};
 
 const FEATURE_PREFIX: &str = "ottla.config.";
@@ -133,7 +133,9 @@ impl Image {
         }
         let (prefix, default) = (format!("{FEATURE_PREFIX}{key}="), dynamic_key(key));
         let values = self.brokers.iter().filter_map(|broker| {
-            let fixed = stated(broker, &prefix).next()?;
+            // A broker without a store does not state that, so that its registration is as in earlier releases.
+            let unset = || (key == TIER_URL && broker.supports_tiering()).then_some("(none)");
+            let fixed = stated(broker, &prefix).next().or_else(unset)?;
             let dynamic = default.and_then(|it| it.parse_stored(self.configs.dynamic_broker_value(broker.id, key)?));
             Some((broker.id, dynamic.map_or(Cow::Borrowed(fixed), |value| canonical(value).into())))
         });

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use configs::{topic_key, topic_keys};
+use config_keys::{topic_key, topic_keys};
 use metadata::configs::{
     BrokerConfigs, ConfigSelection, Layers, TopicConfig, check_topic, create_topic_configs, describe,
 };
@@ -44,7 +44,7 @@ fn java_double(value: f64) -> String {
 
 fn answer(configs: &[(&str, &str)]) -> String {
     let overrides: Overrides = configs.iter().copied().collect();
-    match check_topic(&overrides, &BrokerConfigs::default()) {
+    match check_topic(&overrides, &Layers::default()) {
         Ok(()) => "ok".into(),
         Err(text) => text,
     }
@@ -80,7 +80,11 @@ fn every_value_is_taken_or_refused_in_kafka_s_words() {
         assert!(key.documentation.len() > 20 && key.documentation.ends_with('.'), "{name} is explained");
         names.push(name);
     }
-    let ours: Vec<&str> = topic_keys().iter().map(|key| key.name).filter(|name| !OWN.contains(name)).collect();
+    let ours: Vec<&str> = topic_keys()
+        .iter()
+        .map(|key| key.name)
+        .filter(|name| !OWN.contains(name) && !name.starts_with("ottla."))
+        .collect();
     assert_eq!(ours, names, "in the order in which Kafka looks at them");
     assert!(compared > 2000, "{compared} values");
 

@@ -2,7 +2,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::group_lag::RecordTimes;
+use broker_services::group_lag::RecordTimes;
 use env::Env;
 use env::sync::Mutex;
 use http_server::WriteMetrics;
@@ -13,7 +13,10 @@ use crate::counter_sliding_window::RecentReadings;
 use crate::metric_sources::{MetricsSource, Reading};
 use crate::sample_writer::MetricsWriter;
 use crate::scrape_filter::Selection;
-use crate::{catch_up, certificates, cluster, partitions, requests, share_groups, storage_metrics, transactions};
+use crate::{
+    catch_up, certificates, cluster, partitions, requests, schema_registry, share_groups, storage_metrics,
+    table_metrics, tier_metrics, transactions,
+};
 
 pub struct BrokerMetrics {
     source: MetricsSource,
@@ -81,7 +84,11 @@ impl BrokerMetrics {
         let groups = GroupMetrics::read(broker, &report, &self.lag_times).await;
         groups.write(&mut report, &broker.cluster_id).await?;
         share_groups::write(&mut report, broker).await?;
+        tier_metrics::write_store(&mut report, &*source.node).await?;
+        Box::pin(tier_metrics::write_broker(&mut report, broker, &now, &before)).await?;
+        Box::pin(table_metrics::write(&mut report, broker)).await?;
         transactions::write(&mut report, broker).await?;
+        schema_registry::write(&mut report, broker).await?;
         let [hidden_groups, hidden_group_partitions] = groups.hidden(&report);
         report
             .family("ottla_metrics_hidden", |samples| {

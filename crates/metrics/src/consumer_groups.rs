@@ -1,9 +1,9 @@
 //! Writes the metrics of consumer groups: counts by state, committed offsets, and lag in records and in seconds.
 use std::sync::Arc;
 
-use broker::Broker;
-use broker::future_combinators::yield_now;
-use broker::group_lag::{RecordTimes, WaitingRecord};
+use broker_services::Broker;
+use broker_services::future_combinators::yield_now;
+use broker_services::group_lag::{RecordTimes, WaitingRecord};
 use coordinator::group::{GroupState, GroupSummary};
 use http_server::prometheus_format::ScraperGone;
 

@@ -11,7 +11,7 @@ use crate::cluster::{write_clock, write_controller, write_process};
 use crate::metric_sources::NodeProbe;
 use crate::sample_writer::MetricsWriter;
 use crate::scrape_filter::Selection;
-use crate::{certificates, storage_metrics};
+use crate::{certificates, storage_metrics, tier_metrics};
 
 pub struct ControllerMetrics {
     pub controller: ControllerHandle,
@@ -39,6 +39,7 @@ impl ControllerMetrics {
         write_controller(&mut report, &self.controller, &self.quorum).await?;
         storage_metrics::write_disks(&mut report, &*self.node).await?;
         certificates::write(&mut report, &*self.node).await?;
+        tier_metrics::write_store(&mut report, &*self.node).await?;
         write_clock(&mut report, &*self.clock, &*self.node).await?;
         write_process(&mut report, self.started_ms).await?;
         report.end().await

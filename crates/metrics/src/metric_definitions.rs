@@ -19,6 +19,9 @@ pub const SECTIONS: &[Section] = &[
     Section { heading: "Consumer groups", families: GROUPS },
     Section { heading: "Share groups", families: SHARE_GROUPS },
     Section { heading: "Transactions", families: TRANSACTIONS },
+    Section { heading: "Schema registry", families: SCHEMA_REGISTRY },
+    Section { heading: "Tiered storage and backups", families: crate::tier_definitions::TIER },
+    Section { heading: "Iceberg tables", families: crate::table_definitions::TABLES },
     Section { heading: "Log engine", families: ENGINE },
     Section { heading: "Process", families: PROCESS },
 ];
@@ -278,6 +281,18 @@ const TRANSACTIONS: &[Family] = &[
         "Producer ids that the replicas on this broker have state for"),
     strimzi(Gauge, "kafka_server_replicamanager_partitionswithlatetransactionscount", &[],
         "Partitions here with a transaction that hangs: `ottla transaction list --hanging` names it"),
+];
+
+#[rustfmt::skip]
+const SCHEMA_REGISTRY: &[Family] = &[
+    own(Gauge, "ottla_registry_schemas", &[],
+        "Schemas that this broker has loaded, with soft-deleted ones; 0 before its first request"),
+    own(Gauge, "ottla_registry_subjects", &[],
+        "Subjects that this broker has loaded, with soft-deleted ones"),
+    own(Counter, "ottla_registry_requests_total", &[],
+        "Requests to the schema registry, over HTTP or from commands"),
+    own(Counter, "ottla_registry_failed_writes_total", &[],
+        "Writes to the schema registry that got a status of 500 or no response"),
 ];
 
 #[rustfmt::skip]

@@ -1,4 +1,4 @@
-//! The description of a metric family: its names, type, labels and help text. `catalog` lists all families.
+//! The description of a metric family: its names, type, labels and help text. `metric_definitions` lists them all.
 pub use http_server::prometheus_format::MetricKind;
 
 pub struct Family {

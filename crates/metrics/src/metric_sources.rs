@@ -1,9 +1,10 @@
 //! The parts of a node from which metrics are read, and a timed reading of their counters.
 use std::sync::Arc;
+use std::time::Duration;
 
-use broker::Broker;
-use counters::Distribution;
+use broker_services::Broker;
 use env::Instant;
+use env::counters::Distribution;
 use env::spawn::ThreadUsage;
 use env::tls::CertificateLifetime;
 use handlers::broker_apis::FETCH_FOLLOWER;
@@ -24,6 +25,14 @@ pub trait NodeProbe: Send + Sync {
     fn disks(&self) -> Vec<DiskSample>;
     /// How far the host's clock is ahead of the time that the cluster's nodes agree on.
     fn clock_skew_ms(&self) -> i64;
+    /// It is `None` on a node without an object store.
+    fn tier(&self) -> Option<TierSample>;
+}
+
+pub struct TierSample {
+    pub bucket: tier::Bucket,
+    /// The age of the last backup of the metadata. It is zero unless this node is the active controller.
+    pub backup_age: Duration,
 }
 
 pub struct DiskSample {
@@ -57,6 +66,8 @@ pub struct Reading {
     pub requests: Vec<Option<ApiDistributions>>,
     /// The fsync latencies of all log directories together.
     pub syncs: Distribution,
+    /// The latencies of downloads of remote records.
+    pub downloads: Distribution,
     /// The commit latencies of the metadata log.
     pub commits: Distribution,
     /// How many records this node has proposed to the metadata log.
@@ -70,12 +81,13 @@ impl Reading {
         let mut syncs = Distribution::NONE;
         source.directories().iter().for_each(|directory| syncs.add(&directory.commit_times().sync));
         let env = &source.broker.env;
-        let controller = source.broker.controller.counts();
+        let (controller, tier) = (source.broker.controller.counts(), source.broker.replicas.tier());
         Reading {
             at: env.clock.now(),
             busy: env.spawn.busy(),
             requests: (0..=FETCH_FOLLOWER).map(|api| source.broker.request_times.read(api)).collect(),
             syncs,
+            downloads: tier.map_or(Distribution::NONE, |tier| tier.reader.counters.download_times.read()),
             commits: controller.commits.read(),
             records: controller.records.value(),
             log_end: source.broker.quorum.role().log_end,

@@ -2,8 +2,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::Broker;
-use broker::future_combinators::yield_now;
+use broker_services::Broker;
+use broker_services::future_combinators::yield_now;
 use http_server::prometheus_format::ScraperGone;
 use metadata::Image;
 use record::BrokerId;

@@ -1,7 +1,7 @@
 //! Writes the metrics of requests and connections: counts, errors, latencies and throttling.
 use std::time::Duration;
 
-use counters::Distribution;
+use env::counters::Distribution;
 use handlers::broker_apis::{FETCH_FOLLOWER, SERVED};
 use http_server::prometheus_format::ScraperGone;
 use network::connection_quotas::ListenerCounts;

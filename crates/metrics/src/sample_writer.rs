@@ -1,8 +1,8 @@
 //! Writes the samples of metric families to the response, under each selected name, and skips unselected families.
 use std::time::Duration;
 
-use broker::future_combinators::yield_now;
-use counters::{Distribution, OCTAVES};
+use broker_services::future_combinators::yield_now;
+use env::counters::{Distribution, OCTAVES};
 use http_server::prometheus_format::{MetricsPage, ScraperGone, Value};
 
 use crate::metric_definitions;

@@ -119,7 +119,7 @@ fn unknown(what: &str, value: &str, known: &[&str]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use configs::{Rule, broker_key};
+    use config_keys::{Rule, broker_key};
 
     use super::*;
     use crate::metric_definitions;

@@ -1,6 +1,6 @@
 //! Writes the metrics of share groups: share sessions, and the in-flight records of the partitions led here.
-use broker::Broker;
-use broker::share::partitions::SharePartitionMetrics;
+use broker_services::Broker;
+use broker_services::share::partitions::SharePartitionMetrics;
 use http_server::prometheus_format::ScraperGone;
 
 use crate::sample_writer::{Column, MetricsWriter, Samples};

@@ -1,5 +1,5 @@
 //! Writes the transaction coordinator's metrics: transactional ids by state, and the oldest transaction's age.
-use broker::Broker;
+use broker_services::Broker;
 use coordinator::transaction::TransactionState;
 use http_server::prometheus_format::ScraperGone;
 

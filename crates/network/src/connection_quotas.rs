@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use counters::{Counter, Gauge};
 use env::Instant;
+use env::counters::{Counter, Gauge};
 use env::sync::Mutex;
 use rustc_hash::FxHashMap;
 use tokio::sync::Notify;

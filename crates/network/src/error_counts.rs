@@ -2,7 +2,7 @@
 //! each occurrence in a response. An API's counters are allocated with its first response.
 use std::sync::OnceLock;
 
-use counters::Counter;
+use env::counters::Counter;
 use protocol::{ErrorCode, Message};
 
 pub struct ErrorCounts {

@@ -2,7 +2,7 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use counters::{Distribution, Gauge, Histogram};
+use env::counters::{Distribution, Gauge, Histogram};
 
 use crate::connection::RequestTimestamps;
 

@@ -101,8 +101,8 @@ pub(crate) fn unsupported_by(settings: &Settings, listeners: &[&Listener], remot
     let of_all = of_all
         .filter_map(|setting| foreign(setting.key.name, setting.key.name, setting.value?, setting.source, settings));
     let of_listeners = settings.of_listeners().filter_map(|(name, class, source)| {
-        configs::split_listener_key(name).filter(|(listener, _)| is_used(listener))?;
-        foreign(name, configs::listener_override_key(name)?.name, class, source, settings)
+        config_keys::split_listener_key(name).filter(|(listener, _)| is_used(listener))?;
+        foreign(name, config_keys::listener_override_key(name)?.name, class, source, settings)
     });
     let mut problems: Vec<Problem> = of_all.chain(of_listeners).collect();
     for problem in listeners.iter().flat_map(|listener| foreign_login_modules(settings, listener)) {

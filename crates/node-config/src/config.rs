@@ -1,5 +1,5 @@
 //! The typed configuration of a node, built from the raw settings. A key that is read neither here nor in `node` has no
-//! effect, and must be marked so in the key tables of `configs`.
+//! effect, and must be marked so in the key tables of `config-keys`.
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,12 +11,15 @@ use crate::config_value_sources::Sources;
 use crate::console_listener::ConsoleConfig;
 use crate::default_value_overrides::Profile;
 use crate::errors::Problem;
+use crate::http_access::HttpAccess;
 use crate::http_listener::{HttpListener, http};
 use crate::listener_security::{ListenerSecurity, OutboundSecurity, TO_CONTROLLERS};
 use crate::listener_warnings;
 use crate::listeners::{Endpoint, Listener, Listeners, SecurityProtocol};
 use crate::raw_config_values::{Settings, log_dirs, node_id, without_duplicates};
+use crate::registry_and_proxy::{RegistryConfig, RestProxyConfig};
 use crate::roles_and_quorum::ClusterConfig;
+use crate::tier::TierConfig;
 use crate::validation::{contradictions, warnings};
 
 /// The lower bound of `ottla.replica.stall.timeout.ms`, since disks and followers are checked eight times per timeout.
@@ -57,7 +60,12 @@ pub struct Config {
     pub is_takeover: bool,
     pub replication: ReplicationConfig,
     pub http: Option<HttpListener>,
+    pub http_access: HttpAccess,
     pub console: Option<ConsoleConfig>,
+    pub registry: RegistryConfig,
+    pub rest_proxy: RestProxyConfig,
+    /// `None` without `ottla.tier.url`.
+    pub tier: Option<TierConfig>,
     pub network: NetworkConfig,
     /// The value of `ottla.task.threads`, or `None` if the number follows from the cores.
     pub task_threads: Option<usize>,
@@ -175,11 +183,21 @@ pub(crate) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
     let cluster = ClusterConfig::of(&settings, node_id(&settings), &listeners)?;
     let SecurityConfigs { security, to_brokers_security, to_controllers_security } =
         SecurityConfigs::of(&settings, &listeners, cluster.is_alone(node_id(&settings)))?;
-    let console = ConsoleConfig::of(&settings, &listeners, &security).map_err(|problem| vec![problem])?;
+    let http_access = HttpAccess::of(&settings, &listeners).map_err(|problem| vec![problem])?;
+    let console = ConsoleConfig::of(&settings, &http_access, &security).map_err(|problem| vec![problem])?;
+    let registry = RegistryConfig::of(&settings, &http_access).map_err(|problem| vec![problem])?;
+    let rest_proxy = RestProxyConfig::of(&settings, &http_access).map_err(|problem| vec![problem])?;
+    let tier = TierConfig::of(&settings, sources.variables).map_err(|problem| vec![problem])?;
     let Listeners { listeners, advertised, inter_broker, controllers, controllers_advertised, .. } = listeners;
     let warn = |listener: &Listener| listener_warnings::warnings(listener, &security[&listener.name], access.as_ref());
     let mut notes: Vec<String> = listeners.iter().chain(&controllers).flat_map(warn).collect();
-    notes.extend(console.as_ref().and_then(|console| console.warning(&security, access.as_ref())));
+    for (service, listener) in [
+        ("console", console.as_ref().map(|console| &console.listener)),
+        ("registry", registry.listener.as_ref()),
+        ("proxy", rest_proxy.listener.as_ref()),
+    ] {
+        notes.extend(listener.and_then(|listener| http_access.warning(service, listener, &security, access.as_ref())));
+    }
     // Without a controller listener, no other broker can ever join this node.
     let stays_alone = cluster.is_alone(node_id(&settings)) && controllers.is_empty();
     notes.extend(warnings(&settings, stays_alone, sources.ephemeral));
@@ -233,7 +251,11 @@ pub(crate) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
                 .map(|timeout| timeout.max(STALL_TIMEOUT_MIN)),
         },
         http,
+        http_access,
         console,
+        registry,
+        rest_proxy,
+        tier,
         network: NetworkConfig {
             backlog: number("socket.listen.backlog.size") as u32,
             connections_max_idle: limited("connections.max.idle.ms").map(Duration::from_millis),
@@ -343,7 +365,7 @@ fn unknown_listener_warnings(settings: &Settings, listeners: &[Listener], of_con
     let names = listeners.iter().map(|listener| &listener.name).chain(of_controllers);
     let known: Vec<String> = names.map(|name| name.to_lowercase()).collect();
     let is_there = |name: &str| {
-        configs::split_listener_key(name).is_some_and(|(listener, _)| known.iter().any(|one| one == listener))
+        config_keys::split_listener_key(name).is_some_and(|(listener, _)| known.iter().any(|one| one == listener))
     };
     let unknown = settings.of_listeners().filter(|(name, ..)| !is_there(name));
     unknown

@@ -1,7 +1,7 @@
 //! Generates `docs/configuration.md` from the key tables, so that the page always matches the code.
 use std::fmt::Write as _;
 
-use configs::{
+use config_keys::{
     ConfigKey, Effect, Rule, Unit, UpdateMode, broker_sections, client_metrics_keys, group_keys, topic_keys,
 };
 
@@ -19,7 +19,8 @@ pub fn configuration_page() -> String {
     line(&mut page, "\n## Every difference from Kafka's defaults\n".to_owned());
     line(&mut page, "| key | Kafka | `ottla server` | `ottla dev` | why |\n|---|---|---|---|---|".to_owned());
     for deviation in DEVIATIONS {
-        let server = deviation.server.map_or("as Kafka".to_owned(), code);
+        let unchanged = if deviation.name.starts_with("ottla.") { "off" } else { "as Kafka" };
+        let server = deviation.server.map_or(unchanged.to_owned(), code);
         let dev = deviation.dev.map_or_else(|| server.clone(), code);
         let kafka = deviation.kafka;
         line(&mut page, format!("| `{}` | {kafka} | {server} | {dev} | {} |", deviation.name, deviation.why));

@@ -1,7 +1,9 @@
 //! Reads config values from the file, the environment variables and the command line, resolves config provider
 //! placeholders, and validates each value by itself. `validation.rs` checks the rules between keys.
-use configs::{ConfigKey, Effect, InvalidValue, UnsupportedKey, properties};
-use providers::{Host, Providers};
+use config_keys::providers::{Host, Providers};
+use config_keys::{ConfigKey, Effect, InvalidValue, UnsupportedKey, properties};
+use env::collections::ColdSort;
+use env::tls::Secret;
 
 use crate::default_value_overrides::Profile;
 use crate::errors::Problem;
@@ -68,9 +70,10 @@ impl SourceFindings {
         let providers = Providers::new(host, entries.iter().map(|entry| (entry.name.as_str(), entry.text.as_str())));
         for (index, entry) in entries.iter().enumerate() {
             let is_overridden = || entries[index + 1..].iter().any(|later| later.name == entry.name);
-            match configs::broker_key(&entry.name).or_else(|| configs::listener_override_key(&entry.name)) {
+            let key = config_keys::broker_key(&entry.name).or_else(|| config_keys::listener_override_key(&entry.name));
+            match key.or_else(|| config_keys::store_option_key(&entry.name)) {
                 // A placeholder in an overridden value is not resolved, so its file or variable need not exist.
-                Some(_) if providers::has_placeholder(&entry.text) && is_overridden() => {}
+                Some(_) if config_keys::providers::has_placeholder(&entry.text) && is_overridden() => {}
                 Some(key) => given.take(key, entry, &providers, settings),
                 None if providers.reads(&entry.name) => {}
                 None => given.unknown(&entry.name, &settings.place(&entry.source), sources.strict),
@@ -151,6 +154,10 @@ impl SourceFindings {
             })
         });
         match value {
+            Ok(value) if let Some(option) = name.strip_prefix(config_keys::STORE_OPTION_PREFIX) => {
+                // The name of a variable turns each underscore into a dot.
+                settings.store_options.insert(option.to_lowercase().replace(['.', '-'], "_"), Secret::new(value));
+            }
             Ok(value) if name != key.name => settings.set_of_listener(name, value, source.clone()),
             Ok(value) => settings.set(name, class_name_configs::with_assignor_names(name, value), source.clone()),
             Err(InvalidValue { rule, remedy }) => {
@@ -161,7 +168,7 @@ impl SourceFindings {
     }
 
     fn unknown(&mut self, name: &str, place: &str, strict: bool) {
-        match configs::unsupported_key(name) {
+        match config_keys::unsupported_key(name) {
             Some(UnsupportedKey::Removed(why)) => {
                 self.notes.push(format!("{place}: {name} is no key of Kafka 4 any more: {why}"));
             }
@@ -169,7 +176,7 @@ impl SourceFindings {
                 self.notes.push(format!("{place}: {name} has no effect: {why}"))
             }
             None => {
-                let near = configs::nearest(name, configs::broker_keys().iter().map(|key| key.name));
+                let near = config_keys::nearest(name, config_keys::broker_keys().iter().map(|key| key.name));
                 let meant = near.map_or(String::new(), |near| format!("; did you mean {near}?"));
                 if strict {
                     self.problems.push(Problem {
@@ -203,7 +210,7 @@ impl SourceFindings {
                 }),
             }
         }
-        self.without_effect.sort();
+        self.without_effect.cold_sort();
         let reasons = self.without_effect.chunk_by(|(left, _), (right, _)| left == right).map(|group| {
             let names: Vec<&str> = group.iter().map(|(_, name)| *name).collect();
             format!("{} ({})", names.join(", "), group[0].0)

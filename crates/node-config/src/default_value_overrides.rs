@@ -32,6 +32,7 @@ const fn dev(name: &'static str, kafka: &'static str, dev: &'static str, why: &'
 
 pub const DEVIATIONS: &[Deviation] = &[
     always("controller.listener.names", "required", "", "a single node needs no controller listener"),
+    always("follower.fetch.last.tiered.offset.enable", "false", "true", "a new replica copies only what is not tiered"),
     always("log.durability", "as relaxed", "flush", "an acknowledged record survives a loss of power"),
     always("node.id", "required", "1", "a single node needs no id"),
     always("process.roles", "required", "broker,controller", "a node has both roles unless you say otherwise"),
@@ -39,6 +40,8 @@ pub const DEVIATIONS: &[Deviation] = &[
     dev("listeners", "PLAINTEXT://:9092", "PLAINTEXT://localhost:9092", "other hosts cannot reach it"),
     dev("log.dirs", "null (log.dir: /tmp/kafka-logs)", "./ottla-data", "the data is where you started it"),
     dev("offsets.topic.replication.factor", "3", "1", "there is one node"),
+    dev("ottla.proxy.listener", "no such key", "127.0.0.1:8082", "curl can produce and consume"),
+    dev("ottla.registry.listener", "no such key", "127.0.0.1:8081", "serializers look for a schema registry there"),
     dev("share.coordinator.state.topic.min.isr", "2", "1", "there is one node"),
     dev("share.coordinator.state.topic.replication.factor", "3", "1", "there is one node"),
     dev("transaction.state.log.min.isr", "2", "1", "there is one node"),

@@ -2,7 +2,7 @@
 //! and their password files (see the images' script `configure`).
 use std::path::Path;
 
-use providers::Host;
+use config_keys::providers::Host;
 
 use crate::errors::Problem;
 use crate::raw_config_values::{Settings, Source};

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use configs::{Effect, broker_key, listener_override_key, split_listener_key};
+use config_keys::{Effect, broker_key, listener_override_key, split_listener_key};
 use env::tls::ClientAuth;
 use metadata::Overrides;
 

@@ -1,5 +1,5 @@
 //! Translates environment variables into config keys and values, as Kafka's Docker images do.
-use configs::properties;
+use config_keys::properties;
 use security::MappingRules;
 use security::jaas::JaasConfig;
 

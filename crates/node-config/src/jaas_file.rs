@@ -1,5 +1,5 @@
 //! Reads the JAAS file that `KAFKA_OPTS` names. An unusable file stops the startup only if the node needs it.
-use providers::Host;
+use config_keys::providers::Host;
 use security::jaas::JaasFile;
 
 use crate::errors::Problem;
@@ -15,7 +15,7 @@ pub(crate) fn read(host: Host<'_>, notes: &mut Vec<String>) -> Option<JaasFile> 
 pub(crate) fn mention(settings: &Settings, problems: &mut [Problem]) {
     let Some(file) = &settings.jaas_file else { return };
     for problem in problems {
-        if let Some((listener, key)) = configs::split_listener_key(&problem.subject)
+        if let Some((listener, key)) = config_keys::split_listener_key(&problem.subject)
             && key.ends_with(".sasl.jaas.config")
             && settings.of_listener(&problem.subject).is_none()
         {

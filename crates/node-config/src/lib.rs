@@ -12,6 +12,7 @@ mod docker_secrets;
 pub mod dynamic_listeners;
 mod env_vars;
 mod errors;
+mod http_access;
 mod http_listener;
 mod jaas_file;
 pub mod listener_reconfiguration;
@@ -22,8 +23,10 @@ mod loader;
 mod older_kafka_values;
 mod per_ip_overrides;
 mod raw_config_values;
+mod registry_and_proxy;
 mod review;
 mod roles_and_quorum;
+mod tier;
 mod validation;
 mod voters;
 
@@ -39,6 +42,7 @@ pub use config_value_sources::Sources;
 pub use console_listener::ConsoleConfig;
 pub use default_value_overrides::{DEVIATIONS, Deviation, Profile};
 pub use errors::{ConfigErrors, Problem};
+pub use http_access::HttpAccess;
 pub use http_listener::HttpListener;
 pub use listener_security::{
     KerberosConfig, ListenerSecurity, OutboundCredentials, OutboundSecurity, SaslConfig, TokenConfig,
@@ -46,7 +50,9 @@ pub use listener_security::{
 pub use listeners::{Endpoint, Listener, SecurityProtocol};
 pub use per_ip_overrides::per_ip_overrides;
 pub use raw_config_values::{Setting, Settings, Source};
+pub use registry_and_proxy::{RegistryConfig, RestProxyConfig};
 pub use review::{ProblemKind, Review};
 pub use roles_and_quorum::{ClusterConfig, QuorumConfig};
+pub use tier::{CatalogConfig, TierConfig};
 pub use validation::{RACK_AWARE_SELECTOR, SHARE_GROUP_BOUNDS};
 pub use voters::Voter;

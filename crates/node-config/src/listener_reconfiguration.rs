@@ -2,6 +2,7 @@
 //! `DynamicListenerConfig`. Advertised and controller listeners cannot change, since the cluster knows their addresses.
 use std::collections::BTreeMap;
 
+use env::collections::Collect;
 use metadata::Overrides;
 
 use crate::config::Config;
@@ -10,7 +11,7 @@ use crate::listeners::Listener;
 
 /// Validates changes to this broker's current dynamic configs, `before`. A value of `None` deletes a config.
 pub fn check(config: &Config, before: &Overrides, changes: &[(&str, Option<&str>)]) -> Result<(), String> {
-    let mut after: BTreeMap<&str, Option<&str>> = before.iter().map(|(name, value)| (name, Some(value))).collect();
+    let mut after: BTreeMap<&str, Option<&str>> = before.iter().map(|(name, value)| (name, Some(value))).collect_map();
     after.extend(changes.iter().copied());
     let after: Overrides = after.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
 

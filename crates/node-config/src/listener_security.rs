@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use configs::broker_key;
+use config_keys::broker_key;
+use env::collections::Collect;
 use env::tls::{ClientAuth, Secret, TlsSettings};
 use kerberos::{Identity, LoginSettings};
 use oauth::{TokenSettings, provider_tls};
@@ -253,7 +254,8 @@ impl SaslConfig {
         for &mechanism in &mechanisms {
             match (mechanism, values.login(mechanism)?) {
                 (Mechanism::Plain, Some(login)) => {
-                    plain_users = login.users().map(|(user, password)| (user.to_owned(), password.clone())).collect();
+                    plain_users =
+                        login.users().map(|(user, password)| (user.to_owned(), password.clone())).collect_map();
                 }
                 (Mechanism::Plain, None) => {
                     let name = format!("listener.name.{}.plain.sasl.jaas.config", values.listener);
@@ -271,7 +273,7 @@ impl SaslConfig {
             }
         }
         let limits = mechanisms.iter().map(|&one| (one, values.millis(one, "connections.max.reauth.ms")));
-        let session_max = limits.filter(|(_, longest)| !longest.is_zero()).collect();
+        let session_max = limits.filter(|(_, longest)| !longest.is_zero()).collect_map();
         let message_bytes_max = values.of("sasl.server.max.receive.size").and_then(|text| text.parse().ok());
         Ok(Self {
             mechanisms,

@@ -1,6 +1,6 @@
 //! Loads a [`Config`] from its sources, and collects all errors and warnings.
+use config_keys::providers::Host;
 use env::Disk;
-use providers::Host;
 
 use crate::config::{self, Config};
 use crate::config_value_sources::{SourceFindings, Sources};

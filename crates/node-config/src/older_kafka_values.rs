@@ -1,6 +1,6 @@
 //! Lets a node with `ottla.takeover=true` start on the unchanged configuration of Kafka 3.9 to 4.3, also where Kafka 4.4
 //! would refuse or ignore a line. Each such line gets a warning, because it must change before the key is removed.
-use configs::{ConfigKey, ConfigType};
+use config_keys::{ConfigKey, ConfigType};
 
 use crate::raw_config_values::Settings;
 

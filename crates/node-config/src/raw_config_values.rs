@@ -2,7 +2,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use configs::{ConfigKey, ConfigType, broker_keys};
+use config_keys::{ConfigKey, ConfigType, broker_keys};
 use env::tls::Secret;
 use security::jaas::JaasFile;
 
@@ -37,6 +37,8 @@ pub struct Settings {
     given: Vec<Option<(String, Source)>>,
     /// The values of listener-prefixed keys, by their full name `listener.name.LISTENER.KEY`.
     of_listeners: BTreeMap<String, (String, Source)>,
+    /// The values of `ottla.tier.option.*`, by the rest of their names.
+    pub(crate) store_options: BTreeMap<String, Secret>,
     file: String,
     /// The JAAS file that `KAFKA_OPTS` names. It is used for listeners that have no `sasl.jaas.config`.
     pub(crate) jaas_file: Option<JaasFile>,
@@ -48,6 +50,7 @@ impl Settings {
         Settings {
             given: vec![None; broker_keys().len()],
             of_listeners: BTreeMap::new(),
+            store_options: BTreeMap::new(),
             file: file.to_owned(),
             jaas_file: None,
         }

@@ -1,7 +1,7 @@
 //! Lists all that is wrong with a configuration. Loading one stops at the first group of rules that fails, but who
 //! plans to replace a Kafka node needs every obstacle at once.
+use config_keys::providers::Host;
 use env::Disk;
-use providers::Host;
 
 use crate::authorizer::AuthorizerConfig;
 use crate::config::SecurityConfigs;

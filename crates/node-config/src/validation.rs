@@ -1,6 +1,8 @@
 //! Checks the rules between keys (`KafkaConfig.validateValues`, and Ottla's own), and warns about risky valid settings.
 use std::path::Path;
 
+use metadata::configs::{TIER_URL, TIERING_ENABLE};
+
 use crate::errors::Problem;
 use crate::http_listener::{HttpListener, http};
 use crate::per_ip_overrides::per_ip_overrides;
@@ -61,6 +63,12 @@ pub(crate) fn contradictions(settings: &Settings) -> Vec<Problem> {
         "cordoned.log.dirs",
         "must be * alone, or name log directories",
         "write * for all of them",
+    );
+    check(
+        !settings.boolean(TIERING_ENABLE) || settings.some_text(TIER_URL).is_some(),
+        TIERING_ENABLE,
+        "needs an object store for tiered storage, and Ottla has no plugins",
+        "write ottla.tier.url=s3://BUCKET/PREFIX on every broker and controller, or take it out",
     );
     for [name, least, most] in SHARE_GROUP_BOUNDS {
         let holds = number(least) <= number(name) && number(name) <= number(most);

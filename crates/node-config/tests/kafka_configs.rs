@@ -2,7 +2,7 @@
 //! update mode, except for the differences in the table of deviations.
 use std::collections::BTreeMap;
 
-use configs::{ConfigKey, ConfigType, Rule, UpdateMode, broker_key, broker_keys};
+use config_keys::{ConfigKey, ConfigType, Rule, UpdateMode, broker_key, broker_keys};
 use node_config::DEVIATIONS;
 
 #[test]

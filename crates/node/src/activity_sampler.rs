@@ -1,8 +1,8 @@
 //! The task that samples what a broker's clients do, for current rates and history.
 use std::sync::Arc;
 
-use broker::Broker;
-use counters::Distribution;
+use broker_services::Broker;
+use env::counters::Distribution;
 use handlers::broker_apis::SERVED;
 use protocol::ApiKey;
 

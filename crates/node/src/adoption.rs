@@ -22,6 +22,8 @@ pub(crate) async fn adopt(env: &Env, config: &Config, settings: &Settings) -> Re
     // A node that cannot start must leave the directories to Kafka.
     let rehearsed = SharedServer::rehearse(env, config).await;
     rehearsed.map_err(|error| StartError(format!("{error}\nThe directories are still Kafka's.")))?;
+    let (cluster_id, tiered) = adoption.tiered_logs().map_err(refused)?;
+    Box::pin(takeover::tiered::check_adoption(env, config, &cluster_id, &tiered)).await.map_err(refused)?;
     let Size { partitions, segments, size_bytes } = adoption.size();
     on_worker(env, "adoption", move || adoption.run().map_err(refused)).await?;
     let took_ms = (env.clock.now() - began).as_millis() as u64;

@@ -1,21 +1,22 @@
 //! Constructs the components of a broker and wires them together into the [`Broker`] that request handlers use.
 use std::sync::Arc;
 
-use broker::activity::Activity;
-use broker::auto_topic_creation::AutoCreation;
-use broker::channels::broker_channel::BrokerChannel;
-use broker::client_telemetry::Telemetry;
-use broker::fetch_session::FetchSessions;
-use broker::group_coordinator::GroupCoordinators;
-use broker::group_lag::LagMonitor;
-use broker::producer_ids::ProducerIds;
-use broker::share::coordinator::ShareCoordinators;
-use broker::share::latest_offsets::LatestOffsets;
-use broker::share::partitions::{DeadLetterQueue, SharePartitions};
-use broker::share::persister::{self, SharePersister};
-use broker::share::sessions::ShareSessions;
-use broker::transactions::{self, TransactionCoordinators};
-use broker::{Broker, Settings};
+use broker_services::activity::Activity;
+use broker_services::auto_topic_creation::AutoCreation;
+use broker_services::channels::broker_channel::BrokerChannel;
+use broker_services::client_telemetry::Telemetry;
+use broker_services::fetch_session::FetchSessions;
+use broker_services::group_coordinator::GroupCoordinators;
+use broker_services::group_lag::LagMonitor;
+use broker_services::producer_ids::ProducerIds;
+use broker_services::registry::{RegistryContext, RegistryService, RegistrySettings};
+use broker_services::share::coordinator::ShareCoordinators;
+use broker_services::share::latest_offsets::LatestOffsets;
+use broker_services::share::partitions::{DeadLetterQueue, SharePartitions};
+use broker_services::share::persister::{self, SharePersister};
+use broker_services::share::sessions::ShareSessions;
+use broker_services::transactions::{self, TransactionCoordinators};
+use broker_services::{Broker, Settings};
 use handlers::broker_apis::{FETCH_FOLLOWER, SERVED};
 use network::error_counts::ErrorCounts;
 use network::handler_memory::HandlerMemory;
@@ -23,6 +24,7 @@ use network::request_times::RequestTimes;
 use network::response_memory::ResponseMemory;
 use record::BrokerId;
 use replication::Replicas;
+use replication::tiering::Tiering;
 use storage::LogDirs;
 
 use crate::cluster::cluster_metadata::ClusterMetadata;
@@ -57,6 +59,10 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
         replicas.watermark_over_received = tuning.watermark_over_received;
     }
     let replicas = Arc::new(replicas);
+    let tiering = shared.tier.as_ref().map(|node| {
+        replicas.set_tier(node.tier.clone());
+        Tiering::new(replicas.clone(), node.tier.clone())
+    });
     let share_states =
         ShareCoordinators::new(env.clone(), replicas.clone(), component_settings::share_state_config(config));
     let to_brokers = Arc::new(BrokerChannel::new(
@@ -111,6 +117,24 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
     };
     let transactions = TransactionCoordinators::new(around, component_settings::transaction_config(config));
     let telemetry = Arc::new(Telemetry::new(config.network.telemetry_bytes_max));
+    let registry = Arc::new(RegistryService::new(RegistryContext {
+        env: env.clone(),
+        node_id,
+        cluster_id: cluster_id.clone(),
+        controller: controller.clone(),
+        controller_channel: to_controller.clone(),
+        broker_channel: to_brokers.clone(),
+        replicas: replicas.clone(),
+        authorizer: socket_server.authorizer.clone(),
+        audit: socket_server.audit.clone(),
+        settings: RegistrySettings {
+            topic: config.registry.topic.clone(),
+            has_listener: config.registry.listener.is_some(),
+            is_read_only: config.registry.is_read_only,
+            state_bytes_max: memory.registry_bytes(),
+            internal_topics: component_settings::internal_topics(config),
+        },
+    }));
     replicas.start(Arc::new(AlterPartitionSender::new(to_controller.clone())));
 
     Arc::new(Broker {
@@ -130,6 +154,8 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
             broker_channel: to_brokers,
         },
         replicas,
+        tiering,
+        tables: shared.tier.as_ref().and_then(|node| node.tables.clone()),
         groups,
         marker_writer: transactions.marker_writer(),
         share_partitions,
@@ -138,10 +164,12 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
         share_persister,
         transactions,
         fetch_sessions: FetchSessions::new(config.fetch.session_slots, memory.session_partitions_max),
-        searches: broker::record_search::SearchQueue::default(),
+        searches: broker_services::record_search::SearchQueue::default(),
+        registry,
         handler_memory: HandlerMemory::new(memory.handler_limits(), env.clock.clone()),
         response_memory: ResponseMemory::new(memory.responses_bytes),
         health: socket_server.health.clone(),
+        catalog_endpoint: Default::default(),
         console_logins: Default::default(),
         loggers: socket_server.loggers.clone(),
         quotas: socket_server.quotas.clone(),

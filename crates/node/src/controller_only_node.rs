@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use broker::runtime_log_levels::Loggers;
+use broker_services::future_combinators::BoxedFuture;
+use broker_services::runtime_log_levels::Loggers;
 use controller::ControllerHandle;
 use env::Env;
 use env::disk::Lock;
@@ -13,7 +14,7 @@ use storage::Identity;
 
 use crate::adoption;
 use crate::cluster_time::clock::ClusterClock;
-use crate::console::listener::ConsoleListener;
+use crate::console::listener::ApiListeners;
 use crate::disks::log_dirs::MetadataDir;
 use crate::health::ControllerStatus;
 use crate::listeners::socket_server::SocketServer;
@@ -38,7 +39,12 @@ pub struct ControllerOnlyNode {
 }
 
 impl ControllerOnlyNode {
-    pub async fn start(env: Env, config: &Config, resources: Resources) -> Result<ControllerOnlyNode, StartError> {
+    /// The future is boxed so that it is compiled in this crate, and not in the one that awaits it.
+    pub fn start(env: Env, config: &Config, resources: Resources) -> BoxedFuture<'_, Result<Self, StartError>> {
+        Box::pin(Self::open(env, config, resources))
+    }
+
+    async fn open(env: Env, config: &Config, resources: Resources) -> Result<ControllerOnlyNode, StartError> {
         let (env, clock) = ClusterClock::install(env);
         let memory = MemoryBudget::of(config, resources.memory_bytes);
         let config = &memory.fit(config);
@@ -46,7 +52,7 @@ impl ControllerOnlyNode {
         adoption::adopt(&env, config, &storage::Settings::default()).await?;
         let place = MetadataDir::find(&env, config).await?;
         let descriptors = DescriptorBudget::new(resources.open_files_max, 0);
-        let shared = SharedServer::start(&env, clock, config, &place, &memory, descriptors).await?;
+        let mut shared = SharedServer::start(&env, clock, config, &place, &memory, descriptors).await?;
         let metadata = &shared.metadata;
         let controller = metadata.controller.clone();
         let claimed = async {
@@ -61,6 +67,8 @@ impl ControllerOnlyNode {
                 return Err(error);
             }
         };
+        shared.start_tier(&cluster_id);
+        let metadata = &shared.metadata;
         let services = Arc::new(Services::of_controller());
         let subscribed = services.clone();
         metadata.subscribers.subscribe(Box::new(move |update| subscribed.apply(update)));
@@ -92,7 +100,7 @@ impl ControllerOnlyNode {
     }
 
     /// Tells those who open the console here to use a broker's.
-    pub fn serve_console(&self, listener: ConsoleListener) {
+    pub fn serve_console(&self, listener: ApiListeners) {
         listener.serve_notice(self.controller.clone(), self.socket_server.http_connections_max);
     }
 

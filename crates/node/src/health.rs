@@ -7,18 +7,18 @@ mod queries;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
-use broker::health_queries::HealthQueries;
+use broker_services::health_queries::HealthQueries;
 use client::Address;
 use env::tls::CertificateLifetime;
 use env::{Clock, Env};
 use http_server::server::HttpListener;
 use http_server::{AskRestartable, WriteMetrics};
-use inspection::advertised_addresses::EndpointType;
-use inspection::health::{FAULTY_RANGES_MAX, FaultyRange};
 use metadata::{Image, PartitionId};
-use metrics::{BrokerMetrics, ControllerMetrics, DiskSample, NodeProbe};
+use metrics::{BrokerMetrics, ControllerMetrics, DiskSample, NodeProbe, TierSample};
 use network::connection_quotas::ListenerCounts;
 use node_config::Config;
+use private_api::advertised_addresses::EndpointType;
+use private_api::health::{FAULTY_RANGES_MAX, FaultyRange};
 use record::BrokerId;
 use storage::LogDir;
 
@@ -38,6 +38,7 @@ use crate::listeners::socket_server::SocketServer;
 use crate::listeners::sockets::listen_for_http;
 use crate::settings::partition_limits::LimitNotice;
 use crate::start_error::StartError;
+use crate::tiering::{self, NodeTier};
 
 /// The HTTP endpoints, served from early in the startup to show that the process is alive and what it awaits.
 pub(crate) struct HttpEndpoints {
@@ -133,6 +134,7 @@ pub(crate) struct Monitors {
     pub credentials: Arc<RenewableCredentials>,
     pub listeners: Arc<ListenerStatus>,
     pub sockets: Arc<crate::listeners::socket_server::SocketServer>,
+    pub tier: Option<Arc<NodeTier>>,
 }
 
 impl NodeProbe for Monitors {
@@ -142,6 +144,10 @@ impl NodeProbe for Monitors {
 
     fn certificates(&self) -> Vec<(String, Vec<CertificateLifetime>)> {
         self.credentials.certificates.listeners().into_iter().map(|(name, stores)| (name, stores.lifetimes())).collect()
+    }
+
+    fn tier(&self) -> Option<TierSample> {
+        self.tier.as_ref().map(|it| TierSample { bucket: it.tier.bucket.clone(), backup_age: it.backup_age() })
     }
 
     fn disks(&self) -> Vec<DiskSample> {
@@ -168,7 +174,8 @@ impl RunningStatus for ControllerStatus {
         let mut advice: Vec<String> = disks.notice().into_iter().chain(clock::notice(&**clock)).collect();
         advice.extend(credentials.notices(clock.wall_ms()));
         advice.extend(self.monitors.sockets.notice());
-        NodeReport { not_ready: disks.not_ready().or(not_ready), advice, ..NodeReport::default() }
+        let problems = self.monitors.tier.as_ref().map(|tier| tier.notices().problems).unwrap_or_default();
+        NodeReport { not_ready: disks.not_ready().or(not_ready), problems, advice, ..NodeReport::default() }
     }
 
     fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<WriteMetrics, String> {
@@ -221,8 +228,13 @@ impl RunningStatus for BrokerStatus {
         notices.extend(self.lifecycle.contact_problem());
         notices.extend(monitors.listeners.problems());
         notices.extend(source.broker.coordinator_notices());
+        notices.extend(source.broker.replicas.bucket_election_notice());
         notices.extend(source.broker.replicas.old_format_notice());
         notices.extend(source.broker.replicas.follower_notices());
+        let of_registry = source.broker.registry.notices();
+        notices.extend(of_registry.problems);
+        let of_tier = tiering::broker_notices(monitors.tier.as_deref(), &source.broker);
+        notices.extend(of_tier.problems);
 
         let mut of_partitions: Vec<String> = strays.into_iter().collect();
         of_partitions.extend(directories.online().filter_map(storage::set_aside_backups::notice));
@@ -236,6 +248,8 @@ impl RunningStatus for BrokerStatus {
         advice.extend(source.broker.replicas.throttle_notices());
         // A rolling change of the retention has this notice until most brokers are done, and must not wait for its end.
         advice.extend(source.broker.replicas.deletion_hold_notices());
+        advice.extend(of_registry.advice);
+        advice.extend(of_tier.advice);
         advice.extend(monitors.sockets.notice());
         advice.extend(monitors.credentials.notices(monitors.clock.wall_ms()));
         advice.extend(clock::notice(&*monitors.clock));

@@ -1,10 +1,12 @@
-//! Assembles a node from the lower crates, starts it and stops it. Start reading at `node.rs` and `services.rs`.
+//! Assembles a node from the lower crates, starts it and stops it. Start reading at `node.rs` and
+//! `service_lifecycle.rs`.
 mod activity_sampler;
 mod adoption;
 mod auth;
 mod blocking_disk_tasks;
 mod broker_builder;
 mod cluster;
+pub mod cluster_restore;
 mod cluster_time;
 mod console;
 mod controller_only_node;
@@ -21,8 +23,9 @@ mod shared_server;
 mod stall_watchdog;
 mod start_error;
 pub mod takeover_check;
+mod tiering;
 
-pub use self::console::listener::ConsoleListener;
+pub use self::console::listener::{ApiListeners, ApiUrls};
 pub use broker_builder::Tuning;
 pub use controller_only_node::ControllerOnlyNode;
 pub use node::{Node, Resources, STOP_MAX};

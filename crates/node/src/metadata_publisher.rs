@@ -2,7 +2,7 @@
 //! this process registered are skipped: in them this broker may still be a leader, in an epoch of its earlier process.
 use std::sync::Arc;
 
-use broker::Broker;
+use broker_services::Broker;
 use metadata::{Delta, Update};
 use record::BrokerId;
 use replication::Replicas;

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use broker::Broker;
+use broker_services::Broker;
+use broker_services::future_combinators::BoxedFuture;
 use env::Env;
 use metrics::{BrokerMetrics, MetricsSource};
 use node_config::Config;
@@ -18,7 +19,7 @@ use crate::cluster::metadata_subscribers::Subscribers;
 use crate::cluster::registration;
 use crate::cluster::replica_log_reports::LogReports;
 use crate::cluster_time::clock::ClusterClock;
-use crate::console::listener::{ConsoleContext, ConsoleListener};
+use crate::console::listener::{ApiContext, ApiListeners, ApiUrls};
 use crate::disks::failure_handler::FatalFailure;
 use crate::disks::log_dirs::{self, MetadataDir, OpenedLogDirs};
 use crate::disks::startup_timeout::STARTUP_TIMEOUT;
@@ -46,8 +47,8 @@ pub struct Node {
     subscribers: Arc<Subscribers>,
     addresses: Vec<(String, SocketAddr)>,
     http: Option<SocketAddr>,
-    console_context: ConsoleContext,
-    console: Option<String>,
+    api_context: ApiContext,
+    urls: ApiUrls,
     /// Whether `controlled.shutdown.enable` is set and the controlled shutdown has not been attempted yet.
     controlled_shutdown: AtomicBool,
 }
@@ -59,6 +60,8 @@ pub const STOP_MAX: Duration = Duration::from_secs(20);
 const DRAIN_MAX: Duration = Duration::from_millis(700);
 /// The timeout of a controlled shutdown. Kafka waits five minutes, but service managers kill the process sooner.
 const CONTROLLED_SHUTDOWN_MAX: Duration = Duration::from_secs(20);
+/// How long a shutdown waits for the controller to accept the replicas' log directories.
+const ASSIGNMENTS_WAIT_MAX: Duration = Duration::from_secs(3);
 const DRAIN_STEP: Duration = Duration::from_millis(5);
 
 /// The limits that the host sets for this process.
@@ -70,8 +73,9 @@ pub struct Resources {
 }
 
 impl Node {
-    pub async fn start(env: Env, config: &Config, resources: Resources) -> Result<Node, StartError> {
-        Box::pin(Self::start_tuned(env, config, resources, Tuning::default())).await
+    /// The future is boxed so that it is compiled in this crate, and not in the one that awaits it.
+    pub fn start(env: Env, config: &Config, resources: Resources) -> BoxedFuture<'_, Result<Node, StartError>> {
+        Box::pin(Self::start_tuned(env, config, resources, Tuning::default()))
     }
 
     /// Starts the node. The metadata starts first, because it determines the cluster id of the log directories, and so
@@ -97,11 +101,13 @@ impl Node {
         if place.has_lost_its_log() && config.cluster.is_alone(config.node_id) {
             log_dirs::check_without_metadata(&env, &responsive, &place, settings.clone()).await?;
         }
-        let descriptors = DescriptorBudget::new(resources.open_files_max, config.log_dirs.len());
-        let shared = SharedServer::start(&env, clock, config, &place, &memory, descriptors).await?;
+        let descriptors = DescriptorBudget::new(resources.open_files_max, config.log_dirs.len())
+            .with_rest_listeners(config.registry.listener.is_some(), config.rest_proxy.listener.is_some());
+        let mut shared = SharedServer::start(&env, clock, config, &place, &memory, descriptors).await?;
         let controller = shared.metadata.controller.clone();
         let started = async {
             let cluster_id = shared.metadata.cluster_id(&env).await?;
+            shared.start_tier(&cluster_id);
             let directories = log_dirs::open(&env, config, &responsive.log_dirs, &place, &cluster_id, settings).await?;
             let logs = directories.logs.clone();
             let counts = [shared.socket_server.counts.clone(), shared.socket_server.controller_counts.clone()];
@@ -139,7 +145,7 @@ impl Node {
         sockets::open(&mut advertised)?;
         services.start(&shared);
         crate::activity_sampler::start(&broker);
-        broker::group_lag::start_sampler(&broker);
+        broker_services::group_lag::start_sampler(&broker);
         let (listeners, addresses) = ClientListeners::start(
             &shared.configs,
             &shared.socket_server,
@@ -159,12 +165,14 @@ impl Node {
             subscribers: shared.metadata.subscribers.clone(),
             addresses,
             http: shared.http_endpoints.address(),
-            console_context: ConsoleContext {
+            api_context: ApiContext {
                 to_brokers: shared.to_brokers.clone(),
                 buffer_bytes_max: shared.memory.http_bytes(),
                 work_bytes_max: shared.memory.console_work_bytes(),
+                rest_connections_max: shared.socket_server.rest_connections_max,
+                proxy_connections_max: shared.socket_server.proxy_connections_max,
             },
-            console: None,
+            urls: ApiUrls::default(),
             controlled_shutdown: AtomicBool::new(config.cluster.controlled_shutdown),
         })
     }
@@ -178,14 +186,13 @@ impl Node {
         self.http
     }
 
-    /// Serves the console and the HTTP API until the node stops.
-    pub fn serve_console(&mut self, listener: ConsoleListener) {
-        self.console = listener.serve(&self.broker, &self.socket_server, &self.console_context);
+    /// Serves the console, the schema registry and the REST proxy until the node stops.
+    pub fn serve_apis(&mut self, listeners: ApiListeners) {
+        self.urls = listeners.serve(&self.broker, &self.socket_server, &self.api_context).unwrap_or_default();
     }
 
-    /// The URL of the console, if it is served.
-    pub fn console(&self) -> Option<String> {
-        self.console.clone()
+    pub fn urls(&self) -> &ApiUrls {
+        &self.urls
     }
 
     pub fn broker(&self) -> &Arc<Broker> {
@@ -211,12 +218,17 @@ impl Node {
         self.failure.wait().await
     }
 
-    /// Shuts down in this order: controlled shutdown, stop the services, wait for in-flight requests, close the
-    /// metadata log, close the controller listeners, close the log directories.
+    /// Shuts down in this order: controlled shutdown, report the last directory assignments, stop the services, wait for
+    /// in-flight requests, close the metadata log, close the controller listeners, close the log directories.
     pub async fn stop(self) {
         self.leave().await;
+        // Only the metadata can tell the next start that a directory which has left `log.dirs` had these replicas.
+        let (clock, assignments) = (&self.broker.env.clock, self.broker.replicas.placement().assignments());
+        let deadline = clock.now() + ASSIGNMENTS_WAIT_MAX;
+        while !assignments.is_empty() && clock.now() < deadline {
+            clock.sleep_until(clock.now() + DRAIN_STEP).await;
+        }
         self.services.stop();
-        let clock = &self.broker.env.clock;
         let deadline = clock.now() + DRAIN_MAX;
         while self.socket_server.counts.total() > 0 && clock.now() < deadline {
             clock.sleep_until(clock.now() + DRAIN_STEP).await;

@@ -8,6 +8,7 @@ use env::disk::{remove_dir_all, replace_file};
 use env::{Disk, Env};
 use metadata::{Delta, Image, Loader, MetadataVersion, Partition, RemovedTopics, ReplayError};
 use node_config::Config;
+use planted_bugs::planted;
 use protocol::fence_broker_record::FenceBrokerRecord;
 use quorum::kraft::{self, BatchContent, InitialSnapshot, InspectedLog, RECOVERY_EPOCH_GAP};
 use record::{BrokerId, LeaderEpoch, OffsetAndEpoch, ProducerId, Timestamp};
@@ -16,7 +17,6 @@ use storage::{Identity, LockedLogDir};
 use crate::blocking_disk_tasks::on_worker;
 use crate::cluster::deleted_topics::DeletedTopicsFile;
 use crate::disks::log_dirs::MetadataDir;
-use crate::planted_bugs::{Mutant, has};
 use crate::start_error::StartError;
 
 /// The directory name of the recovered log while it is being written.
@@ -29,7 +29,7 @@ const OLD: &str = MetadataDir::OLD_LOG;
 /// and partition epochs. The recovered log skips this many of each, so that none is used twice.
 const OFFSET_GAP: i64 = 1 << 32;
 const PRODUCER_ID_GAP: i64 = 1 << 32;
-const PARTITION_EPOCH_GAP: i32 = 1 << 20;
+pub(crate) const PARTITION_EPOCH_GAP: i32 = 1 << 20;
 
 /// A summary of the metadata that a quorum recovery has read.
 #[derive(Clone, Debug)]
@@ -83,7 +83,7 @@ pub async fn rejoin(env: &Env, config: &Config) -> Result<Option<PathBuf>, Start
     .await
 }
 
-struct StoppedNode {
+pub(crate) struct StoppedNode {
     env: Env,
     /// The parent directory of the metadata log's directory `metadata/`.
     directory: PathBuf,
@@ -92,9 +92,17 @@ struct StoppedNode {
 
 impl StoppedNode {
     async fn find(env: &Env, config: &Config) -> Result<StoppedNode, StartError> {
-        let found = MetadataDir::find(env, config).await?;
+        Ok(StoppedNode::of(env, config, &MetadataDir::find(env, config).await?))
+    }
+
+    pub fn of(env: &Env, config: &Config, found: &MetadataDir) -> StoppedNode {
         let identity = Identity { cluster_id: found.cluster_id().map(str::to_owned), node_id: config.node_id };
-        Ok(StoppedNode { env: env.clone(), directory: found.path().to_owned(), identity })
+        StoppedNode { env: env.clone(), directory: found.path().to_owned(), identity }
+    }
+
+    /// The id that the configuration or the directories name.
+    pub fn cluster_id(&self) -> Option<&str> {
+        self.identity.cluster_id.as_deref()
     }
 
     fn log(&self) -> PathBuf {
@@ -102,7 +110,9 @@ impl StoppedNode {
     }
 
     /// Locks both the directory and the metadata log, since a node that awaits its cluster has locked only the latter.
-    fn lock(&self) -> Result<(Option<LockedLogDir>, Option<storage::offline_inspection::InspectionLock>), StartError> {
+    pub fn lock(
+        &self,
+    ) -> Result<(Option<LockedLogDir>, Option<storage::offline_inspection::InspectionLock>), StartError> {
         let disk = &*self.env.disk;
         let directory =
             LockedLogDir::take(&self.env, &self.directory, &self.identity).map_err(|error| in_use(&error))?;
@@ -162,6 +172,12 @@ impl StoppedNode {
             recovery.old_log = self.replace_log(&beginning, image).map_err(|error| failed(&self.directory, &error))?;
         }
         Ok(recovery)
+    }
+
+    /// Writes the first metadata log of a restored cluster (blocking).
+    pub fn begin_log(&self, beginning: &InitialSnapshot, image: Image) -> Result<(), StartError> {
+        let _locks = self.lock()?;
+        self.replace_log(beginning, image).map(drop).map_err(|error| failed(&self.directory, &error))
     }
 
     /// Replaces the metadata log atomically: after a power loss there is either the old log or the complete new one.
@@ -234,6 +250,8 @@ fn reset_leadership(image: &mut Image) -> Result<(), ReplayError> {
     let (before, version) = (image.clone(), image.metadata_version());
     let mut apply = |record: protocol::MetadataRecord| image.apply(record, &mut Delta::default());
     controller::records_after_recovery(&before).into_iter().try_for_each(|record| apply(record.into()))?;
+    let skipped_schema_ids = metadata::schema_registry::records_after_recovery(&before);
+    skipped_schema_ids.into_iter().try_for_each(|record| apply(record.into()))?;
     for broker in before.brokers.unfenced() {
         apply(FenceBrokerRecord { id: broker.id.0, epoch: broker.epoch, ..Default::default() }.into())?;
     }
@@ -249,23 +267,18 @@ fn reset_leadership(image: &mut Image) -> Result<(), ReplayError> {
                 is_reset_by_recovery: true,
                 ..Partition::default()
             };
-            apply(with_planted_bugs(partition, old).to_record(topic.id, index, version).into())?;
+            planted!(RecoveryTrustsOldIsr => let partition = Partition {
+                leader: old.leader, isr: old.isr.clone(), elr: old.elr.clone(), ..partition
+            });
+            planted!(RecoveryWithoutGaps => let partition = Partition {
+                leader_epoch: old.leader_epoch, partition_epoch: old.partition_epoch, ..partition
+            });
+            apply(partition.to_record(topic.id, index, version).into())?;
         }
     }
-    if !has(Mutant::RecoveryWithoutGaps) {
-        image.next_producer_id = ProducerId(before.next_producer_id.0.saturating_add(PRODUCER_ID_GAP));
-    }
+    planted!(RecoveryWithoutGaps => return Ok(()));
+    image.next_producer_id = ProducerId(before.next_producer_id.0.saturating_add(PRODUCER_ID_GAP));
     Ok(())
-}
-
-fn with_planted_bugs(mut reset: Partition, old: &Partition) -> Partition {
-    if has(Mutant::RecoveryTrustsOldIsr) {
-        (reset.leader, reset.isr, reset.elr) = (old.leader, old.isr.clone(), old.elr.clone());
-    }
-    if has(Mutant::RecoveryWithoutGaps) {
-        (reset.leader_epoch, reset.partition_epoch) = (old.leader_epoch, old.partition_epoch);
-    }
-    reset
 }
 
 fn exists(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {

@@ -3,16 +3,19 @@
 //! To add one, implement [`Service`] here and give it a place in [`Services::of_broker`] or [`Services::of_controller`].
 use std::sync::{Arc, Weak};
 
-use broker::Broker;
-use broker::client_telemetry::Telemetry;
-use broker::group_coordinator::GroupCoordinators;
-use broker::share::coordinator::ShareCoordinators;
-use broker::share::partitions::SharePartitions;
-use broker::transactions::TransactionCoordinators;
+use broker_services::Broker;
+use broker_services::client_telemetry::Telemetry;
+use broker_services::group_coordinator::GroupCoordinators;
+use broker_services::share::coordinator::ShareCoordinators;
+use broker_services::share::partitions::SharePartitions;
+use broker_services::table_host::TableHost;
+use broker_services::transactions::TransactionCoordinators;
 use env::sync::Mutex;
 use metadata::{Resource, Update};
 use protocol::Uuid;
 use replication::Replicas;
+use replication::tiering::Tiering;
+use table_writer::Tables;
 use tokio::sync::Semaphore;
 
 use crate::cluster::broker_lifecycle::BrokerLifecycle;
@@ -25,6 +28,7 @@ use crate::settings::ignored_configs::IgnoredConfigWarnings;
 use crate::settings::log_cleaner;
 use crate::shared_server::SharedServer;
 use crate::stall_watchdog;
+use crate::tiering::NodeTier;
 
 /// A component of a node. Its methods must not block. `apply` is called before `start`, because a broker
 /// must catch up with the metadata before it is unfenced.
@@ -43,7 +47,8 @@ pub(crate) struct Services(Vec<Arc<dyn Service>>);
 impl Services {
     /// Lists the services of a broker. Their order matters for correctness:
     /// - Cordoned directories are known before the replicas choose a directory for a new partition.
-    /// - Replicas become leaders before the coordinators load their partitions.
+    /// - The permit for the bucket is current before the replicas report their logs for an election.
+    /// - Replicas become leaders before the coordinators load their partitions, and before their uploads begin.
     /// - The broker stops taking requests before the coordinators stop.
     pub fn of_broker(
         shared: &SharedServer,
@@ -52,7 +57,10 @@ impl Services {
         failure: &FatalFailure,
     ) -> Self {
         let (configs, replicas, sockets) = (&shared.configs, &broker.replicas, &shared.socket_server);
-        Self(vec![
+        let tier = shared.tier.clone().map(|tier| {
+            Arc::new(TierAccess { tier, configs: configs.clone(), lifecycle: lifecycle.clone() }) as Arc<dyn Service>
+        });
+        let always: Vec<Arc<dyn Service>> = vec![
             Arc::new(Cordons { configs: configs.clone(), replicas: replicas.clone(), lifecycle: lifecycle.clone() }),
             Arc::new(LogCleaner {
                 configs: configs.clone(),
@@ -87,7 +95,11 @@ impl Services {
                 closing: sockets.limits.closing.clone(),
             }),
             broker.telemetry.clone(),
-        ])
+        ];
+        let tiering = broker.tiering.clone().map(|tiering| Arc::new(Uploads(tiering)) as Arc<dyn Service>);
+        let tables = (broker.tables.clone())
+            .map(|tables| Arc::new(TableWriters { tables, broker: Arc::downgrade(broker) }) as Arc<dyn Service>);
+        Self(tier.into_iter().chain(always).chain(tiering).chain(tables).collect())
     }
 
     pub fn of_controller() -> Self {
@@ -150,11 +162,66 @@ struct Replication {
 }
 
 impl Service for Replication {
+    fn start(&self, _shared: &SharedServer) {
+        let lifecycle = Arc::downgrade(&self.lifecycle);
+        self.replicas.on_reports(Box::new(move || lifecycle.upgrade().iter().for_each(|it| it.heartbeat_now())));
+    }
+
     fn apply(&self, update: &Update) {
         self.replicas.apply(update);
         if self.replicas.has_new_reports(update) {
             self.lifecycle.heartbeat_now();
         }
+    }
+}
+
+/// Keeps the settings of tiered storage and the broker's permit for the bucket current.
+struct TierAccess {
+    tier: Arc<NodeTier>,
+    configs: Arc<NodeConfigs>,
+    lifecycle: Arc<BrokerLifecycle>,
+}
+
+impl Service for TierAccess {
+    fn apply(&self, update: &Update) {
+        self.tier.apply(update, &self.configs, self.lifecycle.incarnation());
+    }
+}
+
+struct Uploads(Arc<Tiering>);
+
+impl Service for Uploads {
+    fn start(&self, _shared: &SharedServer) {
+        self.0.start();
+    }
+
+    fn apply(&self, update: &Update) {
+        self.0.apply(update);
+    }
+
+    fn stop(&self) {
+        self.0.stop();
+    }
+}
+
+struct TableWriters {
+    tables: Arc<Tables>,
+    broker: Weak<Broker>,
+}
+
+impl Service for TableWriters {
+    fn start(&self, _shared: &SharedServer) {
+        if let Some(broker) = self.broker.upgrade() {
+            self.tables.start(Arc::new(TableHost::new(broker)));
+        }
+    }
+
+    fn apply(&self, update: &Update) {
+        self.tables.apply(update);
+    }
+
+    fn stop(&self) {
+        self.tables.stop();
     }
 }
 

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use broker::channels::controller_channel::{ControllerChannel, FindActive};
-use env::Env;
+use broker_services::channels::controller_channel::{ControllerChannel, FindActive};
+use env::{Env, Objects};
 use handlers::controller_apis::ControllerNode;
 use metadata::Update;
 use network::audit_events::Audit;
@@ -29,6 +29,7 @@ use crate::settings::component_settings;
 use crate::settings::descriptor_budget::DescriptorBudget;
 use crate::settings::memory_budget::MemoryBudget;
 use crate::start_error::StartError;
+use crate::tiering::{self, NodeTier};
 
 pub(crate) struct SharedServer {
     pub env: Env,
@@ -47,6 +48,9 @@ pub(crate) struct SharedServer {
     pub disks: Arc<DiskHealth>,
     /// The name and the bound address of each controller listener.
     pub addresses: Vec<(String, SocketAddr)>,
+    store: Option<Arc<dyn Objects>>,
+    /// It is `None` without a store, and until [`Self::start_tier`].
+    pub tier: Option<Arc<NodeTier>>,
 }
 
 impl SharedServer {
@@ -60,6 +64,7 @@ impl SharedServer {
         descriptors: DescriptorBudget,
     ) -> Result<SharedServer, StartError> {
         crate::settings::unsupported_classes::check(config, place.is_new)?;
+        let store = tiering::open_store(env, config)?;
         let configs = Arc::new(NodeConfigs::new(config));
         let securities = ListenerSecurities::open(env, config, &configs.credentials).await?;
         let audit = audit_log(env, config)?;
@@ -117,17 +122,28 @@ impl SharedServer {
             clock_sync,
             disks: Arc::default(),
             addresses,
+            store,
+            tier: None,
         })
     }
 
+    /// Begins to use the cluster's directory in the store. A controller must not wait for its broker's logs to open,
+    /// since its cluster could lose the bucket meanwhile.
+    pub fn start_tier(&mut self, cluster_id: &str) {
+        let Some(store) = self.store.take() else { return };
+        let controller = self.metadata.controller.clone();
+        self.tier = Some(NodeTier::start(&self.env, &self.configs, controller, &self.memory, store, cluster_id));
+    }
+
     /// Does what may fail in a start for other reasons than the directories, and keeps nothing: it loads the keys and
-    /// the credentials, opens the audit log, and binds every port.
+    /// the credentials, opens the audit log and the object store, and binds every port.
     pub async fn rehearse(env: &Env, config: &Config) -> Result<(), StartError> {
         crate::settings::unsupported_classes::check(config, true)?;
         let configs = NodeConfigs::new(config);
         ListenerSecurities::open(env, config, &configs.credentials).await?;
         OutboundEnvs::open(env, config, &configs.credentials).await?;
         audit_log(env, config)?;
+        tiering::open_store(env, config)?;
         let _of_controller = listen(env, config, &config.controller_listeners).await?;
         let _of_broker = listen(env, config, &config.listeners).await?;
         if let Some(wanted) = config.http.as_ref().filter(|wanted| !wanted.is_default) {
@@ -148,6 +164,7 @@ impl SharedServer {
             credentials,
             listeners,
             sockets: self.socket_server.clone(),
+            tier: self.tier.clone(),
         })
     }
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::Broker;
+use broker_services::Broker;
 use controller::ControllerHandle;
 use env::Env;
 use storage::{CommitterWait, DiskActivity, LogDir};

@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use broker::required_acl_permissions::{OF_CONTROLLERS, UNFORWARDED};
+use broker_services::required_acl_permissions::{OF_CONTROLLERS, UNFORWARDED};
 use node_config::{Config, Profile, Sources};
 use protocol::api_versions_request::ApiVersionsRequest;
 use protocol::{ApiKey, MessageKind};

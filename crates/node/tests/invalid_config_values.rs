@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use configs::{ConfigKey, ConfigType, UpdateMode, broker_key, broker_keys};
+use config_keys::{ConfigKey, ConfigType, UpdateMode, broker_key, broker_keys};
 use node_config::{Config, Profile, Sources};
 use protocol::ErrorCode;
 use protocol::incremental_alter_configs_request::{

@@ -3,37 +3,42 @@
 use std::sync::Once;
 use std::time::Duration;
 
-use env::Env;
-use env::tls::TlsSettings;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use env::tls::{Secret, TlsSettings};
+use env::{Connection, Env};
 use http_body_util::{BodyExt, Full, Limited};
+use hyper::Request;
 use hyper::body::Bytes;
 use hyper::client::conn::http1;
 use hyper::header::{ACCEPT, CACHE_CONTROL, CONNECTION, HOST, LOCATION, USER_AGENT};
-use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
+use percent_encoding::percent_decode_str;
 
 use crate::connection;
 use crate::proxy::{Proxies, Proxy};
 use crate::url::Url;
 
-/// The maximum size of an HTTP response body.
+/// The maximum size of the body of an identity provider's response.
 pub const BYTES_MAX: usize = 1024 * 1024;
 /// The timeout of an HTTP request if none is configured.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
-pub(crate) const AGENT: &str = concat!("ottla/", env!("CARGO_PKG_VERSION"));
+pub const AGENT: &str = concat!("ottla/", env!("CARGO_PKG_VERSION"));
 const REDIRECTS_MAX: usize = 5;
 
 pub struct HttpRequest<'q> {
+    pub method: &'q str,
     pub url: &'q str,
     /// Headers to send in addition to the standard ones.
     pub headers: &'q [(&'static str, String)],
-    /// The URL-encoded form body. The request is a POST if there is one, and a GET otherwise.
-    pub form: Option<String>,
+    pub body: Option<String>,
     /// The TLS settings for `https://` URLs.
     pub tls: &'q TlsSettings,
     pub proxies: &'q Proxies,
     /// The time limit for connecting and getting the response. It applies separately to each redirect and retry.
     pub timeout: Duration,
+    /// The maximum size of the response's body.
+    pub bytes_max: usize,
 }
 
 pub struct HttpResponse {
@@ -52,7 +57,7 @@ pub async fn send(env: &Env, request: HttpRequest<'_>) -> Result<HttpResponse, S
         };
         let target = url.join(location).map_err(|why| format!("it redirects to a URL that cannot be used: {why}"))?;
         // Redirects 301 to 303 would turn a POST into a GET, which cannot obtain a token.
-        let keeps_method = request.form.is_none() || response.status >= 307;
+        let keeps_method = request.method == "GET" || response.status >= 307;
         if !keeps_method || !url.may_redirect_to(&target) {
             let (status, target) = (response.status, redacted(&target.to_string()));
             return Err(format!(
@@ -107,18 +112,34 @@ async fn send_with_timeout(
     }
 }
 
+/// Connects to the server of a URL, through its proxy if it has one, for a caller that speaks TLS and HTTP itself. The flag
+/// says whether a proxy forwards the requests, and so needs whole URLs.
+pub async fn connect(env: &Env, url: &str, proxies: &Proxies, timeout: Duration) -> Result<(Connection, bool), String> {
+    let url = Url::parse(url)?;
+    let proxy = proxies.find(url.is_https, &url.address.host).transpose().map_err(String::clone)?;
+    let connection = open(env, &url, proxy, timeout).await.map_err(|why| match proxy {
+        Some(proxy) => format!("through the proxy {}, which NO_PROXY can bypass: {why}", proxy.address),
+        None => why,
+    })?;
+    Ok((connection, proxy.is_some() && !url.is_https))
+}
+
+async fn open(env: &Env, url: &Url, proxy: Option<&Proxy>, timeout: Duration) -> Result<Connection, String> {
+    let connected = match proxy {
+        Some(proxy) if url.is_https => connection::tunnel(env, proxy, &url.address, timeout).await,
+        Some(proxy) => connection::direct(env, &proxy.address, timeout).await,
+        None => connection::direct(env, &url.address, timeout).await,
+    };
+    connected.map_err(|error| error.to_string())
+}
+
 async fn exchange(
     env: &Env,
     request: &HttpRequest<'_>,
     url: &Url,
     proxy: Option<&Proxy>,
 ) -> Result<HttpResponse, String> {
-    let connected = match proxy {
-        Some(proxy) if url.is_https => connection::tunnel(env, proxy, &url.address, request.timeout).await,
-        Some(proxy) => connection::direct(env, &proxy.address, request.timeout).await,
-        None => connection::direct(env, &url.address, request.timeout).await,
-    };
-    let mut connection = connected.map_err(|error| error.to_string())?;
+    let mut connection = open(env, url, proxy, request.timeout).await?;
     if url.is_https {
         let tls = env.tls.as_ref().ok_or("this program was built without TLS")?;
         let handshake = tls.client(request.tls)?.connect(connection, &url.address.host);
@@ -135,9 +156,9 @@ async fn exchange(
     for (name, value) in request.headers {
         outgoing = outgoing.header(*name, value);
     }
-    let outgoing = outgoing.method(if request.form.is_some() { Method::POST } else { Method::GET });
+    let outgoing = outgoing.method(request.method);
     let outgoing = outgoing
-        .body(Full::new(Bytes::from(request.form.clone().unwrap_or_default())))
+        .body(Full::new(Bytes::from(request.body.clone().unwrap_or_default())))
         .map_err(|error| error.to_string())?;
 
     let stream = TokioIo::new(tokio::io::join(connection.receiver, connection.sender));
@@ -146,13 +167,25 @@ async fn exchange(
         let response = sender.send_request(outgoing).await.map_err(|error| describe(&error))?;
         let status = response.status().as_u16();
         let location = response.headers().get(LOCATION).and_then(|value| value.to_str().ok()).map(str::to_owned);
-        let body = Limited::new(response.into_body(), BYTES_MAX).collect().await;
+        let body = Limited::new(response.into_body(), request.bytes_max).collect().await;
         let body = body.map_err(|error| format!("its response cannot be read: {error}"))?.to_bytes().to_vec();
         Ok(HttpResponse { status, body, location })
     };
     // hyper's connection driver does the I/O until the response is complete. Its errors also surface in `receive`.
     let (response, _) = tokio::join!(receive, driver);
     response
+}
+
+/// Returns the value of the header `Authorization` for `USER:PASSWORD`.
+pub fn basic_authorization(user_info: &[u8]) -> Secret {
+    Secret::new(format!("Basic {}", BASE64.encode(user_info)))
+}
+
+/// Like [`basic_authorization`] for the user and the password in a URL, if it has them. Fails if the URL cannot be used.
+pub fn basic_authorization_of(url: &str) -> Result<Option<Secret>, &'static str> {
+    Url::parse(url)?;
+    let user_info = url.split('/').nth(2).and_then(|authority| authority.rsplit_once('@'));
+    Ok(user_info.map(|(user_info, _)| basic_authorization(&percent_decode_str(user_info).collect::<Vec<u8>>())))
 }
 
 /// Removes the parts of a URL that may be secret: the user name, the password and the query string.

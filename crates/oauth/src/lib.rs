@@ -17,4 +17,4 @@ pub use settings::{
     provider_tls,
 };
 pub use token_refresher::TokenRefresher;
-pub use token_request::RetrievalError;
+pub use token_request::{RetrievalError, token};

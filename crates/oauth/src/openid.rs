@@ -178,12 +178,14 @@ impl OpenIdClient {
         form: Option<String>,
     ) -> HttpRequest<'q> {
         HttpRequest {
+            method: if form.is_some() { "POST" } else { "GET" },
             url,
             headers,
-            form,
+            body: form,
             tls: &self.settings.tls,
             proxies: &self.proxies,
             timeout: http::DEFAULT_TIMEOUT,
+            bytes_max: http::BYTES_MAX,
         }
     }
 

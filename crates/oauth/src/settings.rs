@@ -170,7 +170,7 @@ pub fn file_of_url(url: &str) -> Option<PathBuf> {
 pub fn provider_tls(login: Option<&JaasConfig>) -> Result<TlsSettings, InvalidConfig> {
     tls_settings(&|key| match login.and_then(|login| login.option(key)) {
         Some(value) => Some(value.reveal().to_owned()),
-        None => configs::broker_key(key).and_then(|key| key.default).map(str::to_owned),
+        None => config_keys::broker_key(key).and_then(|key| key.default).map(str::to_owned),
     })
 }
 
@@ -186,7 +186,7 @@ struct ConfigLookup<'v> {
 impl ConfigLookup<'_> {
     /// Returns the configured value of a key, or Kafka's default.
     fn text(&self, key: &str) -> Option<String> {
-        let default = || configs::broker_key(key).and_then(|key| key.default).map(str::to_owned);
+        let default = || config_keys::broker_key(key).and_then(|key| key.default).map(str::to_owned);
         (self.value)(key).or_else(default).map(|text| text.trim().to_owned()).filter(|text| !text.is_empty())
     }
 

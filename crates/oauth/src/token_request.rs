@@ -39,12 +39,14 @@ pub async fn token(env: &Env, source: &TokenSource) -> Result<Secret, RetrievalE
 async fn from_provider(env: &Env, endpoint: &Endpoint) -> Result<Secret, RetrievalError> {
     let (headers, form) = headers_and_form(env, endpoint)?;
     let request = HttpRequest {
+        method: "POST",
         url: &endpoint.url,
         headers: &headers,
-        form: Some(form),
+        body: Some(form),
         tls: &endpoint.tls,
         proxies: &endpoint.proxies,
         timeout: endpoint.timeout,
+        bytes_max: http::BYTES_MAX,
     };
     let body = token_response(env, request).await?;
     let token = ["access_token", "id_token"].iter().filter_map(|name| body[name].as_str()).map(str::trim);

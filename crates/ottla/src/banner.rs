@@ -3,11 +3,14 @@ use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use client::shell_words::quoted;
-use node::Node;
+use node::{ApiUrls, Node};
 use node_config::{Config, Profile};
 
 pub fn print(node: &Node, config: &Config) {
-    node.console().inspect(|url| tracing::info!("console on {url}"));
+    let ApiUrls { console, registry, proxy } = node.urls();
+    for (service, url) in [("console", console), ("schema registry", registry), ("REST proxy", proxy)] {
+        url.iter().for_each(|url| tracing::info!("{service} on {url}"));
+    }
     log_addresses(node.addresses(), node.http());
     // The container image sets this to the words that Testcontainers waits for, which no log level may hide.
     if let Some((_, message)) = env::process::variables().iter().find(|(name, _)| name == "OTTLA_READY_MESSAGE") {
@@ -23,7 +26,7 @@ pub fn print(node: &Node, config: &Config) {
     let program = program();
     let data = config.log_dirs.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
     let kept = if config.ephemeral { "removed at the end" } else { "kept" };
-    let console = node.console().map(|url| format!("See it in a browser: {url}\n")).unwrap_or_default();
+    let urls = url_lines(node.urls());
     let text = format!(
         "
 Ottla is ready on {client_address}. Data: {data} ({kept}). Ctrl-C stops it.
@@ -32,11 +35,21 @@ Ottla is ready on {client_address}. Data: {data} ({kept}). Ctrl-C stops it.
   {program} consume letters --offset start{bootstrap}
 
 Any Kafka client works too: bootstrap.servers={client_address}
-{console}
+{urls}
 "
     );
     // A write error is ignored, since stderr may be closed.
     let _ = std::io::stderr().write_all(text.as_bytes());
+}
+
+/// The lines that tell a developer the URLs of a broker.
+pub fn url_lines(ApiUrls { console, registry, proxy }: &ApiUrls) -> String {
+    let lines = [
+        ("Serializers find their schemas at schema.registry.url=", registry),
+        ("Produce and consume by HTTP: ", proxy),
+        ("See it in a browser: ", console),
+    ];
+    lines.into_iter().filter_map(|(text, url)| Some(format!("{text}{}\n", url.as_ref()?))).collect()
 }
 
 /// Logs the addresses of the node.

@@ -10,14 +10,15 @@ use client::{Address, Client, ConnectionOptions, Topics};
 use env::child_process::{self, ChildExit, Handle};
 use env::real::Runtime;
 use env::{Disk, Env, Instant, OpenOptions};
+use node::ApiUrls;
 use tokio::sync::mpsc;
 
-use crate::banner::program;
+use crate::banner::{program, url_lines};
 use crate::dev_ports::{DEFAULT_PORT, Ports};
 use crate::ready_line::{self, ReadyBroker};
 use crate::server_command::{Supervision, remove, temporary_directory};
-use crate::service_manager;
 use crate::signals::Signals;
+use crate::{dev_bucket, service_manager};
 
 /// The options of the command line.
 pub struct Cluster<'a> {
@@ -30,16 +31,16 @@ pub struct Cluster<'a> {
 }
 
 const DIRECTORY: &str = "./ottla-cluster";
-const CONSOLE_KEY: &str = "ottla.console.listener";
-/// Each broker has values of its own for these keys, so an override cannot set them. It can switch the consoles off.
-const OWN_KEYS: [&str; 9] = [
+/// Each broker has values of its own for these keys, so an override can only switch them off.
+const API_KEYS: [&str; 3] = ["ottla.console.listener", "ottla.registry.listener", "ottla.proxy.listener"];
+/// Each broker has values of its own for these keys, so an override cannot set them.
+const OWN_KEYS: [&str; 8] = [
     "advertised.listeners",
     "broker.id",
     "controller.quorum.voters",
     "listeners",
     "log.dirs",
     "node.id",
-    CONSOLE_KEY,
     "ottla.http.listener",
     "process.roles",
 ];
@@ -68,7 +69,8 @@ struct Brokers {
 }
 
 pub fn run(cluster: Cluster) -> ExitCode {
-    let is_refused = |&(key, value): &(&str, &str)| OWN_KEYS.contains(&key) && (key, value) != (CONSOLE_KEY, "");
+    let is_refused =
+        |&(key, value): &(&str, &str)| OWN_KEYS.contains(&key) || (API_KEYS.contains(&key) && !value.is_empty());
     if let Some((key, _)) = cluster.overridden().find(is_refused) {
         eprintln!("--override {key} cannot be the same for all brokers of `ottla dev --brokers`; take it out");
         return ExitCode::from(2);
@@ -96,7 +98,7 @@ fn say(text: &str) {
 }
 
 fn run_in(directory: &Path, cluster: &Cluster) -> Result<(), String> {
-    env::disk::create_dir_all(&env::real::Disk, directory)
+    env::disk::create_dir_all(&env::real::Disk, &directory.join(dev_bucket::DIRECTORY))
         .map_err(|error| format!("{}: {error}", directory.display()))?;
     let runtime = Runtime::new(1).map_err(|error| format!("threads cannot be started: {error}"))?;
     runtime.block_on(supervise(runtime.env(), directory, cluster))
@@ -164,9 +166,17 @@ impl Cluster<'_> {
         pairs.map(|(key, value)| (key.trim(), value.trim()))
     }
 
-    fn console(&self, ports: Ports) -> Option<SocketAddr> {
-        let is_off = self.overridden().any(|(key, _)| key == CONSOLE_KEY);
-        (!is_off).then(|| SocketAddr::from((Ipv4Addr::LOCALHOST, ports.console)))
+    /// The addresses of a broker's console, registry and proxy, unless they are switched off.
+    fn apis(&self, ports: Ports) -> [Option<SocketAddr>; 3] {
+        std::array::from_fn(|place| {
+            let is_off = self.overridden().any(|(key, _)| key == API_KEYS[place]);
+            (!is_off).then(|| (Ipv4Addr::LOCALHOST, [ports.console, ports.registry, ports.proxy][place]).into())
+        })
+    }
+
+    fn urls(&self, ports: Ports) -> ApiUrls {
+        let [console, registry, proxy] = self.apis(ports).map(|address| Some(format!("http://{}", address?)));
+        ApiUrls { console, registry, proxy }
     }
 }
 
@@ -191,6 +201,7 @@ impl Broker {
             ("process.roles", if is_controller { "broker,controller" } else { "broker" }.to_owned()),
         ];
         let mut settings: Vec<String> = settings.into_iter().map(|(key, value)| format!("{key}={value}")).collect();
+        settings.extend(dev_bucket::settings(directory).into_iter().map(|(key, value)| format!("{key}={value}")));
         if replicas < 3 {
             // With Kafka's three replicas, these topics could not be created.
             for topic in ["share.coordinator.state.topic", "transaction.state.log"] {
@@ -281,7 +292,7 @@ impl Brokers {
         let describe = |(broker, ports): (&Broker, &Ports)| ReadyBroker {
             id: broker.number as i32,
             address: Address::new("localhost", ports.kafka),
-            console: cluster.console(*ports).map(|address| format!("http://{address}")),
+            urls: cluster.urls(*ports),
             http: Some(format!("http://127.0.0.1:{}", ports.http)),
             pid: broker.process.map_or(0, Handle::id).into(),
         };
@@ -296,8 +307,7 @@ impl Brokers {
         };
         let count = self.all.len();
         let ports: Vec<String> = cluster.ports.iter().map(|ports| ports.kafka.to_string()).collect();
-        let console = cluster.console(cluster.ports[0]);
-        let console = console.map(|address| format!("See it in a browser: http://{address}\n\n")).unwrap_or_default();
+        let urls = url_lines(&cluster.urls(cluster.ports[0]));
         let kept = if cluster.ephemeral { "removed at the end" } else { "kept" };
         let who = match cluster.controllers() {
             1 => "Any broker but the first, which is the controller,",
@@ -314,7 +324,8 @@ Ottla is ready: {count} brokers on the ports {} of localhost. Data and logs: {} 
   echo 'hello' | {program} produce letters{bootstrap}
   {program} consume letters --offset start{bootstrap}
 
-{console}{who} may die. Try it, and look who leads then:
+{urls}
+{who} may die. Try it, and look who leads then:
 
   kill -9 {victim}   # of the processes {processes}; it starts again {} s later
   {program} topic describe letters{bootstrap}
@@ -327,7 +338,7 @@ Ottla is ready: {count} brokers on the ports {} of localhost. Data and logs: {} 
     }
 }
 
-/// Waits until each broker serves clients and its console, and knows all others. Returns the id of the cluster.
+/// Waits until each broker serves clients and HTTP, and knows all others. Returns the id of the cluster.
 async fn until_all_serve(env: &Env, cluster: &Cluster<'_>) -> String {
     let mut cluster_id = None;
     for ports in cluster.ports {
@@ -342,10 +353,10 @@ async fn until_all_serve(env: &Env, cluster: &Cluster<'_>) -> String {
             }
             env.clock.sleep_until(env.clock.now() + POLL_INTERVAL).await;
         };
-        while let Some(console) = cluster.console(*ports)
-            && env.net.connect(console).await.is_err()
-        {
-            env.clock.sleep_until(env.clock.now() + POLL_INTERVAL).await;
+        for address in cluster.apis(*ports).into_iter().flatten() {
+            while env.net.connect(address).await.is_err() {
+                env.clock.sleep_until(env.clock.now() + POLL_INTERVAL).await;
+            }
         }
     }
     cluster_id.unwrap_or_default()

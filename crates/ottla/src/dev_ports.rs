@@ -9,6 +9,9 @@ pub const DEFAULT_PORT: u16 = 9092;
 /// These offsets from a broker's Kafka port give 9644 and 9680 for 9092, the defaults of a single broker.
 const TO_HTTP_PORT: u16 = 552;
 const TO_CONSOLE_PORT: u16 = 588;
+/// Only the broker on the default port gets these, since the next ports are those of Kafka Connect and other programs.
+const REGISTRY_PORT: u16 = 8081;
+const PROXY_PORT: u16 = 8082;
 
 /// The ports of one broker.
 #[derive(Clone, Copy)]
@@ -17,6 +20,8 @@ pub struct Ports {
     pub controller: u16,
     pub http: u16,
     pub console: u16,
+    pub registry: u16,
+    pub proxy: u16,
 }
 
 /// The ports of all brokers. The brokers cannot pick free ports themselves: they must know the controllers' ports before
@@ -41,14 +46,26 @@ impl Reservation {
         let mut this = Reservation { brokers: Vec::new(), sockets: Vec::new() };
         for kafka in first..first + count {
             let mut hold = |port| this.hold(&*net, port);
+            let mut usual = |port: u16, service: &str| match kafka {
+                DEFAULT_PORT => hold(port).or_else(|_| {
+                    eprintln!("ottla: port {port} is taken, so the {service} gets a free one");
+                    hold(0)
+                }),
+                _ => hold(0),
+            };
+            let (registry, proxy) = (usual(REGISTRY_PORT, "schema registry")?, usual(PROXY_PORT, "REST proxy")?);
             let ports = match first {
-                0 => Ports { kafka: hold(0)?, controller: hold(0)?, http: hold(0)?, console: hold(0)? },
+                0 => {
+                    Ports { kafka: hold(0)?, controller: hold(0)?, http: hold(0)?, console: hold(0)?, registry, proxy }
+                }
                 _ => Ports {
                     kafka,
                     controller: kafka + count,
                     http: kafka + TO_HTTP_PORT,
                     // Nobody has asked for this very port, so another program on it must not prevent the start.
                     console: hold(kafka + TO_CONSOLE_PORT).or_else(|_| hold(0))?,
+                    registry,
+                    proxy,
                 },
             };
             this.brokers.push(ports);
@@ -79,6 +96,8 @@ impl Ports {
             listeners,
             format!("ottla.console.listener=127.0.0.1:{}", self.console),
             format!("ottla.http.listener=127.0.0.1:{}", self.http),
+            format!("ottla.proxy.listener=127.0.0.1:{}", self.proxy),
+            format!("ottla.registry.listener=127.0.0.1:{}", self.registry),
         ]
     }
 }

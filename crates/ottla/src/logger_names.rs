@@ -3,9 +3,9 @@
 
 /// The loggers that stand for other crates than the one of their own name.
 const CRATES: &[(&str, &[&str])] = &[
-    ("admin", &["console", "http_server"]),
+    ("admin", &["console", "http_server", "rest_api"]),
     ("node", &["kerberos", "legacy_metadata", "metrics", "node_config", "takeover"]),
-    ("server", &["broker", "handlers", "network"]),
+    ("server", &["broker_services", "data_plane", "handlers", "network"]),
 ];
 
 /// Adds the directives for crates to directives such as `info,server=debug`.

@@ -1,6 +1,7 @@
 //! The `ottla` binary: parses the command line, and starts a node or runs a client command.
 mod allocator;
 mod banner;
+mod dev_bucket;
 mod dev_cluster;
 mod dev_ports;
 mod log_output;
@@ -8,6 +9,7 @@ mod logger_names;
 mod logging_rate_limiter;
 mod quorum_command;
 mod ready_line;
+mod restore_command;
 mod server_command;
 mod service_manager;
 mod signals;
@@ -125,6 +127,11 @@ fn main() -> ExitCode {
         Command::Takeover(command) => run_command(async |env, mut console| {
             cli::finish(takeover_command::run(command, env, &mut console).await, console)
         }),
+        Command::Client(cli::Command::Cluster(cli::ClusterCommand::Restore(restore))) => {
+            run_command(async |env, mut console| {
+                cli::finish(Box::pin(restore_command::run(restore, env, &mut console)).await, console)
+            })
+        }
         Command::Client(command) => run_command(async |env, console| cli::run(command, env, console).await),
     }
 }
@@ -160,7 +167,7 @@ fn run_command(command: impl AsyncFnOnce(env::Env, cli::Console) -> u8) -> ExitC
         }
     };
     let code = runtime.block_on(async {
-        let env = server_command::with_tls(env::real::env());
+        let env = server_command::with_providers(env::real::env());
         match cli::Console::standard(&env) {
             Ok(console) => command(env, console).await,
             Err(error) => {

@@ -40,10 +40,10 @@ pub struct Recover {
 pub struct NodeConfig {
     /// The node's server.properties; the KAFKA_* variables count as they do for `ottla server`
     #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
+    pub config: Option<PathBuf>,
     /// Set a key of the configuration; may be repeated
     #[arg(long = "override", value_name = "KEY=VALUE")]
-    overrides: Vec<String>,
+    pub overrides: Vec<String>,
 }
 
 pub async fn run(command: QuorumCommand, env: Env, console: &mut Console) -> Result<(), Failure> {
@@ -128,7 +128,7 @@ impl NodeConfig {
         })
     }
 
-    fn load(self) -> Result<Config, Failure> {
+    pub fn load(self) -> Result<Config, Failure> {
         let NodeConfig { config: file, overrides } = self;
         let (strict, ephemeral, supervision) = (false, false, Default::default());
         let start =
@@ -137,6 +137,6 @@ impl NodeConfig {
     }
 }
 
-fn failed(error: node::StartError) -> Failure {
+pub fn failed(error: node::StartError) -> Failure {
     Failure::new(error.to_string())
 }

@@ -3,7 +3,7 @@ use std::io::Write;
 use std::path::Path;
 
 use client::Address;
-use node::Node;
+use node::{ApiUrls, Node};
 use node_config::Config;
 use serde_json::{Value, json};
 
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 pub struct ReadyBroker {
     pub id: i32,
     pub address: Address,
-    pub console: Option<String>,
+    pub urls: ApiUrls,
     pub http: Option<String>,
     pub pid: i64,
 }
@@ -26,7 +26,7 @@ pub fn print_for_node(node: &Node, config: &Config) {
             host: endpoint.host.clone().unwrap_or_else(env::process::host_name),
             port: if endpoint.port == 0 { bound_port(&endpoint.name).unwrap_or(0) } else { endpoint.port },
         },
-        console: node.console(),
+        urls: node.urls().clone(),
         http: node.http().map(|address| format!("http://{address}")),
         pid: env::process::id().into(),
     });
@@ -35,14 +35,20 @@ pub fn print_for_node(node: &Node, config: &Config) {
 
 pub fn print(cluster_id: &str, data: &Path, brokers: &[ReadyBroker]) {
     let addresses: Vec<String> = brokers.iter().map(|broker| broker.address.to_string()).collect();
-    let describe = |ReadyBroker { id, address, console, http, pid }: &ReadyBroker| {
+    let describe = |ReadyBroker { id, address, urls, http, pid }: &ReadyBroker| {
         let address = address.to_string();
-        json!({ "id": id, "address": address, "console": console, "http": http, "pid": pid })
+        let ApiUrls { console, registry, proxy } = urls;
+        json!({
+            "id": id, "address": address, "console": console, "registry": registry, "proxy": proxy, "http": http, "pid": pid,
+        })
     };
+    let first = brokers.first().map(|broker| broker.urls.clone()).unwrap_or_default();
     let line = json!({
         "bootstrap_servers": addresses.join(","),
         "cluster_id": cluster_id,
-        "console": brokers.first().and_then(|broker| broker.console.as_deref()),
+        "console": first.console,
+        "registry": first.registry,
+        "proxy": first.proxy,
         "data": std::path::absolute(data).as_deref().unwrap_or(data).to_string_lossy(),
         "brokers": brokers.iter().map(describe).collect::<Vec<Value>>(),
     });

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use env::real::Runtime;
 use env::{Disk, Env, Rng};
-use node::{ConsoleListener, ControllerOnlyNode, Node, Resources, STOP_MAX};
+use node::{ApiListeners, ControllerOnlyNode, Node, Resources, STOP_MAX};
 use node_config::{Config, Profile, Sources};
 
 use tracing_subscriber::EnvFilter;
@@ -14,7 +14,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use crate::log_output::LogOutput;
 use crate::logging_rate_limiter::{self, LogLimiter};
 use crate::signals::Signals;
-use crate::{allocator, banner, logger_names, ready_line, service_manager};
+use crate::{allocator, banner, dev_bucket, logger_names, ready_line, service_manager};
 
 /// The options of the command line.
 pub struct ServerOptions {
@@ -87,18 +87,18 @@ fn run_in(start: ServerOptions, log: Log, ephemeral: Option<&Path>) -> Result<()
     // By default one core is left to the thread that syncs the journal: most of a commit's latency is the hand-over
     // between busy threads.
     let runtime = start_threads(config.task_threads.unwrap_or_else(|| env::real::cores() - 1))?;
-    // The console has a thread of its own, so that a large list or a search does not hold up Produce requests.
-    let console_runtime = config.console.is_some().then(|| start_threads(1)).transpose()?;
-    let console = console_runtime.as_ref().map(|own| own.block_on(ConsoleListener::bind(own.env(), &config)));
-    let console = console.transpose().map_err(|error| Failure::Start(error.to_string()))?.flatten();
-    let (env, limiter) = (with_tls(runtime.env()), log.limiter.clone());
+    // The console, the registry and the proxy have a thread of their own, so that they do not hold up Produce requests.
+    let api_runtime = ApiListeners::are_wanted(&config).then(|| start_threads(1)).transpose()?;
+    let apis = api_runtime.as_ref().map(|own| own.block_on(ApiListeners::bind(own.env(), &config)));
+    let apis = apis.transpose().map_err(|error| Failure::Start(error.to_string()))?;
+    let (env, limiter) = (with_providers(runtime.env()), log.limiter.clone());
     env.spawn
         .task("log limiter", Box::pin(logging_rate_limiter::report_every_minute(limiter.clone(), env.clock.clone())));
     env.spawn.task("allocator purge", Box::pin(allocator::purge_when_idle(env.clone())));
     service_manager::notify_starting();
     let ended = match config.cluster.is_broker {
-        true => runtime.block_on(serve(env, &config, console, log, supervision)),
-        false => runtime.block_on(serve_controller(env, &config, console, log)),
+        true => runtime.block_on(serve(env, &config, apis, log, supervision)),
+        false => runtime.block_on(serve_controller(env, &config, apis, log)),
     };
     limiter.end_minute();
     ended
@@ -108,9 +108,10 @@ fn start_threads(count: usize) -> Result<Runtime, Failure> {
     Runtime::new(count).map_err(|error| Failure::Start(format!("threads cannot be started: {error}")))
 }
 
-/// Adds TLS to the environment of a runtime.
-pub fn with_tls(env: Env) -> Env {
-    Env { tls: Some(tls::provider(env.disk.clone())), ..env }
+/// Adds what only the binary links to the environment of a runtime: TLS and the clouds' object stores.
+pub fn with_providers(env: Env) -> Env {
+    let stores = cloud_store::provider(env::process::variables());
+    Env { tls: Some(tls::provider(env.disk.clone())), stores: Some(stores), ..env }
 }
 
 /// The log levels in the syntax of OTTLA_LOG, and a function that changes them at runtime.
@@ -166,7 +167,11 @@ pub fn load(start: ServerOptions, ephemeral: Option<&Path>) -> Result<Config, St
         strict: start.strict,
         ephemeral: start.ephemeral,
     };
-    let config = Config::load_from(&sources, Some(&disk)).map_err(|errors| errors.to_string())?;
+    let config = match start.profile {
+        Profile::Dev => dev_bucket::load(&sources, &disk),
+        Profile::Server => Config::load_from(&sources, Some(&disk)),
+    };
+    let config = config.map_err(|errors| errors.to_string())?;
     config.notes.iter().for_each(|note| tracing::warn!("{note}"));
     Ok(config)
 }
@@ -183,18 +188,13 @@ pub fn resources() -> Resources {
 }
 
 /// Runs a controller-only node. It needs no controlled shutdown, since all that it has acknowledged is on disk.
-async fn serve_controller(
-    env: Env,
-    config: &Config,
-    console: Option<ConsoleListener>,
-    log: Log,
-) -> Result<(), Failure> {
+async fn serve_controller(env: Env, config: &Config, apis: Option<ApiListeners>, log: Log) -> Result<(), Failure> {
     let mut signals = Signals::listen(&env)
         .map_err(|error| Failure::Start(format!("signal handlers cannot be installed: {error}")))?;
     let started = ControllerOnlyNode::start(env.clone(), config, resources()).await;
     signals.enable_graceful_stop();
     let node = started.map_err(|error| Failure::Start(error.to_string()))?;
-    console.into_iter().for_each(|listener| node.serve_console(listener));
+    apis.into_iter().for_each(|listeners| node.serve_console(listeners));
     node.loggers().connect(&log.directives, log.change);
     tracing::info!(cluster_id = node.cluster_id(), node_id = config.node_id, "started as a controller");
     banner::log_addresses(node.addresses(), node.http());
@@ -215,7 +215,7 @@ async fn serve_controller(
 async fn serve(
     env: Env,
     config: &Config,
-    console: Option<ConsoleListener>,
+    apis: Option<ApiListeners>,
     log: Log,
     supervision: Supervision,
 ) -> Result<(), Failure> {
@@ -232,7 +232,7 @@ async fn serve(
     let started = Node::start(env.clone(), config, resources()).await;
     signals.enable_graceful_stop();
     let mut node = started.map_err(|error| Failure::Start(error.to_string()))?;
-    console.into_iter().for_each(|listener| node.serve_console(listener));
+    apis.into_iter().for_each(|listeners| node.serve_apis(listeners));
     node.broker().loggers.connect(&log.directives, log.change);
     tracing::info!(
         cluster_id = node.broker().cluster_id,

@@ -94,31 +94,47 @@ private_fields! {
     REACHABILITY = 0x0774_6cb8 in broker_heartbeat_request::BrokerHeartbeatRequest;
     /// The recent write rates of the replicas in the load report.
     RECENT_WRITE_RATES = 0x0774_6cb9 in broker_heartbeat_request::BrokerHeartbeatRequest;
+    /// What the bucket lacks of each tiered replica in the load report.
+    UNTIERED_BYTES = 0x0774_6cba in broker_heartbeat_request::BrokerHeartbeatRequest;
     /// It is empty, and marks a partition that `ottla quorum recover` has reset, until its next election.
     RESET_BY_RECOVERY = 0x0774_6cc0 in partition_record::PartitionRecord;
 }
 
-/// The name and the purpose of each query in the field [`QUERY`]. The crate `inspection` has their types. It does not
+/// The name and the purpose of each query in the field [`QUERY`]. The crate `private-api` has their types. It does not
 /// import this crate, so a test compares the names.
 pub const QUERIES: &[(&str, &str)] = &[
+    ("call_registry", "Makes one request of the schema registry's REST API."),
     ("check-access", "Asks the authorizer for a decision, and for the ACL that makes it."),
+    ("CommitTablePositions", "Commits the positions of a table's writer to the table's group."),
     ("DescribeControllerHealth", "Makes a broker ask the controllers for their health."),
     ("DescribeGroupLag", "Measures the lag of a group in each partition."),
     ("DescribeHealth", "Returns the problems that a node knows of itself."),
     ("DescribeHistory", "Returns the history of a broker, or of a topic on it."),
+    ("DescribeRegistryTopic", "Returns the highest ids and the ignored records of the schema registry's topic."),
+    ("DescribeTables", "Returns the state and the lag of the writers of Iceberg tables."),
     ("DescribeTakeover", "Returns what the metadata says about a takeover from Kafka."),
+    ("DescribeTier", "Returns who owns the bucket, and how far each partition is uploaded."),
     ("DescribeTraffic", "Returns the current rates of a broker and its topics."),
+    ("FindCatalogEndpoint", "Asks a broker where it serves the Iceberg catalog."),
     ("FindConsoleLogin", "Asks a broker whose login a cookie of its console stands for."),
+    ("FlushTable", "Makes the writers of a table commit now."),
     ("IdentifyEndpoint", "Asks which node listens at an address."),
     ("list-denials", "Lists the requests that were denied recently."),
+    ("ListCatalogTables", "Lists the tables of the embedded Iceberg catalog."),
     ("ListClients", "Lists the connected clients."),
     ("ListGroupLag", "Lists the lag of the groups that a broker coordinates."),
     ("ListRebalances", "Lists the recent rebalances of a group, and their causes."),
     ("ListUnstablePartitions", "Lists the partitions on which a transaction is open."),
+    ("LoadCatalogTable", "Returns the metadata of a table of the embedded Iceberg catalog."),
     ("ProbeAddresses", "Makes a node connect to the caller's advertised address."),
+    ("ReadFollowerStarts", "Asks a leader where followers of tiered partitions begin."),
     ("ReadLagHistory", "Returns the history of the lag of the groups that a broker coordinates."),
     ("ReadLogBounds", "Asks a leader for log start offsets and high watermarks."),
     ("ReadRecordTimes", "Asks a leader when the records at some offsets were written."),
+    ("ReadTableEnds", "Tells a replica how far a table is, and asks a leader what there is to read."),
     ("ReportAddresses", "Tells the active controller what the probes of a node's addresses have shown."),
+    ("ResetTable", "Makes a stopped table continue."),
+    ("ResolveTierConflict", "Makes a leader keep either its log or the bucket, where the two differ."),
     ("scan_records", "Searches a partition for records."),
+    ("WriteRegistry", "Forwards an authorized write to the leader of the schema registry's topic."),
 ];

@@ -2,6 +2,7 @@
 //! interprets them, and `controller` generates them.
 
 pub mod kraft;
+mod planted_bugs;
 
 /// The subdirectory of a log directory that holds the metadata log.
 pub const DIRECTORY: &str = "metadata";

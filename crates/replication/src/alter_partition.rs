@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use counters::Counter;
+use env::counters::Counter;
 use env::sync::Mutex;
 use env::{BoxFuture, Env};
 use protocol::alter_partition_request::{AlterPartitionRequest, BrokerState, PartitionData, TopicData};

@@ -5,10 +5,10 @@ use std::sync::{Arc, Weak};
 
 use env::sync::Mutex;
 use env::{Clock, Instant};
+use planted_bugs::planted;
 use tokio::sync::Notify;
 
 use crate::Partition;
-use crate::planted_bugs::{Mutant, has};
 
 /// The partitions of one fetch session that have changed, each named by its slot in the session.
 #[derive(Default)]
@@ -52,6 +52,8 @@ pub(crate) enum News {
     /// Anything else that a read may show has changed, such as the role, the ISR or the log start offset.
     Changed,
     Committed,
+    /// A download from the bucket has ended.
+    Downloaded,
 }
 
 /// The watches on one partition.
@@ -147,9 +149,8 @@ impl WatchId {
     /// Has the partition's next change listed. It must be called before the read whose result the session will keep.
     pub fn arm(self, partition: &Partition) {
         partition.purgatory().with_watchers(|watchers| {
-            if let Some(Some(watcher)) = watchers.entries.get_mut(self.0 as usize)
-                && !(has(Mutant::LoseIdleWakeup) && watcher.state == WatchState::Listed)
-            {
+            if let Some(Some(watcher)) = watchers.entries.get_mut(self.0 as usize) {
+                planted!(LoseIdleWakeup if watcher.state == WatchState::Listed => return);
                 watcher.state = WatchState::Armed;
             }
         });
@@ -161,7 +162,7 @@ impl Watchers {
     pub fn notify(&mut self, news: News) {
         for watcher in self.entries.iter_mut().flatten() {
             let next = match (news, watcher.interest) {
-                (News::Appended, Interest::Commits) => continue,
+                (News::Appended, Interest::Commits) | (News::Downloaded, Interest::Appends) => continue,
                 (News::Committed, Interest::Appends) => WatchState::Listed,
                 _ => WatchState::Woken,
             };

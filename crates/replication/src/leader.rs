@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use env::Instant;
 use metadata::Replicas;
+use planted_bugs::planted;
 use protocol::Uuid;
 use record::{BrokerId, LeaderEpoch, Offset};
 use smallvec::SmallVec;
@@ -15,7 +16,6 @@ use self::stall_detection::Stall;
 pub use self::stall_detection::{STALL_CHECKS, StallCheck};
 use crate::catch_up::CopyProgress;
 use crate::live_brokers::LiveBrokers;
-use crate::planted_bugs::{Mutant, has};
 
 mod idle_followers;
 mod read_replicas;
@@ -219,6 +219,11 @@ impl Leader {
         (self.in_sync_min, self.lag_max) = (in_sync_min, lag_max);
     }
 
+    fn forget_pending_isr(&mut self) {
+        planted!(KeepPendingIsr => return);
+        self.pending = None;
+    }
+
     /// Applies the replicas and the ISR from a metadata update within this leader epoch.
     pub fn assign(&mut self, assignment: &metadata::Partition) {
         assert_eq!(assignment.leader_epoch, self.epoch, "each epoch has a `Leader` of its own");
@@ -226,9 +231,7 @@ impl Leader {
             return; // The update's partition epoch is not newer than the one already applied.
         }
         self.partition_epoch = assignment.partition_epoch;
-        if !has(Mutant::KeepPendingIsr) {
-            self.pending = None;
-        }
+        self.forget_pending_isr();
         let before = std::mem::replace(&mut self.isr, assignment.isr.clone());
         self.back_off(|id| before.contains(&id) && !assignment.isr.contains(&id));
         self.replicas = assignment.replicas.clone();
@@ -393,7 +396,9 @@ impl Leader {
         (follower.fetched_at, follower.log_end_then) = (fetch.at, fetch.log_end);
         follower.log_start = fetch.log_start;
         // The fetch offset may go back: a follower that has lost its disk starts from scratch.
-        follower.safe_end = Some(fetch.from).max(follower.safe_end.filter(|_| has(Mutant::KeepHighestFetchOffset)));
+        let safe_end = Some(fetch.from);
+        planted!(KeepHighestFetchOffset => let safe_end = safe_end.max(follower.safe_end));
+        follower.safe_end = safe_end;
         self.advance_high_watermark()
     }
 
@@ -405,15 +410,15 @@ impl Leader {
         }
         let joins = |follower: &&Follower| {
             let has_reached = |offset| follower.safe_end.is_some_and(|end| end >= offset);
+            let (epoch_start, broker_epoch) = (self.epoch_start, follower.broker_epoch);
+            planted!(JoinBeforeEpochStart => let epoch_start = self.high_watermark);
+            planted!(JoinWithStaleBrokerEpoch => let broker_epoch = -1);
             !self.isr.contains(&follower.id)
                 && Some(follower.fetched_at) > follower.left_isr_at
                 && has_reached(self.high_watermark)
-                && (has_reached(self.epoch_start) || has(Mutant::JoinBeforeEpochStart))
+                && has_reached(epoch_start)
                 && self.is_caught_up(follower)
-                && self.brokers.is_eligible(
-                    follower.id,
-                    if has(Mutant::JoinWithStaleBrokerEpoch) { -1 } else { follower.broker_epoch },
-                )
+                && self.brokers.is_eligible(follower.id, broker_epoch)
                 && !self.is_kept_out(follower)
         };
         let joined = self.followers.iter().find(joins).map(|follower| follower.id);
@@ -427,7 +432,8 @@ impl Leader {
         let with_epoch = |id: &BrokerId| {
             let follower = self.followers.iter().find(|follower| follower.id == *id);
             let epoch = follower.map_or_else(|| self.brokers.epoch_of(*id), |follower| follower.broker_epoch);
-            (*id, if has(Mutant::JoinWithStaleBrokerEpoch) { -1 } else { epoch })
+            planted!(JoinWithStaleBrokerEpoch => let epoch = -1);
+            (*id, epoch)
         };
         let change = IsrChange {
             leader_epoch: self.epoch,
@@ -513,11 +519,8 @@ impl Leader {
     fn counts(&self, follower: &Follower) -> bool {
         let is_in_isr = self.isr.contains(&follower.id);
         let is_proposed = self.pending.as_ref().map_or(is_in_isr, |pending| pending.contains(&follower.id));
-        if is_in_isr != is_proposed
-            && has(if is_in_isr { Mutant::IgnoreLeavingFollower } else { Mutant::IgnoreJoiningFollower })
-        {
-            return false;
-        }
+        planted!(IgnoreLeavingFollower if is_in_isr && !is_proposed => return false);
+        planted!(IgnoreJoiningFollower if !is_in_isr && is_proposed => return false);
         is_in_isr
             || is_proposed
             || self.brokers.is_eligible(follower.id, follower.broker_epoch)
@@ -535,12 +538,15 @@ impl Leader {
             self.high_watermark <= self.local_end,
             "the high watermark is not above the leader's durable end offset"
         );
-        if !self.is_enough_in_sync() && !has(Mutant::IgnoreMinIsr) || self.local_end <= self.high_watermark {
+        let is_enough_in_sync = self.is_enough_in_sync();
+        planted!(IgnoreMinIsr => let is_enough_in_sync = true);
+        if !is_enough_in_sync || self.local_end <= self.high_watermark {
             return None;
         }
         let mut least = self.local_end;
         for follower in self.followers.iter().filter(|follower| self.counts(follower)) {
-            least = least.min(follower.safe_end.or(has(Mutant::IgnoreFollowerWithoutFetch).then_some(least))?);
+            planted!(IgnoreFollowerWithoutFetch if follower.safe_end.is_none() => continue);
+            least = least.min(follower.safe_end?);
         }
         (least > self.high_watermark).then(|| {
             self.high_watermark = least;

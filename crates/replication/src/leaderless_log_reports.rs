@@ -5,22 +5,31 @@ use metadata::{Partition as Assignment, PartitionId, Update, directory_id};
 use protocol::Uuid;
 use record::{BrokerId, Offset, TopicId};
 
+use crate::bucket_election::Report;
+use crate::topic_config::TopicConfigs;
 use crate::{Partition, Replicas};
 
 impl Replicas {
     /// Returns the log reports for one heartbeat, starting after the partition `after`.
     pub fn log_reports(&self, after: Option<PartitionId>) -> Vec<LogReport> {
         let (image, (node, _)) = (self.image(), self.node_and_epoch());
+        let mut configs = TopicConfigs::new(&image, node, self.broker_configs());
         let report = |id: PartitionId| {
             let assignment = image.topics.partition(id)?;
             let assigned = assignment.directory_of(node)?;
-            let replica = self.partition(&image.topics.by_id(id.0)?.name, id.1);
-            let log = match replica.filter(|replica| replica.topic_id() == id.0) {
+            let topic = &image.topics.by_id(id.0)?.name;
+            let replica = self.partition(topic, id.1).filter(|replica| replica.topic_id() == id.0);
+            if replica.as_ref().is_some_and(|replica| replica.leader(node) != (None, assignment.leader_epoch)) {
                 // The metadata update is still being applied, so the log may change. The next heartbeat reports it.
-                Some(replica) if replica.leader(node) != (None, assignment.leader_epoch) => return None,
-                Some(replica) => describe(&replica, assignment),
-                None => self.describe_missing(id, assigned),
-            };
+                return None;
+            }
+            let log =
+                match (self.report_after_bucket(&image, &mut configs, topic, assignment, replica.as_ref()), replica) {
+                    (Report::Log, Some(replica)) => describe(&replica, assignment),
+                    (Report::Log, None) => self.describe_missing(id, assigned),
+                    (Report::Unknown, _) => None,
+                    (Report::Withheld, _) => return None,
+                };
             Some(LogReport { partition: id, leader_epoch: assignment.leader_epoch, log })
         };
         image.topics.leaderless_after(after).filter_map(report).take(REPORTS_MAX).collect()
@@ -44,7 +53,7 @@ impl Replicas {
     }
 
     /// Reports a replica without a log as empty, unless its log may be in an offline directory or is not loaded yet.
-    fn describe_missing(&self, (topic, index): PartitionId, assigned: Uuid) -> Option<ReplicaLog> {
+    pub(crate) fn describe_missing(&self, (topic, index): PartitionId, assigned: Uuid) -> Option<ReplicaLog> {
         let directories = self.directories();
         if directories.online().any(|directory| directory.log(topic, index).is_some()) {
             return None;

@@ -2,6 +2,7 @@
 //! cluster metadata, and contains no request handlers.
 pub mod alter_partition;
 mod batch_validation;
+mod bucket_election;
 pub mod catch_up;
 mod client_rates;
 mod damaged_replicas;
@@ -11,6 +12,7 @@ pub mod directory_moves;
 pub mod failing_disks;
 pub mod fetch_watch;
 mod fetcher;
+mod follower_starts;
 pub mod future_replica;
 mod lag_checks;
 pub mod leader;
@@ -31,11 +33,13 @@ pub mod replica_manager;
 mod stalled_followers;
 pub mod stray_logs;
 pub mod throttle;
+pub mod tiering;
 mod topic_config;
 pub mod topic_metrics;
 
 #[cfg(feature = "mutants")]
 pub use crate::planted_bugs::{Mutant, plant};
+pub use bucket_election::bucket_purpose;
 pub use fetcher::FetchSettings;
 pub use log_dir_placement::Placement;
 pub use partition::Partition;

@@ -22,6 +22,7 @@ struct LiveBroker {
     epoch: i64,
     /// The broker is neither fenced nor in controlled shutdown.
     is_active: bool,
+    runs_kafka: bool,
     /// The endpoint of the broker's inter-broker listener.
     endpoint: Option<Endpoint>,
 }
@@ -30,7 +31,8 @@ impl LiveBrokers {
     pub fn of(image: &Image, inter_broker_listener: &str) -> Self {
         let live = |broker: &Arc<metadata::Broker>| {
             let endpoint = broker.endpoint(inter_broker_listener).cloned();
-            (broker.id, LiveBroker { epoch: broker.epoch, is_active: broker.is_active(), endpoint })
+            let runs_kafka = !broker.features.contains_key(metadata::ottla_version::FEATURE);
+            (broker.id, LiveBroker { epoch: broker.epoch, is_active: broker.is_active(), runs_kafka, endpoint })
         };
         Self {
             by_id: image.brokers.iter().map(live).collect(),
@@ -72,6 +74,10 @@ impl LiveBrokers {
 
     pub fn is_active(&self, broker: BrokerId) -> bool {
         self.by_id.get(&broker).is_some_and(|live| live.is_active)
+    }
+
+    pub fn runs_kafka(&self, broker: BrokerId) -> bool {
+        self.by_id.get(&broker).is_some_and(|live| live.runs_kafka)
     }
 
     /// Returns the broker epoch, or -1 if the broker is not registered.

@@ -205,7 +205,11 @@ impl ReportState {
 impl TrackedReplica {
     fn sample(&mut self, now: Instant) -> ReplicaLoad {
         let rates = self.meter.as_mut().and_then(|meter| meter.sample(totals(&self.partition), now));
-        ReplicaLoad { size_bytes: self.partition.log().size_bytes(), rates }
+        ReplicaLoad {
+            size_bytes: self.partition.log().size_bytes(),
+            untiered_bytes: self.partition.untiered_bytes(),
+            rates,
+        }
     }
 }
 
@@ -222,7 +226,7 @@ fn take_round(
 
 fn has_changed(before: ReplicaLoad, now: ReplicaLoad) -> bool {
     let differs = |before: u64, now: u64| before.abs_diff(now) > before / RATE_CHANGE_DIVISOR;
-    before.size_bytes != now.size_bytes
+    (before.size_bytes, before.untiered_bytes) != (now.size_bytes, now.untiered_bytes)
         || match (before.rates, now.rates) {
             (Some(before), Some(now)) => {
                 differs(before.write, now.write)

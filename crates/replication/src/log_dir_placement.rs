@@ -240,6 +240,12 @@ impl Assignments {
         self.assigned.notify_one();
     }
 
+    /// Whether the controller has accepted all assignments.
+    pub fn is_empty(&self) -> bool {
+        let pending = self.pending.lock();
+        pending.waiting.is_empty() && pending.in_flight.is_empty()
+    }
+
     pub(crate) fn is_pending(&self, replica: Replica) -> bool {
         let pending = self.pending.lock();
         pending.waiting.contains_key(&replica) || pending.in_flight.contains_key(&replica)

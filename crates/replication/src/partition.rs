@@ -6,27 +6,32 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::ArcSwap;
 use env::Instant;
 use env::sync::{Mutex, MutexGuard, RwLock};
+use planted_bugs::planted;
 use record::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use storage::batch_validation::Rules;
 use storage::{Log, LogDir};
 
 use crate::batch_validation::DecompressionPermits;
+use crate::bucket_election::ElectionState;
 use crate::fetcher::FetcherLink;
 use crate::future_replica::DirectoryState;
 use crate::lag_checks::LagCheck;
 use crate::leader::{LagMax, Leader};
 use crate::live_brokers::LiveBrokers;
-use crate::planted_bugs::{Mutant, has};
 use crate::purgatory::{DelayedRequest, Purgatory, Registration, WaitCondition};
 use crate::topic_metrics::Traffic;
 
 mod append;
+mod bucket_election;
 mod delete_records;
 mod follower_reads;
 mod follower_role;
+mod leader_restart;
 mod leader_role;
 mod load;
 mod read;
+mod remote_read;
+mod tiering;
 mod truncation_safety;
 
 pub use append::{Acks, AppendError};
@@ -44,6 +49,8 @@ pub struct Partition {
     pub(crate) directory_state: Mutex<DirectoryState>,
     /// Appends are paused while a future replica is promoted. The flag is changed only under the `role` lock.
     is_paused: AtomicBool,
+    /// Whether only the schema registry may append records. The flag is changed only under the `role` lock.
+    is_owned_by_registry: AtomicBool,
     /// Whether this replica has been in the ISR of a partition with a leader since the broker started.
     was_in_isr: AtomicBool,
     /// Whether this replica leads, or led last, with followers outside the ISR. Only those can be held back.
@@ -58,7 +65,10 @@ pub struct Partition {
     pub(crate) load: load::PartitionLoad,
     role: Mutex<Role>,
     pub(crate) fetcher: FetcherLink,
+    /// Only a replica that has been without a leader, in a cluster with a bucket, has this. It is locked after `role`.
+    election: Mutex<Option<Box<ElectionState>>>,
     elections: truncation_safety::Elections,
+    tier: tiering::TierLink,
     /// A callback for when the replica rejoins the ISR. It is set while the replica is refetched onto a new disk.
     once_filled: Mutex<Option<Box<dyn FnOnce() + Send>>>,
     /// Called whenever the high watermark advances. A coordinator uses it for its internal topic's partition.
@@ -120,6 +130,7 @@ impl Partition {
             location: ArcSwap::from_pointee(Location { directory, log: log.clone() }),
             directory_state: Mutex::default(),
             is_paused: AtomicBool::new(false),
+            is_owned_by_registry: AtomicBool::new(false),
             was_in_isr: AtomicBool::new(false),
             has_followers_outside_isr: AtomicBool::new(false),
             is_leader_throttled: AtomicBool::new(false),
@@ -131,7 +142,9 @@ impl Partition {
             load: load::PartitionLoad::default(),
             role: Mutex::new(Role::Follower(Follower::of(None, LeaderEpoch::NONE))),
             fetcher: FetcherLink::default(),
+            election: Mutex::default(),
             elections: truncation_safety::Elections::default(),
+            tier: tiering::TierLink::default(),
             once_filled: Mutex::default(),
             committed_listener: RwLock::default(),
             #[cfg(feature = "mutants")]
@@ -179,6 +192,16 @@ impl Partition {
         self.is_paused.load(Ordering::Acquire)
     }
 
+    /// Whether the schema registry owns the topic. A log end that is read after `true` includes every client's append.
+    pub fn is_owned_by_registry(&self) -> bool {
+        self.is_owned_by_registry.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_owned_by_registry(&self, is_owned: bool) {
+        let _role = self.role.lock();
+        self.is_owned_by_registry.store(is_owned, Ordering::Release);
+    }
+
     /// Pauses appends. No append is in progress once this returns.
     pub(crate) fn pause(&self) {
         let _role = self.role.lock();
@@ -204,6 +227,7 @@ impl Partition {
             // A fetch session repeats the high watermark only when it changes.
             location.log.learn_high_watermark(self.log().high_watermark_learned());
         }
+        location.log.inherit_verifications_of(&self.log());
         location.log.set_listener(Arc::new(LogEvents(Arc::downgrade(self))));
         let before = self.location.swap(location);
         self.is_paused.store(false, Ordering::Release);
@@ -245,6 +269,7 @@ impl Partition {
                 // The epoch enters the leader epoch cache before any append, so that followers can find its start
                 // offset (KIP-101).
                 log.assign_epoch(assignment.leader_epoch, epoch_start);
+                self.append_first_markers(&log, assignment.leader_epoch);
                 let (safe_end, learned) = (self.safe_end_of(&log), log.high_watermark_learned());
                 let mut leader = Leader::new(*node, assignment, epoch_start, safe_end, learned, brokers.clone(), *now);
 
@@ -347,7 +372,8 @@ impl Partition {
         if self.watermark_over_received.load(std::sync::atomic::Ordering::Relaxed) {
             return log.ends().log_end;
         }
-        if has(Mutant::IgnoreLeaderSync) { log.ends().log_end } else { log.acknowledged_end() }
+        planted!(IgnoreLeaderSync => return log.ends().log_end);
+        log.acknowledged_end()
     }
 
     fn committed(&self, high_watermark: Offset) {

@@ -8,6 +8,8 @@ planted_bugs::declare! {
     CountCatchUpAsLoad,
     /// The leader counts the fetch offset of a follower whose log diverges from its own.
     CountDivergingFetch,
+    /// A replica deletes its segments below the tiered end without checking that the bucket has the same records.
+    DeleteLocalWithoutFit,
     /// A broker that returns deletes the log of a partition that has moved away, whatever its ISR and leader epoch are.
     DropStrayAtOnce,
     /// A follower fetches again before it has synced its records, so the leader takes them for durable.
@@ -38,12 +40,22 @@ planted_bugs::declare! {
     LosePartitionAtSync,
     /// The rate of catch-up may fall below the write rate of the partitions that catch up.
     NoCatchUpFloor,
+    /// The leader writes no marker for a transaction that is open below the tiered end.
+    NoMarkerAfterReset,
     /// A follower sends no last fetched epoch, so the leader cannot detect divergence.
     OmitLastFetchedEpoch,
+    /// A replica reports its log of a leaderless partition without claiming the head first.
+    ReportWithoutClaim,
+    /// A replica reports its log of a leaderless partition without consulting the head.
+    ReportWithoutHead,
     /// A follower serves consumers up to its log end offset instead of its high watermark.
     ServeFollowerLogEnd,
     /// The leader does not compare a follower's last fetched epoch with its own log.
     SkipDivergenceCheck,
+    /// A follower that skips tiered records begins without their producers, and would accept duplicates as a leader.
+    StartWithoutProducers,
+    /// A consumer gets OFFSET_OUT_OF_RANGE while the object store fails, and skips the remote records.
+    StoreErrorAsOutOfRange,
     /// A follower is throttled until it is in the ISR, although the high watermark waits for it earlier.
     ThrottleCountingFollower,
     /// A diverging follower truncates to its high watermark (KIP-101).
@@ -52,4 +64,6 @@ planted_bugs::declare! {
     TruncateToLeaderEpochEnd,
     /// An idle follower counts as fetching for as long as it has a fetch session, so it stays in the ISR when it is gone.
     TrustSilentSession,
+    /// A leader uploads records up to the high watermark, although their transactions may still be aborted.
+    UploadToHighWatermark,
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::Wake;
 
 use env::sync::Mutex;
 use env::{Clock, Instant};
@@ -26,6 +27,7 @@ struct WaitQueues {
     durable: Queue,
     committed: Queue,
     deleted: Queue,
+    downloads: Queue,
 }
 
 type Queue = BTreeMap<(Offset, u64), Arc<DelayedRequest>>;
@@ -39,6 +41,8 @@ pub enum WaitCondition {
     Committed(Offset),
     /// The low watermark reaches this offset. DeleteRecords waits for this.
     Deleted(Offset),
+    /// A read from the bucket is worth repeating.
+    Download,
 }
 
 /// One delayed request, which is ready once enough of its registrations have fired. It must then check its condition
@@ -100,8 +104,8 @@ impl Purgatory {
     /// Wakes all waiters, since their conditions may never be met.
     pub fn abandon(&self) {
         let mut state = self.state.lock();
-        let WaitQueues { watchers, durable, committed, deleted, next_id: _ } = &mut *state;
-        let all = [durable, committed, deleted].map(|queue| Satisfied::take(queue, Offset(i64::MAX)));
+        let WaitQueues { watchers, durable, committed, deleted, downloads, next_id: _ } = &mut *state;
+        let all = [durable, committed, deleted, downloads].map(|queue| Satisfied::take(queue, Offset(i64::MAX)));
         watchers.notify(News::Changed);
         drop(state);
         all.into_iter().for_each(Satisfied::fire);
@@ -109,8 +113,19 @@ impl Purgatory {
 
     pub fn is_empty(&self) -> bool {
         let state = self.state.lock();
-        let WaitQueues { watchers, durable, committed, deleted, next_id: _ } = &*state;
-        watchers.is_empty() && [durable, committed, deleted].into_iter().all(Queue::is_empty)
+        let WaitQueues { watchers, durable, committed, deleted, downloads, next_id: _ } = &*state;
+        watchers.is_empty() && [durable, committed, deleted, downloads].into_iter().all(Queue::is_empty)
+    }
+}
+
+/// The reader of the bucket wakes the partition when a read that had to wait is worth repeating.
+impl Wake for Purgatory {
+    fn wake(self: Arc<Self>) {
+        let mut state = self.state.lock();
+        let satisfied = Satisfied::take(&mut state.downloads, Offset::ZERO);
+        state.watchers.notify(News::Downloaded);
+        drop(state);
+        satisfied.fire();
     }
 }
 
@@ -136,6 +151,7 @@ impl WaitQueues {
             WaitCondition::Durable(offset) => (&mut self.durable, offset),
             WaitCondition::Committed(offset) => (&mut self.committed, offset),
             WaitCondition::Deleted(offset) => (&mut self.deleted, offset),
+            WaitCondition::Download => (&mut self.downloads, Offset::ZERO),
         }
     }
 }

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use env::sync::Mutex;
 use metadata::{Image, Partition as Assignment, PartitionId};
+use planted_bugs::planted;
 use record::{BrokerId, LeaderEpoch, TopicId};
 use storage::Log;
 
 use crate::partition::{Location, last_record_epoch};
-use crate::planted_bugs::{Mutant, has};
 use crate::stray_logs;
 
 pub(crate) const LEADER_MAY_LACK_RECORDS: &str =
@@ -110,9 +110,7 @@ impl ReassignedLog {
 }
 
 fn verdict(log: &Log, matched_epoch: LeaderEpoch, assignment: &Assignment) -> Verdict {
-    if has(Mutant::DropStrayAtOnce) {
-        return Verdict::Delete;
-    }
+    planted!(DropStrayAtOnce => return Verdict::Delete);
     // The removal of a replica begins a leader epoch. If the log has reached that epoch, the metadata has gone back.
     let may_have_only_copy = |last: LeaderEpoch| {
         let matched = last.max(matched_epoch);

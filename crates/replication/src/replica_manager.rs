@@ -2,8 +2,8 @@
 mod metadata_updates;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -15,9 +15,11 @@ use metadata::load_report::LoadReport;
 use record::BrokerId;
 use rustc_hash::FxHashMap;
 use storage::{LogDir, LogDirs};
+use tier::Tier;
 
 use crate::alter_partition::{self, Controller, IsrChanges, PartitionQueue};
 use crate::batch_validation::DecompressionPermits;
+use crate::bucket_election::BucketElections;
 use crate::catch_up::ReplicationLimits;
 use crate::damaged_replicas;
 use crate::deletion_hold::DeletionHold;
@@ -58,6 +60,7 @@ pub struct Replicas {
     isr_changes: Arc<IsrChanges>,
     new_leaderships: NewLeaderships,
     broker_configs: BrokerConfigs,
+    pub(crate) bucket_elections: Arc<BucketElections>,
     deletion_hold: DeletionHold,
     topics: RwLock<FxHashMap<Arc<str>, ByIndex>>,
     permits: Arc<DecompressionPermits>,
@@ -66,6 +69,7 @@ pub struct Replicas {
     load_reporter: LoadReporter,
     reassigned: ReassignedLogs,
     moves: Arc<Moves>,
+    tier: OnceLock<Arc<Tier>>,
     /// The future logs of directory moves that were in progress when the broker last stopped.
     interrupted_moves: Mutex<Vec<Location>>,
     /// True until the first metadata image after startup is applied. Logs of replicas in that image should already
@@ -132,6 +136,7 @@ impl Replicas {
             placement,
             deletion_hold: DeletionHold::new(node_id, &broker_configs),
             broker_configs,
+            bucket_elections: Arc::default(),
             topics: RwLock::default(),
             permits: Arc::default(),
             rules: SharedRules::default(),
@@ -141,6 +146,7 @@ impl Replicas {
             load_reporter: LoadReporter::default(),
             reassigned: ReassignedLogs::default(),
             moves,
+            tier: OnceLock::new(),
             interrupted_moves: Mutex::default(),
             expects_logs: AtomicBool::new(true),
             has_lost_replicas: AtomicBool::new(false),
@@ -165,6 +171,16 @@ impl Replicas {
         env.clone()
             .spawn
             .task("followers", Box::pin(alter_partition::watch_followers(env, replicas, self.settings.lag_max.time)));
+    }
+
+    /// Gives the replicas access to the bucket. It must be called once, and not during [`Self::apply`].
+    pub fn set_tier(&self, tier: Arc<Tier>) {
+        let tier = self.tier.get_or_init(|| tier);
+        self.all().iter().for_each(|partition| partition.set_tier(tier));
+    }
+
+    pub fn tier(&self) -> Option<&Arc<Tier>> {
+        self.tier.get()
     }
 
     pub(crate) fn isr_checks(&self) -> Arc<PartitionQueue> {
@@ -212,6 +228,24 @@ impl Replicas {
         self.settings.fetch.wait_max
     }
 
+    /// How long a fetch that has only pending downloads waits at least.
+    pub fn remote_fetch_wait_max(&self) -> Duration {
+        self.tier().map_or_else(|| tier::TierSettings::default().fetch_wait_max, |tier| tier.settings().fetch_wait_max)
+    }
+
+    /// Describes why consumers of this broker wait for remote records, or fail to read them.
+    pub fn remote_read_problem(&self) -> Option<String> {
+        if let Some(tier) = self.tier() {
+            return tier.reader.problem();
+        }
+        let has_remote = |ends: storage::LogOffsets| ends.tiered_start < ends.log_start;
+        let name = self.all().iter().find(|partition| has_remote(partition.log().ends()))?.name().to_string();
+        Some(format!(
+            "Older records of {name} are only in an object store, and this broker has none. Set `ottla.tier.url` \
+             again, or the consumers of those records will wait for ever."
+        ))
+    }
+
     /// Whether the leader has responded within `silence_max` to a Fetch for this follower, and without an error.
     pub fn has_heard_from_leader(&self, partition: &Partition, silence_max: Duration) -> bool {
         let responded_at = partition.leader(self.node_id).0.and_then(|id| self.fetchers.responded_at(partition, id));
@@ -236,7 +270,7 @@ impl Replicas {
         }
     }
 
-    pub(crate) fn image(&self) -> Arc<Image> {
+    pub fn image(&self) -> Arc<Image> {
         self.image.load_full()
     }
 
@@ -325,6 +359,11 @@ impl Replicas {
 
     pub fn broker_configs(&self) -> &BrokerConfigs {
         &self.broker_configs
+    }
+
+    /// The static configs from which the configs of logs are resolved. They differ while a deletion is held back.
+    pub(crate) fn defaults_of_logs(&self) -> Arc<BrokerConfigs> {
+        self.deletion_hold.configs()
     }
 
     /// Whether this process has served a topic with `durability=relaxed`.

@@ -230,7 +230,8 @@ fn diverges_from_replica(judge: &LogClassifier<'_>, directories: &LogDirs, log: 
 /// Whether the last record of `log` has another leader epoch in `longer`.
 pub(crate) fn has_other_records(log: &Log, longer: &Log) -> bool {
     let last = Offset(log.ends().log_end.0 - 1);
-    last_record_epoch(log).is_some_and(|epoch| last >= longer.ends().log_start && longer.epoch_at(last) != Some(epoch))
+    last_record_epoch(log)
+        .is_some_and(|epoch| last >= longer.ends().tiered_start && longer.epoch_at(last) != Some(epoch))
 }
 
 fn found(directory: &LogDir, log: &Log, is_copy: bool) -> FoundLog {

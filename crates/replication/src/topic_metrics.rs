@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
-use counters::Counter;
+use env::counters::Counter;
 use env::sync::Mutex;
 
 /// The counters of one topic, shared by its partitions.

@@ -10,6 +10,7 @@ use env::Env;
 use env::sim::{Settings, World};
 use metadata::configs::BrokerConfigs;
 use metadata::ottla_configs::config_record;
+use metadata::schema_registry::owner_record;
 use metadata::{Delta, Image, MetadataVersion, Partition as Assignment, Resource, Update};
 use protocol::remove_topic_record::RemoveTopicRecord;
 use protocol::topic_record::TopicRecord;
@@ -20,7 +21,7 @@ use record::{
 };
 use replication::delayed_produce::{Outcome, PendingAppend, acknowledged};
 use replication::fetch_watch::{Interest, NewsList, Watch};
-use replication::partition::{Acks, AppendError, DeleteRecordsError, Fetch, Fetched, ReadError, Visibility};
+use replication::partition::{Acks, AppendError, DeleteRecordsError, Fetch, Fetched, ReadError, ReadRole, Visibility};
 use replication::{Partition, Replicas, ReplicationSettings};
 use storage::batch_validation::Origin;
 use storage::{ConfiguredDir, Identity, LogDir, LogDirs};
@@ -467,5 +468,78 @@ fn a_watch_lists_its_partition_once_and_wakes_only_for_what_it_waits_for() {
         dropped.arm(&partition);
         replica.apply(vec![assigned(TOPIC, NODE, 3)]);
         assert_eq!(news(&replica, &of_follower), (vec![], false));
+    });
+}
+
+fn append_as_registry(partition: &Partition, epoch: i32, log_end: i64) -> Result<storage::AppendedBatch, AppendError> {
+    let mut batch = BatchBuilder::new(Compression::None);
+    batch.append(Timestamp(1), Some(b"key"), Some(b"value"));
+    partition.append_as_registry(LeaderEpoch(epoch), Offset(log_end), &batch.build().into(), Timestamp(2))
+}
+
+#[test]
+fn either_clients_or_the_schema_registry_append_and_never_both() {
+    simulate(|world| async move {
+        let mut replica = Replica::start(&world, &[]);
+        let partition = replica.partition();
+        assert!(matches!(append_as_registry(&partition, 0, 0), Err(AppendError::NotOwnedByRegistry)));
+        append(&partition, &batch(0), Acks::All).expect("nobody owns the topic");
+
+        replica.apply(vec![owner_record(Some(TOPIC)).into()]);
+        assert!(matches!(append(&partition, &batch(1), Acks::Leader), Err(AppendError::OwnedByRegistry)));
+        for (epoch, log_end) in [(0, 0), (1, 1)] {
+            assert!(matches!(append_as_registry(&partition, epoch, log_end), Err(AppendError::NotLeader)));
+        }
+        append_as_registry(&partition, 0, 1).expect("the registry owns the topic");
+        let abort = record::control_records::EndTxnMarker { committed: false, coordinator_epoch: 0 };
+        let marker = record::builder::end_txn_marker(Timestamp(2), ProducerId(6), ProducerEpoch(1), abort);
+        let origin = Origin::Marker(storage::producer_state::TransactionVersion::V2);
+        let ended = partition.append(&marker.into(), origin, Acks::All, Timestamp(2), &mut Decompressor::default());
+        ended.expect("a transaction may still end");
+
+        replica.apply(vec![owner_record(None).into()]);
+        assert!(matches!(append_as_registry(&partition, 0, 3), Err(AppendError::NotOwnedByRegistry)));
+        append(&partition, &batch(1), Acks::All).expect("the topic is released");
+    });
+}
+
+#[test]
+fn a_replica_that_is_created_after_the_claim_refuses_clients() {
+    simulate(|world| async move {
+        let (mut replica, id) = (Replica::start(&world, &[]), TopicId([8; 16]));
+        let topic = TopicRecord { name: "schemas".into(), topic_id: Uuid(id.0), ..Default::default() };
+        replica.apply(vec![topic.into(), owner_record(Some(id)).into()]);
+        replica.apply(vec![assigned(id, NODE, 0)]);
+        let partition = replica.replicas.partition("schemas", 0).expect("it is here");
+        assert!(matches!(append(&partition, &batch(0), Acks::All), Err(AppendError::OwnedByRegistry)));
+        append(&replica.partition(), &batch(0), Acks::All).expect("other topics are not affected");
+    });
+}
+
+#[test]
+fn without_a_store_consumers_of_remote_records_wait_and_followers_are_told() {
+    simulate(|world| async move {
+        let replica = Replica::start(&world, &[("segment.bytes", "1048576")]);
+        let (partition, log) = (replica.partition(), replica.partition().log());
+        log.set_tiered(true).await.expect("it is online").expect("it exists");
+        for _ in 0..3 {
+            let mut batch = BatchBuilder::new(Compression::None);
+            batch.append(Timestamp(1), None, Some(&vec![0; 600_000]));
+            append(&partition, &batch.build().into(), Acks::All).expect("it leads");
+            world.sleep(Duration::from_secs(60)).await;
+        }
+        assert_eq!(replica.replicas.remote_read_problem(), None);
+        assert_eq!(log.delete_local_below(Offset(2)).await.expect("it is online").expect("it exists"), Offset(2));
+
+        let (visibility, timeout) = (Visibility::Committed, Some(replica.replicas.read_timeout()));
+        let (leader_epoch, last_fetched_epoch) = (None, None);
+        let fetch =
+            Fetch { from: Offset(1), bytes_max: 1, minimum_one: true, visibility, leader_epoch, last_fetched_epoch };
+        let fetched = partition.read_as(ReadRole::Leader, &fetch, timeout).await.expect("no error");
+        assert_eq!((fetched.awaits_download, fetched.size_bytes, fetched.log_start), (true, 0, Offset(0)));
+        assert!(replica.replicas.remote_read_problem().is_some_and(|text| text.contains("letters-0")));
+        assert!(partition.offset_for_timestamp(Timestamp(1), Offset(3)).await.is_err());
+        assert!(matches!(read(&partition, 1, Visibility::Replica(OTHER)).await, Err(ReadError::MovedToTier)));
+        assert!(read(&partition, 2, Visibility::Committed).await.expect("it is local").size_bytes > 0);
     });
 }

@@ -8,6 +8,7 @@ pub mod leader_cache;
 pub mod log_dirs;
 pub mod offset_committer;
 pub mod producer;
+pub mod registry;
 pub mod retrying_client;
 pub mod share_groups;
 pub mod shared_client_state;

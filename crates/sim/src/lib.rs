@@ -2,8 +2,8 @@
 //! injected, and checkers verify every response and every log.
 pub mod clients;
 pub mod cluster;
-pub mod cluster_maintenance;
 pub mod invariant_checks;
+pub mod operator;
 pub mod planted_bugs;
 pub mod shape;
 pub mod single_broker;

@@ -6,8 +6,9 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use coordinator::Mutant;
-use sim::cluster_maintenance::balancing::Scenario;
-use sim::cluster_maintenance::{Incidents, ScriptedIncident};
+use sim::operator::balancing::Scenario;
+use sim::operator::tiering::{self, Fault};
+use sim::operator::{Incidents, ScriptedIncident};
 use sim::planted_bugs::{self, Bug, ClusterBug};
 use sim::shape::Shape;
 use sim::single_broker::Plan;
@@ -135,6 +136,27 @@ enum Command {
         #[command(flatten)]
         shape: ShapeOption,
     },
+    /// Runs many seeds of a cluster with tiered storage, a faulty object store and an administrator.
+    Tiering {
+        #[arg(long, default_value_t = 32)]
+        count: u64,
+        #[arg(long, default_value_t = 1)]
+        from: u64,
+        #[command(flatten)]
+        options: TieringOptions,
+    },
+    /// Runs one seed of such a cluster, and prints its faults and commands.
+    TieringSeed {
+        seed: u64,
+        /// Prints every event.
+        #[arg(long)]
+        trace: bool,
+        /// Prints what the nodes log, and the errors that the clients get.
+        #[arg(long)]
+        log: bool,
+        #[command(flatten)]
+        options: TieringOptions,
+    },
     /// Plants each bug in turn and counts the seeds that find it.
     Bugs {
         #[arg(long, default_value_t = 10)]
@@ -152,12 +174,45 @@ struct IncidentOptions {
     /// Runs this incident instead of random ones. It decides where the controllers run, whatever the shape says.
     #[arg(long, conflicts_with = "moves")]
     incident: Option<ScriptedIncident>,
+    /// Adds clients of the schema registry.
+    #[arg(long)]
+    registry: bool,
 }
 
 impl IncidentOptions {
     fn incidents(self) -> Incidents {
         let random = if self.moves { Incidents::RandomWithMoves } else { Incidents::Random };
         self.incident.map_or(random, Incidents::Scripted)
+    }
+}
+
+#[derive(Args)]
+struct TieringOptions {
+    /// How many incidents each seed has. Fewer end the same run earlier, unless a copied cluster or a zombie is among
+    /// the others.
+    #[arg(long, default_value_t = 3)]
+    incidents: usize,
+    /// Draws only these faults, which are separated by commas.
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<Fault>,
+    /// Skips these faults, and keeps the seed's other incidents.
+    #[arg(long, value_delimiter = ',', hide_possible_values = true)]
+    without: Vec<Fault>,
+    /// Makes two topics Iceberg tables, and checks those. Only `--only` then draws `rollback` and `conflict`.
+    #[arg(long)]
+    tables: bool,
+    #[arg(long, value_parser = parse_cluster_bug)]
+    bug: Option<ClusterBug>,
+    #[command(flatten)]
+    shape: ShapeOption,
+}
+
+impl TieringOptions {
+    fn mode(&self) -> Mode {
+        Mode::Tiering(
+            tiering::Plan::new(self.incidents, &self.only, &self.without).with_tables(self.tables),
+            self.shape,
+        )
     }
 }
 
@@ -207,11 +262,11 @@ fn main() {
         Command::Cluster { seed, trace, log, options } => cluster_seeds::one(seed, &options, trace, log),
         Command::Operators { count, from, bug, incidents, shape } => maintenance_seeds::many(
             from..from + count,
-            &[Mode::Incidents { incidents: incidents.incidents(), shape }],
+            &[Mode::Incidents { incidents: incidents.incidents(), registry: incidents.registry, shape }],
             bug,
         ),
         Command::Operator { seed, trace, log, bug, incidents, shape } => {
-            let mode = Mode::Incidents { incidents: incidents.incidents(), shape };
+            let mode = Mode::Incidents { incidents: incidents.incidents(), registry: incidents.registry, shape };
             maintenance_seeds::one(maintenance_seeds::Plan { mode, seed, bug }, trace, log)
         }
         Command::Balancing { count, from, scenario, bug, shape } => {
@@ -224,6 +279,12 @@ fn main() {
             trace,
             log,
         ),
+        Command::Tiering { count, from, options } => {
+            maintenance_seeds::many(from..from + count, &[options.mode()], options.bug)
+        }
+        Command::TieringSeed { seed, trace, log, options } => {
+            maintenance_seeds::one(maintenance_seeds::Plan { mode: options.mode(), seed, bug: options.bug }, trace, log)
+        }
         Command::Bugs { count, from } => seed_runner::bugs(from..from + count, acknowledged),
     };
     env::process::exit(u8::from(!passed));

@@ -50,9 +50,9 @@ impl Bug {
     /// instead.
     pub fn out_of_reach(self) -> Option<(&'static str, &'static str)> {
         let (why, test) = match self {
-            Bug::Storage(Mutant::IgnoreTruncateInReplay) => ("only followers truncate", "mutants.rs"),
+            Bug::Storage(Mutant::IgnoreTruncateInReplay) => ("only followers truncate", "mutation_testing.rs"),
             Bug::Storage(Mutant::UseSnapshotBeyondEnd) => {
-                ("only a truncation leaves a snapshot beyond the end", "mutants.rs")
+                ("only a truncation leaves a snapshot beyond the end", "mutation_testing.rs")
             }
             Bug::Storage(Mutant::RecycleAfterOneCheckpoint) => {
                 ("the journal has free space, so a recycled file is not overwritten at once", "checkpoints.rs")
@@ -74,13 +74,21 @@ impl Bug {
     }
 }
 
+/// The other bugs of the coordinators are planted with `--group-bug`.
+const OF_COORDINATOR: [coordinator::Mutant; 1] = [coordinator::Mutant::KeepOffsetsOverRestore];
+
 /// A bug that only a cluster can reveal.
 #[derive(Clone, Copy, Debug)]
 pub enum ClusterBug {
     Balancer(balancer::Mutant),
+    BrokerServices(broker_services::Mutant),
     Controller(controller::Mutant),
+    Coordinator(coordinator::Mutant),
     Node(node::Mutant),
+    Registry(registry::Mutant),
     Replication(replication::Mutant),
+    TableWriter(table_writer::planted_bugs::Mutant),
+    Tier(tier::planted_bugs::Mutant),
 }
 
 impl ClusterBug {
@@ -89,17 +97,27 @@ impl ClusterBug {
         let of_node = node::Mutant::ALL.iter().copied().map(Self::Node);
         let of_balancer = balancer::Mutant::ALL.iter().copied().map(Self::Balancer);
         of_balancer
+            .chain(broker_services::Mutant::ALL.iter().copied().map(Self::BrokerServices))
             .chain(of_controller)
+            .chain(OF_COORDINATOR.map(Self::Coordinator))
             .chain(of_node)
+            .chain(registry::Mutant::ALL.iter().copied().map(Self::Registry))
             .chain(replication::Mutant::ALL.iter().copied().map(Self::Replication))
+            .chain(table_writer::planted_bugs::Mutant::ALL.iter().copied().map(Self::TableWriter))
+            .chain(tier::planted_bugs::Mutant::ALL.iter().copied().map(Self::Tier))
     }
 
     pub fn name(self) -> String {
         match self {
             Self::Balancer(mutant) => format!("{mutant:?}"),
+            Self::BrokerServices(mutant) => format!("{mutant:?}"),
             Self::Controller(mutant) => format!("{mutant:?}"),
+            Self::Coordinator(mutant) => format!("{mutant:?}"),
             Self::Node(mutant) => format!("{mutant:?}"),
+            Self::Registry(mutant) => format!("{mutant:?}"),
             Self::Replication(mutant) => format!("{mutant:?}"),
+            Self::TableWriter(mutant) => format!("{mutant:?}"),
+            Self::Tier(mutant) => format!("{mutant:?}"),
         }
     }
 
@@ -111,8 +129,13 @@ impl ClusterBug {
             mutants.iter().copied().find(|mutant| format!("{mutant:?}") == name)
         }
         balancer::plant(among(balancer::Mutant::ALL, bug));
+        broker_services::plant(among(broker_services::Mutant::ALL, bug));
         controller::plant(among(controller::Mutant::ALL, bug));
+        coordinator::plant(among(&OF_COORDINATOR, bug));
         node::plant(among(node::Mutant::ALL, bug));
+        registry::plant(among(registry::Mutant::ALL, bug));
         replication::plant(among(replication::Mutant::ALL, bug));
+        table_writer::planted_bugs::plant(among(table_writer::planted_bugs::Mutant::ALL, bug));
+        tier::planted_bugs::plant(among(tier::planted_bugs::Mutant::ALL, bug));
     }
 }

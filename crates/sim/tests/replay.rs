@@ -34,6 +34,11 @@ fn a_seed_with_an_operator_gives_the_same_trace() {
 }
 
 #[test]
+fn a_seed_with_the_schema_registry_gives_the_same_trace() {
+    assert_repeats("cluster", &["--strikes", "1", "--failovers", "--registry"]);
+}
+
+#[test]
 fn a_seed_with_moves_gives_the_same_trace() {
     assert_repeats("balancing-seed", &["--scenario", "pinned-partitions"]);
 }

@@ -15,7 +15,11 @@ use crate::segment::SegmentSummary;
 use crate::settings::Durability;
 
 const MAGIC: &[u8; 8] = b"OTTLACKP";
-pub(crate) const VERSION: u16 = 2;
+const VERSION: u16 = 2;
+/// The version of a checkpoint that has a tiered log. Any other is written so that older builds can read it.
+const TIERED_VERSION: u16 = 3;
+/// The bit of an entry's durability byte which says that the start of the partition follows.
+const TIERED: u8 = 0x80;
 const HEADER_BYTES: usize = 88;
 /// The most bytes read from a checkpoint file, so that a bogus file cannot exhaust memory.
 pub(crate) const FILE_BYTES_MAX: u64 = 4 << 30;
@@ -48,6 +52,8 @@ pub(crate) struct CheckpointEntry {
     pub end: Offset,
     /// The recovery point: everything below is in synced segments. `synced.offset <= end`
     pub synced: LogPosition,
+    /// The start of the partition, if the log is tiered.
+    pub tiered_start: Option<Offset>,
     pub log_start: Offset,
     pub high_watermark: Offset,
     /// The number of the last journal commit whose non-append operations (such as truncations) this state reflects.
@@ -79,11 +85,12 @@ pub(crate) enum CheckpointError {
 pub(crate) struct CheckpointBuilder {
     bytes: Vec<u8>,
     entries: u32,
+    version: u16,
 }
 
 impl CheckpointBuilder {
     pub fn new() -> Self {
-        Self { bytes: vec![0; HEADER_BYTES], entries: 0 }
+        Self { bytes: vec![0; HEADER_BYTES], entries: 0, version: VERSION }
     }
 
     pub fn size_bytes(&self) -> u64 {
@@ -93,7 +100,12 @@ impl CheckpointBuilder {
     pub fn push(&mut self, entry: &CheckpointEntryView<'_>) {
         // `decode_entry` rejects an entry that violates these conditions, and with it the whole checkpoint.
         let are_in_order = entry.segments.is_sorted_by(|one, next| one.base_offset < next.base_offset);
-        assert!(are_in_order && !entry.segments.is_empty(), "the segments of a log are in order");
+        assert!(
+            are_in_order && !entry.segments.is_empty(),
+            "the segments of {} are in order: {:?}",
+            entry.name,
+            entry.segments
+        );
         assert!(entry.synced.offset <= entry.end, "the recovery point is not above the log end");
         let start = self.bytes.len();
         self.bytes.extend_from_slice(&[0; 4]);
@@ -101,6 +113,9 @@ impl CheckpointBuilder {
         let len = (self.bytes.len() - start - 4) as u32;
         self.bytes[start..start + 4].copy_from_slice(&len.to_be_bytes());
         self.entries += 1;
+        if entry.tiered_start.is_some() {
+            self.version = TIERED_VERSION;
+        }
     }
 
     pub fn finish(mut self, header: &CheckpointHeader) -> Vec<u8> {
@@ -109,7 +124,7 @@ impl CheckpointBuilder {
         let out = &mut self.bytes;
         let total = out.len() as u64 + 4;
         out[0..8].copy_from_slice(MAGIC);
-        out[8..10].copy_from_slice(&VERSION.to_be_bytes());
+        out[8..10].copy_from_slice(&self.version.to_be_bytes());
         out[10] = header.is_clean.into();
         out[12..16].copy_from_slice(&self.entries.to_be_bytes());
         out[16..24].copy_from_slice(&total.to_be_bytes());
@@ -136,6 +151,7 @@ pub(crate) struct CheckpointEntryView<'a> {
     pub durability: Durability,
     pub end: Offset,
     pub synced: LogPosition,
+    pub tiered_start: Option<Offset>,
     pub log_start: Offset,
     pub high_watermark: Offset,
     pub lsn: u64,
@@ -151,7 +167,10 @@ impl CheckpointEntryView<'_> {
         put(out, self.log_id.to_be_bytes());
         put(out, self.topic_id.0);
         put(out, self.name.partition.to_be_bytes());
-        put(out, [durability_code(self.durability)]);
+        put(out, [durability_code(self.durability) | self.tiered_start.map_or(0, |_| TIERED)]);
+        if let Some(start) = self.tiered_start {
+            put(out, start.0.to_be_bytes());
+        }
         put(out, (self.name.topic.len() as u16).to_be_bytes());
         out.extend_from_slice(self.name.topic.as_bytes());
         for offset in [self.end, self.synced.offset, self.synced.place.segment, self.log_start, self.high_watermark] {
@@ -189,7 +208,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<(CheckpointHeader, Vec<CheckpointEn
     }
     let mut fields = Fields(&head[8..]);
     let (version, total) = (fields.u16().unwrap_or(0), u64::from_be_bytes(head[16..24].try_into().expect("8 bytes")));
-    if version != VERSION {
+    if !(VERSION..=TIERED_VERSION).contains(&version) {
         return Err(CheckpointError::Version { version });
     }
     // Leftover bytes of an older, longer checkpoint may follow.
@@ -238,7 +257,9 @@ fn decode_entry(fields: &mut Fields<'_>) -> Option<CheckpointEntry> {
     let log_id = fields.u64()?;
     let topic_id = TopicId(fields.take()?);
     let partition = fields.i32()?;
-    let durability = fields.durability()?;
+    let flags = fields.u8()?;
+    let durability = Fields(&[flags & !TIERED]).durability()?;
+    let tiered_start = if flags & TIERED == 0 { None } else { Some(fields.offset()?) };
     let topic_len = fields.u16()?;
     let topic = std::str::from_utf8(fields.slice(topic_len.into())?).ok()?;
     let [end, synced, segment, log_start, high_watermark] = [(); 5].map(|()| fields.offset());
@@ -256,7 +277,7 @@ fn decode_entry(fields: &mut Fields<'_>) -> Option<CheckpointEntry> {
     let epochs = LeaderEpochs::decode(&mut fields.0).ok()?;
     let snapshot = Snapshot::decode(fields.rest()).ok()?;
     let in_order = segments.windows(2).all(|pair| pair[0].base_offset < pair[1].base_offset);
-    if snapshot.info.log_id != log_id || segments.is_empty() || !in_order {
+    if snapshot.info.log_id != log_id || segments.is_empty() || !in_order || tiered_start > log_start {
         return None;
     }
     Some(CheckpointEntry {
@@ -266,6 +287,7 @@ fn decode_entry(fields: &mut Fields<'_>) -> Option<CheckpointEntry> {
         durability,
         end: end?,
         synced: LogPosition { offset: synced?, place },
+        tiered_start,
         log_start: log_start?,
         high_watermark: high_watermark?,
         lsn,
@@ -284,7 +306,9 @@ impl fmt::Display for CheckpointError {
             CheckpointError::Content { entry } => write!(f, "entry {entry} is inconsistent"),
             CheckpointError::Magic => f.write_str("not a checkpoint"),
             CheckpointError::Short { bytes, needed } => write!(f, "{bytes} bytes instead of {needed}"),
-            CheckpointError::Version { version } => write!(f, "format version {version}; this build knows {VERSION}"),
+            CheckpointError::Version { version } => {
+                write!(f, "format version {version}; this build knows {VERSION} and {TIERED_VERSION}")
+            }
         }
     }
 }

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use env::{Instant, Next, Worker};
+use planted_bugs::planted;
 use record::{LeaderEpoch, Offset};
 
 use crate::bypass_threshold::BypassThreshold;
@@ -21,7 +22,7 @@ use crate::journal_bypass::{DIRECT_WRITES_MAX_LOWEST, DirectWrite};
 use crate::log::state::{AppendGate, LogOperation, LogState};
 use crate::log::{Log, LogListener};
 use crate::log_dir_shared_state::LogDirContext;
-use crate::settings::{Durability, Mutant};
+use crate::settings::Durability;
 
 pub(crate) struct Committer {
     pub(crate) shared: Arc<LogDirContext>,
@@ -226,9 +227,7 @@ impl Committer {
         let CommitStage::Write { kind } = self.stage else { unreachable!("only a placed commit batch is written") };
         self.measured_from.get_or_insert_with(|| self.shared.env.clock.now());
         let (mut header, place) = self.journal.next_header(kind);
-        if self.shared.settings.has(Mutant::HeaderAheadOfSync) {
-            header.durable_commit = header.number;
-        }
+        planted!(HeaderAheadOfSync in self.shared.settings => header.durable_commit = header.number);
         let header = self.builder.header(header, place);
         let (bytes, crc) = self.builder.finish(header);
         self.shared.counters.journal_bytes.add(bytes.len() as u64);
@@ -238,9 +237,7 @@ impl Committer {
         self.written_at = self.shared.env.clock.now();
         self.begin_direct_syncs();
         self.acknowledge_relaxed();
-        if self.shared.settings.has(Mutant::AcknowledgeBeforeSync) {
-            self.publish(self.journal.next_number() - 1);
-        }
+        planted!(AcknowledgeBeforeSync in self.shared.settings => self.publish(self.journal.next_number() - 1));
         self.seal = if kind == CommitBatchKind::Seal { Seal::Done } else { self.seal };
         self.stage = CommitStage::Sync;
         Next::Again
@@ -260,10 +257,10 @@ impl Committer {
     }
 
     fn sync(&mut self) -> Next {
-        let mut synced = self.journal.file().sync_data();
-        if self.shared.settings.has(Mutant::RetrySyncAfterError) && synced.is_err() {
-            synced = self.journal.file().sync_data();
-        }
+        let synced = self.journal.file().sync_data();
+        planted!(RetrySyncAfterError in self.shared.settings if synced.is_err() => let synced = {
+            self.journal.file().sync_data()
+        });
         if let Err(error) = synced {
             self.shared.go_offline("a sync of the journal failed", &error);
             return Next::Stop;
@@ -324,13 +321,13 @@ impl Committer {
         for captured in &mut self.captured {
             let mut state = captured.log.state();
             let before = state.acknowledged_end();
-            if self.shared.settings.has(Mutant::AcknowledgePastGroup) {
+            planted!(AcknowledgePastGroup in self.shared.settings => {
                 captured.end = state.ends().log_end;
                 state.capture(captured.end, 0);
-            }
+            });
             state.commit_is_durable(number, captured.end);
             for operation in captured.operations.drain(..) {
-                if matches!(operation, LogOperation::LogStart { .. }) {
+                if matches!(operation, LogOperation::Start(_)) {
                     with_new_start.extend(state.listener.clone());
                 }
                 apply(&captured.log, &mut state, operation);
@@ -500,7 +497,7 @@ fn push_operation(log: &Log, state: &LogState, builder: &mut CommitBatchBuilder,
         },
         LogOperation::Delete { .. } => Body::Delete,
         LogOperation::Faulty { range } => Body::Faulty { from: range.start, to: range.end },
-        LogOperation::LogStart { to } => Body::LogStart { to: *to },
+        LogOperation::Start(change) => Body::Start(*change),
         LogOperation::Synced { end } => {
             Body::Synced { end: end.offset, place: end.place, durability: Durability::Flush }
         }
@@ -510,8 +507,8 @@ fn push_operation(log: &Log, state: &LogState, builder: &mut CommitBatchBuilder,
             compacted_end: replacement.compacted_end,
             summary: replacement.segment.summary(),
         },
-        LogOperation::Reset { start, set_aside } => {
-            Body::Reset { log_start: *start, base: *start, set_aside: *set_aside }
+        LogOperation::Reset { start, set_aside, tiered } => {
+            Body::Reset { log_start: *start, base: *start, set_aside: *set_aside, tiered: tiered.clone() }
         }
     };
     builder.push(log.log_id(), state.ends().captured_end, &body);
@@ -533,8 +530,8 @@ fn apply(log: &Arc<Log>, state: &mut LogState, operation: LogOperation) {
         }
         // The damaged offset range was already marked in memory when the damage was found.
         LogOperation::Faulty { .. } => {}
-        LogOperation::LogStart { to } => {
-            state.move_log_start(to);
+        LogOperation::Start(change) => {
+            state.move_log_start(change);
             log.shared.give(FlusherJob::DropSegments { log: log.clone() });
         }
         LogOperation::Replace(replacement) => log.replace_segments(state, replacement),

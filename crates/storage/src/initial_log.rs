@@ -53,6 +53,7 @@ impl InitialLog<'_> {
             durability: Durability::Flush,
             end,
             synced: LogPosition { offset: end, place },
+            tiered_start: None,
             log_start: self.start,
             high_watermark: self.start,
             // A log of LSN 0 counts as not durable. This is the commit with which the first start opens the journal.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use env::Next;
+use planted_bugs::planted;
 use record::Offset;
 
 use crate::bypass_threshold::BypassingCommit;
@@ -20,7 +21,6 @@ use crate::log::Log;
 use crate::log::state::{AppendGate, LogState};
 use crate::log_dir_shared_state::LogDirContext;
 use crate::segment::Segment;
-use crate::settings::Mutant;
 
 /// The range of the number of segment files whose sync one group commit waits for. The limit begins low, and follows the
 /// time of the group commits, so that a disk with slow syncs never looks stuck.
@@ -210,9 +210,7 @@ impl Committer {
     /// Hands the syncs of the segments to the pool. They begin after the journal write, which the disk has queued behind
     /// their data. One commit of the file system's own journal then covers all the files.
     pub(crate) fn begin_direct_syncs(&self) {
-        if self.shared.settings.has(Mutant::DirectWithoutSync) {
-            return;
-        }
+        planted!(DirectWithoutSync in self.shared.settings => return);
         for write in &self.direct {
             self.shared.sync_later(SyncOwner::Committer, SyncTarget::Segment(write.data.segment.clone()));
         }

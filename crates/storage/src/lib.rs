@@ -27,6 +27,8 @@
 //!     lock, and no disk I/O happens under either.
 //! 12. A worker does at most one write or sync per step, so a simulated power loss can come between any two.
 //! 13. A log's removal horizon is durable before the log lacks a tombstone or a transaction marker below it.
+//! 14. The local start of a tiered log passes the partition's start only at its caller's request. The directory has
+//!     format 3 before the journal has a record of such a log.
 pub mod batch_validation;
 mod broker_epoch;
 mod bypass_threshold;
@@ -58,6 +60,7 @@ mod log_removal;
 mod memory_budget;
 mod meta_properties;
 pub mod offline_inspection;
+mod planted_bugs;
 mod producer_snapshots;
 pub mod producer_state;
 mod range_set;
@@ -69,15 +72,17 @@ pub mod segment_roll;
 pub mod set_aside_backups;
 mod settings;
 mod shortage;
+mod tiered_state;
 
+pub use self::planted_bugs::Mutant;
 pub use broker_epoch::BrokerEpoch;
 #[cfg(feature = "mutants")]
 pub use coverage_counters::{RareState, RareStateCounts};
 pub use disk_health_readings::{CommitterWait, DiskActivity};
 pub use initial_log::InitialLog;
 pub use log::{
-    AppendError, AppendedBatch, FileSlice, Log, LogListener, LogOffsets, LogStartError, Read, ReadError, Slice,
-    TruncateError, VerificationGuard,
+    AppendError, AppendedBatch, CleanerPause, FileSlice, Log, LogListener, LogOffsets, LogStartError, Read, ReadError,
+    Slice, TruncateError, VerificationGuard,
 };
 pub use log_dir::{CreateError, LockedLogDir, LogDir, claim_without_logs, format_for_takeover};
 pub use log_dir_shared_state::{CommitTimes, Counters, Offline, Ticket};
@@ -86,5 +91,6 @@ pub use meta_properties::{MetaError, MetaProperties};
 pub use recovery::OpenError;
 pub use removal_horizons::RemovalHorizon;
 pub use segment::TimestampOffset;
-pub use settings::{CompactionSettings, Durability, Identity, LogConfig, Mutant, Settings};
+pub use settings::{CompactionSettings, Durability, Identity, LogConfig, Settings};
 pub use shortage::Shortage;
+pub use tiered_state::TieredState;

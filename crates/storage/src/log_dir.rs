@@ -67,7 +67,7 @@ impl LogDir {
         let recovered_journal_position = recovered.journal.next_number() - 1;
         let registry = Arc::new(recovered.registry);
         shared.load_horizons(&registry.after(None, usize::MAX));
-        let flusher = Flusher::new(shared.clone(), registry.clone(), recovered.checkpoints);
+        let flusher = Flusher::new(shared.clone(), registry.clone(), recovered.checkpoints, properties.clone());
         let committer = Committer::new(shared.clone(), recovered.journal);
         shared.set_handles(WorkerHandles {
             committer: env.spawn.worker("committer", Box::new(committer)),
@@ -115,6 +115,12 @@ impl LogDir {
 
     pub fn properties(&self) -> &MetaProperties {
         &self.inner.properties
+    }
+
+    /// Whether the directory has ever had a tiered log. It is cheaper than asking each log.
+    pub fn may_have_tiered_logs(&self) -> bool {
+        self.properties().format >= crate::meta_properties::TIERED_FORMAT
+            || self.shared().has_raised_format.load(std::sync::atomic::Ordering::Relaxed)
     }
 
     /// Upgrades the directory to the current format version, if it is older. Older builds then refuse to open it.

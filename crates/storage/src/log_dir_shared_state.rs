@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
-use counters::{Counter, Distribution, Histogram};
+use env::counters::{Counter, Distribution, Histogram};
 use env::disk::FileSystem;
 use env::sync::Mutex;
 use env::{Env, WorkerHandle};
@@ -68,6 +68,8 @@ pub(crate) struct LogDirContext {
     pub compaction_waits: AtomicBool,
     /// Whether Kafka may yet copy or load the logs.
     pub is_takeover_open: AtomicBool,
+    /// Whether the format was raised for a tiered log since the directory was opened.
+    pub has_raised_format: AtomicBool,
     health: AtomicU8,
     /// Notified when the log directory goes offline.
     pub failure: Notify,
@@ -201,6 +203,7 @@ impl LogDirContext {
             compaction_is_wanted: AtomicBool::new(false),
             compaction_waits: AtomicBool::new(false),
             is_takeover_open: AtomicBool::new(false),
+            has_raised_format: AtomicBool::new(false),
             health: AtomicU8::new(IN_SERVICE),
             failure: Notify::new(),
             handles: OnceLock::new(),

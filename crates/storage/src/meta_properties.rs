@@ -14,9 +14,10 @@ use crate::log_dir_layout::{self, JOURNAL, KAFKA_METADATA};
 use crate::segment::parse_file_name;
 use crate::settings::Identity;
 
-/// The format version that this build writes. It is raised when older builds could not read the new files. Format 1 had
-/// a different metadata log.
+/// The format version of a new directory. Format 1 had a different metadata log.
 pub(crate) const FORMAT: u32 = 2;
+/// The format version of a directory that has had a tiered log, whose journal records older builds cannot read.
+pub(crate) const TIERED_FORMAT: u32 = 3;
 const OLDEST_FORMAT: u32 = 1;
 /// The pseudo format of a directory that only `kafka-storage.sh format` has written to.
 pub(crate) const PREPARED: u32 = 0;
@@ -42,17 +43,22 @@ impl MetaProperties {
         (OLDEST_FORMAT..FORMAT).contains(&self.format)
     }
 
+    /// Raises the format to one that older builds refuse, as they must if the directory has a tiered log.
+    pub fn for_tiered_logs(self) -> Self {
+        Self { format: TIERED_FORMAT, ..self }
+    }
+
     /// Whether Kafka's tool has formatted the directory, and Ottla has not begun to use it.
     pub fn is_prepared(&self) -> bool {
         self.format == PREPARED
     }
 
-    /// The content of the file in the current format.
+    /// The content of the file. An old format is replaced with the current one.
     pub fn to_text(&self) -> String {
         let takeover = if self.is_takeover { "ottla.takeover=true\n" } else { "" };
-        let ids = self.id_lines();
+        let (ids, format) = (self.id_lines(), self.format.max(FORMAT));
         with_checksum(format!(
-            "# Written by Ottla; one directory, one node.\nversion=1\nottla.format={FORMAT}\n{ids}{takeover}"
+            "# Written by Ottla; one directory, one node.\nversion=1\nottla.format={format}\n{ids}{takeover}"
         ))
     }
 
@@ -97,7 +103,7 @@ pub(crate) fn read(
         Ok(text) if let Some(stage) = ConversionStage::parse(text) => {
             return Err(MetaError::Converting { path, stage });
         }
-        Ok(text) => (OLDEST_FORMAT..=FORMAT)
+        Ok(text) => (OLDEST_FORMAT..=TIERED_FORMAT)
             .find(|format| format.to_string() == text)
             .ok_or_else(|| MetaError::Format { path, found: text.to_owned() })?,
         Err(_) if is_unused_by_kafka(disk, directory)? => PREPARED,
@@ -301,7 +307,8 @@ impl fmt::Display for MetaError {
             MetaError::Format { path, found } => {
                 write!(
                     f,
-                    "{path} has format {found}, and this build of Ottla reads formats up to {FORMAT}; use a newer one"
+                    "{path} has format {found}, and this build of Ottla reads formats up to {TIERED_FORMAT}; use a \
+                     newer one"
                 )
             }
             MetaError::Missing { path, key: "ottla.format" } => write!(

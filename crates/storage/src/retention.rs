@@ -3,6 +3,8 @@
 
 use record::{Offset, Timestamp};
 
+use crate::segment::SegmentSummary;
+
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct RetentionRules {
     /// Whether `cleanup.policy` contains `delete`. If not, only segments below the log start offset are deleted.
@@ -13,6 +15,14 @@ pub struct RetentionRules {
     pub retention_bytes: i64,
 }
 
+impl RetentionRules {
+    /// The rules for records that a table still lacks.
+    pub fn doubled(&self) -> Self {
+        let double = |limit: i64| limit.saturating_mul(2).max(-1);
+        Self { retention_ms: double(self.retention_ms), retention_bytes: double(self.retention_bytes), ..*self }
+    }
+}
+
 /// The facts about a segment that retention depends on.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct RetainedSegment {
@@ -20,6 +30,13 @@ pub struct RetainedSegment {
     pub size_bytes: u64,
     /// The largest record timestamp, or the segment's creation time if no record has one.
     pub largest_timestamp: Timestamp,
+}
+
+impl RetainedSegment {
+    pub(crate) fn of(summary: &SegmentSummary) -> Self {
+        let (base_offset, size_bytes) = (summary.base_offset, summary.size_bytes.into());
+        Self { base_offset, size_bytes, largest_timestamp: summary.largest_timestamp() }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -71,6 +88,19 @@ pub fn expired(log: &RetainedLog<'_>, rules: &RetentionRules, now: Option<Timest
     reasons
 }
 
+/// Counts the segments to be deleted. One with records from `held_from` on goes only by the doubled rules.
+pub fn expired_count(
+    log: &RetainedLog<'_>,
+    rules: &RetentionRules,
+    now: Option<Timestamp>,
+    held_from: Option<Offset>,
+) -> usize {
+    let count = expired(log, rules, now).len();
+    let Some(held_from) = held_from.filter(|from| *from < log.log_end) else { return count };
+    let released = log.segments.iter().skip(1).take_while(|next| next.base_offset <= held_from).count();
+    count.min(released.max(expired(log, &rules.doubled(), now).len()))
+}
+
 fn pass(
     log: &RetainedLog<'_>,
     reasons: &mut Vec<DeletionReason>,
@@ -103,6 +133,35 @@ mod tests {
                 largest_timestamp: Timestamp(index * 1000),
             })
             .collect()
+    }
+
+    #[test]
+    fn retention_waits_for_a_table_until_twice_its_limits() {
+        let (by_time, by_size) =
+            (RetentionRules { retention_ms: 2000, ..NEVER }, RetentionRules { retention_bytes: 100, ..NEVER });
+        let (segments, end) = (segments(), Offset(40));
+        let log = RetainedLog {
+            segments: &segments,
+            log_start: Offset(0),
+            log_end: end,
+            high_watermark: end,
+            is_follower: false,
+        };
+        for (rules, now, held_from, expected) in [
+            (by_time, 4000, None, 2),
+            (by_time, 4000, Some(0), 0),
+            (by_time, 4000, Some(19), 1),
+            (by_time, 4000, Some(30), 2),
+            (by_time, 5001, Some(0), 2),
+            (by_time, 5001, Some(39), 3),
+            (by_time, 5001, Some(40), 4),
+            (by_size, 0, None, 3),
+            (by_size, 0, Some(0), 2),
+            (NEVER, 9000, Some(40), 0),
+        ] {
+            let count = expired_count(&log, &rules, Some(Timestamp(now)), held_from.map(Offset));
+            assert_eq!(count, expected, "{rules:?} at {now}, held from {held_from:?}");
+        }
     }
 
     fn expired_of(

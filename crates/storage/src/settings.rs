@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::coverage_counters::RareState;
 #[cfg(feature = "mutants")]
 use crate::coverage_counters::RareStateCounts;
+use crate::planted_bugs::{Mutant, Switch};
 
 /// The settings of one log directory. Only the log cleaner's settings can change while it is open.
 #[derive(Clone, Debug)]
@@ -170,6 +171,8 @@ pub struct LogConfig {
     pub retention_ms: i64,
     /// `retention.bytes`, or -1 for no limit.
     pub retention_bytes: i64,
+    /// Whether the topic has an Iceberg table, for which retention and compaction wait.
+    pub has_table: bool,
     /// `cleanup.policy` contains `delete`.
     pub deletes: bool,
     /// `cleanup.policy` contains `compact`.
@@ -195,6 +198,7 @@ impl Default for LogConfig {
             index_interval_bytes: 4096,
             retention_ms: 7 * 24 * 3600 * 1000,
             retention_bytes: -1,
+            has_table: false,
             deletes: true,
             compacts: false,
             delete_retention_ms: 24 * 3600 * 1000,
@@ -204,76 +208,6 @@ impl Default for LogConfig {
             producer_expiration_ms: 24 * 3600 * 1000,
         }
     }
-}
-
-/// Bugs that tests can plant at run time (mutation testing). The crash tests or the simulator must detect each.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Mutant {
-    AcknowledgeBeforeSync,
-    AcknowledgePastGroup,
-    AcknowledgeRelaxedBeforeWrite,
-    AnswerDuplicateEarly,
-    CheckpointBeforeDirectorySync,
-    CheckpointBeforeSegmentSync,
-    CutAcknowledgedGroup,
-    /// A truncation below the high watermark is journaled before the backup of the committed records is durable.
-    CutBeforeKept,
-    DirectWithoutSync,
-    ForgetProducersInRecovery,
-    ForgetTombstonesEarly,
-    HeaderAheadOfSync,
-    IgnoreCreateInReplay,
-    IgnoreDeleteInReplay,
-    IgnoreReplaceInReplay,
-    IgnoreTruncateInReplay,
-    /// A truncation below the high watermark does not lower the high watermark.
-    KeepHighWatermarkOverCut,
-    /// Producer snapshots beyond the truncation offset are not removed.
-    KeepSnapshotsBeyondCut,
-    NoDirectorySyncOnDirectPath,
-    PublishUnsyncedAfterRecovery,
-    /// Journal files that the older checkpoint needs are reused. This matters only if the newer one is corrupted.
-    RecycleAfterOneCheckpoint,
-    RecycleBeforeCheckpoint,
-    RemoveReplacedEarly,
-    ReplaceBeforeDirectorySync,
-    ReplayDiscardedGroup,
-    RetrySyncAfterError,
-    SwitchWithoutSync,
-    UseSnapshotBeyondEnd,
-}
-
-impl Mutant {
-    /// Bugs that show only if journal files are reused quickly. `tests/checkpoints.rs` detects them.
-    pub const OF_CHECKPOINTS: [Mutant; 1] = [Mutant::RecycleAfterOneCheckpoint];
-
-    /// Bugs that show only with several producers. `tests/truncation.rs` detects them.
-    pub const OF_TRUNCATIONS: [Mutant; 1] = [Mutant::KeepSnapshotsBeyondCut];
-
-    /// Bugs that the crash enumeration tests detect.
-    pub const ALL: [Mutant; 21] = [
-        Mutant::AcknowledgeBeforeSync,
-        Mutant::AcknowledgePastGroup,
-        Mutant::AcknowledgeRelaxedBeforeWrite,
-        Mutant::AnswerDuplicateEarly,
-        Mutant::CutAcknowledgedGroup,
-        Mutant::CutBeforeKept,
-        Mutant::DirectWithoutSync,
-        Mutant::IgnoreCreateInReplay,
-        Mutant::IgnoreDeleteInReplay,
-        Mutant::IgnoreReplaceInReplay,
-        Mutant::IgnoreTruncateInReplay,
-        Mutant::KeepHighWatermarkOverCut,
-        Mutant::NoDirectorySyncOnDirectPath,
-        Mutant::PublishUnsyncedAfterRecovery,
-        Mutant::RecycleBeforeCheckpoint,
-        Mutant::RemoveReplacedEarly,
-        Mutant::ReplaceBeforeDirectorySync,
-        Mutant::ReplayDiscardedGroup,
-        Mutant::RetrySyncAfterError,
-        Mutant::SwitchWithoutSync,
-        Mutant::UseSnapshotBeyondEnd,
-    ];
 }
 
 impl Settings {
@@ -286,6 +220,13 @@ impl Settings {
     #[cfg(not(feature = "mutants"))]
     pub(crate) const fn has(&self, _mutant: Mutant) -> bool {
         false
+    }
+
+    pub(crate) fn switch(&self) -> Switch {
+        Switch {
+            #[cfg(feature = "mutants")]
+            mutant: self.mutant,
+        }
     }
 
     /// Counts that the engine reached a rare state. Does nothing in builds without the `mutants` feature.

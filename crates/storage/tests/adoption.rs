@@ -127,13 +127,11 @@ fn timestamps_behind_a_first_batch_without_one_are_found_without_a_time_index() 
 fn a_survey_reports_every_reason_to_refuse_and_changes_nothing() {
     use FindingKind::*;
     type Case = (FindingKind, &'static str, bool, fn(&Disk));
-    let cases: [Case; 17] = [
+    let cases: [Case; 15] = [
         (UncleanShutdown, "", false, |disk| remove(disk, ".kafka_cleanshutdown")),
         (OldMessageFormat, "20.log", true, |disk| edit(disk, &file("t-0", 20, "log"), |log| log[16] = 1)),
         (UnfinishedCompaction, ".swap", false, |disk| put(disk, &file("t-0", 0, "log.swap"), "")),
         (Move, "-future", true, |disk| put(disk, "t-0.0123-future/partition.metadata", "")),
-        (TieredStorage, "cache", true, |disk| put(disk, "remote-log-index-cache/0.index", "")),
-        (TieredStorage, "snapshot", true, |disk| put(disk, "t-0/remote_log_snapshot", "")),
         (UnknownFolder, "backup", true, |disk| put(disk, "backup/file", "")),
         (NoSpace, "", true, |disk| disk.set_free_bytes(100_000)),
         (Damaged, "t-0", false, |disk| put(disk, "recovery-point-offset-checkpoint", "0\n1\nt 0 51\n")),
@@ -162,8 +160,8 @@ fn a_survey_reports_every_reason_to_refuse_and_changes_nothing() {
         assert_eq!(disk.operations(), operations);
     }
     let disk = kafka_directory();
-    cases[1..8].iter().for_each(|(.., change)| change(&disk));
-    assert_eq!(kinds(&disk, false).len(), 7);
+    cases[1..6].iter().for_each(|(.., change)| change(&disk));
+    assert_eq!(kinds(&disk, false).len(), 5);
 }
 
 #[test]
@@ -326,7 +324,7 @@ fn a_linked_folder_stays_linked_and_kafka_s_files_get_the_owner_of_the_directory
     fs::rename(path.join("t-0"), &elsewhere).unwrap();
     symlink("nowhere", path.join("t-0")).unwrap();
     let (env, settings) = (runtime.env(), Settings { free_bytes_min: 0, ..harness::settings() });
-    let survey = || kafka_logs::survey_kafka(&env, &path, &settings, SurveyOptions::default());
+    let survey = || kafka_logs::survey_kafka(&env, &path, &settings, &SurveyOptions::default());
     assert_eq!(survey().findings[0].kind, FindingKind::Unreadable);
     fs::remove_file(path.join("t-0")).unwrap();
     symlink(&elsewhere, path.join("t-0")).unwrap();
@@ -343,4 +341,31 @@ fn a_linked_folder_stays_linked_and_kafka_s_files_get_the_owner_of_the_directory
     for file in in_logs.map(|entry| entry.unwrap().path()).chain([path.join(".kafka_cleanshutdown")]) {
         assert_eq!(fs::metadata(&file).unwrap().uid(), owner, "{}", file.display());
     }
+}
+
+#[test]
+fn a_tiered_log_keeps_its_start_and_its_epochs_in_both_directions() {
+    let disk = kafka_directory();
+    files(&disk).keys().filter(|name| name.starts_with(&file("t-0", 0, ""))).for_each(|name| remove(&disk, name));
+    put(&disk, "remote-log-index-cache/0.index", "");
+    let found = survey(&disk, SurveyOptions { tiered_topics: ["t".to_owned()].into(), ..SurveyOptions::default() });
+    let offsets: Vec<_> = found.tiered.iter().map(|log| (log.start.0, log.local_start.0, log.end.0)).collect();
+    assert_eq!(offsets, [(1, 20, 50)]);
+    kafka_logs::prepare_adoption(&env(&disk), found, &settings()).unwrap();
+    kafka_logs::finish_adoption(&env(&disk), root()).unwrap();
+
+    let test = Harness::on(disk.durable_image(), settings()).unwrap();
+    let (log, ends) = (test.log("t"), test.log("t").ends());
+    assert_eq!((log.is_tiered(), ends.tiered_start, ends.log_start), (true, Offset(1), Offset(20)));
+    assert!(log.epoch_at(Offset(1)).is_some());
+    test.close();
+
+    let findings = kafka_logs::survey_ottla(&env(&test.disk), root(), DamagedLogs::Refuse).findings;
+    assert_eq!(findings.iter().map(|finding| finding.kind).collect::<Vec<_>>(), [FindingKind::TieredStorage]);
+    kafka_logs::prepare_give_back(&env(&test.disk), root(), &settings(), DamagedLogs::Refuse).unwrap();
+    kafka_logs::finish_give_back(&env(&test.disk), root()).unwrap();
+    let text = |name| String::from_utf8(get(&test.disk, name)).unwrap();
+    assert!(text("log-start-offset-checkpoint").contains("\nt 0 1\n"));
+    assert!(text("t-0/leader-epoch-checkpoint").lines().nth(2).unwrap().ends_with(" 1"));
+    assert!(files(&test.disk).contains_key(&file("t-0", 35, "snapshot")));
 }

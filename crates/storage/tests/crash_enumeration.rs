@@ -61,6 +61,32 @@ fn sampled_sequences_survive_with_syncs_of_the_whole_file_system() {
     print("the whole file system", &report);
 }
 
+#[test]
+fn operations_of_tiering_survive() {
+    let (mut report, bounds) = (Report::default(), Bounds { outcomes_max: 3, second_crashes: 1, seed: seed(7) });
+    let mut chance = env::sim::SeededRng::new(bounds.seed);
+    for beginning in [&[Op::Tier, Op::Roll, Op::Append, Op::DeleteLocal][..], &[Op::ResetTiered, Op::Append]] {
+        crash_model::run(beginning, Pace::Settled, &bounds, &mut report);
+        for op in Op::TIERED {
+            crash_model::run_after(beginning, &[op, Op::Append], Pace::Settled, &bounds, &mut report);
+            for _ in 0..factor() {
+                let rest = [op, *chance.pick(&Op::TIERED), *chance.pick(&Op::TIERED)];
+                crash_model::run_after(beginning, &rest, Pace::Random(chance.next_u64()), &bounds, &mut report);
+            }
+        }
+    }
+    print("tiering", &report);
+}
+
+#[test]
+fn tiering_survives_a_truncation_to_the_local_start_behind_a_segment_that_was_never_synced() {
+    let (mut report, bounds) = (Report::default(), Bounds { outcomes_max: 3, second_crashes: 1, seed: 18 });
+    let (beginning, rest) =
+        ([Op::Tier, Op::Roll, Op::Append, Op::DeleteLocal], [Op::Switch, Op::CutCommitted, Op::Append]);
+    crash_model::run_after(&beginning, &rest, Pace::Random(12752825030347537593), &bounds, &mut report);
+    print("a truncation to the local start", &report);
+}
+
 /// No log ever has `direct_bytes` pending here, so each direct write shows that the threshold has fallen.
 #[test]
 fn small_appends_that_bypass_the_journal_survive_among_journaled_ones() {
@@ -101,11 +127,21 @@ fn every_operation_survives_between_small_appends_that_bypass_the_journal() {
     print("every operation at a lowered threshold", &report);
 }
 
+#[test]
+fn a_compaction_survives_after_a_refused_truncation_has_raised_the_high_watermark() {
+    let (mut report, bounds) = (Report::default(), Bounds { outcomes_max: 2, second_crashes: 0, seed: seed(2) });
+    let sequence = [Op::AppendDirect, Op::Compact, Op::CutCommitted];
+    crash_model::run(&sequence, Pace::Random(14337913143918386632), &bounds, &mut report);
+    print("a refused truncation", &report);
+}
+
 /// Tests one sequence of operations with many more crashes than the others get. `OTTLA_SEQUENCE` selects another.
 #[test]
 fn one_sequence_survives_many_crashes() {
     let asked = std::env::var("OTTLA_SEQUENCE").unwrap_or_else(|_| "Append Roll Truncate".to_owned());
-    let find = |name: &str| *OPS.iter().find(|op| format!("{op:?}") == name).unwrap_or_else(|| panic!("no {name}"));
+    let find = |name: &str| {
+        *OPS.iter().chain(&Op::TIERED).find(|op| format!("{op:?}") == name).unwrap_or_else(|| panic!("no {name}"))
+    };
     let sequence: Vec<Op> = asked.split_whitespace().map(find).collect();
     let mut report = Report::default();
     let bounds = Bounds { outcomes_max: 20, second_crashes: 2, seed: seed(3) };

@@ -174,7 +174,7 @@ pub fn kafka_directory() -> Disk {
 }
 
 pub fn survey(disk: &Disk, options: SurveyOptions) -> KafkaSurvey {
-    kafka_logs::survey_kafka(&env(disk), root(), &settings(), options)
+    kafka_logs::survey_kafka(&env(disk), root(), &settings(), &options)
 }
 
 pub fn prepare_adoption(disk: &Disk) -> Result<(), ConversionError> {

@@ -29,6 +29,7 @@ mod many_logs;
 mod mutation_testing;
 mod removal_horizons;
 mod symlinks;
+mod tiering;
 mod transactions;
 mod truncation;
 mod write_amplification;

@@ -3,7 +3,8 @@
 # The files that this writes to /run/ottla also serve the commands that an operator runs in the pod.
 set -euo pipefail
 
-config=/etc/ottla/config tls=/etc/ottla/tls sasl=/etc/ottla/sasl run=/run/ottla modules=org.apache.kafka.common.security
+config=/etc/ottla/config tls=/etc/ottla/tls sasl=/etc/ottla/sasl tier=/etc/ottla/tier run=/run/ottla
+modules=org.apache.kafka.common.security
 
 require() {
   if [[ ! -s $1/$2 ]]; then
@@ -51,10 +52,27 @@ print_sasl_keys() {
   done
 }
 
+# A value may have several lines, as the key of a Google service account does.
+print_tier_keys() {
+  local path key text
+  for path in "$tier"/*; do
+    key=${path##*/}
+    require $tier "$key"
+    text=$(<"$path")
+    text=${text%$'\r'}
+    text=${text//\\/\\\\}
+    text=${text//$'\n'/\\n}
+    text=${text//$'\r'/\\r}
+    if [[ $key == backup.key ]]; then key=ottla.backup.key; else key=ottla.tier.option.$key; fi
+    printf '%s=%s\n' "$key" "$text"
+  done
+}
+
 print_server_properties() {
   printf '%s\n' "${own_keys[@]}"
   if [[ -s $config/zone ]]; then echo "broker.rack=$(<$config/zone)"; fi
   if [[ -d $sasl ]]; then print_sasl_keys; fi
+  if [[ -d $tier ]]; then print_tier_keys; fi
   # The last line for a key counts, so the value `config` overrides the rack.
   cat $config/server.properties
 }
@@ -77,9 +95,15 @@ id=${POD_NAME##*-} host=$POD_NAME.$SERVICE_DOMAIN
 roles=broker listeners=CLIENTS://:9092,BROKERS://:9094
 if ((id < CONTROLLERS)); then roles+=,controller listeners+=,CONTROLLERS://:9093; fi
 # A socket on [::] accepts IPv4 too, but needs a kernel that has IPv6.
-if [[ -e /proc/net/if_inet6 ]]; then http='[::]:9644'; else http=0.0.0.0:9644; fi
-own_keys=("node.id=$id" "process.roles=$roles" "listeners=$listeners" "ottla.http.listener=$http"
+if [[ -e /proc/net/if_inet6 ]]; then any='[::]'; else any=0.0.0.0; fi
+own_keys=("node.id=$id" "process.roles=$roles" "listeners=$listeners" "ottla.http.listener=$any:9644"
   "advertised.listeners=CLIENTS://$host:9092,BROKERS://$host:9094")
+if [[ -v CONSOLE_PORT ]]; then own_keys+=("ottla.console.listener=$any:$CONSOLE_PORT"); fi
+if [[ -v REGISTRY_PORT ]]; then own_keys+=("ottla.registry.listener=$any:$REGISTRY_PORT"); fi
+if [[ -v PROXY_PORT ]]; then
+  if [[ -d $tls ]]; then scheme=https; else scheme=http; fi
+  own_keys+=("ottla.proxy.listener=$any:$PROXY_PORT" "ottla.proxy.advertised.url=$scheme://$host:$PROXY_PORT")
+fi
 
 if [[ -d $tls ]]; then
   for key in tls.crt tls.key ca.crt; do require $tls $key; done

@@ -19,6 +19,10 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 
 {{- define "ottla.metadata" -}}
 name: {{ include "ottla.name" . }}
+{{ include "ottla.namespaceAndLabels" . }}
+{{- end }}
+
+{{- define "ottla.namespaceAndLabels" -}}
 namespace: {{ .Release.Namespace | quote }}
 labels:
   {{- include "ottla.selector" . | nindent 2 }}
@@ -39,4 +43,13 @@ labels:
 
 {{- define "ottla.protocol" -}}
 {{ if .Values.sasl.secretName }}SASL_{{ end }}{{ if .Values.tls.secretName }}SSL{{ else }}PLAINTEXT{{ end }}
+{{- end }}
+
+{{/* The ports of the enabled HTTP services, as JSON. After `--reuse-values`, a release of an older chart lacks their values. */}}
+{{- define "ottla.httpPorts" -}}
+{{- $ports := dict -}}
+{{- range $name, $port := dict "console" "9680" "proxy" "8082" "registry" "8081" -}}
+{{- if get (get $.Values $name | default dict) "enabled" }}{{ $_ := set $ports $name $port }}{{ end -}}
+{{- end -}}
+{{- toJson $ports -}}
 {{- end }}

@@ -32,6 +32,11 @@
 -}}
 {{- with .Values.clusterId }}{{ $_ := set $keys "ottla.cluster.id" . }}{{ end -}}
 
+{{- /* An upgrade with --reuse-values may have no `tier`. */ -}}
+{{- $tier := .Values.tier | default dict -}}
+{{- with $tier.url }}{{ $_ := set $keys "ottla.tier.url" . }}{{ end -}}
+{{- if and $tier.secretName (not $tier.url) }}{{ fail "tier.secretName needs tier.url" }}{{ end -}}
+
 {{- if .Values.tls.secretName -}}
 {{- $keys = merge $keys (dict
   "listener.name.brokers.ssl.client.auth" "required"

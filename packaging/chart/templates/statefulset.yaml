@@ -95,6 +95,11 @@ spec:
               value: {{ include "ottla.domain" . }}
             - name: CONTROLLERS
               value: {{ quote .Values.controllers }}
+            {{- $httpPorts := include "ottla.httpPorts" . | fromJson }}
+            {{- range $service, $port := $httpPorts }}
+            - name: {{ upper $service }}_PORT
+              value: {{ quote $port }}
+            {{- end }}
             {{- /* These two are for `kubectl exec POD -- ottla ...`. They work only together, and no name may occur twice. */}}
             {{- $given := list }}
             {{- range .Values.env }}{{ $given = append $given .name }}{{ end }}
@@ -112,6 +117,9 @@ spec:
             - { name: controllers, containerPort: 9093 }
             - { name: brokers, containerPort: 9094 }
             - { name: http, containerPort: 9644 }
+            {{- range $service, $port := $httpPorts }}
+            - { name: {{ $service }}, containerPort: {{ $port }} }
+            {{- end }}
           {{- if not .Values.repair }}
           # The probes that restart a container do not depend on other pods. A start may take an hour.
           startupProbe:
@@ -144,8 +152,8 @@ spec:
             - { name: data, mountPath: /var/lib/kafka/data }
             - { name: config, mountPath: /etc/ottla/config, readOnly: true }
             - { name: run, mountPath: /run/ottla }
-            {{- range $name := list "sasl" "tls" }}
-            {{- if (get $.Values $name).secretName }}
+            {{- range $name := list "sasl" "tier" "tls" }}
+            {{- if (get $.Values $name | default dict).secretName }}
             - { name: {{ $name }}, mountPath: /etc/ottla/{{ $name }}, readOnly: true }
             {{- end }}
             {{- end }}
@@ -161,8 +169,8 @@ spec:
         # Files that are made of secrets stay in memory.
         - name: run
           emptyDir: { medium: Memory, sizeLimit: 8Mi }
-        {{- range $name := list "sasl" "tls" }}
-        {{- with (get $.Values $name).secretName }}
+        {{- range $name := list "sasl" "tier" "tls" }}
+        {{- with (get $.Values $name | default dict).secretName }}
         - name: {{ $name }}
           secret: { secretName: {{ quote . }} }
         {{- end }}

@@ -34,6 +34,10 @@ class Broker:
     http: str | None
     #: The id of the process when the cluster became ready. A cluster of several brokers restarts a killed one.
     pid: int
+    #: The URL of the schema registry, unless its listener is switched off.
+    registry: str | None = None
+    #: The URL of the REST proxy, unless it is switched off.
+    proxy: str | None = None
 
 
 def binary() -> Path:
@@ -77,9 +81,13 @@ class Cluster:
         self.cluster_id: str = ready["cluster_id"]
         #: The URL of the web console and the HTTP API, unless they are switched off.
         self.console: str | None = ready["console"]
+        #: The value of `schema.registry.url` for serializers, unless the registry's listener is switched off.
+        self.registry: str | None = ready["registry"]
+        #: The URL of the REST proxy, unless it is switched off.
+        self.proxy: str | None = ready["proxy"]
         #: The temporary directory. With several brokers, it also has their logs.
         self.data = Path(ready["data"])
-        self.brokers = [Broker(one["id"], one["address"], one["console"], one["http"], one["pid"])
+        self.brokers = [Broker(one["id"], one["address"], one["console"], one["http"], one["pid"], one["registry"], one["proxy"])
                         for one in ready["brokers"]]
 
     def _wait_until_ready(self, timeout_seconds: float) -> Any:

@@ -1,6 +1,7 @@
 // The screen of a topic's records, and the routes behind it.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
+import { createTopic as create } from '../schemas.js';
 import { ODD, ODD_SHOWN, given, until } from '../tab.js';
 
 const START_MS = 1_790_000_000_000;
@@ -12,11 +13,6 @@ const keys = (tab) => tab.main.locator('.records-key').allInnerTexts();
 const command = (tab) => tab.main.locator('.command code').last().innerText();
 const descending = (from, count) => Array.from({ length: count }, (_, index) => `k${from - index}`);
 const lines = (text) => text.trim().split('\n').map((line) => JSON.parse(line));
-
-async function create({ ottla, defer }, name, ...options) {
-  await ottla(['topic', 'create', name, ...options]);
-  defer(() => ottla(['topic', 'delete', name, '--yes']));
-}
 
 /** Writes one record a second, spread over three partitions by their keys. */
 async function createFilled(tools, name) {
@@ -56,7 +52,7 @@ export default {
     await admin.click('All times');
 
     await open(admin, 'records-read', { order: 'oldest', header: 'tenth=3' });
-    await fill(admin, 'JSON field', 'id >= 570 && id != 583');
+    await fill(admin, 'Fields', 'id >= 570 && id != 583');
     await admin.click('Search');
     await admin.see(`2 records found in 100 % of ${COUNT} offsets`);
     assert.deepEqual(await keys(admin), ['k573', 'k593']);

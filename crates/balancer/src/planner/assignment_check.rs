@@ -82,7 +82,7 @@ pub fn check_assignments(model: &ClusterModel, assignments: &[Assignment], disk_
             partition: assignment.partition,
             old_replicas: old,
             new_replicas: new.clone(),
-            bytes: partition.size_bytes.saturating_mul(added.len() as u64),
+            bytes: partition.copy_bytes().saturating_mul(added.len() as u64),
             reason: Reason::Requested,
         });
     }

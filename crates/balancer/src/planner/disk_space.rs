@@ -1,7 +1,8 @@
 //! The space in a broker's log directories while replicas are copied. A replica takes space at both ends of its move.
 
+use planted_bugs::planted;
+
 use crate::cluster_model::{Broker, Directory, Partition};
-use crate::planted_bugs::{Mutant, has};
 
 /// A slow rate of copying, from which the time is estimated in which a moving partition grows.
 const COPY_BYTES_PER_SECOND: u64 = 16 << 20;
@@ -97,10 +98,10 @@ impl BrokerSpace {
     }
 
     pub fn has_room(&self, bytes: u64, percent: u8) -> bool {
-        if has(Mutant::SpaceByBroker) {
+        planted!(SpaceByBroker => {
             let sum = |of: &dyn Fn(&DirectorySpace) -> u64| self.directories.iter().map(of).sum::<u64>();
             return sum(&DirectorySpace::peak_bytes) + bytes <= sum(&|directory| directory.bytes_at(percent));
-        }
+        });
         let Some(next) = self.next_directory().map(|index| &self.directories[index]) else { return false };
         // The broker chooses by a newer reading, and a larger directory with as many free bytes is fuller.
         self.directories.iter().filter(|directory| directory.reported.is_target).all(|directory| {
@@ -148,7 +149,8 @@ impl BrokerSpace {
     }
 
     pub fn reserve(&mut self, directory: Option<usize>, bytes: u64) {
-        if let Some(index) = directory.filter(|_| !has(Mutant::IgnoreIncomingBytes)) {
+        planted!(IgnoreIncomingBytes => return);
+        if let Some(index) = directory {
             let incoming = &mut self.directories[index].incoming_bytes;
             *incoming = incoming.saturating_add(bytes);
             self.incoming_bytes = Some(self.incoming_bytes.unwrap_or(0).saturating_add(bytes));

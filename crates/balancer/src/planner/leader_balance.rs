@@ -1,10 +1,11 @@
 //! Evens out the preferred leaders and their traffic. Only the order of replicas changes, so nothing is copied.
 
+use planted_bugs::planted;
+
 use super::draft::{Draft, Horizon};
 use super::load::Load;
 use super::placement::scattered;
 use crate::plan::Reason;
-use crate::planted_bugs::{Mutant, has};
 
 /// A plan passes over the partitions at most so many times for each kind of donor.
 const PASSES_MAX: usize = 4;
@@ -74,13 +75,11 @@ fn improve(draft: &mut Draft, index: usize, donor: Donor) -> bool {
         .filter(|&(_, to)| may_lead(to) && is_called_for(to))
         .filter(|&(_, to)| passes_on || !draft.is_cooling_down(index, from, to))
         .map(|(position, to)| (draft.leader_gain(index, from, to), position));
-    match candidates.max() {
-        Some((gain, position))
-            if (gain > 0 || has(Mutant::NoHysteresis)) && draft.immobility(index, Reason::BalanceLeaders).is_none() =>
-        {
-            draft.prefer(index, position);
-            true
-        }
-        _ => false,
+    let Some((gain, position)) = candidates.max() else { return false };
+    planted!(NoHysteresis => let gain = 1);
+    if gain <= 0 || draft.immobility(index, Reason::BalanceLeaders).is_some() {
+        return false;
     }
+    draft.prefer(index, position);
+    true
 }

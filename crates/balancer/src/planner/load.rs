@@ -4,7 +4,7 @@
 //! shares. Shares and scale depend only on totals, which no move between targets changes, so the score is the same
 //! function in every round.
 
-use crate::planted_bugs::{Mutant, has};
+use planted_bugs::planted;
 
 /// The fixed-point unit of levels and shares: a broker with an average share has the share `ONE`.
 pub const ONE: u64 = 1 << 20;
@@ -47,8 +47,8 @@ impl Scale {
 
     /// By how much the level is further from the mean than is tolerated.
     pub fn excess(&self, level: u64) -> u64 {
-        let tolerance = if has(Mutant::NoHysteresis) { 0 } else { TOLERANCE };
-        level.abs_diff(self.mean_level).saturating_sub(tolerance)
+        planted!(NoHysteresis => return level.abs_diff(self.mean_level));
+        level.abs_diff(self.mean_level).saturating_sub(TOLERANCE)
     }
 
     pub fn is_above(&self, level: u64) -> bool {
@@ -62,7 +62,8 @@ impl Scale {
     /// Whether one of two levels is too far from the mean, and they are too far from each other. The second condition
     /// is the hysteresis of brokers that cannot reach the mean, such as those of a larger rack.
     pub fn is_gap(&self, from: u64, to: u64) -> bool {
-        (self.is_above(from) || self.is_below(to)) && from > to + TOLERANCE || has(Mutant::NoHysteresis) && from > to
+        planted!(NoHysteresis if from > to => return true);
+        (self.is_above(from) || self.is_below(to)) && from > to + TOLERANCE
     }
 
     /// Whether moving `amount` narrows a gap, and reverses at most a third of it. So gaps below one partition are left
@@ -70,7 +71,8 @@ impl Scale {
     pub fn calls_for(&self, from: Holding, to: Holding, amount: u64) -> bool {
         let (high, low) = (self.level(from), self.level(to));
         let reversed = || self.level(to.plus(amount)).saturating_sub(self.level(from.minus(amount)));
-        amount > 0 && self.is_gap(high, low) && (reversed() <= (high - low) / 3 || has(Mutant::NoHysteresis))
+        planted!(NoHysteresis => return amount > 0 && self.is_gap(high, low));
+        amount > 0 && self.is_gap(high, low) && reversed() <= (high - low) / 3
     }
 
     /// By how much the score falls if `amount` moves.

@@ -30,7 +30,7 @@ impl Draft<'_> {
             partition: partition.model.index,
             old_replicas,
             new_replicas,
-            bytes: partition.model.size_bytes.saturating_mul(added),
+            bytes: partition.model.copy_bytes().saturating_mul(added),
             reason: if added == 0 { Reason::BalanceLeaders } else { reason },
         })
     }

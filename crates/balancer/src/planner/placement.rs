@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use planted_bugs::planted;
 use smallvec::SmallVec;
 
 use super::disk_space::{bytes_needed, fill_percent_max, heal_percent_max};
@@ -10,7 +11,6 @@ use super::load::ONE;
 use super::obstacles::Obstacle;
 use crate::cluster_model::Mobility;
 use crate::plan::Reason;
-use crate::planted_bugs::{Mutant, has};
 
 /// The weights of bytes, write rate and replica count in the score.
 const WEIGHTS: [i64; 3] = [2, 1, 1];
@@ -30,9 +30,11 @@ impl Draft<'_> {
     /// What keeps all replicas of the partition where they are.
     pub fn immobility(&self, partition: usize, reason: Reason) -> Option<Obstacle> {
         let partition = self.partitions[partition].model;
+        let has_leader = partition.leader.is_some();
+        planted!(ReassignWithoutLeader => let has_leader = true);
         match partition.mobility {
             // Removing a replica also strikes it from the eligible leaders, and it may have the only complete log.
-            _ if partition.leader.is_none() && !has(Mutant::ReassignWithoutLeader) => Some(Obstacle::NoLeader),
+            _ if !has_leader => Some(Obstacle::NoLeader),
             Mobility::Cancelled => Some(Obstacle::Cancelled),
             Mobility::Pinned if reason > Reason::Drain => Some(Obstacle::Pinned),
             Mobility::Free | Mobility::Pinned | Mobility::RecentlyMoved => None,

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use planted_bugs::planted;
 use smallvec::SmallVec;
 
 use super::draft::Draft;
@@ -12,7 +13,6 @@ use super::load::{Holding, Load};
 use super::obstacles::Obstacle;
 use super::placement::{Racks, SHORTLIST, scattered};
 use crate::plan::{Balance, Reason};
-use crate::planted_bugs::{Mutant, has};
 
 /// A move is the best of this many that would help.
 const SAMPLE: usize = 16;
@@ -255,7 +255,9 @@ impl<'d, 'a> ReplicaBalancer<'d, 'a> {
             return None;
         }
         let gain = draft.replica_gain(index, from, to);
-        if gain <= 0 && !has(Mutant::NoHysteresis) {
+        let is_better = gain > 0;
+        planted!(NoHysteresis => let is_better = true);
+        if !is_better {
             return None;
         }
         let obstacle = draft.immobility(index, Reason::Balance);
@@ -272,7 +274,7 @@ impl<'d, 'a> ReplicaBalancer<'d, 'a> {
             0 => gain - gain / 4,
             _ => gain,
         };
-        let cost = i128::from(partition.model.size_bytes) + i128::from(self.overhead_bytes);
+        let cost = i128::from(partition.model.copy_bytes()) + i128::from(self.overhead_bytes);
         Some(Ok(Candidate { partition: index, position, to, gain_per_byte: (i128::from(gain) << 48) / cost }))
     }
 

@@ -5,6 +5,7 @@ use clap::{Args, Subcommand};
 use client::admin::acls::{self, AclBinding, AclDescription};
 use env::Env;
 
+use crate::change_args::ChangeArgs;
 use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
 use crate::standard_streams::Console;
@@ -48,21 +49,13 @@ pub struct Add {
 }
 
 #[derive(Args, Debug)]
+#[command(mut_arg("dry_run", |arg| arg.help("Only show which ACLs would be removed")))]
 pub struct Remove {
     #[command(flatten)]
     selection: AclSelection,
 
-    /// Only show which ACLs would be removed
-    #[arg(short = 'd', long)]
-    dry_run: bool,
-
-    /// Do not ask for confirmation
-    #[arg(short, long)]
-    yes: bool,
-
-    /// Output format: a table or JSON
-    #[arg(short, long, value_enum, default_value_t)]
-    output: Output,
+    #[command(flatten)]
+    change: ChangeArgs,
 
     #[command(flatten)]
     connect: ConnectionArgs,
@@ -110,14 +103,14 @@ impl Remove {
         let session = self.connect.session(&env, console)?;
         let mut entries = acls::describe(&session).await?;
         entries.retain(|entry| self.selection.names(entry));
-        table(&entries).print(self.output, console)?;
+        table(&entries).print(self.change.output, console)?;
         console.flush()?;
         let count = entries_counted(entries.len());
-        if self.dry_run || entries.is_empty() {
+        if self.change.dry_run || entries.is_empty() {
             console.say(if entries.is_empty() { "no ACL matches" } else { "nothing was removed" });
             return Ok(());
         }
-        console.confirm(&env, self.yes, &format!("remove {count}?"), "nothing was removed").await?;
+        console.confirm(&env, self.change.yes, &format!("remove {count}?"), "nothing was removed").await?;
         let failures = acls::delete(&session, &entries).await?;
         if failures.is_empty() {
             console.say(&format!("removed {count}"));

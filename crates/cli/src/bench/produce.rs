@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use client::producer::{AcknowledgedBatch, Producer, ProducerConfig, ProducerRecord};
 use env::{Env, Instant};
+use record::Compression;
 
 use super::report::Report;
 use crate::command_error::Failure;
@@ -27,6 +28,10 @@ pub struct Produce {
     /// Size of each record's value
     #[arg(short, long, value_name = "BYTES", default_value_t = 1024, value_parser = crate::connection_args::size_in(0..=100 << 20))]
     size: u32,
+
+    /// Give the records this many different keys in turn [default: no keys]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
+    keys: Option<u64>,
 
     /// Records per second [default: as many as possible]
     #[arg(short, long, value_name = "RECORDS", value_parser = clap::value_parser!(u64).range(1..))]
@@ -57,12 +62,14 @@ pub struct Produce {
 }
 
 /// The benchmark generates this many bytes of random records at its start, and writes them in turn. A new value for
-/// each record would take a third of its CPU time.
+/// each record would take a third of its CPU time, so it makes one only for a codec, which would find the repetition.
 const RANDOM_BYTES: usize = 256 << 10;
 /// A smaller record counts with this size, which bounds the number of records in memory and in a burst.
 const RECORD_BYTES_MIN: usize = 64;
 /// The benchmark generates at most this many bytes of records before it handles responses again.
 const BURST_BYTES: usize = 256 << 10;
+/// A key is a number of 64 bits in hexadecimal digits.
+const KEY_BYTES: usize = 16;
 
 impl Produce {
     pub async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
@@ -82,6 +89,8 @@ impl Produce {
             goal: self.num,
             records,
             size,
+            keys: self.keys,
+            is_compressed: compression != Compression::None,
             rate: self.rate,
             producer,
             env,
@@ -107,6 +116,8 @@ struct ProduceBenchmark {
     goal: u64,
     records: Vec<ProducerRecord>,
     size: usize,
+    keys: Option<u64>,
+    is_compressed: bool,
     rate: Option<u64>,
 }
 
@@ -166,6 +177,10 @@ impl ProduceBenchmark {
             let since = self.due_at(self.appended).map_or(now, |at| at.min(now));
             let record = &mut self.records[index];
             (record.number, record.timestamp_ms) = (self.appended, timestamp_ms);
+            record.key = self.keys.map(|keys| format!("{:0KEY_BYTES$x}", self.appended % keys).into_bytes());
+            if let Some(value) = record.value.as_mut().filter(|_| self.is_compressed) {
+                self.env.rng.fill(value);
+            }
             self.waiting.entry(self.producer.append(record, now)).or_default().push_back(since);
             made_bytes += self.size.max(RECORD_BYTES_MIN);
         }
@@ -178,7 +193,7 @@ impl ProduceBenchmark {
                 self.report.times.add(now.since(since));
             }
             self.report.records += *records as u64;
-            self.report.bytes += *records as u64 * self.size as u64;
+            self.report.bytes += *records as u64 * (self.size + self.keys.map_or(0, |_| KEY_BYTES)) as u64;
         }
     }
 }

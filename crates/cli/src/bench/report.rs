@@ -1,8 +1,8 @@
 //! Prints a benchmark's progress line while it runs, and one row of results at its end.
 use std::time::Duration;
 
-use counters::Latencies;
 use env::Instant;
+use env::counters::Latencies;
 use serde_json::{Value, json};
 
 use crate::command_error::Failure;

@@ -6,6 +6,7 @@ use client::Session;
 use client::admin::operation_progress::{self, Progress};
 use client::admin::{balancing, broker_removal};
 use env::Env;
+use env::collections::ColdSort;
 
 use crate::command_error::Failure;
 use crate::operation::{self, Plan, PlanArgs, ProgressBar, Waiter};
@@ -36,7 +37,7 @@ pub struct Drain {
 
 impl Drain {
     pub async fn run(mut self, remove: bool, env: Env, console: &mut Console) -> Result<(), Failure> {
-        self.ids.sort_unstable();
+        self.ids.cold_sort();
         self.ids.dedup();
         let session = self.plan.connect.session(&env, console)?;
         let status = balancing::status(&session).await?;

@@ -105,7 +105,7 @@ mod tests {
     use balancer::plan::{Blocked, Reason};
     use client::admin::health::{FailingDisk, WaitingElections};
     use client::admin::node_health::{FaultyReplicaRange, NodeFindings, NodeNotice, UnreachableNode};
-    use inspection::health::FaultyRange;
+    use private_api::health::FaultyRange;
     use record::TopicPartition;
 
     use super::*;

@@ -3,11 +3,13 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use configs::properties;
-use providers::{Host, Providers};
+use config_keys::properties;
+use config_keys::providers::{Host, Providers};
+use env::collections::Collect;
 
 /// The prefixes of the properties that commands read. Others, such as `acks`, are for programs that share the file.
-const PREFIXES: [&str; 7] = ["client.rack", "config.providers", "enable.ssl.", "https.", "sasl.", "security.", "ssl."];
+pub const PREFIXES: [&str; 7] =
+    ["client.rack", "config.providers", "enable.ssl.", "https.", "sasl.", "security.", "ssl."];
 
 pub struct ClientProperties {
     values: BTreeMap<String, String>,
@@ -15,18 +17,27 @@ pub struct ClientProperties {
 }
 
 impl ClientProperties {
-    pub fn parse(bytes: &[u8], host: Host<'_>, warnings: &mut Vec<String>) -> Result<Self, String> {
+    pub fn parse(bytes: &[u8], host: Host<'_>, prefixes: &[&str], warnings: &mut Vec<String>) -> Result<Self, String> {
         let entries = properties::parse(bytes).map_err(|bad| format!("line {} has a wrong escape", bad.line))?;
-        let mut values: BTreeMap<_, _> = entries.into_iter().map(|entry| (entry.name, entry.value)).collect();
+        let mut values: BTreeMap<_, _> = entries.into_iter().map(|entry| (entry.name, entry.value)).collect_map();
         let providers = Providers::new(host, values.iter().map(|(name, value)| (name.as_str(), value.as_str())));
-        values.retain(|name, _| PREFIXES.iter().any(|prefix| name.starts_with(prefix)) && !providers.reads(name));
-        for (name, value) in values.iter_mut().filter(|(_, value)| providers::has_placeholder(value)) {
+        values.retain(|name, _| prefixes.iter().any(|prefix| name.starts_with(prefix)) && !providers.reads(name));
+        for (name, value) in values.iter_mut().filter(|(_, value)| config_keys::providers::has_placeholder(value)) {
             let resolved = providers.resolve(value, true).map_err(|wrong| format!("{name} {wrong}"))?;
             warnings.extend(resolved.warning.map(|warning| format!("{name} {warning}")));
             // A password file usually ends with a newline.
             *value = resolved.text.trim().to_owned();
         }
         Ok(Self { values, read: RefCell::default() })
+    }
+
+    /// Removes `prefix` from the names that have it. Those win over the names without it.
+    pub fn without_prefix(mut self, prefix: &str) -> Self {
+        let short =
+            self.values.iter().filter_map(|(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value.clone())));
+        let short: Vec<_> = short.collect();
+        self.values.extend(short);
+        self
     }
 
     /// Returns a property's untrimmed value, which may be empty.

@@ -2,8 +2,8 @@
 //! `https.ca.*`. Each has a `.location` form for a file, and a `.pem` form for inline text.
 use std::path::Path;
 
+use config_keys::providers::Host;
 use env::tls::{Secret, Store, StoreKind, StoreSource};
-use providers::Host;
 
 use super::client_properties::ClientProperties;
 

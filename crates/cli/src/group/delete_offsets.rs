@@ -4,10 +4,11 @@ use client::admin::committed_offsets;
 use env::Env;
 use serde_json::json;
 
+use crate::change_args::ChangeArgs;
 use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
 use crate::standard_streams::Console;
-use crate::table_output::{Output, Table};
+use crate::table_output::Table;
 
 #[derive(Args, Debug)]
 pub struct DeleteOffsets {
@@ -19,17 +20,8 @@ pub struct DeleteOffsets {
     #[arg(long, add = crate::completions::topics())]
     topic: String,
 
-    /// Only show what would be deleted
-    #[arg(short = 'd', long)]
-    dry_run: bool,
-
-    /// Do not ask for confirmation
-    #[arg(short, long)]
-    yes: bool,
-
-    /// Output format: a table or JSON
-    #[arg(short, long, value_enum, default_value_t)]
-    output: Output,
+    #[command(flatten)]
+    change: ChangeArgs,
 
     #[command(flatten)]
     connect: ConnectionArgs,
@@ -43,14 +35,14 @@ impl DeleteOffsets {
         for (partition, offset) in &offsets {
             table.row(vec![json!(self.topic), json!(partition.partition), json!(offset)]);
         }
-        table.print(self.output, console)?;
+        table.print(self.change.output, console)?;
         console.flush()?;
         console.warn_once(committed_offsets::DELETION_WARNING.to_owned());
-        if self.dry_run {
+        if self.change.dry_run {
             console.say("nothing was deleted");
             return Ok(());
         }
-        console.confirm(&env, self.yes, "delete these offsets?", "nothing was deleted").await?;
+        console.confirm(&env, self.change.yes, "delete these offsets?", "nothing was deleted").await?;
         committed_offsets::delete(&session, &self.group, &Vec::from_iter(offsets.into_keys())).await?;
         console.say(&format!("deleted the offsets of {} in {}", self.group, self.topic));
         Ok(())

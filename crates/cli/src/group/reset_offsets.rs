@@ -9,13 +9,15 @@ use client::shell_words::quoted;
 use env::Env;
 
 use super::offsets_csv;
+use crate::change_args::ChangeArgs;
 use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
 use crate::standard_streams::Console;
-use crate::table_output::{Output, Table, counted};
+use crate::table_output::{Table, counted};
 
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("goal").args(["to", "shift", "from_file"]).required(true))]
+#[command(mut_arg("dry_run", |arg| arg.help("Only show what would change")))]
 pub struct Seek {
     /// Group whose offsets to reset
     #[arg(add = crate::completions::groups())]
@@ -49,17 +51,8 @@ pub struct Seek {
     #[arg(long, value_name = "FILE")]
     undo: Option<PathBuf>,
 
-    /// Only show what would change
-    #[arg(short = 'd', long)]
-    dry_run: bool,
-
-    /// Do not ask for confirmation
-    #[arg(short, long)]
-    yes: bool,
-
-    /// Output format: a table or JSON
-    #[arg(short, long, value_enum, default_value_t)]
-    output: Output,
+    #[command(flatten)]
+    change: ChangeArgs,
 
     #[command(flatten)]
     connect: ConnectionArgs,
@@ -72,7 +65,7 @@ impl Seek {
     pub async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
         let session = self.connect.session(&env, console)?;
         let may_create = !self.topics.is_empty() || self.from_file.is_some();
-        let group = offset_reset::check_group(&session, &self.group, may_create, self.dry_run).await?;
+        let group = offset_reset::check_group(&session, &self.group, may_create, self.change.dry_run).await?;
         let target = match self.to.map(ResetPosition::At).or(self.shift.map(ResetPosition::Shift)) {
             Some(to) => ResetTarget::Position { to, topics: &self.topics, partitions: &self.partition },
             None => {
@@ -81,14 +74,15 @@ impl Seek {
             }
         };
         let plan = offset_reset::plan(&session, &self.group, group.map(|group| group.kind), target).await?;
-        Table::of(&["TOPIC", "PARTITION", "OLD", "NEW", "MOVE", "LAG"], &plan.changes).print(self.output, console)?;
+        Table::of(&["TOPIC", "PARTITION", "OLD", "NEW", "MOVE", "LAG"], &plan.changes)
+            .print(self.change.output, console)?;
         console.flush()?;
-        if plan.goals.is_empty() || self.dry_run {
+        if plan.goals.is_empty() || self.change.dry_run {
             console.say(if plan.goals.is_empty() { "there is nothing to move" } else { "nothing was moved" });
             return Ok(());
         }
         let question = format!("move {}?", counted(plan.goals.len() as u64, "partition"));
-        console.confirm(&env, self.yes, &question, "nothing was moved").await?;
+        console.confirm(&env, self.change.yes, &question, "nothing was moved").await?;
         let undo = self.write_undo(&plan.undo, &env)?;
         offset_reset::execute(&session, &plan).await?;
         console.say(&format!("moved {}; to undo it:\n  {undo}", self.group));
@@ -98,7 +92,7 @@ impl Seek {
     async fn read_file(&self, env: &Env, console: &mut Console) -> Result<String, Failure> {
         let path = self.from_file.as_deref().unwrap_or(Path::new("-"));
         if path == Path::new("-") {
-            if !self.yes && console.input_is_terminal {
+            if !self.change.yes && console.input_is_terminal {
                 return Err(Failure::usage(
                     "the offsets come from stdin, so there can be no confirmation prompt; add -y or -d",
                 ));

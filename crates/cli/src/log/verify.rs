@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
+use env::collections::ColdSort;
 use env::disk::read_file;
 use env::{Disk, Env};
 use legacy_metadata::Format1;
@@ -94,7 +95,7 @@ fn verify_directory(disk: &Arc<dyn Disk>, directory: &Path) -> Result<VerifiedDi
         Ok(_) => verify_metadata(disk, &path, &mut report.findings),
         Err(_) => None, // Only the first of several log directories has a metadata log.
     };
-    report.logs.sort_by(|one, other| (&one.name, one.log_id).cmp(&(&other.name, other.log_id)));
+    report.logs.cold_sort_by(|one, other| (&one.name, one.log_id).cmp(&(&other.name, other.log_id)));
     Ok(VerifiedDirectory { report, metadata })
 }
 
@@ -222,11 +223,15 @@ fn is_missing(error: &OpenError) -> bool {
 fn to_json(verified: &VerifiedDirectory) -> Value {
     let VerifiedDirectory { report, metadata } = verified;
     let logs = report.logs.iter().map(|log| {
-        json!({
+        let mut json = json!({
             "topic": &*log.name.topic, "partition": log.name.partition, "log": format!("{:x}", log.log_id),
             "durability": durability(log.durability), "start": log.log_start.0, "end": log.log_end.0,
             "segments": log.segments, "batches": log.batches, "bytes": log.size_bytes, "lane_bytes": log.journal_bytes,
-        })
+        });
+        if let Some(start) = log.tiered_start {
+            json["tiered_start"] = json!(start.0);
+        }
+        json
     });
     let facts = report.properties.as_ref();
     json!({

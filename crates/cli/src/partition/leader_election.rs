@@ -5,14 +5,16 @@ use clap::{ArgGroup, Args};
 use client::admin::{change_risks, elections};
 use env::Env;
 
+use crate::change_args::ChangeArgs;
 use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
 use crate::operation::ProgressBar;
 use crate::standard_streams::Console;
-use crate::table_output::{Output, Table, counted};
+use crate::table_output::{Table, counted};
 
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("which").args(["topics", "all"]).required(true))]
+#[command(mut_arg("dry_run", |arg| arg.help("Only show which partitions would get an election")))]
 pub struct Elect {
     /// Topics whose partitions get a leader election
     #[arg(add = crate::completions::topics())]
@@ -31,17 +33,8 @@ pub struct Elect {
     #[arg(long)]
     unclean: bool,
 
-    /// Only show which partitions would get an election
-    #[arg(short = 'd', long)]
-    dry_run: bool,
-
-    /// Do not ask for confirmation
-    #[arg(short, long)]
-    yes: bool,
-
-    /// Output format: a table or JSON
-    #[arg(short, long, value_enum, default_value_t)]
-    output: Output,
+    #[command(flatten)]
+    change: ChangeArgs,
 
     #[command(flatten)]
     connect: ConnectionArgs,
@@ -52,7 +45,7 @@ impl Elect {
         let session = self.connect.session(&env, console)?;
         let due = elections::plan(&session, &self.topics, &self.partitions, self.unclean).await?;
         Table::of(&["TOPIC", "PARTITION", "LEADER", "RUNNING", "AWAY", "NEW_LEADER"], &due)
-            .print(self.output, console)?;
+            .print(self.change.output, console)?;
         console.flush()?;
         if due.is_empty() {
             console.say(if self.unclean {
@@ -73,13 +66,13 @@ impl Elect {
                 console.warn_once(risk);
             }
         }
-        if due.is_empty() || self.dry_run {
+        if due.is_empty() || self.change.dry_run {
             return Ok(());
         }
         if self.unclean {
             let partitions = counted(due.len() as u64, "partition");
             let question = format!("give up the records of {partitions} that no running replica has?");
-            console.confirm(&env, self.yes, &question, "no leader was elected").await?;
+            console.confirm(&env, self.change.yes, &question, "no leader was elected").await?;
         }
         let (mut interrupted, mut failures) = (console.interrupted(), Vec::new());
         let (mut left, mut bar) = (due.len() as u64, ProgressBar::new("election", due.len() as u64, 0));

@@ -9,6 +9,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::desired_state::{Acl, Place};
+use super::subject_planner::{SubjectChange, SubjectRequest};
 
 pub struct Change {
     pub operation: Operation,
@@ -29,6 +30,7 @@ pub enum Operation {
     DeleteTopic(String, Uuid),
     AddAcl(Acl),
     RemoveAcl(Acl),
+    Subject(SubjectChange),
 }
 
 #[derive(Clone, Copy, Eq, PartialEq, Serialize)]
@@ -66,7 +68,7 @@ impl Change {
         match self.operation {
             Operation::CreateTopic(..) | Operation::AddAcl(_) => Action::Create,
             Operation::AddPartitions(_) | Operation::AlterConfigs(..) | Operation::SetReplicas(..) => Action::Change,
-            Operation::AlterQuota(action, ..) => action,
+            Operation::AlterQuota(action, ..) | Operation::Subject(SubjectChange { action, .. }) => action,
             Operation::DeleteTopic(..) | Operation::RemoveAcl(_) => Action::Delete,
         }
     }
@@ -81,6 +83,7 @@ impl Change {
             Operation::AlterConfigs(resource, _) => (resource.kind.name(), resource.display_name().to_owned()),
             Operation::AlterQuota(_, entity, _) => ("quota", entity.to_string()),
             Operation::AddAcl(acl) | Operation::RemoveAcl(acl) => ("acl", acl.description().to_string()),
+            Operation::Subject(change) => ("subject", change.subject.clone()),
         }
     }
 
@@ -99,9 +102,11 @@ impl Change {
             Operation::AddPartitions(_) => 5,
             Operation::SetReplicas(..) => 7,
             Operation::AlterQuota(..) => 8,
-            Operation::DeleteTopic(..) => 9,
-            Operation::AddAcl(_) => 10,
-            Operation::RemoveAcl(_) => 11,
+            Operation::Subject(SubjectChange { action: Action::Delete, .. }) => 11,
+            Operation::Subject(_) => 9,
+            Operation::DeleteTopic(..) => 10,
+            Operation::AddAcl(_) => 12,
+            Operation::RemoveAcl(_) => 13,
         }
     }
 
@@ -111,6 +116,9 @@ impl Change {
         match &self.operation {
             Operation::AlterQuota(_, entity, _) => json["entity"] = json!(entity),
             Operation::AddAcl(acl) | Operation::RemoveAcl(acl) => json["acl"] = json!(acl.description()),
+            Operation::Subject(SubjectChange { request: SubjectRequest::Register(schema), .. }) => {
+                json["schema"] = schema.json()
+            }
             _ => {}
         }
         json

@@ -10,6 +10,7 @@ use client::admin::topic_layouts::{self, TopicLayout};
 use protocol::ErrorCode;
 
 use super::desired_state::{Acl, DesiredState, Section};
+use super::subject_entries::Subjects;
 use crate::command_error::Failure;
 
 #[derive(Default)]
@@ -21,6 +22,8 @@ pub struct ClusterState {
     pub configs: BTreeMap<Resource, Overrides>,
     pub acls: BTreeSet<Acl>,
     pub quotas: Quotas,
+    /// Only an export fills it, since `subject_planner` asks the registry itself.
+    pub subjects: Subjects,
     /// The sections that this cluster cannot list, each with the reason.
     pub unavailable: BTreeMap<Section, &'static str>,
 }
@@ -71,6 +74,7 @@ impl ClusterState {
                         None => _ = state.unavailable.insert(section, "brokers before Kafka 4.1 cannot list them"),
                     }
                 }
+                None if section == Section::Subjects => {}
                 None if section == Section::Quotas => state.quotas = quotas::list(session).await?,
                 None => match acls::describe(session).await {
                     Err(error) if error.code == Some(ErrorCode::SecurityDisabled) => {

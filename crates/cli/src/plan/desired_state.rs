@@ -10,6 +10,7 @@ use client::admin::quotas::Entity;
 use serde::{Deserialize, Serialize};
 
 use super::prune_scope::PruneScope;
+use super::subject_entries::DesiredSubject;
 use crate::command_error::Failure;
 
 #[derive(Debug, Default)]
@@ -21,6 +22,7 @@ pub struct DesiredState {
     pub configs: BTreeMap<Resource, Placed<BTreeMap<String, Placed<String>>>>,
     pub acls: BTreeMap<Acl, Place>,
     pub quotas: BTreeMap<Entity, Placed<BTreeMap<String, f64>>>,
+    pub subjects: BTreeMap<String, DesiredSubject>,
     pub scope: PruneScope,
 }
 
@@ -49,6 +51,7 @@ pub enum Section {
     ClientMetrics,
     Acls,
     Quotas,
+    Subjects,
 }
 
 /// What is deleted if the files lack it.
@@ -63,6 +66,8 @@ pub enum Prune {
     Acls,
     /// Quotas, and single limits of the file's quotas
     Quotas,
+    /// Subjects of the schema registry, by a soft delete
+    Subjects,
 }
 
 /// An ACL as the protocol's codes, in the order in which files and plans list them.
@@ -90,11 +95,18 @@ impl fmt::Display for Place {
 }
 
 impl Section {
-    pub const ALL: [Section; 6] =
-        [Section::Topics, Section::Brokers, Section::Groups, Section::ClientMetrics, Section::Acls, Section::Quotas];
+    pub const ALL: [Section; 7] = [
+        Section::Topics,
+        Section::Brokers,
+        Section::Groups,
+        Section::ClientMetrics,
+        Section::Acls,
+        Section::Quotas,
+        Section::Subjects,
+    ];
 
     pub fn name(self) -> &'static str {
-        ["topics", "brokers", "groups", "client-metrics", "acls", "quotas"][self as usize]
+        ["topics", "brokers", "groups", "client-metrics", "acls", "quotas", "subjects"][self as usize]
     }
 
     /// The kind of resource whose configs this section has.
@@ -104,14 +116,14 @@ impl Section {
             Section::Brokers => Some(ResourceKind::Broker),
             Section::Groups => Some(ResourceKind::Group),
             Section::ClientMetrics => Some(ResourceKind::ClientMetrics),
-            Section::Acls | Section::Quotas => None,
+            Section::Acls | Section::Quotas | Section::Subjects => None,
         }
     }
 }
 
 impl Prune {
     pub fn name(self) -> &'static str {
-        ["topics", "configs", "acls", "quotas"][self as usize]
+        ["topics", "configs", "acls", "quotas", "subjects"][self as usize]
     }
 }
 

@@ -132,7 +132,10 @@ fn batches(mut changes: &[Change]) -> Vec<&[Change]> {
         }
         Operation::AddPartitions(increase) => (increase.new - increase.old) as usize,
         Operation::DeleteTopic(..) | Operation::AddAcl(_) | Operation::RemoveAcl(_) => 1,
-        Operation::AlterConfigs(..) | Operation::SetReplicas(..) | Operation::AlterQuota(..) => BATCH_RECORDS_MAX,
+        Operation::AlterConfigs(..)
+        | Operation::SetReplicas(..)
+        | Operation::AlterQuota(..)
+        | Operation::Subject(_) => BATCH_RECORDS_MAX,
     };
     let mut batches = Vec::new();
     while let Some(first) = changes.first() {
@@ -176,7 +179,10 @@ async fn request(
             Operation::AddPartitions(increase) => increases.push(increase.clone()),
             Operation::DeleteTopic(name, id) => deleted.push((name, *id)),
             Operation::AddAcl(acl) | Operation::RemoveAcl(acl) => bindings.push(acl.binding()),
-            Operation::AlterConfigs(..) | Operation::SetReplicas(..) | Operation::AlterQuota(..) => {}
+            Operation::AlterConfigs(..)
+            | Operation::SetReplicas(..)
+            | Operation::AlterQuota(..)
+            | Operation::Subject(_) => {}
         }
     }
     let in_order = |results: TopicResults| {
@@ -204,6 +210,9 @@ async fn request(
             set_replicas(session, name, *count, force).await?;
         }
         Operation::AlterQuota(_, entity, changes) => quotas::alter(session, entity, changes, validate_only).await?,
+        // `subject_planner` has checked what a registry can check.
+        Operation::Subject(_) if validate_only => {}
+        Operation::Subject(change) => change.apply().await?,
         Operation::DeleteTopic(..) if validate_only => {
             let names: Vec<String> = deleted.iter().map(|(name, _)| (*name).clone()).collect();
             let denied = permissions::undeletable_topics(session, &names).await?;

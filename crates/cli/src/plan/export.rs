@@ -32,6 +32,7 @@ pub fn lines(state: &ClusterState, sections: &BTreeSet<Section>) -> Vec<String> 
                 listed.map(|(resource, overrides)| resource_entry(state, resource, overrides)).collect()
             }
             None if *section == Section::Acls => acl_entries(&state.acls),
+            None if *section == Section::Subjects => super::subject_entries::export(&state.subjects),
             None => quota_entries(state),
         };
         lines.push(format!("{}:{}", section.name(), if entries.is_empty() { " []" } else { "" }));

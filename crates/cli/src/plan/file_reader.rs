@@ -7,7 +7,7 @@ use client::admin::acls::{operation_codes, operation_name, resource_code};
 use client::admin::configs::{Resource, ResourceKind, is_password};
 use client::admin::quotas::Entity;
 use client::{Error, Hint};
-use configs::nearest;
+use config_keys::nearest;
 use metadata::{
     ANY_NAME, CLUSTER_NAME, PatternType, Permission, ResourceType, check_range, check_topic_name, is_range,
 };
@@ -84,12 +84,15 @@ impl FileReader {
                     match section.resource_kind() {
                         Some(kind) => self.resource(kind, item)?,
                         None if section == Section::Acls => self.acl(item)?,
+                        None if section == Section::Subjects => {
+                            super::subject_entries::read(item, self.place(item), &mut self.state.subjects)?
+                        }
                         None => self.quota(item)?,
                     }
                 }
             }
         }
-        let empty = || Problem::new(1, "the file is empty: it has no topics, configs, ACLs or quotas");
+        let empty = || Problem::new(1, "the file is empty: it has no topics, configs, ACLs, quotas or subjects");
         has_section.then_some(()).ok_or_else(|| empty().remedy("`ottla export` writes one; - reads a pipe from stdin"))
     }
 
@@ -262,7 +265,7 @@ fn entries<'n>(node: &'n Node, what: &str) -> Result<&'n [(String, Node)], Probl
 }
 
 /// Returns the entries of a map that may have only these keys.
-fn fields<'n>(node: &'n Node, what: &str, keys: &[&str]) -> Result<BTreeMap<&'n str, &'n Node>, Problem> {
+pub(super) fn fields<'n>(node: &'n Node, what: &str, keys: &[&str]) -> Result<BTreeMap<&'n str, &'n Node>, Problem> {
     let known = |(key, value): &'n (String, Node)| match keys.contains(&key.as_str()) {
         true => Ok((key.as_str(), value)),
         false => Err(unknown_key(key, value, what, keys)),
@@ -281,7 +284,7 @@ fn choices(wrong: &str, names: &[&str]) -> String {
     }
 }
 
-fn one_or_list(node: &Node) -> &[Node] {
+pub(super) fn one_or_list(node: &Node) -> &[Node] {
     match &*node.value {
         Value::List(items) => items,
         _ => std::slice::from_ref(node),
@@ -298,7 +301,7 @@ fn text<'n>(node: &'n Node, key: &str) -> Result<&'n str, Problem> {
     }
 }
 
-fn name<'n>(node: &'n Node, key: &str) -> Result<&'n str, Problem> {
+pub(super) fn name<'n>(node: &'n Node, key: &str) -> Result<&'n str, Problem> {
     Some(text(node, key)?)
         .filter(|name| !name.is_empty())
         .ok_or_else(|| Problem::new(node.line, format!("{key} is empty")))

@@ -3,6 +3,7 @@ use std::collections::BTreeSet;
 
 use client::Session;
 use client::admin::{acls, permissions};
+use env::collections::Collect;
 use metadata::{ANY_NAME, CLUSTER_NAME, Operation as AclOperation, PatternType, Permission, ResourceType};
 
 use super::change::Operation;
@@ -85,7 +86,7 @@ fn hosts<'a>(acls: &'a [Acl], principal: &str, permission: Permission) -> BTreeS
             && acl.permission_type == permission.code()
             && operations.contains(&acl.operation)
     };
-    acls.iter().filter(decides).map(|acl| acl.host.as_str()).collect()
+    acls.iter().filter(decides).map(|acl| acl.host.as_str()).collect_set()
 }
 
 /// Judges a principal that has ALTER now, and is no super user.

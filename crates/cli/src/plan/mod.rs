@@ -1,5 +1,6 @@
-//! `ottla plan`, `ottla apply` and `ottla export` keep topics, configs, ACLs and quotas in YAML files. `file_reader` and
-//! `cluster_state` read the two sides, `planner` compares them, and `execution` sends the requests.
+//! `ottla plan`, `ottla apply` and `ottla export` keep topics, configs, ACLs, quotas and subjects in YAML files.
+//! `file_reader` and `cluster_state` read the two sides, `planner` compares them, and
+//! `execution` sends the requests.
 mod change;
 mod cluster_state;
 mod desired_state;
@@ -13,6 +14,8 @@ mod prune_scope;
 mod retention;
 mod risks;
 mod saved_plan;
+mod subject_entries;
+mod subject_planner;
 #[cfg(test)]
 mod tests;
 mod yaml;
@@ -21,12 +24,12 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use client::Session;
 use env::Env;
+use env::collections::Collect;
 use serde::{Deserialize, Serialize};
 
 use crate::command_error::{Exit, Failure};
-use crate::connection_args::ConnectionArgs;
+use crate::registry_args::{Connections, RegistryArgs};
 use crate::standard_streams::Console;
 use crate::table_output::{Output, counted, printable};
 use cluster_state::ClusterState;
@@ -39,7 +42,7 @@ const FILE_BYTES_MAX: u64 = 64 << 20;
 
 #[derive(Args, Debug)]
 pub struct PlanCommand {
-    /// YAML files with topics, configs, ACLs and quotas; - is stdin
+    /// YAML files with topics, configs, ACLs, quotas and subjects; - is stdin
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
 
@@ -64,12 +67,12 @@ pub struct PlanCommand {
     output: Output,
 
     #[command(flatten)]
-    connect: ConnectionArgs,
+    connect: RegistryArgs,
 }
 
 #[derive(Args, Debug)]
 pub struct ApplyCommand {
-    /// YAML files with topics, configs, ACLs and quotas; - is stdin
+    /// YAML files with topics, configs, ACLs, quotas and subjects; - is stdin
     #[arg(required_unless_present = "plan", value_name = "FILE")]
     files: Vec<PathBuf>,
 
@@ -94,17 +97,17 @@ pub struct ApplyCommand {
     output: Output,
 
     #[command(flatten)]
-    connect: ConnectionArgs,
+    connect: RegistryArgs,
 }
 
 #[derive(Args, Debug)]
 pub struct ExportCommand {
-    /// Sections to write, separated by commas [default: all]
+    /// Sections to write, separated by commas [default: all but subjects]
     #[arg(long, value_enum, value_delimiter = ',', value_name = "SECTION")]
     only: Vec<Section>,
 
     #[command(flatten)]
-    connect: ConnectionArgs,
+    connect: RegistryArgs,
 }
 
 /// The name and the text of a file.
@@ -117,17 +120,18 @@ struct Source {
 impl PlanCommand {
     pub(crate) async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
         let files = read_files(&self.files, FILE_BYTES_MAX, &env, console).await?;
-        let desired = desired_state(&files, &self.prune)?;
-        let session = self.connect.session(&env, console)?;
-        let mut plan = make_plan(&session, &desired, &self.prune).await?;
-        execution::validate(&session, &desired, &mut plan, true, self.force).await?;
+        let mut desired = desired_state(&files, &self.prune)?;
+        let schema_files = subject_entries::load_files(&mut desired, &|path| crate::schema::file::read(&env, path))?;
+        let cluster = self.connect.open(&env, console)?;
+        let mut plan = make_plan(&cluster, &desired, &self.prune).await?;
+        execution::validate(&cluster.session, &desired, &mut plan, true, self.force).await?;
         show(&plan, self.output, console)?;
         if self.output == Output::Json {
             console.print(&plan_output::json(&plan, &[]))?;
         }
         refuse(&plan, console)?;
         if let Some(path) = &self.save {
-            SavedPlan::of(&plan, files, self.prune).write(&env, path)?;
+            SavedPlan::of(&plan, files, schema_files, self.prune).write(&env, path)?;
             let path = client::shell_words::quoted(&path.to_string_lossy());
             console.say(&format!("saved; `ottla apply --plan {path}` applies it"));
         }
@@ -144,9 +148,9 @@ impl ApplyCommand {
         if will_ask && self.files.iter().chain(&self.plan).any(|path| path == Path::new("-")) {
             return Err(Failure::usage("the file comes from stdin, so there can be no confirmation prompt; add -y"));
         }
-        let session = self.connect.session(&env, console)?;
-        let (desired, mut plan, agreed) = self.prepare(&session, &env, console).await?;
-        execution::validate(&session, &desired, &mut plan, false, self.force).await?;
+        let cluster = self.connect.open(&env, console)?;
+        let (desired, mut plan, agreed) = self.prepare(&cluster, &env, console).await?;
+        execution::validate(&cluster.session, &desired, &mut plan, false, self.force).await?;
         show(&plan, self.output, console)?;
         let mut statuses = vec![Status::NotAttempted; plan.changes.len()];
         let mut done = refuse(&plan, console);
@@ -156,14 +160,14 @@ impl ApplyCommand {
             }
             console.confirm(&env, self.yes, "apply these changes?", "nothing was changed").await?;
             // The validation and the prompt have taken time.
-            let current = make_plan(&session, &desired, &agreed.prune).await?;
+            let current = make_plan(&cluster, &desired, &agreed.prune).await?;
             agreed.check_against(&current)?;
             refuse(&current, console)?;
             let failures;
-            (statuses, failures) = execution::apply(&session, &plan.changes, self.force, console).await;
+            (statuses, failures) = execution::apply(&cluster.session, &plan.changes, self.force, console).await;
             done = conclude(&statuses, failures, console);
             if done.is_ok() {
-                await_visible(&session, &desired, &agreed.prune, console).await;
+                await_visible(&cluster, &desired, &agreed.prune, console).await;
             }
         }
         if self.output == Output::Json {
@@ -175,21 +179,24 @@ impl ApplyCommand {
     /// Makes the plan from the files or from a saved plan. Also returns what the cluster must still match later.
     async fn prepare(
         &self,
-        session: &Session,
+        cluster: &Connections,
         env: &Env,
         console: &mut Console,
     ) -> Result<(DesiredState, Plan, SavedPlan), Failure> {
         let Some(path) = &self.plan else {
             let files = read_files(&self.files, FILE_BYTES_MAX, env, console).await?;
-            let desired = desired_state(&files, &self.prune)?;
-            let plan = make_plan(session, &desired, &self.prune).await?;
-            let agreed = SavedPlan::of(&plan, files, self.prune.clone());
+            let mut desired = desired_state(&files, &self.prune)?;
+            let schema_files = subject_entries::load_files(&mut desired, &|path| crate::schema::file::read(env, path))?;
+            let plan = make_plan(cluster, &desired, &self.prune).await?;
+            let agreed = SavedPlan::of(&plan, files, schema_files, self.prune.clone());
             return Ok((desired, plan, agreed));
         };
         let saved =
             SavedPlan::parse(&read_files(std::slice::from_ref(path), saved_plan::BYTES_MAX, env, console).await?[0])?;
-        let desired = desired_state(&saved.files, &saved.prune)?;
-        let plan = make_plan(session, &desired, &saved.prune).await?;
+        let mut desired = desired_state(&saved.files, &saved.prune)?;
+        let lacking = || Failure::new("the saved plan lacks the file of this schema");
+        subject_entries::load_files(&mut desired, &|path| saved.schema_files.get(path).cloned().ok_or_else(lacking))?;
+        let plan = make_plan(cluster, &desired, &saved.prune).await?;
         saved.check_against(&plan)?;
         Ok((desired, plan, saved))
     }
@@ -197,13 +204,20 @@ impl ApplyCommand {
 
 impl ExportCommand {
     pub(crate) async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
-        let sections: BTreeSet<Section> =
-            Section::ALL.into_iter().filter(|section| self.only.is_empty() || self.only.contains(section)).collect();
-        let state = ClusterState::read_all(&self.connect.session(&env, console)?, &sections).await;
-        let state = state.map_err(|failure| match failure.exit {
+        // A file with subjects fits neither a cluster without a registry nor an older release.
+        let sections: BTreeSet<Section> = Section::ALL
+            .into_iter()
+            .filter(|section| self.only.contains(section) || self.only.is_empty() && *section != Section::Subjects)
+            .collect_set();
+        let cluster = self.connect.open(&env, console)?;
+        let state = ClusterState::read_all(&cluster.session, &sections).await;
+        let mut state = state.map_err(|failure| match failure.exit {
             Exit::NotAuthorized => failure.remedy("--only names the sections to export"),
             _ => failure,
         })?;
+        if sections.contains(&Section::Subjects) {
+            state.subjects = subject_entries::fetch_all(&cluster.registry.clone()?).await?;
+        }
         if let Some((section, reason)) = state.unavailable.iter().find(|(section, _)| self.only.contains(section)) {
             return Err(Failure::new(format!("{} cannot be exported, because {reason}", section.name())));
         }
@@ -250,9 +264,18 @@ fn desired_state(files: &[Source], prune: &[Prune]) -> Result<DesiredState, Fail
     }
 }
 
-async fn make_plan(session: &Session, desired: &DesiredState, prune: &[Prune]) -> Result<Plan, Failure> {
-    let state = Box::pin(ClusterState::read_for(session, desired, prune.contains(&Prune::Configs))).await?;
-    Ok(planner::plan(desired, &state, prune))
+async fn make_plan(cluster: &Connections, desired: &DesiredState, prune: &[Prune]) -> Result<Plan, Failure> {
+    let state = Box::pin(ClusterState::read_for(&cluster.session, desired, prune.contains(&Prune::Configs))).await?;
+    let mut plan = planner::plan(desired, &state, prune);
+    if desired.sections.contains(&Section::Subjects) {
+        let (registry, prunes) = (cluster.registry.clone()?, prune.contains(&Prune::Subjects));
+        match Box::pin(subject_planner::add(&registry, desired, prunes, &mut plan)).await {
+            // `subjects: []` fits a cluster without a registry too.
+            Err(error) if error.is_unsupported() && desired.subjects.is_empty() => {}
+            added => added?,
+        }
+    }
+    Ok(plan)
 }
 
 /// Prints the diff unless the output is JSON, and the warnings.
@@ -291,12 +314,12 @@ fn conclude(statuses: &[Status], failures: Vec<Failure>, console: &mut Console) 
 }
 
 /// Waits for a few seconds until a broker shows the changes, so that a plan right afterwards is empty.
-async fn await_visible(session: &Session, desired: &DesiredState, prune: &[Prune], console: &mut Console) {
-    let deadline = session.propagation_deadline();
+async fn await_visible(cluster: &Connections, desired: &DesiredState, prune: &[Prune], console: &mut Console) {
+    let deadline = cluster.session.propagation_deadline();
     loop {
-        let warning = match make_plan(session, desired, prune).await.map(|plan| plan.changes.into_iter().next()) {
+        let warning = match make_plan(cluster, desired, prune).await.map(|plan| plan.changes.into_iter().next()) {
             Ok(None) => return,
-            Ok(Some(_)) if session.backoff(deadline).await => continue,
+            Ok(Some(_)) if cluster.session.backoff(deadline).await => continue,
             Ok(Some(change)) => format!("a new plan would still {change}"),
             Err(failure) => format!("the result cannot be read: {}", failure.what),
         };

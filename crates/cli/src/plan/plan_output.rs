@@ -1,6 +1,7 @@
 //! Shows a plan as a diff, or as JSON.
 use client::admin::config_units;
 use client::admin::configs::ResourceKind;
+use env::collections::ColdSort;
 use serde_json::{Value, json};
 
 use super::change::{Action, Change, Operation, Setting};
@@ -9,14 +10,17 @@ use super::execution::Status;
 use super::planner::Plan;
 use crate::table_output::{counted, printable};
 
-/// Returns the lines of the diff, in which all changes of one topic are together.
+/// Returns the lines of the diff, in which all changes of one topic or subject are together.
 pub fn diff(plan: &Plan) -> Vec<String> {
     let mut changes: Vec<((&str, String), &Change)> = plan.changes.iter().map(|it| (it.subject(), it)).collect();
-    let order =
-        |kind: &str| ["broker", "topic", "group", "client-metrics", "quota", "acl"].iter().position(|it| *it == kind);
-    changes.sort_by(|((kind, name), _), ((other_kind, other), _)| (order(kind), name).cmp(&(order(other_kind), other)));
+    let order = |kind: &str| {
+        ["broker", "topic", "group", "client-metrics", "subject", "quota", "acl"].iter().position(|it| *it == kind)
+    };
+    changes.cold_sort_by(|((kind, name), _), ((other_kind, other), _)| {
+        (order(kind), name).cmp(&(order(other_kind), other))
+    });
     let (mut lines, mut counts) = (Vec::new(), [0; 3]);
-    for together in changes.chunk_by(|one, next| one.0 == next.0 && one.0.0 == "topic") {
+    for together in changes.chunk_by(|one, next| one.0 == next.0 && matches!(one.0.0, "topic" | "subject")) {
         let ((kind, name), first) = &together[0];
         let action = first.action();
         counts[action as usize] += 1;
@@ -54,7 +58,7 @@ pub fn diff(plan: &Plan) -> Vec<String> {
 
 /// Says what the files lack but stays, if there is anything.
 pub fn kept(plan: &Plan) -> Option<String> {
-    let noun = |kind: Prune| ["topic", "config", "ACL", "quota limit"][kind as usize];
+    let noun = |kind: Prune| ["topic", "config", "ACL", "quota limit", "subject"][kind as usize];
     let counts: Vec<String> = plan.kept.iter().map(|(kind, count)| counted(*count, noun(*kind))).collect();
     let flags: Vec<&str> = plan.kept.keys().map(|kind| kind.name()).collect();
     (!counts.is_empty())

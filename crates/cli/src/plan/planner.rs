@@ -8,7 +8,8 @@ use client::admin::configs::{self as admin_configs, Resource, ResourceKind, is_p
 use client::admin::quotas::LimitChange;
 use client::admin::topic_layouts::TopicLayout;
 use client::admin::topics::{PartitionIncrease, TopicSettings};
-use configs::{ConfigKey, nearest};
+use config_keys::{ConfigKey, nearest};
+use env::collections::{ColdSort, Collect};
 use metadata::ResourceType;
 
 use super::change::{Action, Change, Operation, Setting};
@@ -17,6 +18,8 @@ use super::desired_state::{DesiredState, DesiredTopic, Place, Placed, Prune, Sec
 use super::yaml::{quoted, shortened};
 use crate::command_error::Failure;
 
+/// Without this topic no record with a schema can be read, so not even `owns` lets it be pruned.
+const REGISTRY_TOPIC: &str = "_schemas";
 const SPARED_TOPICS_NAMED_MAX: usize = 5;
 
 #[derive(Default)]
@@ -48,7 +51,7 @@ pub fn plan(desired: &DesiredState, state: &ClusterState, prune: &[Prune]) -> Pl
     planner.acls();
     planner.quotas();
     super::retention::order(&mut planner.plan, state);
-    planner.plan.changes.sort_by_key(Change::rank);
+    planner.plan.changes.cold_sort_by_key(Change::rank);
     planner.plan
 }
 
@@ -69,7 +72,8 @@ impl Planner<'_> {
     fn topics(&mut self) {
         let (desired, state) = (self.desired, self.state);
         // Kafka's metric names do not tell `.` from `_`, so it refuses such twins.
-        let mut twins: BTreeMap<String, &str> = state.topics.keys().map(|it| (it.replace('.', "_"), &**it)).collect();
+        let mut twins: BTreeMap<String, &str> =
+            state.topics.keys().map(|it| (it.replace('.', "_"), &**it)).collect_map();
         for (name, wanted) in &desired.topics {
             if let Some(topic) = state.topics.get(name) {
                 self.existing_topic(name, wanted, topic);
@@ -84,7 +88,7 @@ impl Planner<'_> {
         for (name, topic) in &state.topics {
             let is_listed = desired.topics.contains_key(name);
             if !is_listed {
-                if !desired.scope.has(&[name]) {
+                if name == REGISTRY_TOPIC || !desired.scope.has(&[name]) {
                     continue;
                 }
                 if let Some(tool) = desired.scope.tool_of(name) {
@@ -267,7 +271,7 @@ impl Planner<'_> {
 
     fn quotas(&mut self) {
         let (desired, state, none) = (self.desired, self.state, BTreeMap::new());
-        for entity in desired.quotas.keys().chain(state.quotas.keys()).collect::<BTreeSet<_>>() {
+        for entity in desired.quotas.keys().chain(state.quotas.keys()).collect_set() {
             let (wanted, old) = (desired.quotas.get(entity), state.quotas.get(entity).unwrap_or(&none));
             let names: Vec<&str> = entity.parts().into_iter().filter_map(|(_, name)| name).collect();
             // An entity of only defaults has no name, and only a star matches the empty one.
@@ -276,7 +280,7 @@ impl Planner<'_> {
             }
             let new = wanted.map_or(&none, |(_, limits)| limits);
             let mut changes = Vec::new();
-            for key in new.keys().chain(old.keys()).collect::<BTreeSet<_>>() {
+            for key in new.keys().chain(old.keys()).collect_set() {
                 let change = LimitChange { key: key.clone(), old: old.get(key).copied(), new: new.get(key).copied() };
                 if change.new.is_none() && !self.prunes(Prune::Quotas) {
                     continue;

@@ -2,8 +2,7 @@
 //! in them.
 
 /// The topics that well-known tools create for themselves, by their default names.
-const TOOL_TOPICS: [(&str, &[&str]); 7] = [
-    ("a schema registry", &["_schemas"]),
+const TOOL_TOPICS: [(&str, &[&str]); 6] = [
     (
         "Kafka Streams",
         &["*-changelog", "*-repartition", "*-subscription-registration*-topic", "*-subscription-response*-topic"],

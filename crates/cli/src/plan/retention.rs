@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use client::admin::configs::{Resource, ResourceKind};
+use env::collections::Collect;
 
 use super::change::{Change, Operation, Setting};
 use super::cluster_state::ClusterState;
@@ -15,7 +16,8 @@ const KEYS: [&str; 5] =
 
 /// Returns the one of [`KEYS`] that a config of a topic or a broker sets.
 fn topic_key(name: &str) -> Option<&'static str> {
-    KEYS.into_iter().find(|key| *key == name || configs::topic_key(key).is_some_and(|it| it.synonyms.contains(&name)))
+    KEYS.into_iter()
+        .find(|key| *key == name || config_keys::topic_key(key).is_some_and(|it| it.synonyms.contains(&name)))
 }
 
 /// Returns the resource of a change and its settings that concern retention, if it has any.
@@ -44,7 +46,7 @@ pub fn order(plan: &mut Plan, state: &ClusterState) {
             _ => &of_default,
         };
         let old = state.configs.get(resource).into_iter().flat_map(|configs| configs.keys());
-        let old: BTreeSet<&str> = old.filter_map(|key| topic_key(key)).collect();
+        let old: BTreeSet<&str> = old.filter_map(|key| topic_key(key)).collect_set();
         let mut new = old.clone();
         for setting in &settings {
             new.retain(|key| topic_key(&setting.key) != Some(*key));

@@ -30,7 +30,7 @@ pub async fn add(session: &Session, plan: &mut Plan) -> Result<(), Failure> {
                     // A config that is reset inherits the default of this plan, and not the present one.
                     let default_key = match resource.kind {
                         ResourceKind::Topic => {
-                            configs::topic_key(&setting.key).and_then(|it| it.synonyms.first().copied())
+                            config_keys::topic_key(&setting.key).and_then(|it| it.synonyms.first().copied())
                         }
                         _ => Some(setting.key.as_str()).filter(|_| !resource.name.is_empty()),
                     };

@@ -2,9 +2,10 @@
 //! the plan again, and goes on only if state and changes are the same.
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use env::Env;
+use env::collections::Collect;
 use env::disk::{OpenOptions, read_file};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -30,10 +31,18 @@ pub struct SavedPlan {
     changes: Vec<Value>,
     state: BTreeMap<String, String>,
     pub files: Vec<Source>,
+    /// The texts of the schemas that `files` name by their paths.
+    #[serde(default)]
+    pub schema_files: BTreeMap<PathBuf, String>,
 }
 
 impl SavedPlan {
-    pub fn of(plan: &Plan, files: Vec<Source>, prune: Vec<Prune>) -> SavedPlan {
+    pub fn of(
+        plan: &Plan,
+        files: Vec<Source>,
+        schema_files: BTreeMap<PathBuf, String>,
+        prune: Vec<Prune>,
+    ) -> SavedPlan {
         let (cluster_id, state) = (plan.cluster_id.clone(), plan.basis.clone());
         SavedPlan {
             ottla_plan: FORMAT,
@@ -42,6 +51,7 @@ impl SavedPlan {
             changes: plan.changes.iter().map(Change::json).collect(),
             state,
             files,
+            schema_files,
         }
     }
 
@@ -83,7 +93,7 @@ impl SavedPlan {
                 "the plan is for the cluster {planned}, but this is {reached}; nothing was changed"
             )));
         }
-        let subjects: BTreeSet<&String> = self.state.keys().chain(current.basis.keys()).collect();
+        let subjects: BTreeSet<&String> = self.state.keys().chain(current.basis.keys()).collect_set();
         let difference = |subject: &String| match (self.state.get(subject), current.basis.get(subject)) {
             (Some(old), Some(new)) => (old != new).then(|| format!("{subject} was {old}, and is now {new}")),
             (Some(_), None) => Some(format!("{subject} is gone")),

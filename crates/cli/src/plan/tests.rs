@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::admin::configs::{Resource, ResourceKind};
 use client::admin::quotas::Entity;
 use client::admin::topic_layouts::TopicLayout;
+use client::registry::{Definition, Entry, Reference, Version};
 
 use super::cluster_state::ClusterState;
 use super::desired_state::{Acl, Prune, Section};
@@ -186,14 +187,32 @@ fn pruning_stays_in_its_scope_and_spares_the_topics_of_tools() {
     };
     let (deleted, warnings) = pruned("", &[Prune::Topics]);
     assert_eq!(deleted, "pay-in; pay-tmp-1; shop");
-    assert!(warnings.contains("a schema registry: _schemas;") && warnings.contains("Streams: pay-sums-changelog;"));
+    assert!(!warnings.contains("_schemas") && warnings.contains("Streams: pay-sums-changelog;"));
     assert_eq!(pruned("ignores: [_*, '*-*']", &[Prune::Topics]), ("shop".to_owned(), String::new()));
-    assert_eq!(pruned("owns: [_schemas, '*-changelog']", &[Prune::Topics]).0, "_schemas");
+    assert_eq!(pruned("owns: [_schemas, '*-changelog']", &[Prune::Topics]).0, "");
+    assert_eq!(pruned("owns: [_schemas, connect-offsets]", &[Prune::Topics]).0, "connect-offsets");
     assert_eq!(pruned("owns: []", &EVERYTHING).0, "");
     assert_eq!(
         pruned("owns: pay-*\nignores: ['*-tmp-*', 'User:shop-*']", &EVERYTHING).0,
         "pay-readers; user pay-app; pay-in; allow User:pay-app read on topic pay-*"
     );
+}
+
+#[test]
+fn a_wrong_subject_entry_is_refused_with_its_cause() {
+    for (entry, cause) in [
+        ("{name: a}", "has no schema"),
+        ("{name: a, schema: {type: int}}", "schema: |"),
+        ("{name: a, schema: x, file: x}", "both schema and file"),
+        ("{name: a, schema: x, type: xml}", "not avro, protobuf or json"),
+        ("{name: a, compatibility: backwards}", "not one of NONE, BACKWARD"),
+        ("{name: a, schema: x, references: [{name: b}]}", "has no subject"),
+        ("{name: a, schema: x, references: [{name: b, subject: b, version: 0}]}", "not a version"),
+        ("{name: a, schema: x}, {name: a, schema: y}", "listed twice"),
+    ] {
+        let error = planned(&format!("\nsubjects: [{entry}]")).unwrap_err();
+        assert!(error.starts_with("ottla: f, line 2: ") && error.contains(cause), "{entry}: {error}");
+    }
 }
 
 /// Texts that mean something to YAML or to this file format: each piece, and each pair of pieces.
@@ -228,6 +247,18 @@ fn an_export_shows_no_change_whatever_the_names_and_values() {
             host: text.clone(),
             operation: 2 + (index % 14) as i8,
         }));
+        let references = vec![Reference { name: text.clone(), subject: text.clone(), version: Version::Number(7) }];
+        let schema = format!("{text}{}", ["", "\n", "\n\n  b\n"][index % 3]);
+        let definition = Definition { format: schemas::Format::Protobuf, text: schema, references };
+        let entry = Entry {
+            subject: format!("{index}/{text:.100}"),
+            version: 1,
+            id: 1,
+            guid: None,
+            is_deleted: false,
+            definition,
+        };
+        state.subjects.push((entry, Some("NONE".to_owned())));
         let entity = Entity { user: Some(text), default_client_id: index % 2 == 0, ..Entity::default() };
         let (whole, fraction) = ([1.0, 5.000_000_1, i64::MAX as f64][index % 3], [0.125, 1e-300, 1e300][index % 3]);
         state.quotas.insert(
@@ -241,6 +272,10 @@ fn an_export_shows_no_change_whatever_the_names_and_values() {
     let plan = planner::plan(&desired, &state, &EVERYTHING);
     assert_eq!((plan_output::diff(&plan), plan.refusals), (vec!["no changes".to_owned()], Vec::new()));
     assert_eq!((desired.topics.len(), desired.acls.len()), (8, state.acls.len()));
+    for (entry, _) in &state.subjects {
+        let read = &desired.subjects[&entry.subject];
+        assert_eq!((read.schema.as_ref(), read.level), (Some(&entry.definition), Some("NONE")));
+    }
 }
 
 /// Plans, with --prune configs, from one state of the brokers' defaults and of a topic to another.

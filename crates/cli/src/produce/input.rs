@@ -1,15 +1,18 @@
 //! Parses the records that `ottla produce` reads from stdin: lines with or without a key, or JSON objects.
 use client::producer::ProducerRecord;
+use schemas::Part;
 
+use super::encoding::Encoders;
 use super::json_record::JsonRecord;
 use crate::command_error::Failure;
 use crate::text_encoding::MARK;
 
 /// The input format, and the key and headers that all records share.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct InputOptions {
     pub delimiter: Vec<u8>,
     pub empty_is_null: bool,
+    pub encoders: Encoders,
     pub headers: Vec<(String, String)>,
     pub is_json: bool,
     pub key: Option<String>,
@@ -99,13 +102,17 @@ impl RecordReader {
 
     fn record(&mut self, line: &[u8]) -> Result<Option<ProducerRecord>, Failure> {
         self.number += 1;
-        let mut input = match self.options.is_json {
-            true if line.iter().all(u8::is_ascii_whitespace) => return Ok(None),
+        let InputOptions { is_json, empty_is_null, ref encoders, .. } = self.options;
+        if (is_json || encoders.has(Part::Value) && !empty_is_null) && line.iter().all(u8::is_ascii_whitespace) {
+            return Ok(None);
+        }
+        let mut input = match is_json {
             true => self.json(line)?,
             false => self.line(line)?,
         };
         let common = self.options.headers.iter().map(|(name, value)| (name.clone().into(), Some(value.clone().into())));
         input.headers.extend(common);
+        self.options.encoders.encode(&mut input).map_err(|failure| self.located(failure))?;
         input.number = self.number;
         Ok(Some(input))
     }
@@ -127,14 +134,22 @@ impl RecordReader {
         Ok(ProducerRecord { key, value, ..ProducerRecord::default() })
     }
 
+    fn place(&self) -> String {
+        format!("{} {}", if self.options.delimiter.ends_with(b"\n") { "line" } else { "record" }, self.number)
+    }
+
+    fn located(&self, failure: Failure) -> Failure {
+        Failure { what: format!("{}: {}", self.place(), failure.what), ..failure }
+    }
+
     fn json(&mut self, line: &[u8]) -> Result<ProducerRecord, Failure> {
-        let (noun, number) = (if self.options.delimiter.ends_with(b"\n") { "line" } else { "record" }, self.number);
-        let JsonRecord { mut record, unknown_keys } = JsonRecord::parse(line)
-            .map_err(|failure| Failure { what: format!("{noun} {number}: {}", failure.what), ..failure })?;
+        let JsonRecord { mut record, unknown_keys } =
+            JsonRecord::parse(line, &self.options.encoders).map_err(|failure| self.located(failure))?;
         for key in unknown_keys {
             if self.unknown_keys.len() < UNKNOWN_KEYS_MAX && !self.unknown_keys.contains(&key) {
                 self.warnings.push(format!(
-                    "{noun} {number}: {key:?} is not written; a record has only key, value, headers and timestamp"
+                    "{}: {key:?} is not written; a record has only key, value, headers and timestamp",
+                    self.place()
                 ));
                 self.unknown_keys.push(key);
             }

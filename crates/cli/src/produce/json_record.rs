@@ -3,17 +3,37 @@
 use std::fmt;
 
 use client::producer::ProducerRecord;
+use schemas::Part;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
+use super::encoding::Encoders;
 use crate::command_error::Failure;
+use crate::record_decoding::part_name;
 use crate::record_format::from_base64;
 use crate::text_encoding::not_utf_8;
 
-/// The last three say where `ottla consume` has found a record, and have no effect here.
-const RECORD_KEYS: [&str; 9] =
-    ["key", "key_base64", "value", "value_base64", "headers", "timestamp", "topic", "partition", "offset"];
+/// Those from `topic` on say where `ottla consume` has found a record and how it was decoded, and are not written.
+const RECORD_KEYS: [&str; 17] = [
+    "key",
+    "key_base64",
+    "value",
+    "value_base64",
+    "headers",
+    "timestamp",
+    "topic",
+    "partition",
+    "offset",
+    "key_decoded",
+    "key_error",
+    "key_schema_guid",
+    "key_schema_id",
+    "value_decoded",
+    "value_error",
+    "value_schema_guid",
+    "value_schema_id",
+];
 const HEADER_KEYS: [&str; 3] = ["name", "value", "value_base64"];
 const HEADERS_EXAMPLE: &str = r#"write "headers":[{"name":"n","value":"x"}]"#;
 
@@ -24,12 +44,15 @@ pub struct JsonRecord {
 }
 
 impl JsonRecord {
-    pub fn parse(line: &[u8]) -> Result<JsonRecord, Failure> {
+    pub fn parse(line: &[u8], encoders: &Encoders) -> Result<JsonRecord, Failure> {
         let object = Object::of_line(line)?;
         let mut unknown_keys = object.unknown_keys(&RECORD_KEYS)?;
-        let value = object.bytes("value")?;
+        let part =
+            |part: Part| if encoders.has(part) { object.json(part_name(part)) } else { object.bytes(part_name(part)) };
+        let value = part(Part::Value)?;
         if value.is_none() && object.get("value").is_none() {
             let remedy = match unknown_keys.is_empty() {
+                _ if object.get("value_decoded").is_some() => "--value-schema encodes value_decoded",
                 true => r#"a tombstone is written as "value":null"#,
                 false if object.get("payload").is_some() => {
                     "rename payload, for example with jq -c '{key, value: .payload}'"
@@ -53,7 +76,7 @@ impl JsonRecord {
         }
         let example = r#"write the milliseconds since 1970 without quotes, as in "timestamp":1790000000000"#;
         let timestamp_ms = object.typed("timestamp", "a whole number", example)?;
-        let record = ProducerRecord { headers, key: object.bytes("key")?, number: 0, timestamp_ms, value };
+        let record = ProducerRecord { headers, key: part(Part::Key)?, number: 0, timestamp_ms, value };
         Ok(JsonRecord { record, unknown_keys })
     }
 }
@@ -102,6 +125,17 @@ impl<'a> Object<'a> {
     fn typed<T: Deserialize<'a>>(&self, key: &str, kind: &str, remedy: &str) -> Result<Option<T>, Failure> {
         serde_json::from_str(self.get(key).unwrap_or("null"))
             .map_err(|_| Failure::new(format!("{key:?} must be {kind}")).remedy(remedy))
+    }
+
+    /// Returns the JSON to encode with a schema: the `_decoded` variant, or else the member itself.
+    fn json(&self, key: &str) -> Result<Option<Vec<u8>>, Failure> {
+        let decoded = self.get(&format!("{key}_decoded"));
+        let has = |suffix: &str| self.get(&format!("{key}_{suffix}")).is_some_and(|text| text != "null");
+        if decoded.is_none() && (has("base64") || has("error")) {
+            let failure = Failure::new(format!("the {key} is given as bytes, and a schema encodes only JSON"));
+            return Err(failure.remedy(format!("without --{key}-schema, the bytes are copied")));
+        }
+        Ok(decoded.or(self.get(key).filter(|text| *text != "null")).map(|text| text.as_bytes().to_vec()))
     }
 
     /// Returns the text of a string, the JSON text of any other value, or the decoded `_base64` variant.

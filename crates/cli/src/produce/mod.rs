@@ -1,5 +1,6 @@
 //! `ottla produce` writes the records of stdin to a topic, exactly once and in order. If that fails, the command names
 //! the first record that may be missing.
+mod encoding;
 mod input;
 mod json_record;
 #[cfg(test)]
@@ -11,10 +12,11 @@ use env::{Env, Instant};
 use record::Compression;
 
 use crate::command_error::Failure;
-use crate::connection_args::ConnectionArgs;
 use crate::record_format::separator;
+use crate::registry_args::{Connections, RegistryArgs};
 use crate::standard_streams::Console;
 use crate::table_output::counted;
+use encoding::EncodeArgs;
 use input::{InputOptions, RecordReader};
 
 #[derive(Args, Debug)]
@@ -68,7 +70,10 @@ pub struct Produce {
     verbose: bool,
 
     #[command(flatten)]
-    connect: ConnectionArgs,
+    encode: EncodeArgs,
+
+    #[command(flatten)]
+    connect: RegistryArgs,
 }
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, ValueEnum)]
@@ -126,7 +131,8 @@ impl Codec {
 }
 
 pub async fn run(produce: Produce, env: Env, console: &mut Console) -> Result<(), Failure> {
-    let session = produce.connect.session(&env, console)?;
+    let Connections { session, registry, .. } = produce.connect.open(&env, console)?;
+    let encoders = produce.encode.encoders(&produce.topic, &registry, &env).await?;
     let config = ProducerConfig {
         acks: produce.acks.code(),
         compression: produce.compression.compression(),
@@ -138,6 +144,7 @@ pub async fn run(produce: Produce, env: Env, console: &mut Console) -> Result<()
     let options = InputOptions {
         delimiter: produce.delimiter.0.clone(),
         empty_is_null: produce.empty_is_null,
+        encoders,
         headers: produce.header.clone(),
         is_json: produce.format == InputFormat::Json,
         key: produce.key.clone(),

@@ -10,6 +10,9 @@ use crate::standard_streams::Console;
 use crate::table_output::{Output, Table, listed, to_json};
 
 const REPEAT: &str = "`ottla takeover finish` can be repeated, and goes on where it has stopped";
+const TIERED_STORAGE: &str = "to resume uploads and local deletion, set remote.log.copy.disable=false and the former \
+                              local.retention.* on each tiered topic\n\
+                              Ottla needs neither the objects of Kafka's plugin nor the topic __remote_log_metadata";
 
 #[derive(Args, Debug)]
 pub struct Finish {
@@ -63,6 +66,9 @@ impl Finish {
                     "the takeover is finished, and ottla.takeover can be removed from the nodes' configuration\n\
                      healing is no longer held; automatic balancing needs ottla.balance.after.ms to be set",
                 );
+                if plan.has_tiered_storage {
+                    console.say(TIERED_STORAGE);
+                }
                 Ok(())
             }
         }

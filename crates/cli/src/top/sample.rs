@@ -5,9 +5,10 @@ use client::admin::{clients, group_lag, node_health, traffic};
 use client::inspect::BROKER_TIMEOUT;
 use client::{Error, Session};
 use env::Env;
-use inspection::clients::{ClientIdentity, ClientKind};
-use inspection::groups::LagTrend;
-use inspection::traffic::{Throughput, Topics};
+use env::collections::ColdSort;
+use private_api::clients::{ClientIdentity, ClientKind};
+use private_api::groups::LagTrend;
+use private_api::traffic::{Throughput, Topics};
 use protocol::ErrorCode;
 use serde::Serialize;
 
@@ -122,9 +123,9 @@ impl Sample {
             throttle_ms: it.usage.throttle_ms,
         }));
         // The sorts are stable, so rows with equal values stay in the order of their names.
-        sample.brokers.sort_by(|a, b| b.rates.bytes().total_cmp(&a.rates.bytes()));
-        sample.groups.sort_by_key(|it| std::cmp::Reverse((it.lag_ms, it.lag)));
-        sample.clients.sort_by(|a, b| b.rates.bytes().total_cmp(&a.rates.bytes()));
+        sample.brokers.cold_sort_by(|a, b| b.rates.bytes().total_cmp(&a.rates.bytes()));
+        sample.groups.cold_sort_by_key(|it| std::cmp::Reverse((it.lag_ms, it.lag)));
+        sample.clients.cold_sort_by(|a, b| b.rates.bytes().total_cmp(&a.rates.bytes()));
         let failures = traffic.failures.into_values().chain(groups.failures.into_values()).chain(client_failures);
         for problem in failures.map(problem) {
             if !sample.problems.contains(&problem) {

@@ -1,7 +1,7 @@
 //! Lays a sample out as lines of text. Names come last in their rows, so that a narrow terminal cuts no number.
 use std::time::Duration;
 
-use inspection::traffic::Throughput;
+use private_api::traffic::Throughput;
 use serde_json::{Value, json};
 
 use super::View;

@@ -5,10 +5,11 @@ use client::admin::{change_risks, delete_records, topics};
 use client::offset_lookup::OffsetSpec;
 use env::Env;
 
+use crate::change_args::ChangeArgs;
 use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
 use crate::standard_streams::Console;
-use crate::table_output::{Output, Table, counted};
+use crate::table_output::{Table, counted};
 
 #[derive(Args, Debug)]
 pub struct Trim {
@@ -24,17 +25,8 @@ pub struct Trim {
     #[arg(short, long, value_delimiter = ',')]
     partition: Vec<i32>,
 
-    /// Only show what would be deleted
-    #[arg(short = 'd', long)]
-    dry_run: bool,
-
-    /// Do not ask for confirmation
-    #[arg(short, long)]
-    yes: bool,
-
-    /// Output format: a table or JSON
-    #[arg(short, long, value_enum, default_value_t)]
-    output: Output,
+    #[command(flatten)]
+    change: ChangeArgs,
 
     #[command(flatten)]
     connect: ConnectionArgs,
@@ -46,16 +38,17 @@ impl Trim {
         let partitions = topics::select_partitions(&session, &self.topics, &self.partition).await?;
         let plan = delete_records::plan(&session, &partitions, self.to).await?;
         let total: i64 = plan.iter().map(|deletion| deletion.deleted_offsets).sum();
-        Table::of(&["TOPIC", "PARTITION", "START", "NEW_START", "END", "GOES"], &plan).print(self.output, console)?;
+        Table::of(&["TOPIC", "PARTITION", "START", "NEW_START", "END", "GOES"], &plan)
+            .print(self.change.output, console)?;
         console.flush()?;
         change_risks::of_deleted_offsets(total).into_iter().for_each(|risk| console.warn_once(risk));
-        if self.dry_run || total == 0 {
+        if self.change.dry_run || total == 0 {
             console.say(if total == 0 { "there is nothing to delete" } else { "nothing was deleted" });
             return Ok(());
         }
         let offsets = counted(total.unsigned_abs(), "offset");
         let question = format!("delete {offsets} permanently?");
-        console.confirm(&env, self.yes, &question, "nothing was deleted").await?;
+        console.confirm(&env, self.change.yes, &question, "nothing was deleted").await?;
         let failures = delete_records::execute(&session, &plan).await?;
         if failures.is_empty() {
             console.say(&format!("deleted {offsets}"));

@@ -223,8 +223,22 @@ fn print(topic: &TopicDescription, is_first: bool, console: &mut Console) -> Res
         let (mut row, replicas) = (to_json(partition), &partition.replica_states);
         row["end"] = json!(replicas.iter().find(|it| Some(it.id) == partition.leader).and_then(|it| it.log_end));
         row["lag"] = replicas.iter().map(|replica| replica.lag).collect();
+        row["local_start"] = json!(partition.local_start);
+        row["remote_bytes"] = json!(partition.remote_bytes);
         row
     });
-    let columns = &["PARTITION", "LEADER", "EPOCH=leader_epoch", "REPLICAS", "ISR", "END", "LAG"];
-    Table::of(columns, rows).print(Output::Table, console)
+    const COLUMNS: &[&str] = &[
+        "PARTITION",
+        "LEADER",
+        "EPOCH=leader_epoch",
+        "REPLICAS",
+        "ISR",
+        "END",
+        "LAG",
+        "LOCAL_START",
+        "REMOTE=remote_bytes",
+    ];
+    let is_tiered = topic.partitions.iter().any(|partition| partition.local_start.is_some());
+    let columns = if is_tiered { COLUMNS } else { &COLUMNS[..COLUMNS.len() - 2] };
+    Table::of(columns, rows).with_sizes().print(Output::Table, console)
 }

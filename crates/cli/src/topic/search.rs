@@ -1,17 +1,21 @@
 //! `ottla topic search` prints the records of a topic that meet conditions. The brokers search, and send only those.
+use std::borrow::Cow;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
 use client::offset_lookup::{OffsetRange, OffsetSpec};
 use client::record_text;
+use client::registry::{Decoded, Schemas};
 use client::search::{self, Found, Leaders, Progress, SearchRequest};
 use env::{Env, Instant};
-use inspection::search::Filter;
+use private_api::search::{Filter, FoundRecord, KeyType, Payload};
 
 use crate::command_error::Failure;
-use crate::connection_args::ConnectionArgs;
 use crate::offset_syntax::{parse_range, parse_time};
-use crate::record_format::{Format, put_text};
+use crate::record_decoding::{DecodeArgs, DecodedParts, NOT_DECODED, RecordDecoder};
+use crate::record_format::{Format, put_json};
+use crate::registry_args::{Connections, RegistryArgs};
 use crate::standard_streams::Console;
 use crate::table_output::{counted, size};
 use crate::transaction::warn_of_held_back;
@@ -41,11 +45,15 @@ pub struct Search {
     #[arg(short, long)]
     key: Option<String>,
 
+    /// Compare and print keys as Java's serializers write this type: int, long, double or uuid
+    #[arg(long, value_name = "TYPE")]
+    key_type: Option<KeyType>,
+
     /// A header that the record has; may be repeated
     #[arg(short = 'H', long, value_name = "NAME[=VALUE]")]
     header: Vec<String>,
 
-    /// A condition on a field of a JSON value, with = != < <= > >= or ~ (contains), such as 'items[*].price >= 10'; may be repeated
+    /// A condition on a field of a JSON, Avro or Protobuf value, with = != < <= > >= ~ (contains) && ||, such as 'items[*].price >= 10'; may be repeated
     #[arg(short = 'F', long, value_name = "CONDITION")]
     field: Vec<String>,
 
@@ -86,7 +94,10 @@ pub struct Search {
     format: SearchFormat,
 
     #[command(flatten)]
-    connect: ConnectionArgs,
+    decode: DecodeArgs,
+
+    #[command(flatten)]
+    connect: RegistryArgs,
 }
 
 #[derive(Clone, Debug)]
@@ -104,6 +115,7 @@ fn parse_format(text: &str) -> Result<SearchFormat, String> {
 struct Tally {
     printed: u64,
     has_skipped: bool,
+    notes_shown: usize,
     progress: Progress,
     shown_at: Instant,
 }
@@ -140,6 +152,7 @@ impl Search {
             pattern: self.regex.clone(),
             ignore_case: self.ignore_case,
             key: self.key.clone(),
+            key_type: self.key_type.filter(|_| self.key.is_some()),
             headers: self.header.clone(),
             fields: self.field.clone(),
             since_ms: time_ms(self.since),
@@ -161,7 +174,14 @@ impl Search {
         tally: &mut Tally,
         console: &mut Console,
     ) -> Result<(), Failure> {
-        let session = self.connect.session(env, console)?;
+        let Connections { session, registry, .. } = self.connect.open(env, console)?;
+        let (mut prints, is_json) = match &self.format {
+            SearchFormat::Csv => ([true; 2], false),
+            SearchFormat::OfConsume(format) => (format.prints(), *format == Format::Json),
+        };
+        let schemas = registry.as_ref().ok().map(|registry| Arc::new(Schemas::new(registry.clone(), env.clone())));
+        prints[0] &= self.key_type.is_none();
+        let mut decoder = self.decode.decoder(registry, prints, is_json, env, console)?;
         if matches!(self.format, SearchFormat::Csv) {
             console.write(record_text::CSV_HEADER.as_bytes())?;
         }
@@ -174,18 +194,27 @@ impl Search {
                 held_back_due = if offsets > 0 { Instant::NEVER } else { env.clock.now() + HELD_BACK_INTERVAL };
             }
             let mut search = search::Search::open(&session, leaders, request.clone()).await?;
+            if let Some(schemas) = &schemas {
+                search = search.with_schemas(schemas.clone());
+            }
             while self.left(tally) > 0
                 && let Some(found) = search.next(self.left(tally)).await?
             {
                 tally.progress = search.progress();
                 self.report(&mut search, tally, console);
-                self.print(&found, tally, console)?;
+                self.print(&found, &mut decoder, tally, console).await?;
                 if !self.follow && env.clock.now().since(tally.shown_at) >= PROGRESS_INTERVAL {
                     console.progress(&tally.describe());
                     tally.shown_at = env.clock.now();
                 }
             }
             console.end_progress();
+            let notes = search.notes();
+            // With `--follow`, each round would have a count of its own.
+            if notes.len() > tally.notes_shown {
+                tally.notes_shown = notes.len();
+                notes.into_iter().for_each(|note| console.warn_once(note));
+            }
             console.end(search.take_failures())?;
             if !self.follow || self.left(tally) == 0 {
                 return Ok(());
@@ -215,19 +244,42 @@ impl Search {
         }
     }
 
-    fn print(&self, found: &Found, tally: &mut Tally, console: &mut Console) -> Result<(), Failure> {
+    async fn print(
+        &self,
+        found: &Found,
+        decoder: &mut RecordDecoder,
+        tally: &mut Tally,
+        console: &mut Console,
+    ) -> Result<(), Failure> {
         let (mut out, is_terminal) = (Vec::new(), console.output_is_terminal);
         let (topic, partition) = (&self.topic, found.partition);
         for record in &found.records {
+            if self.left(tally) == 0 {
+                break;
+            }
+            let decoded = match (!record.is_marker()).then(|| record.with_record(|it| decoder.decode_cached(topic, it)))
+            {
+                None => NOT_DECODED,
+                Some(Ok(decoded)) => decoded,
+                Some(Err(held)) => decoder.decode(topic, &held.record()).await,
+            };
+            decoder.warn(&decoded, topic, partition, record.offset, console);
+            let typed_key = self.key_type.and_then(|key_type| key_type.text(&record.key.as_ref()?.bytes));
             match &self.format {
-                _ if self.left(tally) == 0 => break,
-                SearchFormat::Csv => out.extend(record_text::csv_row(topic, partition, record).bytes()),
+                SearchFormat::Csv => out.extend(
+                    record_text::csv_row(topic, partition, &with_json(&with_key(record, typed_key), decoded)).bytes(),
+                ),
                 SearchFormat::OfConsume(Format::Json) => {
-                    put_text(format!("{}\n", record.to_json(topic, partition)).as_bytes(), is_terminal, &mut out);
+                    let mut object = record.to_json(topic, partition);
+                    if let Some(text) = typed_key {
+                        object["key_text"] = text.into();
+                    }
+                    put_json(&object, &decoded, is_terminal, &mut out);
                 }
                 SearchFormat::OfConsume(_) if record.is_marker() => continue,
                 SearchFormat::OfConsume(format) => {
-                    record.with_record(|record| format.put(topic, partition, record, is_terminal, &mut out));
+                    let record = with_key(record, typed_key);
+                    record.with_record(|record| format.put(topic, partition, record, &decoded, is_terminal, &mut out));
                 }
             }
             tally.printed += 1;
@@ -238,6 +290,24 @@ impl Search {
         console.write(&out)?;
         console.flush()
     }
+}
+
+/// Returns a record that has `text`, if there is one, in place of its key.
+fn with_key(record: &FoundRecord, text: Option<String>) -> Cow<'_, FoundRecord> {
+    let Some(text) = text else { return Cow::Borrowed(record) };
+    let key = Some(Payload { size_bytes: text.len(), bytes: text.into_bytes() });
+    Cow::Owned(FoundRecord { key, ..record.clone() })
+}
+
+/// Returns a record that has the JSON in place of the bytes which were decoded.
+fn with_json(record: &FoundRecord, decoded: DecodedParts) -> FoundRecord {
+    let mut record = record.clone();
+    for (payload, decoded) in [&mut record.key, &mut record.value].into_iter().zip(decoded) {
+        if let (Some(payload), Decoded::Json { json, .. }) = (payload, decoded) {
+            payload.bytes = json.into_bytes();
+        }
+    }
+    record
 }
 
 impl Tally {

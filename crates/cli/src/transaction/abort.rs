@@ -5,12 +5,13 @@ use client::partition_name;
 use env::Env;
 
 use super::print_open;
+use crate::change_args::ChangeArgs;
 use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;
 use crate::standard_streams::Console;
-use crate::table_output::Output;
 
 #[derive(Args, Debug)]
+#[command(mut_arg("dry_run", |arg| arg.help("Only show what would be aborted")))]
 pub struct Abort {
     /// Topic on which the transaction is open
     #[arg(short, long, add = crate::completions::topics())]
@@ -24,17 +25,8 @@ pub struct Abort {
     #[arg(short, long, value_name = "OFFSET")]
     start_offset: i64,
 
-    /// Only show what would be aborted
-    #[arg(short = 'd', long)]
-    dry_run: bool,
-
-    /// Do not ask for confirmation
-    #[arg(short, long)]
-    yes: bool,
-
-    /// Output format: a table or JSON
-    #[arg(short, long, value_enum, default_value_t)]
-    output: Output,
+    #[command(flatten)]
+    change: ChangeArgs,
 
     #[command(flatten)]
     connect: ConnectionArgs,
@@ -45,7 +37,7 @@ impl Abort {
         let session = self.connect.session(&env, console)?;
         let partition = topics::select_partitions(&session, &[self.topic], &[self.partition]).await?.remove(0);
         let open = open_transactions::find(&session, &partition, self.start_offset).await?;
-        print_open(std::slice::from_ref(&open), self.output, console)?;
+        print_open(std::slice::from_ref(&open), self.change.output, console)?;
         match open_transactions::transactional_id(&session, &open).await {
             Ok(None) => {}
             Ok(Some(id)) => {
@@ -57,12 +49,12 @@ impl Abort {
             Err(error) => console.say(&format!("cannot tell whether it is hanging: {error}")),
         }
         console.warn_once(change_risks::of_abort(&session, &open).await);
-        if self.dry_run {
+        if self.change.dry_run {
             console.say("nothing was aborted");
             return Ok(());
         }
         let question = format!("abort it on {} permanently?", partition_name(&partition));
-        console.confirm(&env, self.yes, &question, "nothing was aborted").await?;
+        console.confirm(&env, self.change.yes, &question, "nothing was aborted").await?;
         open_transactions::abort(&session, &open).await?;
         console.say(&format!("aborted on {}", partition_name(&partition)));
         Ok(())

@@ -1,5 +1,6 @@
 //! Tests the admin commands for configs, partitions, record deletion, groups and the cluster, and shell completion and
 //! benchmarks.
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use cli::completions::NameKind;
@@ -272,6 +273,17 @@ fn run_alone(line: &str) -> String {
     let ran = RunningCommand::start_alone(line).end();
     assert_eq!(ran.code, 0, "{}", ran.err);
     ran.out
+}
+
+#[test]
+fn a_bench_repeats_its_keys_but_no_compressed_value() {
+    let topic = topic("bench-keys", "-p 3");
+    let written = parsed(&format!("bench produce {topic} --num 600 --keys 7 -z zstd -o json"));
+    assert_eq!(written[0]["bytes"], parsed(&format!("bench consume {topic} -o json"))[0]["bytes"]);
+    let read = ok(&format!("consume {topic} --offset start --exit --format json"));
+    let records: Vec<Value> = read.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let different = |name: &str| records.iter().map(|record| record[name].to_string()).collect::<BTreeSet<_>>().len();
+    assert_eq!((different("key"), different("value_base64")), (7, 600));
 }
 
 #[test]

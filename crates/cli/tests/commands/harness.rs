@@ -32,7 +32,23 @@ pub fn bootstrap() -> &'static str {
             let home = unused_home();
             let _ = std::fs::remove_dir_all(&home);
             std::fs::create_dir_all(&home).unwrap();
-            let mut config = node_config::Config::for_tests(home.to_str().unwrap(), 0);
+            let overrides = [
+                "listeners=PLAINTEXT://127.0.0.1:0",
+                &format!("log.dirs={}", home.display()),
+                "ottla.http.listener=",
+                "ottla.registry.listener=127.0.0.1:0",
+            ]
+            .map(str::to_owned);
+            let profile = node_config::Profile::Dev;
+            let sources = node_config::Sources {
+                profile,
+                file: None,
+                variables: &[],
+                overrides: &overrides,
+                strict: true,
+                ephemeral: false,
+            };
+            let mut config = node_config::Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"));
             let access = node_config::AuthorizerConfig { allows_without_acls: true, ..Default::default() };
             config.access = Some(access);
             let env = runtime.env();

@@ -6,6 +6,7 @@ mod administration;
 mod harness;
 mod partitions;
 mod plans;
+mod schemas;
 mod search;
 mod simulated;
 mod transactional_producer;

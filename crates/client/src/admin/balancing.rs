@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use balancer::admin_messages::{LISTED_MAX, Operation, Preview, Request, Response, Status};
 use balancer::plan::Move;
+use env::collections::Collect;
 use protocol::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
 use protocol::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
 use protocol::private_fields::ADMIN_MESSAGE;
@@ -32,7 +33,9 @@ pub async fn status_if_supported(session: &Session) -> Result<Option<Status>, Er
         None => Ok(None),
         Some(Response::Status(status)) => Ok(Some(status)),
         Some(Response::Refused { reasons, .. }) => Err(Error::new(reasons.join(" "))),
-        Some(Response::Accepted(_)) => Err(Error::new("the controller's response has no status")),
+        Some(Response::Accepted(_) | Response::Bucket(_) | Response::SchemaIdTaken { .. }) => {
+            Err(Error::new("the controller's response has no status"))
+        }
     }
 }
 
@@ -57,7 +60,7 @@ pub fn bytes_allowed(plan: &Preview) -> u64 {
 
 /// Adds the moves under way that `concerns` selects to a preview, which lists only those that would start.
 pub fn add_moves_under_way(preview: &mut Preview, status: &Status, concerns: impl Fn(&Move) -> bool) {
-    let listed: BTreeSet<(&str, i32)> = preview.moves.iter().map(|it| (it.topic.as_str(), it.partition)).collect();
+    let listed: BTreeSet<(&str, i32)> = preview.moves.iter().map(|it| (it.topic.as_str(), it.partition)).collect_set();
     let under_way = status.moving.iter().map(|it| &it.planned).filter(|it| concerns(it));
     let added: Vec<Move> =
         under_way.filter(|it| !listed.contains(&(it.topic.as_str(), it.partition))).cloned().collect();
@@ -71,7 +74,7 @@ pub(super) fn no_such_broker(id: i32) -> Error {
     Error::not_found(format!("there is no broker {id}")).hint(Hint::ListBrokers)
 }
 
-fn unsupported() -> Error {
+pub(super) fn unsupported() -> Error {
     Error::new("the active controller runs Kafka or an older release of Ottla, which cannot do this")
         .hint(Hint::UpgradeCluster)
 }
@@ -82,11 +85,13 @@ pub(super) async fn verdict(session: &Session, request: &Request) -> Result<Opti
         None => Ok(None),
         Some(Response::Accepted(preview)) => Ok(Some(Ok(preview))),
         Some(Response::Refused { reasons, is_retriable }) => Ok(Some(Err(Refusal { reasons, is_retriable }))),
-        Some(Response::Status(_)) => Err(Error::new("the controller's response has no plan")),
+        Some(Response::Status(_) | Response::Bucket(_) | Response::SchemaIdTaken { .. }) => {
+            Err(Error::new("the controller's response has no plan"))
+        }
     }
 }
 
-async fn send(session: &Session, request: &Request) -> Result<Option<Response>, Error> {
+pub(super) async fn send(session: &Session, request: &Request) -> Result<Option<Response>, Error> {
     let fields = session.across_restarts(|| send_once(session, request)).await.map_err(|error| {
         // A broker that has responded before waits for a controller to forward the request to.
         match error.kind == ErrorKind::Unreachable && !session.client.cluster().brokers.is_empty() {

@@ -1,7 +1,8 @@
 //! The open transactions that hold `read_committed` consumers back, each with its transactional id.
 use std::collections::{BTreeMap, BTreeSet};
 
-use inspection::unstable_partitions::{ListUnstablePartitions, PARTITIONS_MAX};
+use env::collections::Collect;
+use private_api::unstable_partitions::{ListUnstablePartitions, PARTITIONS_MAX};
 use protocol::ErrorCode;
 use record::TopicPartition;
 
@@ -85,7 +86,7 @@ pub async fn list(session: &Session) -> PartialResult<BlockingTransaction> {
     if found.is_empty() {
         return Ok((Vec::new(), errors));
     }
-    let producers: BTreeSet<i64> = found.iter().map(|open| open.producer_id).collect();
+    let producers: BTreeSet<i64> = found.iter().map(|open| open.producer_id).collect_set();
     let (known, failures) = transactions::available_without(session, &Vec::from_iter(producers), &silent).await?;
     let is_complete = failures.is_empty() && silent.is_empty();
     errors.extend(failures);

@@ -2,6 +2,7 @@
 //! the process, and the controller unregisters the broker. Each step finds its state in the cluster, so it can be resumed.
 use balancer::admin_messages::{BrokerStatus, Status};
 use balancer::plan::Reason;
+use env::collections::ColdSort;
 
 use super::balancing::{self, Refusal};
 use super::operation_progress::{Progress, observer};
@@ -30,7 +31,7 @@ pub async fn plan_quorum_change(session: &Session, ids: &[i32]) -> Result<Result
 impl QuorumChange {
     fn of(voters: &[VoterState], ids: &[i32]) -> Result<QuorumChange, Refusal> {
         let (mut leaving, remaining): (Vec<_>, Vec<_>) = voters.iter().partition(|voter| ids.contains(&voter.id));
-        leaving.sort_by_key(|voter| (voter.state != "away", voter.role == "leader"));
+        leaving.cold_sort_by_key(|voter| (voter.state != "away", voter.role == "leader"));
         let away: Vec<String> = remaining.iter().filter(|it| it.state == "away").map(|it| it.id.to_string()).collect();
         let mut change = QuorumChange {
             leaving: leaving.iter().map(|voter| voter.id).collect(),

@@ -4,14 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 use std::time::Duration;
 
-use configs::{ConfigKey, Unit};
+use config_keys::{ConfigKey, Unit};
+use env::collections::Collect;
+use private_api::tier::TierMode;
 
 use super::configs::{ChangePreview, Resource, ResourceKind, describe};
 use super::elections::Election;
 use super::open_transactions::OpenTransaction;
 use super::topic_layouts::Moves;
 use super::topics::{self, TopicSettings};
-use super::{config_overrides, config_units, delete_records, topic_status};
+use super::{config_overrides, config_units, delete_records, tier_status, topic_status};
 use crate::offset_lookup::{self, OffsetSpec};
 use crate::{Error, Partition, Session, Topics};
 
@@ -29,6 +31,9 @@ const RISKY_KEYS: [&str; 8] = [
     "retention.ms",
     "unclean.leader.election.enable",
 ];
+/// The risky keys of tiered storage. No broker config changes their defaults.
+const TIER_KEYS: [&str; 4] =
+    ["ottla.backup", "remote.log.copy.disable", "remote.log.delete.on.disable", "remote.storage.enable"];
 
 /// What holds once the change is made. `None` is unknown, as for the defaults of brokers.
 #[derive(Default)]
@@ -44,6 +49,7 @@ struct Afterwards {
 enum Loss {
     OlderThanMs(i64),
     AboveBytes(i64),
+    Remote,
     Superseded,
 }
 
@@ -104,7 +110,7 @@ pub async fn of_configs(
 pub async fn of_new_topic(session: &Session, settings: &TopicSettings) -> Vec<String> {
     let lowering = settings.configs.iter().filter_map(|(name, value)| {
         // A new topic has no records to lose, so its retention is no risk.
-        let key = configs::topic_key(name)
+        let key = config_keys::topic_key(name)
             .filter(|key| matches!(key.name, "durability" | "unclean.leader.election.enable"))?;
         Some(judge(key, key.default, Some(value), &Afterwards::default())?.0)
     });
@@ -187,7 +193,7 @@ fn impatient(session: &Session) -> Session {
 
 /// Returns the one of [`RISKY_KEYS`] that a config of a topic is, or of which a config of a broker is the default.
 fn risky_key(kind: ResourceKind, name: &str) -> Option<&'static ConfigKey> {
-    RISKY_KEYS.into_iter().filter_map(configs::topic_key).find(|key| match kind {
+    RISKY_KEYS.into_iter().chain(TIER_KEYS).filter_map(config_keys::topic_key).find(|key| match kind {
         ResourceKind::Topic => key.name == name,
         // The other synonyms have other units, and cannot change at runtime.
         ResourceKind::Broker => key.synonyms.first() == Some(&name),
@@ -201,13 +207,15 @@ fn judge(key: &ConfigKey, old: Option<&str>, new: Option<&str>, after: &Afterwar
     let is_idle = |policy: &str| after.cleanup_policy.as_deref().is_some_and(|it| !it.contains(policy));
     let has_no_effect = match name {
         "retention.ms" | "retention.bytes" => is_idle("delete"),
-        "delete.retention.ms" | "min.compaction.lag.ms" => is_idle("compact"),
+        "delete.retention.ms" | "min.compaction.lag.ms" | "ottla.backup" => is_idle("compact"),
         _ => false,
     };
     if has_no_effect {
         return None;
     }
-    let Some(new) = new.map(str::trim) else {
+    let known_default = key.default.filter(|_| TIER_KEYS.contains(&name));
+    let old = old.or(known_default);
+    let Some(new) = new.or(known_default).map(str::trim) else {
         let risk = match name.starts_with("retention.") {
             true => "If the broker's default is lower, the records beyond it will be deleted.",
             false => "That default cannot be read here, and may keep records less long or less safely.",
@@ -238,6 +246,17 @@ fn judge(key: &ConfigKey, old: Option<&str>, new: Option<&str>, after: &Afterwar
         "unclean.leader.election.enable" if gains("true") => {
             ("A replica outside the ISR may become the leader, which loses acknowledged records.", [None; 2])
         }
+        "remote.storage.enable" if gains("false") => (
+            "The records that only the bucket has will be deleted, and the topic then starts with those on the disks.",
+            [Some(Loss::Remote), None],
+        ),
+        "remote.log.delete.on.disable" if gains("true") => {
+            ("The records that only the bucket has will be deleted if remote.storage.enable is false.", [None; 2])
+        }
+        "remote.log.copy.disable" if gains("true") => {
+            ("New records stay on the disks, and a restore from the bucket will lack them.", [None; 2])
+        }
+        "ottla.backup" if gains("false") => ("A restore from the bucket will lack the topic's records.", [None; 2]),
         "durability" if gains("relaxed") => (
             "Records are acknowledged before they are on disk, so a power loss of all replicas loses the newest.",
             [None; 2],
@@ -280,9 +299,10 @@ async fn default_of_brokers(session: &Session, key: &ConfigKey) -> Option<String
         let broker = Resource { kind: ResourceKind::Broker, name: id.to_string() };
         let names = key.synonyms.iter().map(|name| (*name).to_owned()).collect();
         let entries = describe(session, &broker, Some(names)).await.ok()?;
-        let found: BTreeMap<String, String> = entries.into_iter().filter_map(|it| Some((it.key, it.value?))).collect();
+        let found: BTreeMap<String, String> =
+            entries.into_iter().filter_map(|it| Some((it.key, it.value?))).collect_map();
         let (name, value) = key.synonyms.iter().find_map(|name| Some((*name, found.get(*name)?)))?;
-        values.insert(match (configs::broker_key(name)?.unit(), value.parse::<i64>()) {
+        values.insert(match (config_keys::broker_key(name)?.unit(), value.parse::<i64>()) {
             (Unit::Hours, Ok(hours @ 0..)) => hours.saturating_mul(3_600_000).to_string(),
             (Unit::Minutes, Ok(minutes @ 0..)) => minutes.saturating_mul(60_000).to_string(),
             _ => value.clone(),
@@ -305,6 +325,12 @@ async fn amount(session: &Session, resource: &Resource, key: &ConfigKey, loss: L
             let (older, all) = offsets_before(session, &topics, OffsetSpec::Ago(ms)).await.ok()?;
             Some(format!("By age, that is now up to {older} of {}{place}.", records(all)))
         }
+        Loss::Remote => {
+            let leaders = tier_status::of_leaders(session, &resource.name).await;
+            let count = topic_status::one(session, &resource.name).await.ok()?.partitions.len();
+            let remote = leaders.iter().map(|it| it.local_start.0 - it.log_start.0).sum();
+            (leaders.len() == count).then(|| format!("That is now up to {}.", records(remote)))
+        }
         Loss::Superseded => {
             let (_, all) = offsets_before(session, &topics, OffsetSpec::End).await.ok()?;
             Some(format!("The topic has up to {} now.", records(all)))
@@ -313,8 +339,15 @@ async fn amount(session: &Session, resource: &Resource, key: &ConfigKey, loss: L
             let topic = topic_status::one(session, &resource.name).await.ok()?;
             let partitions: Vec<_> = topic.partitions.iter().collect();
             let logs = topic_status::replica_logs(session, &topic.name, &partitions).await.ok()?;
-            let sizes: Vec<i64> =
+            let mut sizes: Vec<i64> =
                 partitions.iter().map(|it| logs.get(it.index, it.leader)?.size_bytes).collect::<Option<_>>()?;
+            // Retention covers both tiers, of which the log directories know only one.
+            for tier in tier_status::of_leaders(session, &topic.name).await {
+                let position = partitions.iter().position(|it| it.index == tier.partition);
+                if let Some(position) = position.filter(|_| tier.mode != TierMode::Backup) {
+                    sizes[position] = sizes[position].max(tier.remote_bytes.0 + tier.lag_bytes.0);
+                }
+            }
             let above: i64 = sizes.iter().map(|size| (size - limit).max(0)).sum();
             Some(format!("By size, that is now up to {above} of {} bytes.", sizes.iter().sum::<i64>()))
         }
@@ -371,6 +404,14 @@ mod tests {
             ("delete", "unclean.leader.election.enable", "false", "TRUE", true),
             ("delete", "unclean.leader.election.enable", "true", "true", false),
             ("delete", "durability", "flush", "relaxed", true),
+            ("delete", "remote.storage.enable", "true", "false", true),
+            ("delete", "remote.storage.enable", "false", "true", false),
+            ("delete", "remote.storage.enable", "false", "false", false),
+            ("delete", "remote.log.delete.on.disable", "false", "true", true),
+            ("delete", "remote.log.copy.disable", "false", "true", true),
+            ("delete", "local.retention.ms", "2000", "1000", false),
+            ("compact", "ottla.backup", "true", "false", true),
+            ("delete", "ottla.backup", "true", "false", false),
             ("delete", "segment.ms", "2000", "1000", false),
         ] {
             let after = Afterwards { cleanup_policy: Some(policy.to_owned()), replicas: Some(3), ..Default::default() };

@@ -1,7 +1,8 @@
 //! The clients that are connected to a cluster, or have written or read a topic, merged over all brokers.
 use std::collections::BTreeMap;
 
-use inspection::clients::{ClientIdentity, ClientKind, ClientUsage, ListClients, TOPICS_MAX};
+use env::collections::ColdSort;
+use private_api::clients::{ClientIdentity, ClientKind, ClientUsage, ListClients, TOPICS_MAX};
 
 use super::PartialResult;
 use super::traffic::some_results;
@@ -49,7 +50,7 @@ fn add(sum: &mut ClientUsage, usage: ClientUsage) {
     sum.write_age_ms = newest(sum.write_age_ms, usage.write_age_ms);
     sum.read_age_ms = newest(sum.read_age_ms, usage.read_age_ms);
     sum.topics.extend(usage.topics);
-    sum.topics.sort();
+    sum.topics.cold_sort();
     sum.topics.dedup();
     sum.has_more_topics |= usage.has_more_topics || sum.topics.len() > TOPICS_MAX;
     sum.topics.truncate(TOPICS_MAX);

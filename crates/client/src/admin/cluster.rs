@@ -2,6 +2,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use env::collections::{ColdSort, Collect};
 use protocol::ApiKey;
 use protocol::api_versions_request::ApiVersionsRequest;
 use protocol::api_versions_response::ApiVersionsResponse;
@@ -108,7 +109,7 @@ pub(super) async fn brokers(session: &Session) -> Result<Vec<BrokerDescription>,
     let request = DescribeClusterRequest { include_fenced_brokers: version >= 2, ..Default::default() };
     let mut response = connection.call_within(&request, version..=version, session.timeout).await?;
     Error::check("the cluster", response.error_code, response.error_message.as_deref())?;
-    response.brokers.sort_by_key(|broker| broker.broker_id);
+    response.brokers.cold_sort_by_key(|broker| broker.broker_id);
     let brokers = response.brokers.into_iter();
     Ok(brokers.map(|it| broker(it.broker_id, format!("{}:{}", it.host, it.port), it.rack, it.is_fenced)).collect())
 }
@@ -185,7 +186,7 @@ async fn features(session: &Session) -> Result<ApiVersionsResponse, Error> {
     let version = connection.version_of(ApiKey::ApiVersions, 0..=4)?;
     let request = if version < 3 { ApiVersionsRequest::default() } else { request };
     let mut response = connection.call_within(&request, version..=version, session.timeout).await?;
-    response.supported_features.sort_by(|left, right| left.name.cmp(&right.name));
+    response.supported_features.cold_sort_by(|left, right| left.name.cmp(&right.name));
     Ok(response)
 }
 
@@ -197,7 +198,7 @@ async fn common_apis(
     let mut common: Option<BTreeMap<i16, RangeInclusive<i16>>> = None;
     for id in brokers {
         let connection = session.client.broker(id, Purpose::General).await?;
-        let served: BTreeMap<i16, RangeInclusive<i16>> = connection.versions().iter().collect();
+        let served: BTreeMap<i16, RangeInclusive<i16>> = connection.versions().iter().collect_map();
         common = Some(match common {
             None => served,
             Some(common) => intersection(common, &served),
@@ -215,7 +216,7 @@ fn intersection(
         let range = *versions.start().max(theirs.start())..=*versions.end().min(theirs.end());
         (!range.is_empty()).then_some((key, range))
     };
-    common.into_iter().filter_map(both).collect()
+    common.into_iter().filter_map(both).collect_map()
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Reads the dynamic configs that are set on many resources at once, without defaults and inherited values.
 use std::collections::BTreeMap;
 
+use env::collections::Collect;
 use protocol::ErrorCode;
 use protocol::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use protocol::list_config_resources_request::ListConfigResourcesRequest;
@@ -29,7 +30,7 @@ pub async fn describe(session: &Session, resources: &[Resource]) -> Result<BTree
         let request = DescribeConfigsRequest { resources: batch.iter().map(asked).collect(), ..Default::default() };
         let response = batch[0].connect(session).await?.call_within(&request, 1..=4, session.timeout).await?;
         let mut results: BTreeMap<_, _> =
-            response.results.into_iter().map(|it| (it.resource_name.clone(), it)).collect();
+            response.results.into_iter().map(|it| (it.resource_name.clone(), it)).collect_map();
         for resource in batch {
             let result = results.remove(&resource.name);
             let result = result.ok_or_else(|| Error::new(format!("the broker's response lacks {resource}")))?;

@@ -1,6 +1,6 @@
 //! Reads and writes config values with units, such as `7d` and `1GiB`. Kafka's protocol has only plain numbers, so the
 //! client converts them, in the same way for files, flags and the console.
-use configs::{ConfigKey, InvalidValue, Unit};
+use config_keys::{ConfigKey, InvalidValue, Unit};
 use protocol::ErrorCode;
 
 use super::configs::ResourceKind;
@@ -19,17 +19,17 @@ const SIZES: [(&str, i64); 7] = [
 
 pub fn known_keys(kind: ResourceKind) -> Vec<&'static ConfigKey> {
     match kind {
-        ResourceKind::Topic => configs::topic_keys().iter().collect(),
-        ResourceKind::Group => configs::group_keys().iter().collect(),
-        ResourceKind::ClientMetrics => configs::client_metrics_keys().iter().collect(),
-        ResourceKind::Broker => configs::broker_keys().to_vec(),
+        ResourceKind::Topic => config_keys::topic_keys().iter().collect(),
+        ResourceKind::Group => config_keys::group_keys().iter().collect(),
+        ResourceKind::ClientMetrics => config_keys::client_metrics_keys().iter().collect(),
+        ResourceKind::Broker => config_keys::broker_keys().to_vec(),
         ResourceKind::BrokerLogger => Vec::new(),
     }
 }
 
 pub fn definition(kind: ResourceKind, name: &str) -> Option<&'static ConfigKey> {
-    match configs::split_listener_key(name).filter(|_| kind == ResourceKind::Broker) {
-        Some((_, base)) => configs::broker_key(base).or_else(|| configs::listener_override_key(name)),
+    match config_keys::split_listener_key(name).filter(|_| kind == ResourceKind::Broker) {
+        Some((_, base)) => config_keys::broker_key(base).or_else(|| config_keys::listener_override_key(name)),
         None => known_keys(kind).into_iter().find(|key| key.name == name),
     }
 }
@@ -76,6 +76,9 @@ mod tests {
             ("retention.ms", "3m", "180000"),
             ("retention.ms", "-5", "-5"),
             ("retention.bytes", "1.5 GiB", "1610612736"),
+            ("local.retention.ms", "2h", "7200000"),
+            ("local.retention.bytes", "-2", "-2"),
+            ("remote.copy.lag.bytes", "1MiB", "1048576"),
             ("segment.bytes", "10", "10"),
             ("leader.replication.throttled.replicas", "0:1", "0:1"),
             ("of.a.later.release.ms", "7d", "7d"),
@@ -95,7 +98,7 @@ mod tests {
     #[test]
     fn a_number_that_is_shown_with_a_unit_is_read_back_as_the_same() {
         for name in ["retention.ms", "retention.bytes"] {
-            let key = configs::topic_key(name).unwrap();
+            let key = config_keys::topic_key(name).unwrap();
             for number in [1000, 180_000, 7_200_000, 604_800_000, 3_000_000_000, 1000 << 30, 1000_i64 << 40] {
                 let shown = with_unit(key, &number.to_string()).unwrap();
                 assert_eq!(read(key, &shown), Ok(number.to_string()), "{shown}");

@@ -1,7 +1,8 @@
 //! Reads configs with DescribeConfigs, and changes them with IncrementalAlterConfigs.
 use std::fmt;
 
-use configs::{ConfigKey, ConfigType};
+use config_keys::{ConfigKey, ConfigType};
+use env::collections::ColdSort;
 use protocol::ErrorCode;
 use protocol::describe_configs_request::{DescribeConfigsRequest, DescribeConfigsResource};
 use protocol::describe_configs_response::DescribeConfigsResourceResult;
@@ -217,7 +218,7 @@ pub async fn describe(
     };
     Error::check(&resource.to_string(), result.error_code, result.error_message.as_deref())?;
     let mut entries: Vec<ConfigEntry> = result.configs.into_iter().map(ConfigEntry::from).collect();
-    entries.sort_by(|left, right| left.key.cmp(&right.key));
+    entries.cold_sort_by(|left, right| left.key.cmp(&right.key));
     Ok(entries)
 }
 
@@ -305,5 +306,6 @@ pub async fn alter(session: &Session, resource: &Resource, changes: &[Change], d
 pub fn is_password(name: &str) -> bool {
     let is_named =
         |key: &ConfigKey| name.strip_suffix(key.name).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
-    configs::broker_keys().iter().any(|key| key.kind == ConfigType::Password && is_named(key))
+    config_keys::store_option_key(name).is_some()
+        || config_keys::broker_keys().iter().any(|key| key.kind == ConfigType::Password && is_named(key))
 }

@@ -2,11 +2,11 @@
 //! its rebalances.
 use std::collections::BTreeMap;
 
-use inspection::Query;
-use inspection::groups::{DescribeGroupLag, GroupKind, LagHistories, ReadLagHistory};
-pub use inspection::groups::{GroupLag, GroupLagDetail, ListGroupLag};
-use inspection::rebalances::ListRebalances;
-pub use inspection::rebalances::{Rebalance, Rebalances};
+use private_api::Query;
+use private_api::groups::{DescribeGroupLag, GroupKind, LagHistories, ReadLagHistory};
+pub use private_api::groups::{GroupLag, GroupLagDetail, ListGroupLag};
+use private_api::rebalances::ListRebalances;
+pub use private_api::rebalances::{Rebalance, Rebalances};
 use protocol::ErrorCode;
 use protocol::find_coordinator_request::FindCoordinatorRequest;
 use protocol::list_groups_request::ListGroupsRequest;

@@ -2,6 +2,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
+use env::collections::{ColdSort, Collect};
 use protocol::consumer_group_describe_request::ConsumerGroupDescribeRequest;
 use protocol::delete_groups_request::DeleteGroupsRequest;
 use protocol::delete_groups_response::DeleteGroupsResponse;
@@ -115,7 +116,7 @@ pub async fn names(session: &Session) -> Result<Vec<String>, Error> {
         let response = session.call_broker(broker, &ListGroupsRequest::default(), 0..=5).await?;
         names.extend(response.groups.into_iter().map(|group| group.group_id));
     }
-    names.sort();
+    names.cold_sort();
     names.dedup();
     Ok(names)
 }
@@ -141,7 +142,7 @@ pub(super) async fn stop_members_hint(session: &Session, name: &str) -> Result<S
 pub fn members_to_stop(group: &Group) -> String {
     let mut members: Vec<String> =
         group.members.iter().map(|member| format!("{} at {}", member.client_id, member.host)).collect();
-    members.sort();
+    members.cold_sort();
     members.dedup();
     let rest = members.len().saturating_sub(MEMBERS_SHOWN);
     members.truncate(MEMBERS_SHOWN);
@@ -272,7 +273,7 @@ pub async fn progress(session: &Session, group: Group) -> Result<GroupProgress, 
     } else {
         let committed = committed_offsets::fetch(session, &group.name, None).await?;
         let assigned = group.members.iter().flat_map(|member| &member.partitions);
-        let partitions: BTreeSet<TopicPartition> = committed.keys().chain(assigned).cloned().collect();
+        let partitions: BTreeSet<TopicPartition> = committed.keys().chain(assigned).cloned().collect_set();
         // A group may still have offsets of topics that were deleted.
         let ends =
             offset_lookup::at(session, &topics::with_leader(session, partitions.iter()).await?, offset_lookup::LATEST)

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use env::collections::Collect;
 use protocol::describe_cluster_request::DescribeClusterRequest;
 use protocol::describe_log_dirs_request::DescribeLogDirsRequest;
 use protocol::describe_log_dirs_response::DescribeLogDirsResult;
@@ -218,7 +219,7 @@ type EligibleLeaderReplicas = BTreeMap<(String, i32), Vec<i32>>;
 
 async fn eligible(session: &Session, cluster: &Cluster) -> Result<EligibleLeaderReplicas, Error> {
     let leaderless = cluster.partitions().filter(|(_, partition)| partition.leader < 0);
-    let names: BTreeSet<&String> = leaderless.map(|(topic, _)| &topic.name).collect();
+    let names: BTreeSet<&String> = leaderless.map(|(topic, _)| &topic.name).collect_set();
     let topics = names.into_iter().map(|name| TopicRequest { name: name.clone(), ..Default::default() }).collect();
     let mut request = DescribeTopicPartitionsRequest { topics, ..Default::default() };
     let (mut eligible, deadline) = (EligibleLeaderReplicas::new(), session.deadline());

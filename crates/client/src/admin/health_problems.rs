@@ -1,5 +1,5 @@
 //! The problems that a health check has found, each with its remedy, for the command and for the console.
-use std::collections::BTreeSet;
+use env::collections::{ColdSort, Collect};
 
 use super::health::{HealthReport, WaitingElections};
 use super::move_health::MoveHealth;
@@ -64,7 +64,7 @@ impl HealthProblem {
         remedy: Option<&str>,
     ) -> HealthProblem {
         let mut names: Vec<&str> = names.iter().map(String::as_str).collect();
-        names.sort_by_key(|name| name.starts_with("__"));
+        names.cold_sort_by_key(|name| name.starts_with("__"));
         let topics = names.iter().take(NAMED_MAX).filter_map(|name| Some(name.rsplit_once('-')?.0.to_owned()));
         HealthProblem { topics: distinct(topics), ..HealthProblem::list(title, sentences, &names, remedy) }
     }
@@ -181,7 +181,7 @@ fn of_nodes(nodes: &NodeFindings) -> [HealthProblem; 3] {
 }
 
 fn distinct<T: Ord>(items: impl Iterator<Item = T>) -> Vec<T> {
-    items.collect::<BTreeSet<T>>().into_iter().collect()
+    items.collect_set().into_iter().collect()
 }
 
 fn lines(findings: &[impl ToString]) -> Vec<String> {

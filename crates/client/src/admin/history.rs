@@ -1,9 +1,9 @@
 //! The history of a cluster, a broker or a topic, merged from what each broker keeps in memory.
 use std::collections::BTreeMap;
 
-use counters::Distribution;
-use inspection::history::{BrokerHistory, DescribeHistory, HistoryStep, Range};
-use inspection::traffic::Throughput;
+use env::counters::Distribution;
+use private_api::history::{BrokerHistory, DescribeHistory, HistoryStep, Range};
+use private_api::traffic::Throughput;
 
 use super::cluster;
 use super::traffic::some_results;
@@ -160,7 +160,7 @@ mod tests {
     #[test]
     fn quantiles_are_those_of_all_requests_and_not_a_mean_of_the_brokers() {
         let broker = |id, ms, count| {
-            let (mut history, latency) = (history(&[(2_600, 1.0)]), counters::Histogram::new());
+            let (mut history, latency) = (history(&[(2_600, 1.0)]), env::counters::Histogram::new());
             (0..count).for_each(|_| latency.record(Duration::from_millis(ms)));
             history.steps[0].produce = latency.read().buckets();
             (id, BrokerHistory { truncated: true, ..history })

@@ -1,10 +1,10 @@
 //! Asks every node for the notices of its `/health/ready`: the brokers directly, and the controllers through a broker.
 //! A node that cannot be reached, or that refuses, is a finding and never an error. Kafka and older releases respond, but
 //! have no notices.
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use inspection::health::{ControllerHealth, DescribeControllerHealth, DescribeHealth, FaultyRange, NodeHealth};
+use env::collections::Collect;
+use private_api::health::{ControllerHealth, DescribeControllerHealth, DescribeHealth, FaultyRange, NodeHealth};
 use protocol::ErrorCode;
 use serde::Serialize;
 
@@ -107,7 +107,7 @@ impl NodeFindings {
     /// does not need an observer, so one that cannot be reached is no finding.
     pub(super) async fn add_controllers(&mut self, session: &Session, observers: &[i32], timeout: Duration) {
         let ids = self.voters.iter().chain(observers).copied().filter(|id| !self.described.contains(id));
-        let ids: Vec<i32> = ids.collect::<BTreeSet<i32>>().into_iter().collect();
+        let ids: Vec<i32> = ids.collect_set().into_iter().collect();
         let Some(&broker) = self.described.first().filter(|_| !ids.is_empty()) else { return };
         // The broker gives up sooner than this client, so that its response arrives in time.
         let query = DescribeControllerHealth { ids, timeout_ms: (timeout * 2 / 3).as_millis() as u64 };

@@ -1,6 +1,7 @@
 //! Resets the offsets of a consumer group or a share group that has no members.
 use std::collections::{BTreeMap, BTreeSet};
 
+use env::collections::Collect;
 use protocol::ErrorCode;
 use protocol::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use record::TopicPartition;
@@ -106,7 +107,7 @@ pub async fn plan(
         ResetTarget::Position { to: ResetPosition::Shift(distance), .. } => shifted(&old, &bounds, distance)?,
         ResetTarget::Position { to: ResetPosition::At(to), .. } => {
             let offsets = offset_lookup::resolve(session, &partitions, to, &bounds).await?;
-            offsets.into_iter().map(|(partition, offset)| (partition, Some(offset))).collect()
+            offsets.into_iter().map(|(partition, offset)| (partition, Some(offset))).collect_map()
         }
     };
     if let Some((missing, _)) = goals.iter().find(|(partition, goal)| goal.is_some() && !bounds.contains_key(partition))
@@ -179,7 +180,7 @@ async fn check_readable(session: &Session, topics: BTreeSet<&str>) -> Result<(),
 }
 
 pub async fn execute(session: &Session, ResetPlan { group, is_share, goals, .. }: &ResetPlan) -> Result<(), Error> {
-    let topics: BTreeSet<&str> = goals.keys().map(|partition| &*partition.topic).collect();
+    let topics: BTreeSet<&str> = goals.keys().map(|partition| &*partition.topic).collect_set();
     if topics.len() > 1 {
         check_readable(session, topics).await?;
     }

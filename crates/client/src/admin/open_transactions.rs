@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use env::collections::Collect;
 use protocol::ErrorCode;
 use protocol::describe_producers_request::{DescribeProducersRequest, TopicRequest};
 use protocol::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
@@ -91,7 +92,7 @@ pub async fn find_hanging(session: &Session, names: &[String], idle: Duration) -
     if found.is_empty() {
         return Ok((found, errors));
     }
-    let producers: BTreeSet<i64> = found.iter().map(|open| open.producer_id).collect();
+    let producers: BTreeSet<i64> = found.iter().map(|open| open.producer_id).collect_set();
     let transactions = transactions::all(session, &[], &Vec::from_iter(producers)).await?;
     found.retain(|open| owner(&transactions, open.producer_id, &open.topic_partition()).is_none());
 
@@ -179,7 +180,7 @@ const PARTITIONS_PER_REQUEST: usize = 500;
 pub(super) async fn open_on(session: &Session, partitions: &[TopicPartition]) -> PartialResult<OpenTransaction> {
     let deadline = session.deadline();
     let (mut open, mut failed) = (Vec::new(), BTreeMap::new());
-    let mut pending: BTreeSet<TopicPartition> = partitions.iter().cloned().collect();
+    let mut pending: BTreeSet<TopicPartition> = partitions.iter().cloned().collect_set();
     while !pending.is_empty() {
         let cluster = session.topics_of(&pending).await?;
         pending.retain(|it| {

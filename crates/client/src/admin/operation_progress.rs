@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use balancer::admin_messages::{Assignment, BalanceEnd, BrokerStatus, Status};
 use balancer::plan::{Blocked, Cause, Reason};
+use env::collections::Collect;
 
 use super::partition_moves::{by_id, id_of};
 use super::{balancing, partitions, topics};
@@ -58,7 +59,7 @@ async fn replicas_of_unregistered(
     ids: &[i32],
 ) -> Result<BTreeMap<i32, u64>, Error> {
     let unregistered = ids.iter().filter(|id| status.brokers.iter().all(|broker| broker.id != **id));
-    let mut counts: BTreeMap<i32, u64> = unregistered.map(|id| (*id, 0)).collect();
+    let mut counts: BTreeMap<i32, u64> = unregistered.map(|id| (*id, 0)).collect_map();
     if !counts.is_empty() {
         let cluster = session.client.metadata(Topics::All).await?;
         for id in cluster.partitions().flat_map(|(_, partition)| &partition.replicas) {
@@ -114,7 +115,7 @@ pub async fn of_moves(session: &Session, assignments: &[Assignment]) -> Result<P
     let ours = assignments.iter().filter_map(|wanted| {
         all.remove_entry(&id_of(wanted)).filter(|(_, ongoing)| have_same_brokers(&ongoing.new, &wanted.replicas))
     });
-    let ours: BTreeMap<_, _> = ours.collect();
+    let ours: BTreeMap<_, _> = ours.collect_map();
     if ours.is_empty() {
         return outcome_of_moves(&session, assignments).await;
     }
@@ -125,7 +126,7 @@ pub async fn of_moves(session: &Session, assignments: &[Assignment]) -> Result<P
         Some(status) => obstacles(&status, |it| it.reason == Reason::Requested),
         None => {
             let (running, targets) = (session.client.cluster(), ours.values().flat_map(|it| &it.adding));
-            let away: BTreeSet<_> = targets.filter(|id| !running.brokers.contains_key(id)).collect();
+            let away: BTreeSet<_> = targets.filter(|id| !running.brokers.contains_key(id)).collect_set();
             away.iter().map(|id| format!("Broker {id} is fenced. The moves to it go on when it is back.")).collect()
         }
     };
@@ -141,7 +142,7 @@ async fn outcome_of_moves(session: &Session, assignments: &[Assignment]) -> Resu
         };
         assignments.iter().filter(|it| !has_arrived(it)).collect()
     };
-    let names: BTreeSet<&String> = assignments.iter().map(|it| &it.topic).collect();
+    let names: BTreeSet<&String> = assignments.iter().map(|it| &it.topic).collect_set();
     let names: Vec<String> = names.into_iter().cloned().collect();
     topics::await_metadata(session, &names, |cluster| missed(cluster, |now, wanted| now == wanted).is_empty()).await?;
     Ok(match missed(&session.client.cluster(), have_same_brokers)[..] {

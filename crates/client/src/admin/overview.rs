@@ -2,7 +2,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use inspection::traffic::Topics as TopicDetail;
+use private_api::traffic::Topics as TopicDetail;
 
 use super::health::{self, HealthReport};
 use super::traffic::{self, ClusterTraffic};

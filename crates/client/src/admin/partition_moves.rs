@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use balancer::admin_messages::{Assignment, MoveProgress, Operation, Preview, Request};
 use balancer::plan::Move;
+use env::collections::{ColdSort, Collect};
 use protocol::ErrorCode;
 use record::TopicPartition;
 
@@ -52,7 +53,7 @@ pub async fn replace_broker(
         };
         assignments.push(Assignment { topic: topic.name.clone(), partition: partition.index, replicas });
     }
-    assignments.sort_by(|left, right| left.topic.cmp(&right.topic));
+    assignments.cold_sort_by(|left, right| left.topic.cmp(&right.topic));
     Ok((assignments, staying))
 }
 
@@ -65,7 +66,8 @@ pub async fn preview(session: &Session, assignments: &[Assignment], force: bool)
     match verdict_if_supported(session, &Request::Preview(operation)).await? {
         Some(Ok(mut plan)) => {
             let status = balancing::status(session).await?;
-            let wanted: BTreeSet<_> = assignments.iter().map(|it| (&it.topic, it.partition, &it.replicas)).collect();
+            let wanted: BTreeSet<_> =
+                assignments.iter().map(|it| (&it.topic, it.partition, &it.replicas)).collect_set();
             balancing::add_moves_under_way(&mut plan, &status, |it| {
                 wanted.contains(&(&it.topic, it.partition, &it.new_replicas))
             });
@@ -134,7 +136,7 @@ pub fn id_of(assignment: &Assignment) -> TopicPartition {
 }
 
 pub(super) fn by_id(cluster: &Cluster) -> BTreeMap<(&str, i32), &Partition> {
-    cluster.partitions().map(|(topic, partition)| ((topic.name.as_str(), partition.index), partition)).collect()
+    cluster.partitions().map(|(topic, partition)| ((topic.name.as_str(), partition.index), partition)).collect_map()
 }
 
 fn check_registered<'a>(brokers: &[BrokerDescription], ids: impl IntoIterator<Item = &'a i32>) -> Result<(), Error> {
@@ -163,7 +165,7 @@ pub(super) fn check_assignments(
             return invalid("needs at least one replica");
         }
         check_registered(brokers, replicas)?;
-        if replicas.iter().collect::<BTreeSet<_>>().len() < replicas.len() {
+        if replicas.iter().collect_set().len() < replicas.len() {
             return invalid("cannot have two replicas on the same broker");
         }
     }
@@ -185,7 +187,7 @@ pub(super) async fn preview_by_kafka_apis(
     let mut incoming_bytes = BTreeMap::<i32, u64>::new();
     let racks = |replicas: &[i32]| {
         let holders = brokers.iter().filter(|broker| replicas.contains(&broker.id));
-        holders.filter_map(|broker| broker.rack.as_ref()).collect::<BTreeSet<_>>().len()
+        holders.filter_map(|broker| broker.rack.as_ref()).collect_set().len()
     };
     for assignment in assignments {
         let (id, new) = (id_of(assignment), &assignment.replicas);

@@ -1,8 +1,9 @@
 //! Lists partitions, and the reassignments that are under way with their progress.
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use balancer::admin_messages::{MoveProgress, Status};
 use balancer::plan::{Move, Reason};
+use env::collections::{ColdSort, Collect};
 use protocol::ApiKey;
 use protocol::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
 use record::TopicPartition;
@@ -53,7 +54,7 @@ pub async fn list(session: &Session, names: &[String]) -> Result<Vec<PartitionLi
         }
     };
     let mut listed: Vec<PartitionListing> = cluster.partitions().map(listing).collect();
-    listed.sort_by(|left, right| left.topic.cmp(&right.topic));
+    listed.cold_sort_by(|left, right| left.topic.cmp(&right.topic));
     Ok(listed)
 }
 
@@ -72,9 +73,9 @@ pub(super) async fn progress_of(
 ) -> Vec<MoveProgress> {
     let listed = status.iter().flat_map(|status| &status.moving);
     let listed: BTreeMap<(&str, i32), &MoveProgress> =
-        listed.map(|it| ((it.planned.topic.as_str(), it.planned.partition), it)).collect();
+        listed.map(|it| ((it.planned.topic.as_str(), it.planned.partition), it)).collect_map();
     let holders = ongoing.values().filter(|_| status.is_none()).flat_map(|it| it.old.iter().chain(&it.adding));
-    let usage = LogDirUsage::fetch(session, holders.copied().collect::<BTreeSet<i32>>()).await;
+    let usage = LogDirUsage::fetch(session, holders.copied().collect_set()).await;
     let progress = |(id, ongoing): (&TopicPartition, &Ongoing)| {
         if let Some(known) = listed.get(&(&*id.topic, id.partition)) {
             return (*known).clone();

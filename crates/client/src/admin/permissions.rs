@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-use inspection::access::{AccessReason, CheckAccess};
+use private_api::access::{AccessReason, CheckAccess};
 use protocol::ErrorCode;
 use protocol::describe_cluster_request::DescribeClusterRequest;
 use protocol::describe_groups_request::DescribeGroupsRequest;

@@ -1,4 +1,5 @@
 //! Describes the KRaft metadata quorum, and adds and removes its voters one at a time (KIP-853).
+use env::collections::ColdSort;
 use protocol::add_raft_voter_request::{AddRaftVoterRequest, Listener};
 use protocol::describe_quorum_request::{DescribeQuorumRequest, PartitionData, TopicData};
 use protocol::describe_quorum_response::{self, ReplicaState};
@@ -134,7 +135,7 @@ pub async fn add_voter(
     change(session, id, &request, ErrorCode::DuplicateVoter, |it| (it.error_code, it.error_message)).await?;
     let mut voters = members.voter_ids();
     voters.push(id);
-    voters.sort_unstable();
+    voters.cold_sort();
     Ok(Some(voters))
 }
 
@@ -213,7 +214,7 @@ impl QuorumMembers {
                 let addresses = addresses.collect();
                 let listeners = response.nodes.into_iter().flat_map(|node| node.listeners);
                 let mut listeners: Vec<String> = listeners.map(|listener| listener.name).collect();
-                listeners.sort_unstable();
+                listeners.cold_sort();
                 listeners.dedup();
                 return Ok(QuorumMembers { quorum, listeners, addresses });
             }

@@ -2,7 +2,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use configs::{Unit, nearest, with_suffix};
+use config_keys::{Unit, nearest, with_suffix};
+use env::collections::Collect;
 use protocol::alter_client_quotas_request::{AlterClientQuotasRequest, EntityData, EntryData, OpData};
 use protocol::describe_client_quotas_request::DescribeClientQuotasRequest;
 use serde::Serialize;
@@ -154,9 +155,9 @@ pub async fn list(session: &Session) -> Result<Quotas, Error> {
     Error::check("the quotas", response.error_code, response.error_message.as_deref())?;
     let quotas = response.entries.into_iter().flatten().filter(|entry| !entry.values.is_empty()).filter_map(|entry| {
         let entity = Entity::of(entry.entity.iter().map(|part| (&*part.entity_type, part.entity_name.clone())))?;
-        Some((entity, entry.values.into_iter().map(|limit| (limit.key, limit.value)).collect()))
+        Some((entity, entry.values.into_iter().map(|limit| (limit.key, limit.value)).collect_map()))
     });
-    Ok(quotas.collect())
+    Ok(quotas.collect_map())
 }
 
 /// Plans to set the limits of `entity` that `limits` has, as keys and unparsed values.

@@ -3,6 +3,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use balancer::admin_messages::{Assignment, Preview, Request};
 use balancer::plan::{Blocked, Cause};
+use env::collections::Collect;
 use protocol::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };
@@ -103,7 +104,7 @@ async fn min_isrs(
     session: &Session,
     plan: impl Iterator<Item = &Reassignment>,
 ) -> Result<BTreeMap<String, usize>, Error> {
-    let (topics, mut min_isrs): (BTreeSet<&String>, _) = (plan.map(|it| &it.topic).collect(), BTreeMap::new());
+    let (topics, mut min_isrs): (BTreeSet<&String>, _) = (plan.map(|it| &it.topic).collect_set(), BTreeMap::new());
     for topic in topics {
         let resource = Resource { kind: ResourceKind::Topic, name: topic.clone() };
         match configs::describe(session, &resource, Some(vec!["min.insync.replicas".to_owned()])).await {
@@ -132,7 +133,8 @@ pub(super) async fn alter(
     targets: &[(TopicPartition, Option<Vec<i32>>)],
     unknown_tagged_fields: Vec<TaggedField>,
 ) -> Result<BTreeMap<TopicPartition, Error>, Error> {
-    let replicas: BTreeMap<&TopicPartition, &Option<Vec<i32>>> = targets.iter().map(|(id, new)| (id, new)).collect();
+    let replicas: BTreeMap<&TopicPartition, &Option<Vec<i32>>> =
+        targets.iter().map(|(id, new)| (id, new)).collect_map();
     let partition = |id: &TopicPartition| ReassignablePartition {
         partition_index: id.partition,
         replicas: replicas[id].clone(),
@@ -172,7 +174,7 @@ struct ReplicaPlacer<'a> {
 
 impl<'a> ReplicaPlacer<'a> {
     fn of<'p>(brokers: &'a BTreeMap<i32, Broker>, partitions: impl Iterator<Item = &'p Partition>) -> Self {
-        let mut counts: BTreeMap<i32, usize> = brokers.keys().map(|id| (*id, 0)).collect();
+        let mut counts: BTreeMap<i32, usize> = brokers.keys().map(|id| (*id, 0)).collect_map();
         for replica in partitions.flat_map(|partition| &partition.replicas) {
             *counts.entry(*replica).or_default() += 1;
         }

@@ -1,6 +1,7 @@
 //! Describes streams groups (KIP-1071), with the partitions that each member's active tasks read.
 use std::collections::BTreeMap;
 
+use env::collections::{ColdSort, Collect};
 use protocol::streams_group_describe_request::StreamsGroupDescribeRequest;
 use protocol::streams_group_describe_response::{DescribedGroup, Member};
 use record::TopicPartition;
@@ -17,7 +18,7 @@ pub(super) async fn describe(session: &Session, name: &str) -> Result<Option<Gro
     let Some(group) = group.await? else { return Ok(None) };
     let topics = topics_of_subtopologies(&group);
     let mut names: Vec<String> = topics.values().flatten().cloned().collect();
-    names.sort();
+    names.cold_sort();
     names.dedup();
     let cluster = session.topics(&names).await?;
     let member = |member: Member| {
@@ -41,7 +42,7 @@ fn topics_of_subtopologies(group: &DescribedGroup) -> BTreeMap<String, Vec<Strin
         let repartitioned = one.repartition_source_topics.iter().map(|topic| &topic.name);
         (one.subtopology_id.clone(), one.source_topics.iter().chain(repartitioned).cloned().collect())
     });
-    topics.collect()
+    topics.collect_map()
 }
 
 fn partitions(member: &Member, topics: &BTreeMap<String, Vec<String>>) -> Vec<TopicPartition> {

@@ -1,6 +1,7 @@
 //! Creates, lists, describes and deletes topics, and adds partitions to them.
 use std::collections::BTreeMap;
 
+use env::collections::ColdSort;
 use protocol::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
 use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
 use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
@@ -10,7 +11,7 @@ use serde::Serialize;
 
 use super::configs::{self, Resource, ResourceKind};
 use super::topic_layouts::Moves;
-use super::{PartialResult, config_units, log_end_offsets};
+use super::{PartialResult, config_units, log_end_offsets, tier_status};
 use crate::{Cluster, Error, Partition, Session, Topic, Topics};
 
 /// The most partitions that one request may create. Like Kafka's controller, Ottla's has no key for that.
@@ -48,6 +49,11 @@ pub struct PartitionDescription {
     pub isr: Vec<i32>,
     pub offline: Vec<i32>,
     pub replica_states: Vec<ReplicaState>,
+    /// The first offset on the leader's disk. Only a tiered topic has it and `remote_bytes`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub local_start: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remote_bytes: Option<i64>,
 }
 
 #[derive(Serialize)]
@@ -167,7 +173,7 @@ pub async fn list(session: &Session, include_internal: bool) -> Result<Vec<Topic
     };
     let mut topics: Vec<_> =
         cluster.topics.iter().filter(|it| include_internal || !it.is_internal).map(listing).collect();
-    topics.sort_by(|left, right| left.topic.cmp(&right.topic));
+    topics.cold_sort_by(|left, right| left.topic.cmp(&right.topic));
     Ok(topics)
 }
 
@@ -177,10 +183,13 @@ pub async fn describe(session: &Session, names: &[String], all_configs: bool) ->
     let mut configs = Vec::new();
     for topic in &topics {
         let resource = Resource { kind: ResourceKind::Topic, name: topic.name.clone() };
-        configs.push(configs::describe(session, &resource, None).await?);
+        let found = configs::describe(session, &resource, None).await?;
+        let is_tiered = found.iter().any(|it| it.key == "remote.storage.enable" && it.value.as_deref() == Some("true"));
+        let tiered = if is_tiered { tier_status::of_leaders(session, &topic.name).await } else { Vec::new() };
+        configs.push((found, tiered));
     }
     let ends = log_end_offsets::fetch(session, &topics).await;
-    let described = topics.into_iter().zip(configs).map(|(topic, configs)| {
+    let described = topics.into_iter().zip(configs).map(|(topic, (configs, tiered))| {
         let partition = |Partition { index, leader, leader_epoch, replicas, isr, offline, .. }| {
             let end = |id: i32| ends.get(&(TopicPartition::new(topic.name.as_str(), index), id)).copied();
             // A follower may have responded later than its leader, and so be ahead of it.
@@ -188,7 +197,19 @@ pub async fn describe(session: &Session, names: &[String], all_configs: bool) ->
             let replica_states =
                 replicas.iter().map(|&id| ReplicaState { id, log_end: end(id), lag: lag(id) }).collect();
             let leader = (leader >= 0).then_some(leader);
-            PartitionDescription { partition: index, leader, leader_epoch, replicas, isr, offline, replica_states }
+            let tier = tiered.binary_search_by_key(&index, |it| it.partition).ok().map(|found| &tiered[found]);
+            let (local_start, remote_bytes) = tier.map(|it| (it.local_start.0, it.remote_bytes.0)).unzip();
+            PartitionDescription {
+                partition: index,
+                leader,
+                leader_epoch,
+                replicas,
+                isr,
+                offline,
+                replica_states,
+                local_start,
+                remote_bytes,
+            }
         };
         let configs = configs.iter().filter(|config| all_configs || !config.is_default());
         TopicDescription {
@@ -313,7 +334,7 @@ pub async fn select_partitions(
         let indexes = if wanted.is_empty() { &existing } else { wanted };
         partitions.extend(indexes.iter().map(|index| TopicPartition::new(topic.name.as_str(), *index)));
     }
-    partitions.sort();
+    partitions.cold_sort();
     partitions.dedup();
     Ok(partitions)
 }

@@ -1,8 +1,9 @@
 //! The current rates of all brokers and topics, from one query to each broker.
 use std::collections::BTreeMap;
 
-pub use inspection::traffic::{BrokerLoad, Throughput, TopicLoad};
-use inspection::traffic::{DescribeTraffic, Topics};
+use env::collections::ColdSort;
+pub use private_api::traffic::{BrokerLoad, Throughput, TopicLoad};
+use private_api::traffic::{DescribeTraffic, Topics};
 use protocol::ErrorCode;
 
 use super::PartialResult;
@@ -30,7 +31,7 @@ impl ClusterTraffic {
     pub fn busiest_topics(&self) -> Vec<(&str, Throughput)> {
         let busy = self.topics.iter().filter(|(_, load)| !load.rates.is_zero());
         let mut topics: Vec<_> = busy.map(|(name, load)| (name.as_str(), load.rates)).collect();
-        topics.sort_unstable_by(|a, b| b.1.bytes().total_cmp(&a.1.bytes()).then(a.0.cmp(b.0)));
+        topics.cold_sort_by(|a, b| b.1.bytes().total_cmp(&a.1.bytes()).then(a.0.cmp(b.0)));
         topics
     }
 }

@@ -2,6 +2,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use env::collections::ColdSort;
 use protocol::ErrorCode;
 use protocol::describe_transactions_request::DescribeTransactionsRequest;
 use protocol::describe_transactions_response::TransactionState;
@@ -64,7 +65,7 @@ impl Transaction {
     fn new(coordinator: i32, described: TransactionState, now_ms: i64) -> Transaction {
         let mut partitions: Vec<_> =
             described.topics.iter().flat_map(|it| partitions_of(&it.topic, &it.partitions)).collect();
-        partitions.sort();
+        partitions.cold_sort();
         let started_ms = described.transaction_start_time_ms;
         let is_in_progress = IN_PROGRESS.contains(&described.transaction_state.as_str()) && started_ms >= 0;
         Transaction {

@@ -1,6 +1,7 @@
 //! Lists, sets and deletes the SCRAM credentials of users (KIP-554). A password is hashed here, and is never sent.
 use std::ops::RangeInclusive;
 
+use env::collections::ColdSort;
 use env::{Next, Worker};
 use protocol::alter_user_scram_credentials_request::{
     AlterUserScramCredentialsRequest, ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -63,7 +64,7 @@ pub async fn list(session: &Session) -> Result<Vec<Credential>, Error> {
             Some(Credential { user: result.user.clone(), mechanism, iterations: info.iterations })
         }));
     }
-    credentials.sort();
+    credentials.cold_sort();
     Ok(credentials)
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use env::Instant;
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::{ApiKey, ErrorCode};
-use record::{BatchError, Batches, Decompressor, Records, TopicPartition};
+use record::{BatchError, Batches, CompressionError, Decompressor, Records, TopicPartition};
 use tokio::sync::mpsc;
 
 use super::RecordSink;
@@ -27,6 +27,9 @@ pub struct Fetcher {
     /// `client.rack`, or empty.
     pub(super) rack: String,
     pub(super) is_read_committed: bool,
+    limits: Option<FetchLimits>,
+    /// Whether a position beyond the log's end is reset to its start, as by `auto.offset.reset=earliest`.
+    resets_to_start: bool,
     /// The followers that leaders have named (KIP-392), each with the end of its lease.
     preferred: BTreeMap<TopicPartition, (i32, Instant)>,
     positions: BTreeMap<TopicPartition, Position>,
@@ -41,6 +44,14 @@ pub struct Fetcher {
     decompressor: Decompressor,
     finished: mpsc::UnboundedSender<CompletedFetch>, // The channel holds at most one completion per broker and assignment.
     completions: mpsc::UnboundedReceiver<CompletedFetch>,
+}
+
+/// The limits of a fetcher that shares its process with many others.
+#[derive(Clone, Copy, Debug)]
+pub struct FetchLimits {
+    /// A broker exceeds this only with the first batch of a response.
+    pub response_bytes_max: i32,
+    pub decompressed_batch_bytes_max: usize,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -80,6 +91,8 @@ impl Fetcher {
         Fetcher {
             rack: String::new(),
             is_read_committed: false,
+            limits: None,
+            resets_to_start: false,
             preferred: BTreeMap::new(),
             positions,
             busy: BTreeSet::new(),
@@ -90,6 +103,11 @@ impl Fetcher {
             finished,
             completions,
         }
+    }
+
+    /// Creates a fetcher without partitions, which keeps no buffer between responses.
+    pub fn within(limits: FetchLimits, is_read_committed: bool, resets_to_start: bool) -> Fetcher {
+        Fetcher { limits: Some(limits), is_read_committed, resets_to_start, ..Fetcher::new(BTreeMap::new()) }
     }
 
     /// Replaces the assigned partitions and their positions.
@@ -136,11 +154,21 @@ impl Fetcher {
         None
     }
 
-    fn send(&self, session: &Session, broker: i32, topics: Vec<FetchTopic>) {
+    fn send(&self, session: &Session, broker: i32, mut topics: Vec<FetchTopic>) {
+        if self.limits.is_some() {
+            // The first partition may fill a small response, so each must get its turn to be the first.
+            let first_of = |count: usize| session.env.rng.next_u64() as usize % count.max(1);
+            for topic in &mut topics {
+                let first = first_of(topic.partitions.len());
+                topic.partitions.rotate_left(first);
+            }
+            let first = first_of(topics.len());
+            topics.rotate_left(first);
+        }
         let request = FetchRequest {
             max_wait_ms: MAX_WAIT_MS,
             min_bytes: 1,
-            max_bytes: MAX_BYTES,
+            max_bytes: self.limits.map_or(MAX_BYTES, |limits| limits.response_bytes_max),
             isolation_level: self.is_read_committed.into(),
             topics,
             rack_id: self.rack.clone(),
@@ -183,9 +211,18 @@ impl Fetcher {
         let errors = match done.outcome {
             Ok(response) => {
                 self.has_warned = false;
-                match self.read(&response, now, sink)? {
-                    ReadOutcome::Stopped => return Ok(Flow::Stop),
-                    ReadOutcome::All(errors) => errors,
+                // Reading the response again skips the records that the sink has had.
+                loop {
+                    let outcome = self.read(&response, now, sink);
+                    if self.limits.is_some() {
+                        self.decompressor = Decompressor::new();
+                    }
+                    if let ReadOutcome::All(errors) = outcome? {
+                        break errors;
+                    }
+                    if sink.resume().await? == Flow::Stop {
+                        return Ok(Flow::Stop);
+                    }
                 }
             }
             Err(error) if error.is_retriable() => {
@@ -213,6 +250,7 @@ impl Fetcher {
         let view = response.view()?;
         Error::check("fetch", view.error_code, None)?;
         let mut errors = Vec::new();
+        let bytes_max = self.limits.map_or(BATCH_BYTES_MAX, |limits| limits.decompressed_batch_bytes_max);
         for topic in view.responses {
             for answer in topic.partitions {
                 let partition = TopicPartition::new(topic.topic, answer.partition_index);
@@ -232,7 +270,8 @@ impl Fetcher {
                 let bytes = answer.records.unwrap_or_default();
                 let aborted = answer.aborted_transactions.into_iter().flatten().filter(|_| self.is_read_committed);
                 let aborted = aborted.map(|it| (it.producer_id, it.first_offset)).collect();
-                if read_partition(&partition, position, bytes, aborted, &mut self.decompressor, sink)? == Flow::Stop {
+                let decompressor = &mut self.decompressor;
+                if read_partition(&partition, position, bytes, aborted, decompressor, bytes_max, sink)? == Flow::Stop {
                     return Ok(ReadOutcome::Stopped);
                 }
             }
@@ -254,7 +293,8 @@ impl Fetcher {
                 let only = [partition.clone()];
                 let bounds = offset_lookup::bounds(session, &only).await?[&partition];
                 let position = self.positions.get_mut(&partition).expect("only assigned partitions report errors");
-                position.next = position.next.max(bounds.start).min(bounds.end);
+                let is_reset = self.resets_to_start && position.next > bounds.end;
+                position.next = if is_reset { bounds.start } else { position.next.max(bounds.start).min(bounds.end) };
                 Ok(())
             }
             // A retry cannot fix a corrupt log, and the client does not know where the corruption ends.
@@ -290,6 +330,7 @@ fn read_partition(
     bytes: &[u8],
     mut aborted: BTreeSet<(i64, i64)>,
     decompressor: &mut Decompressor,
+    batch_bytes_max: usize,
     sink: &mut impl RecordSink,
 ) -> Result<Flow, Error> {
     let corrupt = |offset: i64, why: String| {
@@ -316,9 +357,15 @@ fn read_partition(
             return Err(corrupt(batch.base_offset().0, "the checksum is wrong".to_owned()));
         }
         if !batch.is_control() && begun.is_none() {
-            let body = decompressor
-                .body(&batch, BATCH_BYTES_MAX)
-                .map_err(|error| corrupt(batch.base_offset().0, error.to_string()))?;
+            let body = decompressor.body(&batch, batch_bytes_max).map_err(|error| match error {
+                CompressionError::TooLarge { .. } => Error::new(format!(
+                    "{}: the batch at offset {} has more than {batch_bytes_max} bytes when decompressed, and the next \
+                     one is at offset {next}",
+                    partition_name(partition),
+                    batch.base_offset().0
+                )),
+                error => corrupt(batch.base_offset().0, error.to_string()),
+            })?;
             let records =
                 Records::new(&batch, body).map_err(|error| corrupt(batch.base_offset().0, error.to_string()))?;
             for record in records {

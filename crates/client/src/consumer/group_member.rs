@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use env::collections::{ColdSort, Collect};
 use protocol::consumer_protocol_assignment::{
     ConsumerProtocolAssignment, ConsumerProtocolAssignmentView, TopicPartition as AssignedTopic,
 };
@@ -151,11 +152,11 @@ impl ClassicMember {
             subscriptions.insert(member.member_id.clone(), topics);
         }
         let mut names: Vec<String> = subscriptions.values().flatten().cloned().collect();
-        names.sort();
+        names.cold_sort();
         names.dedup();
         let cluster = session.topics(&names).await?;
         let count = |topic: &crate::Topic| (topic.name.clone(), topic.partitions.len() as i32);
-        let partitions: BTreeMap<String, i32> = cluster.topics.iter().map(count).collect();
+        let partitions: BTreeMap<String, i32> = cluster.topics.iter().map(count).collect_map();
         let encode = |(member_id, topics): (String, BTreeMap<String, Vec<i32>>)| {
             let assigned_partitions = topics
                 .into_iter()

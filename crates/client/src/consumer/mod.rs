@@ -1,11 +1,12 @@
 //! A consumer, which passes the records of an offset range to a [`RecordSink`]. It reads either a fixed set of partitions
 //! and commits nothing, or the partitions that it is assigned as a member of a classic consumer group.
 pub mod fetcher;
-pub(crate) mod group_member;
+pub mod group_member;
 mod range_assignor;
 
 use std::collections::BTreeMap;
 use std::io;
+use std::pin::Pin;
 use std::time::Duration;
 
 use env::{BoxFuture, Instant};
@@ -22,6 +23,12 @@ const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 /// The destination of consumed records.
 pub trait RecordSink {
     fn write(&mut self, partition: &TopicPartition, record: &Record<'_>) -> io::Result<Flow>;
+
+    /// The consumer calls this after `write` has returned `Stop`. A sink that has stopped only to wait for something
+    /// finishes that record here, and returns `Continue`.
+    fn resume(&mut self) -> Pin<Box<dyn Future<Output = io::Result<Flow>> + Send + '_>> {
+        Box::pin(std::future::ready(Ok(Flow::Stop)))
+    }
 
     /// The consumer calls this after each Fetch response, so that it never commits offsets of records that are still
     /// buffered.

@@ -2,16 +2,18 @@
 //! failed batch, its partition waits for the outstanding responses and then resends all unacknowledged batches. They keep
 //! their sequence numbers, so they stay in order and the broker recognizes duplicates.
 mod partitioner;
+mod record_outcomes;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
 use env::Instant;
+use env::collections::Collect;
 use protocol::init_producer_id_request::InitProducerIdRequest;
 use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use protocol::produce_response::{PartitionProduceResponse, ProduceResponse};
-use protocol::{ApiKey, ErrorCode};
+use protocol::{ApiKey, ErrorCode, Uuid};
 use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use tokio::sync::{mpsc, oneshot};
 
@@ -19,6 +21,7 @@ use crate::admin::topics::no_such_partition;
 use crate::request_routing::{METADATA_PROPAGATION_MAX, RETRY_BACKOFF};
 use crate::{CallError, Error, ErrorKind, Hint, Purpose, Session, Topics};
 use partitioner::Partitioner;
+pub use record_outcomes::{AddressedRecord, WrittenRecord};
 
 /// The producer has no capacity for more records while it buffers this many bytes (Kafka's `buffer.memory`).
 const BUFFERED_BYTES_MAX: usize = 32 << 20;
@@ -80,11 +83,22 @@ pub struct AcknowledgedBatch {
     /// The batch's base offset, or -1 with acks=0, which gets no response.
     pub base_offset: i64,
     pub records: i32,
+    first_number: u64,
+    /// The broker's timestamp if the topic has `LogAppendTime`, or else -1.
+    append_time_ms: i64,
+}
+
+/// A batch that is not retried any more. The broker may have it all the same.
+struct FailedBatch {
+    partition: i32,
+    first_number: u64,
+    error: Error,
 }
 
 pub struct Producer {
     session: Session,
     topic: String,
+    topic_id: Option<Uuid>,
     config: ProducerConfig,
     identity: Option<(ProducerId, ProducerEpoch)>,
     partitioner: Partitioner,
@@ -120,6 +134,8 @@ enum InFlightLimit {
     /// No further batch is sent, because one has failed and others are still in flight.
     Halted,
     Pipelined,
+    /// No batch is sent ever again, because one has failed for good.
+    Failed,
 }
 
 /// The Produce requests in flight to one leader.
@@ -164,6 +180,7 @@ impl Producer {
             if config.is_idempotent && config.acks == -1 { Some(init_producer_id(&session).await?) } else { None };
         let (finished, completions) = mpsc::unbounded_channel();
         Ok(Producer {
+            topic_id: session.client.cluster().topic(&topic).map(|found| found.id),
             session,
             topic,
             config,
@@ -295,7 +312,7 @@ impl Producer {
             None => Vec::new(),
         };
         let leader_of = |index: usize| leaders.get(index).copied().unwrap_or(-1);
-        for leader in (0..self.partitions.len()).map(leader_of).collect::<BTreeSet<i32>>() {
+        for leader in (0..self.partitions.len()).map(leader_of).collect_set() {
             while self.pipelines.entry(leader).or_default().in_flight < IN_FLIGHT_MAX {
                 let batches = self.next_batches(|index| leader_of(index) == leader);
                 if batches.is_empty() {
@@ -370,9 +387,14 @@ impl Producer {
 
     /// Handles a completed Produce request: queues failed batches for a retry, and returns the acknowledged ones.
     pub async fn complete(&mut self, done: CompletedRequest) -> Result<Vec<AcknowledgedBatch>, Error> {
+        let (acknowledged, failed) = self.complete_each(done).await;
+        failed.into_iter().next().map_or(Ok(acknowledged), |batch| Err(self.fatal_error(batch)))
+    }
+
+    async fn complete_each(&mut self, done: CompletedRequest) -> (Vec<AcknowledgedBatch>, Vec<FailedBatch>) {
         let CompletedRequest { leader, batches, outcome } = done;
         self.pipelines.get_mut(&leader).expect("a request in flight has a pipeline").in_flight -= 1;
-        let mut acknowledged = Vec::new();
+        let (mut acknowledged, mut failed) = (Vec::new(), Vec::new());
         let mut begin_again = false;
         let mut answers = match &outcome {
             Ok(Some(response)) => {
@@ -382,28 +404,43 @@ impl Producer {
         };
         for (index, batch) in batches {
             let answer = answers.iter().position(|answer| answer.index == index).map(|at| answers.swap_remove(at));
-            let mut base_offset = -1;
+            let (mut base_offset, mut append_time_ms) = (-1, -1);
+            let SealedBatch { first_number, records, .. } = batch;
             let error = match (&outcome, answer) {
-                (Ok(None), _) => None, // With acks=0 there is no response, so the batch counts as acknowledged.
-                (Ok(Some(_)), None) => Some(Error::new("the broker's response lacks a partition")),
+                (Ok(None), _) => Ok(None), // With acks=0 there is no response, so the batch counts as acknowledged.
+                (Ok(Some(_)), None) => Ok(Some(Error::new("the broker's response lacks a partition"))),
                 (Ok(Some(_)), Some(answer)) => {
-                    base_offset = answer.base_offset;
-                    self.classify(index, &batch, answer)?
+                    (base_offset, append_time_ms) = (answer.base_offset, answer.log_append_time_ms);
+                    self.classify(index, &batch, answer)
                 }
-                (Err(error), _) if error.is_retriable() => Some(Error::from(error.clone())),
-                (Err(error), _) => return Err(self.fatal_error(&batch, Error::from(error.clone()))),
+                (Err(error), _) if error.is_retriable() => Ok(Some(Error::from(error.clone()))),
+                (Err(error), _) => Err(Error::from(error.clone())),
+            };
+            let is_late = self.session.env.clock.now() + RETRY_BACKOFF > batch.deadline;
+            let error = match error {
+                Ok(Some(failure)) if is_late => Err(Error { kind: ErrorKind::Unreachable, ..failure }),
+                error => error,
             };
             let again = match error {
-                None => {
-                    self.acknowledged += batch.records as u64;
-                    acknowledged.push(AcknowledgedBatch { partition: index, base_offset, records: batch.records });
+                Ok(None) => {
+                    self.acknowledged += records as u64;
+                    let partition = index;
+                    acknowledged.push(AcknowledgedBatch {
+                        partition,
+                        base_offset,
+                        records,
+                        first_number,
+                        append_time_ms,
+                    });
                     self.buffered_bytes = self.buffered_bytes.saturating_sub(batch.bytes.len());
                     None
                 }
-                Some(failure) if self.session.env.clock.now() + RETRY_BACKOFF > batch.deadline => {
-                    return Err(self.fatal_error(&batch, Error { kind: ErrorKind::Unreachable, ..failure }));
+                Ok(Some(_)) => Some(batch),
+                Err(error) => {
+                    failed.push(FailedBatch { partition: index, first_number, error });
+                    self.partitions[index as usize].limit = InFlightLimit::Failed;
+                    None
                 }
-                Some(_) => Some(batch),
             };
             begin_again |= self.partitions[index as usize].complete_batch(again);
         }
@@ -413,7 +450,7 @@ impl Producer {
             let names = [self.topic.clone()];
             let _ = self.session.topics(&names).await;
         }
-        Ok(acknowledged)
+        (acknowledged, failed)
     }
 
     /// Classifies a partition's response: `Ok(None)` is success, `Ok(Some(_))` a retriable error, and `Err` a fatal
@@ -444,13 +481,13 @@ impl Producer {
                     let why = record.batch_index_error_message.as_deref().unwrap_or("refused");
                     failure.message = format!("{}; record {number}: {why}", failure.message);
                 }
-                Err(self.fatal_error(batch, failure))
+                Err(failure)
             }
         }
     }
 
-    fn fatal_error(&self, batch: &SealedBatch, mut failure: Error) -> Error {
-        let (count, number) = (self.acknowledged, batch.first_number);
+    fn fatal_error(&self, batch: FailedBatch) -> Error {
+        let (count, number, mut failure) = (self.acknowledged, batch.first_number, batch.error);
         let plural = if count == 1 { "" } else { "s" };
         failure.message += &format!("; {count} record{plural} written, record {number} and perhaps others not");
         failure
@@ -466,7 +503,7 @@ impl PartitionQueue {
     /// reorder them.
     fn next(&mut self, has_sequence: bool) -> Option<SealedBatch> {
         let in_flight_max = match self.limit {
-            InFlightLimit::Halted => 0,
+            InFlightLimit::Halted | InFlightLimit::Failed => 0,
             InFlightLimit::Pipelined if has_sequence => IN_FLIGHT_MAX,
             InFlightLimit::Single | InFlightLimit::Pipelined => 1,
         };
@@ -483,6 +520,7 @@ impl PartitionQueue {
     fn complete_batch(&mut self, again: Option<SealedBatch>) -> bool {
         self.in_flight -= 1;
         match again {
+            _ if self.limit == InFlightLimit::Failed => {}
             Some(batch) => {
                 let at = self.ready.partition_point(|other| other.first_number < batch.first_number);
                 self.ready.insert(at, batch);

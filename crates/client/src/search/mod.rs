@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::Instant;
-use inspection::search::{Filter, FoundRecord, ScanRecords, Scanned};
+use private_api::search::{Filter, FoundRecord, ScanRecords, Scanned, Undecoded};
 use protocol::ErrorCode;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
@@ -26,6 +26,7 @@ use partition_scan::ScanMode;
 use partition_search::PartitionSearch;
 
 use crate::offset_lookup::OffsetSpec;
+use crate::registry::{RegistryClient, Schemas};
 use crate::request_routing::RETRY_BACKOFF;
 use crate::{Cluster, Error, ErrorKind, Session};
 
@@ -72,6 +73,10 @@ pub struct Search {
     busy: BTreeSet<i32>,
     /// The leaders that cannot search, so that their records are fetched.
     fetched_from: BTreeSet<i32>,
+    schemas: Arc<Schemas>,
+    /// The leaders that have tested records only as bytes, because they run an older release.
+    not_decoding: BTreeSet<i32>,
+    undecoded: Undecoded,
     /// The first scan is sent even if there are no records, so that a broker checks the ACL and the filter.
     scans_sent: u64,
     progress: Progress,
@@ -112,6 +117,11 @@ impl Search {
             partitions,
             busy: BTreeSet::new(),
             fetched_from: BTreeSet::new(),
+            schemas: Arc::new(
+                Schemas::new(RegistryClient::of_brokers(session), session.env.clone()).with_small_cache(),
+            ),
+            not_decoding: BTreeSet::new(),
+            undecoded: Undecoded::default(),
             scans_sent: 0,
             progress: Progress { offsets, ..Progress::default() },
             warnings: Vec::new(),
@@ -127,6 +137,11 @@ impl Search {
     /// records keeps that until its next scan is asked for, unless [`Self::take_fetch_permit`] takes it.
     pub fn with_fetch_permits(self, permits: Arc<Semaphore>) -> Search {
         Search { fetch_permits: Some(permits), ..self }
+    }
+
+    /// Decodes the records that this client has to fetch with other schemas than those of the brokers.
+    pub fn with_schemas(self, schemas: Arc<Schemas>) -> Search {
+        Search { schemas, ..self }
     }
 
     pub fn take_fetch_permit(&mut self) -> Option<OwnedSemaphorePermit> {
@@ -155,6 +170,24 @@ impl Search {
     /// Returns what was skipped since the last call.
     pub fn take_warnings(&mut self) -> Vec<String> {
         std::mem::take(&mut self.warnings)
+    }
+
+    /// Says which records were tested only as bytes so far. Unlike a warning, that does not make the search incomplete.
+    pub fn notes(&self) -> Vec<String> {
+        let older = |broker| {
+            format!(
+                "broker {broker} runs an older release of Ottla, which tests Avro and Protobuf records only as bytes"
+            )
+        };
+        let Undecoded { records, reason } = &self.undecoded;
+        let undecoded = match records {
+            0 => None,
+            1 => Some(format!("1 record could not be read as JSON, and was tested only as bytes. {reason}")),
+            _ => Some(format!(
+                "{records} records could not be read as JSON, and were tested only as bytes. The first: {reason}"
+            )),
+        };
+        self.not_decoding.iter().map(older).chain(undecoded).collect()
     }
 
     /// Returns the errors of the partitions that were given up since the last call.
@@ -265,7 +298,8 @@ impl Search {
         self.busy.insert(leader);
         let (session, finished) = (self.session.clone(), self.finished.clone());
         let is_fetching = self.fetched_from.contains(&leader);
-        let mut mode = ScanMode { is_fetching, permits: self.fetch_permits.clone(), permit: None };
+        let (permits, schemas) = (self.fetch_permits.clone(), self.schemas.clone());
+        let mut mode = ScanMode { is_fetching, permits, permit: None, schemas };
         let task = async move {
             let (topics, is_whole) = ([query.topic.clone()], query.payload_bytes_max.is_none());
             let outcome = partition_scan::scan(&session, leader, query, &mut mode, finished.closed()).await;
@@ -307,6 +341,13 @@ impl Search {
                 self.progress.scanned_bytes += scanned.scanned_bytes;
                 self.progress.is_throttled = scanned.throttle_ms > 0;
                 if partition.advance(&offsets, &mut scanned, matches_max, self.request.newest_first) {
+                    self.undecoded.add(scanned.undecoded.records, &scanned.undecoded.reason);
+                    if !scanned.can_decode
+                        && scanned.scanned_bytes > 0
+                        && self.request.filter.decoded_parts() != [false; 2]
+                    {
+                        self.not_decoding.insert(leader);
+                    }
                     self.warnings.extend(scanned.skipped.iter().map(|skipped| skipped.describe(&place)));
                     if self.warnings.len() > WARNINGS_MAX {
                         self.warnings.truncate(WARNINGS_MAX);

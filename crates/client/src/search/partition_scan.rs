@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use inspection::search::{Scan, ScanRecords, Scanned};
+use env::Instant;
+use private_api::search::{Scan, ScanRecords, Scanned};
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::fetch_response::PartitionData;
 use protocol::{ErrorCode, Records};
@@ -12,8 +13,9 @@ use record::{BatchError, Batches, Decompressor, TopicPartition};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::background::in_background;
-use crate::offset_lookup::{self, EARLIEST};
-use crate::{Error, Session, inspect};
+use crate::offset_lookup::{self, EARLIEST, EARLIEST_LOCAL};
+use crate::registry::Schemas;
+use crate::{Error, ErrorKind, Session, inspect};
 
 const FETCH_BYTES_MAX: usize = 1 << 20;
 /// A scan for few records without a condition fetches only this much for each.
@@ -27,6 +29,8 @@ pub(super) struct ScanMode {
     /// A scan takes one of these before it fetches, and keeps it in `permit`.
     pub permits: Option<Arc<Semaphore>>,
     pub permit: Option<OwnedSemaphorePermit>,
+    /// They decode the records that are fetched.
+    pub schemas: Arc<Schemas>,
 }
 
 /// `abandoned` completes when nobody wants the result any more.
@@ -44,6 +48,10 @@ pub(super) async fn scan(
     if !mode.is_fetching {
         match inspect::ask(session, leader, &query).await {
             Err(error) if error.code == Some(ErrorCode::UnsupportedVersion) => mode.is_fetching = true,
+            // If the filter is really wrong, the scan below says the same.
+            Err(error) if error.kind == ErrorKind::InvalidArgument && !query.filter.suits_older_brokers() => {
+                mode.is_fetching = true;
+            }
             Err(error) => return Err(Error { message: format!("{place}: {}", error.message), ..error }),
             Ok(scanned) if scanned.needs_fetch && scanned.next_offset == query.start_offset => {}
             scanned => return scanned,
@@ -69,12 +77,43 @@ pub(super) async fn scan(
         return Ok(Scanned { next_offset, ..Scanned::default() });
     }
     Error::check(&place, fetched.error_code, None)?;
-    let clock = session.env.clock.clone();
-    in_background(&session.env, move || {
-        let deadline = clock.now() + SCAN_TIME_MAX;
-        search(query, fetched, &|| clock.now() >= deadline)
-    })
-    .await
+    if !matches!(&fetched.records, Some(Records::InMemory(bytes)) if !bytes.is_empty())
+        && query.start_offset < fetched.high_watermark
+        && Box::pin(is_remote(session, &query)).await?
+    {
+        // The records have not arrived from the object store in time. The search asks again.
+        return Ok(Scanned { next_offset: query.start_offset, ..Scanned::default() });
+    }
+    Box::pin(search_fetched(session, query, fetched, &mode.schemas)).await
+}
+
+async fn is_remote(session: &Session, query: &ScanRecords) -> Result<bool, Error> {
+    let partition = TopicPartition::new(query.topic.as_str(), query.partition);
+    match offset_lookup::at(session, std::slice::from_ref(&partition), EARLIEST_LOCAL).await {
+        Ok(local_starts) => Ok(query.start_offset < local_starts[&partition]),
+        Err(error) if error.code == Some(ErrorCode::UnsupportedVersion) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+async fn search_fetched(
+    session: &Session,
+    query: ScanRecords,
+    mut fetched: PartitionData,
+    schemas: &Schemas,
+) -> Result<Scanned, Error> {
+    let (env, topic) = (&session.env, query.topic.clone());
+    let bytes = if let Some(Records::InMemory(bytes)) = fetched.records.take() { bytes } else { Bytes::new() };
+    let (first_bytes, clock) = (bytes.clone(), env.clock.clone());
+    let begun = move || search(begin(query, &fetched, first_bytes.is_empty())?, &first_bytes, &|| clock.now());
+    let mut scan = in_background(env, begun).await?;
+    while let Some((part, id)) = scan.wanted_schema() {
+        let (lookup, shared_by) = schemas.for_scan(&topic, part, id).await;
+        scan.learn(lookup, shared_by);
+        let (bytes, clock) = (bytes.clone(), env.clock.clone());
+        scan = in_background(env, move || search(scan, &bytes, &|| clock.now())).await?;
+    }
+    Ok(scan.into_result())
 }
 
 async fn fetch(
@@ -96,28 +135,32 @@ async fn fetch(
     Ok(response.responses.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_else(throttled))
 }
 
-fn search(query: ScanRecords, fetched: PartitionData, is_late: &dyn Fn() -> bool) -> Result<Scanned, Error> {
+fn begin(query: ScanRecords, fetched: &PartitionData, is_empty: bool) -> Result<Box<Scan>, Error> {
     let visible_end = if query.uncommitted { fetched.high_watermark } else { fetched.last_stable_offset };
     let mut scan = Scan::new(query).map_err(Error::invalid_argument)?;
     let aborted = fetched.aborted_transactions.iter().flatten();
     scan.set_transactions(fetched.last_stable_offset, aborted.map(|it| (it.producer_id, it.first_offset)).collect());
-    let bytes = if let Some(Records::InMemory(bytes)) = fetched.records { bytes } else { Bytes::new() };
-    if bytes.is_empty() {
+    if is_empty {
         // Compaction has removed all records up to there.
         scan.advance_to(visible_end);
     }
+    Ok(Box::new(scan))
+}
+
+fn search(mut scan: Box<Scan>, bytes: &[u8], now: &dyn Fn() -> Instant) -> Result<Box<Scan>, Error> {
+    let deadline = now() + SCAN_TIME_MAX;
     let mut decompressor = Decompressor::new();
-    for batch in Batches::new(&bytes) {
+    for batch in Batches::new(bytes) {
         match batch {
             _ if scan.is_over() => break,
             Ok(batch) if !batch.crc_is_valid() => {
                 scan.skip_to(batch.next_offset().0, "the batch has a wrong checksum".to_owned());
             }
-            Ok(batch) if !scan.search(batch.bytes(), &mut decompressor, is_late) => break,
+            Ok(batch) if !scan.search(batch.bytes(), &mut decompressor, &|| now() >= deadline) => break,
             Ok(_) => {}
             Err(BatchError::Truncated { .. }) => break,
             Err(error) => return Err(Error::new(format!("offset {} cannot be read: {error}", scan.next_offset()))),
         }
     }
-    Ok(scan.into_result())
+    Ok(scan)
 }

@@ -1,7 +1,7 @@
 //! The route of the connected clients, and of those that write and read a topic.
 use client::admin::clients::{self, ClientListing};
-use inspection::clients::{ClientIdentity, ClientKind};
-use inspection::traffic::Throughput;
+use private_api::clients::{ClientIdentity, ClientKind};
+use private_api::traffic::Throughput;
 use serde::{Deserialize, Serialize};
 
 use crate::{ApiError, Caller, Order, Page, Paging, Routes};

@@ -1,6 +1,6 @@
 //! The route of the history of throughput and latency, as columns for a chart.
 use client::admin::history::{self, Step};
-use inspection::history::Range;
+use private_api::history::Range;
 use serde::{Deserialize, Serialize};
 
 use crate::{ApiError, Caller, Routes};

@@ -7,7 +7,10 @@ mod groups;
 mod history;
 mod overview;
 mod records;
+mod schemas;
+mod tables;
 mod takeover;
+mod tier;
 mod topics;
 mod transactions;
 
@@ -21,7 +24,10 @@ pub fn routes() -> Routes {
     groups::routes(&mut api);
     history::routes(&mut api);
     overview::routes(&mut api);
+    schemas::routes(&mut api);
+    tables::routes(&mut api);
     takeover::routes(&mut api);
+    tier::routes(&mut api);
     topics::routes(&mut api);
     transactions::routes(&mut api);
     records::routes(&mut api);

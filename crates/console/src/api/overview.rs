@@ -5,8 +5,9 @@ use client::admin::blocking_transactions::{self, BlockingTransaction};
 use client::admin::health::HealthReport;
 use client::admin::health_problems::{self, HealthProblem};
 use client::admin::overview;
-use inspection::takeover::TakeoverState;
-use inspection::traffic::Throughput;
+use env::collections::{ColdSort, Collect};
+use private_api::takeover::TakeoverState;
+use private_api::traffic::Throughput;
 use serde::Serialize;
 
 use crate::{ApiError, Caller, NoArguments, Routes};
@@ -141,7 +142,7 @@ fn findings(health: &HealthReport, brokers: &BTreeSet<i32>, long_open: &[Blockin
         }
     }
     findings.extend(of_transactions(long_open));
-    findings.sort_by_key(|finding| finding.severity);
+    findings.cold_sort_by_key(|finding| finding.severity);
     findings
 }
 
@@ -150,7 +151,7 @@ fn of_problem(problem: HealthProblem, node: &dyn Fn(i32) -> Subject) -> Finding 
     let remedy = remedy.unwrap_or_default();
     let (advice, command) = remedy.split_once("\n  ").map_or((&*remedy, None), |(text, command)| (text, Some(command)));
     let subjects: BTreeSet<Subject> =
-        nodes.into_iter().map(node).chain(topics.into_iter().map(|name| Subject::Topic { name })).collect();
+        nodes.into_iter().map(node).chain(topics.into_iter().map(|name| Subject::Topic { name })).collect_set();
     Finding {
         severity: if is_outage { Severity::Error } else { Severity::Warning },
         text: format!("{sentence} {}", advice.replace('\n', " ")).trim_end().to_owned(),
@@ -160,13 +161,13 @@ fn of_problem(problem: HealthProblem, node: &dyn Fn(i32) -> Subject) -> Finding 
 }
 
 fn of_transactions(long_open: &[BlockingTransaction]) -> Option<Finding> {
-    let partitions: BTreeSet<_> = long_open.iter().map(|it| (&it.open.topic, it.open.partition)).collect();
+    let partitions: BTreeSet<_> = long_open.iter().map(|it| (&it.open.topic, it.open.partition)).collect_set();
     let place = match partitions.len() {
         0 => return None,
         1 => "1 partition".to_owned(),
         count => format!("{count} partitions"),
     };
-    let topics: BTreeSet<&String> = partitions.iter().map(|(topic, _)| *topic).collect();
+    let topics: BTreeSet<&String> = partitions.iter().map(|(topic, _)| *topic).collect_set();
     let topics = topics.into_iter().take(TOPICS_LINKED_MAX).map(|name| Subject::Topic { name: name.clone() });
     Some(Finding {
         severity: Severity::Warning,

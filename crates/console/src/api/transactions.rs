@@ -4,7 +4,7 @@ use client::admin::transactions::{self, Transaction};
 use client::admin::{change_risks, open_transactions, topics};
 use client::inspect::{self, BROKER_TIMEOUT};
 use client::{Session, partition_name};
-use inspection::unstable_partitions::{ListUnstablePartitions, UnstablePartition};
+use private_api::unstable_partitions::{ListUnstablePartitions, UnstablePartition};
 use serde::{Deserialize, Serialize};
 
 use crate::{ApiError, Caller, Change, Command, Int64, NoArguments, Order, Outcome, Page, Paging, Routes};

@@ -7,8 +7,8 @@ use std::time::Duration;
 use client::Session;
 use env::tls::Secret;
 use env::{BoxFuture, Connection};
-use inspection::console_logins::ConsoleLogin;
 use metadata::AddressRange;
+use private_api::console_logins::ConsoleLogin;
 use security::Principal;
 use serde::{Deserialize, Serialize};
 

@@ -6,7 +6,7 @@ use axum::http::request::Parts;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use env::Env;
-use inspection::console_logins::ConsoleLogin;
+use private_api::console_logins::ConsoleLogin;
 use sha2::{Digest, Sha256};
 
 use super::backend::{Backend, Login, Settings};

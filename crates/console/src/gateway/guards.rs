@@ -37,7 +37,7 @@ pub fn require_method(request: &Parts, method: &Method) -> Result<(), ApiError> 
 pub fn check_host(request: &Parts, allowed: &[String]) -> Result<(), ApiError> {
     match header_text(request, "host") {
         Some(host) if !is_allowed(host, allowed) => {
-            let message = format!("the console does not serve the host name {host:?}");
+            let message = format!("this node does not serve the host name {host:?}");
             let remedy = "if that name is yours, add it to ottla.http.hosts without the port; or use an IP address";
             Err(ApiError::new(StatusCode::FORBIDDEN, message).remedy(remedy))
         }
@@ -75,13 +75,19 @@ pub fn check_origin(request: &Parts, allowed: &[String]) -> Result<(), ApiError>
     })
 }
 
+/// The value of `Content-Type`, without its parameters.
+pub fn media_type(request: &Parts) -> Option<&str> {
+    header_text(request, "content-type").and_then(|text| text.split(';').next()).map(str::trim)
+}
+
 /// Another site's form can send any body, but not this content type.
 pub fn check_content_type(request: &Parts) -> Result<(), ApiError> {
-    let media_type = header_text(request, "content-type").and_then(|text| text.split(';').next());
-    media_type.is_some_and(|name| name.trim().eq_ignore_ascii_case("application/json")).then_some(()).ok_or_else(|| {
-        ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "the body must be JSON")
-            .remedy("send the header Content-Type: application/json")
-    })
+    media_type(request).is_some_and(|name| name.eq_ignore_ascii_case("application/json")).then_some(()).ok_or_else(
+        || {
+            ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "the body must be JSON")
+                .remedy("send the header Content-Type: application/json")
+        },
+    )
 }
 
 pub fn with_security_headers(mut response: Response) -> Response {

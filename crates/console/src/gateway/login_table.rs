@@ -14,17 +14,30 @@ const LOGINS_MAX: usize = 1024;
 const LOGINS_PER_PRINCIPAL_MAX: usize = 32;
 
 /// The oldest login comes first.
-#[derive(Default)]
-pub struct LoginTable(Mutex<VecDeque<(Key, Login, Instant)>>);
+pub struct LoginTable {
+    all: Mutex<VecDeque<(Key, Login, Instant)>>,
+    total_max: usize,
+    per_principal_max: usize,
+}
+
+impl Default for LoginTable {
+    fn default() -> LoginTable {
+        LoginTable::new(LOGINS_MAX, LOGINS_PER_PRINCIPAL_MAX)
+    }
+}
 
 impl LoginTable {
+    pub fn new(total_max: usize, per_principal_max: usize) -> LoginTable {
+        LoginTable { all: Mutex::default(), total_max, per_principal_max }
+    }
+
     pub fn insert(&self, key: Key, login: Login, now: Instant, lifetime: Duration) {
-        let mut all = self.0.lock();
+        let mut all = self.all.lock();
         all.retain(|(other, _, expires)| *other != key && *expires > now);
         let own: Vec<usize> = (0..all.len()).filter(|place| all[*place].1.principal == login.principal).collect();
-        if own.len() >= LOGINS_PER_PRINCIPAL_MAX {
+        if own.len() >= self.per_principal_max {
             all.remove(own[0]);
-        } else if all.len() >= LOGINS_MAX {
+        } else if all.len() >= self.total_max {
             all.pop_front();
         }
         all.push_back((key, login, now + lifetime));
@@ -32,7 +45,7 @@ impl LoginTable {
 
     /// Returns the login while it is valid.
     pub fn find(&self, key: &Key, now: Instant) -> Option<Login> {
-        let (_, login, expires) = self.0.lock().iter().find(|(other, ..)| other == key)?.clone();
+        let (_, login, expires) = self.all.lock().iter().find(|(other, ..)| other == key)?.clone();
         if expires > now && (login.is_valid)() {
             return Some(login);
         }
@@ -42,7 +55,7 @@ impl LoginTable {
 
     /// Removes the logins whose keys begin with these bytes.
     pub fn remove(&self, prefix: &[u8]) {
-        self.0.lock().retain(|(key, ..)| !key.starts_with(prefix));
+        self.all.lock().retain(|(key, ..)| !key.starts_with(prefix));
     }
 }
 
@@ -103,7 +116,7 @@ mod tests {
         (1..=LOGINS_MAX).for_each(|number| table.insert(key(number), login("bob"), now, BACKOFF_MAX));
         assert_eq!([0, 1, LOGINS_MAX].map(|number| table.find(&key(number), now).is_some()), [true, false, true]);
         (0..2 * LOGINS_MAX).for_each(|number| table.insert(key(number), login(&number.to_string()), now, BACKOFF_MAX));
-        assert_eq!(table.0.lock().len(), LOGINS_MAX);
+        assert_eq!(table.all.lock().len(), LOGINS_MAX);
     }
 
     #[test]

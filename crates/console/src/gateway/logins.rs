@@ -68,21 +68,42 @@ pub struct Logins {
     env: Env,
     settings: Arc<Settings>,
     backend: Arc<dyn Backend>,
-    hash_key: [u8; 32],
     pub cookies: Cookies,
     verified: LoginTable,
+    attempts: Arc<LoginAttempts>,
+}
+
+/// All HTTP listeners of a node share this, so that a further port allows no further guesses.
+pub struct LoginAttempts {
+    hash_key: [u8; 32],
     failures: FailureTable,
     /// One attempt is verified at a time, so that hashing takes at most one core and no attempt escapes its backoff.
     verifying: Semaphore,
 }
 
-impl Logins {
-    pub fn new(env: Env, settings: Arc<Settings>, backend: Arc<dyn Backend>) -> Logins {
+impl LoginAttempts {
+    pub fn new(env: &Env) -> Arc<LoginAttempts> {
         let mut hash_key = [0; 32];
         env.rng.fill(&mut hash_key);
-        let (verified, failures) = Default::default();
+        Arc::new(LoginAttempts { hash_key, failures: FailureTable::default(), verifying: Semaphore::new(1) })
+    }
+
+    /// Hashes a secret with a key that only this process has.
+    pub fn hash(&self, text: &str) -> [u8; 32] {
+        ScramHash::Sha256.hmac(&self.hash_key, text.as_bytes()).try_into().expect("this hash has 32 bytes")
+    }
+}
+
+impl Logins {
+    pub fn new(
+        env: Env,
+        settings: Arc<Settings>,
+        backend: Arc<dyn Backend>,
+        verified: LoginTable,
+        attempts: Arc<LoginAttempts>,
+    ) -> Logins {
         let cookies = Cookies::new(env.clone(), settings.clone(), backend.clone());
-        Logins { env, settings, backend, hash_key, cookies, verified, failures, verifying: Semaphore::new(1) }
+        Logins { env, settings, backend, cookies, verified, attempts }
     }
 
     /// Wrong credentials are an error.
@@ -99,7 +120,14 @@ impl Logins {
                 Err(reason) => problem = Some(reason),
             }
         }
-        let Some(header) = header_text(request, "authorization") else { return Ok(Identity::Unknown(problem)) };
+        Ok(match self.identify_by_header(request, peer).await? {
+            Identity::Unknown(_) => Identity::Unknown(problem),
+            known => known,
+        })
+    }
+
+    pub async fn identify_by_header(self: &Arc<Self>, request: &Parts, peer: &Peer) -> Result<Identity, ApiError> {
+        let Some(header) = header_text(request, "authorization") else { return Ok(Identity::Unknown(None)) };
         let credentials = parse_authorization(header).ok_or_else(|| unauthorized("Authorization cannot be read"))?;
         let (address, mut key) = (peer.address.ip(), self.key(peer.address.ip(), header));
         let of_user = self.failure_key(&credentials, address).unwrap_or(key);
@@ -141,7 +169,7 @@ impl Logins {
         let address = peer.address.ip();
         let (this, (sender, outcome)) = (self.clone(), tokio::sync::oneshot::channel());
         self.env.spawn.connection(Box::pin(async move {
-            let _turn = this.verifying.acquire().await;
+            let _turn = this.attempts.verifying.acquire().await;
             if !sender.is_closed() {
                 let _ = sender.send(this.attempt(credentials, address).await);
             }
@@ -158,8 +186,8 @@ impl Logins {
         let failure_key = self.failure_key(&credentials, address);
         let login = self.backend.clone().log_in(credentials, address).await;
         match (failure_key, &login) {
-            (Some(key), Some(_)) => self.failures.clear(&key),
-            (Some(key), None) => self.failures.add(key, self.env.clock.now()),
+            (Some(key), Some(_)) => self.attempts.failures.clear(&key),
+            (Some(key), None) => self.attempts.failures.add(key, self.env.clock.now()),
             (None, _) => {}
         }
         Ok(login)
@@ -167,7 +195,7 @@ impl Logins {
 
     fn check_attempt(&self, credentials: &Credentials, address: IpAddr) -> Result<(), ApiError> {
         let key = self.failure_key(credentials, address);
-        let backoff = key.map(|key| self.failures.backoff(&key, self.env.clock.now())).unwrap_or_default();
+        let backoff = key.map(|key| self.attempts.failures.backoff(&key, self.env.clock.now())).unwrap_or_default();
         backoff.is_zero().then_some(()).ok_or_else(|| {
             ApiError::new(
                 StatusCode::TOO_MANY_REQUESTS,
@@ -190,7 +218,7 @@ impl Logins {
         is_allowed.then_some(()).ok_or_else(|| {
             ApiError::new(
                 StatusCode::FORBIDDEN,
-                "the console takes no passwords or tokens from other hosts without TLS",
+                "this node takes no passwords or tokens from other hosts without TLS",
             )
             .remedy(
                 "name a SASL_SSL listener in ottla.console.security.listener.name; behind a proxy that ends TLS, set \
@@ -200,11 +228,7 @@ impl Logins {
     }
 
     fn key(&self, address: IpAddr, text: &str) -> Key {
-        self.hash(&format!("{address} {text}"))
-    }
-
-    fn hash(&self, text: &str) -> Key {
-        ScramHash::Sha256.hmac(&self.hash_key, text.as_bytes()).try_into().expect("this hash has 32 bytes")
+        self.attempts.hash(&format!("{address} {text}"))
     }
 }
 

@@ -14,16 +14,29 @@ use super::guards;
 use crate::ApiError;
 
 const TIME_MAX: Duration = Duration::from_secs(20);
+/// A body without a length gets this much room at first, and twice as much whenever it needs more.
+const FIRST_ROOM_BYTES: usize = 16 << 10;
 
-/// Returns the body, and its charge against `buffers`.
+/// Reads a body of the type `application/json`.
 pub async fn read(
+    request: &Parts,
+    body: Body,
+    bytes_max: usize,
+    buffers: Option<&Arc<Buffers>>,
+    clock: &dyn Clock,
+) -> Result<(Bytes, Option<Charge>), ApiError> {
+    guards::check_content_type(request)?;
+    read_body(request, body, bytes_max, buffers, clock).await
+}
+
+/// Returns the body, whatever its type, and its charge against `buffers`.
+pub async fn read_body(
     request: &Parts,
     mut body: Body,
     bytes_max: usize,
     buffers: Option<&Arc<Buffers>>,
     clock: &dyn Clock,
 ) -> Result<(Bytes, Option<Charge>), ApiError> {
-    guards::check_content_type(request)?;
     if guards::header_text(request, "content-encoding").is_some_and(|name| !name.eq_ignore_ascii_case("identity")) {
         let error = ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "the API takes no compressed bodies");
         return Err(error.remedy("send the body without Content-Encoding"));
@@ -32,9 +45,10 @@ pub async fn read(
         ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, format!("the body has more than {bytes_max} bytes"))
             .remedy("send less in one request")
     };
-    let announced = body.size_hint().exact().unwrap_or(bytes_max as u64);
-    let room = usize::try_from(announced).ok().filter(|bytes| *bytes <= bytes_max).ok_or_else(too_large)?;
-    let charge = buffers.map(|buffers| buffers.reserve(room).ok_or_else(out_of_memory)).transpose()?;
+    let announced = body.size_hint().exact().unwrap_or(FIRST_ROOM_BYTES.min(bytes_max) as u64);
+    let mut room = usize::try_from(announced).ok().filter(|bytes| *bytes <= bytes_max).ok_or_else(too_large)?;
+    let reserve = |room| buffers.map(|buffers| buffers.reserve(room).ok_or_else(out_of_memory)).transpose();
+    let mut charge = reserve(room)?;
     let (mut bytes, mut timeout) = (Vec::with_capacity(room), clock.sleep_until(clock.now() + TIME_MAX));
     loop {
         let frame = tokio::select! { biased;
@@ -47,8 +61,15 @@ pub async fn read(
         let Some(frame) = frame else { return Ok((bytes.into(), charge)) };
         let frame = frame.map_err(|error| ApiError::invalid(format!("the body cannot be read: {error}")))?;
         let chunk = frame.into_data().unwrap_or_default();
-        if bytes.len() + chunk.len() > room {
+        let needed = bytes.len() + chunk.len();
+        if needed > bytes_max {
             return Err(too_large());
+        }
+        if needed > room {
+            room = needed.max(2 * room).min(bytes_max);
+            drop(charge);
+            charge = reserve(room)?;
+            bytes.reserve_exact(room - bytes.len());
         }
         bytes.extend_from_slice(&chunk);
     }

@@ -3,23 +3,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use env::Env;
+use env::{BoxFuture, Env};
 use http_server::Buffers;
-use http_server::server::{Handler, HttpListener, Open};
-use inspection::console_logins::ConsoleLogin;
+use http_server::server::HttpListener;
+use private_api::console_logins::ConsoleLogin;
+use security::Principal;
 use tokio::sync::oneshot;
 
 use super::backend::{Backend, Settings};
 use super::concurrency_limit::ConcurrencyLimit;
-use super::logins::{Identity, Logins, Peer, unauthorized};
+use super::login_table::LoginTable;
+use super::logins::{Identity, LoginAttempts, Logins, Peer, Proof, unauthorized};
 use super::session_pool::SessionPool;
 use super::session_routes::{LOGIN, LOGOUT, SESSION};
 use super::sign_on_routes::{BEGIN, FINISH};
-use super::{files, forwarded_for, guards, request_body, stream_body};
+use super::{connections, files, guards, request_body, stream_body};
+use crate::iceberg_catalog::{self, Resource};
 use crate::routes::json_response;
 use crate::{ApiError, Caller, Route, Routes, WorkMemory};
 
@@ -52,10 +54,17 @@ impl Console {
         backend: Arc<dyn Backend>,
         buffers: Arc<Buffers>,
         memory: WorkMemory,
+        attempts: Arc<LoginAttempts>,
     ) -> Console {
         let settings = Arc::new(settings);
         Console {
-            logins: Arc::new(Logins::new(env.clone(), settings.clone(), backend.clone())),
+            logins: Arc::new(Logins::new(
+                env.clone(),
+                settings.clone(),
+                backend.clone(),
+                LoginTable::default(),
+                attempts,
+            )),
             routes: crate::api::routes(),
             sessions: Arc::default(),
             requests: ConcurrencyLimit::new("requests", 32, 96),
@@ -76,25 +85,20 @@ impl Console {
     }
 
     pub async fn serve(self, listener: HttpListener) {
-        let (env, console) = (self.env.clone(), Arc::new(self));
-        let open: Open = Box::new(move |connection| {
-            let console = console.clone();
-            Box::pin(async move {
-                let (connection, principal) = console.backend.clone().accept(connection).await?;
-                let peer = Peer { address: connection.peer, is_local: connection.peer.ip().is_loopback(), principal };
-                let handler: Handler =
-                    Box::new(move |request| Box::pin(console.clone().respond(request, peer.clone())));
-                Some((connection, handler))
-            })
-        });
-        http_server::server::serve(env, listener, open).await;
+        let (env, backend, settings) = (self.env.clone(), self.backend.clone(), self.settings.clone());
+        let console = Arc::new(self);
+        let respond = move |request, body, peer| -> BoxFuture<Response> {
+            Box::pin(console.clone().respond(request, body, peer))
+        };
+        connections::serve(env, listener, backend, settings, Arc::new(respond)).await;
     }
 
-    async fn respond(self: Arc<Self>, request: Request, mut peer: Peer) -> Response {
-        let (request, body) = request.into_parts();
-        let trusted = &self.settings.trusted_proxies;
-        peer.address.set_ip(forwarded_for::client_address(&request.headers, peer.address.ip(), trusted));
-        let mut response = self.route(&request, body, &peer).await.unwrap_or_else(IntoResponse::into_response);
+    async fn respond(self: Arc<Self>, request: Parts, body: Body, peer: Peer) -> Response {
+        let mut response = match self.route(&request, body, &peer).await {
+            Ok(response) => response,
+            Err(error) if catalog_path(&request).is_some() => iceberg_catalog::error_response(error),
+            Err(error) => error.into_response(),
+        };
         if response.status() == StatusCode::UNAUTHORIZED {
             // For `Basic`, a browser would open its own dialog in front of the login form.
             let is_browser = guards::header_text(&request, "user-agent").is_some_and(|it| it.starts_with("Mozilla/"));
@@ -113,9 +117,9 @@ impl Console {
 
     async fn route(self: &Arc<Self>, request: &Parts, body: Body, peer: &Peer) -> Result<Response, ApiError> {
         guards::check_host(request, &self.settings.hosts)?;
-        if !self.backend.admits(peer.address.ip()) {
-            let message = format!("max.connections.per.ip allows {} no connections", peer.address.ip());
-            return Err(ApiError::new(StatusCode::FORBIDDEN, message));
+        connections::check_address(&*self.backend, peer)?;
+        if let Some(path) = catalog_path(request) {
+            return Ok(self.buffers.charge_response(Box::pin(self.call_catalog(request, path, peer)).await?));
         }
         let Some(path) = api_path(request) else { return files::respond(request) };
         guards::check_origin(request, &self.settings.hosts)?;
@@ -149,10 +153,7 @@ impl Console {
         body: Body,
         peer: &Peer,
     ) -> Result<Response, ApiError> {
-        let (principal, proof) = match self.logins.identify(request, peer).await? {
-            Identity::Known(principal, proof) => (principal, proof),
-            Identity::Unknown(problem) => return Err(unauthorized(problem.as_deref().unwrap_or("a login is needed"))),
-        };
+        let (principal, proof) = self.require_login(request, peer).await?;
         let route = self.routes.find(&request.method, path)?;
         let is_write = route.method == Method::POST;
         if is_write && self.settings.is_read_only {
@@ -205,6 +206,31 @@ impl Console {
         response.await.map_err(|_| failed())?
     }
 
+    async fn call_catalog(&self, request: &Parts, path: &str, peer: &Peer) -> Result<Response, ApiError> {
+        guards::check_origin(request, &self.settings.hosts)?;
+        let (principal, _) = self.require_login(request, peer).await?;
+        let resource = Resource::parse(&request.method, path, request.uri.query().unwrap_or_default())?;
+        let _permit = self.requests.acquire(&principal)?;
+        self.check_memory()?;
+        let is_table = matches!(resource, Resource::Table(..));
+        let _work = self.memory.for_catalog(is_table, self.backend.partitions_count()).await?;
+        let owner = (principal, peer.address.ip());
+        let session =
+            self.sessions.take(&owner).unwrap_or_else(|| self.backend.clone().session(&owner.0, peer.address));
+        // A query that fails costs its reader more than a wait for a failover.
+        let patient = session.with_retry_time_max(RETRY_TIME_MAX);
+        let response = resource.respond(&patient, request.method == Method::HEAD).await;
+        self.sessions.put(&self.env, owner, session);
+        self.check_memory().and(response)
+    }
+
+    async fn require_login(&self, request: &Parts, peer: &Peer) -> Result<(Principal, Proof), ApiError> {
+        match self.logins.identify(request, peer).await? {
+            Identity::Known(principal, proof) => Ok((principal, proof)),
+            Identity::Unknown(problem) => Err(unauthorized(problem.as_deref().unwrap_or("a login is needed"))),
+        }
+    }
+
     fn check_memory(&self) -> Result<(), ApiError> {
         if self.buffers.is_over_limit() { Err(request_body::out_of_memory()) } else { Ok(()) }
     }
@@ -214,6 +240,11 @@ impl Console {
 fn api_path(request: &Parts) -> Option<&str> {
     let path = request.uri.path();
     path.rfind("/api/v1/").map(|start| &path[start + "/api/v1".len()..])
+}
+
+/// The prefix of a proxy in front of the API may itself look like the catalog's path.
+fn catalog_path(request: &Parts) -> Option<&str> {
+    iceberg_catalog::path_of(request.uri.path()).filter(|_| api_path(request).is_none())
 }
 
 fn retry_time_max(route: &Route) -> Duration {

@@ -3,6 +3,7 @@ import { useLayoutEffect, useRef, useState } from '../vendor/preact-hooks.js';
 import { formatByteRate, formatBytes, formatCompact, formatSeconds, formatTime } from '../lib/format.js';
 import { classes, html } from '../lib/html.js';
 import { colorOf, theme } from '../lib/theme.js';
+import { isUtc } from '../lib/time_zone.js';
 
 /** @typedef {{ label: string, values: (number | null)[], color?: number }} Series `color` is a number from 1 to 6. */
 /**
@@ -93,7 +94,8 @@ function optionsOf(latest, element, onCursor) {
     width: element.clientWidth,
     height,
     ms: 1,
-    padding: [8, 14, 0, 0],
+    ...(isUtc.get() && { tzDate: (time) => uPlot.tzDate(new Date(time), 'Etc/UTC') }),
+    padding: [8, 18, 0, 0],
     legend: { show: false },
     cursor: { y: false, points: { show: bars ? () => document.createElement('div') : undefined, size: 7 }, drag: { x: !!onSelect, setScale: false } },
     scales: {
@@ -111,7 +113,7 @@ function optionsOf(latest, element, onCursor) {
       },
       {
         ...axis,
-        space: 28,
+        space: height < 100 ? 16 : 28,
         size: (_plot, labels) => 14 + 6.4 * Math.max(4, ...(labels ?? []).map((text) => text.length)),
         grid: { stroke: colorOf('--border'), width: 1 },
         values: (_plot, ticks) => ticks.map((value) => (value === 0 ? '0' : format(value))),

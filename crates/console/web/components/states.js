@@ -34,7 +34,10 @@ export function Loading() {
 
 /** @param {{ error: ApiError }} props */
 export function ErrorNotice({ error }) {
-  return html`<${Notice} tone="bad" title=${html`<${Sentence} text=${error.message} />`}>
+  // A message with several reasons has each in a line of its own.
+  const [title, ...reasons] = error.message.split(/(?<=:)\n(.*)/s).filter(Boolean);
+  return html`<${Notice} tone="bad" title=${html`<${Sentence} text=${reasons.length ? title.slice(0, -1) : title} />`}>
+    ${reasons[0]?.split('\n').map((reason) => html`<p class="reason">${reason}</p>`)}
     <${Sentence} text=${error.remedy} />${error.code && html` <code class="error-code">${error.code}</code>`}
   <//>`;
 }

@@ -13,7 +13,7 @@ import { Empty, Loaded } from './states.js';
  * @template T
  * @typedef {object} Column
  * @property {string} key The row's field that is shown unless there is a `cell`, and the name by which the server sorts.
- * @property {string} label
+ * @property {Children} label
  * @property {(row: T) => Children} [cell]
  * @property {boolean | ((row: T) => any)} [sort] Whether the column sorts. `Table` also takes a function that gives the value.
  * @property {boolean} [numeric] The column is aligned to the right, and sorts in descending order first.

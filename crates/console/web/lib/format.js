@@ -1,5 +1,6 @@
 // Numbers, sizes, durations and times as text. The API sends 64-bit numbers as strings, and `formatInteger` keeps every
 // digit of them. A missing value is a dash.
+import { isUtc } from './time_zone.js';
 
 /** @typedef {string | number | bigint | null | undefined} Numeric */
 
@@ -87,13 +88,13 @@ export function formatSeconds(seconds) {
 }
 
 /**
- * A time in the browser's zone: 2026-03-01 14:05:09. A timestamp that is no date stays a number.
+ * A time in the chosen zone: 2026-03-01 14:05:09. A timestamp that is no date stays a number.
  * @param {Numeric} epochMs
  */
 export function formatTime(epochMs, { milliseconds = false } = {}) {
   if (epochMs == null) return MISSING;
   const time = new Date(Number(epochMs));
-  const local = new Date(time.getTime() - time.getTimezoneOffset() * 60_000);
+  const local = new Date(time.getTime() - (isUtc.get() ? 0 : time.getTimezoneOffset() * 60_000));
   if (!(local.getUTCFullYear() >= 0 && local.getUTCFullYear() <= 9999)) return String(epochMs);
   return local.toISOString().slice(0, milliseconds ? 23 : 19).replace('T', ' ');
 }

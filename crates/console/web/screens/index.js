@@ -2,10 +2,13 @@
 import Access from './access.js';
 import Broker from './broker.js';
 import Brokers from './brokers.js';
+import Bucket from './bucket.js';
 import Clients from './clients.js';
 import Group from './group.js';
 import Groups from './groups.js';
 import Overview from './overview.js';
+import Schemas from './schemas.js';
+import Subject, { SchemaScreen } from './subject.js';
 import Topic from './topic.js';
 import Topics from './topics.js';
 
@@ -22,10 +25,14 @@ export const SCREENS = new Map([
   ['overview', { component: Overview, label: 'Overview', key: 'o' }],
   ['topics', { component: Topics, label: 'Topics', key: 't' }],
   ['topic', { component: Topic, parent: 'topics' }],
+  ['schemas', { component: Schemas, label: 'Schemas', key: 's' }],
+  ['subject', { component: Subject, parent: 'schemas' }],
+  ['schema', { component: SchemaScreen, parent: 'schemas' }],
   ['groups', { component: Groups, label: 'Groups', key: 'g' }],
   ['group', { component: Group, parent: 'groups' }],
   ['brokers', { component: Brokers, label: 'Brokers', key: 'b' }],
   ['broker', { component: Broker, parent: 'brokers' }],
+  ['bucket', { component: Bucket, label: 'Bucket', key: 'u' }],
   ['clients', { component: Clients, label: 'Clients', key: 'c' }],
   ['access', { component: Access, label: 'Access', key: 'a' }],
 ]);

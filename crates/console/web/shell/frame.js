@@ -1,4 +1,4 @@
-// What surrounds every screen: the navigation, the user, the theme, the keyboard shortcuts and the notices about the node.
+// What surrounds every screen: the navigation, the user, the theme, the time zone, the keyboard shortcuts and the notices about the node.
 import { useErrorBoundary } from '../vendor/preact-hooks.js';
 import { Overlays } from '../components/dialog.js';
 import {
@@ -6,6 +6,7 @@ import {
   useLayoutEffect, useRef, useRoute,
 } from '../kit.js';
 import { theme, toggleTheme } from '../lib/theme.js';
+import { isUtc, toggleUtc, zoneName } from '../lib/time_zone.js';
 import { SCREENS } from '../screens/index.js';
 import { Palette } from './palette.js';
 
@@ -56,8 +57,10 @@ function Sidebar({ session: current, section }) {
     </nav>
     <div class="node">
       ${current.read_only && html`<${Badge} tone="warn" title="ottla.console.read.only forbids all writes.">Read-only<//>`}
+      <button type="button" class="zone" title=${isUtc.get() ? 'Use the time zone of this browser' : 'Use UTC'} onClick=${toggleUtc}>
+        <${Icon} name="clock" /><span>Times in ${zoneName()}</span>
+      </button>
       <p>Node ${current.node_id} · Ottla ${current.version}</p>
-      <p>Times in ${new Intl.DateTimeFormat().resolvedOptions().timeZone}</p>
     </div>
     <div class="account">
       <span class="principal" title=${current.principal}>
@@ -106,7 +109,7 @@ export function Frame({ session: current, isUnreachable }) {
           What you see is out of date. The console keeps trying; every other node shows the same cluster.
         <//>
       </div>`}
-      <${Content} key=${view} screen=${screen} name=${name} />
+      <${Content} key=${`${isUtc.use()} ${view}`} screen=${screen} name=${name} />
     </main>
     <${Overlays} />
   </div>`;

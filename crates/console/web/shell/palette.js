@@ -1,4 +1,4 @@
-// The dialog behind Ctrl+K. It finds screens, topics and groups by name, and lists the keyboard shortcuts.
+// The dialog behind Ctrl+K. It finds screens, topics, groups and subjects by name, and lists the keyboard shortcuts.
 import { Dialog, Icon, Text, closeDialog, html, navigate, useApi, useState } from '../kit.js';
 import { SCREENS } from '../screens/index.js';
 
@@ -12,11 +12,13 @@ export function Palette() {
   const args = { filter, limit: MATCHES_MAX };
   const topics = useApi(filter ? 'topics' : null, args, { every: 0 });
   const groups = useApi(filter ? 'groups' : null, args, { every: 0 });
+  const subjects = useApi(filter ? 'schemas' : null, args, { every: 0 });
   /** @type {Entry[]} */
   const entries = [
     ...[...SCREENS].flatMap(([screen, { label, key }]) => (label ? [{ icon: screen, label, hint: html`<kbd>g</kbd> <kbd>${key}</kbd>`, screen }] : [])),
     ...(topics.data?.items ?? []).map((/** @type {{ topic: string }} */ { topic: name }) => ({ icon: 'topics', label: name, hint: 'Topic', screen: 'topic', name })),
     ...(groups.data?.items ?? []).map((/** @type {{ group: string }} */ { group: name }) => ({ icon: 'groups', label: name, hint: 'Group', screen: 'group', name })),
+    ...(subjects.data?.items ?? []).map((/** @type {{ subject: string }} */ { subject: name }) => ({ icon: 'schemas', label: name, hint: 'Subject', screen: 'subject', name })),
   ].filter(({ label }) => label.toLowerCase().includes(filter.toLowerCase()));
   const selected = Math.min(position, entries.length - 1);
 
@@ -38,7 +40,7 @@ export function Palette() {
   };
   return html`<${Dialog} title="Go to">
     <div class="dialog-body stack palette">
-      <input role="combobox" aria-label="Screen, topic or group" placeholder="Screen, topic or group" aria-expanded=${entries.length > 0}
+      <input role="combobox" aria-label="Screen, topic, group or subject" placeholder="Screen, topic, group or subject" aria-expanded=${entries.length > 0}
         aria-controls="palette-entries" aria-activedescendant=${entries.length ? `palette-${selected}` : undefined}
         autocomplete="off" spellcheck=${false} value=${filter} onInput=${onInput} onKeyDown=${onKeyDown} />
       <ul id="palette-entries" role="listbox" aria-label="Matches" hidden=${!entries.length}>
@@ -46,7 +48,7 @@ export function Palette() {
           <${Icon} name=${entry.icon} /><${Text} value=${entry.label} max=${100} /><span class="hint">${entry.hint}</span>
         </li>`)}
       </ul>
-      ${!entries.length && html`<p class="muted" role="status">${topics.loading || groups.loading ? 'Searching…' : 'Nothing has this name.'}</p>`}
+      ${!entries.length && html`<p class="muted" role="status">${topics.loading || groups.loading || subjects.loading ? 'Searching…' : 'Nothing has this name.'}</p>`}
       <p class="hint"><kbd>↑</kbd> <kbd>↓</kbd> choose · <kbd>Enter</kbd> opens · <kbd>Esc</kbd> closes · <kbd>/</kbd> filters the list of a screen</p>
     </div>
   <//>`;

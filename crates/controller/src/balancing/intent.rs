@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use balancer::plan::{Blocked, Cause, Reason};
 use metadata::{Broker, Drain, Image, Partition, PartitionId, ReplicaMembership, directory_id};
+use planted_bugs::planted;
 use record::BrokerId;
 
 use super::model_builder::{disk_percent, is_target, replica_bytes};
@@ -20,7 +21,6 @@ use crate::controller_state::ControllerState;
 use crate::disk_health::StuckDisk;
 use crate::exclusions::Exclusions;
 use crate::new_brokers::new_brokers;
-use crate::planted_bugs::{Mutant, has};
 use crate::{lost_racks, release_gate};
 
 /// Balancing waits this long for a fenced broker. Without it a restart would change the goal, or end the job early.
@@ -171,7 +171,7 @@ impl<'a> Assessor<'a> {
         }
     }
 
-    fn healing_hold(&self, location: Location, mut absent_for: Duration) -> Option<Hold> {
+    fn healing_hold(&self, location: Location, absent_for: Duration) -> Option<Hold> {
         let (state, id) = (self.state, location.broker);
         let remedy = match location.directory {
             None => format!(" If the broker is gone for good, run `ottla broker remove {id}`."),
@@ -192,9 +192,7 @@ impl<'a> Assessor<'a> {
         if state.image.operations.maintenance().is_some_and(|lease| lease.broker == id) {
             return Some((Cause::Maintenance, format!("The broker is in maintenance.{remedy}")));
         }
-        if has(Mutant::HealByWallClock) {
-            absent_for += self.balancing.wall_clock_lead(state);
-        }
+        planted!(HealByWallClock => let absent_for = absent_for + self.balancing.wall_clock_lead(state));
         if absent_for < wait {
             let seconds = (wait - absent_for).as_secs() + 1;
             return Some((Cause::Waiting, format!("Healing begins in {seconds} s ({HEAL_AFTER}).{remedy}")));
@@ -230,14 +228,13 @@ impl<'a> Assessor<'a> {
         } else {
             return None;
         };
-        (!has(Mutant::HealInSplit)).then(|| (Cause::NetworkSplit, why.to_owned()))
+        planted!(HealInSplit => return None);
+        Some((Cause::NetworkSplit, why.to_owned()))
     }
 
     /// Holds if so many brokers are away that they are likely to return, and that copying would overload the others.
     fn outage_hold(&self, id: BrokerId) -> Option<Hold> {
-        if has(Mutant::HealInRackOutage) {
-            return None;
-        }
+        planted!(HealInRackOutage => return None);
         let image = &self.state.image;
         // A broker that has been healed or is being drained is no part of a new outage.
         let is_member = |broker: &&Broker| {

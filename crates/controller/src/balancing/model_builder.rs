@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use balancer::cluster_model::{self as model, ClusterModel, Mobility, Reassignment};
 use metadata::load_report::DirectoryLoad;
 use metadata::{Broker, Partition, PartitionId, Topic};
+use planted_bugs::planted;
 use protocol::Uuid;
 use record::BrokerId;
 
@@ -148,12 +149,20 @@ impl ModelBuilder<'_> {
             let id = (topic.id, index);
             let size_bytes = load.map_or(largest, |load| load.size_bytes).max(self.size_while_moving(id, partition));
             let rates = load.and_then(|load| load.rates).unwrap_or_default();
+            let untiered_bytes = load.and_then(|load| load.untiered_bytes);
+            let is_tiered = untiered_bytes.is_some();
+            planted!(SpaceOfNewReplica => let is_tiered = false);
             let mut modelled = model::Partition {
                 topic: self.model.topics.len(),
                 index,
-                replicas: partition.replicas.iter().map(|it| self.replica(id, partition, *it, size_bytes)).collect(),
+                replicas: partition
+                    .replicas
+                    .iter()
+                    .map(|it| self.replica(id, partition, *it, size_bytes, is_tiered))
+                    .collect(),
                 leader: partition.leader.map(BrokerId::value),
                 size_bytes,
+                untiered_bytes,
                 write_rate: rates.write,
                 read_rate: rates.read,
                 mobility: match () {
@@ -188,7 +197,14 @@ impl ModelBuilder<'_> {
         brokers.filter_map(|broker| replica_bytes(self.loads, *broker, id)).max().unwrap_or(0)
     }
 
-    fn replica(&mut self, id: PartitionId, partition: &Partition, broker: BrokerId, size_bytes: u64) -> model::Replica {
+    fn replica(
+        &mut self,
+        id: PartitionId,
+        partition: &Partition,
+        broker: BrokerId,
+        size_bytes: u64,
+        is_tiered: bool,
+    ) -> model::Replica {
         let is_draining = self.intent.draining.contains(&broker);
         let unregistered = || model::Broker { id: broker.value(), is_draining, ..Default::default() };
         let modelled = self.brokers.entry(broker).or_insert_with(unregistered);
@@ -201,8 +217,9 @@ impl ModelBuilder<'_> {
         } else {
             partition.removing.contains(&broker).then_some(Reassignment::Removing)
         };
-        // The last report lacks what a lagging replica has yet to copy, and may be older than the end of a move.
-        let may_grow = !is_in_sync || self.history.has_just_moved(id);
+        // The last report lacks what a lagging replica has yet to copy, and may be older than the end of a move. A
+        // tiered replica grows until local retention is reached.
+        let may_grow = !is_in_sync || is_tiered || self.history.has_just_moved(id);
         if may_grow && reassignment.is_none() && !self.state.image.is_offline(partition, broker) {
             reserve(modelled, directory, size_bytes.saturating_sub(held_bytes()));
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use balancer::plan::{Move, Reason};
 use metadata::{Image, Partition, PartitionId, Replicas};
+use planted_bugs::planted;
 use record::BrokerId;
 
 use super::model_builder::is_target;
@@ -12,7 +13,6 @@ use super::stored_state::{BalanceJob, is_balancing};
 use crate::lost_racks;
 use crate::owned_moves::{OwnedMove, is_cancelled, without};
 use crate::partitions::automatic_moves;
-use crate::planted_bugs::{Mutant, has};
 
 /// A broker takes part in this many moves at most as their target, and in as many as the leader that they copy from.
 const SLOTS_PER_BROKER: u64 = 4;
@@ -108,16 +108,19 @@ impl Round<'_> {
     }
 
     fn start(&mut self, id: PartitionId, owned: &OwnedMove) {
-        if !has(Mutant::OwnershipInLaterBatch) {
-            self.draft.push(OwnedMove::record(id, Some(owned)));
-        }
+        self.write_ownership(id, owned);
         if owned.reason == Reason::Heal {
             lost_racks::note_healing(&mut self.draft, id, &owned.old_replicas, &owned.new_replicas);
         }
-        match has(Mutant::RemoveBeforeAdd) {
-            true => automatic_moves::set_replicas(self.state, &mut self.draft, id, &owned.new_replicas),
-            false => automatic_moves::begin(self.state, &mut self.draft, id, &owned.new_replicas),
-        }
+        planted!(RemoveBeforeAdd => {
+            return automatic_moves::set_replicas(self.state, &mut self.draft, id, &owned.new_replicas);
+        });
+        automatic_moves::begin(self.state, &mut self.draft, id, &owned.new_replicas);
+    }
+
+    fn write_ownership(&mut self, id: PartitionId, owned: &OwnedMove) {
+        planted!(OwnershipInLaterBatch => return);
+        self.draft.push(OwnedMove::record(id, Some(owned)));
     }
 
     /// Returns the partition's id and leader if the move is still right.
@@ -130,8 +133,9 @@ impl Round<'_> {
             && !OwnedMove::has_entry(&self.state.image, id)
             && !is_cancelled(image, id);
         // Removing a replica also removes it from the ELR, so a partition without a leader is never reassigned.
-        let planted = || partition.preferred_leader().filter(|_| has(Mutant::ReassignWithoutLeader));
-        let leader = partition.leader.or_else(planted).filter(|_| is_untouched)?;
+        let leader = partition.leader;
+        planted!(ReassignWithoutLeader if leader.is_none() => let leader = partition.preferred_leader());
+        let leader = leader.filter(|_| is_untouched)?;
         (self.has_fit_targets(owned) && self.is_still_needed(id, partition, owned)).then_some((id, leader))
     }
 

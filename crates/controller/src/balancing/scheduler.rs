@@ -8,6 +8,7 @@ use balancer::admin_messages::BalanceEnd;
 use balancer::plan::{Blocked, Cause, Reason};
 use env::Instant;
 use metadata::{Image, PartitionId, directory_id};
+use planted_bugs::planted;
 use protocol::MetadataRecord;
 use record::BrokerId;
 
@@ -27,7 +28,6 @@ use crate::exclusions::Exclusions;
 use crate::lost_racks;
 use crate::new_brokers::new_brokers;
 use crate::owned_moves::{OwnedMove, reason_name};
-use crate::planted_bugs::{Mutant, has};
 
 /// The interval of rounds while the metadata does not change. Timers and load reports are noticed within it.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -273,10 +273,12 @@ fn note_events(state: &ControllerState, balancing: &mut Balancing, events: Round
         balancing.history.observe_move(&state.image, &balancing.loads, *id, now);
         balancing.agenda.remaining.note_start(*id, owned.reason, owned.bytes);
         if owned.reason == Reason::RelieveDisk {
-            owned
-                .removing()
-                .into_iter()
-                .for_each(|it| balancing.history.note_relief(&balancing.loads, it, owned.bytes));
+            for broker in owned.removing() {
+                // The move of a tiered replica frees more than it copies.
+                let load = balancing.loads.of(broker).and_then(|load| load.replicas.get(id));
+                let tiered = load.filter(|load| load.untiered_bytes.is_some());
+                balancing.history.note_relief(&balancing.loads, broker, tiered.map_or(owned.bytes, |it| it.size_bytes));
+            }
         }
         if is_balancing(owned.reason) && is_balancing_wanted(&state.image) {
             balancing.history.note_balancing_move(*id);
@@ -294,9 +296,7 @@ fn note_events(state: &ControllerState, balancing: &mut Balancing, events: Round
         owned.adding().into_iter().for_each(|target| balancing.history.note_failed_target(*id, target, retry_at));
     }
     events.changed_leader.iter().for_each(|id| balancing.history.note_changed_leader(*id, now));
-    if has(Mutant::OwnershipInLaterBatch) {
-        balancing.unwritten = events.started;
-    }
+    planted!(OwnershipInLaterBatch => balancing.unwritten = events.started);
 }
 
 fn log_new_goals(before: &Intent, now: &Intent) {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use configs::{Value, broker_key};
+use config_keys::{Value, broker_key};
 use metadata::configs::Layers;
 
 use crate::balancing_keys::{BALANCE_AFTER, DISK_PERCENT_MAX, HEAL_AFTER};

@@ -125,8 +125,9 @@ fn progress_of(
 ) -> MoveProgress {
     let numbers = |brokers: Replicas| brokers.into_iter().map(BrokerId::value).collect();
     let owned = OwnedMove::under_way(&state.image, id);
-    let bytes =
-        loads.partition(id, partition).map(|load| load.size_bytes.saturating_mul(partition.adding.len() as u64));
+    let bytes = loads
+        .partition(id, partition)
+        .map(|load| load.untiered_bytes.unwrap_or(load.size_bytes).saturating_mul(partition.adding.len() as u64));
     let bytes = bytes.or(owned.as_ref().map(|owned| owned.bytes)).unwrap_or(0);
     let planned = Move {
         topic: topic.to_owned(),

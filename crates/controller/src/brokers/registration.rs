@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use env::collections::Collect;
 use metadata::ottla_version;
 use metadata::{Broker, Endpoint, LastRun, MetadataVersion, directory_id};
+use planted_bugs::planted;
 use protocol::ErrorCode;
 use protocol::broker_registration_request::BrokerRegistrationRequest;
 use protocol::broker_registration_response::BrokerRegistrationResponse;
@@ -15,7 +17,6 @@ use crate::controller_state::ControllerState;
 use crate::durability_changes;
 use crate::new_brokers::note_first_registration;
 use crate::partitions::{ShutdownKind, leave};
-use crate::planted_bugs::{Mutant, has};
 
 /// What is known about the previous process with the same broker id.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -46,7 +47,9 @@ pub fn register(
     let same = known.filter(|known| known.incarnation == request.incarnation_id);
     let mut draft = ImageDraft::of(&state.image);
     let mut has_lost_records = same.is_some_and(|same| same.has_lost_records);
-    if same.is_none() && !has(Mutant::KeepLeadershipOverRestart) {
+    let is_new_process = same.is_none();
+    planted!(KeepLeadershipOverRestart => let is_new_process = false);
+    if is_new_process {
         let shutdown = known.map_or(ShutdownKind::Unclean, |known| judge_last_run(known, &LastRun::of(request)));
         let reports_logs = request.features.iter().any(|feature| feature.name == ottla_version::FEATURE);
         has_lost_records = shutdown == ShutdownKind::Unclean && !state.is_elr_enabled() && reports_logs;
@@ -97,9 +100,7 @@ pub fn register(
 
 /// Classifies a broker's last shutdown, by whether it still has all records from its `known` registration.
 fn judge_last_run(known: &Broker, last_run: &LastRun) -> ShutdownKind {
-    if has(Mutant::TrustRestoredDisk) {
-        return ShutdownKind::Clean;
-    }
+    planted!(TrustRestoredDisk => return ShutdownKind::Clean);
     if let Some(directory) = last_run.positions.rolled_back_from(&known.journal_positions) {
         tracing::warn!(
             broker = %known.id, %directory,
@@ -153,7 +154,7 @@ fn check(state: &ControllerState, request: &BrokerRegistrationRequest, old: OldP
 
 fn check_directories(state: &ControllerState, request: &BrokerRegistrationRequest) -> Result<(), ApiError> {
     let invalid = |text: String| Err(ApiError::new(ErrorCode::InvalidRegistration, text));
-    let directories: BTreeSet<_> = request.log_dirs.iter().copied().collect();
+    let directories: BTreeSet<_> = request.log_dirs.iter().copied().collect_set();
     if directories.is_empty() {
         return invalid("No directories specified in request".into());
     }
@@ -175,7 +176,7 @@ fn check_directories(state: &ControllerState, request: &BrokerRegistrationReques
 /// Checks that the broker supports every feature at the level that the cluster has finalized. A feature that the broker
 /// does not name counts as unsupported (KAFKA-17305).
 fn check_features(state: &ControllerState, request: &BrokerRegistrationRequest) -> Result<(), ApiError> {
-    let mut finalized: BTreeMap<&str, i16> = state.image.features.iter().collect();
+    let mut finalized: BTreeMap<&str, i16> = state.image.features.iter().collect_map();
     finalized.insert("kraft.version", state.quorum.kraft_version);
     let unsupported = |name: &str, level: i16, least: i16, most: i16| {
         let text = format!(

@@ -1,6 +1,6 @@
 //! The operations of IncrementalAlterConfigs (`AlterConfigOp.OpType`), including APPEND and SUBTRACT on lists.
 
-use configs::{ConfigType, broker_key, topic_key};
+use config_keys::{ConfigType, broker_key, topic_key};
 use metadata::{Image, Resource};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

@@ -4,7 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use configs::broker_key;
+use config_keys::broker_key;
+use env::collections::ColdSort;
 use metadata::{Image, Overrides, Resource};
 use protocol::alter_configs_request::AlterConfigsRequest;
 use protocol::alter_configs_response::AlterConfigsResourceResponse as Altered;
@@ -150,7 +151,7 @@ impl BrokerValidator<'_> {
         }
         let order = HashOrder::grown(changes.len());
         let mut asked: Vec<_> = changes.iter().map(|(name, value)| (*name, value.as_deref())).collect();
-        asked.sort_by_key(|(name, _)| order.place(name));
+        asked.cold_sort_by_key(|(name, _)| order.place(name));
         let checked = (self.check_broker)(self.image, &asked, *resource == Resource::BrokerDefault);
         checked.map_err(|(code, text)| ApiError::new(code, text))?;
         // The active controller may be Kafka's, which accepts any broker config.

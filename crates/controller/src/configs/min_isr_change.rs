@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 
 use metadata::configs::Layers;
 use metadata::{Image, Partition, Replicas, Resource};
+use planted_bugs::planted;
 use protocol::MetadataRecord;
 use protocol::clear_elr_record::ClearElrRecord;
 
 use crate::controller_result::ImageDraft;
 use crate::controller_state::{ControllerState, MIN_ISR};
-use crate::planted_bugs::{Mutant, has};
 
 /// Returns the config records of `configs`, preceded by the partition changes that they require. The records may need
 /// several batches, and in this order no batch lowers min ISR before the ELRs that it voids are cleared.
@@ -25,10 +25,10 @@ pub fn with_elr_changes(state: &ControllerState, configs: ImageDraft, changed: &
     let mut draft = ImageDraft::of(&state.image);
     let may_return_to_kafka = state.image.is_takeover_open();
     for topic in super::topics_affected_by(&state.image, changed) {
-        if has(Mutant::ClearElrInOutage) {
+        planted!(ClearElrInOutage => {
             draft.push(ClearElrRecord { topic_name: topic.name.to_string(), ..Default::default() });
             continue;
-        }
+        });
         let min_isr = min_isr_in(state, configs.image(), &topic.name);
         for (index, before) in topic.partitions.iter() {
             if before.elr.is_empty() && before.last_known_elr.is_empty() {

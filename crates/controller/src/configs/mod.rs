@@ -9,7 +9,8 @@ mod min_isr_change;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use metadata::configs::{check_client_metrics, check_group, check_topic};
+use env::collections::{ColdSort, Collect};
+use metadata::configs::{check_client_metrics, check_group};
 use metadata::ottla_configs::config_record;
 use metadata::{Image, Overrides, Resource, Topic, operation_state};
 use protocol::alter_configs_request::AlterConfigsRequest;
@@ -27,7 +28,7 @@ use crate::balancing_keys::CLUSTER_WIDE_KEYS;
 use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::{ControllerState, MIN_ISR};
 use crate::topics::check_topic_name;
-use crate::{durability_changes, kafka_compatibility, scram_decoy_secret};
+use crate::{durability_changes, kafka_compatibility, registry_topic, scram_decoy_secret, tiered_topics};
 
 /// The maximum length of a config value: Java's `Short.MAX_VALUE`, counted in UTF-16 code units.
 const VALUE_LENGTH_MAX: usize = 32_767;
@@ -103,7 +104,7 @@ fn incremental_changes(
 ) -> Result<Changes, ApiError> {
     let order = HashOrder::grown(wanted.configs.len());
     let mut configs: Vec<_> = wanted.configs.iter().collect();
-    configs.sort_by_key(|config| order.place(&config.name)); // Kafka reports the first failure in hash map order.
+    configs.cold_sort_by_key(|config| order.place(&config.name)); // Kafka reports the first failure in hash map order.
     let mut changes = Changes::new();
     for config in configs {
         let Some(operation) = Operation::of(config.config_operation) else {
@@ -155,7 +156,7 @@ pub fn alter_legacy(
         let key = (wanted.resource_type, &*wanted.resource_name);
         let outcome = resource_of(key, &repeated).and_then(|resource| {
             let changes: Changes =
-                wanted.configs.iter().map(|config| (config.name.clone(), config.value.clone())).collect();
+                wanted.configs.iter().map(|config| (config.name.clone(), config.value.clone())).collect_map();
             let present = state.image.configs.of(&resource).into_iter().flat_map(Overrides::iter);
             let dropped = present.map(|(name, _)| name.to_owned()).filter(|name| !changes.contains_key(name));
             // Tools that predate IncrementalAlterConfigs send only the keys they know, and must not switch healing on or off.
@@ -173,7 +174,7 @@ pub fn alter_legacy(
 
 fn repeated<'a>(resources: impl Iterator<Item = (i8, &'a str)>) -> BTreeSet<(i8, &'a str)> {
     let mut seen = BTreeSet::new();
-    resources.filter(|resource| !seen.insert(*resource)).collect()
+    resources.filter(|resource| !seen.insert(*resource)).collect_set()
 }
 
 fn resource_of(key: (i8, &str), repeated: &BTreeSet<(i8, &str)>) -> Result<Resource, ApiError> {
@@ -207,8 +208,8 @@ fn check_config_name(name: &str) -> Result<(), ApiError> {
 /// not fail the changes of other keys.
 fn is_left_by_kafka(resource: &Resource, name: &str, value: &str) -> bool {
     let key = match resource {
-        Resource::Topic(_) => configs::topic_key(name),
-        Resource::Group(_) => configs::group_keys().iter().find(|key| key.name == name),
+        Resource::Topic(_) => config_keys::topic_key(name),
+        Resource::Group(_) => config_keys::group_keys().iter().find(|key| key.name == name),
         Resource::Broker(_) | Resource::BrokerDefault | Resource::ClientMetrics(_) => return false,
     };
     key.is_none_or(|key| key.parse(value).is_err())
@@ -247,8 +248,10 @@ impl<'m> ConfigUpdater<'m> {
         let present = self.state.image.configs.of(resource).cloned().unwrap_or_default();
         // Broker configs are written even if unchanged, so that the broker reloads files (KAFKA-14136).
         let is_broker = matches!(resource, Resource::Broker(_) | Resource::BrokerDefault);
-        let changes: Changes =
-            changes.into_iter().filter(|(name, value)| is_broker || present.value(name) != value.as_deref()).collect();
+        let changes: Changes = changes
+            .into_iter()
+            .filter(|(name, value)| is_broker || present.value(name) != value.as_deref())
+            .collect_map();
         let all = || changes.iter().map(|(name, value)| (&**name, value.as_deref()));
         let all = || all().chain(dropped.iter().map(|name| (&**name, None)));
         all().try_for_each(|(name, value)| self.check_one(resource, &present, name, value))?;
@@ -256,6 +259,12 @@ impl<'m> ConfigUpdater<'m> {
         let unchanged = unchanged.filter(|(name, value)| !is_left_by_kafka(resource, name, value));
         let resulting: Overrides = unchanged.chain(all().filter_map(|(name, value)| Some((name, value?)))).collect();
         self.check(resource, &resulting)?;
+        if is_broker && all().any(|(name, _)| tiered_topics::is_inherited(name)) {
+            tiered_topics::check_defaults(self.state, self.draft.image(), resource, &resulting)?;
+        }
+        if let Resource::Topic(topic) = resource {
+            all().try_for_each(|(name, value)| registry_topic::check_config(&self.state.image, topic, name, value))?;
+        }
         let mut set = all().filter(|(_, value)| value.is_some());
         set.try_for_each(|(name, _)| kafka_compatibility::check_config(&self.state.image, resource, name))?;
         if !self.draft.has_capacity_for(all().count()) {
@@ -314,7 +323,7 @@ impl<'m> ConfigUpdater<'m> {
                 }
                 // Only the broker knows its log directories, so a request that bypasses it may only uncordon.
                 let paths = |text: Option<&str>| -> BTreeSet<String> {
-                    text.into_iter().flat_map(|text| text.split(',')).map(|path| path.trim().to_owned()).collect()
+                    text.into_iter().flat_map(|text| text.split(',')).map(|path| path.trim().to_owned()).collect_set()
                 };
                 let wanted = paths(value.filter(|value| !value.trim().is_empty()));
                 match self.sender == RequestOrigin::Client && !wanted.is_subset(&paths(present.value(name))) {
@@ -341,8 +350,7 @@ impl<'m> ConfigUpdater<'m> {
             Resource::Topic(topic) if topic.is_empty() => invalid("Default topic resources are not allowed."),
             Resource::Topic(topic) => {
                 check_topic_name(topic)?;
-                let checked = check_topic(resulting, &state.options.broker_configs);
-                checked.map_err(|error| ApiError::new(ErrorCode::InvalidConfig, error))?;
+                tiered_topics::check_topic(state, self.draft.image(), topic, resulting)?;
                 match state.image.topics.by_name(topic) {
                     Some(_) => Ok(()),
                     None => {

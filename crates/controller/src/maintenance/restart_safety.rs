@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 
 use balancer::admin_messages::{Preview, Response};
 use env::Instant;
-use inspection::advertised_addresses::AddressState;
+use env::collections::{ColdSort, Collect};
 use metadata::{Broker, Image, Partition, Replicas};
+use private_api::advertised_addresses::AddressState;
 use record::BrokerId;
 
 use crate::address_reports;
@@ -198,11 +199,11 @@ fn unsafe_partitions(
     let image = &state.image;
     let others =
         image.brokers.iter().map(|broker| broker.id).filter(|id| *id != node && !unreachable.brokers.contains(id));
-    let alive: BTreeSet<BrokerId> = others.filter(|id| is_broker_alive(state, *id, alive_since)).collect();
+    let alive: BTreeSet<BrokerId> = others.filter(|id| is_broker_alive(state, *id, alive_since)).collect_set();
     let [mut not_yet, mut never, mut cut_off]: [PartitionList; 3] = Default::default();
     let hosted = image.topics.hosted_by(node).filter_map(|(topic, index)| Some((image.topics.by_id(topic)?, index)));
     let mut hosted: Vec<_> = hosted.collect();
-    hosted.sort_by_key(|&(topic, index)| (&topic.name, index));
+    hosted.cold_sort_by_key(|&(topic, index)| (&topic.name, index));
     let mut rules = TopicRulesCache::default();
     for (topic, index) in hosted {
         let Some(partition) = topic.partitions.find(index) else { continue };

@@ -1,5 +1,5 @@
 use balancer::admin_messages::Operation;
-use inspection::advertised_addresses::{AddressState, ReportAddresses};
+use private_api::advertised_addresses::{AddressState, ReportAddresses};
 use protocol::create_topics_request::CreatableTopic;
 
 use super::*;

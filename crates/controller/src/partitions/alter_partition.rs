@@ -1,6 +1,7 @@
 //! Handles AlterPartition, by which a leader changes its ISR, like Kafka's `ReplicationControlManager.alterPartition`.
 
 use metadata::{Partition, PartitionId, Replicas};
+use planted_bugs::planted;
 use protocol::alter_partition_request::{AlterPartitionRequest, PartitionData as Wanted};
 use protocol::alter_partition_response::{AlterPartitionResponse, PartitionData, TopicData};
 use protocol::private_fields::ATTEMPT;
@@ -11,7 +12,6 @@ use super::PartitionUpdater;
 use super::unhealthy_disk_failover::adds_demoted;
 use crate::controller_result::{Decision, ImageDraft, SoftStateUpdate};
 use crate::controller_state::ControllerState;
-use crate::planted_bugs::{Mutant, has};
 
 /// Sets the request's sequence number, which increases within a broker epoch. The controller uses it to reject a
 /// delayed earlier request, whose sender may have assumed that it failed.
@@ -41,7 +41,9 @@ pub fn alter(state: &ControllerState, request: &AlterPartitionRequest) -> Decisi
     }
     let number = attempt(request);
     let seen = state.attempts.get(&broker).filter(|(seen_epoch, _)| *seen_epoch == epoch).map(|(_, number)| *number);
-    if number.is_some_and(|number| seen.is_some_and(|seen| number < seen)) && !has(Mutant::AcceptLateAlterPartition) {
+    let is_late = number.is_some_and(|number| seen.is_some_and(|seen| number < seen));
+    planted!(AcceptLateAlterPartition => let is_late = false);
+    if is_late {
         return Decision::nothing(alter_refused(request, ErrorCode::OperationNotAttempted));
     }
     let mut draft = ImageDraft::of(&state.image);

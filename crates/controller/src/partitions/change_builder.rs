@@ -2,12 +2,12 @@
 //! the ELR, elects the leader and bumps epochs. All changes of leader and ISR go through it.
 
 use metadata::{Directories, MetadataVersion, Partition, PartitionId, Replicas};
+use planted_bugs::planted;
 use protocol::Uuid;
 use protocol::partition_change_record::PartitionChangeRecord;
 use record::BrokerId;
 
 use super::log_based_election::{LogComparison, Unclean, Winner};
-use crate::planted_bugs::{Mutant, has};
 
 /// How to elect a leader when the current one cannot stay.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -167,7 +167,9 @@ impl<'a> ChangeBuilder<'a> {
         let has_records =
             |broker| [&self.isr, &self.before.isr, &self.before.elr].iter().any(|set| set.contains(broker));
         let weakens = isr.len() < rules.min_isr.min(replicas.len()) && self.removing.iter().any(has_records);
-        if weakens && (rules.is_own_move)() && !has(Mutant::CompleteBelowMinIsr) {
+        let must_wait = weakens && (rules.is_own_move)();
+        planted!(CompleteBelowMinIsr => let must_wait = false);
+        if must_wait {
             return;
         }
         (self.isr, self.replicas) = (isr, replicas);

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use env::Instant;
 use metadata::replica_log_comparison::{LogReport, ReplicaLog};
 use metadata::{Image, Partition, PartitionId};
+use planted_bugs::planted;
 use protocol::MetadataRecord;
 use record::{BrokerId, LeaderEpoch, TopicId};
 
@@ -15,7 +16,6 @@ use super::{PartitionUpdater, can_lead};
 use crate::controller_result::ImageDraft;
 use crate::controller_state::ControllerState;
 use crate::durability_changes;
-use crate::planted_bugs::{Mutant, has};
 
 /// The replica log reports of all partitions that have no leader. An entry is removed with the record that ends its
 /// leader epoch, so a heartbeat costs only as much as its own reports.
@@ -70,7 +70,8 @@ impl LeaderlessPartitions {
         }
         // The ISR comes first, since the last known leader is not kept up to date without the ELR feature.
         let last_leader = partition.isr.first().or(partition.last_known_elr.first()).copied();
-        let gives_up_disks = partition.is_reset_by_recovery || has(Mutant::ClearElrInOutage) && last_leader.is_none();
+        let gives_up_disks = partition.is_reset_by_recovery;
+        planted!(ClearElrInOutage if last_leader.is_none() => let gives_up_disks = true);
         let has_all_disks = gives_up_disks || candidates.iter().all(|candidate| candidate.is_in_place);
         let waits_since = reports.and_then(|reports| reports.waits_since);
         let reports = if lacks_report {

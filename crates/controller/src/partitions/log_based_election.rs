@@ -6,9 +6,8 @@ use std::cmp::Reverse;
 
 use metadata::Replicas;
 use metadata::replica_log_comparison::ReplicaLog;
+use planted_bugs::planted;
 use record::{BrokerId, LeaderEpoch};
-
-use crate::planted_bugs::{Mutant, has};
 
 /// A replica on a live broker that has reported its log.
 #[derive(Clone, Copy)]
@@ -131,7 +130,8 @@ impl<'a> LogComparison<'a> {
             return Some(newest);
         };
         let predates_loss = |it: &Candidate<'_>| it.log.position().0 < self.lossy_epoch;
-        if !predates_loss(&leader) || has(Mutant::OldCopyBeatsUncleanElection) {
+        planted!(OldCopyBeatsUncleanElection => return Some(leader));
+        if !predates_loss(&leader) {
             // No election since the leader's last record can have discarded what it has committed.
             Some(leader)
         } else if !predates_loss(&newest) {

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use env::collections::ColdSort;
 use metadata::{Partition, PartitionId, Replicas, Topic};
 use protocol::ErrorCode;
 use protocol::alter_partition_reassignments_request::{AlterPartitionReassignmentsRequest, ReassignablePartition};
@@ -151,7 +152,7 @@ impl Reassigner<'_> {
         let target: Replicas = target.iter().map(|id| BrokerId(*id)).collect();
         let without = |brokers: &Replicas, others: &Replicas| -> Replicas {
             let mut rest: Replicas = brokers.iter().copied().filter(|broker| !others.contains(broker)).collect();
-            rest.sort_unstable();
+            rest.cold_sort();
             rest
         };
         let removing = without(&partition.replicas, &target);

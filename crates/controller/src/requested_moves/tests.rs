@@ -14,7 +14,11 @@ fn cluster() -> TestController {
     let mut world = TestController::with_brokers(5);
     world.create_assigned("t", &[&[11, 12, 13][..]; 2], 2);
     accepted(world.operate(Operation::Unpin { topic: "t".into(), partitions: Vec::new() }));
-    let load = ReplicaLoad { size_bytes: 10 * GIB, rates: Some(Rates { write: 1000, read: 0, write_peak: 1000 }) };
+    let load = ReplicaLoad {
+        size_bytes: 10 * GIB,
+        untiered_bytes: None,
+        rates: Some(Rates { write: 1000, read: 0, write_peak: 1000 }),
+    };
     for broker in (11..=15).map(BrokerId) {
         let free_bytes = if broker.value() == 15 { GIB } else { 1000 * GIB };
         let directory = |id| DirectoryLoad { id, used_bytes: GIB, free_bytes, file_system: 0, takes_replicas: true };

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::configs::{Layers, check_topic, create_topic_configs};
+use env::collections::ColdSort;
+use metadata::configs::{Layers, create_topic_configs};
 use metadata::ottla_configs::config_record;
 use metadata::{Image, Overrides, Replicas, Resource};
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
@@ -17,7 +18,7 @@ use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX, too_many_recor
 use crate::controller_state::ControllerState;
 use crate::kafka_compatibility;
 use crate::mutation_quota::MutationQuota;
-use crate::{partition_limits, pinned_partitions, replica_placement};
+use crate::{partition_limits, pinned_partitions, replica_placement, tiered_topics};
 
 /// The name of KRaft's own log, which no topic may have.
 const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
@@ -60,8 +61,8 @@ pub fn create(
     let mut draft = ImageDraft::of(&state.image);
     let mut topics = Vec::new();
     for topic in allowed {
-        let created =
-            checked_configs(state, topic).and_then(|configs| create_one(state, draft.image(), topic, &configs));
+        let created = checked_configs(state, draft.image(), topic)
+            .and_then(|configs| create_one(state, draft.image(), topic, &configs));
         let created = created.and_then(|(new, result)| {
             quota.take(result.num_partitions as usize)?;
             Ok((new, result))
@@ -100,8 +101,9 @@ fn wanted_partitions(state: &ControllerState, topic: &CreatableTopic) -> usize {
     }
 }
 
-/// Checks everything about a topic except its partitions, and returns its configs.
-fn checked_configs(state: &ControllerState, topic: &CreatableTopic) -> Result<Overrides, ApiError> {
+/// Checks everything about a topic except its partitions, and returns its configs. `drafted` also has the topics that
+/// the request has created so far.
+fn checked_configs(state: &ControllerState, drafted: &Image, topic: &CreatableTopic) -> Result<Overrides, ApiError> {
     let image = &state.image;
     if image.topics.by_name(&topic.name).is_some() {
         let text = format!("Topic '{}' already exists.", topic.name);
@@ -122,8 +124,7 @@ fn checked_configs(state: &ControllerState, topic: &CreatableTopic) -> Result<Ov
     let configs: Overrides =
         topic.configs.iter().filter_map(|config| Some((config.name.clone(), config.value.clone()?))).collect();
     if !configs.is_empty() {
-        let checked = check_topic(&configs, &state.options.broker_configs);
-        checked.map_err(|error| ApiError::new(ErrorCode::InvalidConfig, error))?;
+        tiered_topics::check_topic(state, drafted, &topic.name, &configs)?;
         let resource = metadata::Resource::topic(&topic.name);
         configs.iter().try_for_each(|(name, _)| kafka_compatibility::check_config(image, &resource, name))?;
     }
@@ -191,7 +192,7 @@ fn manual(state: &ControllerState, topic: &CreatableTopic) -> Result<Vec<Replica
         return refused("partitions should be a consecutive 0-based integer sequence".into());
     }
     let mut sorted: Vec<_> = topic.assignments.iter().collect();
-    sorted.sort_unstable_by_key(|assignment| assignment.partition_index);
+    sorted.cold_sort_by_key(|assignment| assignment.partition_index);
     Ok(sorted.into_iter().map(|assignment| assigned(&assignment.broker_ids)).collect())
 }
 

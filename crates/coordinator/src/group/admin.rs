@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use coordinator_runtime::Step;
+use crate::runtime::Step;
+use env::collections::Collect;
 use protocol::ErrorCode;
 use protocol::delete_groups_response::DeletableGroupResult;
 use protocol::describe_groups_response::{DescribedGroup, DescribedGroupMember};
@@ -78,7 +79,8 @@ impl<T> Groups<T> {
 
     /// Handles ListGroups. The state and type filters ignore case, and an unknown type matches no group.
     pub(super) fn list(&self, request: &ListGroupsRequest) -> ListGroupsResponse {
-        let states: BTreeSet<String> = request.states_filter.iter().map(|state| state.trim().to_lowercase()).collect();
+        let states: BTreeSet<String> =
+            request.states_filter.iter().map(|state| state.trim().to_lowercase()).collect_set();
         let is_type_asked = |group: &ListedGroup| {
             let mut types = request.types_filter.iter();
             request.types_filter.is_empty() || types.any(|name| name.eq_ignore_ascii_case(&group.group_type))

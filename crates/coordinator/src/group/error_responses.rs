@@ -1,6 +1,6 @@
 //! Builds the responses that fail a whole group request with one error code. Their layout differs between APIs.
 
-use coordinator_runtime::WriteFailure;
+use crate::runtime::WriteFailure;
 use protocol::ErrorCode;
 use protocol::consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup;
 use protocol::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
@@ -107,7 +107,7 @@ impl GroupRequest {
     }
 }
 
-impl coordinator_runtime::Response for GroupResponse {
+impl crate::runtime::Response for GroupResponse {
     fn fail(&mut self, failure: WriteFailure) {
         let error = self.error(failure);
         let error_code = error.code();

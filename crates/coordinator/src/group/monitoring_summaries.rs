@@ -2,7 +2,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use inspection::groups::GroupKind;
+use env::collections::Collect;
+use private_api::groups::GroupKind;
 
 use super::classic::ClassicState;
 use super::consumer::ConsumerGroupState;
@@ -73,7 +74,7 @@ impl<T> Groups<T> {
         };
         // A group without a subscription is stopped, is just starting, or assigns its partitions itself.
         let is_left = |offset: &&CommittedOffset| !subscribed.is_empty() && !subscribed.contains(&*offset.topic);
-        committed.iter().filter(is_left).map(|offset| offset.topic.clone()).collect()
+        committed.iter().filter(is_left).map(|offset| offset.topic.clone()).collect_set()
     }
 
     fn kind_state_and_members(&self, group_id: &str) -> Option<(GroupKind, GroupState, usize)> {

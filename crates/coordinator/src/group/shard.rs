@@ -5,12 +5,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator_runtime::{
-    CoordinatorRuntime, Now, PartitionWriter, RuntimeLimits, StateMachine, Step, TooManyRequests,
-};
+use crate::runtime::{CoordinatorRuntime, Now, PartitionWriter, RuntimeLimits, StateMachine, Step, TooManyRequests};
 use env::{Instant, Rng};
-use inspection::rebalances::{RebalanceCause, Rebalances};
 use metadata::Image;
+use metadata::restored_ends::RestoredEnds;
+use private_api::rebalances::{RebalanceCause, Rebalances};
 use protocol::ErrorCode;
 use protocol::join_group_response::JoinGroupResponse;
 use record::{Offset, ProducerId};
@@ -42,6 +41,8 @@ struct LoadingGroups<T> {
     skipped: BTreeMap<i16, u64>,
     /// Topics that were deleted while the partition loaded.
     deleted: Vec<DeletedTopic>,
+    /// The producers whose transactions were open when the cluster was restored.
+    lost_producers: Vec<ProducerId>,
 }
 
 impl<T> LoadingGroups<T> {
@@ -67,7 +68,8 @@ impl<T> GroupShard<T> {
     /// Creates a shard in the loading state, in which it rejects every request.
     pub fn new(config: Arc<GroupConfig>, rng: Arc<dyn Rng>, image: Arc<Image>) -> GroupShard<T> {
         let groups = Groups::new(config.clone(), rng, image);
-        let loading = LoadingGroups { groups, skipped: BTreeMap::new(), deleted: Vec::new() };
+        let loading =
+            LoadingGroups { groups, skipped: BTreeMap::new(), deleted: Vec::new(), lost_producers: Vec::new() };
         GroupShard { config, state: ShardState::Loading(loading), initializations: VecDeque::new() }
     }
 
@@ -106,6 +108,12 @@ impl<T> GroupShard<T> {
         self.state.loading().groups.offsets.end_transaction(producer_id, committed);
     }
 
+    /// Replays a restore of the cluster, after the records from before it.
+    pub fn replay_restore(&mut self, ends: RestoredEnds<'_>) {
+        let loading = self.state.loading();
+        loading.lost_producers.extend(loading.groups.offsets.lower_to(ends));
+    }
+
     /// Activates the shard after the whole log has been replayed.
     pub fn loaded(
         &mut self,
@@ -118,7 +126,9 @@ impl<T> GroupShard<T> {
             pending_requests_max: self.config.pending_requests_max,
             commit_timeout: self.config.commit_timeout,
         };
-        let LoadingGroups { groups, skipped, deleted } = self.state.end_loading();
+        let LoadingGroups { mut groups, skipped, deleted, lost_producers } = self.state.end_loading();
+        // No coordinator ends these transactions, so their offsets would stay unstable if the log has no marker yet.
+        lost_producers.into_iter().for_each(|producer_id| groups.offsets.end_transaction(producer_id, false));
         for (kind, records) in skipped {
             tracing::warn!(kind, records, "skipped records of an unknown type");
         }

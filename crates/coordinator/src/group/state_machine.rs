@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator_runtime::{Now, StateMachine, Step, Timers, WriteFailure};
+use crate::runtime::{Now, StateMachine, Step, Timers, WriteFailure};
 use env::{Instant, Rng};
-use inspection::rebalances::CauseKind;
 use metadata::Image;
+use private_api::rebalances::CauseKind;
 use protocol::ErrorCode;
 use protocol::heartbeat_request::HeartbeatRequest;
 use protocol::heartbeat_response::HeartbeatResponse;

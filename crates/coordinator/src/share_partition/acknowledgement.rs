@@ -3,11 +3,11 @@
 use std::ops::Range;
 
 use env::Instant;
+use planted_bugs::planted;
 use record::Offset;
 
 use super::in_flight_batch::{PendingChange, RecordRun, RecordState};
 use super::{DeadLetterCause, SharePartition, SharePartitionConfig, StateWrite};
-use crate::planted_bugs::{Mutant, has};
 
 /// Kafka's `AcknowledgeType`, with the values used on the wire.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -72,10 +72,10 @@ impl SharePartition {
                 return Err(error);
             }
         }
-        if has(Mutant::AcknowledgedUnwritten) {
+        planted!(AcknowledgedUnwritten => {
             self.written(&write, true, config, now);
             return Ok(None);
-        }
+        });
         Ok(self.finish_write(write))
     }
 
@@ -207,7 +207,7 @@ impl RecordRun {
     }
 
     fn release(&mut self, config: &SharePartitionConfig, write: &mut StateWrite) {
-        self.deliveries -= i16::from(has(Mutant::ReleaseForgetsDelivery));
+        planted!(ReleaseForgetsDelivery => self.deliveries -= 1);
         let (state, cause) = config.after_release(self.deliveries);
         self.begin(state, cause, write);
     }

@@ -4,9 +4,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use env::Instant;
+use planted_bugs::planted;
 use record::Offset;
-
-use crate::planted_bugs::{Mutant, has};
 
 /// Kafka's `RecordState`, with the values used on the wire.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -69,9 +68,8 @@ impl RecordRun {
     }
 
     pub fn is_available(&self) -> bool {
-        let is_free = self.state == RecordState::Available;
-        let is_taken = self.state == RecordState::Acquired;
-        (is_free || is_taken && has(Mutant::AcquiredIsFree)) && self.change.is_none()
+        planted!(AcquiredIsFree if self.state == RecordState::Acquired => return self.change.is_none());
+        self.state == RecordState::Available && self.change.is_none()
     }
 
     pub fn is_owned_by(&self, member: &str) -> bool {

@@ -7,9 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::Instant;
+use planted_bugs::planted;
 use record::Offset;
-
-use crate::planted_bugs::{Mutant, has};
 
 mod acknowledgement;
 mod acquisition;
@@ -117,7 +116,10 @@ impl SharePartition {
 
     /// Advances the start offset past acknowledged and archived records.
     fn advance_start(&mut self) {
-        let is_passed = |run: &&RecordRun| run.is_done() || run.deliveries == 0 && has(Mutant::HolesArePassed);
+        let is_passed = |run: &&RecordRun| {
+            planted!(HolesArePassed if run.deliveries == 0 => return true);
+            run.is_done()
+        };
         let first = self.runs().find(|run| !is_passed(run)).map(|run| run.offsets.start);
         self.forget_below(first.unwrap_or(self.end));
     }

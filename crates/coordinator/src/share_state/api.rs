@@ -1,5 +1,5 @@
 //! The requests and responses of a share coordinator shard. Unlike Kafka's, each covers only one share partition.
-use coordinator_runtime::WriteFailure;
+use crate::runtime::WriteFailure;
 use protocol::ErrorCode;
 use record::Offset;
 
@@ -128,7 +128,7 @@ impl ShareStateRequest {
     }
 }
 
-impl coordinator_runtime::Response for ShareStateResponse {
+impl crate::runtime::Response for ShareStateResponse {
     /// Maps a write failure to an error code, like Kafka's `CoordinatorOperationExceptionHelper`.
     fn fail(&mut self, failure: WriteFailure) {
         let error = ShareStateError::Coordinator(match failure {

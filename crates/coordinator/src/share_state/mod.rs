@@ -8,6 +8,7 @@ mod key;
 mod periodic_tasks;
 mod record;
 mod request_handlers;
+mod restore;
 mod shard;
 mod state_machine;
 

@@ -3,7 +3,7 @@
 use std::ops::Bound;
 use std::time::Duration;
 
-use coordinator_runtime::{Now, Step};
+use crate::runtime::{Now, Step};
 
 use super::state_machine::ShareStates;
 use super::{ShareStateRecord, Snapshot, StateChange};

@@ -1,6 +1,6 @@
 //! Handles the requests that initialize, read, write and delete share state. The checks and their order are those of
 //! Kafka's `ShareCoordinatorShard`.
-use coordinator_runtime::{Now, Step};
+use crate::runtime::{Now, Step};
 use record::Offset;
 
 use super::batch_combiner::merge;

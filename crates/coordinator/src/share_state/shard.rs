@@ -3,8 +3,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use coordinator_runtime::{CoordinatorRuntime, Now, PartitionWriter, RuntimeLimits, Step, TooManyRequests};
+use crate::runtime::{CoordinatorRuntime, Now, PartitionWriter, RuntimeLimits, Step, TooManyRequests};
 use env::Instant;
+use metadata::restored_ends::RestoredEnds;
 use protocol::{ErrorCode, Uuid};
 use record::Offset;
 
@@ -44,11 +45,16 @@ impl<T> ShareStateShard<T> {
         match replayed.inspect_err(|error| tracing::error!(%offset, ?error, "a share group's state cannot be read"))? {
             Some(record) => {
                 states.next_offset = offset;
-                coordinator_runtime::StateMachine::apply(states, &record);
+                crate::runtime::StateMachine::apply(states, &record);
             }
             None => tracing::warn!(%offset, "skipped a record of an unknown type"),
         }
         Ok(())
+    }
+
+    /// Replays a restore of the cluster, after the records from before it.
+    pub fn replay_restore(&mut self, ends: RestoredEnds<'_>) {
+        self.state.loading().states.lower_to(ends);
     }
 
     /// Activates the shard after the whole log has been replayed.

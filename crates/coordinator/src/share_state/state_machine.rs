@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use coordinator_runtime::{Now, StateMachine, Step, Timers, WriteFailure};
+use crate::runtime::{Now, StateMachine, Step, Timers, WriteFailure};
 use protocol::Uuid;
 use record::Offset;
 

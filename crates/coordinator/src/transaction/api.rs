@@ -1,5 +1,5 @@
 //! The requests and responses of a transaction coordinator shard, independent of API versions.
-use coordinator_runtime::WriteFailure;
+use crate::runtime::WriteFailure;
 use protocol::ErrorCode;
 
 use super::{Partitions, Producer};
@@ -66,7 +66,7 @@ impl TransactionRequest {
     }
 }
 
-impl coordinator_runtime::Response for TransactionResponse {
+impl crate::runtime::Response for TransactionResponse {
     /// Maps a write failure to an error code, like Kafka's `TransactionStateManager.appendTransactionToLog`.
     fn fail(&mut self, failure: WriteFailure) {
         let error = match failure {

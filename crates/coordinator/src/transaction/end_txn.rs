@@ -1,5 +1,5 @@
 //! Ends transactions: on EndTxn, when a new producer fences the old one, and on a timeout.
-use coordinator_runtime::{Now, Step};
+use crate::runtime::{Now, Step};
 use protocol::ErrorCode;
 
 use super::request_handlers::ProducerDecision;

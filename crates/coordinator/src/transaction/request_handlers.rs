@@ -1,6 +1,6 @@
 //! Handles InitProducerId and AddPartitionsToTxn, and dispatches EndTxn. The checks and their order are those of
 //! Kafka's `TransactionCoordinator`.
-use coordinator_runtime::{Now, Step};
+use crate::runtime::{Now, Step};
 use protocol::ErrorCode;
 use record::ProducerEpoch;
 

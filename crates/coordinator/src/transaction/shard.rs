@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator_runtime::{CoordinatorRuntime, Now, PartitionWriter, RuntimeLimits, StateMachine, TooManyRequests};
+use crate::runtime::{CoordinatorRuntime, Now, PartitionWriter, RuntimeLimits, StateMachine, TooManyRequests};
 use env::Instant;
 use protocol::ErrorCode;
 use record::{Offset, ProducerId};

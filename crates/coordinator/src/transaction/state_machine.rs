@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator_runtime::{Now, StateMachine, Step, Timers, WriteFailure};
+use crate::runtime::{Now, StateMachine, Step, Timers, WriteFailure};
 use env::Instant;
 use record::ProducerId;
 

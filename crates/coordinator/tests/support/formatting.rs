@@ -237,7 +237,7 @@ pub fn hex(bytes: &[u8]) -> String {
 }
 
 /// Formats the rebalances of a group, the oldest first.
-pub fn rebalances(listed: Result<inspection::rebalances::Rebalances, protocol::ErrorCode>) -> String {
+pub fn rebalances(listed: Result<private_api::rebalances::Rebalances, protocol::ErrorCode>) -> String {
     let listed = match listed {
         Ok(listed) => listed,
         Err(error) => return error.name().to_owned(),

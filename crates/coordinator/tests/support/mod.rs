@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use coordinator::group::ShareGroupResponse;
+use coordinator::runtime::{AppendError, Now, PartitionWriter};
 use coordinator::{Caller, GroupConfig, GroupRecord, GroupRequest, GroupResponse, GroupShard, Responses};
-use coordinator_runtime::{AppendError, Now, PartitionWriter};
 use env::{Instant, Rng};
 use metadata::Image;
 pub use offsets_reference_model::LogEntry;

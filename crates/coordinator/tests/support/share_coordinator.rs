@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use coordinator::runtime::{AppendError, Now, PartitionWriter};
 use coordinator::share_state::{
     ReadState, ShareKey, ShareStateConfig, ShareStateRecord, ShareStateRequest, ShareStateResponse, ShareStateShard,
     StateBatch, StateOperation, StateSummary, WriteState,
 };
-use coordinator_runtime::{AppendError, Now, PartitionWriter};
 use env::Instant;
 use protocol::{ErrorCode, Uuid};
 use record::Offset;

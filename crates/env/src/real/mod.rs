@@ -74,5 +74,6 @@ fn env_of(handle: Handle) -> Env {
         rng: Arc::new(Rng),
         spawn: Arc::new(Spawn::new(handle)),
         tls: None,
+        stores: None,
     }
 }

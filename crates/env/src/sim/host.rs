@@ -348,6 +348,7 @@ impl HostProcess {
             rng: Arc::new(Rng { boot: self.clone() }),
             spawn: Arc::new(Spawn { boot: self.clone() }),
             tls: None,
+            stores: None,
         }
     }
 

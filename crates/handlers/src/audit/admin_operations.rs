@@ -1,19 +1,21 @@
 //! Describes, for the audit log, the operation of an `ottla` command (`balancer::admin_messages`).
-use balancer::admin_messages::{Operation, Request};
-
-use super::resource_descriptions::Subjects;
+use balancer::admin_messages::{Operation, RegistryOperation, Request};
+use data_plane::resource_descriptions::Subjects;
 
 /// Returns what the request changes, or `None` if it only reads.
 pub(super) fn subjects(json: &[u8]) -> Option<Subjects> {
     let operation = match Request::from_json(json) {
         Ok(Request::Run(operation)) => operation,
-        Ok(Request::Status | Request::Preview(_) | Request::PreviewFactorChange { .. }) => return None,
+        Ok(Request::Status | Request::BucketStatus | Request::Preview(_) | Request::PreviewFactorChange { .. }) => {
+            return None;
+        }
         Err(_) => return Some(Subjects::one("unreadable operation".to_owned())),
     };
     let forced = |force: bool| if force { " (forced)" } else { "" };
     Some(match operation {
         Operation::Balance { .. } => Subjects::one("balance cluster".to_owned()),
         Operation::CancelBalance => Subjects::one("cancel balance of cluster".to_owned()),
+        Operation::ClaimBucket => Subjects::one("claim bucket".to_owned()),
         Operation::Drain { brokers, remove, force } => {
             let verb = if remove { "remove" } else { "drain" };
             brokers.iter().map(|id| format!("{verb} broker {id}{}", forced(force))).collect()
@@ -38,5 +40,21 @@ pub(super) fn subjects(json: &[u8]) -> Option<Subjects> {
             let unregistered = unregister.iter().map(|id| format!("unregister node {id}"));
             ["finish takeover".to_owned()].into_iter().chain(min_isr).chain(unregistered).collect()
         }
+        Operation::Registry(operation) => Subjects::one(match operation {
+            RegistryOperation::Claim { topic, .. } => format!("claim topic {topic:.249} for schema registry"),
+            RegistryOperation::ClaimEmpty { topic_id, .. } => {
+                format!("claim empty topic {topic_id:.40} for schema registry")
+            }
+            RegistryOperation::RaiseFloor { id } => format!("skip schema ids up to {id}"),
+            RegistryOperation::RaiseMarks { marks, .. } => {
+                let subjects =
+                    marks.iter().map(|(name, id)| format!("skip schema ids up to {id} in context {name:.255}"));
+                return Some(subjects.collect());
+            }
+            RegistryOperation::Release => "release topic of schema registry".to_owned(),
+            RegistryOperation::Reserve { context, id, .. } => {
+                format!("reserve schema id {id} in context {context:.255}")
+            }
+        }),
     })
 }

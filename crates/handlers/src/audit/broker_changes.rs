@@ -1,6 +1,7 @@
 //! Describes, for the audit log, the administrative changes that a broker makes without the controller. The normal
 //! traffic of producers and group members is not audited.
-use broker::Broker;
+use broker_services::Broker;
+use data_plane::resource_descriptions::Subjects;
 use metadata::Resource;
 use protocol::alter_replica_log_dirs_request::AlterReplicaLogDirsRequestView;
 use protocol::alter_share_group_offsets_request::AlterShareGroupOffsetsRequestView;
@@ -14,8 +15,6 @@ use protocol::offset_delete_request::OffsetDeleteRequestView;
 use protocol::write_txn_markers_request::WriteTxnMarkersRequestView;
 use protocol::{ApiKey, RequestFrame, View};
 use record::TopicId;
-
-use super::resource_descriptions::Subjects;
 
 /// Returns what the request changes, or `None` if it is not an audited request.
 pub(crate) fn changes_at_broker(broker: &Broker, frame: &RequestFrame<'_>) -> Option<Subjects> {

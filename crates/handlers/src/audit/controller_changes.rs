@@ -1,5 +1,6 @@
 //! Describes, for the audit log, what a request to the controller changes. Secrets are never included.
 use bytes::Bytes;
+use data_plane::resource_descriptions::Subjects;
 use metadata::{Operation, PatternType, Permission, Resource, ResourceType};
 use protocol::add_raft_voter_request::AddRaftVoterRequestView;
 use protocol::alter_client_quotas_request::AlterClientQuotasRequestView;
@@ -22,7 +23,6 @@ use protocol::update_features_request::UpdateFeaturesRequestView;
 use protocol::{ApiKey, RequestFrame, View};
 
 use super::admin_operations;
-use super::resource_descriptions::Subjects;
 
 /// Returns what the request changes, or `None` if it is not an audited request. A malformed body has no subjects.
 pub(crate) fn changes_at_controller(frame: &RequestFrame<'_>) -> Option<Subjects> {

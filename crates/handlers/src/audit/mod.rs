@@ -2,5 +2,3 @@
 mod admin_operations;
 pub(crate) mod broker_changes;
 pub(crate) mod controller_changes;
-pub(crate) mod pending_audit_event;
-mod resource_descriptions;

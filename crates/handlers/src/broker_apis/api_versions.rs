@@ -1,14 +1,14 @@
 //! Handles ApiVersions on a broker listener. Even an unsupported request version gets a response (KIP-511).
 use std::ops::RangeInclusive;
 
-use broker::{Broker, features};
+use broker_services::{Broker, features};
 use client::Versions;
+use data_plane::request_context::{Call, ServedApi};
 use network::connection::RequestResult;
 use protocol::api_versions_request::ApiVersionsRequestView;
 use protocol::api_versions_response::{ApiVersion, ApiVersionsResponse};
 use protocol::{ApiKey, ErrorCode};
 
-use super::request_context::{Call, ServedApi};
 use crate::controller_apis::envelope::FORWARDABLE;
 use crate::wall_clock_exchange;
 

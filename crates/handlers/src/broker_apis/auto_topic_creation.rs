@@ -3,9 +3,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::Broker;
-use broker::auto_topic_creation::{Creator, INTERNAL_TOPIC_WAIT};
-use broker::request_sender::Requester;
+use broker_services::Broker;
+use broker_services::auto_topic_creation::{Creator, INTERNAL_TOPIC_WAIT};
+use broker_services::request_sender::Requester;
 use protocol::create_topics_request::CreatableTopic;
 
 /// Creates topics in the background, on behalf of a client or this node. `names` come from `AutoCreation::begin`.

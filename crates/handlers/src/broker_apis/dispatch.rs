@@ -3,8 +3,12 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 
-use broker::Broker;
-use broker::request_sender::Peer;
+use broker_services::Broker;
+use broker_services::request_sender::Peer;
+use data_plane::admission::Admission;
+use data_plane::pending_audit_event::PendingChange;
+use data_plane::request_context::{Call, QuotaUsage, ServedApi};
+use data_plane::{fetch, produce};
 use env::BoxFuture;
 use network::connection::{AppliedSignal, Close, RequestResult, RequestTimestamps, Service};
 use network::frame::Frame;
@@ -16,35 +20,33 @@ use super::cluster::{
     client_quotas, client_telemetry, config_resources, configs, describe_cluster, describe_topic_partitions, metadata,
 };
 use super::groups::{classic_groups, consumer_groups, group_admin, offsets, streams_groups};
-use super::partitions::{
-    delete_records, describe_producers, fetch, list_offsets, log_dirs, offset_for_leader_epoch, produce,
-};
-use super::request_context::{Call, QuotaUsage, ServedApi};
+use super::partitions::{delete_records, describe_producers, list_offsets, log_dirs, offset_for_leader_epoch};
 use super::security::{acls, delegation_tokens, sasl, scram_credentials};
 use super::share::{
     acknowledgements, group_membership, share_acknowledge, share_fetch, share_group_offsets, share_group_state,
 };
 use super::transactions::{producer_requests, transaction_admin, txn_offset_commit, write_txn_markers};
 use super::{api_versions, find_coordinator, forwarding};
-use crate::admission::Admission;
 use crate::audit::broker_changes::changes_at_broker;
-use crate::audit::pending_audit_event::PendingChange;
 
-/// Builds the table of served APIs. Each row has an API key, its version range and its handler.
+/// Builds the table of served APIs. Each row has an API key, its version range and its handler. A future is
+/// compiled in the crate that boxes it, so `data-plane` boxes its own.
 macro_rules! served {
     ($($key:ident $least:literal..=$most:literal => $handler:expr,)*) => {
-        &[$(ServedApi {
-            key: ApiKey::$key,
-            versions: $least..=$most,
-            is_advertised: !matches!(ApiKey::$key, ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry),
-            begin: |call| Box::pin($handler(call)),
-        },)*]
+        &[
+            ServedApi { key: ApiKey::Produce, versions: 3..=13, is_advertised: true, begin: produce::handle },
+            ServedApi { key: ApiKey::Fetch, versions: 4..=18, is_advertised: true, begin: fetch::handle },
+            $(ServedApi {
+                key: ApiKey::$key,
+                versions: $least..=$most,
+                is_advertised: !matches!(ApiKey::$key, ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry),
+                begin: |call| Box::pin($handler(call)),
+            },)*
+        ]
     };
 }
 
 pub static SERVED: &[ServedApi] = served![
-    Produce 3..=13 => produce::handle,
-    Fetch 4..=18 => fetch::handle,
     ListOffsets 1..=11 => list_offsets::handle,
     Metadata 0..=13 => metadata::handle,
     OffsetCommit 2..=10 => offsets::commit,

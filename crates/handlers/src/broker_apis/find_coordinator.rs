@@ -1,7 +1,8 @@
 //! Handles FindCoordinator for groups, transactional ids and share partitions. It creates a missing internal topic.
-use broker::group_coordinator::OFFSETS_TOPIC;
-use broker::required_acl_permissions::{self, On};
+use broker_services::group_coordinator::OFFSETS_TOPIC;
+use broker_services::required_acl_permissions::{self, On};
 use coordinator::share_state::ShareKey;
+use data_plane::request_context::{Call, RequestResult};
 use metadata::{Image, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use protocol::ErrorCode;
 use protocol::find_coordinator_request::FindCoordinatorRequestView;
@@ -9,7 +10,6 @@ use protocol::find_coordinator_response::{Coordinator, FindCoordinatorResponse};
 use record::BrokerId;
 
 use super::auto_topic_creation;
-use super::request_context::{Call, RequestResult};
 
 /// Kafka's default error message for INVALID_REQUEST.
 pub const MALFORMED: &str = "This most likely occurs because of a request being malformed by the client library or the \

@@ -1,12 +1,11 @@
 //! Forwards requests to the active controller (KIP-590). Only the throttle time of the response is changed.
 use std::time::Duration;
 
-use broker::channels::local_controller::ControllerResponse;
+use broker_services::channels::local_controller::ControllerResponse;
+use data_plane::request_context::Call;
 use network::connection::{Close, Handled, RequestResult};
 use network::response_sender::Reply;
 use protocol::{ErrorCode, Request};
-
-use super::request_context::Call;
 
 /// The size of the length prefix and correlation id. The throttle time comes next, except in DescribeQuorum.
 const HEADER_BYTES: usize = 8;

@@ -4,10 +4,10 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
-use broker::Broker;
-use broker::authorizer::{AclSubject, Decision};
-use broker::request_sender::Peer;
-use broker::required_acl_permissions::On;
+use broker_services::Broker;
+use broker_services::authorizer::{AclSubject, Decision};
+use broker_services::request_sender::Peer;
+use broker_services::required_acl_permissions::On;
 use bytes::Bytes;
 use env::BoxFuture;
 use metadata::Operation;

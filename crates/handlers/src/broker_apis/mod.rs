@@ -1,6 +1,5 @@
 //! The handlers of broker listeners, like Kafka's `KafkaApis`.
 mod api_versions;
-mod authorization;
 mod auto_topic_creation;
 pub(crate) mod cluster;
 mod dispatch;
@@ -9,12 +8,11 @@ mod forwarding;
 mod groups;
 pub mod impersonation;
 mod inspection;
-mod leader_hints;
 mod partitions;
-mod request_context;
 pub(crate) mod security;
 mod share;
 mod transactions;
 
+pub use data_plane::request_context::ServedApi;
+
 pub use self::dispatch::{BrokerConnection, FETCH_FOLLOWER, SERVED};
-pub use self::request_context::ServedApi;

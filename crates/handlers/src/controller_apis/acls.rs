@@ -1,5 +1,5 @@
 //! Handles DescribeAcls, CreateAcls and DeleteAcls on a controller.
-use broker::required_acl_permissions::{self, On};
+use broker_services::required_acl_permissions::{self, On};
 use protocol::ErrorCode;
 use protocol::describe_acls_request::DescribeAclsRequestView;
 

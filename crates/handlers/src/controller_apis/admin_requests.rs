@@ -1,7 +1,7 @@
 //! Decodes, authorizes and answers the private requests of the `ottla` commands, which are a tagged field of
 //! ListPartitionReassignments and AlterPartitionReassignments (`balancer::admin_messages`).
 use balancer::admin_messages::{Operation, Request, Response};
-use broker::required_acl_permissions::On;
+use broker_services::required_acl_permissions::On;
 use network::audit_events::truncated;
 use protocol::private_fields::ADMIN_MESSAGE;
 use protocol::{ApiKey, ErrorCode, Message, TaggedField};
@@ -41,8 +41,11 @@ pub async fn handle<M: Message>(
     let fields =
         answer.iter().map(|answer| TaggedField { tag: ADMIN_MESSAGE, value: answer.to_json().into() }).collect();
     let mut reply = call.reply(&response(Outcome { error_code: error.code(), error_message, fields }))?;
-    if let (ErrorCode::None, ApiKey::AlterPartitionReassignments, Some(Response::Refused { .. })) =
-        (error, call.api_key, answer)
+    if let (
+        ErrorCode::None,
+        ApiKey::AlterPartitionReassignments,
+        Some(Response::Refused { .. } | Response::SchemaIdTaken { .. }),
+    ) = (error, call.api_key, answer)
     {
         // The audit log must not show a refused operation as a change that was made.
         reply.errors.push(ErrorCode::PolicyViolation.code());
@@ -50,12 +53,16 @@ pub async fn handle<M: Message>(
     Ok(reply)
 }
 
-/// Checks the permission of the carrying API. A node that asks for `/health/restartable` may have only ClusterAction.
+/// Checks the permission of the carrying API. A node may have only ClusterAction, which is enough for its own requests:
+/// those for `/health/restartable` and of the schema registry.
 fn authorize(call: &ControllerCall, json: &[u8]) -> Result<(), ErrorCode> {
-    let is_of_node = call.api_key == ApiKey::ListPartitionReassignments
-        && !call.requester.was_forwarded
+    let is_of_node = !call.requester.was_forwarded
         && call.may_unforwarded(On::Cluster)
-        && matches!(Request::from_json(json), Ok(Request::Preview(Operation::BeginMaintenance { .. })));
+        && match (call.api_key, Request::from_json(json)) {
+            (ApiKey::ListPartitionReassignments, Ok(Request::Preview(Operation::BeginMaintenance { .. }))) => true,
+            (ApiKey::AlterPartitionReassignments, Ok(Request::Run(Operation::Registry(it)))) => it.is_of_broker(),
+            _ => false,
+        };
     if is_of_node { Ok(()) } else { call.check(On::Cluster) }
 }
 

@@ -1,6 +1,6 @@
 //! Handles ApiVersions on a controller listener. Even an unsupported request version gets a response (KIP-511).
-use broker::channels::local_controller::ControllerResult;
-use broker::features;
+use broker_services::channels::local_controller::ControllerResult;
+use broker_services::features;
 use protocol::ErrorCode;
 use protocol::api_versions_request::ApiVersionsRequestView;
 use protocol::api_versions_response::{ApiVersion, ApiVersionsResponse};

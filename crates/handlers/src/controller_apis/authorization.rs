@@ -1,7 +1,7 @@
 //! Authorization checks for requests on a controller listener. This node's own requests are always allowed, and a
 //! forwarded request is authorized for the original client.
-use broker::authorizer::{AclSubject, AuthorizationContext, cluster_operations};
-use broker::required_acl_permissions::{OF_CONTROLLERS, On, UNFORWARDED};
+use broker_services::authorizer::{AclSubject, AuthorizationContext, cluster_operations};
+use broker_services::required_acl_permissions::{OF_CONTROLLERS, OF_TABLES, On, UNFORWARDED};
 use controller::ControllerHandle;
 use metadata::Operation;
 use protocol::{ApiKey, ErrorCode};
@@ -33,6 +33,15 @@ impl ControllerCall {
         self.authorization().is_none_or(|authorization| {
             AuthorizationContext { request: (api, i16::MAX), ..authorization }.finds(None, on)
         })
+    }
+
+    /// Checks Read on a topic whose records a config exports to a table. The error comes with its message.
+    pub fn check_export(&self, topic: &str) -> Result<(), (ErrorCode, &'static str)> {
+        let Some(authorization) = self.authorization() else { return Ok(()) };
+        let authorization =
+            AuthorizationContext { request: (ApiKey::Fetch, i16::MAX), permissions: OF_TABLES, ..authorization };
+        let checked = authorization.check(None, On::Topic(topic));
+        checked.map_err(|error| (error, "A table exports the topic's records, so this needs Read on the topic."))
     }
 
     /// Like `check`, for a request that brokers never forward and that has its own permission table.

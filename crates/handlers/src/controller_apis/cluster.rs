@@ -1,5 +1,5 @@
 //! Handles UpdateFeatures, DescribeCluster, and the registration and removal of controllers.
-use broker::required_acl_permissions::{self, On};
+use broker_services::required_acl_permissions::{self, On};
 use metadata::Image;
 use protocol::ErrorCode;
 use protocol::describe_cluster_request::DescribeClusterRequestView;

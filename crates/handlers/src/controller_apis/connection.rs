@@ -1,8 +1,9 @@
 //! Connects a controller listener's connection to the controller's request handlers.
 use std::sync::Arc;
 
-use broker::channels::local_controller::ControllerResponse;
-use broker::request_sender::Requester;
+use broker_services::channels::local_controller::ControllerResponse;
+use broker_services::request_sender::Requester;
+use data_plane::admission::Admission;
 use env::BoxFuture;
 use network::connection::{AppliedSignal, Handled, RequestResult, Service};
 use network::frame::Frame;
@@ -11,7 +12,6 @@ use protocol::RequestFrame;
 use security::sasl::Authenticated;
 
 use super::request_context::ControllerNode;
-use crate::admission::Admission;
 
 /// Handles the requests of one connection on a controller listener, one at a time as in Kafka.
 pub struct ControllerConnection {

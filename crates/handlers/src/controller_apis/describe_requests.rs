@@ -2,13 +2,13 @@
 //! `--bootstrap-controller`. Any controller responds from its own metadata image, as a broker does.
 use std::time::Duration;
 
-use broker::channels::local_controller::ControllerResponse;
-use broker::required_acl_permissions::On;
+use broker_services::channels::local_controller::ControllerResponse;
+use broker_services::required_acl_permissions::On;
+use data_plane::list_response::{EncodedList, ListResponse};
 
 use super::request_context::{ControllerCall, ControllerResult};
 use crate::broker_apis::cluster::configs::{self, ConfigSources};
 use crate::broker_apis::security::{delegation_tokens, scram_credentials};
-use crate::list_response::{EncodedList, ListResponse};
 
 pub async fn configs(call: ControllerCall) -> ControllerResult {
     let node = &call.node;

@@ -2,9 +2,11 @@
 //! brokers, other controllers and tools, or are forwarded by a broker for a client.
 use std::sync::Arc;
 
-use broker::channels::local_controller::{ControllerResult, LocalController};
-use broker::request_sender::Requester;
+use broker_services::channels::local_controller::{ControllerResult, LocalController};
+use broker_services::request_sender::Requester;
 use bytes::Bytes;
+use data_plane::admission::Admission;
+use data_plane::pending_audit_event::PendingChange;
 use env::BoxFuture;
 use network::connection::Close;
 use protocol::{ApiKey, RequestFrame};
@@ -14,9 +16,7 @@ use super::{
     acls, api_versions, broker_lifecycle, cluster, configs, describe_requests, envelope, partitions,
     quotas_and_credentials, raft, sasl, topics,
 };
-use crate::admission::Admission;
 use crate::audit::controller_changes::changes_at_controller;
-use crate::audit::pending_audit_event::PendingChange;
 
 /// Builds the table of served APIs. Each row has an API key, its version range and its handler.
 macro_rules! served {

@@ -2,9 +2,9 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
-use broker::channels::local_controller::{ControllerResponse, ControllerResult, LocalController};
-use broker::request_sender::Requester;
-use broker::required_acl_permissions::On;
+use broker_services::channels::local_controller::{ControllerResponse, ControllerResult, LocalController};
+use broker_services::request_sender::Requester;
+use broker_services::required_acl_permissions::On;
 use protocol::default_principal_data::DefaultPrincipalDataView;
 use protocol::envelope_request::EnvelopeRequestView;
 use protocol::envelope_response::EnvelopeResponse;

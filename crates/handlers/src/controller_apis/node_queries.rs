@@ -1,9 +1,9 @@
-//! Responds to the queries of the crate `inspection` that other nodes send to a controller listener: its health, and
+//! Responds to the queries of the crate `private-api` that other nodes send to a controller listener: its health, and
 //! the checks of advertised addresses.
-use broker::required_acl_permissions::On;
-use inspection::advertised_addresses::{EndpointType, IdentifyEndpoint, ProbeAddresses, ReportAddresses};
-use inspection::health::DescribeHealth;
-use inspection::{Query, QueryError, REQUEST_BYTES_MAX, Request};
+use broker_services::required_acl_permissions::On;
+use private_api::advertised_addresses::{EndpointType, IdentifyEndpoint, ProbeAddresses, ReportAddresses};
+use private_api::health::DescribeHealth;
+use private_api::{Query, QueryError, REQUEST_BYTES_MAX, Request};
 use protocol::describe_cluster_response::DescribeClusterResponse;
 use protocol::private_fields::QUERY;
 use protocol::{ApiKey, ErrorCode, TaggedField};

@@ -2,7 +2,8 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use broker::required_acl_permissions::On;
+use broker_services::required_acl_permissions::On;
+use env::collections::Collect;
 use metadata::QuotaEntity;
 use protocol::ErrorCode;
 use protocol::alter_client_quotas_request::AlterClientQuotasRequest;
@@ -31,7 +32,7 @@ async fn unresolved(call: &ControllerCall, request: &AlterClientQuotasRequest) -
     let parts = request.entries.iter().flat_map(|entry| &entry.entity);
     let addresses = parts.filter(|part| part.entity_type == QuotaEntity::IP).flat_map(|part| &part.entity_name);
     let hosts: BTreeSet<&String> =
-        addresses.filter(|name| !name.is_empty() && name.parse::<IpAddr>().is_err()).collect();
+        addresses.filter(|name| !name.is_empty() && name.parse::<IpAddr>().is_err()).collect_set();
     let mut unresolved = BTreeSet::new();
     for (place, host) in hosts.into_iter().enumerate() {
         if place >= HOSTS_MAX || call.node.env.net.resolve(host, 0).await.is_err() {

@@ -1,5 +1,5 @@
 //! Authorizes the KRaft requests (votes, log and snapshot fetches, voter changes) and passes them to the quorum.
-use broker::required_acl_permissions::{self, On};
+use broker_services::required_acl_permissions::{self, On};
 use protocol::ErrorCode;
 use protocol::add_raft_voter_response::AddRaftVoterResponse;
 use protocol::begin_quorum_epoch_response::BeginQuorumEpochResponse;

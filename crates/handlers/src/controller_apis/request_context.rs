@@ -3,14 +3,15 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::authorizer::Authorizer;
-use broker::channels::local_controller::ControllerResponse;
-pub use broker::channels::local_controller::ControllerResult;
-use broker::health_queries::HealthQueriesRef;
-use broker::request_sender::Requester;
-use broker::runtime_log_levels::Loggers;
+use broker_services::authorizer::Authorizer;
+use broker_services::channels::local_controller::ControllerResponse;
+pub use broker_services::channels::local_controller::ControllerResult;
+use broker_services::health_queries::HealthQueriesRef;
+use broker_services::request_sender::Requester;
+use broker_services::runtime_log_levels::Loggers;
 use bytes::Bytes;
 use controller::ControllerHandle;
+use data_plane::admission::Admission;
 use env::{BoxFuture, Env};
 use metadata::Image;
 use network::audit_events::Audit;
@@ -20,8 +21,6 @@ use network::quotas::Quotas;
 use protocol::{ApiKey, EncodeError, Message, RequestFrame, View};
 use quorum::kraft::Quorum;
 use record::BrokerId;
-
-use crate::admission::Admission;
 
 /// The parts of a controller node that its request handlers use. It need not be the active controller.
 pub struct ControllerNode {

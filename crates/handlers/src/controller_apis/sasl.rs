@@ -1,5 +1,5 @@
 //! Rejects SaslHandshake and SaslAuthenticate outside of an authentication.
-use broker::channels::local_controller::ControllerResult;
+use broker_services::channels::local_controller::ControllerResult;
 use protocol::sasl_authenticate_request::SaslAuthenticateRequestView;
 use protocol::sasl_handshake_request::SaslHandshakeRequestView;
 

@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::required_acl_permissions::{self, On};
+use broker_services::required_acl_permissions::{self, On};
 use controller::{ControllerHandle, MutationQuota};
 use env::sync::Mutex;
 use metadata::Operation;
+use metadata::configs::exports_records;
 use network::quotas::Client;
 use protocol::create_partitions_request::CreatePartitionsRequest;
 use protocol::create_partitions_response::CreatePartitionsTopicResult;
-use protocol::create_topics_request::CreateTopicsRequest;
+use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::create_topics_response::{CreatableTopicResult, CreateTopicsResponse};
 use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest, DeleteTopicsRequestView};
 use protocol::delete_topics_response::DeletableTopicResult;
@@ -49,19 +50,25 @@ fn times<T: Ord>(named: impl Iterator<Item = T>) -> BTreeMap<T, usize> {
 /// Removes the topics that the client may not create from the request, and returns their error entries.
 fn refuse_creations(call: &ControllerCall, request: &mut CreateTopicsRequest) -> Vec<CreatableTopicResult> {
     let mut refused = Vec::new();
-    if call.may(On::Cluster) {
+    let may_create_all = call.may(On::Cluster);
+    let exports =
+        |topic: &CreatableTopic| topic.configs.iter().any(|it| exports_records(&it.name, it.value.as_deref()));
+    if may_create_all && !request.topics.iter().any(exports) {
         return refused;
     }
     let times = times(request.topics.iter().map(|topic| topic.name.clone()));
     request.topics.retain(|topic| {
-        let lack = match times[&topic.name] == 1 && topic.name != CLUSTER_METADATA_TOPIC {
-            true => call.check_to(Operation::Create, On::Topic(&topic.name)).err(),
-            false => None,
+        let check = || {
+            if !may_create_all {
+                call.check(On::Topic(&topic.name)).map_err(|error| (error, "Authorization failed."))?;
+            }
+            if exports(topic) { call.check_export(&topic.name) } else { Ok(()) }
         };
-        refused.extend(lack.map(|error| CreatableTopicResult {
+        let lack = if times[&topic.name] == 1 && topic.name != CLUSTER_METADATA_TOPIC { check().err() } else { None };
+        refused.extend(lack.map(|(error, message)| CreatableTopicResult {
             name: topic.name.clone(),
             error_code: error.code(),
-            error_message: Some("Authorization failed.".to_owned()),
+            error_message: Some(message.to_owned()),
             configs: Some(Vec::new()),
             ..Default::default()
         }));

@@ -2,7 +2,7 @@
 //! those of Kafka 4.4's `ClientMetricsConfigs`.
 use std::collections::{BTreeMap, BTreeSet};
 
-use configs::{Value, client_metrics_keys};
+use config_keys::{Value, client_metrics_keys};
 use protocol::ErrorCode;
 
 use crate::regex::matches_whole;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use configs::{ConfigKey, group_keys};
+use config_keys::{ConfigKey, group_keys};
 
 use super::precedence::Layers;
 use crate::Overrides;

@@ -1,7 +1,7 @@
 //! Resolves a config's value by precedence: the topic's override, the dynamic per-broker config, the dynamic
 //! cluster-wide default, the static broker config, and the built-in default.
 
-use configs::{ConfigKey, Unit, Value, broker_key, topic_key};
+use config_keys::{ConfigKey, Unit, Value, broker_key, topic_key};
 use record::BrokerId;
 
 use crate::{Configs, Overrides, Resource};

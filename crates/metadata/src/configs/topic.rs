@@ -1,9 +1,11 @@
 //! The parsed, effective configuration of a topic (Kafka's `LogConfig`), and the validation of topic configs.
 
-use configs::{Value, topic_key, topic_keys};
+use config_keys::{Value, topic_key, topic_keys};
 use record::{BrokerId, TimestampType};
 
 use super::precedence::{BrokerConfigs, Layers};
+use super::table::TableConfig;
+use super::tiering::{self, RemoteStorage};
 use crate::{Image, Overrides};
 
 /// An internal config that Kafka's tests use. It has no default, and overrides `segment.bytes` if it is set.
@@ -15,8 +17,12 @@ pub struct TopicConfig {
     pub cleanup: Cleanup,
     pub compression: CompressionSetting,
     pub delete_retention_ms: i64,
+    /// `remote.log.delete.on.disable`. Without it, remote records stay even if `remote` is `None`.
+    pub deletes_remote_on_disable: bool,
     pub durability: Durability,
     pub index_interval_bytes: u32,
+    /// Whether the topic is compacted or has the share states, and has `ottla.backup`. The caller excludes `__transaction_state`.
+    pub is_backed_up: bool,
     pub max_compaction_lag_ms: Option<i64>,
     pub max_decompressed_message_bytes: u32,
     pub max_message_bytes: u32,
@@ -25,12 +31,16 @@ pub struct TopicConfig {
     pub min_insync_replicas: u32,
     /// The broker's `producer.id.expiration.ms`. A topic has no value of its own.
     pub producer_id_expiration_ms: i64,
+    /// `Some` with `remote.storage.enable`.
+    pub remote: Option<RemoteStorage>,
     pub retention_bytes: Option<u64>,
     pub retention_ms: Option<i64>,
     pub segment_bytes: u32,
     pub segment_index_bytes: u32,
     pub segment_jitter_ms: i64,
     pub segment_ms: i64,
+    /// `None` with `ottla.table=off`.
+    pub table: Option<TableConfig>,
     pub timestamp_after_max_ms: i64,
     pub timestamp_before_max_ms: i64,
     pub timestamp_type: TimestampType,
@@ -67,7 +77,11 @@ pub enum Durability {
 impl Image {
     /// The effective configuration of a topic. An unknown topic gets the broker's defaults.
     pub fn topic_config(&self, topic: &str, node: BrokerId, brokers: &BrokerConfigs) -> TopicConfig {
-        TopicConfig::of(&Layers::of_topic(&self.configs, topic, node, brokers))
+        let layers = Layers::of_topic(&self.configs, topic, node, brokers);
+        let mut config = TopicConfig::of(&layers);
+        // The share states are pruned instead of compacted, but restored share groups cannot work without them.
+        config.is_backed_up |= topic == crate::SHARE_GROUP_STATE_TOPIC && layers.boolean("ottla.backup");
+        config
     }
 }
 
@@ -95,11 +109,11 @@ impl TopicConfig {
             _ => unreachable!("cleanup.policy is a list"),
         };
         let level = |name: &str| number(name) as i32;
+        let remote = RemoteStorage::of(layers);
+        // A broker's static default may say otherwise, but a compacted log would no longer match its remote records.
+        let compact = remote.is_none() && policies.iter().any(|policy| policy == "compact");
         TopicConfig {
-            cleanup: Cleanup {
-                compact: policies.iter().any(|policy| policy == "compact"),
-                delete: policies.iter().any(|policy| policy == "delete"),
-            },
+            cleanup: Cleanup { compact, delete: policies.iter().any(|policy| policy == "delete") },
             compression: match &*value("compression.type").text() {
                 "gzip" => CompressionSetting::Gzip { level: u32::try_from(level("compression.gzip.level")).ok() },
                 "lz4" => CompressionSetting::Lz4,
@@ -109,11 +123,13 @@ impl TopicConfig {
                 _ => CompressionSetting::Producer,
             },
             delete_retention_ms: number("delete.retention.ms"),
+            deletes_remote_on_disable: layers.topic.is_some() && layers.boolean(tiering::DELETE_ON_DISABLE),
             durability: match &*value("durability").text() {
                 "relaxed" => Durability::Relaxed,
                 _ => Durability::Flush,
             },
             index_interval_bytes: size("index.interval.bytes"),
+            is_backed_up: compact && layers.boolean("ottla.backup"),
             max_compaction_lag_ms: unless_max(number("max.compaction.lag.ms")),
             max_decompressed_message_bytes: size("max.decompressed.message.bytes"),
             max_message_bytes: size("max.message.bytes"),
@@ -127,12 +143,14 @@ impl TopicConfig {
                 .broker_values("producer.id.expiration.ms")
                 .find_map(|(text, _)| text.trim().parse().ok())
                 .expect("the default is a number"),
+            remote,
             retention_bytes: unless_negative(number("retention.bytes")).map(i64::unsigned_abs),
             retention_ms: unless_negative(number("retention.ms")),
             segment_bytes: size_of_tests.unwrap_or_else(|| size("segment.bytes")),
             segment_index_bytes: size("segment.index.bytes"),
             segment_jitter_ms: number("segment.jitter.ms"),
             segment_ms: number("segment.ms"),
+            table: TableConfig::of(layers),
             timestamp_after_max_ms: number("message.timestamp.after.max.ms"),
             timestamp_before_max_ms: number("message.timestamp.before.max.ms"),
             timestamp_type: match &*value("message.timestamp.type").text() {
@@ -144,23 +162,19 @@ impl TopicConfig {
 }
 
 /// Validates a topic's overrides together with the broker's configs (Kafka's `LogConfig.validate`). The error is
-/// Kafka's message for INVALID_CONFIG.
-pub fn check_topic(configs: &Overrides, brokers: &BrokerConfigs) -> Result<(), String> {
+/// Kafka's message for INVALID_CONFIG. Only the rules of tiered storage look at dynamic broker configs.
+pub fn check_topic(configs: &Overrides, brokers: &Layers<'_>) -> Result<(), String> {
     if let Some(name) = configs.first_unknown(|name| topic_key(name).is_some()) {
         return Err(format!("Unknown topic config name: {name}"));
     }
     let mut set = topic_keys().iter().filter_map(|key| Some((key, configs.value(key.name)?)));
     set.try_for_each(|(key, text)| key.parse(text).map(drop))?;
-    let layers = Layers { topic: Some(configs), ..Layers::of_brokers(brokers) };
+    let layers = Layers { topic: Some(configs), fixed: brokers.fixed, ..Layers::default() };
     let (min, max) = (layers.number("min.compaction.lag.ms"), layers.number("max.compaction.lag.ms"));
     if min > max {
         return Err(format!(
             "conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})"
         ));
     }
-    if layers.boolean("remote.storage.enable") {
-        let text = "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.";
-        return Err(text.to_owned());
-    }
-    Ok(())
+    tiering::check(&Layers { topic: Some(configs), ..*brokers })
 }

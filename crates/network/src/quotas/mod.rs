@@ -6,8 +6,8 @@ mod request_time_meter;
 
 use std::time::Duration;
 
-use counters::Counter;
 use env::Instant;
+use env::counters::Counter;
 use env::sync::Mutex;
 use metadata::{Limit, QuotaEntity, QuotaEntityPart};
 use rustc_hash::FxHashMap;

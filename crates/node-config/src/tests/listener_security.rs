@@ -145,6 +145,6 @@ fn each_mistake_is_reported_with_its_remedy_and_without_a_secret() {
 fn every_mechanism_can_be_the_prefix_of_a_key() {
     for mechanism in Mechanism::ALL {
         let name = format!("listener.name.clients.{}.sasl.jaas.config", mechanism.name().to_lowercase());
-        assert!(configs::listener_override_key(&name).is_some(), "{name}");
+        assert!(config_keys::listener_override_key(&name).is_some(), "{name}");
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use broker::logging_rate_limit::LogLimit;
+use broker_services::logging_rate_limit::LogLimit;
 use env::Env;
 use env::disk::read_file;
 use env::sync::Mutex;
@@ -132,8 +132,16 @@ impl JwksSource {
         if !url.starts_with("http") {
             return Err("it must begin with https://, http:// or file:".to_owned());
         }
-        let question =
-            HttpRequest { url, headers: &[], form: None, tls, proxies: &self.proxies, timeout: http::DEFAULT_TIMEOUT };
+        let question = HttpRequest {
+            method: "GET",
+            url,
+            headers: &[],
+            body: None,
+            tls,
+            proxies: &self.proxies,
+            timeout: http::DEFAULT_TIMEOUT,
+            bytes_max: http::BYTES_MAX,
+        };
         let answer = http::send(&self.env, question).await?;
         match answer.status {
             200 => Ok(answer.body),

@@ -2,7 +2,7 @@
 //! voters, the feature levels and the SCRAM credentials.
 use std::path::Path;
 
-use broker::features::FEATURES;
+use broker_services::features::FEATURES;
 use env::Env;
 use node_config::Config;
 use protocol::MetadataRecord;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use broker::channels::controller_channel::{ControllerChannel, Purpose};
+use broker_services::channels::controller_channel::{ControllerChannel, Purpose};
 use client::CallError;
 use env::sync::Mutex;
 use env::{Env, Instant};

@@ -2,7 +2,7 @@
 //! cannot reach such listeners at all, so an address counts only if this node reaches the established brokers' ones.
 use std::time::Duration;
 
-use broker::future_combinators::{BoxedFuture, join_all};
+use broker_services::future_combinators::{BoxedFuture, join_all};
 use client::Address;
 use env::Env;
 use metadata::{Broker, Endpoint, Image};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::suspected_dead_brokers::SuspectedBrokers;
+use broker_services::suspected_dead_brokers::SuspectedBrokers;
 use client::{Address, Links, SetupTimeout};
 use controller::{ControllerHandle, ControllerOptions};
 use env::Env;

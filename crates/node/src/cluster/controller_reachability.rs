@@ -2,7 +2,7 @@
 //! can do about it. The log, `/health/ready` and the controlled shutdown all use this.
 use std::time::Duration;
 
-use broker::logging_rate_limit::LogLimit;
+use broker_services::logging_rate_limit::LogLimit;
 use client::CallError;
 use env::Instant;
 use protocol::ErrorCode;

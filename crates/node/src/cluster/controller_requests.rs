@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use broker::channels::controller_channel::{ControllerChannel, Purpose};
+use broker_services::channels::controller_channel::{ControllerChannel, Purpose};
 use env::BoxFuture;
 use protocol::alter_partition_request::AlterPartitionRequest;
 use protocol::alter_partition_response::AlterPartitionResponse;

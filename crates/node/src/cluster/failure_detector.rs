@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use broker::suspected_dead_brokers::SuspectedBrokers;
+use broker_services::suspected_dead_brokers::SuspectedBrokers;
 use client::{Address, CallError, ConnectFailure, Links};
 use controller::ControllerHandle;
 use env::Env;

@@ -5,11 +5,12 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::channels::controller_channel::{ControllerChannel, Purpose};
-use broker::features::FEATURES;
-use broker::logging_rate_limit::LogLimit;
+use broker_services::channels::controller_channel::{ControllerChannel, Purpose};
+use broker_services::features::FEATURES;
+use broker_services::logging_rate_limit::LogLimit;
 use controller::ControllerHandle;
 use env::Env;
+use env::collections::ColdSort;
 use metadata::{MetadataVersion, ottla_version, partition_limits};
 use node_config::Config;
 use protocol::broker_registration_request::{self, BrokerRegistrationRequest};
@@ -113,7 +114,7 @@ pub(crate) fn broker_request(
         ..Default::default()
     };
     let mut log_dirs = log_dirs::online_ids(directories);
-    log_dirs.sort_unstable();
+    log_dirs.cold_sort();
     BrokerRegistrationRequest {
         broker_id: config.node_id,
         cluster_id: cluster_id.to_owned(),

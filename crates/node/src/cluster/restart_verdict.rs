@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use balancer::admin_messages::{Operation, Request, Response};
-use broker::channels::controller_channel::{ControllerChannel, Purpose};
+use broker_services::channels::controller_channel::{ControllerChannel, Purpose};
 use env::{Env, Instant};
 use protocol::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
 use protocol::private_fields::ADMIN_MESSAGE;
@@ -79,7 +79,9 @@ impl RestartVerdict {
         match Response::from_json(&field.value).map_err(|error| unasked(&error))? {
             Response::Accepted(_) => Ok(()),
             Response::Refused { reasons, .. } => Err(reasons.join("\n")),
-            Response::Status(_) => Err(unasked(&"it has responded with a status instead of a verdict")),
+            Response::Status(_) | Response::Bucket(_) | Response::SchemaIdTaken { .. } => {
+                Err(unasked(&"its response has no verdict"))
+            }
         }
     }
 }

@@ -5,8 +5,10 @@
 //! stays valid as time passes, whatever the host's wall clock does.
 use std::collections::BTreeMap;
 
+use env::collections::ColdSort;
+use planted_bugs::planted;
+
 use super::machines::OWN_MACHINE;
-use crate::planted_bugs::{Mutant, has};
 
 /// Two clocks agree if they differ by no more than this.
 pub(super) const TOLERANCE_MS: u64 = 2000;
@@ -101,18 +103,20 @@ struct Votes {
 
 impl Votes {
     fn count(own: i64, peers: &[PeerClock]) -> Votes {
-        let is_per_node = has(Mutant::ClockVotePerNode) || has(Mutant::ClockMajorityOfResponders);
         let mut machines = BTreeMap::new();
         for (index, peer) in peers.iter().enumerate() {
-            let vote: &mut Option<i64> =
-                machines.entry(if is_per_node { index + 1 } else { peer.machine }).or_default();
+            let machine = peer.machine;
+            planted!(ClockVotePerNode => let machine = index + 1);
+            planted!(ClockMajorityOfResponders => let machine = index + 1);
+            let vote: &mut Option<i64> = machines.entry(machine).or_default();
             // The readings of one machine differ while its clock jumps. The earlier time deletes less.
             *vote = vote.iter().copied().chain(peer.reading.map(|reading| reading.clock)).min();
         }
         machines.insert(OWN_MACHINE, Some(own));
         let mut clocks: Vec<i64> = machines.values().flatten().copied().collect();
-        clocks.sort_unstable();
-        let voting = if has(Mutant::ClockMajorityOfResponders) { clocks.len().max(2) } else { machines.len() };
+        clocks.cold_sort();
+        let voting = machines.len();
+        planted!(ClockMajorityOfResponders => let voting = clocks.len().max(2));
         Votes { clocks, majority: voting / 2 + 1 }
     }
 

@@ -5,11 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::{Address, Connection, ConnectionOptions, Links};
+use env::collections::Collect;
 use env::sync::Mutex;
 use env::{Clock, ClusterTime, Env, Instant};
 use handlers::wall_clock_exchange::ClockReport;
 use metadata::{Broker, Image, MetadataVersion, Update, ottla_version};
 use node_config::Config;
+use planted_bugs::planted;
 use quorum::kraft::Quorum;
 use record::BrokerId;
 use tokio::sync::Notify;
@@ -19,7 +21,6 @@ use super::clock_majority_rule::{PeerClock, Reading};
 use super::machines::{self, Location};
 use crate::auth::connection_security::OutboundEnvs;
 use crate::cluster::cluster_metadata::{ClusterMetadata, links_to_brokers};
-use crate::planted_bugs::{Mutant, has};
 
 pub(crate) struct ClockSync {
     clock: Arc<ClusterClock>,
@@ -237,7 +238,7 @@ impl ClockSync {
         let leader = role.leader_id.map(|id| (id, &role.leader_endpoints));
         let all = leader.into_iter().chain(voters.iter().map(|voter| (voter.key.id, &voter.endpoints)));
         let endpoint = |address: Option<&Address>| address.cloned().map_or(Endpoint::None, Endpoint::Controller);
-        all.map(|(id, endpoints)| (id, endpoint(endpoints.of(&self.controller_listener)))).collect()
+        all.map(|(id, endpoints)| (id, endpoint(endpoints.of(&self.controller_listener)))).collect_map()
     }
 
     /// The other brokers, with the unfenced ones first.
@@ -355,7 +356,9 @@ impl ClockSync {
     /// that has just gone wrong could otherwise form a majority that has never existed.
     fn update_clock(&self, state: &mut PeerTable) {
         let (clocks, missing) = state.votes(self.clock.machine_id());
-        if self.clock.would_jump(&clocks) && !has(Mutant::JumpOnStaleClocks) {
+        let would_jump = self.clock.would_jump(&clocks);
+        planted!(JumpOnStaleClocks => let would_jump = false);
+        if would_jump {
             let seen_at = *state.jump_seen_at.get_or_insert_with(|| {
                 self.poll_now.notify_waiters();
                 self.clock.now()

@@ -1,4 +1,4 @@
-//! Gives the console the security of one Kafka listener, and Kafka clients for its users.
+//! Gives the console, the registry or the proxy the security of one Kafka listener, and Kafka clients for its users.
 use std::net::{IpAddr, SocketAddr};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -7,24 +7,26 @@ use client::{Address, ConnectionOptions, Session};
 use console::{AuthorizationCode, AuthorizationRequest, Backend, Credentials, Login, SignOnError};
 use env::{BoxFuture, Connection, Env};
 use handlers::broker_apis::impersonation::ClientIdentity;
-use inspection::console_logins::{ConsoleLogin, FindConsoleLogin};
 use network::audit_events::{Event, truncated};
 use network::authentication::Authenticator;
+use private_api::console_logins::{ConsoleLogin, FindConsoleLogin};
 use security::Principal;
 
 use super::caller_network::{BrokerAccess, CallerNetwork};
 use super::credentials::{self, Verdict};
+use super::recent_passwords::RecentPasswords;
 use super::remote_logins::RemoteLogins;
 use super::single_sign_on::SingleSignOn;
 use crate::blocking_disk_tasks::on_worker;
 use crate::listeners::connection_limits::DynamicConnectionLimits;
 
-/// The listener in the audit log. The names of Kafka's listeners are in upper case, so none can have this one.
-const AUDITED_LISTENER: &str = "console";
 const TLS: &str = "TLS";
 const OIDC: &str = "OpenID Connect";
 
+#[derive(Clone)]
 pub(super) struct NodeBackend {
+    /// The listener in the audit log. The names of Kafka's listeners are in upper case, so none can have this one.
+    pub service: &'static str,
     pub access: Arc<BrokerAccess>,
     /// The name of the Kafka listener.
     pub listener: String,
@@ -32,6 +34,10 @@ pub(super) struct NodeBackend {
     pub connection_limits: Arc<DynamicConnectionLimits>,
     pub remote_logins: Arc<RemoteLogins>,
     pub sign_on: Option<Arc<SingleSignOn>>,
+    /// The console has none, so that each of a browser's logins gets its whole lifetime.
+    pub recent_passwords: Option<Arc<RecentPasswords>>,
+    /// It limits the connections to other brokers. Only the REST proxy has one, since its sessions outlast requests.
+    pub connection_slots: Option<Arc<tokio::sync::Semaphore>>,
 }
 
 impl Backend for NodeBackend {
@@ -39,7 +45,8 @@ impl Backend for NodeBackend {
         Box::pin(async move {
             let address = connection.peer.ip();
             if !self.admits(address) {
-                tracing::info!(%address, "a connection to the console is refused: max.connections.per.ip allows it none");
+                let service = self.service;
+                tracing::info!(%address, "a connection to the {service} is refused: max.connections.per.ip allows it none");
                 return None;
             }
             let accepted = self.handshake(connection).await;
@@ -54,11 +61,7 @@ impl Backend for NodeBackend {
 
     fn log_in(self: Arc<Self>, credentials: Credentials, address: IpAddr) -> BoxFuture<Option<Login>> {
         Box::pin(async move {
-            let sasl = self.authenticator.sasl.clone()?;
-            // A panic on a worker would end the process, and anybody can send credentials.
-            let verify = AssertUnwindSafe(move || credentials::verify(&sasl, credentials));
-            let verifying = on_worker(&self.access.env, "login", move || Ok(catch_unwind(verify).ok()));
-            let Verdict { mechanism, user, login } = verifying.await.ok()??;
+            let Verdict { mechanism, user, login } = self.verify(credentials).await?;
             let outcome = login.as_ref().map(|login| &login.principal).map_err(String::as_str);
             self.record(address, mechanism, user.as_deref(), outcome);
             login.ok()
@@ -103,16 +106,32 @@ impl Backend for NodeBackend {
         let own = access.broker.endpoint_of(access.broker.node_id, &listener);
         let own = own.map_or_else(|| Address::new("", 0), |own| Address::new(own.host, own.port as u16));
         let caller = ClientIdentity { principal: principal.clone(), is_by_token: false, address, listener };
-        let env = Env { net: Arc::new(CallerNetwork { access, caller }), ..self.access.env.clone() };
+        let slots = self.connection_slots.clone();
+        let env = Env { net: Arc::new(CallerNetwork { access, caller, slots }), ..self.access.env.clone() };
         Session::inside_broker(
             env,
             own,
-            ConnectionOptions { client_id: "ottla-console".to_owned(), ..Default::default() },
+            ConnectionOptions { client_id: format!("ottla-{}", self.service), ..Default::default() },
         )
     }
 }
 
 impl NodeBackend {
+    async fn verify(&self, credentials: Credentials) -> Option<Verdict> {
+        let (sasl, env) = (self.authenticator.sasl.clone()?, &self.access.env);
+        let recent = self.recent_passwords.as_ref().and_then(|recent| Some((recent, recent.key(&credentials)?)));
+        if let Some(verdict) = recent.and_then(|(recent, key)| recent.find(&key, env.clock.now())) {
+            return Some(verdict);
+        }
+        // A panic on a worker would end the process, and anybody can send credentials.
+        let verify = AssertUnwindSafe(move || credentials::verify(&sasl, credentials));
+        let verdict = on_worker(env, "login", move || Ok(catch_unwind(verify).ok())).await.ok()??;
+        if let Some((recent, key)) = recent {
+            recent.insert(key, &verdict, env.clock.now());
+        }
+        Some(verdict)
+    }
+
     async fn handshake(&self, connection: Connection) -> Result<(Connection, Option<Principal>), String> {
         let (connection, subject) = match &self.authenticator.tls {
             Some(tls) => {
@@ -136,10 +155,10 @@ impl NodeBackend {
     fn record(&self, address: IpAddr, mechanism: &str, user: Option<&str>, outcome: Result<&Principal, &str>) {
         let (user, failure) = (user.map(truncated), outcome.err());
         if let Some(reason) = failure {
-            tracing::info!(%address, ?user, mechanism, reason, "a login to the console has failed");
+            tracing::info!(%address, ?user, mechanism, reason, "a login to the {} has failed", self.service);
         }
         if let Some(audit) = &self.access.broker.audit {
-            let event = Event::Authentication { listener: AUDITED_LISTENER, mechanism, failure, user: user.as_deref() };
+            let event = Event::Authentication { listener: self.service, mechanism, failure, user: user.as_deref() };
             audit.record(outcome.unwrap_or(&Principal::anonymous()), address, &event);
         }
     }

@@ -5,13 +5,14 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::Broker;
+use broker_services::Broker;
 use client::{Address, CallError};
 use env::{BoxFuture, Connection, Env, ListenOptions, Listener, Net};
 use handlers::broker_apis::impersonation::{self, ClientIdentity};
 use network::connection::ConnectionSettings;
 use node_config::SecurityProtocol;
 use record::BrokerId;
+use tokio::sync::Semaphore;
 
 use super::broker_probes::{BrokerProbes, ProbedReceiver};
 use super::memory_connection;
@@ -32,6 +33,8 @@ pub(super) struct BrokerAccess {
 pub(super) struct CallerNetwork {
     pub access: Arc<BrokerAccess>,
     pub caller: ClientIdentity,
+    /// If there is one, each connection to another broker holds one of its permits.
+    pub slots: Option<Arc<Semaphore>>,
 }
 
 impl Net for CallerNetwork {
@@ -73,7 +76,14 @@ impl CallerNetwork {
         let endpoint = image.brokers.find(id).and_then(|broker| broker.endpoint(&self.access.inter_broker_listener));
         let endpoint = endpoint.ok_or_else(|| io::Error::other(format!("broker {id} has no inter-broker listener")))?;
         let address = Address::new(endpoint.host.clone(), endpoint.port);
-        let mut silence: BoxFuture<io::Error> = Box::pin(self.access.probes.of(&address).silence(id.0));
+        let slot = self.slots.clone().map(Semaphore::try_acquire_owned).transpose().map_err(|_| {
+            io::Error::other("the REST proxy has no file descriptor left; raise the node's limit on open files")
+        })?;
+        let probe: BoxFuture<io::Error> = Box::pin(self.access.probes.of(&address).silence(id.0));
+        let mut silence: BoxFuture<io::Error> = Box::pin(async move {
+            let _slot = slot;
+            probe.await
+        });
         let is_plaintext = endpoint.security_protocol == SecurityProtocol::Plaintext.code();
         let connection = tokio::select! { biased;
             error = &mut silence => return Err(error),

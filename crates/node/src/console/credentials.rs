@@ -11,6 +11,7 @@ use security::sasl::{Authenticated, CredentialProvider, Mechanism, ScramCredenti
 use subtle::ConstantTimeEq;
 
 /// The outcome of a login, for the audit log too.
+#[derive(Clone)]
 pub(super) struct Verdict {
     pub mechanism: &'static str,
     /// The user name that the client has claimed.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use client::{Address, Connection, ConnectionOptions};
 use env::sync::Mutex;
-use inspection::console_logins::{ConsoleLogin, FindConsoleLogin};
+use private_api::console_logins::{ConsoleLogin, FindConsoleLogin};
 use record::BrokerId;
 use tokio::sync::{Mutex as AsyncMutex, oneshot};
 

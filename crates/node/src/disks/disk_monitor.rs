@@ -10,6 +10,7 @@ use env::disk::Space;
 use env::sync::Mutex;
 use env::{Env, Instant};
 use node_config::Config;
+use planted_bugs::planted;
 use protocol::Uuid;
 use protocol::disk_health::{DiskReport, DiskState, FailingDisk};
 use quorum::kraft::Quorum;
@@ -19,7 +20,6 @@ use storage::{CommitterWait, LogDir, Shortage};
 
 use crate::cluster::broker_lifecycle::BrokerLifecycle;
 use crate::disks::disk_stall_detector::{CommitWindows, Commits, StallGauge};
-use crate::planted_bugs::{Mutant, has};
 
 /// How long a disk must hang to be reported as stuck, if `ottla.replica.stall.timeout.ms` is disabled.
 const TIMEOUT_FOR_HEALTH: Duration = Duration::from_secs(2);
@@ -128,9 +128,9 @@ impl DiskMonitor {
         let mut interval = Duration::ZERO;
         let mut reported = Vec::new();
         loop {
-            while has(Mutant::MonitorWaitsForDisk) && self.disks.iter().any(Disk::has_work) {
+            planted!(MonitorWaitsForDisk => while self.disks.iter().any(Disk::has_work) {
                 self.env.clock.sleep_until(self.env.clock.now() + timeout / READINGS).await;
-            }
+            });
             let reports = self.read(interval, timeout);
             let failing = self.broker.as_ref().map(|broker| broker.lifecycle.failing_disks()).unwrap_or_default();
             let statuses = self.statuses(&reports, &failing);

@@ -4,7 +4,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use broker::channels::controller_channel::ControllerChannel;
+use broker_services::channels::controller_channel::ControllerChannel;
 use controller::ControllerHandle;
 use env::Env;
 use protocol::Uuid;

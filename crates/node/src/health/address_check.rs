@@ -4,11 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::logging_rate_limit::LogLimit;
+use broker_services::logging_rate_limit::LogLimit;
 use client::Address;
+use env::collections::ColdSort;
 use env::sync::Mutex;
 use env::{Clock, Env, Instant};
-use inspection::advertised_addresses::{AddressProbe, AddressState, EndpointType, ProbeAddresses, ReportAddresses};
+use private_api::advertised_addresses::{AddressProbe, AddressState, EndpointType, ProbeAddresses, ReportAddresses};
 use quorum::kraft::ReplicaKey;
 use record::{BrokerId, Offset};
 use tokio::sync::Notify;
@@ -201,7 +202,7 @@ impl AddressCheck {
             EndpointType::Controller => Vec::new(),
         };
         ids.retain(|id| id != node_id);
-        ids.sort_by_key(|id| (id < node_id, *id));
+        ids.cold_sort_by_key(|id| (id < node_id, *id));
         let with_address = ids.into_iter().filter_map(|id| match endpoint_type {
             EndpointType::Broker => Some((id, self.peers.broker_address(&image, id)?)),
             EndpointType::Controller => Some((id, self.peers.voter_address(id)?)),

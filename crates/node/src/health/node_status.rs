@@ -1,12 +1,12 @@
 //! Collects a node's notices, during its startup and afterwards, and words them for `/health/ready`.
 use std::sync::{Arc, OnceLock};
 
-use broker::authorizer::Authorizer;
+use broker_services::authorizer::Authorizer;
 use client::Links;
 use controller::ControllerHandle;
 use env::Clock;
 use http_server::{Health, Status, WriteMetrics};
-use inspection::health::FaultyRange;
+use private_api::health::FaultyRange;
 use quorum::kraft::Quorum;
 
 use super::address_check::AddressCheck;

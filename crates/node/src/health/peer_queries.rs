@@ -6,10 +6,10 @@ use client::{Address, CallError, Connection, ConnectionOptions, inspect};
 use controller::ControllerHandle;
 use env::Env;
 use handlers::wall_clock_exchange::ClockReport;
-use inspection::Query;
-use inspection::advertised_addresses::{AddressProbe, EndpointType, IdentifyEndpoint, ProbeAddresses};
 use metadata::Image;
 use node_config::Config;
+use private_api::Query;
+use private_api::advertised_addresses::{AddressProbe, EndpointType, IdentifyEndpoint, ProbeAddresses};
 use quorum::kraft::Quorum;
 use record::BrokerId;
 

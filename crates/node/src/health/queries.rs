@@ -2,11 +2,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::future_combinators::{BoxedFuture, join_all};
-use broker::health_queries::HealthQueries;
+use broker_services::future_combinators::{BoxedFuture, join_all};
+use broker_services::health_queries::HealthQueries;
 use client::{Address, FailingPeer};
-use inspection::advertised_addresses::{AddressProbe, EndpointIdentity, EndpointType, ProbeAddresses};
-use inspection::health::{ControllerHealth, DescribeControllerHealth, DescribeHealth, NodeHealth};
+use env::collections::ColdSort;
+use private_api::advertised_addresses::{AddressProbe, EndpointIdentity, EndpointType, ProbeAddresses};
+use private_api::health::{ControllerHealth, DescribeControllerHealth, DescribeHealth, NodeHealth};
 use record::BrokerId;
 use security::Principal;
 
@@ -49,7 +50,7 @@ impl HealthQueries for NodeQueries {
     fn controller_health(&self, mut query: DescribeControllerHealth) -> BoxedFuture<'_, Vec<ControllerHealth>> {
         let timeout = Duration::from_millis(query.timeout_ms).min(CONTROLLER_TIMEOUT_MAX);
         let (peers, image) = (&*self.peers, self.peers.controller.image());
-        query.ids.sort_unstable();
+        query.ids.cold_sort();
         query.ids.dedup();
         let known = query
             .ids
@@ -105,7 +106,7 @@ impl NodeQueries {
             (peer, is_problem)
         };
         let mut peers: Vec<_> = self.status.links.failing(self.status.clock.now()).into_iter().map(judge).collect();
-        peers.sort_by_key(|(_, is_problem)| !is_problem);
+        peers.cold_sort_by_key(|(_, is_problem)| !is_problem);
         peers
     }
 

@@ -5,9 +5,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::Broker;
-use broker::logging_rate_limit::LogLimit;
+use broker_services::Broker;
+use broker_services::logging_rate_limit::LogLimit;
 use env::Env;
+use env::collections::ColdSort;
 use env::sync::Mutex;
 use metadata::{Overrides, Update};
 use network::connection_quotas::ListenerCounts;
@@ -114,7 +115,9 @@ impl ClientListeners {
         }
         let mut all = addresses(&advertised);
         all.extend(this.open.iter().flat_map(|open| open.addresses.clone()));
-        all.sort_by_key(|(name, _)| config.listeners.iter().position(|one| one.name == *name).unwrap_or(usize::MAX));
+        all.cold_sort_by_key(|(name, _)| {
+            config.listeners.iter().position(|one| one.name == *name).unwrap_or(usize::MAX)
+        });
         let mut by_name: BTreeMap<String, Listeners> = BTreeMap::new();
         for (name, socket) in advertised {
             by_name.entry(name.clone()).or_default().push((name, socket));

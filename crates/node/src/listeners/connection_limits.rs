@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use env::Env;
+use env::collections::Collect;
 use env::sync::Mutex;
 use metadata::{Image, QuotaEntityPart};
 use network::connection_quotas::{ConnectionCounts, ConnectionLimits, ConnectionQuota};
@@ -80,7 +81,7 @@ impl DynamicConnectionLimits {
         state.wanted = wanted.clone();
         self.counts.close_excess(&state.limits);
         drop(state);
-        let hosts: BTreeSet<String> = wanted.hosts().filter(|host| host.parse::<IpAddr>().is_err()).collect();
+        let hosts: BTreeSet<String> = wanted.hosts().filter(|host| host.parse::<IpAddr>().is_err()).collect_set();
         if !hosts.is_empty() {
             let this = self.clone();
             self.env.spawn.task("connection limits", Box::pin(async move { this.look_up(wanted, hosts).await }));
@@ -155,9 +156,9 @@ impl DynamicConnectionLimits {
             protected: (wanted.of_listeners.len() > 1)
                 .then(|| self.configs.config().inter_broker_listener.as_str().into()),
             per_ip_max: wanted.per_ip_max,
-            per_ip_overrides: per_ip.collect(),
+            per_ip_overrides: per_ip.collect_map(),
             created_per_second_and_ip_max: wanted.created_per_second_and_ip_max,
-            created_per_second_overrides: rates.collect(),
+            created_per_second_overrides: rates.collect_map(),
         }
     }
 }

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::Broker;
-use broker::authorizer::Authorizer;
-use broker::health_queries::HealthQueriesRef;
-use broker::request_sender::Peer;
-use broker::request_sender::Requester;
-use broker::runtime_log_levels::Loggers;
+use broker_services::Broker;
+use broker_services::authorizer::Authorizer;
+use broker_services::health_queries::HealthQueriesRef;
+use broker_services::request_sender::Peer;
+use broker_services::request_sender::Requester;
+use broker_services::runtime_log_levels::Loggers;
 use env::Env;
 use handlers::broker_apis::BrokerConnection;
 use handlers::broker_apis::impersonation::SwitchableConnection;
@@ -45,6 +45,9 @@ pub(crate) struct SocketServer {
     pub counts: Arc<ConnectionCounts>,
     pub controller_counts: Arc<ConnectionCounts>,
     pub http_connections_max: usize,
+    pub rest_connections_max: usize,
+    /// The limit on the connections that the REST proxy opens to other brokers.
+    pub proxy_connections_max: usize,
     pub quotas: Arc<Quotas>,
     pub loggers: Arc<Loggers>,
     pub health: Arc<HealthQueriesRef>,
@@ -100,6 +103,8 @@ impl SocketServer {
             counts,
             controller_counts: ConnectionCounts::new(windows),
             http_connections_max: descriptors.http_connections_max,
+            rest_connections_max: descriptors.rest_connections_max.min(memory.rest_connections_max()),
+            proxy_connections_max: descriptors.proxy_connections_max,
             quotas: Arc::new(Quotas::new(windows, mutations)),
             loggers: Arc::default(),
             health: Arc::default(),

@@ -86,7 +86,7 @@ pub async fn listen_for_http(
     };
     let addresses = env.net.resolve(&wanted.host, wanted.port).await.map_err(failed)?;
     let address = addresses.first().ok_or_else(|| StartError(format!("{} has no address", wanted.host)))?;
-    match env.net.listen(*address, ListenOptions { is_deferred, ..ListenOptions::with_backlog(256) }) {
+    match env.net.listen(*address, ListenOptions { is_deferred, ..ListenOptions::with_backlog(1024) }) {
         Err(error) if wanted.is_default => {
             warn_about_taken_default(*address, &error, key, nothing);
             Ok(None)

@@ -3,8 +3,9 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use configs::{Value, broker_key};
-use metadata::configs::{BrokerConfigs, Layers};
+use config_keys::{Value, broker_key};
+use env::collections::Collect;
+use metadata::configs::{BrokerConfigs, Layers, check_tiering_defaults};
 use metadata::{Image, Overrides, Resource, Update};
 use node_config::Config;
 use record::BrokerId;
@@ -51,9 +52,9 @@ impl NodeConfigs {
     /// The log directories that get no new replicas (KIP-1066).
     pub fn cordoned_log_dirs(&self, image: &Image) -> BTreeSet<PathBuf> {
         let value = self.value(image, "cordoned.log.dirs").unwrap_or_default();
-        let named: BTreeSet<&str> = value.split(',').map(str::trim).collect();
+        let named: BTreeSet<&str> = value.split(',').map(str::trim).collect_set();
         let is_named = |path: &&PathBuf| named.contains("*") || path.to_str().is_some_and(|path| named.contains(path));
-        self.log_dirs.iter().filter(is_named).cloned().collect()
+        self.log_dirs.iter().filter(is_named).cloned().collect_set()
     }
 
     pub fn has_listener(&self, lower_case: &str) -> bool {
@@ -97,6 +98,23 @@ impl NodeConfigs {
             Some((_, None)) => self.fixed.value(&own).map(str::to_owned).or_else(|| self.value(image, name)),
             None => self.value(image, &own).or_else(|| self.value(image, name)),
         }
+    }
+
+    /// Validates the defaults of tiered topics after changes of this broker's or the cluster's dynamic configs. What is
+    /// invalid already does not count, since earlier releases have accepted it.
+    pub fn check_tiering(
+        &self,
+        image: &Image,
+        changes: &[(&str, Option<&str>)],
+        cluster_wide: bool,
+    ) -> Result<(), String> {
+        let resource = if cluster_wide { Resource::BrokerDefault } else { Resource::Broker(self.node_id) };
+        let mut changed = image.configs.clone();
+        for (name, value) in changes.iter().filter(|(name, _)| broker_key(name).is_some()) {
+            changed.set(&resource, (*name).to_owned(), value.map(str::to_owned));
+        }
+        let check = |configs| check_tiering_defaults(&Layers::of_broker(configs, self.node_id, &self.fixed));
+        check(&image.configs).map_or(Ok(()), |()| check(&changed))
     }
 
     /// Reads the certificates of all listeners again if this broker's configs were altered.

@@ -2,11 +2,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::authorizer::Authorizer;
-use broker::auto_topic_creation::InternalTopics;
-use broker::features::FEATURES;
-use broker::recent_denials::RecentDenials;
-use broker::share::partitions::{Bounded, DeadLetterSettings, ShareGroupSettings};
+use broker_services::authorizer::Authorizer;
+use broker_services::auto_topic_creation::InternalTopics;
+use broker_services::features::FEATURES;
+use broker_services::recent_denials::RecentDenials;
+use broker_services::share::partitions::{Bounded, DeadLetterSettings, ShareGroupSettings};
 use controller::{
     CheckBroker, ControllerOptions, ControllerTimeouts, Placement, SnapshotPolicy, TokenOptions, TopicDefaults,
 };
@@ -15,7 +15,7 @@ use coordinator::group::{
 };
 use coordinator::share_state::ShareStateConfig;
 use coordinator::transaction::TransactionConfig;
-use metadata::configs::BrokerConfigs;
+use metadata::configs::{BrokerConfigs, TIERING_ENABLE};
 use metrics::{Detail, Selection, Vocabulary};
 use network::audit_events::Audit;
 use node_config::{AuthorizerConfig, Config, SHARE_GROUP_BOUNDS, Source};
@@ -61,13 +61,18 @@ pub(crate) fn broker_configs(config: &Config) -> BrokerConfigs {
     let of_listeners = config.settings.of_listeners().map(|(name, value, _)| (name, value));
     // `node.id` and `broker.id` are synonyms, so both are set, whichever was configured.
     let id = config.node_id.to_string();
-    set.chain(of_listeners).chain([("node.id", &*id), ("broker.id", &*id)]).collect()
+    // A store implies Kafka's switch, unless that is set. Only the names of its options are ever described.
+    let implied = config.tier.iter().map(|_| (TIERING_ENABLE, "true"));
+    let options = config.tier.iter().flat_map(|tier| tier.store.options.keys());
+    let options: Vec<String> = options.map(|name| format!("{}{name}", config_keys::STORE_OPTION_PREFIX)).collect();
+    let set = implied.chain(set).chain(of_listeners).chain(options.iter().map(|name| (&**name, "")));
+    set.chain([("node.id", &*id), ("broker.id", &*id)]).collect()
 }
 
 pub(crate) fn authorizer(access: AuthorizerConfig, audit: Option<Arc<dyn Audit>>, env: &env::Env) -> Authorizer {
     let AuthorizerConfig { allows_without_acls, super_users } = access;
     let denials = Some(RecentDenials::new(env.clock.clone()));
-    let refused_nodes = Some(broker::authorizer::RefusedNodes::new(env.clock.clone()));
+    let refused_nodes = Some(broker_services::authorizer::RefusedNodes::new(env.clock.clone()));
     Authorizer { super_users, allows_without_acls, audit, denials, refused_nodes, ..Authorizer::default() }
 }
 
@@ -243,10 +248,10 @@ pub(crate) fn replication(config: &Config, links: client::Links) -> ReplicationS
     }
 }
 
-pub(crate) fn replica_selector(config: &Config) -> Option<broker::ReplicaSelector> {
+pub(crate) fn replica_selector(config: &Config) -> Option<broker_services::ReplicaSelector> {
     config.settings.some_text("replica.selector.class").map(|class| match class {
-        node_config::RACK_AWARE_SELECTOR => broker::ReplicaSelector::RackAware,
-        _ => broker::ReplicaSelector::Other,
+        node_config::RACK_AWARE_SELECTOR => broker_services::ReplicaSelector::RackAware,
+        _ => broker_services::ReplicaSelector::Other,
     })
 }
 

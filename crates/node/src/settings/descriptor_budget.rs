@@ -14,6 +14,8 @@ const RESERVE_MIN: usize = 80;
 const RESERVE_PER_DIRECTORY: usize = 8;
 /// The limit on the connections of one HTTP listener, however many descriptors there are.
 const HTTP_CONNECTIONS_MAX: usize = 256;
+/// The same for the listeners of the schema registry and the REST proxy, which serve whole fleets.
+const REST_CONNECTIONS_MAX: usize = 4096;
 /// However low the limit is, a node must accept its peers and some clients.
 const CONNECTIONS_MIN: usize = 32;
 /// The least time between two adjustments of the limit on segment files.
@@ -26,6 +28,10 @@ pub(crate) struct DescriptorBudget {
     directories: usize,
     /// The limit for each of the two HTTP listeners. Together they take at most half of the reserve.
     pub http_connections_max: usize,
+    /// The limit for the schema registry, and again for the REST proxy.
+    pub rest_connections_max: usize,
+    /// The limit on the connections that the REST proxy opens to other brokers.
+    pub proxy_connections_max: usize,
 }
 
 impl DescriptorBudget {
@@ -34,7 +40,16 @@ impl DescriptorBudget {
         let all = usize::try_from(open_files_max).unwrap_or(usize::MAX);
         let reserve = (all / 8).max(RESERVE_MIN);
         let shared = all.saturating_sub(reserve + RESERVE_PER_DIRECTORY * directories);
-        Self { shared, directories, http_connections_max: (reserve / 4).min(HTTP_CONNECTIONS_MAX) }
+        let http_connections_max = (reserve / 4).min(HTTP_CONNECTIONS_MAX);
+        let rest_connections_max = (all / 16).min(REST_CONNECTIONS_MAX);
+        Self { shared, directories, http_connections_max, rest_connections_max, proxy_connections_max: all / 16 }
+    }
+
+    /// Sets aside the descriptors of the schema registry and the REST proxy, if they have a listener.
+    pub fn with_rest_listeners(self, has_registry: bool, has_proxy: bool) -> Self {
+        let of_registry = usize::from(has_registry) * self.rest_connections_max;
+        let of_proxy = usize::from(has_proxy) * (self.rest_connections_max + self.proxy_connections_max);
+        Self { shared: self.shared.saturating_sub(of_registry + of_proxy), ..self }
     }
 
     /// Connections leave an eighth of the shared descriptors to the segment files.
@@ -81,5 +96,15 @@ mod tests {
             }
         }
         assert!(DescriptorBudget::new(20_000, 1).connections_max() > 15_000);
+    }
+
+    #[test]
+    fn the_registry_and_the_proxy_leave_the_reserve_too() {
+        for (all, expected) in [(1024, 64), (1 << 16, 4096), (1 << 20, 4096)] {
+            let budget = DescriptorBudget::new(all as u64, 1).with_rest_listeners(true, true);
+            assert_eq!(budget.rest_connections_max, expected);
+            let taken = budget.connections_max() + budget.segment_files_max(budget.connections_max()) + 2 * expected;
+            assert!(taken + budget.proxy_connections_max + all / 8 <= all, "{taken} of {all}");
+        }
     }
 }

@@ -2,7 +2,8 @@
 //! `ConfigDef`. A key that Ottla reads only at startup is rejected, since a change would have no effect.
 use std::collections::BTreeSet;
 
-use configs::{ConfigKey, ConfigType, Effect, UpdateMode, broker_key, split_listener_key};
+use config_keys::{ConfigKey, ConfigType, Effect, UpdateMode, broker_key, split_listener_key};
+use env::collections::{ColdSort, Collect};
 use metadata::Image;
 use node_config::listener_reconfiguration::{self, invalid_dynamic};
 use node_config::per_ip_overrides;
@@ -51,7 +52,7 @@ impl NodeConfigs {
         check_names(changes, &WITHOUT_LISTENER)?;
         check_no_providers(changes)?;
         let mut by_name = changes.to_vec();
-        by_name.sort_unstable();
+        by_name.cold_sort();
         by_name
             .iter()
             .filter_map(|(name, value)| Some((*name, (*value)?)))
@@ -64,6 +65,8 @@ impl NodeConfigs {
             let checked = listener_reconfiguration::check(self.config(), &self.dynamic(image), changes);
             checked.map_err(|text| (ErrorCode::InvalidRequest, text))?;
         }
+        let of_tiering = self.check_tiering(image, changes, cluster_wide);
+        of_tiering.map_err(|text| (ErrorCode::InvalidRequest, invalid_dynamic(&text)))?;
         log_cleaner::check_buffer(self, image, changes).map_err(|text| (ErrorCode::InvalidRequest, text))?;
         check_certificates(self, image, &by_name).map_err(|text| (ErrorCode::InvalidRequest, text))
     }
@@ -76,7 +79,10 @@ struct Forbidden {
 }
 
 const READ_ONLY: Forbidden = Forbidden {
-    is_of: |name| broker_key(name).is_some_and(|key| key.update_mode == UpdateMode::ReadOnly),
+    is_of: |name| {
+        let key = broker_key(name).or_else(|| config_keys::store_option_key(name));
+        key.is_some_and(|key| key.update_mode == UpdateMode::ReadOnly)
+    },
     text: "Cannot update these configs dynamically",
 };
 const WITHOUT_LISTENER: Forbidden = Forbidden {
@@ -102,7 +108,9 @@ fn check_names(changes: &[(&str, Option<&str>)], forbidden: &Forbidden) -> Resul
 /// Rejects config providers and their placeholders. Kafka resolves them at runtime too, which lets anybody who may
 /// alter configs read the broker's files and environment variables.
 fn check_no_providers(changes: &[(&str, Option<&str>)]) -> Result<(), Refused> {
-    let uses_provider = |name: &str, value: &str| providers::is_provider_key(name) || providers::has_placeholder(value);
+    let uses_provider = |name: &str, value: &str| {
+        config_keys::providers::is_provider_key(name) || config_keys::providers::has_placeholder(value)
+    };
     let Some((name, _)) = changes.iter().find(|(name, value)| value.is_some_and(|value| uses_provider(name, value)))
     else {
         return Ok(());
@@ -187,7 +195,7 @@ fn check_of_listener(configs: &NodeConfigs, name: &str, value: &str) -> Result<(
 fn check_certificates(configs: &NodeConfigs, image: &Image, changes: &[(&str, Option<&str>)]) -> Result<(), String> {
     let of_stores =
         changes.iter().filter_map(|(name, _)| split_listener_key(name).filter(|(_, base)| PER_LISTENER.contains(base)));
-    let listeners: BTreeSet<&str> = of_stores.map(|(listener, _)| listener).collect();
+    let listeners: BTreeSet<&str> = of_stores.map(|(listener, _)| listener).collect_set();
     let value_of = |listener: &str, name: &str| configs.changed_value_of_listener(image, changes, listener, name);
     listeners.into_iter().try_for_each(|listener| {
         configs

@@ -2,8 +2,8 @@
 //! Kafka's tools set them. `node-config` warns about such keys in the static configuration.
 use std::collections::BTreeSet;
 
-use configs::nearest;
-use configs::{
+use config_keys::nearest;
+use config_keys::{
     ConfigKey, Effect, broker_key, broker_keys, client_metrics_keys, group_keys, listener_override_key,
     split_listener_key, topic_key,
 };

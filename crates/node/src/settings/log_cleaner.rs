@@ -1,7 +1,7 @@
 //! Applies dynamic changes of the `log.cleaner.*` configs, other than topic defaults, to the log directories.
 use std::time::Duration;
 
-use configs::Value;
+use config_keys::Value;
 use metadata::{Image, Resource, Update};
 use storage::LogDirs;
 

@@ -1,6 +1,6 @@
 //! Divides the memory of this process (the host's, or its cgroup limit) among everything that buffers data for clients.
 //! What is left is for partitions. All of it, with the process itself, stays an eighth below the limit.
-use broker::activity;
+use broker_services::activity;
 use network::handler_memory::HandlerLimits;
 use node_config::Config;
 
@@ -19,6 +19,8 @@ pub(crate) struct MemoryBudget {
     /// The budget for records in responses, except those that are sent directly from files.
     pub responses_bytes: usize,
     response_bytes_max: usize,
+    /// The budget for uploads to the object store and downloads from it. It is 0 without a store.
+    pub tier_bytes: usize,
     /// The maximum size of the log cleaner's deduplication buffer.
     pub keys_bytes_max: usize,
     /// The most partitions in all fetch sessions together.
@@ -33,6 +35,7 @@ pub(crate) struct MemoryBudget {
 /// The cap on the default budget for requests and unwritten batches. More data would only wait for the same disk.
 const BUDGET_BYTES_MAX: u64 = 1 << 30;
 const BUDGET_BYTES_MIN: u64 = 8 << 20;
+const TIER_BYTES_MAX: u64 = 512 << 20;
 const COMMIT_BATCH_BYTES: usize = 4 << 20;
 /// A partition in a fetch session takes about 220 bytes, so all sessions take at most 3 % of the memory.
 const BYTES_PER_SESSION_PARTITION: u64 = 8 << 10;
@@ -49,6 +52,7 @@ impl MemoryBudget {
     pub fn of(config: &Config, machine_bytes: u64) -> MemoryBudget {
         let of_clients = config.memory_bytes.unwrap_or(machine_bytes / 4).max(BUDGET_BYTES_MIN);
         let budget = of_clients.min(config.memory_bytes.map_or(BUDGET_BYTES_MAX, |_| of_clients));
+        let has_tier = config.tier.is_some() && config.cluster.is_broker;
         MemoryBudget {
             tails_bytes: (budget / 2) as usize,
             commit_batch_bytes: COMMIT_BATCH_BYTES.min((budget / 16) as usize),
@@ -56,6 +60,7 @@ impl MemoryBudget {
             request_bytes_max: (machine_bytes / 8).max(BUDGET_BYTES_MIN) as usize,
             responses_bytes: (of_clients / 4) as usize,
             response_bytes_max: (of_clients / 16) as usize,
+            tier_bytes: if has_tier { (of_clients / 4).min(TIER_BYTES_MAX) as usize } else { 0 },
             keys_bytes_max: (of_clients / 2) as usize,
             session_partitions_max: (machine_bytes / BYTES_PER_SESSION_PARTITION) as usize,
             history_bytes: ((of_clients / 8) as usize).clamp(activity::BYTES_MIN, activity::BYTES_MAX),
@@ -67,6 +72,11 @@ impl MemoryBudget {
     /// The part of the budget for responses that the HTTP API may take. One body of the largest size always fits.
     pub fn http_bytes(&self) -> usize {
         (self.responses_bytes / 4).max(2 << 20)
+    }
+
+    /// How many connections the registry may have, and the proxy too. With TLS, one can take some 64 KiB.
+    pub fn rest_connections_max(&self) -> usize {
+        (self.machine_bytes / (256 << 10)) as usize
     }
 
     /// The memory for what handlers build. It is needed only in bursts, and comes from the eighth that the budgets
@@ -84,6 +94,16 @@ impl MemoryBudget {
         (2 * self.responses_bytes).max(8 << 20)
     }
 
+    /// The most that the schema registry's state may take. It is not set aside, since most registries need far less.
+    pub fn registry_bytes(&self) -> usize {
+        (self.machine_bytes / 8).max(BUDGET_BYTES_MIN) as usize
+    }
+
+    /// The most that the writers of tables may take. It is not set aside, since they need it only while they write.
+    pub fn table_bytes(&self) -> usize {
+        2 * self.tier_bytes
+    }
+
     /// Gives partitions the memory that the budgets leave, and at least an eighth if those are configured too high.
     pub fn partition_limits(&self, config: &Config) -> PartitionLimits {
         let left = (self.machine_bytes / 8 * 7).saturating_sub(PROCESS_BYTES.saturating_add(self.held_bytes(config)));
@@ -92,7 +112,8 @@ impl MemoryBudget {
 
     /// The most client data that may be held at once, including one maximum-size request beyond the request budget.
     fn held_bytes(&self, config: &Config) -> u64 {
-        let shares = [self.tails_bytes, self.requests_bytes, self.responses_bytes, self.commit_batch_bytes];
+        let shares =
+            [self.tails_bytes, self.requests_bytes, self.responses_bytes, self.tier_bytes, self.commit_batch_bytes];
         let request_bytes = config.network.request_bytes_max.min(self.request_bytes_max);
         let once = [request_bytes, config.log.cleaner.key_bytes_max.min(self.keys_bytes_max)];
         shares.iter().chain(&once).fold(0, |sum, bytes| sum.saturating_add(*bytes as u64))

@@ -1,5 +1,7 @@
 //! The static configs that a broker states in its registration, so that they can be compared with those of the other
-//! brokers ([`metadata::shared_configs`]). Only numbers, switches and the names of mechanisms are stated as they are.
+//! brokers ([`metadata::shared_configs`]). Only numbers, switches, the names of mechanisms and the URLs of stores are
+//! stated as they are.
+use env::collections::ColdSort;
 use env::tls::ClientAuth;
 use metadata::shared_configs;
 use node_config::Config;
@@ -19,12 +21,18 @@ pub(crate) fn feature_names(config: &Config) -> Vec<String> {
         let checksum = record::crc32c(names.join(";").as_bytes());
         state("super.users", &format!("({} principals with the checksum {checksum:08x})", names.len()));
     }
+    if let Some(tier) = &config.tier {
+        // The store has been opened, which refuses a URL with credentials.
+        state(metadata::configs::TIER_URL, &tier.store.url);
+        state("ottla.tier.lease.ms", &config.settings.number("ottla.tier.lease.ms").to_string());
+        state("ottla.table.url", &tier.tables.url);
+    }
     for listener in &config.listeners {
         let Some(security) = config.security.get(&listener.name) else { continue };
         let key = |name: &str| format!("listener.name.{}.{name}", listener.name.to_lowercase());
         if let Some(sasl) = &security.sasl {
             let mut mechanisms: Vec<&str> = sasl.mechanisms.iter().map(|mechanism| mechanism.name()).collect();
-            mechanisms.sort_unstable();
+            mechanisms.cold_sort();
             state(&key("sasl.enabled.mechanisms"), &mechanisms.join(","));
         }
         if let Some(tls) = &security.tls {

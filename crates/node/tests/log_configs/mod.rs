@@ -11,7 +11,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use configs::{UpdateMode, broker_key};
+use config_keys::{UpdateMode, broker_key};
 use metadata::Resource;
 use protocol::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,

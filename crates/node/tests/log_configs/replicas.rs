@@ -78,7 +78,7 @@ fn a_replica_that_lacks_acknowledged_records_is_elected() {
 
 /// Registers broker 3 as an Apache Kafka broker would, without log reports, and sends its heartbeats. It never fetches.
 async fn add_broker_of_kafka(cluster: &Cluster) {
-    let feature = |feature: &broker::features::Feature| Feature {
+    let feature = |feature: &broker_services::features::Feature| Feature {
         name: feature.name.to_owned(),
         min_supported_version: *feature.versions.start(),
         max_supported_version: *feature.versions.end(),
@@ -90,7 +90,7 @@ async fn add_broker_of_kafka(cluster: &Cluster) {
         cluster_id: cluster.running[&1].broker().cluster_id.clone(),
         incarnation_id: Uuid([3; 16]),
         listeners: vec![Listener { name: "PLAINTEXT".to_owned(), host, port: 9092, ..Default::default() }],
-        features: broker::features::FEATURES.iter().map(feature).collect(),
+        features: broker_services::features::FEATURES.iter().map(feature).collect(),
         log_dirs: vec![Uuid([4; 16])],
         ..Default::default()
     };

@@ -18,6 +18,7 @@ use protocol::incremental_alter_configs_request::{
 };
 use protocol::metadata_request::MetadataRequest;
 use protocol::metadata_response::MetadataResponse;
+use tier::simulated_store::SimulatedStore;
 use tokio::sync::oneshot;
 
 use super::held_workers::HeldWorkers;
@@ -28,7 +29,7 @@ use crate::test_client::TestConnection;
 pub const BROKER_PORT: u16 = 9092;
 pub const CONTROLLER_PORT: u16 = 9093;
 pub const TOPIC: &str = "letters";
-const RESOURCES: Resources = Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
+pub const RESOURCES: Resources = Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
 
 pub struct Cluster {
     pub world: World,
@@ -39,6 +40,8 @@ pub struct Cluster {
     pub running: BTreeMap<i32, Node>,
     pub recorder: Recorder,
     pub workers: HeldWorkers,
+    /// The object store of the nodes that have an `ottla.tier.url`.
+    pub store: SimulatedStore,
     pub client: Host,
     pub machines: BTreeMap<i32, Host>,
 }
@@ -74,8 +77,9 @@ pub fn with_nodes_in<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
     let scenario = |world: World| async move {
         let machines = (1..=3).map(|id| (id, world.host(&format!("node-{id}")))).collect();
         let (client, running, recorder) = (world.host("client"), BTreeMap::new(), Recorder::default());
-        let workers = HeldWorkers::default();
-        let mut cluster = Cluster { world, voters: 1, keys, running, recorder, workers, client, machines };
+        let (workers, store) = (HeldWorkers::default(), SimulatedStore::new(1));
+        store.set_clock(client.env().clock);
+        let mut cluster = Cluster { world, voters: 1, keys, running, recorder, workers, store, client, machines };
         cluster.start(1..=nodes).await.expect("the nodes start");
         test(cluster).await
     };
@@ -89,7 +93,7 @@ impl Cluster {
         for id in ids {
             let machine = &self.machines[&id];
             let env = self.recorder.around(if machine.is_up() { machine.env() } else { machine.boot() }, id);
-            let env = self.workers.around(env, id);
+            let env = env::Env { stores: Some(self.store.stores_for(id)), ..self.workers.around(env, id) };
             let (config, (started, node), spawn) = (self.config(id), oneshot::channel(), env.spawn.clone());
             spawn.task("node", Box::pin(async move { drop(started.send(Node::start(env, &config, RESOURCES).await)) }));
             starting.push((id, node));
@@ -235,7 +239,7 @@ impl Cluster {
         self.world.sleep(seconds(0.5)).await;
     }
 
-    fn config(&self, id: i32) -> Config {
+    pub fn config(&self, id: i32) -> Config {
         let voters: Vec<String> =
             (1..=self.voters).map(|id| format!("{id}@{}:{CONTROLLER_PORT}", self.machines[&id].ip())).collect();
         let (roles, of_controllers) = match id <= self.voters {

@@ -1,13 +1,17 @@
 //! Tests the timing of moves between log directories.
 use std::time::Duration;
 
+use protocol::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
 use protocol::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
+use protocol::produce_request::ProduceRequest;
+use record::{ProducerEpoch, ProducerId, Sequence};
 
 use super::cluster::{Cluster, TOPIC, with_nodes};
 use super::{assert_seconds, seconds};
 use crate::test_client::records::{batch_of, produce_request};
+use crate::tiering::fixture::with_bucket;
 
 const BROKER: i8 = 4;
 
@@ -70,6 +74,65 @@ fn a_move_back_is_accepted_at_every_moment_of_a_move() {
             too_late += usize::from(was_moving && cluster.partition().partition_epoch == epoch + 2);
         }
         assert!(cancelled > 0 && too_late > 0, "{cancelled} moves were cancelled, and {too_late} were past that");
+    });
+}
+
+#[test]
+fn a_transaction_may_begin_at_every_moment_of_a_move() {
+    with_bucket(1, "log.dirs=/a,/b", |cluster| async move {
+        cluster.create(TOPIC, &[1], "").await;
+        let end = cluster.begin_transaction("till", cluster.now_ms()).await;
+        let topic = AddPartitionsToTxnTopic { name: TOPIC.to_owned(), partitions: vec![0], ..Default::default() };
+        let add = AddPartitionsToTxnRequest {
+            v3_and_below_transactional_id: end.transactional_id.clone(),
+            v3_and_below_producer_id: end.producer_id,
+            v3_and_below_producer_epoch: end.producer_epoch,
+            v3_and_below_topics: vec![topic],
+            ..Default::default()
+        };
+        let (id, epoch, mut overlaps) = (ProducerId(end.producer_id), ProducerEpoch(end.producer_epoch), 0);
+        for step in 1..100 {
+            cluster.ask(1, &end, 3).await;
+            // The coordinator refuses this until the previous transaction's marker is written.
+            while cluster.ask(1, &add, 3).await.results_by_topic_v3_and_below[0].results_by_partition[0]
+                .partition_error_code
+                != 0
+            {
+                cluster.sleep(0.01).await;
+            }
+            let target = if cluster.is_in("/a") { "/b" } else { "/a" };
+            let batch = batch_of("a").with_producer(id, epoch, Sequence(step), true);
+            let transactional_id = Some(end.transactional_id.clone());
+            let request = ProduceRequest { transactional_id, ..produce_request(TOPIC, 0, batch) };
+            let mut wire = cluster.connect(1).await;
+            let produce = async {
+                cluster.world.sleep(Duration::from_micros(100 * step as u64)).await;
+                let was_moving = !cluster.is_in(target);
+                let response = wire.ask(&request, 9).await.expect("a response");
+                assert_eq!(response.responses[0].partition_responses[0].error_code, 0, "step {step}");
+                was_moving && cluster.is_in(target)
+            };
+            overlaps += usize::from(tokio::join!(biased; cluster.move_to(target), produce).1);
+            cluster.until_in(target).await;
+        }
+        assert!(overlaps > 0, "no batch was under way when the logs were switched");
+    });
+}
+
+#[test]
+fn a_tiered_log_moves_with_both_its_starts_and_its_leader_epochs() {
+    with_partition(|cluster| async move {
+        let log = || cluster.running[&1].broker().replica(TOPIC, 0).unwrap().log();
+        log().configure(storage::LogConfig { segment_bytes: 1, ..Default::default() });
+        cluster.connect(1).await.produce(&produce_request(TOPIC, 0, batch_of("local"))).await.unwrap();
+        log().set_tiered(true).await.unwrap().unwrap();
+        log().advance_log_start(record::Offset(7)).await.unwrap().unwrap();
+        log().delete_local_below(record::Offset(200)).await.unwrap().unwrap();
+        let before = (true, log().ends(), log().epochs());
+        assert_eq!((before.1.tiered_start.0, before.1.log_start.0, before.1.log_end.0), (7, 200, 201));
+        cluster.move_to("/b").await;
+        cluster.until_in("/b").await;
+        assert_eq!((log().is_tiered(), log().ends(), log().epochs()), before);
     });
 }
 

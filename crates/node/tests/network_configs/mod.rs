@@ -1,9 +1,10 @@
 //! Tests the effect of each config of connections, quotas, replication and controllers, on simulated nodes. Each test
 //! observes the value that it has configured, which is far enough from the default to tell the two apart.
 mod balancing;
+mod bucket_ownership;
 mod catch_up;
 mod clients;
-mod cluster;
+pub mod cluster;
 mod controllers;
 mod directory_moves;
 mod disk_warning;
@@ -24,6 +25,7 @@ mod older_kafka;
 mod partition_limits;
 mod replication;
 mod request_recorder;
+mod schema_registry;
 mod several_directories;
 mod stall_notices;
 mod stuck_directories;
@@ -32,11 +34,11 @@ mod throttles;
 use std::ops::Range;
 use std::time::Duration;
 
-fn seconds(seconds: f64) -> Duration {
+pub fn seconds(seconds: f64) -> Duration {
     Duration::from_secs_f64(seconds)
 }
 
 #[track_caller]
-fn assert_seconds(measured: Duration, expected: Range<f64>) {
+pub fn assert_seconds(measured: Duration, expected: Range<f64>) {
     assert!(expected.contains(&measured.as_secs_f64()), "{measured:?} is not within {expected:?} seconds");
 }

@@ -121,6 +121,10 @@ impl Net for RecordedNet {
     }
 
     fn connect(&self, address: SocketAddr) -> BoxFuture<io::Result<Connection>> {
+        // The relay waits for whole frames of Kafka's protocol, which HTTP does not have.
+        if address.port() == 80 {
+            return self.env.net.connect(address);
+        }
         let this = self.clone();
         Box::pin(async move {
             let mut connection = this.env.net.connect(address).await?;

@@ -1,7 +1,7 @@
 //! Tests that a stuck log directory holds up no request for another directory and no start, and that it is reported.
 use env::sim::disk::{Call, Fault};
-use inspection::groups::ReadRecordTimes;
-use inspection::search::ScanRecords;
+use private_api::groups::ReadRecordTimes;
+use private_api::search::ScanRecords;
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::find_coordinator_request::FindCoordinatorRequest;
 use protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
@@ -306,7 +306,7 @@ fn the_lag_of_groups_is_measured_in_other_directories_while_a_read_does_not_retu
         block_reader(&cluster).await;
         let records = [STUCK, GOOD].map(|index| (TOPIC.to_owned(), index, 0)).into();
         let query = ReadRecordTimes { records, is_urgent: false };
-        let times = broker::group_lag::local_logs::record_times(cluster.running[&2].broker(), &query);
+        let times = broker_services::group_lag::local_logs::record_times(cluster.running[&2].broker(), &query);
         assert!(matches!(within(&cluster, 0.9..1.1, times).await[..], [None, Some(_)]));
     });
 }

@@ -1,5 +1,6 @@
 //! `ottla takeover`. It lives here and not among the client commands, because some of it reads a node's configuration.
 mod check;
+mod copy_tier;
 mod give_back;
 mod root_user;
 
@@ -15,6 +16,11 @@ pub enum TakeoverCommand {
     ///
     /// The exit code is 10 if something blocks. Run it once for the cluster, and with --config on each node.
     Check(check::Check),
+    /// Copy the records that Kafka has moved to its tiered storage into Ottla's bucket, while Kafka runs
+    ///
+    /// The configuration names the bucket with ottla.tier.url. The command continues where it has stopped. Run it once
+    /// more after remote.log.copy.disable is set on all tiered topics.
+    CopyTier(copy_tier::CopyTier),
     #[command(flatten)]
     Progress(cli::TakeoverProgressCommand),
     /// Make the directories of this stopped node Kafka's again, with all that was written since
@@ -27,6 +33,7 @@ pub enum TakeoverCommand {
 pub async fn run(command: TakeoverCommand, env: Env, console: &mut Console) -> Result<(), Failure> {
     match command {
         TakeoverCommand::Check(check) => Box::pin(check.run(env, console)).await,
+        TakeoverCommand::CopyTier(copy) => Box::pin(copy.run(env, console)).await,
         TakeoverCommand::Progress(command) => command.run(env, console).await,
         TakeoverCommand::GiveBack(give_back) => give_back.run(&env, console),
     }

@@ -83,7 +83,9 @@ fn a_cluster_loses_a_broker_and_nothing_else() {
 #[test]
 fn what_each_broker_has_for_itself_cannot_be_overridden_for_all() {
     let home = TestDir::new("several");
-    for (key, value) in [("node.id", "7"), ("ottla.console.listener", "127.0.0.1:0")] {
+    for (key, value) in
+        [("node.id", "7"), ("ottla.console.listener", "127.0.0.1:0"), ("ottla.registry.listener", "[::1]:0")]
+    {
         let setting = format!("{key}={value}");
         let ended = run(ottla(&home, &["dev", "--brokers", "3", "--port", "0", "--override", &setting])).with_code(2);
         assert!(ended.err.contains(key), "{}", ended.err);

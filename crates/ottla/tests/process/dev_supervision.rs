@@ -57,14 +57,18 @@ fn serves_on_free_ports_until_stdin_closes(count: usize) {
         ports.insert(TcpStream::connect(addresses[index]).unwrap().peer_addr().unwrap().port());
         assert_eq!(http(host(&broker["http"]), "/metrics").0, 200);
         assert_eq!(http(host(&broker["console"]), "/api/v1/session").0, 200);
-        ports.extend([host(&broker["http"]).port(), host(&broker["console"]).port()]);
+        assert_eq!(http(host(&broker["registry"]), "/schemas/types").0, 200);
+        assert_eq!(http(host(&broker["proxy"]), "/topics").0, 200);
+        ports.extend(["http", "console", "registry", "proxy"].map(|key| host(&broker[key]).port()));
         assert_eq!(broker["id"], index + 1);
         assert_eq!(broker["pid"] == dev.process.id(), count == 1);
     }
-    assert_eq!(ports.len(), 3 * count, "{ready}");
-    assert!(ports.is_disjoint(&[9092, 9644, 9680].into()), "{ready}");
+    assert_eq!(ports.len(), 5 * count, "{ready}");
+    assert!(ports.is_disjoint(&[8081, 8082, 9092, 9644, 9680].into()), "{ready}");
     assert_eq!(ready["bootstrap_servers"], addresses.join(","));
-    assert_eq!(ready["console"], brokers[0]["console"]);
+    for key in ["console", "registry", "proxy"] {
+        assert_eq!(ready[key], brokers[0][key]);
+    }
     assert!(Path::new(text(&ready["data"])).is_dir());
 
     dev.process.stdin.as_mut().unwrap().write_all(b"Input does not stop it.\n").unwrap();
@@ -94,6 +98,7 @@ fn kept_data_is_found_again_on_other_free_ports() {
         let arguments = ["--port", "0", "--brokers", brokers, "--override", "ottla.console.listener="];
         let first = Dev::start(&home, &arguments);
         assert_eq!(first.ready["console"], Value::Null);
+        assert_eq!(http(host(&first.ready["registry"]), "/schemas/types").0, 200);
         assert!(Path::new(text(&first.ready["data"])).is_absolute());
         produce(&home, text(&first.ready["bootstrap_servers"]), "kept\n");
         first.stop();

@@ -134,7 +134,9 @@ fn a_directory_that_is_taken_out_of_the_configuration_is_missed() {
     let home = TestDir::new("taken-out");
     let broker = Broker::start_with(&home, ARGUMENTS);
     for topic in ["first", "second"] {
-        create(&mut RawClient::connect(broker.address), topic);
+        let mut wire = RawClient::connect(broker.address);
+        create(&mut wire, topic);
+        assert_eq!(produce_to(&mut wire, topic), 0);
     }
     broker.stop(Signal::TERM);
     let without: Vec<&str> =

@@ -1,4 +1,5 @@
-//! The logger `server` sets the level of the crates `network`, `broker` and `handlers`, at startup and at runtime.
+//! The logger `server` sets the level of the crates `network`, `broker-services` and `handlers`, at startup and
+//! at runtime.
 use std::io::{Read, Write};
 use std::net::TcpStream;
 

@@ -29,5 +29,7 @@ mod shutdown;
 mod startup;
 mod startup_errors;
 mod syscall_faults;
+mod table_commands;
 #[cfg(target_os = "linux")]
 mod task_threads;
+mod tier_commands;

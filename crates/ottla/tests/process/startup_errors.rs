@@ -96,8 +96,8 @@ fn a_directory_of_a_newer_format_is_left_alone() {
     Broker::start(&home).stop(Signal::TERM);
     let path = home.data().join("meta.properties");
     let text = std::fs::read_to_string(&path).unwrap();
-    std::fs::write(&path, text.replace("ottla.format=2", "ottla.format=3")).unwrap();
-    says(&refused(&home, &[]), &["ottla-data/meta.properties", "format 3", "reads formats up to 2", "newer"]);
+    std::fs::write(&path, text.replace("ottla.format=2", "ottla.format=4")).unwrap();
+    says(&refused(&home, &[]), &["ottla-data/meta.properties", "format 4", "reads formats up to 3", "newer"]);
     std::fs::write(&path, text).unwrap();
     Broker::start(&home).err.wait_for("started; nothing had to be recovered");
 }

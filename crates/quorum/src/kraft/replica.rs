@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use client::Address;
+use env::collections::Collect;
 use protocol::Uuid;
 use record::BrokerId;
 
@@ -49,7 +50,7 @@ pub struct Endpoints {
 
 impl Endpoints {
     pub fn new(endpoints: impl IntoIterator<Item = (String, Address)>) -> Self {
-        let by_listener: BTreeMap<String, Address> = endpoints.into_iter().collect();
+        let by_listener: BTreeMap<String, Address> = endpoints.into_iter().collect_map();
         Self { by_listener: (!by_listener.is_empty()).then(|| Arc::new(by_listener)) }
     }
 

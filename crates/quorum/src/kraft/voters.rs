@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use env::collections::Collect;
 use record::{BrokerId, Offset};
 
 use super::replica::{Endpoints, ReplicaKey};
@@ -24,7 +25,7 @@ pub struct VoterSet {
 
 impl VoterSet {
     pub fn new(voters: impl IntoIterator<Item = Voter>) -> Self {
-        Self { voters: Arc::new(voters.into_iter().map(|voter| (voter.key.id, voter)).collect()) }
+        Self { voters: Arc::new(voters.into_iter().map(|voter| (voter.key.id, voter)).collect_map()) }
     }
 
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Voter> + Clone {

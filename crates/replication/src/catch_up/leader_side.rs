@@ -1,6 +1,7 @@
 //! The leader's side of throttles and catch-up: which limits apply when a follower reads a partition. They hold for any
 //! follower, also one of Kafka, since the leader only responds later or with fewer records.
 use env::Instant;
+use planted_bugs::planted;
 use record::{BrokerId, Offset};
 use storage::Slice;
 
@@ -8,7 +9,6 @@ use super::tuning::FAR_BYTES;
 use super::{Applicable, ColdPages, ReplicationLimits, Side};
 use crate::Partition;
 use crate::leader::FollowerStanding;
-use crate::planted_bugs::{Mutant, has};
 
 /// What a leader keeps about a follower that is behind.
 #[derive(Clone, Debug, Default)]
@@ -37,7 +37,8 @@ impl Partition {
         else {
             return FollowerRead { limits: listed, is_awaited: None };
         };
-        let is_behind = !is_awaited || has(Mutant::ThrottleCountingFollower);
+        let is_behind = !is_awaited;
+        planted!(ThrottleCountingFollower => let is_behind = true);
         let is_paced = is_behind && !is_needed && (is_catch_up() || self.bytes_from(from) > FAR_BYTES);
         let limits = Applicable { is_behind, is_paced, is_urgent: is_paced && lacks_replica, ..listed };
         FollowerRead { limits, is_awaited: Some(is_awaited) }

@@ -12,7 +12,7 @@ pub(crate) mod tuning;
 use std::sync::Arc;
 use std::time::Duration;
 
-use counters::Counter;
+use env::counters::Counter;
 use env::{Clock, Instant};
 use metadata::Image;
 use record::BrokerId;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use counters::{Distribution, Histogram};
+use env::counters::{Distribution, Histogram};
 use env::sync::{Mutex, MutexGuard};
 use env::{Clock, Instant};
 

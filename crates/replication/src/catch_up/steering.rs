@@ -2,10 +2,10 @@
 //! state machine: it is told what has happened in each tick, and knows no clock, lock or replica.
 use std::time::Duration;
 
-use counters::Distribution;
+use env::counters::Distribution;
+use planted_bugs::planted;
 
 use super::tuning::*;
-use crate::planted_bugs::{Mutant, has};
 
 #[derive(Debug)]
 pub(super) struct Steering {
@@ -94,10 +94,12 @@ impl Tick {
 impl Steering {
     /// Begins by measuring the baseline. If the first tick has no producers, the limit is lifted.
     pub fn new() -> Self {
+        let probe_left = PROBE_MAX;
+        planted!(NoCatchUpFloor => let probe_left = Duration::ZERO);
         Self {
             phase: Phase::Measuring,
             rate: START_RATE,
-            probe_left: if has(Mutant::NoCatchUpFloor) { Duration::ZERO } else { PROBE_MAX },
+            probe_left,
             is_urgent: false,
             is_starting: true,
             write_rate: 0.0,
@@ -111,9 +113,9 @@ impl Steering {
 
     /// The bytes per second that catch-up may copy until the next tick. `None` is no limit.
     pub fn limit(&self) -> Option<u64> {
+        planted!(BaselineDuringCatchUp if matches!(self.phase, Phase::Settling | Phase::Measuring) => return None);
         match self.phase {
             Phase::Unlimited => None,
-            Phase::Settling | Phase::Measuring if has(Mutant::BaselineDuringCatchUp) => None,
             Phase::Settling | Phase::Measuring => Some(self.gaining_rate() as u64),
             Phase::Steering => Some(self.rate.max(self.floor()) as u64),
         }
@@ -218,17 +220,15 @@ impl Steering {
 
     /// The lowest rate to which the delay can drive catch-up.
     fn floor(&self) -> f64 {
-        let share = match self.is_urgent {
-            _ if has(Mutant::NoCatchUpFloor) => 0.0,
-            true => URGENT_FLOOR_SHARE,
-            false => FLOOR_SHARE,
-        };
+        let share = if self.is_urgent { URGENT_FLOOR_SHARE } else { FLOOR_SHARE };
+        planted!(NoCatchUpFloor => let share = 0.0);
         self.gaining_rate().max(share * self.peak_rate)
     }
 
     /// The rate at which a replica still gains on its leader, so that every move ends.
     fn gaining_rate(&self) -> f64 {
-        if has(Mutant::NoCatchUpFloor) { 1024.0 } else { FLOOR.0 * self.write_rate + FLOOR.1 }
+        planted!(NoCatchUpFloor => return 1024.0);
+        FLOOR.0 * self.write_rate + FLOOR.1
     }
 }
 

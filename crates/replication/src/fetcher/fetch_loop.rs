@@ -94,17 +94,26 @@ impl Fetcher {
             Lane::CatchUp => CLIENT_ID_SUFFIX.to_owned(),
             Lane::InSync => format!("-fetcher-{}", self.index - 1),
         };
-        let options = ConnectionOptions {
-            client_id: format!("broker-{}{suffix}", common.node),
-            request_timeout: common.settings.request_timeout,
-            ..ConnectionOptions::default()
-        };
         let attempt = self.attempt(&address);
         let connection = tokio::select! { biased;
-            connection = attempt.connect(&common.env, &address, options) => connection.ok()?,
+            connection = attempt.connect(&common.env, &address, self.options(&suffix)) => connection.ok()?,
             () = self.until_not_needed(&address) => return None,
         };
         Some((address, connection))
+    }
+
+    /// Opens a connection for other requests than Fetch.
+    pub(super) async fn connect_as(&self, suffix: &str) -> Option<Connection> {
+        let address = self.address()?;
+        self.attempt(&address).connect(&self.common.env, &address, self.options(suffix)).await.ok()
+    }
+
+    fn options(&self, suffix: &str) -> ConnectionOptions {
+        ConnectionOptions {
+            client_id: format!("broker-{}{suffix}", self.common.node),
+            request_timeout: self.common.settings.request_timeout,
+            ..ConnectionOptions::default()
+        }
     }
 
     /// Returns when the leader has moved to another address, or the lane is empty, or a partition is to leave it.

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use env::Instant;
+use planted_bugs::planted;
 use record::Offset;
 
 use super::Lane;
 use crate::catch_up::ColdPages;
 use crate::catch_up::tuning::{FAR_BYTES, NEAR_BYTES};
-use crate::planted_bugs::{Mutant, has};
 
 #[derive(Debug)]
 pub(super) struct Lag {
@@ -68,9 +68,7 @@ impl Lag {
         self.bytes = offsets.max(self.served.map_or(0.0, |served| offsets as f64 * served.bytes_per_offset) as u64);
         let was_passed =
             self.high_watermark.replace(high_watermark).is_some_and(|then| high_watermark > then.max(from));
-        if has(Mutant::ThrottleCountingFollower) && lane == Lane::CatchUp {
-            return lane;
-        }
+        planted!(ThrottleCountingFollower if lane == Lane::CatchUp => return lane);
         // A leader waits for a follower from the fetch that reaches its earlier log end offset, which is at least the
         // high watermark, and goes on waiting for `lag_max`. So the replica changes fetchers before that fetch.
         let is_near = !is_throttled && self.served.is_some() && self.bytes <= bytes.max(NEAR_BYTES);

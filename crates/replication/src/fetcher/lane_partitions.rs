@@ -12,6 +12,7 @@ use rustc_hash::FxHashMap;
 use super::failing_partitions::FailingPartitions;
 use super::lag::Lag;
 use super::slow_directories::{DirectoryState, DirectoryStates};
+use super::tiered_starts::StartQuery;
 use super::{BACKOFF_MIN, PartitionKey, REVIEW_EVERY, Standing};
 use crate::Partition;
 use crate::partition::FetchPosition;
@@ -55,6 +56,7 @@ pub(super) struct FollowedPartition {
     pub lag: Option<Box<Lag>>,
     /// If the log was empty in this leader epoch: the `removals` of the leader's removal horizon at that time.
     pub copy_began_after: Option<u64>,
+    pub start_query: StartQuery,
 }
 
 /// An exponential backoff.
@@ -198,8 +200,16 @@ impl LanePartitions {
 impl FollowedPartition {
     pub fn new(partition: Arc<Partition>, epoch: LeaderEpoch, standing: Standing, now: Instant) -> Self {
         let backoff = Backoff::default();
-        let mut followed =
-            Self { partition, epoch, standing, backoff, position: None, lag: None, copy_began_after: None };
+        let mut followed = Self {
+            partition,
+            epoch,
+            standing,
+            backoff,
+            position: None,
+            lag: None,
+            copy_began_after: None,
+            start_query: StartQuery::NotSent,
+        };
         followed.set_standing(standing, now);
         followed
     }

@@ -14,6 +14,7 @@ use record::{BrokerId, LeaderEpoch};
 use tokio::sync::Notify;
 
 use super::lane_partitions::{FollowedPartition, LanePartitions};
+use super::tiered_starts::StartQueue;
 use super::{FetcherContext, PartitionKey, key_of};
 use crate::Partition;
 use crate::catch_up::{Applicable, Side, is_listed};
@@ -29,6 +30,7 @@ pub(super) struct Lanes {
     table: Mutex<LaneTable>,
     /// Notified when a lane's partitions or the cluster have changed.
     changed: [Notify; 1 + IN_SYNC_LANES_MAX],
+    pub starts: Mutex<StartQueue>,
 }
 
 #[derive(Default)]
@@ -68,6 +70,8 @@ pub(crate) struct Standing {
     pub is_listed: bool,
     /// `leader.replication.throttled.replicas` names the leader.
     pub is_leader_listed: bool,
+    /// The topic has `remote.storage.enable`. The log of a new replica may not be marked as tiered yet.
+    pub is_tiered: bool,
 }
 
 impl Standing {
@@ -80,6 +84,7 @@ impl Standing {
         min_isr: u32,
     ) -> Self {
         let lists = |side, broker| is_listed(image, side, &topic.name, index, broker);
+        let configs = image.configs.of(&metadata::Resource::Topic(topic.name.clone()));
         let spare_replicas = of.isr.len() as i32 - replication_factor(of).min(min_isr as usize) as i32;
         Self {
             is_in_isr: of.isr.contains(&node),
@@ -89,6 +94,7 @@ impl Standing {
             may_be_last_copy: of.elr.contains(&node) || of.isr.len() < 2,
             is_listed: lists(Side::Follower, node),
             is_leader_listed: of.leader.is_some_and(|leader| lists(Side::Leader, leader)),
+            is_tiered: configs.is_some_and(metadata::configs::is_tiered),
         }
     }
 
@@ -206,6 +212,12 @@ impl Lanes {
                 changed.notify_one();
             }
         }
+    }
+
+    /// Changes a partition that is followed in this epoch, in whichever lane it is, and makes its fetcher look at it.
+    pub fn change(&self, key: PartitionKey, epoch: LeaderEpoch, change: fn(&mut FollowedPartition)) {
+        self.table.lock().lanes.iter_mut().filter_map(|partitions| partitions.in_epoch(key, epoch)).for_each(change);
+        self.mark_changed(key);
     }
 
     /// Passes on the partitions that are leaving this lane, or belong to another in-sync lane. Only the fetcher of the

@@ -14,6 +14,7 @@ mod removal_horizon;
 mod response;
 mod session;
 mod slow_directories;
+mod tiered_starts;
 mod truncation;
 
 use std::collections::BTreeMap;

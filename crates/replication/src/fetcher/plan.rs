@@ -5,16 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::Instant;
+use planted_bugs::planted;
 use record::Offset;
 
 use super::catch_up_queue::CatchUpQueue;
 use super::lane_partitions::FollowedPartition;
 use super::slow_directories::{DirectoryState, DirectoryStates};
+use super::tiered_starts::StartQuery;
 use super::{Fetcher, Lane, PartitionKey};
 use crate::Partition;
 use crate::catch_up::tuning::HANDOVER_WAIT_MAX;
 use crate::partition::FetchPosition;
-use crate::planted_bugs::{Mutant, has};
 
 /// How often an adding replica of a topic with `durability=relaxed` looks whether its log is synced.
 pub(super) const SYNC_POLL: Duration = Duration::from_millis(5);
@@ -90,8 +91,11 @@ impl Fetcher {
         for key in partitions.take_changed(now) {
             let Some(followed) = partitions.followed.get(&key) else { continue };
             match readiness(followed, &partitions.slow_directories, Lane::InSync, now) {
-                Readiness::AfterSync(_) if has(Mutant::LosePartitionAtSync) => partitions.set_position(key, None),
                 Readiness::AfterSync(position) => {
+                    planted!(LosePartitionAtSync => {
+                        partitions.set_position(key, None);
+                        continue;
+                    });
                     plan.wait_for_sync(followed, position);
                     partitions.mark_changed(key);
                 }
@@ -162,6 +166,9 @@ impl FetchPlan {
 
 fn readiness(followed: &FollowedPartition, slow: &DirectoryStates, lane: Lane, now: Instant) -> Readiness {
     let FollowedPartition { partition, standing, backoff, .. } = followed;
+    if followed.start_query == StartQuery::Pending {
+        return Readiness::NotBefore(Instant::NEVER);
+    }
     if backoff.until > now {
         return Readiness::NotBefore(backoff.until);
     }
@@ -171,7 +178,8 @@ fn readiness(followed: &FollowedPartition, slow: &DirectoryStates, lane: Lane, n
     // An offset below the leader's high watermark can neither advance it nor bring a replica into the ISR. So a replica
     // that is far behind fetches its next records while its disk takes the previous ones.
     let may_count = lane == Lane::InSync || Some(position.from) >= followed.lag().high_watermark;
-    let is_new = standing.is_adding && !standing.is_in_isr && !has(Mutant::FetchBeforeSync);
+    let is_new = standing.is_adding && !standing.is_in_isr;
+    planted!(FetchBeforeSync => let is_new = false);
     if may_count && !partition.is_safe_up_to(position.from) {
         match (state, lane) {
             (Some(_), Lane::InSync) => Readiness::NotBefore(now + SLOW_SYNC_POLL),

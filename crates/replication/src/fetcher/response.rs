@@ -56,6 +56,10 @@ impl Fetcher {
                         self.partitions().mark_unanswered(key);
                         repairs.push((asked, Repair::Truncate { epoch: LeaderEpoch(epoch), end: Offset(end) }));
                     }
+                    Some(ErrorCode::None) if self.may_skip_records(&asked, Offset(data.high_watermark)) => {
+                        self.ask_for_start(asked)
+                    }
+                    Some(ErrorCode::OffsetMovedToTieredStorage) => self.ask_for_start(asked),
                     Some(ErrorCode::None) => match self.may_append(&asked, &data) {
                         Ok(()) => match self.append(&asked, &data, response, plan).await {
                             Ok(end) => self.note_progress(key, &asked.position, end, &data),

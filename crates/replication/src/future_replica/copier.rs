@@ -83,6 +83,8 @@ impl Copier<'_> {
                 self.turn = Some(self.moves.take_turn([&source.directory, &copy.directory]).await);
             } else if end < ends.log_start || source.log.rewrites() != future.rewrites {
                 self.restart_copy(ends.log_start)?;
+            } else if ends.tiered_start < copy.log.ends().tiered_start {
+                self.inherit_tiered_state(copy).await?;
             } else if end < ends.durable_end {
                 // Only durable records are copied: after a power loss the source could reuse the offsets of others.
                 self.copy_some(&future, end..ends.durable_end).await?;
@@ -90,8 +92,12 @@ impl Copier<'_> {
                 self.pause(copy).await?;
             } else if end < ends.log_end {
                 self.until(Obstacle::disk(&source.directory), copy, || source.log.ends() != ends).await?;
-            } else if copy.log.ends().log_start < ends.log_start {
-                let advanced = copy.log.advance_log_start(ends.log_start);
+            } else if copy.log.is_tiered() != source.log.is_tiered() {
+                let changed = copy.log.set_tiered(source.log.is_tiered());
+                let changed = self.wait_for(Obstacle::disk(&copy.directory), changed).await?;
+                changed.map_err(|_| offline())?.map_err(|error| Stop::Failed(error.to_string()))?;
+            } else if copy.log.ends().tiered_start < ends.tiered_start {
+                let advanced = copy.log.advance_log_start(ends.tiered_start);
                 let advanced = self.wait_for(Obstacle::disk(&copy.directory), advanced).await?;
                 advanced.map_err(|_| offline())?.map_err(|_| offline())?;
             } else if self.seal(&future).await? {
@@ -131,6 +137,16 @@ impl Copier<'_> {
         restarted?.map_err(|error: storage::CreateError| Stop::Failed(error.to_string()))
     }
 
+    /// Gives an empty copy the partition's start, and the leader epochs and producers below the source's local start.
+    async fn inherit_tiered_state(&mut self, copy: &Location) -> Result<(), Stop> {
+        let (state, ends) = (self.source.log.state_at_local_start(), copy.log.ends());
+        if ends.log_start < ends.log_end || state.start == state.end {
+            return self.restart_copy(state.end).map(drop);
+        }
+        let reset = self.wait_for(Obstacle::disk(&copy.directory), copy.log.reset_to_tiered(state, false)).await?;
+        reset.map_err(|_| offline())?.map(drop).map_err(|error| Stop::Failed(error.to_string()))
+    }
+
     async fn copy_some(&mut self, future: &FutureLog, Range { start: from, end }: Range<Offset>) -> Result<(), Stop> {
         let (source, mut copy, throttle) = (self.source.clone(), future.location.clone(), &self.moves.throttle);
         let turn = self.turn.as_mut().expect("a move copies only in its turn");
@@ -160,7 +176,7 @@ impl Copier<'_> {
         };
         let read: Vec<Bytes> = read.slices.into_iter().map(memory).collect();
         let first = read.first().and_then(|bytes| Batches::new(bytes).next()?.ok()).map(|batch| batch.base_offset());
-        if let Some(first) = first.filter(|first| *first < from && copy.log.ends().log_start == from) {
+        if let Some(first) = first.filter(|first| *first < from && copy.log.ends().tiered_start == from) {
             // The source begins inside a batch (DeleteRecords), so the copy begins with that batch, as in
             // `Partition.appendRecordsToFollowerOrFutureReplica`.
             let restarted = self.restart_copy(first)?;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use env::Instant;
+use planted_bugs::planted;
 use record::{BrokerId, Offset};
 
 use super::{Follower, Leader};
-use crate::planted_bugs::{Mutant, has};
 
 /// The time of a fetch session's last Fetch. Before the session advances it, the session must leave every partition
 /// that has had news or was forgotten. Otherwise the follower would count as caught up there although it is not.
@@ -41,7 +41,8 @@ impl Follower {
     }
 
     fn session_fetched_at(&self) -> Option<Instant> {
-        self.session.as_ref().map(|session| if has(Mutant::TrustSilentSession) { Instant::NEVER } else { session.at() })
+        planted!(TrustSilentSession if self.session.is_some() => return Some(Instant::NEVER));
+        self.session.as_ref().map(|session| session.at())
     }
 
     fn shares(&self, session: &Arc<LastFetch>) -> bool {

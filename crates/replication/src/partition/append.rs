@@ -4,9 +4,9 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use record::{BatchView, Decompressor, LeaderEpoch, Offset, Timestamp};
-use storage::AppendedBatch;
 use storage::batch_validation::{self, Origin, ValidateError, Validated};
-use storage::producer_state::ProducerBatch;
+use storage::producer_state::{ProducerBatch, ProducerError};
+use storage::{AppendedBatch, VerificationGuard};
 
 use super::{Partition, Role};
 use crate::batch_validation::{ValidationProgress, validated};
@@ -29,8 +29,19 @@ pub enum AppendError {
     /// The records were appended, but the ISR has shrunk below `min.insync.replicas`.
     NotEnoughReplicasAfterAppend,
     NotLeader,
+    /// The schema registry has tried to append to a topic that it does not own.
+    NotOwnedByRegistry,
     /// The log directory has a shortage, or its disk is stuck. Appends are rejected for now.
     OutOfSpace,
+    /// Only the schema registry may append to this topic.
+    OwnedByRegistry,
+}
+
+/// The state of the partition on which a writer inside the broker has based its batch.
+struct Precondition {
+    epoch: LeaderEpoch,
+    /// Set only by the schema registry.
+    registry_log_end: Option<Offset>,
 }
 
 /// An append that has either completed at once, as most do, or must be awaited.
@@ -71,8 +82,20 @@ impl Partition {
         if matches!(error, AppendError::NotEnoughReplicas { .. } | AppendError::NotLeader | AppendError::OutOfSpace)
             && let Some(producer) = BatchView::parse(batch).ok().and_then(|batch| ProducerBatch::of(&batch))
         {
+            let _role = self.role.lock();
             self.log().note_refused(&producer);
         }
+    }
+
+    /// Calls [`storage::Log::begin_verification`] under the lock that a move to another directory holds while it switches
+    /// logs, so that the guard is valid in whichever log gets the batch.
+    pub fn begin_verification(
+        &self,
+        batch: &ProducerBatch,
+        supports_epoch_bump: bool,
+    ) -> Result<Option<VerificationGuard>, ProducerError> {
+        let _role = self.role.lock();
+        self.log().begin_verification(batch, supports_epoch_bump)
     }
 
     /// Whether the log directory has capacity and is not stuck. Each Produce asks, so the location is loaded once.
@@ -199,9 +222,31 @@ impl Partition {
         origin: Origin,
         now: Timestamp,
     ) -> Result<AppendedBatch, AppendError> {
+        self.append_if(&Precondition { epoch, registry_log_end: None }, bytes, origin, now)
+    }
+
+    /// Like [`Self::append_in_epoch`], for the schema registry, and only while it owns the topic. The error is
+    /// `NotLeader` also if the log no longer ends at `log_end`, since the registry has then decided on an outdated state.
+    pub fn append_as_registry(
+        &self,
+        epoch: LeaderEpoch,
+        log_end: Offset,
+        bytes: &Bytes,
+        now: Timestamp,
+    ) -> Result<AppendedBatch, AppendError> {
+        self.append_if(&Precondition { epoch, registry_log_end: Some(log_end) }, bytes, Origin::Coordinator, now)
+    }
+
+    fn append_if(
+        &self,
+        precondition: &Precondition,
+        bytes: &Bytes,
+        origin: Origin,
+        now: Timestamp,
+    ) -> Result<AppendedBatch, AppendError> {
         let batch = batch_validation::validate(bytes, &self.rules.load(), origin, now, &mut Decompressor::default())
             .map_err(AppendError::Invalid)?;
-        self.append_validated(&batch, bytes, Acks::All, Some(epoch), now)
+        self.append_validated(&batch, bytes, Acks::All, Some(precondition), now)
     }
 
     fn append_validated(
@@ -209,7 +254,7 @@ impl Partition {
         batch: &Validated,
         bytes: &Bytes,
         acks: Acks,
-        epoch: Option<LeaderEpoch>,
+        precondition: Option<&Precondition>,
         now: Timestamp,
     ) -> Result<AppendedBatch, AppendError> {
         let mut role = self.role.lock();
@@ -218,8 +263,15 @@ impl Partition {
             return Err(AppendError::Log(storage::AppendError::Offline));
         }
         let Role::Leader(leader) = &mut *role else { return Err(AppendError::NotLeader) };
-        if epoch.is_some_and(|epoch| epoch != leader.epoch()) {
+        if precondition.is_some_and(|it| it.epoch != leader.epoch()) {
             return Err(AppendError::NotLeader);
+        }
+        match (self.is_owned_by_registry.load(Ordering::Relaxed), precondition.and_then(|it| it.registry_log_end)) {
+            (false, Some(_)) => return Err(AppendError::NotOwnedByRegistry),
+            (true, Some(log_end)) if log_end != location.log.ends().log_end => return Err(AppendError::NotLeader),
+            // A transaction that began before the claim must still end.
+            (true, None) if batch.marker.is_none() => return Err(AppendError::OwnedByRegistry),
+            _ => {}
         }
         if acks == Acks::All && !leader.is_enough_in_sync() {
             return Err(AppendError::NotEnoughReplicas { in_sync_min: leader.in_sync_min() });

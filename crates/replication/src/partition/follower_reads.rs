@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use env::Instant;
+use planted_bugs::planted;
 use record::{BrokerId, LeaderEpoch, Offset};
 
 use super::{Partition, ReadError, ReplicaEnds, Role};
-use crate::planted_bugs::{Mutant, has};
 
 impl Partition {
     /// Returns the offsets up to which this follower serves consumers. Kafka's followers serve in any state. This one
@@ -26,10 +26,8 @@ impl Partition {
         let is_serving = follower.is_in_isr && !follower.is_truncating;
         let of_leader = follower.leader_high_watermark.filter(|_| is_serving).ok_or(ReadError::NotLeader)?;
         let log = &self.location.load().log;
-        let high_watermark = match has(Mutant::ServeFollowerLogEnd) {
-            true => log.ends().log_end,
-            false => of_leader.min(log.high_watermark_learned()),
-        };
+        let high_watermark = of_leader.min(log.high_watermark_learned());
+        planted!(ServeFollowerLogEnd => let high_watermark = log.ends().log_end);
         Ok(ReplicaEnds::of(log, high_watermark, follower.epoch, Offset::ZERO))
     }
 
@@ -53,6 +51,9 @@ impl Partition {
         silence_max: Duration,
         eligible: impl Fn(BrokerId) -> bool,
     ) -> Option<BrokerId> {
+        if !self.is_local_everywhere(from) {
+            return None;
+        }
         let Role::Leader(leader) = &*self.role.lock() else { return None };
         leader.read_replica(from, |fetched_at| now.max(fetched_at).since(fetched_at) <= silence_max, eligible)
     }

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use planted_bugs::planted;
 use record::{BatchError, Batches, LeaderEpoch, Offset, Timestamp};
-use storage::{Log, Ticket, TruncateError};
+use storage::{Log, Ticket, TieredState, TruncateError};
 
 use super::{AppendError, Follower, Partition, Role};
-use crate::planted_bugs::{Mutant, has};
 
 /// The offsets and epochs that a follower sends for one partition in a Fetch request.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -16,6 +16,7 @@ pub(crate) struct FetchPosition {
     pub from: Offset,
     /// The epoch of the follower's last record.
     pub last_epoch: Option<LeaderEpoch>,
+    /// The start of the partition, which in a tiered log may be below the first local record.
     pub log_start: Offset,
 }
 
@@ -50,8 +51,9 @@ impl Partition {
         }
         let log = self.log();
         let ends = log.ends();
-        let last_epoch = log.latest_epoch().filter(|_| !has(Mutant::OmitLastFetchedEpoch));
-        Some(FetchPosition { leader_epoch: epoch, from: ends.log_end, last_epoch, log_start: ends.log_start })
+        let last_epoch = log.latest_epoch();
+        planted!(OmitLastFetchedEpoch => let last_epoch = None);
+        Some(FetchPosition { leader_epoch: epoch, from: ends.log_end, last_epoch, log_start: ends.tiered_start })
     }
 
     /// Appends the batches that were fetched at the position `asked`. Returns the new log end offset.
@@ -151,7 +153,7 @@ impl Partition {
             // Consumers that read from this follower wait for the high watermark (KAFKA-14334).
             self.watch.committed_advanced(high_watermark);
         }
-        if log_start > ends.log_start && log_start <= high_watermark {
+        if log_start > ends.tiered_start && log_start <= high_watermark {
             // The change is not awaited: the log reports it, and the next Fetch tells the leader.
             drop(log.advance_log_start(log_start));
         }
@@ -171,8 +173,8 @@ impl Partition {
             let Some(truncation) = truncation else { return self.end_truncation(Ok(to)) };
             let cut = match truncation.await {
                 // The log cannot be truncated at this offset, which never happens in an ordinary failover. It is emptied
-                // and refetched.
-                Ok(Err(TruncateError::ResetRequired)) => log.reset_and_set_aside(to.min(log.ends().log_start)).await,
+                // and refetched. The start of the partition must not rise to the local start by that.
+                Ok(Err(TruncateError::ResetRequired)) => log.reset_and_set_aside(to.min(log.ends().tiered_start)).await,
                 cut => cut,
             };
             self.end_truncation(cut.unwrap_or(Err(TruncateError::Offline)))
@@ -188,17 +190,15 @@ impl Partition {
         end: Offset,
     ) -> (Offset, Option<Ticket<Result<Offset, TruncateError>>>) {
         let to = match log.end_offset_for_epoch(epoch) {
-            _ if has(Mutant::TruncateToHighWatermark) => log.high_watermark_learned().min(end),
-            _ if has(Mutant::TruncateToLeaderEpochEnd) => end,
             // This log has no records of `epoch`, so the next Fetch compares the preceding epoch.
             Some((own, own_end)) if own != epoch => own_end,
             Some((_, own_end)) => own_end.min(end),
             None => end,
         };
+        planted!(TruncateToHighWatermark => let to = log.high_watermark_learned().min(end));
+        planted!(TruncateToLeaderEpochEnd => let to = end);
         let ends = log.ends();
-        if has(Mutant::KeepEmptyEpochs) && to >= ends.log_end {
-            return (to, None);
-        }
+        planted!(KeepEmptyEpochs if to >= ends.log_end => return (to, None));
         // At the log end offset, only leader epochs without records are removed.
         if to < ends.log_end {
             tracing::info!(
@@ -225,6 +225,18 @@ impl Partition {
         async move { self.end_truncation(begun?.await.unwrap_or(Err(TruncateError::Offline))) }
     }
 
+    /// Empties the log and continues it from the leader's `state`, which ends above all local records. They are backed
+    /// up if `sets_aside`, because the bucket may lack them.
+    pub(crate) async fn begin_at_tiered(
+        &self,
+        asked: &FetchPosition,
+        state: TieredState,
+        sets_aside: bool,
+    ) -> Result<(), FollowerError> {
+        let reset = self.begin_truncation(asked)?.reset_to_tiered(state, sets_aside);
+        self.end_truncation(reset.await.unwrap_or(Err(TruncateError::Offline)))
+    }
+
     /// Empties the log so that it is copied again from `start`, the leader's log start offset. The reset begins with
     /// the call, and the future must be awaited.
     pub(crate) fn empty_for_copy(
@@ -243,7 +255,8 @@ impl Partition {
 
     /// Whether the log is durable below `end`, so that a Fetch may have that offset.
     pub(crate) fn is_safe_up_to(&self, end: Offset) -> bool {
-        self.location.load().log.acknowledged_end() >= end || has(Mutant::FetchBeforeSync)
+        planted!(FetchBeforeSync => return true);
+        self.location.load().log.acknowledged_end() >= end
     }
 
     /// Whether the log is yet to become durable below `end`. It never will if it is offline, was truncated, or belongs
@@ -274,7 +287,7 @@ impl Partition {
     }
 
     /// Finishes a truncation, and becomes leader if the metadata has elected this replica meanwhile.
-    fn end_truncation(&self, cut: Result<Offset, TruncateError>) -> Result<(), FollowerError> {
+    pub(super) fn end_truncation(&self, cut: Result<Offset, TruncateError>) -> Result<(), FollowerError> {
         let mut role = self.role.lock();
         let Role::Follower(follower) = &mut *role else {
             unreachable!("a replica does not become leader during a truncation")

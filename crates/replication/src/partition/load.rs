@@ -2,12 +2,12 @@
 //! copy is not: otherwise every move would make its partition look busy, and call for the next move.
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use counters::Counter;
+use env::counters::Counter;
 use env::sync::Mutex;
+use planted_bugs::planted;
 use record::BrokerId;
 
 use super::Partition;
-use crate::planted_bugs::{Mutant, has};
 
 #[derive(Default)]
 pub(crate) struct PartitionLoad {
@@ -45,10 +45,10 @@ impl Partition {
         self.traffic.replication_bytes_out.add(bytes);
         if self.load.has_adding.load(Ordering::Relaxed) && self.load.adding.lock().contains(&follower) {
             self.traffic.reassignment_bytes_out.add(bytes);
-            if has(Mutant::CountCatchUpAsLoad) {
+            planted!(CountCatchUpAsLoad => {
                 self.load.written_bytes.add(bytes);
                 self.load.read_bytes.add(bytes);
-            }
+            });
         }
     }
 

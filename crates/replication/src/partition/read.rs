@@ -2,13 +2,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use planted_bugs::planted;
 use record::{BrokerId, LeaderEpoch, Offset, Timestamp};
 use storage::producer_state::AbortedTransaction;
 use storage::{FileSlice, Log, Read, RemovalHorizon, Slice, TimestampOffset};
 
 use super::{Location, Partition, Role};
 use crate::leader::{EpochError, FollowerFetch};
-use crate::planted_bugs::{Mutant, has};
 use crate::read_timeout::ReadTimeout;
 
 /// The reason why a read of records or offsets fails.
@@ -16,6 +16,8 @@ use crate::read_timeout::ReadTimeout;
 pub enum ReadError {
     FencedLeaderEpoch,
     Log(storage::ReadError),
+    /// A follower has fetched records that are only in the bucket.
+    MovedToTier,
     NotLeader,
     /// The fetching broker is not a replica of this partition.
     NotReplica,
@@ -74,12 +76,16 @@ pub struct Fetched {
     pub removal_horizon: Option<RemovalHorizon>,
     /// Whether there are no slices because the [`ReadTimeout`] has expired. Nothing announces when a read works again.
     pub has_timed_out: bool,
+    /// Whether there are no slices because the records have yet to come from the bucket. The watches announce that.
+    pub awaits_download: bool,
 }
 
 /// A consistent snapshot of a replica's offsets.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplicaEnds {
+    /// The start of the partition. Only the bucket has the records from there to `local_start`.
     pub log_start: Offset,
+    pub local_start: Offset,
     pub log_end: Offset,
     pub high_watermark: Offset,
     pub last_stable_offset: Offset,
@@ -92,12 +98,15 @@ impl ReplicaEnds {
     #[inline]
     pub(super) fn of(log: &Log, high_watermark: Offset, epoch: LeaderEpoch, epoch_start: Offset) -> Self {
         let ends = log.ends();
+        let high_watermark = high_watermark.max(ends.log_start);
         let last_stable_offset = log.first_unstable_offset().map_or(high_watermark, |first| first.min(high_watermark));
         Self {
-            log_start: ends.log_start,
+            log_start: ends.tiered_start,
+            local_start: ends.log_start,
             log_end: ends.log_end,
-            high_watermark: high_watermark.max(ends.log_start),
-            last_stable_offset: last_stable_offset.max(ends.log_start),
+            high_watermark,
+            // A transaction that began below the local start holds the last stable offset like any other.
+            last_stable_offset: last_stable_offset.max(ends.tiered_start),
             epoch,
             epoch_start,
         }
@@ -111,7 +120,7 @@ impl ReplicaEnds {
 }
 
 impl Partition {
-    /// Reads records on the leader, however long its disk takes.
+    /// Reads records on the leader, however long its disk or the bucket takes.
     pub fn read(&self, fetch: &Fetch) -> impl Future<Output = Result<Fetched, ReadError>> {
         self.read_as(ReadRole::Leader, fetch, None)
     }
@@ -126,9 +135,14 @@ impl Partition {
             let location = self.location();
             match self.read_at(&location, role, fetch, timeout).await {
                 // The replica has moved to another directory during the read.
-                Err(ReadError::Log(storage::ReadError::Deleted)) if !Arc::ptr_eq(&location, &self.location.load()) => {}
+                Err(ReadError::Log(storage::ReadError::Deleted)) if !Arc::ptr_eq(&location, &self.location.load()) => {
+                    continue;
+                }
+                Ok(Fetched { awaits_download: true, .. }) if timeout.is_none() => {}
                 read => return read,
             }
+            // This rare path is boxed to keep the future of a Fetch small.
+            Box::pin(self.until_downloaded(fetch.from)).await;
         }
     }
 
@@ -149,7 +163,9 @@ impl Partition {
             aborted: (fetch.visibility == Visibility::Committed).then(Vec::new),
             ..Fetched::default()
         };
-        if let Some(epoch) = fetch.last_fetched_epoch.filter(|_| !has(Mutant::SkipDivergenceCheck)) {
+        let last_fetched_epoch = fetch.last_fetched_epoch;
+        planted!(SkipDivergenceCheck => let last_fetched_epoch = None);
+        if let Some(epoch) = last_fetched_epoch {
             let (ours, end) = self.location.load().log.end_offset_for_epoch(epoch).ok_or(out_of_range(&ends))?;
             if fetch.from < ends.log_start {
                 // A fetch offset below the log start is not reported as divergence, which would make a follower
@@ -157,19 +173,12 @@ impl Partition {
                 return Err(out_of_range(&ends));
             }
             if ours < epoch || end < fetch.from {
-                if let (true, Visibility::Replica(follower)) = (has(Mutant::CountDivergingFetch), fetch.visibility) {
+                planted!(CountDivergingFetch => if let Visibility::Replica(follower) = fetch.visibility {
                     let (ReplicaEnds { log_start, log_end, .. }, from, at) = (ends, fetch.from, env::Instant(0));
                     let (broker_epoch, leader_epoch) = (-1, ends.epoch);
-                    self.follower_fetched(&FollowerFetch {
-                        follower,
-                        broker_epoch,
-                        leader_epoch,
-                        from,
-                        log_start,
-                        log_end,
-                        at,
-                    });
-                }
+                    let counted = FollowerFetch { follower, broker_epoch, leader_epoch, from, log_start, log_end, at };
+                    self.follower_fetched(&counted);
+                });
                 fetched.diverging = Some((ours, end));
                 return Ok(fetched);
             }
@@ -196,7 +205,11 @@ impl Partition {
                 Ok(read) if timeout.is_some_and(|timeout| cannot_be_loaded(&read, location, timeout)) => None,
                 read => Some(read.map_err(ReadError::Log)),
             };
-            let Some(read) = read.transpose()? else { return Ok(Fetched { has_timed_out: true, ..fetched }) };
+            let read = match read {
+                Some(Ok(read)) => read,
+                Some(Err(error)) => return self.fetch_remote(error, role, fetch, up_to, fetched),
+                None => return Ok(Fetched { has_timed_out: true, ..fetched }),
+            };
             // In an empty read, `end` is only the next offset after a gap, and may exceed the last visible offset.
             assert!(read.size_bytes == 0 || read.end <= up_to, "a read stays below the fetch isolation's limit");
             if let Some((follower, before)) = before {
@@ -206,10 +219,11 @@ impl Partition {
                     return Ok(fetched);
                 }
             }
-            if let Some(aborted) = &mut fetched.aborted
-                && read.size_bytes > 0
-            {
-                *aborted = location.log.aborted_transactions(fetch.from..read.end).map_err(ReadError::Log)?;
+            if fetched.aborted.is_some() && read.size_bytes > 0 {
+                match location.log.aborted_transactions(fetch.from..read.end) {
+                    Ok(aborted) => fetched.aborted = Some(aborted),
+                    Err(error) => return self.fetch_remote(ReadError::Log(error), role, fetch, up_to, fetched),
+                }
             }
             fetched.size_bytes = read.size_bytes;
             fetched.end = read.end;
@@ -259,16 +273,33 @@ impl Partition {
         }
     }
 
-    /// Finds the first record below `up_to` whose timestamp is at least `timestamp`.
+    /// Finds the first record below `up_to` whose timestamp is at least `timestamp`, in the bucket and on the disk.
     pub async fn offset_for_timestamp(
         &self,
         timestamp: Timestamp,
         up_to: Offset,
     ) -> Result<Option<TimestampOffset>, ReadError> {
-        let found = self.log().offset_for_timestamp(timestamp, up_to);
-        ticket(found).await
+        let mut searched_end = Offset::ZERO;
+        loop {
+            let log = self.log();
+            let ends = log.ends();
+            let remote = ends.tiered_start.max(searched_end)..ends.log_start;
+            if !remote.is_empty()
+                && let Some(found) = Box::pin(self.remote_offset_for_timestamp(timestamp, remote)).await?
+            {
+                return Ok(Some(found).filter(|found| found.offset < up_to));
+            }
+            searched_end = ends.log_start;
+            let found = ticket(log.offset_for_timestamp(timestamp, up_to)).await;
+            // Segments that have left the disk meanwhile were searched in neither place.
+            let ends = log.ends();
+            if ends.log_start <= ends.tiered_start.max(searched_end) {
+                return found;
+            }
+        }
     }
 
+    /// As in Kafka, only the records on the disk count.
     pub async fn offset_of_max_timestamp(&self, up_to: Offset) -> Result<Option<TimestampOffset>, ReadError> {
         let found = self.log().offset_of_max_timestamp(up_to);
         ticket(found).await

@@ -39,6 +39,8 @@ impl Replicas {
             // The metadata of an adopted node may not have its registration yet.
             directory.set_takeover_open(is_open || directory.properties().is_takeover && !is_finished);
         }
+        // This comes before any new leadership, which must not accept a single append of the former writer.
+        self.note_registry_owner(&before, image);
         for topic in &delta.topics_deleted {
             self.delete_topic(topic, !delta.topics_missing.contains(&topic.id));
         }
@@ -63,6 +65,19 @@ impl Replicas {
             self.moves.configure(image, self.node_id, self.env.clock.now());
         }
         self.resume_moves(image);
+    }
+
+    /// A delta does not name a change of the owner, so the images are compared.
+    fn note_registry_owner(&self, before: &Image, image: &Image) {
+        let owner = image.operations.registry_owner();
+        if owner == before.operations.registry_owner() {
+            return;
+        }
+        for topic in [before.registry_topic(), image.registry_topic()].into_iter().flatten() {
+            for partition in self.partitions(&topic.name) {
+                partition.set_owned_by_registry(owner == Some(partition.topic_id()));
+            }
+        }
     }
 
     fn brokers_changed(&self, image: &Image, have_features_changed: bool) {
@@ -169,16 +184,12 @@ impl Replicas {
                 partition.note_match(wanted.leader_epoch);
                 partition.set_leader_throttled(catch_up::is_listed(image, Side::Leader, &topic.name, index, leader));
                 let is_new = partition.leader(leader) != (Some(leader), wanted.leader_epoch);
-                partition.lead(&Leadership {
-                    node: self.node_id,
-                    assignment: wanted.clone(),
-                    in_sync_min: config.min_insync_replicas as usize,
-                    lag_max: self.settings.lag_max,
-                    brokers: self.brokers.load_full(),
-                    now,
-                });
+                partition.lead(&self.leadership_in(wanted, config, now));
                 if is_new {
                     self.new_leaderships.add(&partition, wanted.isr.iter().copied().filter(|id| *id != leader), now);
+                    if let Some(purpose) = self.purpose_of(&topic.name, config) {
+                        self.seek_lost_markers(&partition, wanted, purpose);
+                    }
                 }
             }
             leader => {
@@ -193,6 +204,25 @@ impl Replicas {
                     None => self.fetchers.forget(&partition),
                 }
             }
+        }
+    }
+
+    /// The leadership that the current metadata gives this replica, if any.
+    pub(crate) fn leadership(&self, partition: &Partition) -> Option<Leadership> {
+        let (image, name) = (self.image(), partition.name());
+        let wanted = image.topics.by_id(partition.topic_id())?.partitions.find(name.partition)?;
+        let config = image.topic_config(&name.topic, self.node_id, &self.broker_configs);
+        (wanted.leader == Some(self.node_id)).then(|| self.leadership_in(wanted, &config, self.env.clock.now()))
+    }
+
+    fn leadership_in(&self, wanted: &Arc<metadata::Partition>, config: &TopicConfig, now: env::Instant) -> Leadership {
+        Leadership {
+            node: self.node_id,
+            assignment: wanted.clone(),
+            in_sync_min: config.min_insync_replicas as usize,
+            lag_max: self.settings.lag_max,
+            brokers: self.brokers.load_full(),
+            now,
         }
     }
 
@@ -226,12 +256,18 @@ impl Replicas {
         let log_config = topic_config::log_config_of(&name, config);
         let is_first = self.expects_logs.load(Ordering::Relaxed);
         let was_there = is_first || self.not_found.lock().contains(&(topic.id, index));
+        let assigned = wanted.directory_of(self.node_id)?;
+        // The bucket's records need a log before the election, unless the replica's own may be in an offline directory.
+        let takes_from_bucket = || {
+            self.purpose_of(&topic.name, config).is_some()
+                && self.describe_missing((topic.id, index), assigned).is_some()
+        };
         let missing = match (wanted.leader, was_there) {
+            (None, _) if takes_from_bucket() => MissingLog::Create,
             (None, _) => MissingLog::Skip,
             (Some(_), true) => MissingLog::Expected,
             (Some(_), false) => MissingLog::Create,
         };
-        let assigned = wanted.directory_of(self.node_id)?;
         let is_gone = self.placement.is_gone(assigned);
         let is_incoming = wanted.adding.contains(&self.node_id);
         let choose = || is_incoming.then(|| self.placement.for_incoming((topic.id, index), &self.load_reporter))?;
@@ -257,7 +293,11 @@ impl Replicas {
         };
         let partition =
             Partition::new(directory, log, self.rules.of(config), self.permits.clone(), self.traffic.of(&topic.name));
+        partition.set_owned_by_registry(self.image.load().operations.registry_owner() == Some(topic.id));
         self.lag_checks.attach(&partition);
+        if let Some(tier) = self.tier() {
+            partition.set_tier(tier);
+        }
         partition.note_assigned_directory(assigned, &self.placement);
         if is_gone {
             tracing::warn!(
@@ -320,6 +360,14 @@ impl Replicas {
             let index = partition.name().partition;
             if !delta.partitions.contains(&(topic.id, index)) {
                 self.apply_partition(image, topic, index, config);
+            }
+        }
+        // A leaderless replica gets its log once the bucket takes part in its election.
+        if self.purpose_of(name, config).is_some() {
+            for (index, wanted) in topic.partitions.iter().filter(|(_, wanted)| wanted.leader.is_none()) {
+                if wanted.replicas.contains(&self.node_id) && self.partition(name, index).is_none() {
+                    self.apply_partition(image, topic, index, config);
+                }
             }
         }
     }

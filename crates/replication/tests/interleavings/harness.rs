@@ -96,7 +96,7 @@ impl TestBroker {
     pub fn start() -> (Rc<Self>, Update) {
         let process = Arc::<Process>::default();
         let (clock, net, rng, spawn) = (process.clone(), process.clone(), process.clone(), process.clone());
-        let env = Env { clock, disk: Arc::new(env::sim::Disk::new(1)), net, rng, spawn, tls: None };
+        let env = Env { clock, disk: Arc::new(env::sim::Disk::new(1)), net, rng, spawn, tls: None, stores: None };
         let settings = storage::Settings {
             journal_file_bytes: 64 << 10,
             journal_bytes_max: 512 << 10,

@@ -15,8 +15,8 @@ use replication::{Partition, Replicas};
 use storage::{Log, Settings};
 
 use crate::clients::admin::REPLICAS_MAX;
-use crate::clients::streams_groups;
 use crate::clients::transactions::INTERNAL_PARTITIONS;
+use crate::clients::{registry, streams_groups};
 use crate::cluster::{MIN_IN_SYNC, NodeIdentity, PORT, Process, id_of};
 use crate::invariant_checks::partition_snapshots::{
     BatchKind, BatchSummary, PartitionMetadata, PartitionSnapshot, Replica, TopicIdPartition,
@@ -86,6 +86,12 @@ impl Nodes {
     pub fn with_racks(mut self) -> Self {
         let selector = format!("replica.selector.class={}", node_config::RACK_AWARE_SELECTOR);
         self.times = self.times.iter().cloned().chain([selector, "broker.rack={rack}".to_owned()]).collect();
+        self
+    }
+
+    pub fn with_registry(mut self) -> Self {
+        let (key, value) = registry::LISTENER;
+        self.times = self.times.iter().cloned().chain([format!("{key}={value}")]).collect();
         self
     }
 
@@ -327,6 +333,11 @@ impl Nodes {
     /// The name of a topic in the newest metadata.
     pub fn topic_name(&self, (topic, _): TopicIdPartition) -> Option<String> {
         Some(self.image()?.topics.by_id(TopicId(topic.0))?.name.to_string())
+    }
+
+    /// The partition that the schema registry owns, if there is one.
+    pub fn registry_place(&self) -> Option<TopicIdPartition> {
+        Some((protocol::Uuid(self.image()?.registry_topic()?.id.0), 0))
     }
 
     pub fn images(&self) -> Vec<(BrokerId, Arc<Image>)> {

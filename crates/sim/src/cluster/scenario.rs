@@ -7,7 +7,7 @@ mod random_faults;
 mod shape_faults;
 
 use std::collections::BTreeMap;
-
+use std::sync::Arc;
 use std::time::Duration;
 
 use env::sim::{SeededRng, World};
@@ -23,6 +23,7 @@ use crate::clients::connection_pool::ConnectionPool;
 use crate::clients::consumer::{Consumer, Extent, verify_on_leader};
 use crate::clients::leader_cache::LeaderCache;
 use crate::clients::producer::{self, ProducerPlan};
+use crate::clients::registry::{Brokers, RegistryClients, RegistryCounts};
 use crate::clients::share_groups::{self, ShareGroups};
 use crate::clients::shared_client_state::Phase;
 use crate::clients::streams_groups::{self, StreamsGroups};
@@ -60,6 +61,7 @@ impl ClusterPlan {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ExtraClients {
     pub idle_partitions: bool,
+    pub registry: bool,
     pub share_groups: bool,
     pub streams_groups: bool,
     pub transactions: bool,
@@ -68,6 +70,7 @@ pub struct ExtraClients {
 #[derive(Clone, Debug, Default)]
 pub struct ClusterSummary {
     pub counts: RecordCounts,
+    pub registry: RegistryCounts,
     pub share_groups: share_groups::ShareGroupCounts,
     pub streams_groups: streams_groups::StreamsGroupCounts,
     pub transactions: transactions::TransactionCounts,
@@ -95,6 +98,7 @@ const FAULT_INTERVAL_MS: std::ops::Range<u64> = 20..1_500;
 const HEALED_MAX: Duration = Duration::from_secs(30);
 /// How long after the last fault an operator steps in.
 const OPERATOR_AFTER: Duration = Duration::from_secs(20);
+const REGISTRY_CLIENT_PAUSE_MAX: Duration = Duration::from_millis(200);
 
 struct ClusterRun {
     cluster: Cluster,
@@ -107,6 +111,7 @@ struct ClusterRun {
     voters: Vec<BrokerId>,
     chance: SeededRng,
     watch: InvariantMonitor,
+    registry: Option<RegistryClients>,
     share_groups: Option<ShareGroups>,
     streams_groups: Option<StreamsGroups>,
     transactions: Option<Transactions>,
@@ -142,6 +147,7 @@ pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
     let nodes = if has_racks { nodes.with_racks() } else { nodes };
     let nodes = if plan.extra_clients.transactions { nodes.with_history() } else { nodes };
     let nodes = if plan.extra_clients.idle_partitions { nodes.with_default_lag_time() } else { nodes };
+    let nodes = if plan.extra_clients.registry { nodes.with_registry() } else { nodes };
     let nodes = if is_large { nodes.with_rare_checks() } else { nodes };
     let cluster = Cluster::start(&world, plan.brokers + usize::from(plan.failovers), nodes.clone());
     let watch = InvariantMonitor::new(&cluster.shared, nodes.clone());
@@ -169,6 +175,12 @@ pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
     if plan.extra_clients.streams_groups {
         streams_groups = Some(StreamsGroups::prepare(&env, &shared, &mut admin, chance.fork()).await);
     }
+    let mut registry = None;
+    if plan.extra_clients.registry {
+        let brokers: Brokers = Arc::new(move || shared.addresses.to_vec());
+        let start = RegistryClients::start(env, brokers, REGISTRY_CLIENT_PAUSE_MAX, chance.fork());
+        registry = Some(Box::pin(start).await.unwrap_or_else(|failure| panic!("{failure}")));
+    }
     let interval = if is_large { LARGE_INSPECTION_INTERVAL } else { INSPECTION_INTERVAL };
     world.env().spawn.task("watch", Box::pin(watch.clone().run(interval)));
     let targets = cluster.all_nodes().into_iter().skip(usize::from(controllers == 1)).collect();
@@ -182,6 +194,7 @@ pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
         voters,
         chance,
         watch,
+        registry,
         share_groups,
         streams_groups,
         transactions,
@@ -385,7 +398,7 @@ impl ClusterRun {
             self.streams_groups.as_ref().map(StreamsGroups::places),
             self.transactions.as_ref().map(Transactions::places),
         ];
-        let others = places.into_iter().flatten().flatten().copied();
+        let others = places.into_iter().flatten().flatten().copied().chain(self.cluster.nodes.registry_place());
         self.cluster.places().into_iter().chain(others).all(|place| self.is_in_sync(place))
     }
 
@@ -412,6 +425,9 @@ impl ClusterRun {
         if let Some(streams_groups) = &mut self.streams_groups {
             streams_groups.verify(&env).await;
         }
+        if let Some(registry) = &self.registry {
+            Box::pin(registry.verify(None, self.chance.fork())).await.unwrap_or_else(|failure| panic!("{failure}"));
+        }
         self.watch.inspect(usize::MAX);
     }
 
@@ -426,6 +442,7 @@ impl ClusterRun {
             self.cluster.places().into_iter().filter_map(|place| self.cluster.nodes.partition_metadata(place));
         self.done.elections = partition_metadata.map(|partition_metadata| partition_metadata.leader_epoch as u64).sum();
         self.done.counts = shared.checker().counts;
+        self.done.registry = self.registry.as_ref().map(RegistryClients::counts).unwrap_or_default();
         self.done.share_groups = self.share_groups.as_ref().map(ShareGroups::counts).unwrap_or_default();
         self.done.streams_groups = self.streams_groups.as_ref().map(StreamsGroups::counts).unwrap_or_default();
         self.done.transactions = self.transactions.as_ref().map(Transactions::counts).unwrap_or_default();

@@ -31,6 +31,9 @@ pub struct Options {
     /// Adds partitions that get records only after the faults, and checks their replication and their ISR.
     #[arg(long)]
     idle_partitions: bool,
+    /// Adds clients of the schema registry.
+    #[arg(long)]
+    registry: bool,
     /// Adds share group members to the clients.
     #[arg(long)]
     share_groups: bool,
@@ -46,7 +49,7 @@ pub struct Options {
     /// Plants a bug of share groups or of streams groups.
     #[arg(long, value_parser = crate::parse_group_bug)]
     group_bug: Option<Mutant>,
-    /// Plants a bug in replication or in the controller.
+    /// Plants a bug in replication, the controller or the schema registry.
     #[arg(long, value_parser = crate::parse_cluster_bug)]
     bug: Option<ClusterBug>,
 }
@@ -61,6 +64,7 @@ impl Options {
         for (is_set, option) in [
             (*failovers, " --failovers"),
             (self.idle_partitions, " --idle-partitions"),
+            (self.registry, " --registry"),
             (*share_groups, " --share-groups"),
             (*streams_groups, " --streams-groups"),
             (*transactions, " --transactions"),
@@ -74,15 +78,18 @@ impl Options {
 
     fn plan(&self, seed: u64) -> ClusterPlan {
         let Options { idle_partitions, share_groups, streams_groups, transactions, strikes, failovers, .. } = *self;
-        let extra_clients = ExtraClients { idle_partitions, share_groups, streams_groups, transactions };
+        let extra_clients =
+            ExtraClients { idle_partitions, registry: self.registry, share_groups, streams_groups, transactions };
         let (brokers, shape) = (self.brokers as usize, self.shape.of_seed(seed));
         ClusterPlan { seed, brokers, strikes, failovers, extra_clients, shape }.with_possible_shape()
     }
 
     fn outcome(&self, settings: env::sim::Settings) -> Outcome {
         let plan = self.plan(settings.seed);
-        coordinator::plant(self.group_bug);
         ClusterBug::plant(self.bug);
+        if self.group_bug.is_some() {
+            coordinator::plant(self.group_bug);
+        }
         caught(|| simulate(settings, |world| scenario::run(world, plan)))
     }
 }
@@ -114,6 +121,7 @@ pub fn many(seeds: Range<u64>, options: &Options) -> bool {
     let took = env.clock.now() - began;
     let (mut failed, mut strikes, mut shapes) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
     let (mut acknowledged, mut elections, mut events, mut idle_removals) = (0, 0, 0, 0);
+    let mut registry = BTreeMap::new();
     let mut share_groups = share_groups::ShareGroupCounts::default();
     let mut streams_groups = streams_groups::StreamsGroupCounts::default();
     let mut transactions = transactions::TransactionCounts::default();
@@ -127,6 +135,7 @@ pub fn many(seeds: Range<u64>, options: &Options) -> bool {
                 elections += done.elections;
                 idle_removals += done.idle_removals;
                 events += report.events;
+                done.registry.iter().for_each(|(what, times)| *registry.entry(*what).or_insert(0) += times);
                 share_groups += done.share_groups;
                 streams_groups += done.streams_groups;
                 transactions += done.transactions;
@@ -147,6 +156,9 @@ pub fn many(seeds: Range<u64>, options: &Options) -> bool {
     println!("{acknowledged} batches acknowledged, {elections} elections, {events} events, {simulated:?} simulated");
     if options.idle_partitions {
         println!("{idle_removals} followers were cut off and left the ISR of an idle partition");
+    }
+    if options.registry {
+        println!("registry: {registry:?}");
     }
     if options.share_groups {
         println!("share groups: {share_groups:?}");

@@ -6,8 +6,9 @@ use std::ops::Range;
 use env::BoxFuture;
 use env::sim::{Report, Settings, simulate};
 use sim::cluster::scenario::world_settings;
-use sim::cluster_maintenance::balancing::{self, Scenario};
-use sim::cluster_maintenance::{self, EventLog, Failure, Incidents};
+use sim::operator::balancing::{self, Scenario};
+use sim::operator::tiering::{self, MessageCounts};
+use sim::operator::{self, EventLog, Failure, Incidents};
 use sim::planted_bugs::ClusterBug;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::prelude::*;
@@ -27,21 +28,22 @@ pub struct Plan {
 
 #[derive(Clone, Copy)]
 pub enum Mode {
-    Incidents { incidents: Incidents, shape: ShapeOption },
+    Incidents { incidents: Incidents, registry: bool, shape: ShapeOption },
     Balancing(Scenario, ShapeOption),
+    Tiering(tiering::Plan, ShapeOption),
 }
 
 impl Plan {
     fn world_settings(self) -> Settings {
         match self.mode {
-            Mode::Incidents { .. } => world_settings(self.seed),
+            Mode::Incidents { .. } | Mode::Tiering(..) => world_settings(self.seed),
             Mode::Balancing(scenario, _) => scenario.world_settings(self.seed),
         }
     }
 
     fn name(self) -> String {
         match self.mode {
-            Mode::Incidents { .. } => self.seed.to_string(),
+            Mode::Incidents { .. } | Mode::Tiering(..) => self.seed.to_string(),
             Mode::Balancing(scenario, _) => format!("{} of {scenario}", self.seed),
         }
     }
@@ -49,17 +51,19 @@ impl Plan {
     fn command(self) -> String {
         let Plan { mode, seed, bug } = self;
         let arguments = match mode {
-            Mode::Incidents { incidents, shape } => {
+            Mode::Incidents { incidents, registry, shape } => {
                 let option = match incidents {
                     Incidents::Random => String::new(),
                     Incidents::RandomWithMoves => " --moves".to_owned(),
                     Incidents::Scripted(incident) => format!(" --incident {incident}"),
                 };
-                format!("operator {seed}{option} --shape {}", shape.of_seed(seed))
+                let registry = if registry { " --registry" } else { "" };
+                format!("operator {seed}{option}{registry} --shape {}", shape.of_seed(seed))
             }
             Mode::Balancing(scenario, shape) => {
                 format!("balancing-seed {seed} --scenario {scenario} --shape {}", shape.of_seed(seed))
             }
+            Mode::Tiering(plan, shape) => format!("tiering-seed {seed} {plan} --shape {}", shape.of_seed(seed)),
         };
         let option = bug.map(|bug| format!(" --bug {}", bug.name())).unwrap_or_default();
         format!("cargo run --profile sim -p sim -- {arguments}{option}")
@@ -70,14 +74,17 @@ fn outcome(Plan { mode, seed, bug }: Plan, settings: Settings, log: bool) -> (Ev
     ClusterBug::plant(bug);
     let event_log = EventLog::default();
     let errors = event_log.clone().with_filter(LevelFilter::ERROR);
-    let _log = tracing_subscriber::registry().with(log.then(log_layer)).with(errors).set_default();
+    let counts =
+        matches!(mode, Mode::Tiering(..)).then(|| MessageCounts(event_log.clone()).with_filter(LevelFilter::INFO));
+    let _log = tracing_subscriber::registry().with(log.then(log_layer)).with(errors).with(counts).set_default();
     let run = |world| match mode {
-        Mode::Incidents { incidents, shape } => {
-            Box::pin(cluster_maintenance::run(world, seed, shape.of_seed(seed), incidents, event_log.clone()))
+        Mode::Incidents { incidents, registry, shape } => {
+            Box::pin(operator::run(world, seed, shape.of_seed(seed), incidents, registry, event_log.clone()))
         }
         Mode::Balancing(scenario, shape) => {
             balancing::run(world, scenario, seed, shape.of_seed(seed), event_log.clone())
         }
+        Mode::Tiering(plan, shape) => tiering::run(world, seed, shape.of_seed(seed), plan, event_log.clone()),
     };
     let result = match caught(|| simulate(settings, |world| -> BoxFuture<_> { run(world) })) {
         Ok((result, report)) => result.map(|()| report),
@@ -94,7 +101,7 @@ pub fn one(plan: Plan, trace: bool, log: bool) -> bool {
     event_log.lines().iter().for_each(|line| println!("{line}"));
     match &result {
         Ok(report) => println!("seed {} passed: {report:?}", plan.name()),
-        Err(Failure { kind, details }) => println!("seed {} failed: {kind}: {details}", plan.name()),
+        Err(failure) => println!("seed {} failed: {failure}", plan.name()),
     }
     result.is_ok()
 }

@@ -3,6 +3,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use env::Next;
+use planted_bugs::planted;
 use record::{Offset, Timestamp};
 
 use super::{CleanerStage, LogCleaner};
@@ -14,7 +15,6 @@ use crate::kafka_logs::is_transaction_state;
 use crate::log::Log;
 use crate::log::state::{AppendGate, LogState};
 use crate::segment::{Segment, SegmentSummary};
-use crate::settings::Mutant;
 
 /// After this many consecutive checkpoints, every closed segment is below the recovery point in both checkpoint files,
 /// so the cleaner may replace it.
@@ -102,11 +102,12 @@ impl LogCleaner {
         };
         let config = state.config().clone();
         drop(state);
-        let forgets = self.shared.settings.has(Mutant::ForgetTombstonesEarly);
         // The wall clock is uncertain, and `now` is its lower bound. New delete horizons count from the upper bound.
         let uncertainty_ms = self.shared.env.clock.wall_ms().saturating_sub(now.0).max(0);
+        let delete_retention_ms = config.delete_retention_ms.saturating_add(uncertainty_ms);
+        planted!(ForgetTombstonesEarly in self.shared.settings => let delete_retention_ms = 0);
         let rules = CompactionRules {
-            delete_retention_ms: if forgets { 0 } else { config.delete_retention_ms.saturating_add(uncertainty_ms) },
+            delete_retention_ms,
             keeps_expired: log.is_copied_below(choice.end.max(log.removal_horizon().end)),
             avoids_empty_batches: is_transaction_state(log.name())
                 && self.shared.is_takeover_open.load(Ordering::Relaxed),
@@ -126,6 +127,7 @@ fn choice(log: &Log, state: &LogState, now: Timestamp) -> Option<CleanableRange>
         return None;
     }
     if state.compaction.is_being_copied()
+        || state.compaction.pauses > 0
         || !state.config().compacts
         || !state.is_configured
         || state.gate() != AppendGate::Open
@@ -147,6 +149,7 @@ fn choice(log: &Log, state: &LogState, now: Timestamp) -> Option<CleanableRange>
         compacted_end: state.compaction.compacted_end(),
         last_stable: log.high_watermark_learned().min(first_unstable),
         replaceable_below: bounds.into_iter().min().expect("the array is not empty"),
+        held_from: state.held_from(),
     };
     let rules = CleanableRules {
         dirty_ratio_min: state.config().dirty_ratio_min,

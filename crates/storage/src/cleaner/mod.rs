@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::{Instant, Next, Worker};
+use planted_bugs::planted;
 use record::Offset;
 use tokio::sync::oneshot::error::TryRecvError;
 
@@ -20,7 +21,7 @@ use crate::log_dir_shared_state::{LogDirContext, Ticket};
 use crate::log_registry::LogRegistry;
 use crate::producer_snapshots;
 use crate::segment::Segment;
-use crate::settings::{CompactionSettings, Mutant};
+use crate::settings::CompactionSettings;
 
 pub(crate) struct LogCleaner {
     shared: Arc<LogDirContext>,
@@ -138,6 +139,11 @@ impl LogCleaner {
         Next::At(self.now() + HORIZON_RETRY)
     }
 
+    fn sync_directory(&self, log: &Log) -> io::Result<()> {
+        planted!(ReplaceBeforeDirectorySync in self.shared.settings => return Ok(()));
+        self.shared.env.disk.sync_dir(&log.directory())
+    }
+
     /// Syncs the directory of the cleaned segment, then asks the committer thread to record the swap in the journal.
     fn sync_names(&mut self, log: Arc<Log>, run: Box<CleanerRun>, finished: CleanedSegment) -> Next {
         if let Some(marker) = finished.findings.dropped_marker
@@ -146,9 +152,7 @@ impl LogCleaner {
             tracing::warn!(log = %log.name(), "an old producer snapshot cannot be removed: {error}");
             return self.discard(Some(finished.target));
         }
-        if !self.shared.settings.has(Mutant::ReplaceBeforeDirectorySync)
-            && let Err(error) = self.shared.env.disk.sync_dir(&log.directory())
-        {
+        if let Err(error) = self.sync_directory(&log) {
             self.shared.go_offline("a sync of a directory failed", &error);
             return Next::Stop;
         }

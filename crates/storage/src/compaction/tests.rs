@@ -236,6 +236,7 @@ fn what_is_due_goes_by_dirt_and_by_age() {
         compacted_end: Offset(compacted_end),
         last_stable: Offset(420),
         replaceable_below: Offset(400),
+        held_from: None,
     };
     let now = Timestamp(10_000);
     let of = |log: &LogToClean<'_>, rules: &CleanableRules| {
@@ -268,6 +269,41 @@ fn what_is_due_goes_by_dirt_and_by_age() {
     // Segments above `replaceable_below` are left out. If the rest is not due, the log awaits a checkpoint.
     assert_eq!(of(&LogToClean { replaceable_below: Offset(350), ..log(0) }, &rules), (0, 300, 2100, true, false));
     assert_eq!(of(&LogToClean { replaceable_below: Offset(250), ..log(200) }, &rules), (200, 200, 0, false, true));
+}
+
+#[test]
+fn compaction_waits_for_a_table_for_seven_days_or_until_the_maximum_lag() {
+    const DAY_MS: i64 = 24 * 3_600_000;
+    // The records are from the first seconds of day 0, and the segments were closed on the days 11 to 14.
+    let mut segments = closed(&[400, 500, 300, 900, 50]);
+    (10..).zip(&mut segments).for_each(|(day, segment)| segment.created = Timestamp(day * DAY_MS));
+    for (position, compacted_end, now_ms, lag_ms_max, expected) in [
+        (0, 0, 15 * DAY_MS, i64::MAX, None),
+        (199, 0, 15 * DAY_MS, i64::MAX, Some(100)),
+        (200, 0, 15 * DAY_MS, i64::MAX, Some(200)),
+        (420, 0, 15 * DAY_MS, i64::MAX, Some(400)),
+        // The table began when the log was compacted already.
+        (0, 200, 15 * DAY_MS, i64::MAX, None),
+        (0, 0, 18 * DAY_MS, i64::MAX, None),
+        (0, 0, 18 * DAY_MS + 1, i64::MAX, Some(100)),
+        (300, 0, 18 * DAY_MS + 1, i64::MAX, Some(300)),
+        (0, 0, 22 * DAY_MS, i64::MAX, Some(400)),
+        (0, 0, 15 * DAY_MS, 15 * DAY_MS - 2001, Some(200)),
+        (0, 0, 15 * DAY_MS, 15 * DAY_MS - 2002, Some(300)),
+    ] {
+        let log = LogToClean {
+            segments: &segments,
+            log_start: Offset(0),
+            log_end: Offset(420),
+            compacted_end: Offset(compacted_end),
+            last_stable: Offset(420),
+            replaceable_below: Offset(400),
+            held_from: Some(Offset(position)),
+        };
+        let rules = CleanableRules { dirty_ratio_min: 0.0, lag_ms_min: 0, lag_ms_max };
+        let range = find_cleanable(&log, &rules, Timestamp(now_ms));
+        assert_eq!(range.is_due.then_some(range.end.0), expected, "from {position} at {now_ms}");
+    }
 }
 
 /// A log of closed segments on a simulated disk, with the records that were written to it.

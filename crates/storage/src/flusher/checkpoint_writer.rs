@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use env::File;
+use planted_bugs::planted;
 use record::Offset;
 
 use super::syncs::{DirtySegment, SYNCS_MAX};
@@ -21,7 +22,6 @@ use crate::log::Log;
 use crate::log::state::AppendGate;
 use crate::log_dir_layout;
 use crate::segment::SegmentSummary;
-use crate::settings::Mutant;
 
 /// The two checkpoint files, which are written alternately, and where journal replay would begin for each.
 pub(crate) struct Checkpoints {
@@ -104,10 +104,10 @@ impl Flusher {
         let start = {
             let mut journal = self.shared.journal.lock();
             journal.checkpoint_at_bytes = journal.written_bytes + self.shared.settings.checkpoint_bytes;
-            if self.shared.settings.has(Mutant::RecycleBeforeCheckpoint) {
+            planted!(RecycleBeforeCheckpoint in self.shared.settings => {
                 let start = journal.published.number;
                 journal.recycle(start);
-            }
+            });
             journal.published
         };
         // Every log with durable data that is not yet in a segment is in one of these queues, or is being written.
@@ -282,6 +282,7 @@ impl Flusher {
                 durability: state.recorded_as(),
                 end: state.ends().log_end,
                 synced: state.ends().synced,
+                tiered_start: state.ends().tiered_start,
                 log_start: state.ends().log_start,
                 high_watermark: log.high_watermark_learned(),
                 lsn: state.lsn(),
@@ -333,8 +334,8 @@ impl Flusher {
         }
         // The journal keeps what the older checkpoint needs, in case the newer checkpoint file gets corrupted.
         let [one, other] = checkpoints.starts;
-        let is_careless = self.shared.settings.has(Mutant::RecycleAfterOneCheckpoint);
-        let oldest = if is_careless { one.max(other) } else { one.min(other) };
+        let oldest = one.min(other);
+        planted!(RecycleAfterOneCheckpoint in self.shared.settings => let oldest = one.max(other));
         let (recycled, is_waited_for, short) = {
             let mut journal = self.shared.journal.lock();
             (journal.recycle(oldest), journal.wanted_bytes.is_some(), journal.take_short())

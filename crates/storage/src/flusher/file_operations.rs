@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use planted_bugs::planted;
 use record::Offset;
 
 use super::truncation::Truncation;
@@ -14,7 +15,6 @@ use crate::log::Log;
 use crate::log::state::AppendGate;
 use crate::log_removal::{RemovalStage, is_in_use};
 use crate::segment::Segment;
-use crate::settings::Mutant;
 
 /// A multi-step file operation in progress.
 pub(super) enum FileOperation {
@@ -66,6 +66,7 @@ impl Flusher {
                 self.shared.work.lock().jobs.push_back(job);
                 return Ok(Work::Later(self.now() + REPLACE_WAIT));
             }
+            FlusherJob::BeginTiering { log, sender } => self.begin_tiering(&log, sender)?,
             FlusherJob::Truncation { log } => self.begin_truncation(log)?,
             FlusherJob::DropSegments { log } => self.begin_drop(log),
             FlusherJob::CreateFile { log } => {
@@ -196,13 +197,11 @@ impl Flusher {
                     Err(fatal) => return Err(fatal),
                 }
             }
-            CreateFileStage::SyncDirectory { durable_segment }
-                if self.shared.settings.has(Mutant::NoDirectorySyncOnDirectPath) =>
-            {
-                log.state().end_file_creation(Some(durable_segment));
-                return Ok(None);
-            }
             CreateFileStage::SyncDirectory { durable_segment } => {
+                planted!(NoDirectorySyncOnDirectPath in self.shared.settings => {
+                    log.state().end_file_creation(Some(durable_segment));
+                    return Ok(None);
+                });
                 let synced = self.shared.env.disk.sync_dir(&log.directory());
                 synced.map_err(|error| fatal(what, &error))?;
                 CreateFileStage::SyncRoot { durable_segment }

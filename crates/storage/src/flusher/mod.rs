@@ -9,6 +9,7 @@ mod retention;
 mod segment_writes;
 mod shutdown;
 mod syncs;
+mod tiered_format;
 mod truncation;
 mod truncation_backup;
 
@@ -22,9 +23,10 @@ use record::Offset;
 
 use crate::coverage_counters::RareState;
 use crate::fsync_pool::SyncProgress;
-use crate::log::Log;
+use crate::log::{Log, LogStartError};
 use crate::log_dir_shared_state::{LogDirContext, Offline, TicketSender};
 use crate::log_registry::LogRegistry;
+use crate::meta_properties::MetaProperties;
 use crate::segment::{Segment, SegmentError};
 use crate::shortage::Shortage;
 pub(crate) use checkpoint_writer::Checkpoints;
@@ -50,6 +52,8 @@ pub(crate) struct FlusherWork {
 }
 
 pub(crate) enum FlusherJob {
+    /// Raise the directory's format, and then journal that the log is tiered.
+    BeginTiering { log: Arc<Log>, sender: TicketSender<Result<Offset, LogStartError>> },
     /// Apply a partial or full truncation whose journal record is durable.
     Truncation { log: Arc<Log> },
     /// Drop the segments below the log start offset.
@@ -67,7 +71,8 @@ pub(crate) enum FlusherJob {
 impl FlusherJob {
     fn log(&self) -> &Arc<Log> {
         match self {
-            FlusherJob::Truncation { log }
+            FlusherJob::BeginTiering { log, .. }
+            | FlusherJob::Truncation { log }
             | FlusherJob::DropSegments { log }
             | FlusherJob::CreateFile { log }
             | FlusherJob::PlanTruncation { log, .. }
@@ -92,6 +97,8 @@ impl LogDirContext {
 pub(crate) struct Flusher {
     shared: Arc<LogDirContext>,
     registry: Arc<LogRegistry>,
+    /// The content of `meta.properties`.
+    properties: MetaProperties,
     /// The log whose buffered batches are being written to its segments.
     writing: Option<Arc<Log>>,
     change: Option<FileOperation>,
@@ -151,7 +158,12 @@ pub(crate) const FULL_RETRY: Duration = Duration::from_secs(1);
 const SPACE_CHECK: Duration = Duration::from_secs(1);
 
 impl Flusher {
-    pub fn new(shared: Arc<LogDirContext>, registry: Arc<LogRegistry>, checkpoints: Checkpoints) -> Self {
+    pub fn new(
+        shared: Arc<LogDirContext>,
+        registry: Arc<LogRegistry>,
+        checkpoints: Checkpoints,
+        properties: MetaProperties,
+    ) -> Self {
         let now = shared.env.clock.now();
         let retention = PeriodicPass::new(now, shared.settings.retention_check);
         let producer_expiration = PeriodicPass::new(now, shared.settings.producer_expiration_check);
@@ -194,6 +206,7 @@ impl Flusher {
         Self {
             shared,
             registry,
+            properties,
             writing: None,
             change: None,
             plans: VecDeque::new(),

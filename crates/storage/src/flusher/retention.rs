@@ -81,23 +81,16 @@ fn retain(log: &Arc<Log>, expiry: Option<Timestamp>, wall: Timestamp) {
         if state.gate() != AppendGate::Open || !state.is_configured {
             return;
         }
-        let retained: Vec<RetainedSegment> = state
-            .files()
-            .segments
-            .iter()
-            .map(|segment| {
-                let summary = segment.summary();
-                RetainedSegment {
-                    base_offset: summary.base_offset,
-                    size_bytes: summary.size_bytes.into(),
-                    largest_timestamp: summary.largest_timestamp(),
-                }
-            })
-            .collect();
-        let rules = RetentionRules {
-            deletes: state.config().deletes,
-            retention_ms: state.config().retention_ms,
-            retention_bytes: state.config().retention_bytes,
+        let retained: Vec<_> = state.files().segments.iter().map(|it| RetainedSegment::of(&it.summary())).collect();
+        let (config, ends) = (state.config(), state.ends());
+        let rules = match ends.tiered_start {
+            // The bucket may lack any record, so a tiered log loses its active segment only if that has no live record.
+            Some(_) => RetentionRules { deletes: ends.log_start == ends.log_end, retention_ms: -1, retention_bytes: 0 },
+            None => RetentionRules {
+                deletes: config.deletes,
+                retention_ms: config.retention_ms,
+                retention_bytes: config.retention_bytes,
+            },
         };
         let view = retention::RetainedLog {
             segments: &retained,
@@ -106,7 +99,7 @@ fn retain(log: &Arc<Log>, expiry: Option<Timestamp>, wall: Timestamp) {
             high_watermark: log.high_watermark_learned(),
             is_follower,
         };
-        let expired = retention::expired(&view, &rules, expiry).len();
+        let expired = retention::expired_count(&view, &rules, expiry, state.held_from());
         if expired == 0 {
             return;
         }

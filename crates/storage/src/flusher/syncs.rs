@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use planted_bugs::planted;
 use record::Offset;
 
 use super::Flusher;
@@ -12,7 +13,6 @@ use crate::fsync_pool::{SyncOwner, SyncProgress, SyncTarget};
 use crate::log::Log;
 use crate::log::state::LogPosition;
 use crate::segment::Segment;
-use crate::settings::Mutant;
 
 /// A segment to be synced: its key (log id and base offset), its log, and the segment.
 pub(super) type DirtySegment = ((u64, Offset), Weak<Log>, Arc<Segment>);
@@ -72,17 +72,16 @@ impl Flusher {
         while self.covered.len() < SYNCS_MAX
             && let Some(dirty) = segments.pop_front()
         {
-            if let Some(segment) = self.cover(dirty)
-                && !self.shared.settings.has(Mutant::CheckpointBeforeSegmentSync)
-            {
+            if let Some(segment) = self.cover(dirty) {
+                planted!(CheckpointBeforeSegmentSync in self.shared.settings => continue);
                 self.shared.sync_soon(SyncOwner::Flusher, SyncTarget::Segment(segment));
             }
         }
     }
 
     pub(super) fn sync_directory(&mut self, directory: Arc<Path>) {
-        if self.dirty_directories.remove(&directory) && !self.shared.settings.has(Mutant::CheckpointBeforeDirectorySync)
-        {
+        if self.dirty_directories.remove(&directory) {
+            planted!(CheckpointBeforeDirectorySync in self.shared.settings => return);
             self.shared.sync_soon(SyncOwner::Flusher, SyncTarget::Directory(directory));
         }
     }
@@ -98,9 +97,8 @@ impl Flusher {
         let segments = self.segments_to_sync(usize::MAX).into_iter().filter_map(|dirty| self.cover(dirty)).collect();
         let directories = std::mem::take(&mut self.dirty_directories).into_iter().collect();
         self.file_system_sync_slow_at = Some(now + SLOW_PER_FILE * count as u32);
-        if !self.shared.settings.has(Mutant::CheckpointBeforeSegmentSync) {
-            self.shared.sync_soon(SyncOwner::Flusher, SyncTarget::FileSystem(segments, directories));
-        }
+        planted!(CheckpointBeforeSegmentSync in self.shared.settings => return);
+        self.shared.sync_soon(SyncOwner::Flusher, SyncTarget::FileSystem(segments, directories));
     }
 
     /// Notes how far the coming sync of a segment will reach. Returns `None` if the segment was synced, truncated,

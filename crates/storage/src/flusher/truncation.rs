@@ -7,10 +7,12 @@ use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use planted_bugs::planted;
 use record::{BatchView, Offset};
 
 use super::truncation_backup::{self, TruncationBackup};
 use super::{FileOperation, FlushError, Flusher, StepResult, Work, fatal, io_error};
+use crate::TieredState;
 use crate::in_memory_log_tail::TailBatch;
 use crate::log::state::{AppendGate, LogOperation, LogState};
 use crate::log::{Log, TruncateError, resolve};
@@ -18,16 +20,15 @@ use crate::log_dir_shared_state::TicketSender;
 use crate::producer_snapshots;
 use crate::producer_state::ProducerState;
 use crate::segment::{BatchPosition, FilePosition, Segment, SegmentSummary};
-use crate::settings::Mutant;
 
 pub(crate) type TruncationSender = TicketSender<Result<Offset, TruncateError>>;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(crate) enum TruncationTarget {
     /// Removes the batch that contains this offset, and all later ones.
     Truncate { to: Offset },
-    /// Empties the log and restarts it at this offset.
-    Reset { start: Offset },
+    /// Empties the log and restarts it at this offset, as a tiered log with this state if there is one.
+    Reset { start: Offset, tiered: Option<Arc<TieredState>> },
 }
 
 /// The state of the log after a partial or full truncation.
@@ -35,7 +36,7 @@ enum TruncationOutcome {
     /// `left` is the remaining last segment, and `producers` is the producer state at its end.
     Truncation { left: SegmentSummary, producers: ProducerState },
     /// The log is empty and begins at `start`.
-    Reset { start: Offset },
+    Reset { start: Offset, tiered: Option<Arc<TieredState>> },
 }
 
 /// A partial or full truncation that is being prepared and has not been queued for the journal yet.
@@ -93,12 +94,19 @@ impl Flusher {
         sets_aside: bool,
         sender: TruncationSender,
     ) -> Result<(), FlushError> {
+        if matches!(goal, TruncationTarget::Reset { tiered: Some(_), .. })
+            && let Err(error) = self.raise_format()
+        {
+            log.open_gate(&mut log.state());
+            resolve(sender, Err(TruncateError::Paused));
+            return Err(error);
+        }
         let backup = if sets_aside { Some(self.begin_backup(&log)?) } else { None };
         let (files, tail) = (VecDeque::new(), Vec::new());
         let to = match goal {
             TruncationTarget::Truncate { to } => to,
-            TruncationTarget::Reset { start } => {
-                let outcome = TruncationOutcome::Reset { start };
+            TruncationTarget::Reset { start, tiered } => {
+                let outcome = TruncationOutcome::Reset { start, tiered };
                 self.plans.push_back(TruncationPlan { log, sender, outcome, files, tail, backup });
                 return Ok(());
             }
@@ -208,7 +216,7 @@ impl Flusher {
         let end = log.ends().log_end;
         let removed = match outcome {
             TruncationOutcome::Truncation { left, producers } => log.apply_truncation(left, producers),
-            TruncationOutcome::Reset { start } => log.restart(start),
+            TruncationOutcome::Reset { start, tiered } => log.restart(start, tiered.as_deref()),
         };
         if let Some(directory) = &backup_dir {
             truncation_backup::report_set_aside(&log, directory, end, log.ends().log_end);
@@ -255,11 +263,9 @@ impl Flusher {
             TruncationStage::RemoveSnapshots => {
                 let end = log.state().ends().log_end;
                 let ends = producer_snapshots::list(disk, &log.directory()).map_err(|error| fatal(what, &error))?;
-                if !self.shared.settings.has(Mutant::KeepSnapshotsBeyondCut) {
-                    for beyond in ends.into_iter().filter(|beyond| *beyond > end) {
-                        producer_snapshots::remove(disk, &log.directory(), beyond)
-                            .map_err(|error| fatal(what, &error))?;
-                    }
+                for beyond in ends.into_iter().filter(|beyond| *beyond > end) {
+                    planted!(KeepSnapshotsBeyondCut in self.shared.settings => continue);
+                    producer_snapshots::remove(disk, &log.directory(), beyond).map_err(|error| fatal(what, &error))?;
                 }
                 TruncationStage::WriteSnapshot
             }
@@ -341,10 +347,16 @@ impl TruncationPlan {
                     producers.apply(&view, view.body());
                 }
                 producers.apply_nothing(left.end_offset);
-                producers.keep_below(left.end_offset, &log.state().producers);
+                let state = log.state();
+                producers.keep_below(left.end_offset, &state.producers);
+                if state.ends().tiered_start.is_some() {
+                    producers.reopen_transactions(left.end_offset, &state.producers);
+                }
                 LogOperation::Truncation { left: *left, set_aside }
             }
-            TruncationOutcome::Reset { start } => LogOperation::Reset { start: *start, set_aside },
+            TruncationOutcome::Reset { start, tiered } => {
+                LogOperation::Reset { start: *start, set_aside, tiered: tiered.clone() }
+            }
         };
         log.record(operation);
         (log, PlannedTruncation { outcome, backup_dir: backup.map(|backup| backup.directory), sender })

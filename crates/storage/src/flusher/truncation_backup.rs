@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::{File, OpenOptions};
+use planted_bugs::planted;
 use record::Offset;
 
 use super::{FlushError, Flusher, StepResult, Work, fatal, io_error, segment_error};
@@ -14,7 +15,6 @@ use crate::log::Log;
 use crate::log_dir_layout;
 use crate::segment::{FileKind, Segment, SegmentSummary, file_name};
 use crate::set_aside_backups::REMEDY;
-use crate::settings::Mutant;
 
 pub(super) struct TruncationBackup {
     /// The number in the backup directory's name, which the journal record also carries.
@@ -67,6 +67,11 @@ impl Flusher {
             }
         }
         unreachable!("there are fewer directories than numbers")
+    }
+
+    fn sync_copy(&self, file: &dyn File) -> Result<(), FlushError> {
+        planted!(CutBeforeKept in self.shared.settings => return Ok(()));
+        file.sync_data().map_err(|error| fatal(WHAT, &error))
     }
 
     /// Makes the next disk call of the backup. Returns `None` once the backup is durable. `left` is the last segment
@@ -126,9 +131,7 @@ impl Flusher {
                     *copied += read as u32;
                     return Ok(Some(Work::Done));
                 }
-                if !self.shared.settings.has(Mutant::CutBeforeKept) {
-                    file.sync_data().map_err(|error| fatal(WHAT, &error))?;
-                }
+                self.sync_copy(&**file)?;
                 let segments = log.state().files().segments.iter().filter(|it| is_lost(it)).cloned().collect();
                 BackupStage::SyncSegments { segments }
             }

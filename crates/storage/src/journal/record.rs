@@ -1,8 +1,12 @@
 //! The format of journal records. Each concerns one log, and carries that log's previous end offset so that replay
 //! detects gaps. Its checksum is seeded with the incarnation (a random number drawn at each startup), so stale records
 //! in a reused file are rejected.
+use std::sync::Arc;
+
 use ::record::{LeaderEpoch, Offset, Timestamp, TopicId};
 
+use crate::TieredState;
+use crate::log::state::StartChange;
 use crate::segment::SegmentSummary;
 use crate::settings::Durability;
 
@@ -43,14 +47,15 @@ pub(crate) enum Body<'a> {
     /// and `high_watermark` the value after the truncation. `set_aside` numbers the directory with the backup of the
     /// removed records, or is 0 without one.
     Truncation { to: Offset, epoch: LeaderEpoch, high_watermark: Offset, set_aside: u32, left: SegmentSummary },
-    /// The log start offset advances.
-    LogStart { to: Offset },
+    /// The log's start offsets change.
+    Start(StartChange),
     /// A compacted segment, already durable, replaces the segments whose base offsets are in `from..to`.
     /// Everything below `compacted_end` has then been compacted.
     Replace { from: Offset, to: Offset, compacted_end: Offset, summary: SegmentSummary },
     /// The log is emptied and restarts at a new offset. Its first segment begins at `base`, which may be below
-    /// `log_start` if that lies within a batch. `set_aside` is as in `Truncation`.
-    Reset { log_start: Offset, base: Offset, set_aside: u32 },
+    /// `log_start` if that lies within a batch. `set_aside` is as in `Truncation`. With `tiered`, the log is tiered and
+    /// continues from that state.
+    Reset { log_start: Offset, base: Offset, set_aside: u32, tiered: Option<Arc<TieredState>> },
     /// A log arrives from another log directory. The format reserves this kind, but no release writes it.
     SwapIn { entry: &'a [u8] },
     /// Everything below `end` is in synced segments. Earlier releases kept `durability=relaxed` logs outside the
@@ -67,14 +72,17 @@ impl Body<'_> {
             Body::Data { .. } => 2,
             Body::DirectWrite { .. } => 3,
             Body::LegacyTruncation { .. } => 4,
-            Body::LogStart { .. } => 5,
+            Body::Start(StartChange::Partition(_)) => 5,
             Body::Delete => 6,
             Body::SwapIn { .. } => 7,
             Body::Replace { .. } => 8,
             Body::Synced { .. } => 9,
             Body::Faulty { .. } => 10,
             Body::Truncation { .. } => 11,
-            Body::Reset { .. } => 12,
+            Body::Reset { tiered: None, .. } => 12,
+            Body::Start(StartChange::Tiered(_)) => 13,
+            Body::Start(StartChange::Local(_)) => 14,
+            Body::Reset { tiered: Some(_), .. } => 15,
         }
     }
 
@@ -111,17 +119,23 @@ impl Body<'_> {
                 out.extend_from_slice(&size_bytes.to_be_bytes());
                 out.extend_from_slice(&crc.to_be_bytes());
             }
-            Body::LogStart { to } => out.extend_from_slice(&to.0.to_be_bytes()),
+            Body::Start(StartChange::Local(to) | StartChange::Partition(to)) => {
+                out.extend_from_slice(&to.0.to_be_bytes())
+            }
+            Body::Start(StartChange::Tiered(is_tiered)) => out.push((*is_tiered).into()),
             Body::Replace { from, to, compacted_end, summary } => {
                 for offset in [from, to, compacted_end] {
                     out.extend_from_slice(&offset.0.to_be_bytes());
                 }
                 put_summary(out, summary);
             }
-            Body::Reset { log_start, base, set_aside } => {
+            Body::Reset { log_start, base, set_aside, tiered } => {
                 out.extend_from_slice(&log_start.0.to_be_bytes());
                 out.extend_from_slice(&base.0.to_be_bytes());
                 out.extend_from_slice(&set_aside.to_be_bytes());
+                if let Some(state) = tiered {
+                    state.encode(out);
+                }
             }
             Body::SwapIn { entry } => out.extend_from_slice(entry),
             Body::Synced { end, place, durability } => {
@@ -195,7 +209,7 @@ fn decode_body<'a>(kind: u8, fields: &mut Fields<'a>) -> Option<Body<'a>> {
             crc: fields.u32()?,
         },
         4 => Body::LegacyTruncation { to: fields.offset()?, epoch: LeaderEpoch(fields.i32()?) },
-        5 => Body::LogStart { to: fields.offset()? },
+        5 => Body::Start(StartChange::Partition(fields.offset()?)),
         6 => Body::Delete,
         7 => Body::SwapIn { entry: fields.rest() },
         8 => Body::Replace {
@@ -213,7 +227,14 @@ fn decode_body<'a>(kind: u8, fields: &mut Fields<'a>) -> Option<Body<'a>> {
             set_aside: fields.u32()?,
             left: fields.summary()?,
         },
-        12 => Body::Reset { log_start: fields.offset()?, base: fields.offset()?, set_aside: fields.u32()? },
+        12 | 15 => Body::Reset {
+            log_start: fields.offset()?,
+            base: fields.offset()?,
+            set_aside: fields.u32()?,
+            tiered: if kind == 15 { Some(Arc::new(TieredState::decode(&mut fields.0)?)) } else { None },
+        },
+        13 => Body::Start(StartChange::Tiered(fields.u8()? == 1)),
+        14 => Body::Start(StartChange::Local(fields.offset()?)),
         _ => return None,
     };
     fields.0.is_empty().then_some(body)

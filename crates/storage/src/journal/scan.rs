@@ -2,14 +2,19 @@
 //! commit. If that commit or a later one was durable, the journal is damaged: the scan notes the loss and continues.
 //! Otherwise it is a torn write, and the journal ends before it.
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use ::record::{Offset, TopicId, TopicPartition};
 use env::AlignedBuffer;
+use planted_bugs::planted;
 
 use super::BLOCK;
 use super::header::{CommitBatchHeader, CommitBatchKind, JournalPosition, NextLocation, SECTOR};
 use super::record::{Body, DATA_BYTES, HEAD_BYTES, JournalRecord, SegmentPosition};
 use super::writer::{JournalCursor, JournalFile, journal_file_path};
+use crate::TieredState;
+use crate::log::state::StartChange;
+use crate::planted_bugs::Switch;
 use crate::recovery::{OpenError, io_error};
 use crate::segment::SegmentSummary;
 use crate::settings::Durability;
@@ -77,15 +82,15 @@ pub(crate) enum ScannedBody {
     Faulty { from: Offset, to: Offset },
     /// The position and checksum of data that was written straight to its segment.
     DirectWrite { end: Offset, place: SegmentPosition, size_bytes: u32, crc: u32 },
-    /// The log start offset advances.
-    LogStart { to: Offset },
+    /// The log's start offsets change.
+    Start(StartChange),
     /// A damaged record in a durable commit. Its log id and previous end offset are unverified. `confirmed_end` is its
     /// end offset, if its record batches confirm it.
     Lost { kind: u8, confirmed_end: Option<Offset> },
     /// A compacted segment replaces the segments whose base offsets are in `from..to`.
     Replace { from: Offset, to: Offset, compacted_end: Offset, summary: SegmentSummary },
     /// The log is emptied and restarts at a new offset.
-    Reset { log_start: Offset, base: Offset, set_aside: u32 },
+    Reset { log_start: Offset, base: Offset, set_aside: u32, tiered: Option<Arc<TieredState>> },
     /// Everything below `end` is in synced segments.
     Synced { end: Offset, place: SegmentPosition, durability: Durability },
     /// The truncation record of earlier releases.
@@ -142,6 +147,7 @@ pub(crate) struct JournalScanner<'a> {
     /// The header at the start of each journal file, with its checksum.
     pub(super) heads: Vec<Option<(CommitBatchHeader, u32)>>,
     pub(super) buffer: ReadBuffer,
+    pub switch: Switch,
 }
 
 impl<'a> JournalScanner<'a> {
@@ -153,7 +159,7 @@ impl<'a> JournalScanner<'a> {
             let head = buffer.read_only(slot, 0, BLOCK as u64)?.and_then(CommitBatchHeader::decode);
             heads.push(head.filter(|(header, _)| header.place == JournalPosition { file_number: slot.number, at: 0 }));
         }
-        Ok(Self { journal_files, heads, buffer })
+        Ok(Self { journal_files, heads, buffer, switch: Switch::default() })
     }
 
     /// Returns the first commit number of each journal file.
@@ -161,14 +167,8 @@ impl<'a> JournalScanner<'a> {
         self.heads.iter().map(|head| head.map(|(header, _)| header.number)).collect()
     }
 
-    /// Scans from `start`. `durable_commit` is the newest commit that the checkpoint knows to be durable. `keeps_torn`
-    /// enables a deliberate bug for tests, which accepts the intact records of a torn commit.
-    pub fn scan(
-        &mut self,
-        start: JournalCursor,
-        durable_commit: u64,
-        keeps_torn: bool,
-    ) -> Result<JournalScan, OpenError> {
+    /// Scans from `start`. `durable_commit` is the newest commit that the checkpoint knows to be durable.
+    pub fn scan(&mut self, start: JournalCursor, durable_commit: u64) -> Result<JournalScan, OpenError> {
         let mut scanned = JournalScan { start, end: start, durable_commit, ..JournalScan::default() };
         loop {
             let Some((header, crc)) = self.next_header(&scanned.end)? else {
@@ -185,9 +185,7 @@ impl<'a> JournalScanner<'a> {
                     scanned.lose(&header, salvaged.is_incomplete);
                     scanned.records.extend(salvaged.records);
                 } else {
-                    if keeps_torn {
-                        scanned.records.extend(torn);
-                    }
+                    planted!(ReplayDiscardedGroup in self.switch => scanned.records.extend(torn));
                     scanned.is_torn = true;
                     break;
                 }
@@ -364,12 +362,12 @@ fn scanned_body(body: &Body<'_>, record: JournalPosition) -> ScannedBody {
         Body::DirectWrite { end, place, size_bytes, crc } => {
             ScannedBody::DirectWrite { end: *end, place: *place, size_bytes: *size_bytes, crc: *crc }
         }
-        Body::LogStart { to } => ScannedBody::LogStart { to: *to },
+        Body::Start(change) => ScannedBody::Start(*change),
         Body::Replace { from, to, compacted_end, summary } => {
             ScannedBody::Replace { from: *from, to: *to, compacted_end: *compacted_end, summary: *summary }
         }
-        Body::Reset { log_start, base, set_aside } => {
-            ScannedBody::Reset { log_start: *log_start, base: *base, set_aside: *set_aside }
+        Body::Reset { log_start, base, set_aside, tiered } => {
+            ScannedBody::Reset { log_start: *log_start, base: *base, set_aside: *set_aside, tiered: tiered.clone() }
         }
         Body::SwapIn { .. } => ScannedBody::Unsupported,
         Body::Synced { end, place, durability } => {

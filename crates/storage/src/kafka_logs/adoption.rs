@@ -74,7 +74,7 @@ pub fn finish_adoption(env: &Env, path: &Path) -> Result<(), ConversionError> {
             let is_checkpoint = layout::OFFSET_CHECKPOINTS.contains(&entry.name.trim_end_matches(".tmp"));
             match entry.is_dir.then(|| Folder::of(&entry.name)) {
                 None if is_checkpoint => writer.remove(&path.join(entry.name))?,
-                Some(Folder::Deleted) => writer.remove(&path.join(entry.name))?,
+                Some(Folder::Deleted | Folder::RemoteIndexCache) => writer.remove(&path.join(entry.name))?,
                 Some(Folder::Partition(_)) if is_empty(&mut writer, &path.join(&entry.name))? => {
                     writer.remove(&path.join(entry.name))?;
                 }

@@ -1,23 +1,25 @@
 //! Surveys a log directory of Kafka without writing to it: finds everything that prevents its adoption, and builds the
 //! checkpoint with which Ottla will open it.
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use env::disk::read_file;
 use env::{Disk, Env};
-use record::{Offset, Timestamp, TopicPartition};
+use record::{Offset, Timestamp, TopicId, TopicPartition};
 
 use super::finding::{Finding, FindingKind};
 use super::layout::{self, Folder};
-use super::log_survey::{LogSurvey, SMALL_FILE_BYTES_MAX, SurveyedLog, read_text, tiered_storage};
+use super::log_survey::{LogSurvey, SMALL_FILE_BYTES_MAX, SurveyedLog, read_text};
 use super::text_files::{self, Offsets};
 use crate::checkpoint::{CheckpointBuilder, CheckpointEntryView};
 use crate::journal::record::SegmentPosition;
+use crate::leader_epochs::LeaderEpochs;
 use crate::log::state::LogPosition;
 use crate::segment::OpenFiles;
 use crate::settings::{Durability, Settings};
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct SurveyOptions {
     /// Kafka may be running, so whatever its shutdown will settle is not reported. Such a survey cannot be adopted.
     pub is_running: bool,
@@ -25,6 +27,20 @@ pub struct SurveyOptions {
     pub is_deep: bool,
     /// The directory holds only the metadata log. Kafka marks no clean shutdown there, and Ottla needs no journal.
     pub is_metadata_only: bool,
+    /// The topics with `remote.storage.enable`, whose logs may begin below their first segment.
+    pub tiered_topics: BTreeSet<String>,
+}
+
+/// A log of a tiered topic. The disk lacks its records from `start` to `local_start`.
+#[derive(Clone, Debug)]
+pub struct TieredLog {
+    pub folder: PathBuf,
+    pub topic_id: TopicId,
+    pub partition: i32,
+    pub start: Offset,
+    pub local_start: Offset,
+    pub end: Offset,
+    pub epochs: LeaderEpochs,
 }
 
 pub struct KafkaSurvey {
@@ -37,7 +53,9 @@ pub struct KafkaSurvey {
     pub size_bytes: u64,
     /// The free space that the adoption and Ottla's first start need.
     pub needed_bytes: u64,
-    pub(super) path: PathBuf,
+    /// The caller must make sure that a bucket has their remote records.
+    pub tiered: Vec<TieredLog>,
+    pub path: PathBuf,
     /// The entries of `partitions`, whose log ids count from 1. `None` if the logs were not read completely.
     pub(super) checkpoint: Option<CheckpointBuilder>,
 }
@@ -46,7 +64,7 @@ pub struct KafkaSurvey {
 const FIRST_LSN: u64 = 1;
 
 /// Surveys the partition logs in `path`. `settings` are those with which Ottla will open the directory.
-pub fn survey_kafka(env: &Env, path: &Path, settings: &Settings, options: SurveyOptions) -> KafkaSurvey {
+pub fn survey_kafka(env: &Env, path: &Path, settings: &Settings, options: &SurveyOptions) -> KafkaSurvey {
     let disk = &*env.disk;
     let mut survey = KafkaSurvey {
         findings: Vec::new(),
@@ -55,6 +73,7 @@ pub fn survey_kafka(env: &Env, path: &Path, settings: &Settings, options: Survey
         segments: 0,
         size_bytes: 0,
         needed_bytes: 0,
+        tiered: Vec::new(),
         path: path.to_owned(),
         checkpoint: None,
     };
@@ -79,6 +98,7 @@ pub fn survey_kafka(env: &Env, path: &Path, settings: &Settings, options: Survey
         let of = |offsets: &Offsets| offsets.get(&name).copied();
         let log_start = of(&log_starts).unwrap_or(Offset::ZERO);
         let mut log = LogSurvey::list(disk, &files, &path.join(name.to_string()), log_start);
+        log.tiered_start = options.tiered_topics.contains(&*name.topic).then_some(log_start);
         if !is_settled {
             let (segments, size_bytes) = log.read_formats(options.is_deep);
             survey.count(name, segments, size_bytes);
@@ -123,9 +143,8 @@ impl KafkaSurvey {
                     let remedy = "let Kafka run until the move has ended, or cancel the move";
                     self.findings.push(Finding::new(FindingKind::Move, &path, problem, remedy));
                 }
-                Folder::RemoteIndexCache => self.findings.push(tiered_storage(&path)),
                 Folder::Unknown if entry.name != "lost+found" => self.findings.push(Finding::unknown_folder(&path)),
-                Folder::Deleted | Folder::Metadata | Folder::Stray | Folder::Unknown => {}
+                Folder::Deleted | Folder::Metadata | Folder::RemoteIndexCache | Folder::Stray | Folder::Unknown => {}
             }
         }
         partitions
@@ -182,6 +201,15 @@ impl KafkaSurvey {
         let place = SegmentPosition { segment: active.base_offset, position: active.size_bytes };
         let high_watermark = high_watermark.unwrap_or(log_start).clamp(log_start, end);
         log.producers.high_watermark_moved(high_watermark);
+        self.tiered.extend(log.tiered_start.map(|start| TieredLog {
+            folder: self.path.join(name.to_string()),
+            topic_id: log.topic_id,
+            partition: name.partition,
+            start,
+            local_start: log_start,
+            end,
+            epochs: log.epochs.clone(),
+        }));
         checkpoint.push(&CheckpointEntryView {
             log_id: self.partitions.len() as u64,
             topic_id: log.topic_id,
@@ -189,6 +217,7 @@ impl KafkaSurvey {
             durability: Durability::Flush,
             end,
             synced: LogPosition { offset: end, place },
+            tiered_start: log.tiered_start,
             log_start,
             high_watermark,
             lsn: FIRST_LSN,

@@ -37,6 +37,8 @@ const OTTLA_FILES: [&str; 10] = [
 
 /// Recovers the directory, writes the journal's records to their segments, completes the indexes, and stages Kafka's
 /// files. It can be repeated, and Ottla can still open the directory. Returns the damage that Kafka will get.
+///
+/// A tiered log keeps its start, so the caller must know that Kafka has the remote records.
 pub fn prepare_give_back(
     env: &Env,
     path: &Path,
@@ -165,7 +167,7 @@ fn offset_checkpoints<'a>(logs: impl Iterator<Item = &'a Arc<Log>>) -> [(&'stati
         [(); 4].map(|()| Offsets::new());
     for log in logs {
         let (name, ends, compacted_end) = (log.name(), log.ends(), log.state().compaction.compacted_end());
-        log_starts.insert(name.clone(), ends.log_start);
+        log_starts.insert(name.clone(), ends.tiered_start);
         high_watermarks.insert(name.clone(), log.high_watermark_learned().clamp(ends.log_start, ends.log_end));
         recovery_points.insert(name.clone(), ends.log_end);
         if compacted_end > ends.log_start {

@@ -89,7 +89,7 @@ impl OttlaSurvey {
         let journal = path.join(log_dir_layout::JOURNAL);
         let files = open_journal(disk, path, OpenOptions::READ)?;
         let mut scanner = JournalScanner::new(&journal, &files)?;
-        let mut scanned = scanner.scan(header.journal_start, header.durable_commit, false)?;
+        let mut scanned = scanner.scan(header.journal_start, header.durable_commit)?;
         let commit_bytes_max = Settings::default().commit_bytes_max as u64;
         if !scanned.damage.is_empty() || scanner.may_be_truncated(&scanned, header.journal_file_bytes, commit_bytes_max)
         {
@@ -121,6 +121,7 @@ impl OttlaSurvey {
         self.damaged.extend(damaged_ranges(&plan.name, &plan.faulty));
         self.findings.extend(check_damage(&folder, &plan.faulty, plan.has_unknown_end, damaged));
         self.findings.extend(check_log(disk, &folder, &plan.name));
+        self.findings.extend(plan.tiered_start.map(|_| tiered_log(&folder)));
         let synced = summaries.iter().filter(|summary| {
             summary.size_bytes > 0 && plan.log_start < summary.end_offset && summary.end_offset <= plan.synced.offset
         });
@@ -157,6 +158,13 @@ pub(super) fn check_damage(
             format!("the records at offsets {offsets}{more} are damaged or lost, and Kafka would not notice that");
         Finding::damaged(folder, problem, REPAIR_OR_KEEP)
     })
+}
+
+fn tiered_log(folder: &Path) -> Finding {
+    let problem = "this log is tiered, and Kafka cannot read the records that only Ottla's bucket has";
+    let remedy = "copy the records that you need to another topic; then start Ottla, and set remote.storage.enable=false \
+                  with remote.log.delete.on.disable=true on this topic, which deletes its remote records";
+    Finding::new(FindingKind::TieredStorage, folder, problem, remedy)
 }
 
 pub(super) fn short_segment(path: &Path) -> Finding {

@@ -9,8 +9,6 @@ pub(super) const CLEANER_OFFSETS: &str = "cleaner-offset-checkpoint";
 pub(super) const OFFSET_CHECKPOINTS: [&str; 4] = [LOG_STARTS, HIGH_WATERMARKS, RECOVERY_POINTS, CLEANER_OFFSETS];
 pub(super) const PARTITION_METADATA: &str = "partition.metadata";
 pub(super) const LEADER_EPOCHS: &str = "leader-epoch-checkpoint";
-/// A file of tiered storage in a partition's folder.
-pub(super) const REMOTE_LOG_SNAPSHOT: &str = "remote_log_snapshot";
 /// The suffix of a compacted segment that is complete, but not in place yet.
 pub(super) const SWAP: &str = ".swap";
 /// The suffixes of files that Kafka would delete or overwrite without reading them.

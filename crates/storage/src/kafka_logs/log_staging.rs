@@ -86,7 +86,7 @@ pub(super) fn stage_log(
         _ => None,
     });
     staging.snapshots(&segments, &for_kafka, &snapshots.collect(), &epochs, &producers)?;
-    epochs.truncate_from_start(ends.log_start);
+    epochs.truncate_from_start(ends.tiered_start);
     staging.stage(layout::LEADER_EPOCHS.to_owned(), text_files::format_epochs(&epochs).as_bytes())?;
     staging.stage(layout::PARTITION_METADATA.to_owned(), text_files::format_topic_id(log.topic_id()).as_bytes())?;
 
@@ -214,7 +214,9 @@ impl LogStaging<'_, '_> {
             (self.writer.disk, self.directory.clone(), self.log.log_id(), self.log.ends());
         let read = |end: &Offset| producer_snapshots::read(disk, &directory, log_id, epochs, *end);
         let name = |end| file_name(end, 0, FileKind::ProducerSnapshot);
-        let needed_from = self.log.state().files().index_of(self.log.high_watermark_learned());
+        // Kafka uploads each segment of a tiered log with the snapshot at its end.
+        let truncatable_from = self.log.state().files().index_of(self.log.high_watermark_learned());
+        let needed_from = if self.log.is_tiered() { 0 } else { truncatable_from };
         let first = segments.first().map_or(ends.log_start, |first| first.base_offset());
         // Damaged batches cannot be replayed.
         let is_damaged = !self.log.faulty_ranges().is_empty();
@@ -223,7 +225,7 @@ impl LogStaging<'_, '_> {
         for (index, base) in segments.iter().map(|segment| segment.base_offset()).enumerate() {
             // Kafka deletes a snapshot that is not above the log start offset, or where no segment begins.
             let is_base = for_kafka.binary_search_by_key(&base, |segment| segment.summary.base_offset).is_ok();
-            if base <= ends.log_start || base >= ends.log_end || !is_base {
+            if base <= ends.tiered_start || base < ends.log_start || base >= ends.log_end || !is_base {
                 continue;
             }
             let state = match stored.get(&base).and_then(read) {
@@ -250,7 +252,7 @@ impl LogStaging<'_, '_> {
             self.stage(name(base), &state.to_kafka_snapshot())?;
             known = Some(state);
         }
-        if ends.log_end > ends.log_start {
+        if ends.log_end > ends.tiered_start {
             self.stage(name(ends.log_end), &producers.to_kafka_snapshot())?;
         }
         Ok(())

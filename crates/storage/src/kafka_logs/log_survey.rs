@@ -24,6 +24,8 @@ pub(super) struct LogSurvey<'a> {
     files: &'a Arc<OpenFiles>,
     folder: Arc<Path>,
     log_start: Offset,
+    /// The log start offset of a tiered log, for which `log_start` is the first offset on the disk.
+    pub tiered_start: Option<Offset>,
     /// The base offsets of the segments in order, without those that lie below the log start offset.
     bases: Vec<Offset>,
     snapshots: Vec<Offset>,
@@ -34,6 +36,7 @@ pub(super) struct LogSurvey<'a> {
 /// A log that can be adopted.
 pub(super) struct SurveyedLog {
     pub topic_id: TopicId,
+    pub tiered_start: Option<Offset>,
     pub log_start: Offset,
     /// Never empty.
     pub segments: Vec<SegmentSummary>,
@@ -54,6 +57,7 @@ impl<'a> LogSurvey<'a> {
             files,
             folder: folder.into(),
             log_start,
+            tiered_start: None,
             bases: Vec::new(),
             snapshots: Vec::new(),
             transaction_indexes: Vec::new(),
@@ -74,6 +78,10 @@ impl<'a> LogSurvey<'a> {
         !self.bases.is_empty()
     }
 
+    fn partition_start(&self) -> Offset {
+        self.tiered_start.unwrap_or(self.log_start)
+    }
+
     fn add(&mut self, name: &str) {
         match parse_file_name(name) {
             Some((base, 0, FileKind::Log)) => self.bases.push(base),
@@ -88,7 +96,6 @@ impl<'a> LogSurvey<'a> {
                 let (path, problem) = (self.folder.join(name), "the log cleaner was interrupted");
                 self.report(Finding::new(FindingKind::UnfinishedCompaction, &path, problem, RESTART_KAFKA));
             }
-            None if name == layout::REMOTE_LOG_SNAPSHOT => self.report(tiered_storage(&self.folder.join(name))),
             None => {}
         }
     }
@@ -130,7 +137,7 @@ impl<'a> LogSurvey<'a> {
         let topic_id = read_text(self.disk, &path, text_files::parse_topic_id, "copy the file from another replica");
         let topic_id = self.checked(topic_id);
 
-        epochs.truncate_from_start(self.log_start);
+        epochs.truncate_from_start(self.partition_start());
         let (log_start, mut has_wrong_epochs) = (self.log_start, false);
         let mut segments = self.summarize(recovery_point, is_deep, &mut |place, epoch| {
             let is_served = place.base_offset >= log_start && !epoch.is_none();
@@ -155,13 +162,22 @@ impl<'a> LogSurvey<'a> {
             return None;
         }
         if has_wrong_epochs {
-            epochs = self.checked(self.rebuild_epochs())?;
+            let remote =
+                self.tiered_start.filter(|start| *start < log_start).map(|start| epochs.within(&(start..log_start)));
+            epochs = self.checked(self.rebuild_epochs(remote.unwrap_or_default()))?;
         }
         epochs.truncate_from_end(end);
         let aborted = self.read_aborted(end);
         let mut producers = self.checked(self.read_producers(&segments, end))?;
         producers.set_aborted(aborted);
-        let log = SurveyedLog { topic_id: topic_id??, log_start, segments, epochs, producers };
+        let log = SurveyedLog {
+            topic_id: topic_id??,
+            tiered_start: self.tiered_start,
+            log_start,
+            segments,
+            epochs,
+            producers,
+        };
         self.findings.is_empty().then_some(log)
     }
 
@@ -226,11 +242,11 @@ impl<'a> LogSurvey<'a> {
     }
 
     /// Reads the leader epochs from all batch headers. Kafka never compares its file with the batches, but Ottla takes
-    /// a batch of another epoch for damaged.
-    fn rebuild_epochs(&self) -> Result<LeaderEpochs, Finding> {
+    /// a batch of another epoch for damaged. `epochs` are those of the records that the disk lacks.
+    fn rebuild_epochs(&self, mut epochs: LeaderEpochs) -> Result<LeaderEpochs, Finding> {
         let path = self.folder.join(layout::LEADER_EPOCHS);
         tracing::warn!(path = %path.display(), "the file does not match the log, so all batch headers are read instead");
-        let (mut epochs, mut fall) = (LeaderEpochs::default(), None);
+        let mut fall = None;
         for base in &self.bases {
             self.open(*base, OpenOptions::READ)?.read_all(&mut |place, epoch| {
                 if place.last_offset < self.log_start {
@@ -249,7 +265,7 @@ impl<'a> LogSurvey<'a> {
             );
             return Err(Finding::damaged(&self.folder, format!("the leader epoch falls at offset {offset}"), remedy));
         }
-        epochs.truncate_from_start(self.log_start);
+        epochs.truncate_from_start(self.partition_start());
         Ok(epochs)
     }
 
@@ -283,7 +299,9 @@ impl<'a> LogSurvey<'a> {
             return Ok(ProducerState::new(end));
         }
         let mut state = ProducerState::new(self.log_start);
-        if let Some(newest) = self.snapshots.iter().rfind(|offset| self.log_start < **offset && **offset <= end) {
+        let is_usable =
+            |offset: &&Offset| self.partition_start() < **offset && (self.log_start..=end).contains(*offset);
+        if let Some(newest) = self.snapshots.iter().rfind(is_usable) {
             let path = self.folder.join(file_name(*newest, 0, FileKind::ProducerSnapshot));
             state = ProducerState::from_kafka_snapshot(&read_small(self.disk, &path)?, *newest)
                 .ok_or_else(|| Finding::damaged(&path, "the producer snapshot is damaged", RESTART_KAFKA))?;
@@ -293,12 +311,6 @@ impl<'a> LogSurvey<'a> {
         producer_replay::replay(self.disk, &mut state, &after, end)?;
         Ok(state)
     }
-}
-
-pub(super) fn tiered_storage(path: &Path) -> Finding {
-    let problem = "this broker uses or has used tiered storage, and Ottla cannot read remote segments";
-    let remedy = "turn tiered storage off for all topics and for the broker, and then remove this";
-    Finding::new(FindingKind::TieredStorage, path, problem, remedy)
 }
 
 /// A missing file is read as an empty one, as Kafka does.

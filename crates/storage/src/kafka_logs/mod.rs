@@ -22,7 +22,7 @@ mod text_files;
 mod transaction_index;
 
 pub use adoption::{finish_adoption, prepare_adoption, undo_adoption};
-pub use directory_survey::{KafkaSurvey, SurveyOptions, clean_shutdown_epoch, survey_kafka};
+pub use directory_survey::{KafkaSurvey, SurveyOptions, TieredLog, clean_shutdown_epoch, survey_kafka};
 pub use finding::{ConversionError, Finding, FindingKind};
 pub use give_back::{finish_give_back, prepare_give_back, undo_give_back};
 pub use give_back_survey::{DamagedLogs, DamagedRange, OttlaSurvey, survey_ottla};

@@ -3,6 +3,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use planted_bugs::planted;
 use record::{BatchError, Batches, LeaderEpoch, Offset, Timestamp};
 
 use super::state::{LockedLogState, index_settings};
@@ -12,7 +13,6 @@ use crate::coverage_counters::RareState;
 use crate::producer_state::{ProducerCheck, ProducerError, TransactionVersion};
 use crate::segment::{Fault, Segment, SegmentSummary, check_next};
 use crate::segment_roll::IncomingBatch;
-use crate::settings::Mutant;
 
 /// The result of an append.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -20,6 +20,7 @@ pub struct AppendedBatch {
     pub base_offset: Offset,
     pub last_offset: Offset,
     pub log_append_time: Option<Timestamp>,
+    /// The start of the partition.
     pub log_start: Offset,
     /// The produce response waits until the log is acknowledged up to here: the batch's end or, for a duplicate, the
     /// end of the original.
@@ -73,9 +74,9 @@ impl Log {
             if original.end > state.ends().durable_end {
                 self.shared.settings.reached(RareState::DuplicateInFlight);
             }
-            if self.shared.settings.has(Mutant::AnswerDuplicateEarly) {
+            planted!(AnswerDuplicateEarly in self.shared.settings => {
                 (original.end, original.epoch) = (Offset::ZERO, LeaderEpoch::NONE);
-            }
+            });
             return Ok(original);
         }
         let header = batch.header_at(base_offset, leader_epoch);
@@ -103,7 +104,7 @@ impl Log {
             (None, _) => state.producers.apply_nothing(last_offset.next()),
         }
         state.epochs.assign(leader_epoch, base_offset);
-        let log_start = state.ends().log_start;
+        let log_start = state.ends().partition_start();
         assert!(state.producers.end() >= state.ends().log_end, "the producers' state covers the whole log");
         self.leave(state);
         self.shared.counters.appended_batches.add(1);
@@ -141,7 +142,7 @@ impl Log {
             self.shared.counters.appended_batches.add(1);
             self.shared.counters.appended_bytes.add(batch.size_bytes() as u64);
         }
-        let (log_start, end) = (state.ends().log_start, state.ends().log_end);
+        let (log_start, end) = (state.ends().partition_start(), state.ends().log_end);
         let epoch = state.epochs.latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch);
         assert!(state.producers.end() >= end, "the producers' state covers the whole log");
         self.leave(state);
@@ -246,7 +247,7 @@ fn check_producer(state: &LogState, batch: &Validated, offset: Offset) -> Result
             last_offset: original.last_offset,
             // For a duplicate, Kafka returns the original batch's timestamp, even a CreateTime (`UnifiedLog.append`).
             log_append_time: Some(original.timestamp),
-            log_start: state.ends().log_start,
+            log_start: state.ends().partition_start(),
             end: original.last_offset.next(),
             epoch: state.epochs.epoch_for(original.last_offset).unwrap_or(LeaderEpoch::NONE),
             is_duplicate: true,

@@ -1,11 +1,14 @@
 //! The log of one replica: its segments, followed by a tail of recent batches in memory. Every change happens under one
 //! briefly held lock, and no disk I/O happens under that lock.
 mod append;
+mod cleaner_pause;
 pub(crate) mod damaged_offset_ranges;
 mod read;
 mod read_failures;
+mod retention_hold;
 mod segment_replacement;
 pub(crate) mod state;
+mod tiering;
 mod timestamp_lookup;
 mod transaction_verification;
 mod truncation_and_deletion;
@@ -16,7 +19,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 
 pub use append::{AppendError, AppendedBatch};
+pub use cleaner_pause::CleanerPause;
 use env::sync::Mutex;
+use planted_bugs::planted;
 pub use read::{FileSlice, Read, ReadError, Slice};
 use record::{LeaderEpoch, Offset, ProducerId, Timestamp, TopicId, TopicPartition};
 pub(crate) use state::{AppendGate, LockedLogState, LogOperation, LogState};
@@ -28,7 +33,7 @@ pub use truncation_and_deletion::{LogStartError, TruncateError};
 use crate::leader_epochs::LeaderEpochs;
 use crate::log_dir_shared_state::LogDirContext;
 use crate::producer_state::{AbortedTransaction, ProducerEntry};
-use crate::settings::{LogConfig, Mutant};
+use crate::settings::LogConfig;
 
 /// Receives a log's events. The committer, flusher and cleaner threads call it without holding any storage lock.
 pub trait LogListener: Send + Sync {
@@ -46,10 +51,13 @@ pub trait LogListener: Send + Sync {
     }
 }
 
-/// The offsets of a log. `log_start <= durable_end <= log_end`, except briefly while the log is emptied and restarted
-/// at a higher offset.
+/// The offsets of a log. `tiered_start <= log_start <= durable_end <= log_end`, except briefly while the log is emptied
+/// and restarted at a higher offset.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct LogOffsets {
+    /// The start of the partition, which clients see. It equals `log_start`, unless the log is tiered.
+    pub tiered_start: Offset,
+    /// The first offset on this disk.
     pub log_start: Offset,
     pub log_end: Offset,
     pub durable_end: Offset,
@@ -131,9 +139,9 @@ impl Log {
     /// The offset below which this replica has stored the records safely enough to acknowledge them.
     pub fn acknowledged_end(&self) -> Offset {
         let state = self.state();
-        if self.shared.settings.has(Mutant::AcknowledgeRelaxedBeforeWrite) && state.is_relaxed() {
+        planted!(AcknowledgeRelaxedBeforeWrite in self.shared.settings if state.is_relaxed() => {
             return state.ends().log_end;
-        }
+        });
         state.acknowledged_end()
     }
 
@@ -160,9 +168,9 @@ impl Log {
     /// Replaces the configuration. It applies from the next journal commit, append, roll or retention check on.
     pub fn configure(&self, mut config: LogConfig) {
         let mut state = self.state();
-        if self.shared.settings.has(Mutant::SwitchWithoutSync) && state.is_relaxed() {
+        planted!(SwitchWithoutSync in self.shared.settings if state.is_relaxed() => {
             config.durability = state.config().durability;
-        }
+        });
         state.configure(config);
         if state.concerns_cleaner() {
             self.shared.cleanable.insert(self.log_id);
@@ -297,9 +305,9 @@ impl Log {
     /// below the log start offset, where they are no longer known; the caller must then discard what it has read.
     pub fn aborted_transactions(&self, range: Range<Offset>) -> Result<Vec<AbortedTransaction>, ReadError> {
         let state = self.state();
-        let LogOffsets { log_start, log_end, .. } = state.ends().public();
+        let LogOffsets { tiered_start, log_start, log_end, .. } = state.ends().public();
         match range.start < log_start {
-            true => Err(ReadError::OutOfRange { log_start, log_end }),
+            true => Err(ReadError::OutOfRange { log_start: tiered_start, log_end }),
             false => Ok(state.producers.aborted_within(range)),
         }
     }

@@ -70,7 +70,8 @@ pub enum ReadError {
     Io(String),
     /// The log directory is offline.
     Offline,
-    /// The fetch offset is below the log start offset or above the log end offset.
+    /// The fetch offset is below the local start or above the log end offset. `log_start` is the start of the
+    /// partition, so a fetch offset that only the bucket has is not below it.
     OutOfRange { log_start: Offset, log_end: Offset },
 }
 
@@ -238,10 +239,10 @@ impl ReadBounds {
 
 impl Log {
     fn check_range(&self, state: &LogState, from: Offset) -> Result<(), ReadError> {
-        let LogOffsets { log_start, log_end, .. } = state.ends().public();
+        let LogOffsets { tiered_start, log_start, log_end, .. } = state.ends().public();
         match state.gate() {
             AppendGate::Deleted => Err(ReadError::Deleted),
-            _ if from < log_start || from > log_end => Err(ReadError::OutOfRange { log_start, log_end }),
+            _ if from < log_start || from > log_end => Err(ReadError::OutOfRange { log_start: tiered_start, log_end }),
             _ => match state.faulty_at(from) {
                 Some(range) => Err(ReadError::Faulty { name: self.name().clone(), range: range.clone() }),
                 None => Ok(()),

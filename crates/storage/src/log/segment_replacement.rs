@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use planted_bugs::planted;
 use record::Offset;
 use tokio::sync::oneshot;
 
@@ -11,7 +12,6 @@ use super::{AppendGate, Log, LogOperation, LogState};
 use crate::flusher::FlusherJob;
 use crate::log_dir_shared_state::Ticket;
 use crate::segment::Segment;
-use crate::settings::Mutant;
 
 impl Log {
     /// Starts replacing `sources` with `segment`, whose file and directory must already be synced. Returns `None` if
@@ -37,9 +37,9 @@ impl Log {
         state.request(LogOperation::Replace(Replacement { range, segment, compacted_end, sender }));
         self.enqueue(&mut state);
         drop(state);
-        if self.shared.settings.has(Mutant::RemoveReplacedEarly) {
+        planted!(RemoveReplacedEarly in self.shared.settings => {
             self.remove_replaced(sources.iter().cloned().collect());
-        }
+        });
         self.shared.wake_committer();
         Some(ticket)
     }

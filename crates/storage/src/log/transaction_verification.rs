@@ -102,6 +102,12 @@ impl Log {
         }
     }
 
+    /// Takes over the verifications of the log whose place this copy takes, so that their guards stay valid.
+    pub fn inherit_verifications_of(&self, source: &Log) {
+        let verifications = std::mem::take(&mut source.state().verifications);
+        self.state().verifications = verifications;
+    }
+
     /// Returns the guard for a verification request to the transaction coordinator, or `None` if the transaction is
     /// already open on this partition and needs no verification.
     pub fn begin_verification(

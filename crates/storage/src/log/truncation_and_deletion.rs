@@ -6,15 +6,17 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use planted_bugs::planted;
 use record::{Offset, Timestamp};
 use tokio::sync::oneshot;
 
+use super::state::StartChange;
 use super::{AppendGate, LockedLogState, Log, LogOperation, LogState};
+use crate::TieredState;
 use crate::flusher::{FlusherJob, TruncationSender, TruncationTarget};
 use crate::log_dir_shared_state::{Offline, Ticket, TicketSender};
 use crate::producer_state::ProducerState;
 use crate::segment::{Segment, SegmentSummary};
-use crate::settings::Mutant;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum TruncateError {
@@ -24,7 +26,7 @@ pub enum TruncateError {
     },
     Deleted,
     Offline,
-    /// The offset is below the log start offset, or compaction may have removed older values in favour of the records
+    /// The offset is below the local log start, or compaction may have removed older values in favour of the records
     /// that would be truncated. Nothing was truncated; the log must be emptied with [`Log::reset_to`] instead.
     ResetRequired,
     /// Another truncation is in progress, or a copy in another log directory is about to replace the log.
@@ -35,7 +37,12 @@ pub enum TruncateError {
 pub enum LogStartError {
     Deleted,
     Offline,
-    OutOfRange { log_start: Offset, log_end: Offset },
+    OutOfRange {
+        log_start: Offset,
+        log_end: Offset,
+    },
+    /// [`Log::set_tiered`] has met a truncation, the opposite request or a full disk, and may be repeated later.
+    Paused,
 }
 
 /// Which removed records go to `set-aside/`.
@@ -113,26 +120,42 @@ impl Log {
     /// watermark. Committed records at or above `start` are backed up to `set-aside/`. Appends are paused until the
     /// change is durable and applied.
     pub fn reset_to(&self, start: Offset) -> Ticket<Result<Offset, TruncateError>> {
-        self.reset(start, Backup::OfCommitted)
+        self.reset(start, None, Backup::OfCommitted)
     }
 
     /// Like [`Self::reset_to`], but backs up all records, regardless of the high watermark.
     pub fn reset_and_set_aside(&self, start: Offset) -> Ticket<Result<Offset, TruncateError>> {
-        self.reset(start, Backup::OfAll)
+        self.reset(start, None, Backup::OfAll)
     }
 
     /// Like [`Self::reset_to`], but backs up nothing. The caller must know that other replicas have all records.
     pub fn reset_and_discard(&self, start: Offset) -> Ticket<Result<Offset, TruncateError>> {
-        self.reset(start, Backup::None)
+        self.reset(start, None, Backup::None)
     }
 
-    fn reset(&self, start: Offset, backup: Backup) -> Ticket<Result<Offset, TruncateError>> {
+    /// Empties the log and restarts it at `state.end` as a tiered log, which also becomes its high watermark. The
+    /// partition's start, the leader epochs and the producers are those of `state`, and are durable with the reset.
+    /// Records are backed up as by [`Self::reset_and_set_aside`] or, without `sets_aside`, as by [`Self::reset_to`].
+    pub fn reset_to_tiered(&self, mut state: TieredState, sets_aside: bool) -> Ticket<Result<Offset, TruncateError>> {
+        state.epochs = state.epochs.within(&(state.start..state.end));
+        state.producers.log_start_moved(state.end);
+        self.reset(state.end, Some(Arc::new(state)), if sets_aside { Backup::OfAll } else { Backup::OfCommitted })
+    }
+
+    fn reset(
+        &self,
+        start: Offset,
+        tiered: Option<Arc<TieredState>>,
+        backup: Backup,
+    ) -> Ticket<Result<Offset, TruncateError>> {
         let (sender, ticket) = oneshot::channel();
         let state = self.state();
         match self.may_change(&state) {
             Err(error) => resolve(sender, Err(error)),
-            Ok(()) if start < Offset::ZERO => resolve(sender, Err(TruncateError::ResetRequired)),
-            Ok(()) => self.plan(state, TruncationTarget::Reset { start }, start, backup, sender),
+            Ok(()) if start < Offset::ZERO || tiered.as_ref().is_some_and(|it| !it.is_consistent()) => {
+                resolve(sender, Err(TruncateError::ResetRequired))
+            }
+            Ok(()) => self.plan(state, TruncationTarget::Reset { start, tiered }, start, backup, sender),
         }
         ticket
     }
@@ -166,7 +189,7 @@ impl Log {
             resolve(sender, Err(TruncateError::Paused));
             return;
         }
-        let stays_below = if is_ordinary { committed_end } else { state.ends().log_start };
+        let stays_below = if is_ordinary { committed_end } else { state.ends().partition_start() };
         state.pause(stays_below);
         drop(state);
         self.shared.give(FlusherJob::PlanTruncation {
@@ -190,45 +213,58 @@ impl Log {
     pub(crate) fn apply_truncation(&self, left: SegmentSummary, producers: ProducerState) -> VecDeque<Arc<Segment>> {
         let mut state = self.state();
         let removed = state.truncate(left, producers, &self.shared.budget);
-        if !self.shared.settings.has(Mutant::KeepHighWatermarkOverCut) {
-            self.high_watermark.fetch_min(left.end_offset.0, Ordering::Relaxed);
-        }
+        let end = left.end_offset.0;
+        planted!(KeepHighWatermarkOverCut in self.shared.settings => let end = i64::MAX);
+        self.high_watermark.fetch_min(end, Ordering::Relaxed);
         // A rebuilt producer state lacks the high watermark, and would treat completed transactions as unstable.
         state.producers.high_watermark_moved(self.high_watermark_learned());
         removed
     }
 
     /// Empties the log in memory and restarts it at `start`, once that is durable. Returns all the old segments.
-    pub(crate) fn restart(&self, start: Offset) -> VecDeque<Arc<Segment>> {
+    pub(crate) fn restart(&self, start: Offset, tiered: Option<&TieredState>) -> VecDeque<Arc<Segment>> {
         let now = Timestamp(self.shared.env.clock.wall_ms());
         let mut state = self.state();
         let segment = self.make_segment(state.config(), SegmentSummary::empty(start, now));
-        let removed = state.restart(start, segment, &self.shared.budget);
+        let removed = state.restart(start, tiered, segment, &self.shared.budget);
         self.high_watermark.store(start.0, Ordering::Relaxed);
         removed
     }
 
-    /// Advances the log start offset, for DeleteRecords and retention. The result is the log start offset, once it is
-    /// durable. The offset never moves back.
+    /// Advances the start of the partition, for DeleteRecords and retention. The local start follows if it is lower. The
+    /// result is the partition's start, once it is durable. The offset never moves back.
     pub fn advance_log_start(&self, offset: Offset) -> Ticket<Result<Offset, LogStartError>> {
         let (sender, ticket) = oneshot::channel();
-        let mut state = self.state();
-        let (log_start, log_end) = (state.ends().log_start, state.log_start_max());
+        self.change_start(self.state(), StartChange::Partition(offset), sender);
+        ticket
+    }
+
+    pub(super) fn change_start(
+        &self,
+        mut state: LockedLogState<'_>,
+        change: StartChange,
+        sender: TicketSender<Result<Offset, LogStartError>>,
+    ) {
+        let (log_start, log_end) = (state.ends().partition_start(), state.log_start_max());
+        let offset = change.deletes_below();
+        let must_wait = matches!(change, StartChange::Tiered(is_tiered)
+            if state.gate() == AppendGate::Paused || state.is_coming(StartChange::Tiered(!is_tiered)));
         if state.gate() == AppendGate::Deleted {
             resolve(sender, Err(LogStartError::Deleted));
         } else if !self.shared.takes_appends() {
             resolve(sender, Err(LogStartError::Offline));
         } else if offset > log_end || offset < Offset::ZERO {
             resolve(sender, Err(LogStartError::OutOfRange { log_start, log_end }));
-        } else if offset <= log_start {
-            resolve(sender, Ok(log_start));
+        } else if must_wait {
+            resolve(sender, Err(LogStartError::Paused));
+        } else if let Some(start) = state.start_after(change) {
+            resolve(sender, Ok(start));
         } else {
-            state.request_log_start(offset, sender);
+            state.request_log_start(change, sender);
             self.enqueue(&mut state);
             drop(state);
             self.shared.wake_committer();
         }
-        ticket
     }
 
     pub(crate) fn delete(&self) -> Ticket<Result<(), Offline>> {
@@ -282,6 +318,7 @@ impl fmt::Display for LogStartError {
             LogStartError::OutOfRange { log_start, log_end } => {
                 write!(f, "the log holds offsets from {log_start} to {log_end}")
             }
+            LogStartError::Paused => f.write_str("the log is being changed, or its disk is full"),
         }
     }
 }

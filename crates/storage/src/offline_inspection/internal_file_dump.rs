@@ -10,6 +10,7 @@ use crate::journal::BLOCK;
 use crate::journal::header::{CommitBatchHeader, JournalPosition, SECTOR};
 use crate::journal::record::{Body, JournalRecord, SegmentPosition};
 use crate::leader_epochs::EpochStart;
+use crate::log::state::StartChange;
 use crate::producer_state::{BatchMetadata, ProducerEntry, ProducerState};
 use crate::segment::{FileKind, SegmentSummary, file_name};
 
@@ -101,13 +102,23 @@ fn record_line(record: &JournalRecord<'_>) -> Line {
         Body::DirectWrite { end, place, size_bytes, crc } => at(line("identity").number("end", end.0), place)
             .number("size", *size_bytes)
             .text("crc", format!("{crc:08x}")),
-        Body::LogStart { to } => line("log-start").number("to", to.0),
+        Body::Start(StartChange::Local(to)) => line("local-start").number("to", to.0),
+        Body::Start(StartChange::Partition(to)) => line("log-start").number("to", to.0),
+        Body::Start(StartChange::Tiered(is_tiered)) => line("tiered").flag("isTiered", *is_tiered),
         Body::Replace { from, to, compacted_end, summary } => segment_fields(
             line("replace").number("from", from.0).number("to", to.0).number("compactedBelow", compacted_end.0),
             summary,
         ),
-        Body::Reset { log_start, base, set_aside } => {
-            line("reset").number("logStart", log_start.0).number("base", base.0).number("setAside", *set_aside)
+        Body::Reset { log_start, base, set_aside, tiered } => {
+            let line = line(if tiered.is_some() { "tiered-reset" } else { "reset" });
+            let line = line.number("logStart", log_start.0).number("base", base.0).number("setAside", *set_aside);
+            match tiered {
+                Some(state) => line
+                    .number("tieredStart", state.start.0)
+                    .number("leaderEpochs", state.epochs.len() as u64)
+                    .number("producers", state.producers.len() as u64),
+                None => line,
+            }
         }
         Body::SwapIn { entry } => line("swap-in").number("size", entry.len() as u64),
         Body::Synced { end, place, durability } => {
@@ -166,6 +177,7 @@ fn entry_lines(entry: &CheckpointEntry) -> Vec<Line> {
             .number("lsn", entry.lsn)
             .number("compactedBelow", entry.compacted_end.0),
     ];
+    lines.extend(entry.tiered_start.map(|start| Line::inner().number("tieredStart", start.0)));
     lines.extend(entry.segments.iter().map(|summary| segment_fields(Line::inner(), summary)));
     let epoch = |start: EpochStart| Line::inner().number("leaderEpoch", start.epoch.0).number("from", start.start.0);
     lines.extend(entry.epochs.iter().map(epoch));

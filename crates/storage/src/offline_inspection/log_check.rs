@@ -160,6 +160,7 @@ impl InspectedLog<'_> {
             directory: self.directory.to_path_buf(),
             is_copy: self.disk.open(&self.directory.join(log_dir_layout::COPY), OpenOptions::READ).is_ok(),
             durability: plan.durability,
+            tiered_start: plan.tiered_start,
             log_start: plan.log_start,
             log_end: plan.ranges.last().map_or(plan.synced.offset, |range| range.to).max(plan.log_start),
             segments: 0,

@@ -70,6 +70,8 @@ pub struct LogReport {
     /// Whether this is a future log, which is being copied from another log directory.
     pub is_copy: bool,
     pub durability: Durability,
+    /// The start of the partition, if the log is tiered. Only the bucket has the records from there to `log_start`.
+    pub tiered_start: Option<record::Offset>,
     pub log_start: record::Offset,
     pub log_end: record::Offset,
     pub segments: usize,
@@ -151,7 +153,7 @@ pub fn read_log(
     let Some((header, entries)) = newest_checkpoint(&**disk, path, &mut Vec::new())? else { return Ok(()) };
     let journal_files = open_journal(&**disk, path, OpenOptions::READ)?;
     let mut scanner = JournalScanner::new(&path.join(log_dir_layout::JOURNAL), &journal_files)?;
-    let mut scanned = scanner.scan(header.journal_start, header.durable_commit, false)?;
+    let mut scanned = scanner.scan(header.journal_start, header.durable_commit)?;
     end_at_torn_direct_write(&**disk, path, &mut scanned)?;
     let mut plans = RecoveryPlans::new(entries, header.next_log_id);
     plans.replay(scanned.records.iter(), &scanned.damage).map_err(|error| journal_error(path, &error))?;
@@ -195,7 +197,7 @@ fn scan(
     header: &CheckpointHeader,
     report: &mut Report,
 ) -> Result<JournalScan, OpenError> {
-    let mut scanned = scanner.scan(header.journal_start, header.durable_commit, false)?;
+    let mut scanned = scanner.scan(header.journal_start, header.durable_commit)?;
     let journal = path.join(log_dir_layout::JOURNAL);
     for damage in &scanned.damage {
         let (path, at) = (journal_file_path(&journal, damage.place.file_number), damage.place.at);

@@ -11,7 +11,7 @@ use crate::recovery::io_error;
 use crate::recovery::plan::RecoveryPlans;
 
 /// File names that are expected in a log directory or in the metadata log's directory.
-const KNOWN: [&str; 21] = [
+const KNOWN: [&str; 22] = [
     log_dir_layout::BROKER_EPOCH,
     log_dir_layout::KAFKA_METADATA_MOVED,
     log_dir_layout::KAFKA_METADATA,
@@ -26,6 +26,7 @@ const KNOWN: [&str; 21] = [
     log_dir_layout::REMOVAL_HORIZONS_NEXT,
     log_dir_layout::JOURNAL,
     log_dir_layout::SET_ASIDE,
+    "bucket", // The object store of `ottla dev`.
     METADATA,
     "metadata.format-1",
     "metadata.next",

@@ -156,6 +156,23 @@ impl ProducerState {
         self.transactions.aborted = aborted.copied().collect();
     }
 
+    /// Opens the transactions that span `end` according to the `later` state, with their true first offsets. A state
+    /// that was rebuilt from a tiered log needs this, since a transaction may have begun below the local start.
+    pub(crate) fn reopen_transactions(&mut self, end: Offset, later: &ProducerState) {
+        for (id, first) in later.transactions.spanning(end) {
+            let entry = self.producers.entry(id).or_default();
+            let known = later.producers.get(&id).filter(|known| known.txn_first_offset != Some(first));
+            if let Some(known) = known.filter(|_| entry.batches().is_empty()) {
+                // The marker may have raised the epoch, and is accepted again only if it still does.
+                entry.epoch = ProducerEpoch(known.epoch.0.max(1) - 1);
+            }
+            if let Some(local_first) = entry.txn_first_offset.replace(first) {
+                self.transactions.open.remove(&local_first);
+            }
+            self.transactions.begin(id, first);
+        }
+    }
+
     /// Applies any batch of the log. `body` has its decompressed records, which are read only for markers. An unknown
     /// or empty control batch only advances the end offset.
     pub fn apply(&mut self, batch: &BatchView<'_>, body: &[u8]) -> Option<CompletedTxn> {
@@ -186,6 +203,20 @@ impl ProducerState {
         let before = self.producers.len();
         self.producers.retain(|_, entry| !entry.is_expired(now, expiration));
         before - self.producers.len()
+    }
+
+    /// Treats the open transactions as ended, for a state that has skipped damaged batches, which may have had markers.
+    pub fn forget_open_transactions(&mut self) {
+        for id in std::mem::take(&mut self.transactions.open).into_values() {
+            if let Some(entry) = self.producers.get_mut(&id) {
+                entry.txn_first_offset = None;
+            }
+        }
+    }
+
+    /// Removes the producers that have no open transaction, except those that `is_kept` accepts.
+    pub fn remove_idle_unless(&mut self, is_kept: &dyn Fn(ProducerId) -> bool) {
+        self.producers.retain(|id, entry| entry.txn_first_offset.is_some() || is_kept(*id));
     }
 
     /// The first offset of the oldest transaction that is open, or whose marker is not yet below the high watermark.

@@ -95,6 +95,14 @@ impl Transactions {
         found
     }
 
+    /// The producers and first offsets of the known transactions that begin below `offset` and do not end below it.
+    pub(super) fn spanning(&self, offset: Offset) -> Vec<(ProducerId, Offset)> {
+        let open = self.open.range(..offset).map(|(first, id)| (*id, *first));
+        let ended = self.unreplicated.range(..offset).filter(|(_, (_, marker))| *marker >= offset);
+        let aborted = self.aborted_within(offset..offset).into_iter().map(|it| (it.producer_id, it.first_offset));
+        open.chain(ended.map(|(first, (id, _))| (*id, *first))).chain(aborted).collect()
+    }
+
     pub(super) fn first_unstable_offset(&self) -> Option<Offset> {
         let open = self.open.keys().next();
         let unreplicated = self.unreplicated.keys().next();

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use env::{Disk, OpenOptions};
+use planted_bugs::planted;
 
 use super::journal_bypass_verification::LogDirectories;
 use super::{OpenError, io_error, sync_dir};
@@ -15,7 +16,6 @@ use crate::journal::{BLOCK, CommitBatchKind, JournalFiles, JournalWriter, NextLo
 use crate::log_dir_layout;
 use crate::log_dir_shared_state::LogDirContext;
 use crate::segment::{FileKind, file_name};
-use crate::settings::Mutant;
 
 /// Rewrites and syncs the journal commits not known to be durable, and the segment data that they refer to, since both
 /// may be only in the page cache. This must happen before any of their operations is applied.
@@ -28,9 +28,7 @@ pub(super) fn make_durable(
     let disk = &*shared.env.disk;
     let directory = shared.path.join(log_dir_layout::JOURNAL);
     let io = |error: std::io::Error| io_error(&directory, &error);
-    if shared.settings.has(Mutant::PublishUnsyncedAfterRecovery) {
-        return Ok(());
-    }
+    planted!(PublishUnsyncedAfterRecovery in shared.settings => return Ok(()));
     sync_dir(disk, &directory)?;
     let mut touched: Vec<u32> = Vec::new();
     for commit in scanned.commits.iter().filter(|commit| commit.number > scanned.durable_commit) {

@@ -3,6 +3,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
+use planted_bugs::planted;
 use record::Offset;
 
 use super::plan::{self, RangeSource, RecoveryPlans};
@@ -20,7 +21,7 @@ use crate::log_dir_shared_state::LogDirContext;
 use crate::log_registry::LogRegistry;
 use crate::producer_state::ProducerState;
 use crate::segment::{IndexSettings, OpenFiles, Segment};
-use crate::settings::{Durability, Mutant};
+use crate::settings::Durability;
 
 /// Repairs all logs together, reading the journal once and sequentially.
 pub(super) fn repair_all(
@@ -58,7 +59,7 @@ pub(super) fn repair_all(
             RepairMode::Tail
         };
         let mut repair = LogRepair::new(shared, directory, scanned.durable_commit, &plan, mode);
-        repair.keeps_snapshot = shared.settings.has(Mutant::UseSnapshotBeyondEnd);
+        repair.switch = shared.settings.switch();
         repair.begin(&mut plan)?;
         // A log's offset ranges within one journal commit get the same sort key, so that they stay in offset order.
         let (mut commit, mut journal_at) = (0, 0);
@@ -141,10 +142,11 @@ fn log_of(shared: &Arc<LogDirContext>, plan: &plan::RecoveryPlan, repaired: Repa
     if plan.has_unknown_end {
         mark(&mut faulty, end.offset..Offset(i64::MAX));
     }
-    let forgets = shared.settings.has(Mutant::ForgetProducersInRecovery);
-    let mut producers = if forgets { ProducerState::new(end.offset) } else { repaired.producers };
+    let mut producers = repaired.producers;
+    planted!(ForgetProducersInRecovery in shared.settings => producers = ProducerState::new(end.offset));
     producers.high_watermark_moved(plan.high_watermark);
     let state = LogState::recovered(RecoveredLog {
+        tiered_start: plan.tiered_start,
         log_start: plan.log_start,
         end,
         written: repaired.written,

@@ -24,6 +24,7 @@ use journal_restart::{begin_incarnation, make_durable};
 use log_replay::repair_all;
 use orphan_directories::set_orphans_aside;
 use plan::RecoveryPlans;
+use planted_bugs::planted;
 
 use crate::coverage_counters::RareState;
 use crate::flusher::Checkpoints;
@@ -32,7 +33,7 @@ use crate::journal::scan::{JournalDamage, JournalScanner, ScannedBody, ScannedRe
 use crate::log_dir_layout;
 use crate::log_dir_shared_state::LogDirContext;
 use crate::log_registry::LogRegistry;
-use crate::settings::Mutant;
+use crate::settings::Settings;
 
 pub(crate) struct RecoveredDirectory {
     pub journal: JournalWriter,
@@ -51,8 +52,8 @@ pub(crate) fn recover(shared: &Arc<LogDirContext>) -> Result<RecoveredDirectory,
     let header = found.header.clone();
     let journal_files = open_journal(&*env.disk, &shared.path, OpenOptions::WRITE.direct())?;
     let mut scanner = JournalScanner::new(&shared.path.join(log_dir_layout::JOURNAL), &journal_files)?;
-    let keeps_torn = shared.settings.has(Mutant::ReplayDiscardedGroup);
-    let mut scanned = scanner.scan(header.journal_start, header.durable_commit, keeps_torn)?;
+    scanner.switch = shared.settings.switch();
+    let mut scanned = scanner.scan(header.journal_start, header.durable_commit)?;
     let file_bytes = header.journal_file_bytes.min(shared.settings.journal_file_bytes);
     if scanner.may_be_truncated(&scanned, file_bytes, shared.settings.commit_bytes_max as u64) {
         let (commit, place) = (scanned.end.number, scanned.end.place);
@@ -75,23 +76,13 @@ pub(crate) fn recover(shared: &Arc<LogDirContext>) -> Result<RecoveredDirectory,
     if found.starts.contains(&0) {
         shared.settings.reached(RareState::CheckpointTorn);
     }
-    if shared.settings.has(Mutant::CutAcknowledgedGroup) && scanned.commits.len() > 1 {
+    planted!(CutAcknowledgedGroup in shared.settings if scanned.commits.len() > 1 => {
         scanned.end_before(scanned.commits.len() - 1);
-    }
+    });
     make_durable(shared, &journal_files, &mut scanner, &scanned)?;
     let mut plans = RecoveryPlans::new(found.entries, header.next_log_id);
-    let ignored = |record: &&ScannedRecord| match record.body {
-        ScannedBody::Create { .. } => shared.settings.has(Mutant::IgnoreCreateInReplay),
-        ScannedBody::Delete => shared.settings.has(Mutant::IgnoreDeleteInReplay),
-        ScannedBody::Replace { .. } => shared.settings.has(Mutant::IgnoreReplaceInReplay),
-        ScannedBody::Truncation { .. } | ScannedBody::Reset { .. } | ScannedBody::LegacyTruncation { .. } => {
-            shared.settings.has(Mutant::IgnoreTruncateInReplay)
-        }
-        _ => false,
-    };
-    plans
-        .replay(scanned.records.iter().filter(|record| !ignored(record)), &scanned.damage)
-        .map_err(|error| journal_error(&shared.path, &error))?;
+    let records = scanned.records.iter().filter(|record| is_replayed(&shared.settings, record));
+    plans.replay(records, &scanned.damage).map_err(|error| journal_error(&shared.path, &error))?;
     if !plans.deleted.is_empty() {
         shared.settings.reached(RareState::DeletedLogInJournal);
     }
@@ -123,6 +114,18 @@ pub(crate) fn recover(shared: &Arc<LogDirContext>) -> Result<RecoveredDirectory,
         start: header.journal_start,
     };
     Ok(RecoveredDirectory { journal, checkpoints, registry, was_clean, wants_checkpoint, may_lack_logs })
+}
+
+/// Every record of the journal is replayed.
+fn is_replayed(settings: &Settings, record: &ScannedRecord) -> bool {
+    use ScannedBody::{Create, Delete, LegacyTruncation, Replace, Reset, Truncation};
+    planted!(IgnoreCreateInReplay in settings if matches!(record.body, Create { .. }) => return false);
+    planted!(IgnoreDeleteInReplay in settings if matches!(record.body, Delete) => return false);
+    planted!(IgnoreReplaceInReplay in settings if matches!(record.body, Replace { .. }) => return false);
+    planted!(IgnoreTruncateInReplay in settings => {
+        return !matches!(record.body, Truncation { .. } | Reset { .. } | LegacyTruncation { .. });
+    });
+    true
 }
 
 fn has_accepted_loss(shared: &LogDirContext) -> Result<bool, OpenError> {

@@ -3,15 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
+use std::sync::Arc;
 
 use record::{Offset, TopicId, TopicPartition};
 
+use crate::TieredState;
 use crate::checkpoint::CheckpointEntry;
 use crate::journal::JournalPosition;
 use crate::journal::record::SegmentPosition;
 use crate::journal::scan::{JournalDamage, ScannedBody, ScannedRecord};
 use crate::log::damaged_offset_ranges::mark;
-use crate::log::state::LogPosition;
+use crate::log::state::{LogPosition, StartChange};
 use crate::segment::SegmentSummary;
 use crate::settings::Durability;
 
@@ -22,6 +24,8 @@ pub(crate) struct RecoveryPlan {
     pub topic_id: TopicId,
     pub name: TopicPartition,
     pub durability: Durability,
+    /// The start of the partition, if the log is tiered.
+    pub tiered_start: Option<Offset>,
     pub log_start: Offset,
     /// The first offset of a log that was created or fully truncated after the checkpoint.
     pub base: Offset,
@@ -36,6 +40,8 @@ pub(crate) struct RecoveryPlan {
     pub left: Option<SegmentSummary>,
     /// Whether the log was emptied and restarted at a new offset after the checkpoint. `entry` is then `None`.
     pub is_reset: bool,
+    /// The state at `base`, if the last reset has installed one.
+    pub reset_state: Option<Arc<TieredState>>,
     /// The number of the directory in `set-aside/` with the records that the last truncation removed, or 0 if none.
     pub set_aside: u32,
     /// The offset of the last truncation, unless the journal says that the segments were synced since. The files of a
@@ -202,7 +208,9 @@ impl RecoveryPlan {
             topic_id: entry.topic_id,
             name: entry.name.clone(),
             durability: entry.durability,
+            tiered_start: entry.tiered_start,
             log_start: entry.log_start,
+            reset_state: None,
             base: entry.log_start,
             high_watermark: entry.high_watermark,
             synced: entry.synced,
@@ -235,7 +243,9 @@ impl RecoveryPlan {
             topic_id,
             name,
             durability,
+            tiered_start: None,
             log_start,
+            reset_state: None,
             base: log_start,
             high_watermark: log_start,
             entry: None,
@@ -354,16 +364,20 @@ impl RecoveryPlan {
                     self.set_aside = *set_aside;
                 }
             }
-            ScannedBody::Reset { log_start, base, set_aside } => {
+            ScannedBody::Reset { log_start, base, set_aside, tiered } => {
                 self.ranges.clear();
                 ends.insert(self.log_id, *base);
                 if self.is_behind_entry(commit) {
-                    self.restart(*log_start, *base, *set_aside);
+                    self.restart(*log_start, *base, *set_aside, tiered.clone());
                 }
             }
-            ScannedBody::LogStart { to } => {
+            ScannedBody::Start(change) => {
                 if self.is_behind_entry(commit) {
-                    self.log_start = self.log_start.max(*to);
+                    (self.log_start, self.tiered_start) = change.apply(self.log_start, self.tiered_start);
+                    if let StartChange::Local(to) = change {
+                        // Only committed records leave the disk.
+                        self.high_watermark = self.high_watermark.max(*to);
+                    }
                 }
             }
             ScannedBody::Synced { end, place, durability } => {
@@ -450,8 +464,10 @@ impl RecoveryPlan {
     }
 
     /// Empties the log and restarts it at a new offset, which discards all earlier state.
-    fn restart(&mut self, log_start: Offset, base: Offset, set_aside: u32) {
+    fn restart(&mut self, log_start: Offset, base: Offset, set_aside: u32, tiered: Option<Arc<TieredState>>) {
         self.entry = None;
+        self.tiered_start = tiered.as_ref().map(|tiered| tiered.start).or(self.tiered_start.map(|_| log_start));
+        self.reset_state = tiered;
         (self.log_start, self.base, self.high_watermark) = (log_start, base, log_start);
         self.synced = LogPosition::start_of(base);
         (self.truncated_to, self.left, self.unsynced_truncation) = (None, None, None);

@@ -189,8 +189,19 @@ fn open_base() -> (Harness, Model) {
     (test, model)
 }
 
-fn run(sequence: &[Op], pace: Pace, bounds: &Bounds, report: &mut Report) {
+pub fn run(sequence: &[Op], pace: Pace, bounds: &Bounds, report: &mut Report) {
     let (test, model) = open_base();
+    run_on(&test, model, sequence, pace, bounds, report);
+}
+
+/// Tests a sequence after the operations of `beginning`, which complete without a crash.
+pub fn run_after(beginning: &[Op], sequence: &[Op], pace: Pace, bounds: &Bounds, report: &mut Report) {
+    let (test, mut model) = open_base();
+    let _told = PrintOnPanic(&format!("{beginning:?}, which came first"));
+    for op in beginning {
+        model.apply(*op, &test);
+        step_until_quiet(&test, &mut model, &mut |_, _| {});
+    }
     run_on(&test, model, sequence, pace, bounds, report);
 }
 

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use env::sim::disk::{Call, Fault};
-use record::{BatchMut, LeaderEpoch, Offset};
-use storage::{AppendedBatch, Durability, Log, LogConfig, Ticket};
+use record::{BatchMut, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
+use storage::producer_state::{ProducerBatch, ProducerState};
+use storage::{AppendedBatch, Durability, Log, LogConfig, Ticket, TieredState};
 
 use crate::harness::{self, Harness, append};
 
@@ -28,6 +29,8 @@ pub enum Op {
     /// Truncates below the high watermark, which backs up the removed records.
     CutCommitted,
     Delete,
+    /// Deletes the committed segments of a tiered log from the disk.
+    DeleteLocal,
     /// Lets the second write to a segment from now on find no space, after it has written a part.
     FailSegmentWrite,
     /// Makes the next file sync fail.
@@ -37,14 +40,20 @@ pub enum Op {
     /// Resends the last batch, as a producer does after a lost response.
     Duplicate,
     LogStart,
+    /// Advances the start of a tiered partition by one, which may leave the local start where it is.
+    LogStartByOne,
     Recreate,
     RecreateRelaxed,
     /// Empties the log and restarts it at another offset.
     Reset,
+    /// Empties the log and continues it beyond its end, with a transaction that is open there.
+    ResetTiered,
     Roll,
     /// Rolls a segment that also takes the later batches, whereas after `Roll` each batch gets a segment of its own.
     RollOnce,
     Switch,
+    /// Makes the log tiered or, if it is, no longer tiered.
+    Tier,
     /// Advances the clock, so that delayed segment writes become due.
     Wait,
     Truncate,
@@ -73,6 +82,24 @@ impl Op {
         Op::Wait,
         Op::Truncate,
     ];
+
+    /// The operations that are combined on a tiered log.
+    pub const TIERED: [Op; 14] = [
+        Op::Append,
+        Op::AppendDirect,
+        Op::Checkpoint,
+        Op::CutCommitted,
+        Op::DeleteLocal,
+        Op::Full,
+        Op::LogStart,
+        Op::LogStartByOne,
+        Op::Reset,
+        Op::ResetTiered,
+        Op::Roll,
+        Op::Switch,
+        Op::Tier,
+        Op::Truncate,
+    ];
 }
 
 /// The expected state of each log, by topic. Most operations apply to the log `main`.
@@ -99,6 +126,9 @@ pub struct LogModel {
     pub durable: usize,
     pub is_relaxed: bool,
     pub log_start: Offset,
+    pub tiered: Tiered,
+    /// What `tiered` is after the pending `reset` or `log_start_move`.
+    pub tiered_after: Tiered,
     /// Compaction may remove all but the last of this many leading batches, since they share one key.
     pub compactable: usize,
     /// Pending acknowledgements: an end offset, and the number of batches below it.
@@ -112,6 +142,14 @@ pub struct LogModel {
     pub log_start_move: Option<PendingRequest<Offset, Result<Offset, storage::LogStartError>>>,
     pub deletion: Option<PendingRequest<(), Result<(), storage::Offline>>>,
     pub is_deleted: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct Tiered {
+    /// The start of the partition, if the log is tiered.
+    pub start: Option<Offset>,
+    /// The first offset of the open transaction that a reset has installed.
+    pub unstable: Option<Offset>,
 }
 
 /// A request whose result has not arrived yet. Clones of the model do not receive the result.
@@ -157,6 +195,11 @@ impl Model {
             Op::Create => self.create(test),
             Op::CutCommitted => self.truncate_committed(test),
             Op::Delete => self.delete(test),
+            Op::DeleteLocal | Op::LogStartByOne | Op::ResetTiered | Op::Tier => self.with_main(test, |model, log| {
+                if !model.is_changing() && model.log_start_move.is_none() {
+                    model.change_tiering(op, log);
+                }
+            }),
             Op::Full => {
                 self.is_full ^= true;
                 test.disk.set_free_bytes(if self.is_full { 0 } else { 1 << 30 });
@@ -254,6 +297,7 @@ impl Model {
         self.with_main(test, |model, log| {
             let to = model.ends.iter().rev().nth(1).copied().unwrap_or(model.log_start);
             if to > model.log_start && model.log_start_move.is_none() && !model.is_changing() {
+                model.tiered_after = Tiered { start: model.tiered.start.map(|_| to), ..model.tiered };
                 model.log_start_move = PendingRequest::new(to, log.advance_log_start(to));
             }
         });
@@ -274,6 +318,10 @@ impl Model {
             let to = model.ends.iter().rev().nth(1).copied().unwrap_or(model.log_start);
             if !model.is_changing() && model.log_start_move.is_none() && to >= model.log_start {
                 log.learn_high_watermark(log.ends().durable_end);
+                // A compacted log refuses this truncation, and its cleaner may go on to the new high watermark.
+                if model.compactable > 0 {
+                    model.compactable = model.compactable.max(model.count_at(log.high_watermark_learned()));
+                }
                 model.sets_aside = to < log.high_watermark_learned();
                 model.truncation = PendingRequest::new(to, log.truncate_committed_to(to));
             }
@@ -289,6 +337,7 @@ impl Model {
                 let end = log.ends().log_end;
                 let start = if tag % 2 == 0 { end + 3 } else { Offset(end.0 / 2) };
                 model.sets_aside = start < log.high_watermark_learned();
+                model.tiered_after = Tiered { start: model.tiered.start.map(|_| start), unstable: None };
                 model.reset = PendingRequest::new(start, log.reset_to(start));
             }
         });
@@ -375,15 +424,48 @@ impl LogModel {
         self.truncation.is_some() || self.reset.is_some()
     }
 
+    fn change_tiering(&mut self, op: Op, log: &Log) {
+        let (local, end) = (self.log_start, log.ends().log_end);
+        let (start, local, ticket) = match (op, self.tiered.start) {
+            (Op::DeleteLocal, Some(start)) => {
+                log.learn_high_watermark(log.ends().durable_end);
+                let bases = log.segment_summaries().into_iter().map(|segment| segment.base_offset);
+                let border = bases.filter(|base| *base <= log.high_watermark_learned()).fold(local, Offset::max);
+                (Some(start), border, log.delete_local_below(end))
+            }
+            (Op::LogStartByOne, Some(start)) if start < end => {
+                (Some(start + 1), local.max(start + 1), log.advance_log_start(start + 1))
+            }
+            (Op::ResetTiered, _) => {
+                let (start, end) = (self.tiered.start.unwrap_or(local), end + 3);
+                let mut state = TieredState { start, end, producers: ProducerState::new(start), ..Default::default() };
+                let (id, epoch, sequence) = (ProducerId(8), ProducerEpoch(0), Sequence(0));
+                let batch =
+                    ProducerBatch { id, epoch, first_sequence: sequence, last_sequence: sequence, transactional: true };
+                state.producers.apply_batch(&batch, end - 2, end - 2, harness::NOW);
+                state.epochs.assign(LeaderEpoch(0), start);
+                self.tiered_after = Tiered { start: Some(start), unstable: Some(end - 2) };
+                self.reset = PendingRequest::new(end, log.reset_to_tiered(state, false));
+                return;
+            }
+            (Op::Tier, start) => (start.xor(Some(local)), local, log.set_tiered(start.is_none())),
+            _ => return,
+        };
+        self.tiered_after = Tiered { start, ..self.tiered };
+        self.log_start_move = PendingRequest::new(local, ticket);
+    }
+
     /// Applies a completed full truncation to the model.
     fn restart(&mut self, start: Offset) {
         if self.sets_aside {
-            // Batches that compaction may have removed earlier are not expected in the backup.
-            self.set_aside.extend(self.batches.drain(self.compactable.saturating_sub(1)..));
+            // Batches that compaction or a new log start may have removed earlier are not expected in the backup.
+            let first = self.compactable.saturating_sub(1).max(self.count_at(self.log_start));
+            self.set_aside.extend(self.batches.drain(first..));
         }
         *self = LogModel {
             is_relaxed: self.is_relaxed,
             log_start: start,
+            tiered: self.tiered_after,
             set_aside: std::mem::take(&mut self.set_aside),
             deletion: self.deletion.take(),
             is_deleted: self.is_deleted,
@@ -433,9 +515,8 @@ impl LogModel {
         if self.deletion.as_mut().is_some_and(|asked| asked.answer().is_some()) {
             self.is_deleted = true;
         }
-        if let Some(Ok(to)) = self.log_start_move.as_mut().and_then(PendingRequest::answer) {
-            self.log_start = to;
-            self.log_start_move = None;
+        if let Some(asked) = self.log_start_move.take_if(|asked| matches!(asked.answer(), Some(Ok(_)))) {
+            (self.log_start, self.tiered) = (asked.what, self.tiered_after);
         }
         if let Some(answer) = self.truncation.as_mut().and_then(PendingRequest::answer) {
             self.truncation = None;

@@ -4,7 +4,7 @@ use env::sim::{Disk, SeededRng};
 use record::Offset;
 use storage::OpenError;
 
-use super::model::{LogModel, Model, as_sent};
+use super::model::{LogModel, Model, Tiered, as_sent};
 use super::{Bounds, Report, TEARING, contents, open};
 use crate::harness::{self, Harness, append};
 
@@ -157,6 +157,7 @@ fn check_logs(test: &Harness, model: &Model, keeps_page_cache: bool, case: &dyn 
         let log_model = log_model.as_found(&log);
         let required = log_model.required(keeps_page_cache);
         check_log(&log, &log_model, required, topic, case);
+        assert!(!log.is_tiered() || test.dir.properties().format == 3, "{}: older builds misread {log:?}", case());
         check_set_aside(test, &log, &log_model, required, case);
     }
     for log in test.dir.logs() {
@@ -166,9 +167,16 @@ fn check_logs(test: &Harness, model: &Model, keeps_page_cache: bool, case: &dyn 
 
 fn check_log(log: &storage::Log, model: &LogModel, required: usize, topic: &str, case: &dyn Fn() -> String) {
     let ends = log.ends();
-    let asked_start = model.log_start_move.as_ref().map(|asked| asked.what);
-    let start_is_right = ends.log_start == model.log_start || Some(ends.log_start) == asked_start;
-    assert!(start_is_right, "{}: log {topic} starts at {}, not {}", case(), ends.log_start, model.log_start);
+    let tiered = Tiered { start: log.is_tiered().then_some(ends.tiered_start), unstable: log.first_unstable_offset() };
+    let (start, expected) = ((ends.log_start, tiered), (model.log_start, model.tiered));
+    let asked_start = model.log_start_move.as_ref().map(|asked| (asked.what, model.tiered_after));
+    assert!(
+        start == expected || Some(start) == asked_start,
+        "{}: log {topic} starts at {start:?}, not {expected:?}",
+        case()
+    );
+    let has_epochs = ends.tiered_start == ends.log_start || log.epoch_at(ends.tiered_start).is_some();
+    assert!(has_epochs, "{}: log {topic} has lost the leader epochs of its tiered records", case());
     assert_eq!(ends.durable_end, ends.log_end, "{}: log {topic} is not durable after recovery", case());
     let found = model.count_at(ends.log_end);
     let boundary = found.checked_sub(1).map_or(Offset(0), |last| model.ends[last]);

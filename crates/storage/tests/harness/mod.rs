@@ -68,6 +68,7 @@ pub fn env_on(disk: &Disk, process: &Arc<SimProcess>) -> Env {
         rng: process.clone(),
         spawn: process.clone(),
         tls: None,
+        stores: None,
     }
 }
 

@@ -1,9 +1,10 @@
 //! Judges the configs of nodes and topics. Every verdict on a key comes from Ottla's key tables and validation.
 use std::collections::{BTreeMap, BTreeSet};
 
-use configs::{
+use config_keys::{
     ConfigKey, ConfigType, Effect, UnsupportedKey, UpdateMode, broker_key, listener_override_key, split_listener_key,
 };
+use env::collections::Collect;
 use metadata::supported_features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
 use node_config::{Problem, ProblemKind, Review};
 
@@ -12,7 +13,7 @@ use super::findings::Grade::{Blocks, Differs, Unchecked};
 use super::findings::{Findings, node_list};
 
 /// The codes of problems that no edit of one node's file solves, since all nodes must treat clients and data alike.
-pub(super) const CLUSTER_WIDE: [&str; 3] = ["authorizer", "authentication-class", "tiered-storage"];
+pub(super) const CLUSTER_WIDE: [&str; 2] = ["authorizer", "authentication-class"];
 /// The keys with these prefixes matter only once the feature is finalized.
 const OF_FEATURES: [(&str, &str); 4] = [
     ("group.consumer.", GROUP_VERSION),
@@ -20,10 +21,9 @@ const OF_FEATURES: [(&str, &str); 4] = [
     ("group.streams.", STREAMS_VERSION),
     ("share.", SHARE_VERSION),
 ];
+const TIERED_STORAGE: &str = "tiered-storage";
 const MOVE_TO_FILE: &str =
     "Write the values into the node's file, and delete the dynamic configs with kafka-configs.sh.";
-const TIERED_REMEDY: &str = "Turn remote.storage.enable off for every topic and then remote.log.storage.system.enable \
-                             on every node, or copy the cluster with MirrorMaker 2 (docs/migration.md).";
 
 /// The file that Ottla is to start with on one node.
 #[derive(Clone, Copy)]
@@ -62,9 +62,11 @@ fn classify(kind: ProblemKind, problem: &Problem) -> (&'static str, String, Stri
             "Switch every node to Kafka's built-in authentication first (docs/security.md). \
              ssl.principal.mapping.rules may replace a principal builder.",
         ),
-        ProblemKind::Value if problem.subject.starts_with("remote.log.storage.system.enable=true") => {
-            ("tiered-storage", "Tiered storage is on, and Ottla could not read remote segments.", TIERED_REMEDY)
-        }
+        ProblemKind::Value if problem.subject.starts_with("remote.log.storage.system.enable=true") => (
+            TIERED_STORAGE,
+            "Tiered storage is on. Ottla loads no storage plugin, and needs a bucket of its own.",
+            "Give Ottla the same ottla.tier.url on every broker and controller (docs/migration.md).",
+        ),
         _ => {
             let key = problem.subject.split(['=', ' ']).next().unwrap_or_default();
             let subject = if known_key(key).is_some() { key } else { &problem.subject };
@@ -88,7 +90,7 @@ pub(super) fn judge_nodes(cluster: &Description, file: Option<NodeFile<'_>>, fin
     for (id, configs) in cluster.kafka_configs() {
         let (review, file) = (configs.review(), file.filter(|file| file.id == id));
         let in_file = file.iter().flat_map(|file| &file.review.problems);
-        let in_file: BTreeSet<&str> = in_file.map(|(kind, problem)| classify(*kind, problem).0).collect();
+        let in_file: BTreeSet<&str> = in_file.map(|(kind, problem)| classify(*kind, problem).0).collect_set();
         for (kind, problem) in &review.problems {
             let code = classify(*kind, problem).0;
             if *kind == ProblemKind::Security && is_about_hidden_value(configs, problem) {
@@ -99,6 +101,12 @@ pub(super) fn judge_nodes(cluster: &Description, file: Option<NodeFile<'_>>, fin
                     let message = "SASL gets users or credentials from a JAAS file, which no request shows.";
                     let remedy = "Give Ottla, and this check with --config, the KAFKA_OPTS that name the file.";
                     findings.add(Unchecked, "jaas-file", message, remedy).on([id]);
+                }
+            } else if code == TIERED_STORAGE {
+                // A running Kafka cannot be expected to have Ottla's key.
+                if file.is_none() {
+                    let (_, message, remedy) = classify(*kind, problem);
+                    findings.add(Differs, "tier-url", &message, &remedy).on([id]);
                 }
             } else if file.is_none() || CLUSTER_WIDE.contains(&code) && !in_file.contains(code) {
                 report_problem(findings, id, *kind, problem);
@@ -156,7 +164,7 @@ fn judge_dynamic(id: i32, configs: &NodeConfigs, review: &Review, findings: &mut
 /// Says why a config in the metadata would have no effect. `broker_name` is its name as a key of brokers.
 fn why_ignored(key: Option<&ConfigKey>, broker_name: &str, value: Option<&str>) -> Option<String> {
     let Some(key) = key else {
-        return Some(match configs::unsupported_key(broker_name) {
+        return Some(match config_keys::unsupported_key(broker_name) {
             Some(UnsupportedKey::Removed(why)) => format!("Kafka 4 has removed it ({why})"),
             Some(UnsupportedKey::WithoutEffect(why)) => why.to_owned(),
             None => "Ottla does not know it".to_owned(),
@@ -185,8 +193,7 @@ fn judge_defaults(
         let is_moot = name == "group.coordinator.rebalance.protocols"
             || key.kind == ConfigType::Class
             || name.ends_with(".assignors");
-        let elements =
-            |text: &str| key.shown(text).to_lowercase().split(',').map(str::to_owned).collect::<BTreeSet<_>>();
+        let elements = |text: &str| key.shown(text).to_lowercase().split(',').map(str::to_owned).collect_set();
         let default = key.default.unwrap_or_default();
         if elements(value) == elements(default) || is_moot || is_off(name) || file.is_some_and(|file| file.sets(name)) {
             continue;
@@ -218,10 +225,7 @@ pub(super) fn judge_min_isr(cluster: &Description, findings: &mut Findings) {
 pub(super) fn judge_topics(cluster: &Description, findings: &mut Findings) {
     for (topic, configs) in &cluster.topic_configs {
         for (name, value) in &configs.overrides {
-            if name == "remote.storage.enable" && value.as_ref().is_some_and(|it| it.eq_ignore_ascii_case("true")) {
-                let message = "Topics use tiered storage, and Ottla could not read their remote segments.";
-                findings.add(Blocks, "tiered-topics", message, TIERED_REMEDY).detail(topic);
-            } else if let Some(why) = why_ignored(configs::topic_key(name), &format!("log.{name}"), value.as_deref()) {
+            if let Some(why) = why_ignored(config_keys::topic_key(name), &format!("log.{name}"), value.as_deref()) {
                 let message = format!("Ottla ignores {name} of these topics: {why}.");
                 let remedy = "Make sure that nothing relies on it, or change it with kafka-configs.sh.";
                 findings.add(Differs, "topic-config-ignored", &message, remedy).detail(topic);

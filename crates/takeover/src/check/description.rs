@@ -56,7 +56,7 @@ pub(super) struct NodeConfigs {
 }
 
 #[derive(Default)]
-pub(super) struct TopicConfigs {
+pub(crate) struct TopicConfigs {
     pub overrides: Vec<(String, Option<String>)>,
     pub min_isr: Option<usize>,
 }
@@ -122,6 +122,21 @@ impl Description {
     }
 }
 
+impl TopicConfigs {
+    pub fn is_tiered(&self) -> bool {
+        self.is_true("remote.storage.enable")
+    }
+
+    pub fn is_copy_disabled(&self) -> bool {
+        self.is_true("remote.log.copy.disable")
+    }
+
+    fn is_true(&self, key: &str) -> bool {
+        let value = self.overrides.iter().find(|(name, _)| name == key).and_then(|(_, value)| value.as_deref());
+        value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    }
+}
+
 impl NodeDescription {
     pub fn is_ottla(&self) -> bool {
         self.versions.as_ref().is_some_and(|versions| versions.is_ottla)
@@ -149,7 +164,7 @@ impl NodeConfigs {
     /// Validates the node's file as Ottla would. Secrets get a stand-in, and other hidden values are left out.
     pub fn review(&self) -> Review {
         let line = |(name, value): (&String, &Option<String>)| {
-            let key = configs::broker_key(name).or_else(|| configs::listener_override_key(name));
+            let key = config_keys::broker_key(name).or_else(|| config_keys::listener_override_key(name));
             let has_stand_in = key.is_none_or(|key| key.is_sensitive() && key.name != JAAS_CONFIG);
             Some(format!("{name}={}", value.as_deref().or(has_stand_in.then_some("hidden"))?))
         };

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use client::shell_words::is_invisible;
+use env::collections::ColdSort;
 use serde::Serialize;
 
 /// A finding shows this many details, and counts the others.
@@ -56,7 +57,7 @@ impl Findings {
     }
 
     pub fn into_sorted(mut self) -> Vec<Finding> {
-        self.0.sort_by_key(|finding| finding.grade);
+        self.0.cold_sort_by_key(|finding| finding.grade);
         self.0
     }
 }

@@ -15,6 +15,7 @@ mod stale_directories;
 mod survey;
 #[cfg(test)]
 mod tests;
+mod tier_rules;
 
 use std::time::Duration;
 
@@ -27,8 +28,10 @@ use description::{Description, NodeConfigs, Subject};
 use findings::Findings;
 pub use findings::{Finding, Grade, node_list};
 pub use local_node::{HostFacts, LocalNode};
+pub(crate) use requests::topic_configs;
 pub use survey::Access;
 use survey::Survey;
+pub(crate) use survey::TOPICS_PER_REQUEST;
 
 /// How long a starting node waits for one controller. Its partitions wait as long.
 const START_REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -85,6 +88,10 @@ pub async fn run(env: &Env, access: Access, local: Option<&LocalNode>) -> Result
     if let Some(config) = config.filter(|_| directories.as_ref().is_some_and(|it| it.state == "kafka-stopped")) {
         Box::pin(stale_directories::judge(env, &survey, config, &mut findings)).await;
     }
+    if let Some(client) = &survey.client {
+        let config = local.and_then(|local| local.config.as_ref());
+        Box::pin(tier_rules::judge_bucket(env, client, cluster, config, &mut findings)).await;
+    }
     Ok(Report { directories, ..judge(cluster, local, findings) })
 }
 
@@ -100,6 +107,7 @@ fn judge(cluster: &Description, local: Option<&LocalNode>, mut findings: Finding
     }
     config_rules::judge_min_isr(cluster, &mut findings);
     config_rules::judge_topics(cluster, &mut findings);
+    tier_rules::judge_configs(cluster, &mut findings);
     let stopped = checked.filter(|id| cluster.nodes.get(id).is_some_and(|node| node.versions.is_none()));
     replica_rules::judge(cluster, stopped, &mut findings);
     if file.is_some() || cluster.kafka_nodes().next().is_some() {

@@ -1,5 +1,5 @@
 //! What Ottla does by default and Kafka does not, each with the lines that switch it off.
-use configs::broker_key;
+use config_keys::broker_key;
 
 use super::config_rules::NodeFile;
 use super::description::Description;

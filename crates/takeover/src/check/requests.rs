@@ -5,6 +5,7 @@ use std::time::Duration;
 use client::admin::configs::ResourceKind;
 use client::admin::takeover::{Identity, NodeKind, identify};
 use client::{Address, Connection};
+use env::collections::Collect;
 use metadata::configs::Source;
 use protocol::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
 use protocol::describe_cluster_request::DescribeClusterRequest;
@@ -42,7 +43,7 @@ pub(super) async fn node_configs(connection: &Connection, id: i32) -> Result<Nod
 }
 
 /// Returns the configs of each topic that the response has, or the topic's error.
-pub(super) async fn topic_configs(
+pub(crate) async fn topic_configs(
     connection: &Connection,
     names: &[String],
 ) -> Result<BTreeMap<String, Result<TopicConfigs, String>>, String> {
@@ -125,7 +126,7 @@ pub(super) async fn controllers(connection: &Connection) -> Result<(String, BTre
     succeeded(response.error_code)?;
     let addresses = response.brokers.into_iter();
     let addresses = addresses.filter_map(|it| Some((it.broker_id, Address::new(it.host, it.port.try_into().ok()?))));
-    Ok((response.cluster_id, addresses.collect()))
+    Ok((response.cluster_id, addresses.collect_map()))
 }
 
 /// Asks a controller whether a broker is registered with this epoch. No request returns the epoch, but an

@@ -1,8 +1,7 @@
 //! Compares the static configs of a running Kafka node with those that Ottla would get. They differ if Kafka was started
 //! with `--override` or with variables that Ottla lacks, or if the file was edited since.
-use std::collections::BTreeSet;
-
-use configs::{ConfigKey, ConfigType, Effect, Unit, broker_key, broker_sections};
+use config_keys::{ConfigKey, ConfigType, Effect, Unit, broker_key, broker_sections};
+use env::collections::{ColdSort, Collect};
 use node_config::{Settings, Source};
 
 use super::config_rules::{NodeFile, known_key};
@@ -93,7 +92,7 @@ fn compare(id: i32, running: &NodeConfigs, ours: &Settings, findings: &mut Findi
     let of_ottla = |name: &str| written(ours, name).map(|(text, _)| Some(text));
     let names = running.in_file.keys().map(String::as_str).chain(written_names(&theirs)).chain(written_names(ours));
     let compared = names.filter_map(|name| Some((name, known_key(name).filter(|key| is_compared(key))?)));
-    for synonyms in compared.map(|(name, key)| synonyms(name, key)).collect::<BTreeSet<_>>() {
+    for synonyms in compared.map(|(name, key)| synonyms(name, key)).collect_set() {
         let kafka = in_effect(&synonyms, of_kafka, |name| running.defaults.get(name).map(String::as_str));
         let ottla = in_effect(&synonyms, of_ottla, |_| None);
         if kafka.text.is_none() && of_ottla(ottla.name).is_some() && kafka.rank == ottla.rank {
@@ -201,7 +200,7 @@ impl InEffect<'_> {
             return Some(vec![ms.to_string()]);
         }
         let (name, mut text) = (self.key.name, self.key.shown(self.text?));
-        if matches!(self.key.rule, configs::Rule::OneOfInAnyCase(_)) {
+        if matches!(self.key.rule, config_keys::Rule::OneOfInAnyCase(_)) {
             text.make_ascii_lowercase();
         }
         let is_list = self.key.kind == ConfigType::List || name == "listener.security.protocol.map";
@@ -210,7 +209,7 @@ impl InEffect<'_> {
         let mut elements: Vec<String> =
             elements.map(|it| if is_path { it.trim_end_matches('/') } else { it }.to_owned()).collect();
         if !ORDERED.contains(&name) {
-            elements.sort();
+            elements.cold_sort();
         }
         Some(elements)
     }

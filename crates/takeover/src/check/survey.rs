@@ -6,16 +6,17 @@ use std::sync::Arc;
 use client::admin::quorum;
 use client::{Address, CallError, Client, Cluster, Connection, ConnectionOptions, Session, Topics};
 use env::Env;
+use env::collections::Collect;
 use node_config::{Config, Endpoint, SecurityProtocol};
-use tokio::sync::{Semaphore, oneshot};
 
 use super::description::{Description, NodeDescription, Subject};
 use super::requests;
+use crate::concurrency::side_by_side;
 
 /// The most nodes that are asked at the same time.
 const CONCURRENT_NODES_MAX: usize = 64;
 /// The configs of this many topics take about 1 MiB.
-const TOPICS_PER_REQUEST: usize = 500;
+pub(crate) const TOPICS_PER_REQUEST: usize = 500;
 /// The configs of topics are asked of another broker after a failure, but of no more than this many.
 const TOPIC_CONFIG_BROKERS_MAX: usize = 3;
 
@@ -33,6 +34,8 @@ pub struct Access {
 pub(super) struct Survey {
     access: Access,
     pub description: Description,
+    /// The client of the brokers, once one has responded.
+    pub client: Option<Client>,
     /// The addresses at which the controllers were asked.
     controllers: BTreeMap<i32, Address>,
 }
@@ -46,7 +49,7 @@ struct Responses {
 
 impl Survey {
     pub fn new(access: Access) -> Survey {
-        Survey { access, description: Description::default(), controllers: BTreeMap::new() }
+        Survey { access, description: Description::default(), client: None, controllers: BTreeMap::new() }
     }
 
     /// Asks the whole cluster. Fails if no broker responds; what the controllers have said is kept even then.
@@ -65,6 +68,7 @@ impl Survey {
         }
         let client = Client::new(self.access.to_brokers.clone(), bootstrap, self.access.options.clone());
         let cluster = client.metadata(Topics::All).await?;
+        self.client = Some(client);
         self.description.cluster_id.clone_from(&cluster.id);
         self.description.topics.clone_from(&cluster.topics);
         let brokers = self.ask_brokers(&cluster).await;
@@ -87,7 +91,7 @@ impl Survey {
     pub async fn ask_configured_controllers(&mut self, config: &Config) {
         let env = self.access.to_controllers.clone().unwrap_or_else(|| self.access.plaintext.clone());
         let mut addresses: BTreeMap<i32, Address> =
-            config.cluster.voters.iter().map(|voter| (voter.id, voter.address.clone())).collect();
+            config.cluster.voters.iter().map(|voter| (voter.id, voter.address.clone())).collect_map();
         if addresses.is_empty() {
             let asked = config.cluster.bootstrap_servers.iter().map(|address| {
                 let (env, address, options) = (env.clone(), address.clone(), self.access.options.clone());
@@ -99,7 +103,7 @@ impl Survey {
                     ))
                 }
             });
-            for outcome in side_by_side(&env, asked.collect()).await {
+            for outcome in side_by_side(&env, CONCURRENT_NODES_MAX, asked.collect()).await {
                 let listed = outcome.and_then(|(versions, listed)| {
                     self.description.unnamed = Some(versions);
                     listed
@@ -125,7 +129,7 @@ impl Survey {
             let (env, address, options) = (env.clone(), address.clone(), self.access.options.clone());
             async move { requests::is_registered(&open(&env, &address, &options).await?, broker, epoch).await }
         });
-        let outcomes = side_by_side(env, asked.collect()).await;
+        let outcomes = side_by_side(env, CONCURRENT_NODES_MAX, asked.collect()).await;
         outcomes.contains(&Ok(false)) && !outcomes.contains(&Ok(true))
     }
 
@@ -145,13 +149,13 @@ impl Survey {
     /// Returns the brokers that have responded.
     async fn ask_brokers(&mut self, cluster: &Cluster) -> Vec<(Address, Connection)> {
         let addresses: BTreeMap<i32, Address> =
-            cluster.brokers.iter().map(|(id, it)| (*id, it.address.clone())).collect();
-        let topics = Arc::new(cluster.topics.iter().map(|topic| topic.name.clone()).collect());
+            cluster.brokers.iter().map(|(id, it)| (*id, it.address.clone())).collect_map();
+        let topics = Arc::new(cluster.topics.iter().map(|topic| topic.name.clone()).collect_set());
         let env = self.access.to_brokers.clone();
         let responding = self.ask_nodes(&env, addresses, Some(topics)).await;
         let replicas =
             cluster.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|partition| &partition.replicas);
-        let fenced: BTreeSet<i32> = replicas.filter(|id| !cluster.brokers.contains_key(id)).copied().collect();
+        let fenced: BTreeSet<i32> = replicas.filter(|id| !cluster.brokers.contains_key(id)).copied().collect_set();
         for id in fenced {
             self.description.nodes.entry(id).or_default().is_broker = true;
             self.description.gap(Subject::Broker, Some(id), format!("broker {id} has replicas, and is fenced or down"));
@@ -171,7 +175,7 @@ impl Survey {
         }
         let review = self.description.nodes.values().find_map(|node| node.configs.as_ref()).map(|it| it.review());
         let configured = review.iter().flat_map(|review| &review.voters);
-        let mut addresses: BTreeMap<i32, Address> = configured.map(|it| (it.id, it.address.clone())).collect();
+        let mut addresses: BTreeMap<i32, Address> = configured.map(|it| (it.id, it.address.clone())).collect_map();
         let mut voters: Vec<i32> = addresses.keys().copied().collect();
         if let Some(quorum) = &self.description.quorum {
             voters.clone_from(&quorum.voters);
@@ -218,7 +222,7 @@ impl Survey {
         let asked = addresses.iter().map(|(id, address)| {
             ask_node(env.clone(), *id, address.clone(), self.access.options.clone(), topics.clone())
         });
-        let outcomes = side_by_side(env, asked.collect()).await;
+        let outcomes = side_by_side(env, CONCURRENT_NODES_MAX, asked.collect()).await;
         let (is_broker, mut responding) = (topics.is_some(), Vec::new());
         for ((id, address), outcome) in addresses.into_iter().zip(outcomes) {
             let known = self.description.nodes.entry(id).or_default();
@@ -299,26 +303,4 @@ async fn open(env: &Env, address: &Address, options: &ConnectionOptions) -> Resu
             Err(format!("{address} has not responded within {} ms", limit.as_millis()))
         }
     }
-}
-
-/// Runs the futures as tasks, so that their timeouts do not add up. Returns their results in the same order.
-async fn side_by_side<T: Send + 'static>(
-    env: &Env,
-    futures: Vec<impl Future<Output = Result<T, String>> + Send + 'static>,
-) -> Vec<Result<T, String>> {
-    let (permits, mut receivers) = (Arc::new(Semaphore::new(CONCURRENT_NODES_MAX)), Vec::new());
-    for future in futures {
-        let (permits, (sender, receiver)) = (permits.clone(), oneshot::channel());
-        let task = async move {
-            let _permit = permits.acquire().await;
-            drop(sender.send(future.await));
-        };
-        env.spawn.task("takeover check", Box::pin(task));
-        receivers.push(receiver);
-    }
-    let mut results = Vec::new();
-    for receiver in receivers {
-        results.push(receiver.await.unwrap_or_else(|_| Err("the process is ending".to_owned())));
-    }
-    results
 }

@@ -3,7 +3,7 @@ use env::Env;
 use env::disk::read_file;
 use node_config::Config;
 use storage::directory_state::{ConversionStage, KAFKA_METADATA_MOVED, META, keep_kafka_out};
-use storage::kafka_logs::{self, SurveyOptions};
+use storage::kafka_logs::{self, SurveyOptions, TieredLog};
 use storage::{MetaProperties, Settings};
 
 use super::kafka_survey::{KafkaNode, Size};
@@ -53,6 +53,12 @@ impl Adoption {
         self.node.size
     }
 
+    /// The cluster id and the logs for [`crate::tiered::check_adoption`], which must succeed before [`Self::run`].
+    pub fn tiered_logs(&self) -> Result<(String, Vec<TieredLog>), Refusals> {
+        let logs = self.node.logs.iter().flat_map(|survey| survey.tiered.clone()).collect();
+        Ok((self.directories.metadata().properties()?.cluster_id.clone(), logs))
+    }
+
     /// Converts the directories, and releases their locks. An error before the commit point leaves them Kafka's.
     pub fn run(self) -> Result<(), Refusals> {
         let Adoption { config, mut directories, node, settings } = self;
@@ -90,11 +96,16 @@ fn prepare_and_commit(
     keep_kafka_out(&*env.disk, holder).at(holder)?;
     let log = holder.join(quorum::DIRECTORY);
     node.metadata_log.write_ottla(env, &log, properties, node.vote, settings).at(&log)?;
+    let mut with_tiered_logs = Vec::new();
     for logs in std::mem::take(&mut node.logs) {
+        with_tiered_logs.extend((!logs.tiered.is_empty()).then(|| logs.path.clone()));
         kafka_logs::prepare_adoption(env, logs, settings)?;
     }
     for directory in &directories.all {
-        let adopted = MetaProperties { is_takeover: true, ..directory.properties()?.clone() };
+        let mut adopted = MetaProperties { is_takeover: true, ..directory.properties()?.clone() };
+        if with_tiered_logs.contains(&directory.path) {
+            adopted = adopted.for_tiered_logs();
+        }
         directories.write(&directory.path, NEXT_PROPERTIES, adopted.to_text())?;
     }
     node.check_unchanged(env, config, &holder.join(KAFKA_METADATA_MOVED))?;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use env::Env;
+use env::collections::Collect;
 use node_config::Config;
 use protocol::Uuid;
 use quorum::kraft::{LogCopy, ReplicaKey, SavedVote};
@@ -144,7 +145,7 @@ pub fn give_back(env: &Env, config: &Config, options: &GiveBackOptions) -> Resul
 
 impl GiveBackReport {
     fn note_levels(&mut self, summary: &MetadataSummary) {
-        self.levels = summary.features.iter().map(|(name, level)| (name.to_owned(), level)).collect();
+        self.levels = summary.features.iter().map(|(name, level)| (name.to_owned(), level)).collect_map();
         self.kafka_release = summary.kafka_release().filter(|_| summary.has_metadata_version());
     }
 }
@@ -212,7 +213,7 @@ fn convert(
     let metadata = OttlaMetadata::read(directories, config)?;
     directories.check_writable()?;
     report.note_levels(&metadata.summary);
-    survey_logs(directories, metadata.log.size_bytes(), options, report)?;
+    survey_logs(directories, &metadata, options, report)?;
     // Kafka has one id for the voter and its directory. The id of a directory with partitions is in their metadata.
     let mut holder = directories.metadata().properties()?.clone();
     if !directories.metadata().has_partitions {
@@ -238,13 +239,13 @@ fn convert(
 
 fn survey_logs(
     directories: &NodeDirectories,
-    metadata_bytes: u64,
+    metadata: &OttlaMetadata,
     options: &GiveBackOptions,
     report: &mut GiveBackReport,
 ) -> Result<(), Refusals> {
     let (mut refusals, mut size, mut places) = (Vec::new(), Size::default(), PartitionPlaces::default());
     let (mut needed_bytes, mut kept) = (vec![0; directories.all.len()], Vec::new());
-    needed_bytes[0] = metadata_bytes;
+    needed_bytes[0] = metadata.log.size_bytes();
     let remedy =
         "let Ottla run until it has one; if the other is a stray log, first create a file drop-strays beside it";
     for other in directories.all[1..].iter().map(|directory| directory.path.join(quorum::DIRECTORY)) {
@@ -264,6 +265,8 @@ fn survey_logs(
             match finding.kind {
                 // The space is compared below, since directories may share a disk.
                 FindingKind::NoSpace => {}
+                // Until Ottla has used its bucket, Kafka's tiered storage has every record that is not on the disk.
+                FindingKind::TieredStorage if !metadata.summary.has_bucket => {}
                 FindingKind::SetAside => kept.push(finding.path),
                 _ => refusals.push(finding.into()),
             }

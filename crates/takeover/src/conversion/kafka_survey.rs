@@ -63,7 +63,7 @@ pub fn survey(env: &Env, config: &Config, settings: &Settings, is_deep: bool) ->
         let path = &directories.metadata().path;
         survey.refusals.push(Refusal::new("half-converted", path, stage.problem(), stage.remedy()));
     } else {
-        let options = SurveyOptions { is_running, is_deep, is_metadata_only: false };
+        let options = SurveyOptions { is_running, is_deep, ..SurveyOptions::default() };
         let found = KafkaNode::read(&directories, config, settings, options);
         (survey.refusals, survey.size) = (found.refusals, found.size);
     }
@@ -84,10 +84,14 @@ pub(super) struct KafkaNode {
 impl KafkaNode {
     pub fn read(directories: &NodeDirectories, config: &Config, settings: &Settings, options: SurveyOptions) -> Self {
         let (env, mut node) = (&directories.env, KafkaNode::default());
+        let path = directories.metadata().path.join(KAFKA_METADATA);
+        let read = node.read_metadata(env, config, &path, options.is_running);
+        let summary = MetadataSummary::of(&node.metadata_log);
+        let mut options = SurveyOptions { tiered_topics: summary.tiered_topics.clone(), ..options };
         let (mut places, mut needed_bytes) = (PartitionPlaces::default(), Vec::new());
         for directory in &directories.all {
-            let options = SurveyOptions { is_metadata_only: !directory.has_partitions, ..options };
-            let found = kafka_logs::survey_kafka(env, &directory.path, settings, options);
+            options.is_metadata_only = !directory.has_partitions;
+            let found = kafka_logs::survey_kafka(env, &directory.path, settings, &options);
             let findings = found.findings.iter().filter(|finding| finding.kind != FindingKind::NoSpace);
             node.refusals.extend(findings.cloned().map(Refusal::from));
             let remedy = "remove the log that the metadata does not name, as Kafka needs that too";
@@ -99,9 +103,8 @@ impl KafkaNode {
                 node.logs.push(found);
             }
         }
-        let path = directories.metadata().path.join(KAFKA_METADATA);
-        match node.read_metadata(env, config, &path, options.is_running) {
-            Ok(()) => node.refusals.extend(MetadataSummary::of(&node.metadata_log).adoption_refusals(&path)),
+        match read {
+            Ok(()) => node.refusals.extend(summary.adoption_refusals(&path, config.tier.is_some())),
             // The files of a running Kafka change while they are read.
             Err(_) if options.is_running => {}
             Err(refusal) if node.refusals.iter().any(|known| known.code == refusal.code) => {}

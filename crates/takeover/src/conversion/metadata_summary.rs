@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use metadata::tier::BucketOwnership;
 use metadata::{Features, MetadataVersion, OperationState, Resource};
 use protocol::MetadataRecord;
 use quorum::kraft::LogCopy;
@@ -31,7 +32,11 @@ pub(super) struct MetadataSummary {
     pub is_finished: bool,
     pub is_created_by_ottla: bool,
     is_migrating: bool,
-    tiered_topics: BTreeSet<String>,
+    /// Whether Ottla has used a bucket, whose records Kafka could not read.
+    pub has_bucket: bool,
+    pub tiered_topics: BTreeSet<String>,
+    /// The topics with `remote.log.copy.disable`.
+    not_copied_topics: BTreeSet<String>,
     /// The first record that this build cannot decode.
     unreadable: Option<String>,
 }
@@ -40,6 +45,7 @@ impl MetadataSummary {
     pub fn of(log: &LogCopy) -> MetadataSummary {
         let mut summary = MetadataSummary::default();
         let (mut topic_names, created) = (std::collections::BTreeMap::new(), OperationState::created_record().name);
+        let ownership = BucketOwnership::default().record().name;
         summary.features.set("kraft.version".to_owned(), log.kraft_version);
         for value in &log.records {
             match MetadataRecord::decode(value) {
@@ -49,16 +55,24 @@ impl MetadataSummary {
                 }
                 Ok(MetadataRecord::Topic(record)) => drop(topic_names.insert(record.topic_id, record.name)),
                 Ok(MetadataRecord::RemoveTopic(record)) => {
-                    summary.tiered_topics.remove(&topic_names.remove(&record.topic_id).unwrap_or_default());
+                    let name = topic_names.remove(&record.topic_id).unwrap_or_default();
+                    summary.tiered_topics.remove(&name);
+                    summary.not_copied_topics.remove(&name);
                 }
                 Ok(MetadataRecord::Config(record)) if record.resource_type == Resource::BROKER_TYPE => {
                     summary.is_finished |= record.name == metadata::takeover::MARKER_NAME && record.value.is_some();
                     summary.is_created_by_ottla |= record.name == created;
+                    summary.has_bucket |= record.name == ownership;
                 }
-                Ok(MetadataRecord::Config(record)) if record.name == "remote.storage.enable" => {
+                Ok(MetadataRecord::Config(record)) => {
+                    let topics = match &*record.name {
+                        "remote.storage.enable" => &mut summary.tiered_topics,
+                        "remote.log.copy.disable" => &mut summary.not_copied_topics,
+                        _ => continue,
+                    };
                     match record.value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) {
-                        true => summary.tiered_topics.insert(record.resource_name),
-                        false => summary.tiered_topics.remove(&record.resource_name),
+                        true => topics.insert(record.resource_name),
+                        false => topics.remove(&record.resource_name),
                     };
                 }
                 Ok(_) => {}
@@ -80,7 +94,7 @@ impl MetadataSummary {
     }
 
     /// Why Ottla cannot join this cluster. `path` is that of the log.
-    pub fn adoption_refusals(&self, path: &Path) -> Vec<Refusal> {
+    pub fn adoption_refusals(&self, path: &Path, has_store: bool) -> Vec<Refusal> {
         let mut refusals = Vec::new();
         let mut refuse = |code, problem: String, remedy: &str| refusals.push(Refusal::new(code, path, problem, remedy));
         match self.features.level(MetadataVersion::FEATURE) {
@@ -107,13 +121,19 @@ impl MetadataSummary {
             let problem = "the migration from ZooKeeper is not finalized".to_owned();
             refuse("zookeeper", problem, "finalize it with Kafka 3.9 first, while this node runs");
         }
-        if !self.tiered_topics.is_empty() {
-            let shown: Vec<&str> = self.tiered_topics.iter().take(TOPICS_SHOWN_MAX).map(String::as_str).collect();
-            let more = if shown.len() < self.tiered_topics.len() { " and more" } else { "" };
+        if !self.tiered_topics.is_empty() && !has_store {
+            let problem = "topics are tiered, and this node has no bucket".to_owned();
+            refuse("tiered-storage", problem, "set ottla.tier.url on every broker and controller");
+        }
+        let copied: Vec<&str> = self.tiered_topics.difference(&self.not_copied_topics).map(String::as_str).collect();
+        if !copied.is_empty() {
+            let more = if copied.len() > TOPICS_SHOWN_MAX { " and more" } else { "" };
+            let shown = copied[..copied.len().min(TOPICS_SHOWN_MAX)].join(", ");
             refuse(
-                "tiered-storage",
-                format!("Ottla cannot read remote segments, and these topics have them: {}{more}", shown.join(", ")),
-                "start Kafka and turn remote.storage.enable off for them, or copy the cluster with MirrorMaker 2",
+                "tiered-topics",
+                format!("Kafka still moves records of these topics to its own tiered storage: {shown}{more}"),
+                "with Kafka running on this node, set remote.log.copy.disable=true on them, and run `ottla takeover \
+                 copy-tier`",
             );
         }
         refusals

@@ -30,7 +30,7 @@ pub fn permission_remedy(message: &str) -> Option<&'static str> {
 }
 
 impl Refusal {
-    pub(super) fn new(code: &'static str, path: &Path, problem: impl ToString, remedy: impl ToString) -> Refusal {
+    pub(crate) fn new(code: &'static str, path: &Path, problem: impl ToString, remedy: impl ToString) -> Refusal {
         let problem = problem.to_string();
         let remedy = permission_remedy(&problem).map_or_else(|| remedy.to_string(), str::to_owned);
         Refusal { code, path: path.to_owned(), problem, remedy }
@@ -42,7 +42,7 @@ impl Refusal {
 }
 
 impl Refusals {
-    pub(super) fn check(all: Vec<Refusal>) -> Result<(), Refusals> {
+    pub(crate) fn check(all: Vec<Refusal>) -> Result<(), Refusals> {
         if all.is_empty() { Ok(()) } else { Err(Refusals(all)) }
     }
 }

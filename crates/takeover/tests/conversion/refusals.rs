@@ -119,7 +119,7 @@ fn the_metadata_log_decides_whether_the_cluster_can_be_joined() {
             (feature("metadata.version", 34), "unknown-feature", "release of Ottla"),
             (feature("share.version", 3), "unknown-feature", "release of Ottla"),
             (feature("confluent.metadata.version", 1), "unknown-feature", "release of Ottla"),
-            (tiered("letters", "TRUE"), "tiered-storage", "remote.storage.enable"),
+            (tiered("letters", "TRUE"), "tiered-storage", "ottla.tier.url"),
         ] {
             assert_not_adopted(&with(&[record]), code, remedy);
         }

@@ -3,8 +3,8 @@
 use client::admin::history::{self, History};
 use client::admin::{clients, traffic};
 use client::{Address, ConnectionOptions, Session};
-use inspection::history::Range;
-use inspection::traffic::Topics;
+use private_api::history::Range;
+use private_api::traffic::Topics;
 use serde_json::Value;
 
 use super::cluster::{Cluster, with_brokers};

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use balancer::admin_messages::{Operation, Request};
+use env::collections::Collect;
 use protocol::ErrorCode;
 use protocol::unregister_controller_request::UnregisterControllerRequest;
 use protocol::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};
@@ -29,6 +30,9 @@ pub struct FinishPlan {
     /// The value that holds for all brokers from now on, if eligible leader replicas are being enabled.
     pub min_insync_replicas: Option<i32>,
     pub refusals: Vec<String>,
+    /// Whether the cluster has the topic in which Kafka keeps track of its remote segments.
+    #[serde(skip)]
+    pub has_tiered_storage: bool,
     #[serde(skip)]
     is_retriable: bool,
     /// Those of `unregister` that are registered as controllers, and are no voters.
@@ -82,6 +86,7 @@ impl FinishPlan {
             unregister: Vec::new(),
             min_insync_replicas: None,
             refusals: Vec::new(),
+            has_tiered_storage: survey.cluster.topic("__remote_log_metadata").is_some(),
             is_retriable: true,
             dead_controllers: Vec::new(),
         };
@@ -115,7 +120,7 @@ impl FinishPlan {
         let silent = survey.cluster.brokers.keys().filter(|id| survey.report(**id).is_none());
         self.refusals.extend(named(silent).map(|ids| format!("These brokers do not respond: {ids}.")));
         let of_brokers = survey.reports().filter_map(|(_, report)| Some(report.metadata.as_ref()?.min_isr));
-        let values: BTreeSet<i32> = of_brokers.chain(survey.metadata().and_then(|it| it.cluster_min_isr)).collect();
+        let values: BTreeSet<i32> = of_brokers.chain(survey.metadata().and_then(|it| it.cluster_min_isr)).collect_set();
         if values.len() > 1 {
             self.refusals.push(format!(
                 "The brokers differ in min.insync.replicas ({}), and eligible leader replicas need one value for all. \

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use env::collections::Collect;
 use protocol::TaggedField;
 use protocol::api_versions_request::ApiVersionsRequest;
 use protocol::private_fields::CLOCK_REPORT;
@@ -49,7 +50,7 @@ pub async fn identify(connection: &Connection, timeout: Duration) -> Result<Iden
         metadata_version_max: metadata_version.map(|feature| feature.max_version),
         metadata_offset: response.finalized_features_epoch,
         is_migrating: response.zk_migration_ready,
-        levels: response.finalized_features.into_iter().map(|it| (it.name, it.max_version_level)).collect(),
+        levels: response.finalized_features.into_iter().map(|it| (it.name, it.max_version_level)).collect_map(),
     })
 }
 

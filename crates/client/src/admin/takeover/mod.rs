@@ -11,8 +11,9 @@ mod survey;
 mod tests;
 pub mod wait;
 
-use inspection::takeover::DescribeTakeover;
-pub use inspection::takeover::TakeoverState;
+use env::collections::ColdSort;
+use private_api::takeover::DescribeTakeover;
+pub use private_api::takeover::TakeoverState;
 use protocol::ErrorCode;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -141,7 +142,7 @@ fn levels(survey: &Survey) -> Vec<FeatureLevel> {
     let targets = survey.metadata().map_or(&[][..], |metadata| &metadata.target_levels);
     let others = survey.levels.keys().chain(targets.iter().map(|(name, _)| name)).map(String::as_str);
     let mut names: Vec<&str> = [KRAFT_VERSION].into_iter().chain(others).collect();
-    names.sort_unstable_by_key(|name| (*name != KRAFT_VERSION, *name != METADATA_VERSION, *name));
+    names.cold_sort_by_key(|name| (*name != KRAFT_VERSION, *name != METADATA_VERSION, *name));
     names.dedup();
     let level = |name: &str| FeatureLevel {
         feature: name.to_owned(),

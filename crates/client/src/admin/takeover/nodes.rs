@@ -2,7 +2,8 @@
 //! brokers nor registered controllers, so nodes are also found among the replicas and the members of the quorum.
 use std::collections::{BTreeMap, BTreeSet};
 
-use inspection::takeover::Registration;
+use env::collections::Collect;
+use private_api::takeover::Registration;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -87,7 +88,7 @@ pub(super) fn list(survey: &Survey) -> Vec<TakeoverNode> {
     }
     let registered = survey.metadata().into_iter().flat_map(|it| it.brokers.iter().chain(&it.controllers));
     let fetching = survey.quorum_members().filter(|member| survey.is_recent(member.last_fetch_timestamp));
-    let mut ids: BTreeSet<i32> = counts.keys().chain(survey.cluster.brokers.keys()).copied().collect();
+    let mut ids: BTreeSet<i32> = counts.keys().chain(survey.cluster.brokers.keys()).copied().collect_set();
     ids.extend(registered.map(|it| it.id).chain(fetching.map(|it| it.replica_id)).chain(survey.voters()));
     ids.into_iter().map(|id| describe(survey, id, counts.get(&id).copied().unwrap_or_default())).collect()
 }

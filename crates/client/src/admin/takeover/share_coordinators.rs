@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use env::collections::Collect;
 use protocol::ErrorCode;
 use protocol::read_share_group_state_summary_request::{
     PartitionData, ReadShareGroupStateSummaryRequest, ReadStateSummaryData,
@@ -39,7 +40,7 @@ pub(super) async fn loading(session: &Session, cluster: &Cluster, timeout: Durat
 /// The request for each leader, with one key for each partition that it leads.
 fn requests(topic: &Topic) -> BTreeMap<i32, ReadShareGroupStateSummaryRequest> {
     let count = topic.partitions.len();
-    let mut unasked: BTreeMap<i32, i32> = topic.partitions.iter().map(|it| (it.index, it.leader)).collect();
+    let mut unasked: BTreeMap<i32, i32> = topic.partitions.iter().map(|it| (it.index, it.leader)).collect_map();
     let mut asked = BTreeMap::<i32, Vec<PartitionData>>::new();
     for partition in (0..).take(count * KEYS_PER_PARTITION) {
         let hash = protocol::hash_code(&format!("{GROUP}:{}:{partition}", topic.id));
@@ -51,7 +52,7 @@ fn requests(topic: &Topic) -> BTreeMap<i32, ReadShareGroupStateSummaryRequest> {
         let topics = vec![ReadStateSummaryData { topic_id: topic.id, partitions, ..Default::default() }];
         (leader, ReadShareGroupStateSummaryRequest { group_id: GROUP.to_owned(), topics, ..Default::default() })
     };
-    asked.into_iter().map(request).collect()
+    asked.into_iter().map(request).collect_map()
 }
 
 #[cfg(test)]

@@ -6,7 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use inspection::takeover::{DescribeTakeover, TakeoverMetadata};
+use env::collections::{ColdSort, Collect};
+use private_api::takeover::{DescribeTakeover, TakeoverMetadata};
 use protocol::describe_log_dirs_request::DescribeLogDirsRequest;
 use protocol::describe_quorum_response::{self, PartitionData, ReplicaState};
 use protocol::list_groups_request::ListGroupsRequest;
@@ -83,7 +84,7 @@ impl Survey {
             return Err(error.hint("migrate it to KRaft first, or copy it with MirrorMaker 2"));
         }
         let cluster = metadata(&connection, None, session.timeout).await?;
-        let listed: BTreeSet<&String> = cluster.topics.iter().map(|topic| &topic.name).collect();
+        let listed: BTreeSet<&String> = cluster.topics.iter().map(|topic| &topic.name).collect_set();
         let unlisted = reports().flat_map(|(_, report)| &report.topics).filter(|name| !listed.contains(name));
         let hidden_topics = hidden_topics(&connection, unlisted.collect(), session.timeout).await?;
 
@@ -132,7 +133,7 @@ impl Survey {
             Ok(quorum) => quorum.current_voters.iter().map(|voter| voter.replica_id).collect(),
             Err(_) => self.metadata().map(|metadata| metadata.voters.clone()).unwrap_or_default(),
         };
-        voters.sort_unstable();
+        voters.cold_sort();
         voters
     }
 

@@ -2,7 +2,7 @@
 use std::collections::BTreeMap;
 
 use env::Instant;
-use inspection::takeover::{Registration, TakeoverMetadata};
+use private_api::takeover::{Registration, TakeoverMetadata};
 use protocol::describe_quorum_response::{PartitionData, ReplicaState};
 use protocol::{ErrorCode, Uuid};
 

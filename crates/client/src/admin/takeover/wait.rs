@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use env::Instant;
+use env::collections::ColdSort;
 use env::sync::Mutex;
 
 use super::obstacles::{ObstacleCause, possible_voters};
@@ -119,7 +120,7 @@ impl Steady {
         let brokers =
             survey.reports().filter(|(_, it)| it.identity.metadata_offset < self.high_watermark.saturating_sub(1));
         let mut ids: Vec<i32> = voters.map(|voter| voter.replica_id).chain(brokers.map(|(id, _)| id)).collect();
-        ids.sort_unstable();
+        ids.cold_sort();
         ids.dedup();
         ids
     }

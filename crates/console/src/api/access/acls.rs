@@ -1,6 +1,7 @@
 //! Lists, adds and removes ACLs. Those that differ only in their operation are one entry.
 use client::admin::acls::{self, AclBinding, AclDescription, operation_codes, operation_name};
 use client::admin::{STRING_BYTES_MAX, permissions};
+use env::collections::ColdSort;
 use metadata::{ANY_NAME, CLUSTER_NAME, Operation, PatternType, Permission, ResourceType, check_range, is_range};
 use protocol::ErrorCode;
 use serde::{Deserialize, Serialize};
@@ -81,7 +82,7 @@ impl AclEntry {
             }
             codes.extend(own);
         }
-        codes.sort_unstable();
+        codes.cold_sort();
         codes.dedup();
         if codes.is_empty() {
             return Err(ApiError::invalid("the ACL has no operation").remedy("choose at least one"));
@@ -135,7 +136,7 @@ pub async fn list(caller: Caller, _: NoArguments, paging: Paging) -> Result<Page
     };
     acls.retain(|acl| paging.matches(&acl.principal) || paging.matches(&acl.resource_name));
     // They come sorted by operation before host.
-    acls.sort_by(|a, b| entry_key(a).cmp(&entry_key(b)));
+    acls.cold_sort_by(|a, b| entry_key(a).cmp(&entry_key(b)));
     let entry = |own: &[AclBinding]| AclEntry {
         operations: own.iter().map(|acl| operation_name(acl.operation)).collect(),
         ..AclEntry::of(&own[0])

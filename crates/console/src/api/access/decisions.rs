@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use client::admin::acls::{self, AclBinding, operation_name};
 use client::inspect::ask_all;
-use inspection::access::{AccessDecision, AccessReason, CheckAccess, DecidingAcl, ListDenials};
+use private_api::access::{AccessDecision, AccessReason, CheckAccess, DecidingAcl, ListDenials};
 use serde::{Deserialize, Serialize};
 
 use super::acls::{AclEntry, principal, resource_name, resource_type};

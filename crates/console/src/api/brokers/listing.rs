@@ -5,7 +5,7 @@ use client::admin::log_dirs::LogDir;
 use client::admin::traffic::{self, BrokerLoad};
 use client::admin::{brokers, log_dirs, quorum};
 use client::inspect::BROKER_TIMEOUT;
-use inspection::traffic::Topics;
+use private_api::traffic::Topics;
 use serde::{Deserialize, Serialize};
 
 use crate::api::configs::Configs;

@@ -7,6 +7,7 @@ use client::admin::groups::{self, GroupMember};
 use client::admin::topic_status;
 use client::offset_lookup::{self, OffsetBounds};
 use client::{Error, Session};
+use env::collections::Collect;
 use record::TopicPartition;
 
 #[derive(Default)]
@@ -36,7 +37,7 @@ impl Assignment {
 }
 
 pub(super) fn partitions_of(members: &[GroupMember]) -> BTreeSet<TopicPartition> {
-    members.iter().flat_map(|member| &member.partitions).cloned().collect()
+    members.iter().flat_map(|member| &member.partitions).cloned().collect_set()
 }
 
 /// The topics that the caller may describe. Asking for a hidden topic by its name would log a denial.

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::Session;
 use client::admin::group_lag::{self, GroupLagDetail};
 use client::admin::groups::{self, GroupMember};
-use inspection::groups::{GroupKind, GroupLag, PartitionLag, TopicLag};
+use env::collections::{ColdSort, Collect};
+use private_api::groups::{GroupKind, GroupLag, PartitionLag, TopicLag};
 use record::TopicPartition;
 use serde::Serialize;
 
@@ -134,7 +135,7 @@ async fn measure_as_client(session: &Session, name: &str) -> Result<GroupLagDeta
     });
     let partitions: Vec<PartitionLag> = partitions.collect();
     let assigned = partitions_of(&progress.group.members);
-    let read: BTreeSet<&str> = assigned.iter().map(|partition| &*partition.topic).collect();
+    let read: BTreeSet<&str> = assigned.iter().map(|partition| &*partition.topic).collect_set();
     // During a rebalance the assignment has gaps. Only in these two kinds does it name all that the group reads.
     let is_whole = progress.group.state == "Stable" && matches!(progress.group.kind, "classic" | "consumer");
     let group = GroupLag {
@@ -153,13 +154,13 @@ async fn measure_as_client(session: &Session, name: &str) -> Result<GroupLagDeta
 }
 
 fn unassigned_topics(group: &GroupLag) -> BTreeSet<String> {
-    group.topics.iter().filter(|lag| lag.is_unassigned).map(|lag| lag.topic.clone()).collect()
+    group.topics.iter().filter(|lag| lag.is_unassigned).map(|lag| lag.topic.clone()).collect_set()
 }
 
 /// Removes the partitions in which most of the lag is behind an open transaction, and returns the sum of that part.
 async fn take_held_back(session: &Session, waiting: &mut Vec<PartitionLag>) -> i64 {
     let unstable = unstable_partitions(session).await;
-    let unstable: BTreeMap<_, _> = unstable.iter().map(|it| ((it.topic.as_str(), it.partition), it)).collect();
+    let unstable: BTreeMap<_, _> = unstable.iter().map(|it| ((it.topic.as_str(), it.partition), it)).collect_map();
     let mut sum = 0;
     waiting.retain(|row| {
         let Some(open) = unstable.get(&(row.topic.as_str(), row.partition)) else { return true };
@@ -191,7 +192,7 @@ pub(super) async fn describe(caller: Caller, OneGroup { group }: OneGroup) -> Re
         partition: row.partition,
         lag_seconds: seconds(row.lag_ms),
     });
-    let mut new_topics: BTreeSet<&str> = uncommitted.keys().map(|partition| &*partition.topic).collect();
+    let mut new_topics: BTreeSet<&str> = uncommitted.keys().map(|partition| &*partition.topic).collect_set();
     for topic in &group.topics {
         new_topics.remove(topic.topic.as_str());
     }
@@ -286,7 +287,7 @@ pub(super) async fn members(
         for partition in &member.partitions {
             assignment.entry(partition.topic.to_string()).or_default().push(partition.partition);
         }
-        assignment.values_mut().for_each(|partitions| partitions.sort_unstable());
+        assignment.values_mut().for_each(|partitions| partitions.cold_sort());
         MemberRow { member: (&member).into(), partitions: member.partitions.len(), assignment }
     }))
 }

@@ -1,7 +1,7 @@
 //! The history of the lag, as the columns of a chart.
 use client::admin::group_lag;
-use inspection::groups::{LagSeries, ReadLagHistory};
-use inspection::history::Range;
+use private_api::groups::{LagSeries, ReadLagHistory};
+use private_api::history::Range;
 use serde::{Deserialize, Serialize};
 
 use crate::{ApiError, Caller};

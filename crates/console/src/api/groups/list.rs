@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use client::Error;
 use client::admin::group_lag::{self, GroupLag, ListGroupLag};
 use client::admin::groups;
-use inspection::groups::{GroupKind, LagTrend, ReadLagHistory, TopicLag};
-use inspection::history::Range;
+use env::collections::Collect;
+use private_api::groups::{GroupKind, LagTrend, ReadLagHistory, TopicLag};
+use private_api::history::Range;
 use serde::{Deserialize, Serialize};
 
 use super::assignment::{partitions_of, visible_topics};
@@ -105,7 +106,7 @@ async fn add_assigned_topics(caller: &Caller, all: &mut [GroupLag]) -> Result<()
         let Ok(described) = groups::describe(&session, &group.group).await else { continue };
         let assigned = partitions_of(&described.members);
         let topics: BTreeSet<&str> =
-            assigned.iter().filter(|it| visible.contains(&*it.topic)).map(|it| &*it.topic).collect();
+            assigned.iter().filter(|it| visible.contains(&*it.topic)).map(|it| &*it.topic).collect_set();
         group.topics.extend(topics.into_iter().map(without_offsets));
     }
     Ok(())

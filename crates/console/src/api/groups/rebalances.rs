@@ -1,6 +1,6 @@
 //! The recent rebalances of a group.
 use client::admin::group_lag;
-use inspection::rebalances::RebalanceCause;
+use private_api::rebalances::RebalanceCause;
 use serde::Serialize;
 
 use super::{OneGroup, read_session};

@@ -1,7 +1,9 @@
 //! The routes of records: browse, search, tail, count over time, export and produce. All that read records are searches
 //! inside the brokers, with or without conditions.
+mod decoding;
 mod downloads;
 mod histogram;
+mod internal_records;
 mod produce;
 mod reading;
 mod record_view;

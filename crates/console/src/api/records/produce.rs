@@ -4,7 +4,9 @@ use base64::prelude::BASE64_STANDARD;
 use client::admin::topic_status;
 use client::admin::topics::select_partitions;
 use client::producer::{Producer, ProducerConfig, ProducerRecord};
+use client::registry::{RegistryClient, Schemas, Version};
 use client::shell_words::quoted;
+use schemas::EncodeOptions;
 use serde::{Deserialize, Serialize};
 
 use crate::api::topics::refuse_internal;
@@ -28,6 +30,15 @@ pub struct NewRecord {
     value: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value_base64: Option<String>,
+    /// `key` is JSON, and is encoded with the latest schema of this subject.
+    #[serde(skip_serializing)]
+    key_subject: Option<String>,
+    /// `value` is JSON, and is encoded with the latest schema of this subject.
+    #[serde(skip_serializing)]
+    value_subject: Option<String>,
+    /// The Protobuf message of the value, by default the first in the schema.
+    #[serde(skip_serializing)]
+    value_message: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     headers: Vec<NewHeader>,
 }
@@ -51,7 +62,7 @@ pub struct WrittenRecord {
 }
 
 /// The details are null in a dry run.
-pub async fn produce(caller: Caller, new: NewRecord) -> Result<Outcome<Option<WrittenRecord>>, ApiError> {
+pub async fn produce(caller: Caller, mut new: NewRecord) -> Result<Outcome<Option<WrittenRecord>>, ApiError> {
     let mut record = ProducerRecord { number: 1, ..ProducerRecord::default() };
     record.key = bytes_of("key", &new.key, &new.key_base64)?;
     record.value = bytes_of("value", &new.value, &new.value_base64)?;
@@ -63,7 +74,20 @@ pub async fn produce(caller: Caller, new: NewRecord) -> Result<Outcome<Option<Wr
         select_partitions(&caller.session, std::slice::from_ref(&new.topic), new.partition.as_slice()).await?;
     refuse_internal(&topic_status::one(&caller.session, &new.topic).await?)?;
 
-    let command = Command::new("produce").flag("--format", "json");
+    let (mut command, mut members) = (Command::new("produce").flag("--format", "json"), String::new());
+    for (part, subject, message, text, bytes) in [
+        ("key", &new.key_subject, None, &mut new.key, &mut record.key),
+        ("value", &new.value_subject, new.value_message.as_deref(), &mut new.value, &mut record.value),
+    ] {
+        let Some(subject) = subject.as_ref().filter(|_| bytes.is_some()) else { continue };
+        let no_json = || ApiError::invalid(format!("{part}_subject encodes JSON, and {part}_base64 is given"));
+        let json = text.take().ok_or_else(no_json)?;
+        *bytes = Some(Box::pin(encoded(&caller, part, subject, message, &json)).await?);
+        // Valid JSON has line breaks only between its tokens.
+        members += &format!("\"{part}_decoded\":{},", json.trim().replace(['\r', '\n'], " "));
+        command = command.flag(&format!("--{part}-schema"), subject);
+        command = message.iter().fold(command, |command, message| command.flag("--message", message));
+    }
     let command = new.partition.iter().fold(command, |command, partition| command.flag("--partition", partition));
     let place = match &*partitions {
         [only] => format!("partition {} of {}", only.partition, new.topic),
@@ -73,7 +97,11 @@ pub async fn produce(caller: Caller, new: NewRecord) -> Result<Outcome<Option<Wr
     let deletes = "A record without a value deletes its key if the topic is compacted.";
     let mut outcome = Outcome::new(&caller, format!("Write one {noun} to {place}."), command.arguments([&new.topic]))
         .warnings(record.value.is_none().then(|| deletes.to_owned()));
-    outcome.command = format!("printf %s {} | {}", quoted(&input_line(&new)), outcome.command);
+    let line = match &input_line(&new, record.value.is_none())[1..] {
+        "}" => format!("{{{}}}", members.trim_end_matches(',')),
+        rest => format!("{{{members}{rest}"),
+    };
+    outcome.command = format!("printf %s {} | {}", quoted(&line), outcome.command);
     if caller.is_dry_run {
         return Ok(outcome.details(None));
     }
@@ -83,10 +111,22 @@ pub async fn produce(caller: Caller, new: NewRecord) -> Result<Outcome<Option<Wr
     Ok(outcome.details(Some(WrittenRecord { partition: written.partition, offset: Int64(written.base_offset) })))
 }
 
+async fn encoded(
+    caller: &Caller,
+    part: &str,
+    subject: &str,
+    message: Option<&str>,
+    json: &str,
+) -> Result<Vec<u8>, ApiError> {
+    let schemas = Schemas::new(RegistryClient::of_brokers(&caller.session), caller.env.clone()).with_small_cache();
+    let encoder = schemas.encoder_of_version(subject, Version::Latest).await?;
+    let bytes = encoder.encode(json, &EncodeOptions { message, ..EncodeOptions::default() });
+    bytes.map_err(|why| ApiError::invalid(format!("the {part} does not fit the schema of {subject}: {why}")))
+}
+
 /// The record as `ottla produce --format json` reads it. That command takes a null value only if the line says so.
-fn input_line(new: &NewRecord) -> String {
+fn input_line(new: &NewRecord, is_tombstone: bool) -> String {
     let lacks_value = |value: &Option<String>, base64: &Option<String>| value.is_none() && base64.is_none();
-    let is_tombstone = lacks_value(&new.value, &new.value_base64);
     let null_headers = new.headers.iter().enumerate().filter(|(_, it)| lacks_value(&it.value, &it.value_base64));
     let null_headers: Vec<usize> = null_headers.map(|(index, _)| index).collect();
     if !is_tombstone && null_headers.is_empty() {

@@ -1,13 +1,16 @@
 //! Returns records as a page, alone, or as the stream of a search or a tail.
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::offset_lookup::OffsetSpec;
 use client::search::{FOLLOW_INTERVAL, Found, Search, SearchRequest};
 use env::Instant;
-use inspection::search::FoundRecord;
+use private_api::search::{FoundRecord, KeyType};
+use schemas::Part;
 use serde::{Deserialize, Serialize};
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::decoding::{self, Decoder, PARTS};
 use super::record_view::RecordView;
 use super::selection::{Commands, Selection, leaders};
 use crate::{ApiError, Caller, Int64, JsonLines, LineSender};
@@ -19,6 +22,12 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
 const RECORD_TIMEOUT: Duration = Duration::from_secs(30);
 const LISTED_BYTES_MAX: usize = 2 << 10;
 const ONE_BYTES_MAX: usize = 1 << 20;
+/// The records of a page or a line share this much decoded JSON, but each key and value may have `LISTED_BYTES_MAX`.
+const LISTED_JSON_BYTES: usize = 512 << 10;
+/// The time for reading those records of a page or a line again that were cut, and so cannot be decoded.
+const REREAD_TIMEOUT: Duration = Duration::from_secs(2);
+/// One record that is read again, its JSON, and the JSON of a line.
+const DECODING_BYTES: usize = 2 * ONE_BYTES_MAX + 2 * decoding::JSON_BYTES_MAX;
 /// A search without new matches reports its progress this often.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 /// A tail looks for open transactions this often.
@@ -94,11 +103,41 @@ pub async fn page(caller: Caller, selection: Selection) -> Result<RecordList, Ap
         tokio::join!(selection.open(&caller, Some(LISTED_BYTES_MAX)), selection.offsets_held_back(&caller));
     let (mut search, problem) = opened?;
     let records = search.page(limit, PAGE_TIMEOUT).await?;
-    let records = records.into_iter().map(|(partition, record)| RecordView::new(partition, record)).collect();
+    let decoder = Decoder::new(&caller, &selection.topic, selection.key_type);
+    let records = Box::pin(listed(&caller, &decoder, records)).await;
     let mut page = RecordList::of(&mut search, records);
     page.problems.extend(problem);
+    page.warnings.extend(search.notes());
     page.note_held_back(held_back);
     Ok(RecordList { is_last: true, commands: Some(selection.commands(Some(limit), false)), ..page })
+}
+
+/// Decodes the records of a list. Few topics have large records with a schema, so only those are read a second time.
+async fn listed(caller: &Caller, decoder: &Decoder, records: Vec<(i32, FoundRecord)>) -> Vec<RecordView> {
+    let json_bytes_max = (LISTED_JSON_BYTES / records.len().max(1)).max(LISTED_BYTES_MAX);
+    let (deadline, mut views) = (caller.env.clock.now() + REREAD_TIMEOUT, Vec::new());
+    for (partition, record) in records {
+        let (mut parts, mut whole) = ([None, None], None);
+        for (part, decoded) in PARTS.into_iter().zip(&mut parts) {
+            *decoded = decoder.decode(&record, part).await;
+            let can_be_whole = decoding::payload(&record, part)
+                .is_some_and(|payload| decoding::is_cut(payload) && payload.size_bytes <= ONE_BYTES_MAX);
+            if decoded.is_some() && can_be_whole && whole.is_none() {
+                let (topic, offset) = (decoder.topic.clone(), Int64(record.offset));
+                let place = Place { topic, partition, offset, uncommitted: true, key_type: None };
+                whole = tokio::select! { biased;
+                    () = caller.env.clock.sleep_until(deadline) => None,
+                    found = Box::pin(first_record(caller, place, Some(ONE_BYTES_MAX))) => found.ok().and_then(|it| it.0),
+                };
+            }
+            if let Some(whole) = whole.as_ref().filter(|whole| can_be_whole && whole.offset == record.offset) {
+                *decoded = decoder.decode(whole, part).await;
+            }
+            decoded.iter_mut().for_each(|decoded| decoded.truncate(json_bytes_max));
+        }
+        views.push(RecordView::new(partition, record, parts));
+    }
+    views
 }
 
 #[derive(Deserialize)]
@@ -111,6 +150,8 @@ pub struct Place {
     /// Includes the records of aborted and open transactions, and markers.
     #[serde(default)]
     pub uncommitted: bool,
+    /// Reads the key as a big-endian number or as a UUID.
+    pub key_type: Option<KeyType>,
 }
 
 #[derive(Serialize)]
@@ -121,15 +162,17 @@ pub struct OneRecord {
 }
 
 pub async fn one(caller: Caller, place: Place) -> Result<OneRecord, ApiError> {
-    let partition = place.partition;
+    let (partition, decoder) = (place.partition, Decoder::new(&caller, &place.topic, place.key_type));
     let (record, _) = first_record(&caller, place, Some(ONE_BYTES_MAX)).await?;
-    Ok(OneRecord { record: record.map(|record| RecordView::new(partition, record)) })
+    let Some(record) = record else { return Ok(OneRecord { record: None }) };
+    let parts = [decoder.decode(&record, Part::Key).await, decoder.decode(&record, Part::Value).await];
+    Ok(OneRecord { record: Some(RecordView::new(partition, record, parts)) })
 }
 
 /// A large record comes with the permit for its memory.
 pub async fn first_record(
     caller: &Caller,
-    Place { topic, partition, offset, uncommitted }: Place,
+    Place { topic, partition, offset, uncommitted, .. }: Place,
     payload_bytes_max: Option<usize>,
 ) -> Result<(Option<FoundRecord>, Option<OwnedSemaphorePermit>), ApiError> {
     let (partition, offset) = (Some(partition), Some(offset));
@@ -147,6 +190,7 @@ pub async fn first_record(
 /// A search that is turned into lines, until it has ended or has found `left` records.
 struct Run {
     search: Search,
+    decoder: Arc<Decoder>,
     left: usize,
     is_over: bool,
 }
@@ -167,12 +211,24 @@ impl Run {
             }
             self.left -= found.len();
             self.is_over = self.left == 0;
-            records.extend(found.into_iter().map(|record| RecordView::new(partition, record)));
+            records.extend(found.into_iter().map(|record| (partition, record)));
             if !records.is_empty() || caller.env.clock.now() >= due {
                 break;
             }
         }
-        Ok(RecordList::of(&mut self.search, records))
+        let _work = match records.iter().any(|(_, record)| self.decoder.may_expand(record)) {
+            true => Some(caller.memory.take(DECODING_BYTES).await.inspect_err(|_| {
+                // The cursor that comes with the error must not be past records that were never sent.
+                self.search.give_back(records[0].0, &records[0].1);
+            })?),
+            false => None,
+        };
+        let records = Box::pin(listed(caller, &self.decoder, records)).await;
+        let mut line = RecordList::of(&mut self.search, records);
+        if self.is_over {
+            line.warnings.extend(self.search.notes());
+        }
+        Ok(line)
     }
 }
 
@@ -180,7 +236,8 @@ pub async fn search(caller: Caller, selection: Selection) -> Result<JsonLines<Re
     let (opened, held_back) =
         tokio::join!(selection.open(&caller, Some(LISTED_BYTES_MAX)), selection.offsets_held_back(&caller));
     let (search, problem) = opened?;
-    let mut run = Run { search, left: selection.limit_or(usize::MAX), is_over: false };
+    let decoder = Arc::new(Decoder::new(&caller, &selection.topic, selection.key_type));
+    let mut run = Run { search, decoder, left: selection.limit_or(usize::MAX), is_over: false };
     // The first scan is awaited here, so that a missing ACL or a wrong condition gets its own status.
     let mut line = run.next_line(&caller).await?;
     line.problems.extend(problem);
@@ -203,6 +260,7 @@ struct Tail {
     caller: Caller,
     selection: Selection,
     request: SearchRequest,
+    decoder: Arc<Decoder>,
     held_back_due: Instant,
 }
 
@@ -212,7 +270,8 @@ pub async fn tail(caller: Caller, selection: Selection) -> Result<JsonLines<Reco
         return Err(error.remedy("leave out newest_first, offset and until_ms"));
     }
     let request = SearchRequest { start: OffsetSpec::End, ..selection.request(Some(LISTED_BYTES_MAX))? };
-    let mut tail = Tail { held_back_due: caller.env.clock.now(), caller, selection, request };
+    let decoder = Arc::new(Decoder::new(&caller, &selection.topic, selection.key_type));
+    let mut tail = Tail { held_back_due: caller.env.clock.now(), caller, selection, request, decoder };
     let (run, line) = tail.begin_round().await?;
     let line = RecordList { commands: Some(tail.selection.commands(None, true)), ..line };
     Ok(JsonLines::new(async move |lines| {
@@ -231,7 +290,8 @@ impl Tail {
         let held_back =
             async { if is_due { Some(self.selection.offsets_held_back(&self.caller).await) } else { None } };
         let (search, held_back) = tokio::join!(search, held_back);
-        let mut run = Run { search: search?, left: self.selection.limit_or(usize::MAX), is_over: false };
+        let (decoder, left) = (self.decoder.clone(), self.selection.limit_or(usize::MAX));
+        let mut run = Run { search: search?, decoder, left, is_over: false };
         let mut line = run.next_line(&self.caller).await?;
         if let Some(offsets) = held_back {
             line.note_held_back(offsets);

@@ -1,9 +1,10 @@
 //! A record as the API returns it.
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use inspection::search::{FoundRecord, Payload, Transaction};
+use private_api::search::{FoundRecord, Payload, Transaction};
 use serde::Serialize;
 
+use super::decoding::DecodedPayload;
 use crate::Int64;
 
 #[derive(Serialize)]
@@ -39,10 +40,16 @@ struct PayloadView {
     /// The size before it was cut.
     size_bytes: usize,
     is_truncated: bool,
+    /// It is there if the bytes name a schema, belong to an internal topic or a marker, or are a key with `key_type`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    decoded: Option<Box<DecodedPayload>>,
 }
 
 impl RecordView {
-    pub fn new(partition: i32, record: FoundRecord) -> RecordView {
+    pub fn new(partition: i32, record: FoundRecord, [key, value]: [Option<DecodedPayload>; 2]) -> RecordView {
+        let part = |payload: Option<Payload>, decoded: Option<DecodedPayload>| {
+            payload.map(|payload| PayloadView { decoded: decoded.map(Box::new), ..payload.into() })
+        };
         let header =
             |(name, value): (Payload, Option<Payload>)| HeaderView { name: name.into(), value: value.map(Into::into) };
         RecordView {
@@ -51,8 +58,8 @@ impl RecordView {
             timestamp_ms: Int64(record.timestamp_ms),
             producer_id: record.producer_id.map(Int64),
             transaction: record.transaction,
-            key: record.key.map(Into::into),
-            value: record.value.map(Into::into),
+            key: part(record.key, key),
+            value: part(record.value, value),
             headers: record.headers.into_iter().map(header).collect(),
             header_count: record.header_count,
         }
@@ -72,6 +79,7 @@ impl From<Payload> for PayloadView {
             text: text.ok().map(str::to_owned),
             size_bytes,
             is_truncated,
+            decoded: None,
         }
     }
 }

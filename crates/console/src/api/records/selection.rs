@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use client::offset_lookup::OffsetSpec;
 use client::search::{Cursor, Leaders, Search, SearchRequest};
-use inspection::search::Filter;
+use private_api::search::{Filter, KeyType};
 use serde::{Deserialize, Serialize};
 
 use crate::api::transactions::unstable_partitions;
@@ -42,9 +42,11 @@ pub struct Selection {
     pub ignore_case: bool,
     /// The whole key.
     pub key: Option<String>,
+    /// Reads the keys, and `key`, as big-endian numbers or as UUIDs.
+    pub key_type: Option<KeyType>,
     /// `NAME` or `NAME=VALUE`.
     pub header: Option<String>,
-    /// Conditions on the fields of a JSON value, such as `delay > 60 && origin = SFO`.
+    /// Conditions on the fields of a JSON or decoded value, such as `delay > 60 && origin = SFO || origin = JFK`.
     pub field: Option<String>,
     /// Includes the records of aborted and open transactions, and markers.
     #[serde(default)]
@@ -112,6 +114,7 @@ impl Selection {
             pattern: self.regex.clone(),
             ignore_case: self.ignore_case,
             key: self.key.clone(),
+            key_type: self.key_type.filter(|_| self.key.is_some()),
             headers: self.header.iter().cloned().collect(),
             fields: self.field.iter().cloned().collect(),
             since_ms: self.since_ms.map(|ms| ms.0),
@@ -138,6 +141,7 @@ impl Selection {
             ("--until", self.until_ms.map(|ms| time(ms.0))),
             ("--regex", self.regex.clone()),
             ("--key", self.key.clone()),
+            ("--key-type", self.key_type.map(|key_type| format!("{key_type:?}").to_lowercase())),
             ("--header", self.header.clone()),
             ("--field", self.field.clone()),
         ];

@@ -7,7 +7,8 @@ use client::Topic;
 use client::admin::delete_records::{self, RecordDeletion};
 use client::admin::{change_risks, group_lag, permissions, topic_status, topics};
 use client::offset_lookup::OffsetSpec;
-use inspection::groups::ListGroupLag;
+use env::collections::Collect;
+use private_api::groups::ListGroupLag;
 use serde::{Deserialize, Serialize};
 
 use super::changes::{refuse_internal, succeeded};
@@ -121,7 +122,7 @@ pub async fn trim(caller: Caller, trim: Trim) -> Result<Outcome<TrimBounds>, Api
 
 /// A partition without a limit keeps all its records.
 fn limit(plan: &mut [RecordDeletion], limits: &[LogStart]) {
-    let limits: BTreeMap<i32, i64> = limits.iter().map(|limit| (limit.partition, limit.offset.0)).collect();
+    let limits: BTreeMap<i32, i64> = limits.iter().map(|limit| (limit.partition, limit.offset.0)).collect_map();
     for deletion in plan {
         let limit = limits.get(&deletion.partition).map_or(deletion.start, |limit| deletion.start.max(*limit));
         deletion.new_start = deletion.new_start.min(limit);

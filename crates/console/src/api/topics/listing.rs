@@ -6,8 +6,8 @@ use client::admin::group_lag::{self, GroupLags};
 use client::admin::topic_layouts::Moves;
 use client::admin::{topic_status, traffic};
 use client::{Error, Partition, Session, Topic};
-use inspection::groups::ListGroupLag;
-use inspection::traffic::{Throughput, Topics};
+use private_api::groups::ListGroupLag;
+use private_api::traffic::{Throughput, Topics};
 use serde::{Deserialize, Serialize};
 
 use super::TopicName;

@@ -1,5 +1,5 @@
 // The dialogs that change a group: the reset of its offsets, its undo, and the deletion of offsets or of the group.
-import { ActionDialog, Button, Changes, Select, TextField, formatTime, html, navigate, openDialog, plural, useForm } from '../../kit.js';
+import { ActionDialog, Button, Changes, Select, TextField, formatTime, html, navigate, openDialog, parseTime, plural, useForm, zoneName } from '../../kit.js';
 
 /** @typedef {import('../../components/action.js').Outcome} Outcome */
 /** @typedef {{ topic: string, partition: number, old: string | null, new: string | null }} Move */
@@ -33,7 +33,7 @@ export function Reset({ group, topics, topic = '', partition }) {
     to: 'earliest', topic, partitions: String(partition ?? ''), offset: '', shift: '', time: formatTime(Date.now() - HOUR_MS).replace(' ', 'T'),
   });
   /** @type {Record<string, string | number>} */
-  const amounts = { time_ms: new Date(values.time).getTime(), offset: values.offset, shift: values.shift };
+  const amounts = { time_ms: parseTime(values.time), offset: values.offset, shift: values.shift };
   const name = values.topic.trim();
   const body = {
     group,
@@ -53,7 +53,7 @@ export function Reset({ group, topics, topic = '', partition }) {
     details=${diffOf} onDone=${remember} after=${undoButton}>
     <div class="fields">
       <${Select} label="Move to" options=${POSITIONS} ...${field('to')} />
-      ${values.to === 'time_ms' && html`<${TextField} label="Time" type="datetime-local" step="1" required hint="In your time zone." ...${field('time')} />`}
+      ${values.to === 'time_ms' && html`<${TextField} label="Time" type="datetime-local" step="1" required hint=${`In ${zoneName()}.`} ...${field('time')} />`}
       ${values.to === 'offset' && html`<${TextField} label="Offset" mono required pattern="[0-9]+" inputmode="numeric" ...${field('offset')} />`}
       ${values.to === 'shift' && html`<${TextField} label="Shift" mono required pattern="-?[0-9]+" hint="A negative number goes back." ...${field('shift')} />`}
     </div>

@@ -1,12 +1,12 @@
 // The form of a search. It changes the URL, from which the screen takes what it shows.
-import { Button, Card, Checkbox, TextField, formatTime, html, setParams, useForm, useLayoutEffect, useState } from '../../kit.js';
+import { Button, Checkbox, TextField, formatTime, html, parseTime, setParams, useForm, useLayoutEffect, useState } from '../../kit.js';
 
 const TEXTS = ['text', 'field', 'key', 'header', 'partition', 'offset'];
 const TIMES = ['since', 'until'];
-const SWITCHES = ['regex', 'ignore_case', 'uncommitted', 'late'];
+const SWITCHES = ['regex', 'ignore_case', 'late'];
 const NAMES = [...TEXTS, ...TIMES, ...SWITCHES];
 /** These fields are hidden until they are needed. */
-const FURTHER = ['key', 'header', 'partition', 'offset', ...TIMES];
+const FURTHER = ['key', 'header', 'partition', 'offset', ...TIMES, ...SWITCHES];
 
 /** The text of a `datetime-local` field. */
 const localTime = (/** @type {string | undefined} */ ms) => (ms ? formatTime(ms, { milliseconds: true }).replace(' ', 'T') : '');
@@ -25,7 +25,7 @@ export function Conditions({ params, onRepeat }) {
   /** @param {Record<string, string>} next */
   const apply = (next) => {
     // A time that the user has not changed stays exact, also in the hour that the end of summer time repeats.
-    const timeOf = (/** @type {string} */ name) => (next[name] === localTime(params[name]) ? params[name] : next[name] && String(new Date(next[name]).getTime()));
+    const timeOf = (/** @type {string} */ name) => (next[name] === localTime(params[name]) ? params[name] : next[name] && String(parseTime(next[name])));
     const changes = Object.fromEntries(NAMES.map((name) => [name, (TIMES.includes(name) ? timeOf(name) : next[name]) ?? '']));
     if (NAMES.every((name) => changes[name] === (params[name] ?? ''))) return onRepeat();
     const leavesTail = params.order === 'tail' && (changes.since || changes.until || changes.offset);
@@ -36,35 +36,32 @@ export function Conditions({ params, onRepeat }) {
     apply(values);
   };
   const clear = () => setParams(Object.fromEntries([...NAMES, 'record'].map((name) => [name, null])), { push: true });
-  /** @type {(name: string, label: string, change?: (next: Record<string, string>) => void) => unknown} */
-  const checkbox = (name, label, change = set) =>
-    html`<${Checkbox} label=${label} checked=${!!values[name]} onChange=${(/** @type {boolean} */ isOn) => change({ ...values, [name]: isOn ? '1' : '' })} />`;
+  /** @type {(name: string, label: string) => unknown} */
+  const checkbox = (name, label) =>
+    html`<${Checkbox} label=${label} checked=${!!values[name]} onChange=${(/** @type {boolean} */ isOn) => set({ [name]: isOn ? '1' : '' })} />`;
   const number = { inputmode: 'numeric', pattern: '[0-9]*', title: 'A whole number' };
-  return html`<${Card}>
-    <form class="records-conditions" role="search" aria-label="Records" onSubmit=${onSubmit}>
-      <div class="records-query">
-        <${TextField} label="Text" type="search" placeholder="In the key, the value or a header" ...${field('text')} />
-        <${TextField} label="JSON field" mono placeholder="user.age >= 18 && city = Oslo" ...${field('field')} />
-        <div class="row">
-          <${Button} type="submit" kind="primary" icon="search">Search<//>
-          ${NAMES.some((name) => params[name]) && html`<${Button} onClick=${clear}>Clear<//>`}
-        </div>
+  return html`<form class="records-conditions" role="search" aria-label="Records" onSubmit=${onSubmit}>
+    <div class="records-query">
+      <${TextField} label="Text" type="search" placeholder="In the key, value or headers" ...${field('text')} />
+      <${TextField} label="Fields" mono placeholder="age >= 18 && city = Oslo || vip = true" ...${field('field')} />
+      <div class="row">
+        <${Button} type="submit" kind="primary" icon="search">Search<//>
+        ${NAMES.some((name) => params[name]) && html`<${Button} onClick=${clear}>Clear<//>`}
+        <${Button} kind="quiet" icon=${showsAll ? 'down' : 'right'} title="Key, header, partition, offset, time and regular expressions" aria-expanded=${showsAll}
+          onClick=${() => setShowsAll(!showsAll)}>More<//>
       </div>
-      <div class="records-further" hidden=${!showsAll}>
-        <${TextField} label="Key" mono ...${field('key')} />
-        <${TextField} label="Header" mono placeholder="name=value" ...${field('header')} />
-        <${TextField} label="Partition" placeholder="All" ...${number} ...${field('partition')} />
-        <${TextField} label="Start at offset" ...${number} ...${field('offset')} />
-        <${TextField} label="From" type="datetime-local" step="0.001" ...${field('since')} />
-        <${TextField} label="To" type="datetime-local" step="0.001" ...${field('until')} />
-      </div>
-      <div class="records-switches">
-        ${checkbox('regex', 'Regular expression')}${checkbox('ignore_case', 'Ignore case')}
-        ${checkbox('uncommitted', 'Aborted records and markers', apply)}
-        ${values.until && checkbox('late', 'Also records that arrived late')}
-        <span class="push"><${Button} small kind="quiet" icon=${showsAll ? 'down' : 'right'} aria-expanded=${showsAll}
-          onClick=${() => setShowsAll(!showsAll)}>Key, header, time and offset<//></span>
-      </div>
-    </form>
-  <//>`;
+    </div>
+    <div class="records-further" hidden=${!showsAll}>
+      <${TextField} label="Key" mono ...${field('key')} />
+      <${TextField} label="Header" mono placeholder="name=value" ...${field('header')} />
+      <${TextField} label="Partition" placeholder="All" ...${number} ...${field('partition')} />
+      <${TextField} label="Start at offset" ...${number} ...${field('offset')} />
+      <${TextField} label="From" type="datetime-local" step="0.001" ...${field('since')} />
+      <${TextField} label="To" type="datetime-local" step="0.001" ...${field('until')} />
+    </div>
+    <div class="records-switches" hidden=${!showsAll}>
+      ${checkbox('regex', 'Regular expression')}${checkbox('ignore_case', 'Ignore case')}
+      ${values.until && checkbox('late', 'Also records that arrived late')}
+    </div>
+  </form>`;
 }

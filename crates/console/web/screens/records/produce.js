@@ -1,10 +1,14 @@
 // The dialog that writes one record. With a record it sends that one again: what the user does not edit stays exact.
 import { ActionDialog, Checkbox, TextArea, TextField, html, useForm } from '../../kit.js';
+import { useSubjectsOf } from '../schemas.js';
 
 /** @typedef {import('./record_view.js').KafkaRecord} KafkaRecord */
 /** @typedef {{ name: string, value?: string, value_base64?: string }} Header */
+/** @typedef {import('./payload.js').Payload | null | undefined} Payload */
 
-const contentOf = (/** @type {import('./payload.js').Payload | null | undefined} */ payload) => payload?.text ?? payload?.base64 ?? '';
+/** Bytes with a schema or a type are valid UTF-8 only by chance. */
+const isBinary = (/** @type {Payload} */ payload) => payload?.text === null || !!payload?.decoded;
+const contentOf = (/** @type {Payload} */ payload) => (isBinary(payload) ? payload?.base64 : payload?.text) ?? '';
 
 /**
  * A line of the form cannot hold every header, so a line that is still there stands for the header that it was made of.
@@ -41,17 +45,35 @@ export function Produce({ topic, record, onWritten }) {
     key: contentOf(record?.key),
     value: contentOf(record?.value),
     headers: originals.map(([line]) => line).join('\n'),
-    isKeyBinary: record?.key?.text === null,
-    isValueBinary: record?.value?.text === null,
+    isKeyBinary: isBinary(record?.key),
+    isValueBinary: isBinary(record?.value),
     isTombstone: record?.value === null,
+    keySubject: /** @type {string | null} */ (null),
+    valueSubject: /** @type {string | null} */ (null),
+    message: '',
   });
+  const subjects = useSubjectsOf(topic);
+  /** A new record gets the topic's own subject. One that is sent again keeps its bytes. */
+  const subjectOf = (/** @type {'key' | 'value'} */ part) =>
+    values[`${part}Subject`] ?? (record ? undefined : subjects?.find(({ subject }) => subject === `${values.topic}-${part}`)?.subject) ?? '';
+  /** @type {(part: 'key' | 'value', label: string, binary: string) => unknown} */
+  const subjectField = (part, label, binary) => {
+    const json = values[part] === contentOf(record?.[part]) && record?.[part]?.decoded?.json;
+    const onChange = (/** @type {string} */ subject) => set({ [`${part}Subject`]: subject, ...(json && { [part]: json, [binary]: false }) });
+    return html`<${TextField} label=${label} placeholder="None" suggestions=${subjects?.map(({ subject }) => subject)} value=${subjectOf(part)} onChange=${onChange} />`;
+  };
+  const isProtobuf = subjects?.some(({ subject, format }) => subject === subjectOf('value') && format === 'PROTOBUF');
   const hasKey = values.key !== '' || record?.key?.size_bytes === 0;
   const body = {
     topic: values.topic,
     partition: values.partition === '' ? null : Number(values.partition),
     ...(hasKey && { [values.isKeyBinary ? 'key_base64' : 'key']: values.key }),
     ...(!values.isTombstone && { [values.isValueBinary ? 'value_base64' : 'value']: values.value }),
-    headers: headersOf(values.headers, originals),
+    ...(subjectOf('key') && { key_subject: subjectOf('key') }),
+    ...(subjectOf('value') && { value_subject: subjectOf('value') }),
+    ...(isProtobuf && values.message && { value_message: values.message }),
+    // Consumers would take the old schema in such a header for that of the new bytes.
+    headers: headersOf(values.headers, originals).filter(({ name }) => !(name === '__key_schema_id' && subjectOf('key')) && !(name === '__value_schema_id' && subjectOf('value'))),
   };
   /** @type {(name: 'isKeyBinary' | 'isValueBinary' | 'isTombstone', label: string) => unknown} */
   const checkbox = (name, label) => html`<${Checkbox} label=${label} checked=${values[name]} onChange=${(/** @type {boolean} */ isOn) => set({ [name]: isOn })} />`;
@@ -61,7 +83,12 @@ export function Produce({ topic, record, onWritten }) {
       <${TextField} label="Topic" required ...${field('topic')} />
       <${TextField} label="Partition" type="number" min="0" placeholder="By the key" ...${field('partition')} />
     </div>
-    <${TextArea} label="Value" mono rows="6" disabled=${values.isTombstone} ...${field('value')} />
+    <${TextArea} label="Value" mono rows="6" disabled=${values.isTombstone} ...${field('value')}
+      hint=${subjectOf('value') && `JSON, which is encoded with the latest schema of ${subjectOf('value')}`} />
+    ${subjects && html`<div class="fields">
+      ${subjectField('key', 'Subject of the key', 'isKeyBinary')}${subjectField('value', 'Subject of the value', 'isValueBinary')}
+      ${isProtobuf && html`<${TextField} label="Message" placeholder="The first" ...${field('message')} />`}
+    </div>`}
     <div class="records-switches">
       ${checkbox('isKeyBinary', 'Key is base64')}${checkbox('isValueBinary', 'Value is base64')}${checkbox('isTombstone', 'No value (tombstone)')}
     </div>

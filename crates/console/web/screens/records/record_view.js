@@ -4,6 +4,7 @@ import { PayloadPreview, PayloadView } from './payload.js';
 import { Produce } from './produce.js';
 
 /** @typedef {import('./payload.js').Payload} Payload */
+/** @typedef {{ keyType?: string, marks?: Record<string, import('./matches.js').Marks>, onWritten?: () => void }} ViewOptions */
 /**
  * @typedef {object} KafkaRecord
  * @property {number} partition
@@ -35,6 +36,8 @@ export function isCut({ key, value, headers, header_count: count }) {
   return headers.length < count || [key, value, ...headers.flatMap((header) => [header.name, header.value])].some((payload) => payload?.is_truncated);
 }
 
+export const isDecodedCut = (/** @type {KafkaRecord} */ { key, value }) => !!(key?.decoded?.is_truncated || value?.decoded?.is_truncated);
+
 /** @param {{ record: KafkaRecord }} props */
 export function TransactionBadge({ record: { transaction } }) {
   if (!transaction) return null;
@@ -42,13 +45,13 @@ export function TransactionBadge({ record: { transaction } }) {
   return html`<${Badge} tone=${tone} title=${title}>${label}<//>`;
 }
 
-/** @param {{ topic: string, record: KafkaRecord, onWritten?: () => void }} props */
-export function RecordView({ topic, record, onWritten }) {
+/** @param {{ topic: string, record: KafkaRecord } & ViewOptions} props */
+export function RecordView({ topic, record, keyType, marks, onWritten }) {
   const { partition, offset, transaction, headers, header_count: count } = record;
   const uncommitted = transaction && transaction !== 'committed' ? 1 : null;
-  const link = href('topic', { name: topic, tab: 'records', order: 'oldest', partition, offset, uncommitted, record: `${partition}:${offset}` });
+  const link = href('topic', { name: topic, tab: 'records', order: 'oldest', partition, offset, uncommitted, key_type: keyType, record: `${partition}:${offset}` });
   /** @type {(label: string, part: 'key' | 'value') => unknown} */
-  const payload = (label, part) => record[part] && html`<${PayloadView} label=${label} payload=${record[part]}
+  const payload = (label, part) => record[part] && html`<${PayloadView} label=${label} payload=${record[part]} subject=${`${topic}-${part}`} marks=${marks?.[part]}
     download=${`api/v1/records/payload${queryString({ topic, partition, offset, part })}`} />`;
   const shown = headers.slice(0, HEADERS_SHOWN_MAX);
   const isSendable = !isCut(record) && headers.every(({ name }) => name.text !== null);
@@ -66,7 +69,7 @@ export function RecordView({ topic, record, onWritten }) {
     ${count > 0 && html`<div class="record-part">
       <div class="row"><b>Headers</b>${shown.length < count && html`<span class="hint">${shown.length} of ${plural(count, 'header')}; the export has all</span>`}</div>
       <dl class="record-headers">
-        ${shown.map(({ name, value }) => html`<dt><${PayloadPreview} payload=${name} /></dt><dd><${PayloadPreview} payload=${value} length=${HEADER_LENGTH_MAX} /></dd>`)}
+        ${shown.map(({ name, value }) => html`<dt><${PayloadPreview} payload=${name} marks=${marks?.header} /></dt><dd><${PayloadPreview} payload=${value} length=${HEADER_LENGTH_MAX} marks=${marks?.header} /></dd>`)}
       </dl>
     </div>`}
     <div class="row">
@@ -79,13 +82,13 @@ export function RecordView({ topic, record, onWritten }) {
 
 /**
  * Fetches and shows the first record at or after an offset.
- * @param {{ topic: string, partition: number, offset: string, uncommitted?: boolean, onWritten?: () => void }} props
+ * @param {{ topic: string, partition: number, offset: string, uncommitted?: boolean } & ViewOptions} props
  */
-export function RecordAt({ topic, partition, offset, uncommitted, onWritten }) {
-  const resource = useApi('records/one', { topic, partition, offset, uncommitted }, { every: 0 });
+export function RecordAt({ topic, partition, offset, uncommitted, ...options }) {
+  const resource = useApi('records/one', { topic, partition, offset, uncommitted, key_type: options.keyType }, { every: 0 });
   return html`<${Loaded} resource=${resource}>
     ${(/** @type {{ record: KafkaRecord | null }} */ { record }) => record
-      ? html`<${RecordView} topic=${topic} record=${record} onWritten=${onWritten} />`
+      ? html`<${RecordView} topic=${topic} record=${record} ...${options} />`
       : html`<${Empty} icon="search" title=${`There is no committed record at or after offset ${formatInteger(offset)}`} />`}
   <//>`;
 }

@@ -1,5 +1,5 @@
 // The dialogs that create, change, trim and delete a topic.
-import { ActionDialog, Select, TextArea, TextField, html, navigate, useForm } from '../../kit.js';
+import { ActionDialog, Select, TextArea, TextField, html, navigate, parseTime, useForm, zoneName } from '../../kit.js';
 import { meaningOf } from './facts.js';
 
 /** @typedef {import('./facts.js').Topic} Topic */
@@ -67,13 +67,13 @@ export function AddPartitions({ topic: { topic, partitions } }) {
 /** @param {{ topic: Topic }} props */
 export function DeleteRecords({ topic: { topic } }) {
   const { values, field } = useForm({ point: 'time', time: '', offset: '', partitions: '' });
-  const to = { time: { timestamp_ms: String(new Date(values.time).getTime()) }, offset: { offset: values.offset }, end: 'end' }[values.point];
+  const to = { time: { timestamp_ms: String(parseTime(values.time)) }, offset: { offset: values.offset }, end: 'end' }[values.point];
   const body = { topic, to, partitions: values.partitions.match(/\d+/g)?.map(Number) };
   return html`<${ActionDialog} title="Delete records" verb="Delete records" danger confirm=${topic} path="topic/trim" body=${body}
     finalBody=${(/** @type {Outcome} */ dryRun) => ({ ...body, ...dryRun.details })}>
     <div class="fields">
       <${Select} label="What to delete" options=${TRIM_POINTS} ...${field('point')} />
-      ${values.point === 'time' && html`<${TextField} label="Time" type="datetime-local" step="1" required ...${field('time')} />`}
+      ${values.point === 'time' && html`<${TextField} label="Time" type="datetime-local" step="1" required hint=${`In ${zoneName()}.`} ...${field('time')} />`}
       ${values.point === 'offset' && html`<${TextField} label="Offset" inputmode="numeric" pattern="[0-9]+" required ...${field('offset')} />`}
     </div>
     <${TextField} label="Partitions" placeholder="All" pattern=" *[0-9]+( *, *[0-9]+)* *" hint="Numbers with commas between them." ...${field('partitions')} />

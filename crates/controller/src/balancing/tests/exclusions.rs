@@ -2,8 +2,8 @@
 
 use balancer::admin_messages::Operation;
 use balancer::plan::{Cause, Reason};
-use inspection::advertised_addresses::{AddressState, ReportAddresses};
 use metadata::Resource;
+use private_api::advertised_addresses::{AddressState, ReportAddresses};
 use record::BrokerId;
 
 use super::test_cluster::{TestCluster, drain, on_three_brokers};

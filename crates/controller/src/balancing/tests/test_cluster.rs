@@ -173,6 +173,7 @@ impl TestCluster {
         let held = self.partitions().into_iter().filter(|(_, it)| it.directory_of(id).is_some_and(is_online));
         let load = |partition: &Partition| ReplicaLoad {
             size_bytes: if partition.adding.contains(&id) { self.copied_bytes } else { self.partition_bytes },
+            untiered_bytes: None,
             rates: Some(Rates { write: 0, read: 0, write_peak: self.write_rate }),
         };
         let replicas: Vec<_> = held.map(|(id, partition)| (id, Some(load(&partition)))).collect();

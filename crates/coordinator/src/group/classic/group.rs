@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::runtime::Timers;
 use bytes::Bytes;
-use coordinator_runtime::Timers;
+use env::collections::Collect;
 use protocol::consumer_protocol_subscription::ConsumerProtocolSubscriptionView;
 use protocol::group_metadata_value::{GroupMetadataValue, MemberMetadata};
 use protocol::join_group_request::JoinGroupRequestProtocol;
@@ -329,7 +330,7 @@ impl<T> ClassicGroup<T> {
 
     /// The topics of the current generation. There are none if the members' subscriptions cannot be read.
     pub fn known_subscribed_topics(&self) -> BTreeSet<&str> {
-        self.subscribed_topics.iter().flatten().map(String::as_str).collect()
+        self.subscribed_topics.iter().flatten().map(String::as_str).collect_set()
     }
 
     /// Whether the group subscribes to a topic. If subscriptions cannot be decoded, all topics count as subscribed.

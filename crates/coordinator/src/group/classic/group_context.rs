@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use coordinator_runtime::{Now, Step, Timers};
+use crate::runtime::{Now, Step, Timers};
 use env::Rng;
 use protocol::ErrorCode;
 use protocol::join_group_response::JoinGroupResponse;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::Rng;
-use inspection::rebalances::CauseKind;
+use private_api::rebalances::CauseKind;
 use protocol::ErrorCode;
 use protocol::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use protocol::join_group_response::JoinGroupResponse;

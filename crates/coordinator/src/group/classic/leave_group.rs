@@ -1,6 +1,6 @@
 //! Handles LeaveGroup for classic groups. An administrator may remove several members with one request (KIP-345).
 
-use inspection::rebalances::CauseKind;
+use private_api::rebalances::CauseKind;
 use protocol::ErrorCode;
 use protocol::leave_group_request::MemberIdentity;
 use protocol::leave_group_response::MemberResponse;

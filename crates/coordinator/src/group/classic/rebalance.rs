@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use inspection::rebalances::CauseKind;
+use private_api::rebalances::CauseKind;
 use protocol::ErrorCode;
 use protocol::join_group_response::{JoinGroupResponse, JoinGroupResponseMember};
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use inspection::rebalances::CauseKind;
+use private_api::rebalances::CauseKind;
 use protocol::consumer_protocol_assignment::ConsumerProtocolAssignmentView;
 use protocol::decode_with_version;
 use protocol::join_group_request::JoinGroupRequest;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use env::collections::Collect;
 use protocol::ErrorCode;
 use protocol::sync_group_request::{SyncGroupRequest, SyncGroupRequestAssignment};
 use protocol::sync_group_response::SyncGroupResponse;
@@ -78,7 +79,7 @@ impl<T> GroupContext<'_, T> {
     /// Writes the leader's assignment. Every waiting member gets its part once the record is committed.
     fn assign(&mut self, assigned: Vec<SyncGroupRequestAssignment>) {
         let assigned = assigned.into_iter().map(|part| (Arc::from(part.member_id), part.assignment));
-        let assignments: BTreeMap<Arc<str>, Bytes> = assigned.collect();
+        let assignments: BTreeMap<Arc<str>, Bytes> = assigned.collect_map();
         self.note_assignments(&assignments);
         self.step.record(self.group.to_record(&assignments));
         self.group.state_since_ms = Some(self.now.wall_ms); // The record keeps the timestamp of the previous state.

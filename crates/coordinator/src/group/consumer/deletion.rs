@@ -1,6 +1,6 @@
 //! Deletes the records of a consumer group, but not its offsets.
 
-use coordinator_runtime::Step;
+use crate::runtime::Step;
 
 use super::ConsumerGroup;
 use super::record::ConsumerChange;

@@ -1,5 +1,6 @@
 //! Handles ConsumerGroupDescribe, which returns the members with their current and target assignments.
 
+use env::collections::ColdSort;
 use metadata::Image;
 use protocol::ErrorCode;
 use protocol::consumer_group_describe_response::{
@@ -45,7 +46,7 @@ impl ConsumerGroup {
     fn describe(&self, member_id: &str, member: &Member, image: &Image) -> DescribedMember {
         let (metadata, current) = (&member.metadata, &member.current);
         let mut held: Vec<&Partition> = current.assigned.keys().chain(current.revoking.keys()).collect();
-        held.sort();
+        held.cold_sort();
         DescribedMember {
             member_id: member_id.to_owned(),
             instance_id: metadata.instance_id.clone(),

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use env::collections::Collect;
 use metadata::PersistentMap;
 
 use super::member::{CurrentAssignment, Member, Partition, Partitions};
@@ -99,13 +100,13 @@ impl ConsumerGroup {
     pub fn topics_of<'g>(&'g self, member: &'g Member) -> BTreeSet<&'g str> {
         let resolved = member.pattern().and_then(|pattern| self.patterns.get(pattern));
         let matching = resolved.into_iter().flat_map(|resolved| resolved.topics.iter().map(|name| &**name));
-        member.metadata.subscribed_topic_names.iter().map(String::as_str).chain(matching).collect()
+        member.metadata.subscribed_topic_names.iter().map(String::as_str).chain(matching).collect_set()
     }
 
     pub fn subscribed_topics(&self) -> BTreeSet<&str> {
         let resolved = self.counts.patterns.keys().filter_map(|pattern| self.patterns.get(&**pattern));
         let matching = resolved.flat_map(|resolved| resolved.topics.iter().map(|name| &**name));
-        self.counts.topics.keys().map(|name| &**name).chain(matching).collect()
+        self.counts.topics.keys().map(|name| &**name).chain(matching).collect_set()
     }
 
     pub fn is_subscribed_to(&self, topic: &str) -> bool {

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator_runtime::{Now, Step};
+use crate::runtime::{Now, Step};
+use env::collections::{ColdSort, Collect};
+use planted_bugs::planted;
 use protocol::Uuid;
 use protocol::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use protocol::consumer_group_heartbeat_response::{Assignment, ConsumerGroupHeartbeatResponse, TopicPartitions};
@@ -23,7 +25,6 @@ use crate::group::modern::{
     HeartbeatError, HeartbeatSender, JOIN_EPOCH, LEAVE_EPOCH, MemberState, STATIC_LEAVE_EPOCH, hash_topics,
 };
 use crate::group::{Caller, GroupRecord, GroupResponse, Groups, Timer};
-use crate::planted_bugs::{Mutant, has};
 
 /// The heartbeat interval of a member that waits for partitions. It grows with the group, so that a group in which all
 /// members wait sends at most 2,000 heartbeats a second more.
@@ -116,12 +117,12 @@ impl<T> Groups<T> {
         }
         let tells =
             request.member_epoch == JOIN_EPOCH || is_full(request) || member.current.assigned != assigned_before;
-        let is_unsaid = member.current.assigned.is_empty() && has(Mutant::EmptyAssignmentUnsaid);
+        planted!(EmptyAssignmentUnsaid if member.current.assigned.is_empty() => let tells = false);
         let answer = ConsumerGroupHeartbeatResponse {
             member_id: Some(member_id.to_string()),
             member_epoch: member.current.epoch,
             heartbeat_interval_ms: draft.heartbeat_interval(&member.current, &config).as_millis() as i32,
-            assignment: (tells && !is_unsaid).then(|| assignment(&member.current.assigned)),
+            assignment: tells.then(|| assignment(&member.current.assigned)),
             ..Default::default()
         };
         let is_unresolved = member.pattern().is_some_and(|pattern| !draft.patterns.contains_key(pattern));
@@ -217,7 +218,7 @@ impl GroupDraft<'_> {
             return false;
         }
         let topics = self.existing_topics_of(&member, image);
-        let subscribed: BTreeSet<Uuid> = topics.iter().map(|topic| Uuid(topic.id.0)).collect();
+        let subscribed: BTreeSet<Uuid> = topics.iter().map(|topic| Uuid(topic.id.0)).collect_set();
         let mut wanted = Arc::unwrap_or_clone(self.target(member_id));
         wanted.retain(|(topic_id, _)| subscribed.contains(topic_id));
         let next = self.next_assignment(member_id, &wanted, &subscribed, owned, subscription_changed);
@@ -264,10 +265,10 @@ impl CurrentAssignment {
     /// the previous epoch is accepted if the member owns only partitions that are assigned to it.
     fn accepts(&self, epoch: i32, owned: Option<&Partitions>) -> bool {
         let owns_too_much = |owned: &Partitions| owned.iter().any(|partition| !self.assigned.contains_key(partition));
+        planted!(OldEpochUnproved if self.state != MemberState::Unknown && epoch == self.previous_epoch => return true);
         match self.state {
             MemberState::Unknown => owned.is_some_and(Partitions::is_empty),
             _ if epoch == self.epoch => true,
-            _ if epoch == self.previous_epoch && has(Mutant::OldEpochUnproved) => true,
             _ => epoch == self.previous_epoch && epoch < self.epoch && owned.is_some_and(|owned| !owns_too_much(owned)),
         }
     }
@@ -308,7 +309,7 @@ fn updated(
     }
     if let Some(names) = &request.subscribed_topic_names {
         metadata.subscribed_topic_names.clone_from(names);
-        metadata.subscribed_topic_names.sort();
+        metadata.subscribed_topic_names.cold_sort();
         metadata.subscribed_topic_names.dedup();
     }
     metadata

@@ -1,6 +1,7 @@
 //! Validates ConsumerGroupHeartbeat requests, and builds their error responses.
 
 use env::Rng;
+use env::collections::ColdSort;
 use protocol::Uuid;
 use protocol::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use protocol::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
@@ -68,7 +69,7 @@ fn check_assignor(name: &str, assignors: &[Assignor]) -> Result<(), HeartbeatErr
     }
     // Kafka lists the assignors in hash set order, which puts `uniform` before `range`.
     let mut served: Vec<&str> = assignors.iter().map(|assignor| assignor.name()).collect();
-    served.sort_unstable_by(|one, other| other.cmp(one));
+    served.cold_sort_by(|one, other| other.cmp(one));
     let served = served.join(", ");
     let message = format!("ServerAssignor {name} is not supported. Supported assignors: {served}.");
     Err(HeartbeatError::UnsupportedAssignor(message))

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use coordinator_runtime::{Now, Step, Timers};
+use crate::runtime::{Now, Step, Timers};
+use env::collections::Collect;
+use planted_bugs::planted;
 use protocol::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use protocol::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 
@@ -12,7 +14,6 @@ use super::record::ConsumerChange;
 use super::record_helpers::GroupDraft;
 use crate::group::modern::{HeartbeatError, MemberState, STATIC_LEAVE_EPOCH, hash_topics};
 use crate::group::{Groups, Timer};
-use crate::planted_bugs::{Mutant, has};
 
 impl<T> Groups<T> {
     pub(super) fn leave_consumer_group(
@@ -28,10 +29,10 @@ impl<T> Groups<T> {
             // that it had to revoke are released at once.
             let revocation = Timer::ConsumerRevocation(request.group_id.as_str().into(), member_id.clone());
             self.timers.cancel(&revocation);
-            if has(Mutant::AwayRestartsSession) {
+            planted!(AwayRestartsSession => {
                 let session = Timer::ConsumerSession(request.group_id.as_str().into(), member_id.clone());
                 self.timers.set(session, now.at + self.config.consumer.session_timeout);
-            }
+            });
             let assigned = member.current.assigned.keys().map(|partition| (*partition, 0)).collect();
             let away = CurrentAssignment {
                 epoch: STATIC_LEAVE_EPOCH,
@@ -76,7 +77,7 @@ impl<T> Groups<T> {
         step: &mut Step<Self>,
     ) {
         let Some(group) = self.consumers.get(group_id) else { return };
-        let leaving = leaving.iter().filter(|id| group.members.contains_key(*id)).cloned().collect::<BTreeSet<_>>();
+        let leaving = leaving.iter().filter(|id| group.members.contains_key(*id)).cloned().collect_set();
         if leaving.is_empty() {
             return;
         }
@@ -85,12 +86,8 @@ impl<T> Groups<T> {
         if group.downgrades_without(&leaving, &self.config) {
             let classic = draft.downgrade(&leaving, group.epoch, &self.image, now, step);
             let why = Some("the last member of the consumer protocol has left");
-            return self.continue_as_classic(
-                classic,
-                why.filter(|_| !has(Mutant::DowngradeWithoutRebalance)),
-                now,
-                step,
-            );
+            planted!(DowngradeWithoutRebalance => let why = None);
+            return self.continue_as_classic(classic, why, now, step);
         }
         leaving.iter().for_each(|member_id| draft.remove_member(member_id));
         draft.remove_unused_patterns();
@@ -107,7 +104,8 @@ impl<T> Groups<T> {
         let session_timeout = self.config.of_consumer_group(&self.image, group_id).session_timeout;
         for (member_id, member) in group.members.iter() {
             self.timers.set(Timer::ConsumerSession(group_id.clone(), member_id.clone()), now.at + session_timeout);
-            if member.current.state == MemberState::Unrevoked && !has(Mutant::RevocationUntimedAfterLoad) {
+            planted!(RevocationUntimedAfterLoad => continue);
+            if member.current.state == MemberState::Unrevoked {
                 let timer = Timer::ConsumerRevocation(group_id.clone(), member_id.clone());
                 self.timers.set(timer, now.at + member.rebalance_timeout());
             }

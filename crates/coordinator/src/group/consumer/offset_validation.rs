@@ -1,12 +1,12 @@
 //! Validates offset commits and fetches against the member epochs and assignments of a consumer group.
 
+use planted_bugs::planted;
 use protocol::{ErrorCode, Uuid};
 
 use super::ConsumerGroup;
 use super::member::{CurrentAssignment, Member, Partition};
 use crate::group::modern::{self, EpochInfo};
 use crate::group::offsets::Committer;
-use crate::planted_bugs::{Mutant, has};
 
 impl ConsumerGroup {
     pub fn check_commit(
@@ -16,7 +16,10 @@ impl ConsumerGroup {
     ) -> Result<(), ErrorCode> {
         let member = self.members.get(committer.member_id);
         let had = |partition| member.is_some_and(|member| member.current.had(&partition, committer.generation));
-        let had_all = || has(Mutant::CommitInAnyEpoch) || partitions.into_iter().all(had);
+        let had_all = || {
+            planted!(CommitInAnyEpoch => return true);
+            partitions.into_iter().all(had)
+        };
         let epoch_info = member.map(|member| member.epoch_info());
         modern::check_commit(committer, self.members.is_empty(), epoch_info, had_all)
     }

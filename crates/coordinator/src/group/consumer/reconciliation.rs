@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
+use planted_bugs::planted;
 use protocol::Uuid;
 
 use super::ConsumerGroup;
 use super::member::{AssignedPartitions, CurrentAssignment, Partition, Partitions};
 use crate::group::modern::MemberState;
-use crate::planted_bugs::{Mutant, has};
 
 impl ConsumerGroup {
     /// Computes a member's next current assignment, or `None` if nothing changes. `owned` is what the heartbeat
@@ -23,9 +23,9 @@ impl ConsumerGroup {
         subscription_changed: bool,
     ) -> Option<CurrentAssignment> {
         let current = &self.members.get(member_id)?.current;
-        let gave_up = |given_up: &AssignedPartitions| match owned {
-            Some(owned) => !given_up.keys().any(|partition| owned.contains(partition)),
-            None => has(Mutant::SilenceProvesRevocation),
+        let gave_up = |given_up: &AssignedPartitions| {
+            planted!(SilenceProvesRevocation if owned.is_none() => return true);
+            owned.is_some_and(|owned| !given_up.keys().any(|partition| owned.contains(partition)))
         };
         let stays = match current.state {
             MemberState::Stable => current.epoch == self.assignment_epoch,
@@ -40,9 +40,8 @@ impl ConsumerGroup {
             match revoking.is_empty() || gave_up(&revoking) {
                 true => self.advance(member_id, current, assigned, wanted),
                 false => {
-                    let goes_on = has(Mutant::EpochPrecedesRevocation);
-                    let epoch = if goes_on { self.assignment_epoch } else { current.epoch };
-                    let previous_epoch = current.epoch;
+                    let (epoch, previous_epoch) = (current.epoch, current.epoch);
+                    planted!(EpochPrecedesRevocation => let epoch = self.assignment_epoch);
                     CurrentAssignment { epoch, previous_epoch, state: MemberState::Unrevoked, assigned, revoking }
                 }
             }
@@ -63,7 +62,9 @@ impl ConsumerGroup {
             if assigned.contains_key(partition) {
                 continue;
             }
-            if self.is_taken(partition, member_id) && !has(Mutant::TargetFreesPartitions) {
+            let is_taken = self.is_taken(partition, member_id);
+            planted!(TargetFreesPartitions => let is_taken = false);
+            if is_taken {
                 state = MemberState::Unreleased;
             } else {
                 assigned.insert(*partition, self.assignment_epoch);

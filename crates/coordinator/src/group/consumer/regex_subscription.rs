@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator_runtime::{Now, Step};
+use crate::runtime::{Now, Step};
+use env::collections::Collect;
 use metadata::Image;
 use protocol::consumer_group_regular_expression_value::ConsumerGroupRegularExpressionValue;
 
@@ -33,7 +34,7 @@ pub type PatternMatches = BTreeMap<String, BTreeSet<String>>;
 
 impl ConsumerGroup {
     pub(super) fn used_patterns(&self) -> BTreeSet<&str> {
-        self.counts.patterns.keys().map(|pattern| &**pattern).collect()
+        self.counts.patterns.keys().map(|pattern| &**pattern).collect_set()
     }
 }
 

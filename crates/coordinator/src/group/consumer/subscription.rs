@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use metadata::{Image, Topic};
+use planted_bugs::planted;
 use protocol::Uuid;
 
 use super::ConsumerGroup;
 use super::assignor::{Assignor, Subscriber, Subscriptions};
 use super::member::Member;
-use crate::planted_bugs::{Mutant, has};
 
 impl ConsumerGroup {
     /// The assignor that most members prefer. A tie goes to the first in alphabetical order.
@@ -34,14 +34,9 @@ impl ConsumerGroup {
                 }
             };
             previous = Some((member, topics.clone()));
-            let subscriber = Subscriber {
-                instance_id: member.metadata.instance_id.clone(),
-                topics,
-                target: match has(Mutant::AssignorForgetsTarget) {
-                    true => Arc::new(member.current.assigned.keys().copied().collect()),
-                    false => self.target(member_id),
-                },
-            };
+            let target = self.target(member_id);
+            planted!(AssignorForgetsTarget => let target = Arc::new(member.current.assigned.keys().copied().collect()));
+            let subscriber = Subscriber { instance_id: member.metadata.instance_id.clone(), topics, target };
             members.push((member_id.clone(), subscriber));
         }
         Subscriptions { members: members.into_iter().collect(), ..subscriptions }

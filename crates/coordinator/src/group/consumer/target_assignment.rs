@@ -1,13 +1,13 @@
 //! Computes the target assignment of a consumer group, like Kafka's `TargetAssignmentBuilder`.
 
-use coordinator_runtime::Now;
+use crate::runtime::Now;
 use metadata::Image;
+use planted_bugs::planted;
 
 use super::assignor::Assignor;
 use super::config::ConsumerGroupConfig;
 use super::record_helpers::GroupDraft;
 use crate::group::modern::is_time_for_target;
-use crate::planted_bugs::{Mutant, has};
 
 impl GroupDraft<'_> {
     /// Computes a new target assignment if the group epoch was bumped and the assignment interval has passed.
@@ -30,8 +30,7 @@ impl GroupDraft<'_> {
                 self.write_target(&member_id, &target);
             }
         }
-        if !(is_same && has(Mutant::EpochOfSameTargetUnwritten)) {
-            self.write_target_epoch(now_ms);
-        }
+        planted!(EpochOfSameTargetUnwritten if is_same => return);
+        self.write_target_epoch(now_ms);
     }
 }

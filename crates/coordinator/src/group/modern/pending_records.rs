@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::ops::Deref;
 
-use coordinator_runtime::{StateMachine, Step};
+use crate::runtime::{StateMachine, Step};
 
 use crate::group::GroupRecord;
 

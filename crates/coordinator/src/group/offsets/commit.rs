@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coordinator_runtime::{Now, Step};
+use crate::runtime::{Now, Step};
 use protocol::offset_commit_request::OffsetCommitRequest;
 use protocol::offset_commit_response::{
     OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic,

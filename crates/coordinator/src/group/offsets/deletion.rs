@@ -1,6 +1,6 @@
 //! Deletes committed offsets: on OffsetDelete (KIP-496), and when their group or topic is deleted.
 
-use coordinator_runtime::Step;
+use crate::runtime::Step;
 use protocol::ErrorCode;
 use protocol::offset_delete_request::OffsetDeleteRequest;
 use protocol::offset_delete_response::{

@@ -4,7 +4,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator_runtime::{Now, Step};
+use crate::runtime::{Now, Step};
 
 use super::{OffsetAndMetadata, PartitionOffsets, tombstone};
 use crate::group::classic::{ClassicGroup, ClassicState};

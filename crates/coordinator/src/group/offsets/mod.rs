@@ -4,6 +4,7 @@ mod commit;
 mod deletion;
 mod expiration;
 mod fetch;
+mod restore;
 mod txn_commit;
 
 use std::collections::{BTreeMap, BTreeSet};

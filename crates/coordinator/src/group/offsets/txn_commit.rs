@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use coordinator_runtime::{Now, Step};
+use crate::runtime::{Now, Step};
 use protocol::ErrorCode;
 use protocol::offset_commit_value::OffsetCommitValue;
 use protocol::txn_offset_commit_request::TxnOffsetCommitRequest;
@@ -95,7 +95,7 @@ impl<T> Groups<T> {
 }
 
 impl Offsets {
-    fn put_pending(
+    pub(super) fn put_pending(
         &mut self,
         producer_id: ProducerId,
         group_id: &str,

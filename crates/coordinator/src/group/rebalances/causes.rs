@@ -1,7 +1,7 @@
 //! Builds the causes of rebalances. The texts that come from clients are truncated, so that a cause has a bounded size.
 
-use inspection::rebalances::{CauseKind, CauseMember, RebalanceCause};
 use metadata::{Delta, Image};
+use private_api::rebalances::{CauseKind, CauseMember, RebalanceCause};
 
 /// Clients truncate their reason to this length too (KIP-800).
 const TEXT_BYTES_MAX: usize = 255;

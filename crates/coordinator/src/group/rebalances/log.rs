@@ -4,10 +4,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use coordinator_runtime::Now;
+use crate::runtime::Now;
 use env::Instant;
-use inspection::rebalances::{Rebalance, RebalanceCause, RebalanceOutcome, Rebalances};
 use metadata::{GROUP_METADATA_TOPIC, Image};
+use private_api::rebalances::{Rebalance, RebalanceCause, RebalanceOutcome, Rebalances};
 
 /// The memory for rebalances on a node that leads all partitions of `__consumer_offsets`. Each gets an equal part.
 const NODE_BYTES_MAX: usize = 4 << 20;

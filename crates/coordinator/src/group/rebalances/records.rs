@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use coordinator_runtime::Now;
-use inspection::rebalances::{CauseKind, RebalanceCause};
+use crate::runtime::Now;
+use private_api::rebalances::{CauseKind, RebalanceCause};
 
 use super::causes::{member_cause, other_cause, topic_cause};
 use crate::group::classic::ClassicState;

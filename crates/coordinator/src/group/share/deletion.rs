@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coordinator_runtime::Step;
+use crate::runtime::Step;
+use env::collections::Collect;
 use protocol::{ErrorCode, Uuid};
 use record::TopicId;
 
@@ -59,7 +60,7 @@ impl<T> Groups<T> {
 
     /// Removes deleted topics from all share groups. The share coordinators clean up their own state independently.
     pub fn remove_share_topics(&self, topics: &[DeletedTopic], step: &mut Step<Self>) {
-        let deleted: BTreeSet<Uuid> = topics.iter().map(|topic| topic.id).collect();
+        let deleted: BTreeSet<Uuid> = topics.iter().map(|topic| topic.id).collect_set();
         for (group_id, group) in self.shares.iter() {
             let Some(mut topics) = group.topics.as_deref().cloned() else { continue };
             if topics.forget(&deleted) {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use env::collections::Collect;
 use protocol::Uuid;
 use protocol::share_group_member_metadata_value::ShareGroupMemberMetadataValue;
 
@@ -114,7 +115,7 @@ impl ShareGroup {
     /// The names of the topics that the members subscribe to, even if they do not exist.
     pub fn subscribed_topics(&self) -> BTreeSet<&str> {
         let members = self.members.values();
-        members.flat_map(|member| member.metadata.subscribed_topic_names.iter().map(String::as_str)).collect()
+        members.flat_map(|member| member.metadata.subscribed_topic_names.iter().map(String::as_str)).collect_set()
     }
 
     /// Changes a member, creating it if it does not exist.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator_runtime::Now;
+use crate::runtime::Now;
 use env::Instant;
 use protocol::list_groups_response::ListedGroup;
 

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use coordinator_runtime::{Now, Step};
+use crate::runtime::{Now, Step};
+use env::collections::{ColdSort, Collect};
 use metadata::Image;
 use protocol::Uuid;
 use protocol::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
@@ -106,7 +107,7 @@ impl GroupDraft<'_> {
         }
         if let Some(names) = &request.subscribed_topic_names {
             metadata.subscribed_topic_names.clone_from(names);
-            metadata.subscribed_topic_names.sort();
+            metadata.subscribed_topic_names.cold_sort();
             metadata.subscribed_topic_names.dedup();
         }
         if before.as_ref() == Some(&metadata) {
@@ -124,7 +125,7 @@ impl GroupDraft<'_> {
             let target = self.targets.get(member_id).cloned().unwrap_or_default();
             (member_id.clone(), Subscriber { topics: existing_topics_of(member, image), target })
         });
-        let targets = assign(&members.collect(), &self.assignable(image));
+        let targets = assign(&members.collect_map(), &self.assignable(image));
         for (member_id, target) in targets {
             // A new member's target assignment is written even if it is empty.
             if self.targets.get(&member_id).is_none_or(|before| **before != target) {
@@ -179,7 +180,7 @@ fn default_metadata() -> ShareGroupMemberMetadataValue {
 
 fn existing_topics_of(member: &Member, image: &Image) -> BTreeSet<Uuid> {
     let names = member.metadata.subscribed_topic_names.iter();
-    names.filter_map(|name| Some(Uuid(image.topics.by_name(name)?.id.0))).collect()
+    names.filter_map(|name| Some(Uuid(image.topics.by_name(name)?.id.0))).collect_set()
 }
 
 fn assignment(assigned: &Partitions) -> Assignment {

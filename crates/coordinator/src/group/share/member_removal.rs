@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use coordinator_runtime::{Now, Step};
+use crate::runtime::{Now, Step};
 use protocol::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use protocol::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
 

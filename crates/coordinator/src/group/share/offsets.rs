@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coordinator_runtime::{Now, Step};
+use crate::runtime::{Now, Step};
+use env::collections::ColdSort;
 use protocol::alter_share_group_offsets_request::AlterShareGroupOffsetsRequest;
 use protocol::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponse, AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
@@ -85,7 +86,7 @@ impl<T> Groups<T> {
             response.responses.push(answer);
         }
         // As in Kafka, topics that do not exist come first.
-        response.responses.sort_by_key(|topic| !topic.topic_id.is_zero());
+        response.responses.cold_sort_by_key(|topic| !topic.topic_id.is_zero());
         if !topics.is_empty() {
             let mut all = draft.topics.as_deref().cloned().unwrap_or_default();
             all.initialize(topics);

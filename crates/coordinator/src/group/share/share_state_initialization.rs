@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use coordinator_runtime::Step;
+use crate::runtime::Step;
+use env::collections::Collect;
 use metadata::Image;
 use protocol::Uuid;
 use record::{Offset, TopicId};
@@ -108,7 +109,7 @@ impl ShareGroup {
         topics.initialized.iter().filter(|(_, topic)| subscribed.contains(topic.name.as_str())).any(|(id, topic)| {
             let of_topic = (*id, i32::MIN)..=(*id, i32::MAX);
             let assigned = self.targets.values().flat_map(|target| target.range(of_topic.clone()));
-            let assigned: BTreeSet<i32> = assigned.map(|(_, index)| *index).collect();
+            let assigned: BTreeSet<i32> = assigned.map(|(_, index)| *index).collect_set();
             assigned != topic.partitions
         })
     }

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use env::collections::{ColdSort, Collect};
 use metadata::Image;
 use protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use protocol::streams_group_topology_value::{Subtopology, TopicInfo};
@@ -90,7 +91,7 @@ impl<'a> TopologyConfigurer<'a> {
     /// The subtopologies in numerical order: 2 comes before 10.
     fn subtopologies(&self) -> Vec<&'a Subtopology> {
         let mut subtopologies: Vec<&'a Subtopology> = self.topology.subtopologies.values().collect();
-        subtopologies.sort_by_key(|one| (one.subtopology_id.len(), &one.subtopology_id));
+        subtopologies.cold_sort_by_key(|one| (one.subtopology_id.len(), &one.subtopology_id));
         subtopologies
     }
 
@@ -111,7 +112,7 @@ impl<'a> TopologyConfigurer<'a> {
     fn check_source_topics(&self) -> Result<(), TopologyError> {
         let sources = self.topology.subtopologies.values().flat_map(|one| &one.source_topics);
         let missing: BTreeSet<&str> =
-            sources.map(String::as_str).filter(|name| self.existing(name).is_none()).collect();
+            sources.map(String::as_str).filter(|name| self.existing(name).is_none()).collect_set();
         match missing.is_empty() {
             true => Ok(()),
             false => {

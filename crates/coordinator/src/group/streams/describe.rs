@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use env::collections::ColdSort;
 use protocol::ErrorCode;
 use protocol::streams_group_describe_response::{
     Assignment, DescribedGroup, Endpoint, KeyValue, Member as DescribedMember, Subtopology, TaskIds, TaskOffset,
@@ -101,12 +102,12 @@ impl StreamsGroup {
 fn subtopology(known: &Known, partitions: Option<&BTreeMap<String, i32>>) -> Subtopology {
     let sorted = |names: &[String]| {
         let mut names = names.to_vec();
-        names.sort();
+        names.cold_sort();
         names
     };
     let topics = |topics: &[KnownTopic]| {
         let mut topics: Vec<TopicInfo> = topics.iter().map(|topic| described_topic(topic, partitions)).collect();
-        topics.sort_by(|left, right| left.name.cmp(&right.name));
+        topics.cold_sort_by(|left, right| left.name.cmp(&right.name));
         topics
     };
     Subtopology {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use env::collections::Collect;
 use metadata::Image;
 use protocol::streams_group_heartbeat_response::{Endpoint, EndpointToPartitions, TopicPartition};
 
@@ -41,7 +42,7 @@ fn partitions<'t>(
     let mut all = Vec::new();
     for (subtopology, tasks) in by_subtopology(tasks) {
         let subtopology = topology.subtopologies.get(subtopology.as_str());
-        let topics: BTreeSet<&str> = subtopology.into_iter().flat_map(sources).collect();
+        let topics: BTreeSet<&str> = subtopology.into_iter().flat_map(sources).collect_set();
         for topic in topics {
             let count = image.topics.by_name(topic).map_or(0, |topic| topic.partitions.len() as i32);
             let partitions: Vec<i32> = tasks.iter().copied().filter(|partition| *partition < count).collect();

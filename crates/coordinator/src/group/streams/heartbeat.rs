@@ -4,7 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator_runtime::{Now, Step, Timers};
+use crate::runtime::{Now, Step, Timers};
+use env::collections::ColdSort;
 use metadata::Image;
 use protocol::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
 use protocol::streams_group_member_metadata_value::{Endpoint, KeyValue, StreamsGroupMemberMetadataValue};
@@ -322,7 +323,7 @@ fn updated(
         let tags =
             tags.iter().map(|tag| KeyValue { key: tag.key.clone(), value: tag.value.clone(), ..Default::default() });
         metadata.client_tags = tags.collect();
-        metadata.client_tags.sort_by(|left, right| left.key.cmp(&right.key));
+        metadata.client_tags.cold_sort_by(|left, right| left.key.cmp(&right.key));
     }
     metadata
 }

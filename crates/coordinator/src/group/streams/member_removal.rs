@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coordinator_runtime::{Now, Step};
+use crate::runtime::{Now, Step};
 use protocol::streams_group_heartbeat_request::StreamsGroupHeartbeatRequest;
 use protocol::streams_group_heartbeat_response::StreamsGroupHeartbeatResponse;
 

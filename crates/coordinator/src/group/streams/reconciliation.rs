@@ -3,11 +3,13 @@
 
 use std::collections::BTreeMap;
 
+use env::collections::Collect;
+use planted_bugs::planted;
+
 use super::StreamsGroup;
 use super::member::{CurrentAssignment, Member};
 use super::tasks::{AssignedTasks, Task, TaskRole, TaskSet, Tasks};
 use crate::group::modern::{HeartbeatError, MemberState};
-use crate::planted_bugs::{Mutant, has};
 
 /// The difference between a member's current and target tasks in one role.
 #[derive(Debug, Default)]
@@ -79,7 +81,7 @@ impl StreamsGroup {
         if must_give_up {
             return Ok(CurrentAssignment { epoch, previous_epoch, state: MemberState::Unrevoked, assigned, revoking });
         }
-        let new: BTreeMap<Task, i32> = active.gets.into_iter().map(|task| (task, target_epoch)).collect();
+        let new: BTreeMap<Task, i32> = active.gets.into_iter().map(|task| (task, target_epoch)).collect_map();
         assigned.extend(AssignedTasks { active: new, standby: standby.gets, warmup: warmup.gets });
         let state = if must_wait { MemberState::Unreleased } else { MemberState::Stable };
         Ok(CurrentAssignment {
@@ -93,7 +95,9 @@ impl StreamsGroup {
 
     /// Whether an active task is unavailable: it runs elsewhere, or the member's process has it in another role.
     fn is_active_taken(&self, task: &Task, member: &Member) -> bool {
-        self.is_held(TaskRole::Active, task, None) && !has(Mutant::TargetFreesTasks)
+        let runs_elsewhere = self.is_held(TaskRole::Active, task, None);
+        planted!(TargetFreesTasks => let runs_elsewhere = false);
+        runs_elsewhere
             || self.is_held_beside(TaskRole::Standby, task, member)
             || self.is_held_beside(TaskRole::Warmup, task, member)
     }

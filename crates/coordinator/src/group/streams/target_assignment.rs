@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use coordinator_runtime::{Now, Step};
+use env::collections::Collect;
+
+use crate::runtime::{Now, Step};
 
 use super::assignor::{AssignorInput, MemberSpec, Targets};
 use super::config::STANDBY_REPLICAS;
@@ -26,7 +28,7 @@ impl GroupDraft<'_> {
 
     fn next_targets(&self, configured: &ConfiguredTopology, soft: &StreamsSoftState) -> Targets {
         if !configured.is_ready() {
-            return self.members.keys().map(|member_id| (member_id.clone(), TaskSet::default())).collect();
+            return self.members.keys().map(|member_id| (member_id.clone(), TaskSet::default())).collect_map();
         }
         let topology = self.topology.as_ref();
         let has_state = |id: &Arc<str>| {

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use env::collections::Collect;
 use protocol::streams_group_heartbeat_request as request;
 use protocol::streams_group_topology_value::{
     CopartitionGroup, StreamsGroupTopologyValue, Subtopology, TopicConfig, TopicInfo,
@@ -26,7 +27,7 @@ impl Topology {
     pub fn topics(&self) -> BTreeSet<&str> {
         let changelogs = self.subtopologies.values().flat_map(|one| &one.state_changelog_topics);
         let changelogs = changelogs.map(|topic| topic.name.as_str());
-        self.subtopologies.values().flat_map(sources).chain(changelogs).collect()
+        self.subtopologies.values().flat_map(sources).chain(changelogs).collect_set()
     }
 
     /// The subtopology that reads a topic. If several do, the last one is returned.

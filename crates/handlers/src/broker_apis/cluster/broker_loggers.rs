@@ -2,8 +2,8 @@
 //! rules and error messages are those of Kafka's `ConfigHelper` and `ConfigAdminManager`.
 use std::collections::BTreeSet;
 
-use broker::required_acl_permissions::{self, On};
-use broker::runtime_log_levels::{Level, Loggers, ROOT, exists};
+use broker_services::required_acl_permissions::{self, On};
+use broker_services::runtime_log_levels::{Level, Loggers, ROOT, exists};
 use metadata::Resource;
 use metadata::configs::ConfigSelection;
 use protocol::ErrorCode;

@@ -1,11 +1,10 @@
 //! Handles DescribeClientQuotas (KIP-546), with the filter rules of Kafka's `ClientQuotasImage`.
-use broker::required_acl_permissions::{self, On};
+use broker_services::required_acl_permissions::{self, On};
+use data_plane::request_context::{Call, RequestResult};
 use metadata::{Limits, QuotaEntity};
 use protocol::ErrorCode;
 use protocol::describe_client_quotas_request::{ComponentDataView, DescribeClientQuotasRequestView};
 use protocol::describe_client_quotas_response::{DescribeClientQuotasResponse, EntityData, EntryData, ValueData};
-
-use crate::broker_apis::request_context::{Call, RequestResult};
 
 pub async fn describe(call: Call) -> RequestResult {
     let request: DescribeClientQuotasRequestView<'_> = call.request()?;

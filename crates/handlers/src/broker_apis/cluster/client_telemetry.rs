@@ -1,13 +1,12 @@
 //! Handles GetTelemetrySubscriptions and PushTelemetry (KIP-714). As in Kafka without a receiver plugin, they are
 //! served but not advertised, so clients do not send them on their own.
-use broker::client_telemetry::{Client, ClientAttributes, Push};
+use broker_services::client_telemetry::{Client, ClientAttributes, Push};
+use data_plane::request_context::{Call, RequestResult};
 use protocol::get_telemetry_subscriptions_request::GetTelemetrySubscriptionsRequestView;
 use protocol::get_telemetry_subscriptions_response::GetTelemetrySubscriptionsResponse;
 use protocol::push_telemetry_request::PushTelemetryRequestView;
 use protocol::push_telemetry_response::PushTelemetryResponse;
 use protocol::{ErrorCode, Uuid};
-
-use crate::broker_apis::request_context::{Call, RequestResult};
 
 /// The ids of zstd, lz4, gzip and snappy, in the order in which clients should prefer them.
 const ACCEPTED_COMPRESSIONS: [i8; 4] = [4, 3, 1, 2];

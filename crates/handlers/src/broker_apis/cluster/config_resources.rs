@@ -1,14 +1,14 @@
 //! Handles ListConfigResources (KIP-1142). Groups and client metrics are listed only if they have a config set.
 use std::collections::BTreeSet;
 
-use broker::required_acl_permissions::On;
+use broker_services::required_acl_permissions::On;
+use data_plane::request_context::{Call, RequestResult};
 use metadata::{Image, Resource};
 use protocol::ErrorCode;
 use protocol::list_config_resources_request::ListConfigResourcesRequestView;
 use protocol::list_config_resources_response::{ConfigResource, ListConfigResourcesResponse};
 
 use super::configs::RESOURCE_TYPES;
-use crate::broker_apis::request_context::{Call, RequestResult};
 
 pub async fn handle(call: Call) -> RequestResult {
     let request: ListConfigResourcesRequestView<'_> = call.request()?;

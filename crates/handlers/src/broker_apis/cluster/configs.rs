@@ -3,8 +3,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::required_acl_permissions::{self, On};
-use broker::runtime_log_levels::Loggers;
+use broker_services::required_acl_permissions::{self, On};
+use broker_services::runtime_log_levels::Loggers;
+use data_plane::list_response::ListResponse;
+use data_plane::request_context::Call;
+use env::collections::ColdSort;
 use metadata::configs::{BrokerConfigs, ConfigSelection};
 use metadata::{Image, Resource};
 use network::connection::{Close, RequestResult};
@@ -20,8 +23,6 @@ use record::BrokerId;
 use super::broker_loggers;
 use crate::broker_apis::find_coordinator::MALFORMED;
 use crate::broker_apis::forwarding;
-use crate::broker_apis::request_context::Call;
-use crate::list_response::ListResponse;
 
 /// The resource types that have configs.
 pub const RESOURCE_TYPES: [i8; 5] = [
@@ -159,7 +160,7 @@ impl RequestOrder {
         let mut place = |answer: &A| self.0.get_mut(&resource(answer)).and_then(VecDeque::pop_front);
         let mut placed: Vec<(usize, A)> =
             answers.into_iter().map(|answer| (place(&answer).unwrap_or(usize::MAX), answer)).collect();
-        placed.sort_by_key(|(place, _)| *place);
+        placed.cold_sort_by_key(|(place, _)| *place);
         placed.into_iter().map(|(_, answer)| answer).collect()
     }
 }

@@ -1,5 +1,6 @@
 //! Handles DescribeCluster on a broker listener, which lists the brokers for admin clients (KIP-700).
 use client::voters_tagged_field;
+use data_plane::request_context::{Call, RequestResult};
 use protocol::ErrorCode;
 use protocol::describe_cluster_request::DescribeClusterRequestView;
 use protocol::describe_cluster_response::{DescribeClusterBroker, DescribeClusterResponse};
@@ -7,7 +8,6 @@ use protocol::disk_health::FailingDisk;
 use protocol::private_fields::QUERY;
 
 use crate::broker_apis::inspection;
-use crate::broker_apis::request_context::{Call, RequestResult};
 
 const ENDPOINT_BROKERS: i8 = 1;
 const ENDPOINT_CONTROLLERS: i8 = 2;

@@ -1,8 +1,10 @@
 //! Handles the paginated DescribeTopicPartitions (KIP-966), like Kafka's `DescribeTopicPartitionsRequestHandler`.
 use std::collections::BTreeSet;
 
-use broker::authorizer::OPERATIONS_OMITTED;
-use broker::required_acl_permissions::On;
+use broker_services::authorizer::OPERATIONS_OMITTED;
+use broker_services::required_acl_permissions::On;
+use data_plane::request_context::{Call, RequestResult};
+use env::collections::Collect;
 use metadata::{Image, Partition, Topic};
 use protocol::describe_topic_partitions_request::DescribeTopicPartitionsRequestView;
 use protocol::describe_topic_partitions_response::{
@@ -12,13 +14,11 @@ use protocol::describe_topic_partitions_response::{
 use protocol::{ErrorCode, Uuid};
 use record::BrokerId;
 
-use crate::broker_apis::request_context::{Call, RequestResult};
-
 pub async fn handle(call: Call) -> RequestResult {
     let request: DescribeTopicPartitionsRequestView<'_> = call.request()?;
     let cursor = request.cursor.map(|cursor| (cursor.topic_name, cursor.partition_index));
     let image = call.broker.image();
-    let asked: BTreeSet<&str> = request.topics.iter().map(|topic| topic.name).collect();
+    let asked: BTreeSet<&str> = request.topics.iter().map(|topic| topic.name).collect_set();
     let is_stray = |(topic, partition): (&str, i32)| partition < 0 || !asked.is_empty() && !asked.contains(topic);
     if cursor.is_some_and(is_stray) {
         // The response has one entry for each topic entry in the request, including duplicates.

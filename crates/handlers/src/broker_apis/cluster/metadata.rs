@@ -3,8 +3,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::authorizer::OPERATIONS_OMITTED;
-use broker::required_acl_permissions::On;
+use broker_services::authorizer::OPERATIONS_OMITTED;
+use broker_services::required_acl_permissions::On;
+use data_plane::request_context::{Call, RequestResult};
+use env::collections::Collect;
 use metadata::{Image, Operation, Partition, Topic};
 use protocol::metadata_request::{MetadataRequestTopicView, MetadataRequestView};
 use protocol::metadata_response::{
@@ -14,7 +16,6 @@ use protocol::{ErrorCode, Uuid};
 use record::{BrokerId, TopicId};
 
 use crate::broker_apis::auto_topic_creation;
-use crate::broker_apis::request_context::{Call, RequestResult};
 
 pub async fn handle(call: Call) -> RequestResult {
     let request: MetadataRequestView<'_> = call.request()?;
@@ -64,7 +65,7 @@ impl<'r> RequestedTopics<'r> {
         if topics.is_empty() && version == 0 {
             return Self::All;
         }
-        let ids: BTreeSet<Uuid> = topics.iter().map(|topic| topic.topic_id).filter(|id| !id.is_zero()).collect();
+        let ids: BTreeSet<Uuid> = topics.iter().map(|topic| topic.topic_id).filter(|id| !id.is_zero()).collect_set();
         // If any topic has an id, the whole request is treated as a lookup by id.
         if !ids.is_empty() {
             return Self::Ids(ids);

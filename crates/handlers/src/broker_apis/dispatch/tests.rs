@@ -1,5 +1,5 @@
 //! Checks the tables of required permissions against the table of served APIs.
-use broker::required_acl_permissions::{OF_BROKERS, OF_CONTROLLERS, RequiredPermission, UNFORWARDED};
+use broker_services::required_acl_permissions::{OF_BROKERS, OF_CONTROLLERS, RequiredPermission, UNFORWARDED};
 use metadata::{Operation, ResourceType};
 use protocol::ApiKey;
 

@@ -1,12 +1,11 @@
 //! Handles JoinGroup, SyncGroup, Heartbeat and LeaveGroup of the classic group protocol.
 use coordinator::group::GroupRequest;
+use data_plane::request_context::{Call, RequestResult};
 use protocol::heartbeat_request::HeartbeatRequestView;
 use protocol::join_group_request::JoinGroupRequestView;
 use protocol::leave_group_request::{LeaveGroupRequestView, MemberIdentity};
 use protocol::sync_group_request::SyncGroupRequestView;
 use protocol::{ErrorCode, View};
-
-use crate::broker_apis::request_context::{Call, RequestResult};
 
 /// The first SyncGroup version that must include the protocol type and name.
 const NAMES_PROTOCOL_SINCE: i16 = 5;

@@ -1,15 +1,14 @@
 //! Handles ConsumerGroupHeartbeat and ConsumerGroupDescribe (KIP-848). They require `group.version` 1, and `consumer`
 //! in `group.coordinator.rebalance.protocols`.
-use broker::required_acl_permissions::On;
+use broker_services::required_acl_permissions::On;
 use coordinator::group::{GroupRequest, GroupResponse};
+use data_plane::coordinator_requests::UNAUTHORIZED_TOPICS;
+use data_plane::request_context::{Call, RequestResult};
 use protocol::consumer_group_describe_request::ConsumerGroupDescribeRequestView;
 use protocol::consumer_group_describe_response::{ConsumerGroupDescribeResponse, DescribedGroup};
 use protocol::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequestView;
 use protocol::consumer_group_heartbeat_response::ConsumerGroupHeartbeatResponse;
 use protocol::{ErrorCode, View};
-
-use super::coordinator_requests::UNAUTHORIZED_TOPICS;
-use crate::broker_apis::request_context::{Call, RequestResult};
 
 pub async fn heartbeat(call: Call) -> RequestResult {
     let request = call.request::<ConsumerGroupHeartbeatRequestView<'_>>()?.to_message();

@@ -1,8 +1,10 @@
 //! Handles DescribeGroups, ListGroups and DeleteGroups by passing them to the group coordinators.
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::required_acl_permissions::On;
+use broker_services::required_acl_permissions::On;
 use coordinator::group::{GroupRequest, ShareGroupRequest, ShareGroupResponse};
+use data_plane::request_context::{Call, RequestResult};
+use env::collections::Collect;
 use protocol::delete_groups_request::DeleteGroupsRequestView;
 use protocol::delete_groups_response::{DeletableGroupResult, DeleteGroupsResponse};
 use protocol::describe_groups_request::DescribeGroupsRequestView;
@@ -10,8 +12,6 @@ use protocol::describe_groups_response::DescribeGroupsResponse;
 use protocol::list_groups_request::ListGroupsRequestView;
 use protocol::list_groups_response::ListGroupsResponse;
 use protocol::{ErrorCode, View};
-
-use crate::broker_apis::request_context::{Call, RequestResult};
 
 pub async fn describe(call: Call) -> RequestResult {
     let request: DescribeGroupsRequestView<'_> = call.request()?;
@@ -55,7 +55,7 @@ pub async fn list(call: Call) -> RequestResult {
 
 pub async fn delete(call: Call) -> RequestResult {
     let request: DeleteGroupsRequestView<'_> = call.request()?;
-    let names: BTreeSet<&str> = request.groups_names.iter().collect();
+    let names: BTreeSet<&str> = request.groups_names.iter().collect_set();
     let mut results = Vec::with_capacity(names.len());
     let failed_result = |(group_id, error): (String, ErrorCode)| DeletableGroupResult {
         group_id,

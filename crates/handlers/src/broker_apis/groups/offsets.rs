@@ -1,7 +1,8 @@
 //! Handles OffsetCommit, OffsetFetch and OffsetDelete. As in Kafka's `KafkaApis`, the handler rejects unknown topics
 //! and maps between topic ids and names, and the group coordinator does the rest.
-use broker::required_acl_permissions::On;
+use broker_services::required_acl_permissions::On;
 use coordinator::group::GroupRequest;
+use data_plane::request_context::{Call, RequestResult};
 use metadata::Image;
 use protocol::offset_commit_request::{OffsetCommitRequestTopic, OffsetCommitRequestView};
 use protocol::offset_commit_response::{
@@ -18,8 +19,6 @@ use protocol::offset_fetch_response::{
 };
 use protocol::{ErrorCode, Uuid, View};
 use record::TopicId;
-
-use crate::broker_apis::request_context::{Call, RequestResult};
 
 /// The first version of OffsetCommit and OffsetFetch that identifies topics by id.
 const IDS_SINCE: i16 = 10;

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use broker::required_acl_permissions::{self, On};
+use broker_services::required_acl_permissions::{self, On};
 use coordinator::group::{GroupRequest, GroupResponse, StreamsHeartbeat};
+use data_plane::request_context::{Call, RequestResult};
 use metadata::Operation;
 use protocol::streams_group_describe_request::StreamsGroupDescribeRequestView;
 use protocol::streams_group_describe_response::{DescribedGroup, StreamsGroupDescribeResponse};
@@ -15,7 +16,6 @@ use protocol::streams_group_topology_description_update_response::StreamsGroupTo
 use protocol::{ErrorCode, View};
 
 use crate::broker_apis::auto_topic_creation;
-use crate::broker_apis::request_context::{Call, RequestResult};
 
 /// The maximum number of topics whose failed creation one heartbeat response reports.
 const REPORTED_FAILURES_MAX: usize = 3;

@@ -1,13 +1,13 @@
 //! Answers what this broker's authorizer would decide, and what it has denied.
-use broker::authorizer::{AclSubject, Decision};
-use broker::required_acl_permissions::On;
-use inspection::access::{AccessDecision, AccessReason, CheckAccess, DecidingAcl, Denial, ListDenials};
+use broker_services::authorizer::{AclSubject, Decision};
+use broker_services::required_acl_permissions::On;
+use data_plane::request_context::Call;
 use metadata::{Operation, ResourceType};
+use private_api::access::{AccessDecision, AccessReason, CheckAccess, DecidingAcl, Denial, ListDenials};
 use protocol::{ApiKey, ErrorCode};
 use security::Principal;
 
 use super::refusal::Refusal;
-use crate::broker_apis::request_context::Call;
 
 pub(super) async fn check(call: &Call, query: CheckAccess) -> Result<Vec<AccessDecision>, Refusal> {
     call.check_as(ApiKey::DescribeAcls, On::Cluster)?;

@@ -3,18 +3,19 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker::future_combinators::yield_now;
-use broker::required_acl_permissions::On;
-use inspection::clients::{BrokerClients, ListClients, TOPICS_MAX};
-use inspection::history::{BrokerHistory, DescribeHistory};
-use inspection::traffic::{BrokerTraffic, DescribeTraffic, TopicLoad, Topics};
-use inspection::unstable_partitions::{ListUnstablePartitions, PARTITIONS_MAX, UnstablePartition, UnstablePartitions};
+use broker_services::future_combinators::yield_now;
+use broker_services::required_acl_permissions::On;
+use data_plane::request_context::Call;
+use env::collections::ColdSort;
 use metadata::Topic;
+use private_api::clients::{BrokerClients, ListClients, TOPICS_MAX};
+use private_api::history::{BrokerHistory, DescribeHistory};
+use private_api::traffic::{BrokerTraffic, DescribeTraffic, TopicLoad, Topics};
+use private_api::unstable_partitions::{ListUnstablePartitions, PARTITIONS_MAX, UnstablePartition, UnstablePartitions};
 use protocol::{ApiKey, ErrorCode};
 use replication::Partition;
 
 use super::refusal::Refusal;
-use crate::broker_apis::request_context::Call;
 
 /// A query lets the other tasks of its thread run after this many topics, replicas or clients.
 const ENTRIES_PER_TURN: usize = 256;
@@ -71,7 +72,7 @@ pub(super) async fn clients(call: &Call, query: ListClients) -> Result<BrokerCli
             names.extend(image.topics.by_id(id).map(|topic| &*topic.name).filter(|name| is_visible(call, name)));
             take_turns(entries.next().unwrap_or(0)).await;
         }
-        names.sort_unstable();
+        names.cold_sort();
         client.usage.has_more_topics = names.len() > TOPICS_MAX;
         client.usage.topics = names.into_iter().take(TOPICS_MAX).map(str::to_owned).collect();
         clients.push(((*client.identity).clone(), client.usage));
@@ -93,7 +94,7 @@ pub(super) async fn unstable_partitions(call: &Call, _: ListUnstablePartitions) 
     })
     .await;
     let count = partitions.len();
-    partitions.sort_unstable_by_key(|it| it.last_stable_offset - it.high_watermark);
+    partitions.cold_sort_by_key(|it| it.last_stable_offset - it.high_watermark);
     partitions.truncate(PARTITIONS_MAX);
     Ok(UnstablePartitions { partitions, count })
 }

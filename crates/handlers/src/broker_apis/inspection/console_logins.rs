@@ -1,10 +1,10 @@
 //! Tells another broker whose login a cookie of this broker's console stands for.
-use broker::required_acl_permissions::On;
-use inspection::console_logins::{ConsoleLogin, FindConsoleLogin};
+use broker_services::required_acl_permissions::On;
+use data_plane::request_context::Call;
+use private_api::console_logins::{ConsoleLogin, FindConsoleLogin};
 use protocol::{ApiKey, ErrorCode};
 
 use super::refusal::Refusal;
-use crate::broker_apis::request_context::Call;
 
 pub(super) async fn find(call: &Call, query: FindConsoleLogin) -> Result<Option<ConsoleLogin>, Refusal> {
     // This is the permission of a follower's Fetch, which every broker has.

@@ -2,20 +2,21 @@
 //! Describe on a group, and sees only the topics on which it has Describe.
 use std::collections::BTreeSet;
 
-use broker::future_combinators::yield_now;
-use broker::group_lag::{self, local_logs};
-use broker::required_acl_permissions::On;
+use broker_services::future_combinators::yield_now;
+use broker_services::group_lag::{self, local_logs};
+use broker_services::required_acl_permissions::On;
 use coordinator::group::GroupSummary;
-use inspection::groups::{
+use data_plane::request_context::Call;
+use env::collections::Collect;
+use private_api::groups::{
     CoordinatedGroups, DescribeGroupLag, GroupKind, GroupLag, GroupLagDetail, LagHistories, LagSeries, ListGroupLag,
     ReadLagHistory, ReadLogBounds, ReadRecordTimes, RecordTime,
 };
-use inspection::rebalances::{ListRebalances, Rebalances};
+use private_api::rebalances::{ListRebalances, Rebalances};
 use protocol::ApiKey;
 use record::TopicId;
 
 use super::refusal::Refusal;
-use crate::broker_apis::request_context::Call;
 
 /// The most groups that get a series of their own in one query. It is the size of the API's largest page.
 const SERIES_MAX: usize = 1000;
@@ -117,12 +118,12 @@ fn hides_members(call: &Call, group: &GroupSummary) -> bool {
     let image = call.broker.image();
     let shared = group.share_partitions.keys().filter_map(|id| Some(&*image.topics.by_id(TopicId(id.0))?.name));
     let committed = group.committed.iter().map(|offset| &*offset.topic);
-    let topics: BTreeSet<&str> = committed.chain(shared).collect();
+    let topics: BTreeSet<&str> = committed.chain(shared).collect_set();
     group.kind != GroupKind::Classic && !topics.into_iter().all(|topic| may_describe(call, On::Topic(topic)))
 }
 
 /// Like a follower's Fetch, the queries of a coordinator need ClusterAction.
-fn check_is_broker(call: &Call) -> Result<(), Refusal> {
+pub(super) fn check_is_broker(call: &Call) -> Result<(), Refusal> {
     call.check_as(ApiKey::Fetch, On::Cluster).map_err(|_| protocol::ErrorCode::ClusterAuthorizationFailed.into())
 }
 

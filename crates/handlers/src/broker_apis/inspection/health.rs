@@ -1,13 +1,13 @@
 //! Describes the health of this node and of the controllers, and helps other brokers to check their addresses.
-use broker::required_acl_permissions::On;
-use inspection::advertised_addresses::{
+use broker_services::required_acl_permissions::On;
+use data_plane::request_context::Call;
+use private_api::advertised_addresses::{
     AddressProbe, EndpointIdentity, EndpointType, IdentifyEndpoint, ProbeAddresses,
 };
-use inspection::health::{ControllerHealth, DescribeControllerHealth, DescribeHealth, NodeHealth};
+use private_api::health::{ControllerHealth, DescribeControllerHealth, DescribeHealth, NodeHealth};
 use protocol::{ApiKey, ErrorCode};
 
 use super::refusal::Refusal;
-use crate::broker_apis::request_context::Call;
 
 pub(super) async fn describe(call: &Call, _: DescribeHealth) -> Result<NodeHealth, Refusal> {
     check_may_describe(call)?;

@@ -1,27 +1,35 @@
-//! Finds the handler of a query of the crate `inspection`. Each handler checks the caller's ACLs itself.
+//! Finds the handler of a query of the crate `private-api`. Each handler checks the caller's ACLs itself.
 mod access;
 mod activity;
+mod catalog_endpoint;
 mod console_logins;
+mod follower_starts;
 mod groups;
 mod health;
 mod refusal;
+mod registry;
 mod search;
+mod tables;
 mod takeover;
+mod tier;
 
-use inspection::advertised_addresses::{IdentifyEndpoint, ProbeAddresses};
-use inspection::console_logins::FindConsoleLogin;
-use inspection::groups::{ReadLogBounds, ReadRecordTimes};
-use inspection::health::{DescribeControllerHealth, DescribeHealth};
-use inspection::search::ScanRecords;
-use inspection::{Query, REQUEST_BYTES_MAX, Request};
+use data_plane::admission::UNKNOWN_RESPONSE_BYTES;
+use data_plane::request_context::{Call, RequestResult};
 use network::connection::Handled;
+use private_api::advertised_addresses::{IdentifyEndpoint, ProbeAddresses};
+use private_api::console_logins::FindConsoleLogin;
+use private_api::follower_starts::ReadFollowerStarts;
+use private_api::groups::{ReadLogBounds, ReadRecordTimes};
+use private_api::health::{DescribeControllerHealth, DescribeHealth};
+use private_api::registry::{CALL_BYTES_MAX, CallRegistry, WriteRegistry};
+use private_api::search::ScanRecords;
+use private_api::tables::{CommitTablePositions, FlushTable, LoadCatalogTable, ReadTableEnds};
+use private_api::{Query, REQUEST_BYTES_MAX, Request};
 use protocol::describe_cluster_response::DescribeClusterResponse;
 use protocol::private_fields::QUERY;
 use protocol::{ErrorCode, TaggedField};
 
 use self::refusal::Refusal;
-use super::request_context::{Call, RequestResult};
-use crate::admission::UNKNOWN_RESPONSE_BYTES;
 
 /// Each handler is an `async fn(&Call, Q) -> Result<Q::Result, Refusal>` for a query `Q`.
 macro_rules! handlers {
@@ -43,7 +51,9 @@ handlers! {
     activity::history,
     activity::traffic,
     activity::unstable_partitions,
+    catalog_endpoint::find,
     console_logins::find,
+    follower_starts::read,
     search::scan_records,
     groups::describe,
     groups::history,
@@ -55,12 +65,29 @@ handlers! {
     health::identify,
     health::of_controllers,
     health::probe,
+    registry::call,
+    registry::describe_topic,
+    registry::write,
+    tables::commit_positions,
+    tables::describe,
+    tables::ends,
+    tables::flush,
+    tables::list,
+    tables::load,
+    tables::reset,
     takeover::describe,
+    tier::describe,
+    tier::resolve,
 }
 
 /// These queries do not wait for handler memory. A coordinator holds memory while it asks for logs, scans have the budget
-/// of fetched records, and a busy node must not look unreachable.
-const URGENT: [&str; 8] = [
+/// of fetched records, and a busy node must not look unreachable. The schema registry bounds its forwarded writes itself,
+/// whose senders hold memory. Healing and tables must not wait for clients, and a flush waits without memory.
+const URGENT: [&str; 13] = [
+    CommitTablePositions::NAME,
+    FlushTable::NAME,
+    ReadTableEnds::NAME,
+    ReadFollowerStarts::NAME,
     ReadLogBounds::NAME,
     ReadRecordTimes::NAME,
     ScanRecords::NAME,
@@ -69,20 +96,25 @@ const URGENT: [&str; 8] = [
     FindConsoleLogin::NAME,
     IdentifyEndpoint::NAME,
     ProbeAddresses::NAME,
+    WriteRegistry::NAME,
 ];
+
+/// The responses to these queries count as response memory until they are sent.
+const LARGE: [&str; 4] = [LoadCatalogTable::NAME, ReadFollowerStarts::NAME, ReadTableEnds::NAME, ScanRecords::NAME];
 
 /// Responds to a DescribeCluster request that carries this query.
 pub(super) async fn handle(call: &Call, json: &[u8]) -> RequestResult {
     let request = parse(json);
     let name = request.as_ref().ok().map(|request| &*request.query);
-    let (is_scan, may_wait) = (name == Some(ScanRecords::NAME), name.is_some_and(|name| !URGENT.contains(&name)));
+    let is_large = name.is_some_and(|name| LARGE.contains(&name));
+    let may_wait = name.is_some_and(|name| !URGENT.contains(&name));
     if let Some(admission) = call.admission.as_ref().filter(|_| may_wait) {
         admission.grant.grow_to(admission.bytes().max(UNKNOWN_RESPONSE_BYTES)).await?;
     }
     let answered = async { answer(call, request?).await }.await;
     let json = answered.unwrap_or_else(|Refusal(error)| serde_json::to_vec(&Err::<(), _>(error)).unwrap_or_default());
     let mut reservation = call.broker.response_memory.reserve();
-    reservation.add(if is_scan { json.len() } else { 0 });
+    reservation.add(if is_large { json.len() } else { 0 });
     let mut handled = call.reply(&DescribeClusterResponse {
         unknown_tagged_fields: vec![TaggedField { tag: QUERY, value: json.into() }],
         cluster_id: call.broker.cluster_id.clone(),
@@ -95,10 +127,15 @@ pub(super) async fn handle(call: &Call, json: &[u8]) -> RequestResult {
 }
 
 fn parse(json: &[u8]) -> Result<Request, Refusal> {
-    if json.len() > REQUEST_BYTES_MAX {
-        return Err(Refusal::invalid(format!("the query has {} bytes; the limit is {REQUEST_BYTES_MAX}", json.len())));
+    let request = (json.len() <= CALL_BYTES_MAX).then(|| serde_json::from_slice::<Request>(json));
+    let has_call = matches!(&request, Some(Ok(it)) if [CallRegistry::NAME, WriteRegistry::NAME].contains(&&*it.query));
+    match request.filter(|_| has_call || json.len() <= REQUEST_BYTES_MAX) {
+        Some(request) => request.map_err(unreadable),
+        None => Err(Refusal::invalid(format!(
+            "the query has {} bytes; the limit is {REQUEST_BYTES_MAX}, and {CALL_BYTES_MAX} for the schema registry",
+            json.len()
+        ))),
     }
-    serde_json::from_slice(json).map_err(unreadable)
 }
 
 /// Returns `None` if the request is not for this handler.

@@ -1,5 +1,5 @@
 //! The error with which a broker refuses a query.
-use inspection::QueryError;
+use private_api::QueryError;
 use protocol::ErrorCode;
 
 pub(super) struct Refusal(pub QueryError);

@@ -1,12 +1,12 @@
 //! Describes the registered nodes and the state of a takeover from Kafka, as this broker's metadata has them.
-use broker::required_acl_permissions::On;
-use inspection::takeover::{DescribeTakeover, Registration, TakeoverMetadata, TakeoverState};
+use broker_services::required_acl_permissions::On;
+use data_plane::request_context::Call;
 use metadata::configs::Layers;
 use metadata::{Features, Image, MetadataVersion, Resource, ottla_version};
+use private_api::takeover::{DescribeTakeover, Registration, TakeoverMetadata, TakeoverState};
 use protocol::ApiKey;
 
 use super::refusal::Refusal;
-use crate::broker_apis::request_context::Call;
 
 const MIN_ISR: &str = "min.insync.replicas";
 const KRAFT_VERSION: (&str, i16) = ("kraft.version", 1);

@@ -2,8 +2,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker::error_codes;
-use broker::required_acl_permissions::On;
+use broker_services::error_codes;
+use broker_services::required_acl_permissions::On;
+use data_plane::request_context::{Call, RequestResult};
 use env::Instant;
 use protocol::ErrorCode;
 use protocol::delete_records_request::DeleteRecordsRequestView;
@@ -12,8 +13,6 @@ use protocol::delete_records_response::{
 };
 use record::Offset;
 use replication::partition::DeleteRecordsError;
-
-use crate::broker_apis::request_context::{Call, RequestResult};
 
 /// The special offset that means "delete up to the high watermark".
 const ALL: i64 = -1;

@@ -1,13 +1,12 @@
 //! Handles DescribeProducers, which lists a partition's active producers to find hanging transactions (KIP-664).
-use broker::required_acl_permissions::{self, On};
+use broker_services::required_acl_permissions::{self, On};
+use data_plane::request_context::{Call, RequestResult};
 use metadata::check_topic_name;
 use protocol::ErrorCode;
 use protocol::describe_producers_request::DescribeProducersRequestView;
 use protocol::describe_producers_response::{
     DescribeProducersResponse, PartitionResponse, ProducerState, TopicResponse,
 };
-
-use crate::broker_apis::request_context::{Call, RequestResult};
 
 pub async fn handle(call: Call) -> RequestResult {
     let request: DescribeProducersRequestView<'_> = call.request()?;

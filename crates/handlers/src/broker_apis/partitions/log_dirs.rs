@@ -1,8 +1,10 @@
 //! Handles DescribeLogDirs and AlterReplicaLogDirs, with the rules of Kafka's `ReplicaManager`.
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::required_acl_permissions::On;
+use broker_services::required_acl_permissions::On;
+use data_plane::request_context::{Call, RequestResult};
 use env::Instant;
+use env::collections::ColdSort;
 use protocol::ErrorCode;
 use protocol::alter_replica_log_dirs_request::AlterReplicaLogDirsRequestView;
 use protocol::alter_replica_log_dirs_response::{
@@ -15,8 +17,6 @@ use protocol::describe_log_dirs_response::{
 use record::TopicPartition;
 use replication::future_replica::MoveError;
 use storage::ConfiguredDir;
-
-use crate::broker_apis::request_context::{Call, RequestResult};
 
 /// A future replica's directory name, `topic-partition.<32-character id>-future`, must fit into 255 bytes.
 const FILE_NAME_BYTES_MAX: usize = 255;
@@ -67,7 +67,7 @@ fn describe_one(
         }
     }
     let topics = topics.into_iter().map(|(name, mut partitions)| {
-        partitions.sort_by_key(|partition| partition.partition_index);
+        partitions.cold_sort_by_key(|partition| partition.partition_index);
         DescribeLogDirsTopic { name, partitions, ..Default::default() }
     });
     DescribeLogDirsResult {

@@ -1,9 +1,6 @@
-//! The handlers that write, read and manage the logs of partitions.
+//! The handlers that describe and manage the logs of partitions.
 pub(crate) mod delete_records;
 pub(crate) mod describe_producers;
-pub(crate) mod fetch;
 pub(crate) mod list_offsets;
 pub(crate) mod log_dirs;
-pub(super) mod min_bytes;
 pub(crate) mod offset_for_leader_epoch;
-pub(crate) mod produce;

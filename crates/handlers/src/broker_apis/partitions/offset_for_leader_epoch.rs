@@ -1,14 +1,13 @@
 //! Handles OffsetForLeaderEpoch, with which consumers detect log truncation (KIP-320).
-use broker::error_codes;
-use broker::required_acl_permissions::On;
+use broker_services::error_codes;
+use broker_services::required_acl_permissions::On;
+use data_plane::request_context::{Call, RequestResult};
 use protocol::ErrorCode;
 use protocol::offset_for_leader_epoch_request::{OffsetForLeaderEpochRequestView, OffsetForLeaderPartitionView};
 use protocol::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult,
 };
 use record::{LeaderEpoch, Offset};
-
-use crate::broker_apis::request_context::{Call, RequestResult};
 
 pub async fn handle(call: Call) -> RequestResult {
     let request: OffsetForLeaderEpochRequestView<'_> = call.request()?;

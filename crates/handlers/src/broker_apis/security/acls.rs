@@ -2,7 +2,8 @@
 //! and error messages are those of Kafka's `AclApis`.
 use std::collections::BTreeMap;
 
-use broker::required_acl_permissions::{self, On};
+use broker_services::required_acl_permissions::{self, On};
+use data_plane::request_context::Call;
 use metadata::{AclFilter, Image};
 use network::connection::{Close, RequestResult};
 use protocol::ErrorCode;
@@ -12,7 +13,6 @@ use protocol::describe_acls_request::DescribeAclsRequestView;
 use protocol::describe_acls_response::{AclDescription, DescribeAclsResource, DescribeAclsResponse};
 
 use crate::broker_apis::forwarding;
-use crate::broker_apis::request_context::Call;
 
 /// The code of an UNKNOWN resource type, pattern, operation or permission. Kafka closes the connection on it.
 const UNKNOWN: i8 = 0;

@@ -1,7 +1,8 @@
 //! Handles the delegation token APIs on a broker. As in Kafka's `KafkaApis`, the broker checks the requester, and the
 //! controller creates, renews and expires the tokens.
-use broker::request_sender::Requester;
-use broker::required_acl_permissions::On;
+use broker_services::request_sender::Requester;
+use broker_services::required_acl_permissions::On;
+use data_plane::request_context::{Call, RequestResult};
 use env::tls::Secret;
 use metadata::Image;
 use protocol::ErrorCode;
@@ -20,7 +21,6 @@ use security::Principal;
 use security::sasl::token_hmac;
 
 use crate::broker_apis::forwarding;
-use crate::broker_apis::request_context::{Call, RequestResult};
 
 /// The error for a client that is anonymous or has itself authenticated with a delegation token.
 const REFUSED: ErrorCode = ErrorCode::DelegationTokenRequestNotAllowed;

@@ -1,8 +1,8 @@
 //! Rejects SaslHandshake and SaslAuthenticate outside of an authentication.
+use data_plane::request_context::{Call, RequestResult};
 use protocol::sasl_authenticate_request::SaslAuthenticateRequestView;
 use protocol::sasl_handshake_request::SaslHandshakeRequestView;
 
-use crate::broker_apis::request_context::{Call, RequestResult};
 use crate::sasl_errors;
 
 pub async fn sasl_handshake(call: Call) -> RequestResult {

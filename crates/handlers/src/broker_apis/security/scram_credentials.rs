@@ -1,15 +1,14 @@
 //! Handles DescribeUserScramCredentials (KIP-554), with the rules of Kafka's `ScramImage`.
 use std::collections::BTreeMap;
 
-use broker::required_acl_permissions::{self, On};
+use broker_services::required_acl_permissions::{self, On};
+use data_plane::request_context::{Call, RequestResult};
 use metadata::Image;
 use protocol::ErrorCode;
 use protocol::describe_user_scram_credentials_request::DescribeUserScramCredentialsRequestView;
 use protocol::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResponse, DescribeUserScramCredentialsResult,
 };
-
-use crate::broker_apis::request_context::{Call, RequestResult};
 
 pub async fn describe(call: Call) -> RequestResult {
     call.reply(&response(&call.request()?, &call.broker.image(), call.check(On::Cluster)))

@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use broker::Broker;
-use broker::request_sender::Peer;
-use broker::required_acl_permissions::On;
-use broker::share::partitions::{Acknowledged, SharePartitionKey};
-use broker::share::sessions::{ClosedSession, SessionKey, SharePartitionId};
+use broker_services::Broker;
+use broker_services::request_sender::Peer;
+use broker_services::required_acl_permissions::On;
+use broker_services::share::partitions::{Acknowledged, SharePartitionKey};
+use broker_services::share::sessions::{ClosedSession, SessionKey, SharePartitionId};
 use coordinator::share_partition::{AcknowledgeType, Acknowledgement};
+use data_plane::request_context::Call;
+use env::collections::Collect;
 use protocol::{Array, ErrorCode, Uuid};
 use record::{Offset, TopicId};
 use tokio::sync::oneshot;
-
-use crate::broker_apis::request_context::Call;
 
 /// The maximum length of a member id: that of a UUID string, counted in UTF-16 code units as in Java.
 const MEMBER_ID_MAX: usize = 36;
@@ -23,63 +23,61 @@ pub fn is_member_id(id: &str) -> bool {
     (1..=MEMBER_ID_MAX).contains(&id.encode_utf16().count())
 }
 
-impl Call {
-    /// Validates and authorizes the group and member id of a request, and returns the key of their share session.
-    pub fn share_member(&self, group_id: Option<&str>, member_id: Option<&str>) -> Result<SessionKey, ErrorCode> {
-        if !self.serves_share_groups() {
-            return Err(ErrorCode::UnsupportedVersion);
-        }
-        let group_id = group_id.ok_or(ErrorCode::InvalidRequest)?;
-        self.check(On::Group(group_id))?;
-        let member = member_id.filter(|id| is_member_id(id)).ok_or(ErrorCode::InvalidRequest)?;
-        Ok(SessionKey { group_id: group_id.into(), member: member.into() })
+/// Validates and authorizes the group and member id of a request, and returns the key of their share session.
+pub fn share_member(call: &Call, group_id: Option<&str>, member_id: Option<&str>) -> Result<SessionKey, ErrorCode> {
+    if !call.serves_share_groups() {
+        return Err(ErrorCode::UnsupportedVersion);
     }
+    let group_id = group_id.ok_or(ErrorCode::InvalidRequest)?;
+    call.check(On::Group(group_id))?;
+    let member = member_id.filter(|id| is_member_id(id)).ok_or(ErrorCode::InvalidRequest)?;
+    Ok(SessionKey { group_id: group_id.into(), member: member.into() })
+}
 
-    /// Applies the acknowledgements of a request. Those of one partition succeed or fail together.
-    pub fn acknowledge(
-        &self,
-        session: &SessionKey,
-        said: RequestAcknowledgements,
-    ) -> BTreeMap<SharePartitionId, Acknowledged> {
-        let image = self.broker.image();
-        let check = |(id, said): (SharePartitionId, Result<Vec<Acknowledgement>, ErrorCode>)| {
-            let topic = image.topics.by_id(id.topic).ok_or(ErrorCode::UnknownTopicId);
-            let said = topic.and_then(|topic| {
-                let said = said?;
-                self.check(On::Topic(&topic.name))?;
-                topic.partitions.find(id.partition).map(|_| said).ok_or(ErrorCode::UnknownTopicOrPartition)
-            });
-            (id, said)
+/// Applies the acknowledgements of a request. Those of one partition succeed or fail together.
+pub fn acknowledge(
+    call: &Call,
+    session: &SessionKey,
+    said: RequestAcknowledgements,
+) -> BTreeMap<SharePartitionId, Acknowledged> {
+    let image = call.broker.image();
+    let check = |(id, said): (SharePartitionId, Result<Vec<Acknowledgement>, ErrorCode>)| {
+        let topic = image.topics.by_id(id.topic).ok_or(ErrorCode::UnknownTopicId);
+        let said = topic.and_then(|topic| {
+            let said = said?;
+            call.check(On::Topic(&topic.name))?;
+            topic.partitions.find(id.partition).map(|_| said).ok_or(ErrorCode::UnknownTopicOrPartition)
+        });
+        (id, said)
+    };
+    let said: Vec<_> = said.partitions.into_iter().map(check).collect();
+    let is_nothing_said = |said: &Result<Vec<Acknowledgement>, ErrorCode>| said.as_ref().is_ok_and(Vec::is_empty);
+    // Kafka's response lists partitions without acknowledgements only if another partition has some.
+    let are_all_named = said.iter().any(|(_, said)| said.is_ok() && !is_nothing_said(said));
+    let named = said.into_iter().filter(|(_, said)| are_all_named || !is_nothing_said(said));
+    let acknowledge = |(id, said): (SharePartitionId, Result<Vec<Acknowledgement>, ErrorCode>)| {
+        let outcome = match said {
+            Ok(said) if !said.is_empty() => {
+                call.broker.share_partitions.acknowledge(&key_of(session, id), &session.member, &said)
+            }
+            said => Acknowledged::Now(said.map(drop)),
         };
-        let said: Vec<_> = said.partitions.into_iter().map(check).collect();
-        let is_nothing_said = |said: &Result<Vec<Acknowledgement>, ErrorCode>| said.as_ref().is_ok_and(Vec::is_empty);
-        // Kafka's response lists partitions without acknowledgements only if another partition has some.
-        let are_all_named = said.iter().any(|(_, said)| said.is_ok() && !is_nothing_said(said));
-        let named = said.into_iter().filter(|(_, said)| are_all_named || !is_nothing_said(said));
-        let acknowledge = |(id, said): (SharePartitionId, Result<Vec<Acknowledgement>, ErrorCode>)| {
-            let outcome = match said {
-                Ok(said) if !said.is_empty() => {
-                    self.broker.share_partitions.acknowledge(&key_of(session, id), &session.member, &said)
-                }
-                said => Acknowledged::Now(said.map(drop)),
-            };
-            (id, outcome)
-        };
-        named.map(acknowledge).collect()
-    }
+        (id, outcome)
+    };
+    named.map(acknowledge).collect_map()
+}
 
-    /// Closes a share session, and waits until the release of its records is persisted. Kafka responds without waiting.
-    pub async fn close_share_session(&self, key: &SessionKey) {
-        let Some(session) = self.broker.share_sessions.end(key) else { return };
-        let (written, (done, is_done)) = (release(&self.broker, session), oneshot::channel());
-        // The wait needs its own task, because a request is dropped if the broker closes its connection.
-        let wait = async move {
-            written.await;
-            let _ = done.send(());
-        };
-        self.broker.env.spawn.task("end of a share session", Box::pin(wait));
-        let _ = is_done.await;
-    }
+/// Closes a share session, and waits until the release of its records is persisted. Kafka responds without waiting.
+pub async fn close_share_session(call: &Call, key: &SessionKey) {
+    let Some(session) = call.broker.share_sessions.end(key) else { return };
+    let (written, (done, is_done)) = (release(&call.broker, session), oneshot::channel());
+    // The wait needs its own task, because a request is dropped if the broker closes its connection.
+    let wait = async move {
+        written.await;
+        let _ = done.send(());
+    };
+    call.broker.env.spawn.task("end of a share session", Box::pin(wait));
+    let _ = is_done.await;
 }
 
 /// The acknowledgements of a request, by partition. A partition with invalid ones has an error instead.
@@ -145,7 +143,7 @@ impl Batch<'_> {
 /// Closes the share sessions of a closed connection. The share partitions of a group without any session left on this
 /// broker are unloaded, because its offsets may now be altered. Closing only a session does not unload them.
 pub fn connection_ended(broker: &Arc<Broker>, peer: &Arc<Peer>) {
-    let mut groups: BTreeSet<Arc<str>> = broker.share_sessions.take_group_of(peer).into_iter().collect();
+    let mut groups: BTreeSet<Arc<str>> = broker.share_sessions.take_group_of(peer).into_iter().collect_set();
     let mut releases = Vec::new();
     for session in broker.share_sessions.end_all_of(peer) {
         groups.insert(session.key.group_id.clone());

@@ -1,6 +1,8 @@
 //! Handles ShareGroupHeartbeat and ShareGroupDescribe (KIP-932). They require `share.version` 1.
-use broker::required_acl_permissions::On;
+use broker_services::required_acl_permissions::On;
 use coordinator::group::{GroupRequest, GroupResponse};
+use data_plane::coordinator_requests::UNAUTHORIZED_TOPICS;
+use data_plane::request_context::{Call, RequestResult};
 use protocol::share_group_describe_request::ShareGroupDescribeRequestView;
 use protocol::share_group_describe_response::{DescribedGroup, ShareGroupDescribeResponse};
 use protocol::share_group_heartbeat_request::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatRequestView};
@@ -8,8 +10,6 @@ use protocol::share_group_heartbeat_response::ShareGroupHeartbeatResponse;
 use protocol::{ErrorCode, View};
 
 use super::acknowledgements::is_member_id;
-use crate::broker_apis::groups::coordinator_requests::UNAUTHORIZED_TOPICS;
-use crate::broker_apis::request_context::{Call, RequestResult};
 
 pub async fn heartbeat(call: Call) -> RequestResult {
     let request = call.request::<ShareGroupHeartbeatRequestView<'_>>()?.to_message();

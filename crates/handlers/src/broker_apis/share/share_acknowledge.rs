@@ -1,8 +1,9 @@
 //! Handles ShareAcknowledge (KIP-932), with which a share consumer acknowledges records without fetching more.
 use std::collections::BTreeMap;
 
-use broker::NodeAddress;
-use broker::share::sessions::{EPOCH_FINAL, SharePartitionId};
+use broker_services::NodeAddress;
+use broker_services::share::sessions::{EPOCH_FINAL, SharePartitionId};
+use data_plane::request_context::{Call, RequestResult};
 use protocol::share_acknowledge_request::ShareAcknowledgeRequestView;
 use protocol::share_acknowledge_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeResponse, ShareAcknowledgeTopicResponse,
@@ -11,12 +12,11 @@ use protocol::{ErrorCode, Uuid};
 use record::TopicId;
 
 use super::acknowledgements::{self, Batch, RequestAcknowledgements};
-use crate::broker_apis::request_context::{Call, RequestResult};
 
 pub async fn handle(call: Call) -> RequestResult {
     let request: ShareAcknowledgeRequestView<'_> = call.request()?;
     let epoch = request.share_session_epoch;
-    let session = call.share_member(request.group_id, request.member_id);
+    let session = acknowledgements::share_member(&call, request.group_id, request.member_id);
     let session = session.and_then(|key| call.broker.share_sessions.acknowledge(&key, epoch).map(|()| key));
     let session = match session {
         Ok(session) => session,
@@ -35,11 +35,11 @@ pub async fn handle(call: Call) -> RequestResult {
         }
     }
     let mut outcomes = BTreeMap::new();
-    for (id, acknowledged) in call.acknowledge(&session, said) {
+    for (id, acknowledged) in acknowledgements::acknowledge(&call, &session, said) {
         outcomes.insert(id, acknowledged.outcome().await);
     }
     if epoch == EPOCH_FINAL {
-        call.close_share_session(&session).await;
+        acknowledgements::close_share_session(&call, &session).await;
     }
     let lock_duration = call.broker.share_partitions.rules(&call.broker.image(), &session.group_id).lock_duration;
     let mut response = ShareAcknowledgeResponse {

@@ -2,9 +2,11 @@
 //! validates each request, and the share coordinators store the offsets.
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::required_acl_permissions::{self, On};
-use broker::share::persister::{StateSummary, share_key};
+use broker_services::required_acl_permissions::{self, On};
+use broker_services::share::persister::{StateSummary, share_key};
 use coordinator::group::{ShareGroupRequest, ShareGroupResponse, ShareInitialization, SharePartitions};
+use data_plane::request_context::{Call, RequestResult};
+use env::collections::Collect;
 use protocol::alter_share_group_offsets_request::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestView};
 use protocol::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponse, AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
@@ -22,8 +24,6 @@ use protocol::describe_share_group_offsets_response::{
 };
 use protocol::{ErrorCode, Uuid, View};
 use record::{Offset, TopicId};
-
-use crate::broker_apis::request_context::{Call, RequestResult};
 
 /// Returns the error message for an error code. As in Kafka, these APIs send a message with every error.
 fn message(error: ErrorCode) -> Option<String> {
@@ -328,7 +328,7 @@ async fn forget(
     let (mut responses, failed): (Vec<_>, Vec<_>) =
         partitions.keys().map(of_topic).partition(|topic| topic.error_code == 0);
     if !responses.is_empty() {
-        let topics: BTreeSet<Uuid> = responses.iter().map(|topic| topic.topic_id).collect();
+        let topics: BTreeSet<Uuid> = responses.iter().map(|topic| topic.topic_id).collect_set();
         let deleted = ShareGroupRequest::OffsetsDeleted { group_id: group_id.to_owned(), topics };
         if let ShareGroupResponse::Refused(error) = call.send_to_share_group(group_id, deleted).await {
             return Err(error);

@@ -2,12 +2,13 @@
 //! share coordinators. As in Kafka, a request without a group, topic or partition gets an empty response.
 use std::collections::BTreeMap;
 
-use broker::future_combinators::{BoxedFuture, join_all};
-use broker::required_acl_permissions::On;
-use broker::share::persister::is_known;
+use broker_services::future_combinators::{BoxedFuture, join_all};
+use broker_services::required_acl_permissions::On;
+use broker_services::share::persister::is_known;
 use coordinator::share_state::{
     ShareKey, ShareStateError, ShareStateRequest, ShareStateResponse, StateBatch, StateOperation, WriteState,
 };
+use data_plane::request_context::{Call, RequestResult};
 use protocol::delete_share_group_state_request::DeleteShareGroupStateRequestView;
 use protocol::delete_share_group_state_response::{self, DeleteShareGroupStateResponse, DeleteStateResult};
 use protocol::initialize_share_group_state_request::InitializeShareGroupStateRequestView;
@@ -22,8 +23,6 @@ use protocol::write_share_group_state_request::WriteShareGroupStateRequestView;
 use protocol::write_share_group_state_response::{self, WriteShareGroupStateResponse, WriteStateResult};
 use protocol::{Uuid, View};
 use record::Offset;
-
-use crate::broker_apis::request_context::{Call, RequestResult};
 
 /// Handles one of the five share state requests, which have the same structure but distinct generated types.
 macro_rules! serve {

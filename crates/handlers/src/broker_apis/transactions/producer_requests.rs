@@ -2,11 +2,13 @@
 //! verify that a partition belongs to a transaction.
 use std::collections::BTreeMap;
 
-use broker::future_combinators::{BoxedFuture, join_all};
-use broker::group_coordinator::OFFSETS_TOPIC;
-use broker::required_acl_permissions::On;
-use broker::transactions::{PartitionErrors, each, same_for_all};
+use broker_services::future_combinators::{BoxedFuture, join_all};
+use broker_services::group_coordinator::OFFSETS_TOPIC;
+use broker_services::required_acl_permissions::On;
+use broker_services::transactions::{PartitionErrors, each, same_for_all};
 use coordinator::transaction::{Partitions, Producer, TransactionRequest};
+use data_plane::request_context::{Call, RequestResult};
+use env::collections::Collect;
 use protocol::ErrorCode;
 use protocol::add_offsets_to_txn_request::AddOffsetsToTxnRequestView;
 use protocol::add_offsets_to_txn_response::AddOffsetsToTxnResponse;
@@ -22,7 +24,6 @@ use protocol::init_producer_id_response::InitProducerIdResponse;
 use record::{ProducerEpoch, ProducerId};
 
 use crate::broker_apis::auto_topic_creation;
-use crate::broker_apis::request_context::{Call, RequestResult};
 
 // The first versions that return PRODUCER_FENCED instead of INVALID_PRODUCER_EPOCH (KIP-588).
 const INIT_SAYS_FENCED_SINCE: i16 = 4;
@@ -136,7 +137,7 @@ fn refused(call: &Call, partitions: &Partitions) -> Option<PartitionErrors> {
         false => call.check(On::Topic(topic)).err(),
     };
     let lacks: BTreeMap<&str, ErrorCode> =
-        partitions.keys().filter_map(|topic| Some((&**topic, lack(topic)?))).collect();
+        partitions.keys().filter_map(|topic| Some((&**topic, lack(topic)?))).collect_map();
     let verdict = |(topic, index): (String, i32)| {
         let error = match (lacks.get(&*topic), image.topics.by_name(&topic)) {
             (Some(error), _) => *error,

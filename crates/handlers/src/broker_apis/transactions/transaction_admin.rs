@@ -1,15 +1,15 @@
 //! Handles ListTransactions and DescribeTransactions (KIP-664), like Kafka's `TransactionStateManager`.
 use std::collections::BTreeSet;
 
-use broker::required_acl_permissions::On;
+use broker_services::required_acl_permissions::On;
 use coordinator::transaction::{Transaction, TransactionState as State};
+use data_plane::request_context::{Call, RequestResult};
+use env::collections::Collect;
 use protocol::ErrorCode;
 use protocol::describe_transactions_request::DescribeTransactionsRequestView;
 use protocol::describe_transactions_response::{DescribeTransactionsResponse, TopicData, TransactionState};
 use protocol::list_transactions_request::ListTransactionsRequestView;
 use protocol::list_transactions_response::{self, ListTransactionsResponse};
-
-use crate::broker_apis::request_context::{Call, RequestResult};
 
 /// Kafka's transaction states that do not exist here. They are valid in a state filter but match nothing.
 const NEVER_LISTED: [&str; 2] = ["Dead", "PrepareEpochFence"];
@@ -26,8 +26,8 @@ pub async fn list(call: Call) -> RequestResult {
     let mut seen = BTreeSet::new();
     let unknown = request.state_filters.iter().filter(|state| !is_known(state) && seen.insert(*state));
     let unknown_state_filters = unknown.map(str::to_owned).collect();
-    let states: BTreeSet<&str> = request.state_filters.iter().collect();
-    let producers: BTreeSet<i64> = request.producer_id_filters.iter().collect();
+    let states: BTreeSet<&str> = request.state_filters.iter().collect_set();
+    let producers: BTreeSet<i64> = request.producer_id_filters.iter().collect_set();
     let now_ms = call.broker.env.clock.wall_ms();
     let is_wanted = |transaction: &Transaction| {
         (states.is_empty() || states.contains(transaction.state.name()))

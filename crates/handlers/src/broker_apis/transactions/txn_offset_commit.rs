@@ -1,10 +1,11 @@
 //! Handles TxnOffsetCommit. The transaction coordinator first verifies that the group's offsets partition is in the
 //! transaction, and the group coordinator then writes the pending offsets.
-use broker::error_codes;
-use broker::group_coordinator::OFFSETS_TOPIC;
-use broker::required_acl_permissions::On;
+use broker_services::error_codes;
+use broker_services::group_coordinator::OFFSETS_TOPIC;
+use broker_services::required_acl_permissions::On;
 use coordinator::group::GroupRequest;
 use coordinator::transaction::{Partitions, Producer};
+use data_plane::request_context::{Call, RequestResult};
 use metadata::Image;
 use protocol::txn_offset_commit_request::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestTopic, TxnOffsetCommitRequestView,
@@ -16,8 +17,6 @@ use protocol::{ErrorCode, Uuid, View};
 use record::{ProducerEpoch, ProducerId, Sequence, TopicId};
 use storage::VerificationGuard;
 use storage::producer_state::ProducerBatch;
-
-use crate::broker_apis::request_context::{Call, RequestResult};
 
 /// The first TxnOffsetCommit version that identifies topics by id.
 const IDS_SINCE: i16 = 6;
@@ -128,7 +127,7 @@ async fn verify(call: &Call, request: &TxnOffsetCommitRequest) -> Result<Verific
         transactional: true,
     };
     let adds = call.version >= ADDS_SINCE;
-    let begun = partition.log().begin_verification(&batch, adds);
+    let begun = partition.begin_verification(&batch, adds);
     let Some(guard) = begun.map_err(|error| error_codes::of_producer(&error))? else {
         return Ok(VerificationGuard::NONE);
     };

@@ -1,9 +1,10 @@
 //! Handles WriteTxnMarkers from transaction coordinators, and from the admin tool that aborts hanging transactions.
-use broker::future_combinators::{BoxedFuture, join_all};
-use broker::required_acl_permissions::On;
-use broker::transaction_marker::Marker;
-use broker::transactions::same_for_all;
+use broker_services::future_combinators::{BoxedFuture, join_all};
+use broker_services::required_acl_permissions::On;
+use broker_services::transaction_marker::Marker;
+use broker_services::transactions::same_for_all;
 use coordinator::transaction::{Partitions, Producer};
+use data_plane::request_context::{Call, RequestResult};
 use metadata::Operation;
 use protocol::ErrorCode;
 use protocol::write_txn_markers_request::{WritableTxnMarkerView, WriteTxnMarkersRequestView};
@@ -11,8 +12,6 @@ use protocol::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult, WriteTxnMarkersResponse,
 };
 use record::{ProducerEpoch, ProducerId};
-
-use crate::broker_apis::request_context::{Call, RequestResult};
 
 pub async fn handle(call: Call) -> RequestResult {
     let request: WriteTxnMarkersRequestView<'_> = call.request()?;

@@ -3,6 +3,7 @@
 //!
 //! `OTTLA_WRITE_PAST=<release>=<binary>` makes the directories of one more release with its binary (docs/format.md).
 mod data_dump;
+mod kept_buckets;
 mod tar_archive;
 mod workload;
 

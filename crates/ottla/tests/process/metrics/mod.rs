@@ -18,7 +18,7 @@ use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProdu
 use protocol::{ErrorCode, Records};
 use record::{BatchBuilder, Compression, Timestamp};
 
-use crate::broker::{Broker, Signal, TestDir, address_after, http, http_accepting, ottla, run};
+use crate::broker::{Broker, Signal, TestDir, address_after, http, http_accepting, ottla, run, until};
 use crate::raw_client::{RawClient, fetch};
 use exposition::{Scraped, read};
 
@@ -51,7 +51,22 @@ impl MonitoredBroker {
         run(ottla(home, &["security", "init", "keys"])).with_code(0);
         let keystore = format!("ssl.keystore.location={}", home.join("keys/localhost.pem").display());
         let listeners = "listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0";
-        MonitoredBroker::start(home, &[listeners, "ssl.keystore.type=PEM", &keystore])
+        let interval = "remote.log.manager.task.interval.ms=100";
+        MonitoredBroker::start(home, &[listeners, "ssl.keystore.type=PEM", &keystore, interval])
+    }
+
+    /// Creates a tiered topic with a table, without which a broker lacks some metrics of both.
+    fn add_table(&self, home: &TestDir) {
+        let ottla = |arguments: &[&str]| run(crate::broker::client(home, self.broker.address, arguments)).with_code(0);
+        ottla(&["topic", "create", "exported", "-p", "1", "-c", "ottla.table=raw", "-c", "remote.storage.enable=true"]);
+        assert_eq!(
+            produce(&mut RawClient::connect(self.broker.address), "exported", batch(&[now_ms()])),
+            ErrorCode::None
+        );
+        ottla(&["table", "flush", "exported"]);
+        until("the leader has read its head", || {
+            http(self.http, "/metrics?detail=partition").1.contains(r#"_retentionsizeinpercent{topic="exported""#)
+        });
     }
 
     fn scrape(&self, path: &str) -> Scraped {
@@ -238,6 +253,7 @@ fn our_own_dashboard_and_alerts_find_what_they_ask_for() {
     let watched = MonitoredBroker::start_with_certificate(&home);
     let mut wire = RawClient::connect(watched.broker.address);
     make_traffic(&mut wire);
+    watched.add_table(&home);
     let scraped = watched.scrape("/metrics");
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/monitoring");
     let dashboard: serde_json::Value =
@@ -268,14 +284,18 @@ fn every_metric_is_documented_and_every_documented_one_is_there() {
     let watched = MonitoredBroker::start_with_certificate(&home);
     let mut wire = RawClient::connect(watched.broker.address);
     make_traffic(&mut wire);
+    watched.add_table(&home);
     let all = "/metrics?dialect=kafka-exporter,kafka-lag-exporter,strimzi&dialect=confluent&detail=partition";
-    let scraped = watched.scrape(all);
-    let openmetrics = http_accepting(watched.http, all, OPENMETRICS);
-    assert!(openmetrics.head.contains("application/openmetrics-text; version=1.0.0"), "{}", openmetrics.head);
-    let same = read(&openmetrics.body, true);
     let series = |scraped: &Scraped| -> BTreeSet<_> {
         scraped.samples().map(|sample| (sample.name.clone(), sample.labels.clone())).collect()
     };
+    // The table's writer commits offsets for its group after the flush, which adds series.
+    let (scraped, openmetrics) = (0..10)
+        .map(|_| (watched.scrape(all), http_accepting(watched.http, all, OPENMETRICS)))
+        .find(|(before, _)| series(before) == series(&watched.scrape(all)))
+        .expect("the series keep changing");
+    assert!(openmetrics.head.contains("application/openmetrics-text; version=1.0.0"), "{}", openmetrics.head);
+    let same = read(&openmetrics.body, true);
     assert_eq!(series(&scraped), series(&same), "both formats have the same series");
 
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/monitoring.md");

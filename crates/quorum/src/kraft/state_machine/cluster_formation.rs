@@ -7,11 +7,12 @@ use std::sync::Arc;
 
 use client::Address;
 use env::Instant;
+use env::collections::ColdSort;
+use planted_bugs::planted;
 use protocol::{ErrorCode, Uuid};
 use record::{BrokerId, Offset};
 use sha2::{Digest, Sha256};
 
-use super::planted_bugs::Bug;
 use super::request_tracker::{Peer, RequestKind};
 use super::responses::NextRequest;
 use super::{Anomaly, Config, Effect, EpochState, RaftStateMachine};
@@ -111,7 +112,7 @@ impl Discovery {
             key.or(is_seen.then_some(own)).filter(|key| Some(key.id) == target.id)
         };
         let mut seen: Vec<ReplicaKey> = self.targets.iter().filter_map(at_target).collect();
-        seen.sort_unstable();
+        seen.cold_sort();
         seen
     }
 }
@@ -242,10 +243,8 @@ impl RaftStateMachine {
     fn evaluate_discovery(&mut self, now: Instant) {
         let own = self.config.own.key;
         let seen = self.discovery.seen(own);
-        let wanted = match self.config.initial_voters.len() {
-            count if self.has(Bug::FormByMajority) => count / 2 + 1,
-            count => count,
-        };
+        let wanted = self.config.initial_voters.len();
+        planted!(FormByMajority in self => let wanted = wanted / 2 + 1);
         let is_complete = wanted > 0 && seen.len() >= wanted;
         if !self.is_log_empty() {
             // Discard a log without metadata records if most of its voters have new disks, so the cluster can re-form.
@@ -257,7 +256,7 @@ impl RaftStateMachine {
         }
         let given = self.config.cluster_id.as_ref();
         let mut named: Vec<Arc<str>> = self.discovery.named().cloned().collect();
-        named.sort_unstable();
+        named.cold_sort();
         named.dedup();
         if let Some(given) = given {
             named.retain(|id| id == given);
@@ -345,7 +344,7 @@ impl RaftStateMachine {
     /// three voters expects three, although one of them may have formed the cluster alone.
     pub(super) fn compare_voters(&mut self) {
         let mut listed = self.config.initial_voters.clone();
-        listed.sort_unstable_by_key(|voter| voter.id);
+        listed.cold_sort_by_key(|voter| voter.id);
         let voters: Vec<BrokerId> = self.voters.latest().iter().map(|voter| voter.key.id).collect();
         let is_committed = self.voters.latest_offset().is_some_and(|at| at < self.committed);
         if is_committed && !listed.is_empty() && !listed.iter().map(|voter| &voter.id).eq(&voters) {
@@ -388,6 +387,6 @@ impl RaftStateMachine {
 
 fn same(seen: &[ReplicaKey], sorted: &[ReplicaKey]) -> bool {
     let mut seen = seen.to_vec();
-    seen.sort_unstable();
+    seen.cold_sort();
     seen == sorted
 }

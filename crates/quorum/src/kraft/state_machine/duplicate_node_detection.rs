@@ -3,9 +3,9 @@
 //! each of its own advertised addresses, and joins the quorum only if no other process responds as this node.
 use client::Address;
 use env::Instant;
+use planted_bugs::planted;
 use protocol::Uuid;
 
-use super::planted_bugs::Bug;
 use super::request_tracker::{Peer, RequestKind};
 use super::{Anomaly, Config, EpochState, RaftStateMachine};
 use crate::kraft::message::{Identity, RequestBody};
@@ -86,7 +86,8 @@ impl RaftStateMachine {
     /// The sole voter of a quorum needs no check.
     fn unchecked_address(&self) -> Option<Address> {
         let (own, listener, voters) = (&self.config.own, &self.config.listener, self.voters.latest());
-        if voters.is_only(own.key) || self.has(Bug::SkipDuplicateCheck) {
+        planted!(SkipDuplicateCheck in self => return None);
+        if voters.is_only(own.key) {
             return None;
         }
         let by_the_log = voters.get(own.key.id).and_then(|known| known.endpoints.of(listener));

@@ -7,9 +7,9 @@
 use std::collections::BTreeSet;
 
 use env::Instant;
+use planted_bugs::planted;
 use record::{BrokerId, LeaderEpoch};
 
-use super::planted_bugs::Bug;
 use super::request_tracker::{Peer, RequestKind};
 use super::responses::NextRequest;
 use super::{EpochState, RaftStateMachine};
@@ -25,17 +25,18 @@ pub(super) struct EpochRecovery {
 impl RaftStateMachine {
     /// Whether this replica may be a static voter that has been in a later epoch than it remembers.
     pub(super) fn recovers_epoch(&self) -> bool {
+        planted!(SkipEpochRecovery in self => return false);
         self.is_suspect
             && self.config.may_become_voter
             && !self.epoch_recovery.is_done
             && !self.is_log_empty()
             && self.may_be_static()
-            && !self.has(Bug::SkipEpochRecovery)
     }
 
     /// Marks a controller's log as incomplete before it gets its first records from a quorum that may be static.
     pub(super) fn distrust_new_log(&mut self) {
-        if self.config.may_become_voter && !self.has(Bug::TrustNewStaticVoter) {
+        planted!(TrustNewStaticVoter in self => return);
+        if self.config.may_become_voter {
             self.is_suspect = true;
             self.save();
         }

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use env::Instant;
+use planted_bugs::planted;
 use protocol::ErrorCode;
 use record::{LeaderEpoch, Offset};
 
 use super::leader_state::DelayedFetch;
-use super::planted_bugs::Bug;
 use super::{Anomaly, Effect, EpochState, RaftStateMachine, Token};
 use crate::kraft::log_offsets_and_epochs::FetchValidation;
 use crate::kraft::message::{Fetch, FetchOutcome, QuorumResponse, ResponseBody};
@@ -116,9 +116,7 @@ impl RaftStateMachine {
 
     /// Completes the delayed fetches after the leader has appended records.
     pub(super) fn log_grew(&mut self, now: Instant) {
-        if self.has(Bug::LeaderCountsUnsynced) {
-            self.log.durable_end = self.log.end;
-        }
+        planted!(LeaderCountsUnsynced in self => self.log.durable_end = self.log.end);
         self.complete_delayed_fetches(now);
         // The append may have changed the voters, and so the high watermark.
         self.own_end_moved(now);
@@ -126,14 +124,13 @@ impl RaftStateMachine {
 
     /// Recomputes the high watermark after the leader's own log was synced, or the voter set has changed.
     pub(super) fn own_end_moved(&mut self, now: Instant) {
-        let (durable_end, commits_old) = (self.log.durable_end, self.has(Bug::CommitOldEpochs));
-        if let EpochState::Leader(leading) = &mut self.state {
-            if commits_old {
-                leading.epoch_start = Offset(-1);
-            }
-            if leading.own_end(durable_end) {
-                self.high_watermark_moved(now);
-            }
+        planted!(CommitOldEpochs in self => if let EpochState::Leader(leading) = &mut self.state {
+            leading.epoch_start = Offset(-1);
+        });
+        if let EpochState::Leader(leading) = &mut self.state
+            && leading.own_end(self.log.durable_end)
+        {
+            self.high_watermark_moved(now);
         }
     }
 

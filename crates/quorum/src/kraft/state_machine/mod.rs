@@ -13,7 +13,6 @@ mod fetch_handler;
 mod leader_state;
 mod no_leader_reason;
 mod output_actions;
-mod planted_bugs;
 mod poll;
 mod predecessor_check;
 mod request_tracker;
@@ -48,7 +47,6 @@ use self::leader_state::LeaderState;
 pub use self::output_actions::{
     Anomaly, Append, AppendError, ControlRecord, DIVERGED_REMEDY, Effect, ElectionState, Token,
 };
-use self::planted_bugs::Bug;
 use self::predecessor_check::PredecessorCheck;
 use self::request_tracker::{Peer, RequestTracker};
 pub use self::responses::RequestFailure;
@@ -61,6 +59,7 @@ use super::log_offsets_and_epochs::LogView;
 use super::message::{Leader, QuorumResponse};
 use super::replica::ReplicaKey;
 use super::voters::{Voter, VoterChange, VoterHistory, VoterSet};
+use crate::planted_bugs::Mutant;
 
 /// How many epochs `ottla quorum recover` skips after the loss of a majority. Elections never advance that far, so a
 /// replica can tell a recovered log from the one that it replaces.
@@ -176,7 +175,7 @@ pub struct RaftStateMachine {
     /// Whether this replica was the leader when its shutdown began.
     hands_over: bool,
     is_disk_stuck: bool,
-    bug: Option<Bug>,
+    bug: Option<Mutant>,
 }
 
 #[derive(Debug)]
@@ -233,7 +232,7 @@ impl RaftStateMachine {
         Self::with_bug(config, start, now, None)
     }
 
-    pub(crate) fn with_bug(mut config: Config, start: RecoveredState, now: Instant, bug: Option<Bug>) -> Self {
+    pub(crate) fn with_bug(mut config: Config, start: RecoveredState, now: Instant, bug: Option<Mutant>) -> Self {
         if config.bootstrap.is_empty() {
             let others = config.initial_voters.iter().filter(|voter| voter.id != config.own.key.id);
             config.bootstrap = others.map(|voter| voter.address.clone()).collect();
@@ -462,7 +461,7 @@ impl RaftStateMachine {
     }
 
     /// Whether a test has planted this bug. Always false outside of tests.
-    fn has(&self, bug: Bug) -> bool {
+    fn has(&self, bug: Mutant) -> bool {
         cfg!(test) && self.bug == Some(bug)
     }
 }

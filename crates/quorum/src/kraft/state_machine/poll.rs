@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use client::Address;
 use env::Instant;
+use planted_bugs::planted;
 use protocol::ErrorCode;
 use record::LeaderEpoch;
 
-use super::planted_bugs::Bug;
 use super::request_tracker::{Peer, RequestKind};
 use super::{Anomaly, Effect, EpochState, RaftStateMachine};
 use crate::kraft::message::{Fetch, FetchSnapshot, Leader, QuorumRequest, QuorumResponse, RequestBody};
@@ -252,7 +252,8 @@ impl RaftStateMachine {
     /// Whether this replica may fetch. A current or potential voter must sync its log first, since the leader treats
     /// the fetch offset as durable.
     pub(super) fn may_fetch(&self) -> bool {
-        let is_synced = self.log.durable_end == self.log.end || self.has(Bug::FetchBeforeSync);
+        let is_synced = self.log.durable_end == self.log.end;
+        planted!(FetchBeforeSync in self => let is_synced = true);
         is_synced || !(self.config.may_become_voter || self.is_voter())
     }
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::Instant;
+use planted_bugs::planted;
 use protocol::ErrorCode;
 use record::{LeaderEpoch, OffsetAndEpoch};
 
-use super::planted_bugs::Bug;
 use super::{Anomaly, EpochState, RaftStateMachine, Token};
 use crate::kraft::message::{Leader, QuorumRequest, QuorumResponse, RequestBody, ResponseBody};
 use crate::kraft::replica::{Endpoints, ReplicaKey};
@@ -106,7 +106,8 @@ impl RaftStateMachine {
 
     /// Whether the request's voter key matches this replica. A request without a voter key always matches.
     fn is_meant(&self, voter: Option<ReplicaKey>) -> bool {
-        voter.is_none_or(|voter| voter.matches(self.config.own.key)) || self.has(Bug::VoteAsAnother)
+        planted!(VoteAsAnother in self => return true);
+        voter.is_none_or(|voter| voter.matches(self.config.own.key))
     }
 
     fn vote(
@@ -134,12 +135,15 @@ impl RaftStateMachine {
         if !self.is_meant(voter) {
             return self.response_for(from, ErrorCode::InvalidVoterKey, refused);
         }
-        let is_fresh = last >= self.log.last() || self.has(Bug::VoteForAnyLog);
+        let is_fresh = last >= self.log.last();
+        planted!(VoteForAnyLog in self => let is_fresh = true);
         self.note_candidate(now);
         // A candidate that names no directory means whichever disk this node had, and an empty one knows of no record.
         let is_static = voter.is_none_or(|voter| voter.directory_id.is_zero());
+        let is_informed = !is_static || !self.is_log_empty();
+        planted!(TrustNewStaticVoter in self => let is_informed = true);
         let is_granted = self.grants(from, is_fresh, is_pre_vote)
-            && !(is_static && self.is_log_empty() && !self.has(Bug::TrustNewStaticVoter))
+            && is_informed
             && !self.withholds_vote(last)
             && !(is_pre_vote && self.precedes(from.id, last, now));
         if is_granted && is_pre_vote {
@@ -158,8 +162,10 @@ impl RaftStateMachine {
     }
 
     fn grants(&self, from: ReplicaKey, is_fresh: bool, is_pre_vote: bool) -> bool {
+        let is_suspect = self.is_suspect;
+        planted!(VoteThoughSuspect in self => let is_suspect = false);
         // Do not vote if this replica may have lost records, or if a duplicate process may already have voted.
-        if self.is_suspect && !self.has(Bug::VoteThoughSuspect) || self.duplicate_check.may_have_duplicate() {
+        if is_suspect || self.duplicate_check.may_have_duplicate() {
             return false;
         }
         match &self.state {

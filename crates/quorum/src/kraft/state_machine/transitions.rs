@@ -1,12 +1,12 @@
 //! The transitions between Raft states (Kafka's `QuorumState`). Epoch, leader and vote change only here, and every
 //! change is saved to disk.
 use env::Instant;
+use planted_bugs::planted;
 use protocol::ErrorCode;
 use record::{BrokerId, LeaderEpoch, Offset};
 
 use super::epoch_election::EpochElection;
 use super::leader_state::LeaderState;
-use super::planted_bugs::Bug;
 use super::startup_log_check::StartupLogCheck;
 use super::{Anomaly, Append, ControlRecord, Effect, ElectionState, EpochState, FollowerState, RaftStateMachine};
 use crate::kraft::message::{Leader, QuorumResponse, ResponseBody};
@@ -19,7 +19,8 @@ impl RaftStateMachine {
     pub(super) fn begin(&mut self, leader: Option<BrokerId>, now: Instant) {
         self.begin_cluster(now);
         let has_peers = self.config.may_become_voter && !self.is_log_empty() && !self.targets().is_empty();
-        if has_peers && !self.has(Bug::VoteAtOnceAfterStart) {
+        planted!(VoteAtOnceAfterStart in self => let has_peers = false);
+        if has_peers {
             self.start_check = Some(StartupLogCheck::new(self.epoch.max(self.log.last_epoch())));
         }
         let until = self.election_timeout(now);
@@ -28,10 +29,7 @@ impl RaftStateMachine {
             (self.epoch, self.voted) = (self.log.last_epoch(), None);
             self.state = EpochState::Unattached { until };
         } else if leader.is_some_and(|leader| self.is_own(leader)) {
-            match self.has(Bug::LeadOnAfterRestart) {
-                true => self.become_leader(Vec::new(), now),
-                false => self.resign_now(Vec::new(), now),
-            }
+            self.resign_after_restart(now);
         } else if self.voted == Some(self.config.own.key) && leader.is_none() && self.may_campaign() {
             let tally = self.tally();
             self.state = EpochState::Candidate { tally, until };
@@ -56,10 +54,16 @@ impl RaftStateMachine {
         self.poll(now);
     }
 
+    fn resign_after_restart(&mut self, now: Instant) {
+        planted!(LeadOnAfterRestart in self => return self.become_leader(Vec::new(), now));
+        self.resign_now(Vec::new(), now);
+    }
+
     /// Whether this replica may start an election.
     pub(super) fn may_campaign(&self) -> bool {
         let is_needed = self.voters.may_lead(self.config.own.key, self.committed);
-        let is_trusted = !self.is_suspect || self.has(Bug::VoteThoughSuspect);
+        let is_trusted = !self.is_suspect;
+        planted!(VoteThoughSuspect in self => let is_trusted = true);
         is_needed && is_trusted && !self.is_stopping && !self.withholds_vote(self.log.last())
     }
 
@@ -93,7 +97,8 @@ impl RaftStateMachine {
             self.effects.iter_mut().rev().take_while(is_inward).find(|effect| matches!(effect, Effect::Save(_)));
         if let Some(before) = newest {
             *before = Effect::Save(self.saved.clone());
-        } else if !self.has(Bug::ForgetVote) {
+        } else {
+            planted!(ForgetVote in self => return);
             self.effects.push(Effect::Save(self.saved.clone()));
         }
     }
@@ -206,7 +211,8 @@ impl RaftStateMachine {
     }
 
     fn become_leader(&mut self, granting: Vec<BrokerId>, now: Instant) {
-        let is_trusted = !self.is_suspect || self.has(Bug::VoteThoughSuspect);
+        let is_trusted = !self.is_suspect;
+        planted!(VoteThoughSuspect in self => let is_trusted = true);
         assert!(is_trusted, "a replica that may have lost committed records must not lead");
         self.start_check = None;
         let own = self.config.own.clone();

@@ -4,10 +4,10 @@ use std::ops::RangeInclusive;
 
 use client::Address;
 use env::Instant;
+use planted_bugs::planted;
 use protocol::ErrorCode;
 use record::{LeaderEpoch, Offset};
 
-use super::planted_bugs::Bug;
 use super::request_tracker::{Peer, RequestKind};
 use super::responses::NextRequest;
 use super::{ControlRecord, Effect, EpochState, RaftStateMachine, Token};
@@ -48,9 +48,7 @@ impl RaftStateMachine {
     /// Returns the current voter set if a voter change may start now, and otherwise the reason why not.
     fn changeable_voters(&self, doing: &str) -> Result<VoterSet, Rejection> {
         let EpochState::Leader(leading) = &self.state else { unreachable!("checked before") };
-        if self.has(Bug::TwoChangesAtOnce) {
-            return Ok(self.voters.latest().clone());
-        }
+        planted!(TwoChangesAtOnce in self => return Ok(self.voters.latest().clone()));
         if leading.change.is_some() {
             return Err(timed_out("Request timed out waiting for leader to handle previous voter change request"));
         }

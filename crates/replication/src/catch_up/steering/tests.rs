@@ -1,5 +1,5 @@
 //! Transcripts of the steering. Each line is one or more equal ticks, and the state and the limit after each of them.
-use counters::Histogram;
+use env::counters::Histogram;
 
 use super::*;
 

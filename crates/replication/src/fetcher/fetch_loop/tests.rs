@@ -32,6 +32,7 @@ const IN_ISR: Standing = Standing {
     may_be_last_copy: false,
     is_listed: false,
     is_leader_listed: false,
+    is_tiered: false,
 };
 const ADDING: Standing = Standing { is_in_isr: false, is_adding: true, ..IN_ISR };
 

@@ -48,6 +48,47 @@ fn simulate<F: Future<Output = ()> + Send + 'static>(scenario: impl FnOnce(World
     env::sim::simulate(Settings::seed(1), scenario);
 }
 
+/// Makes the follower skip the offsets 10 to 99, of which 50 begins a transaction that is still open.
+async fn skip_tiered_records(partition: &Partition) {
+    let mut state = TieredState { start: Offset(10), end: Offset(100), ..TieredState::default() };
+    state.epochs.assign(LeaderEpoch(1), state.start);
+    let (id, epoch, sequence) = (record::ProducerId(8), record::ProducerEpoch(0), record::Sequence(0));
+    let open = storage::producer_state::ProducerBatch {
+        id,
+        epoch,
+        first_sequence: sequence,
+        last_sequence: sequence,
+        transactional: true,
+    };
+    state.producers.apply_batch(&open, Offset(50), Offset(50), Timestamp(1));
+    let asked = partition.position(EPOCH).expect("it follows");
+    partition.begin_at_tiered(&asked, state, true).await.expect("it follows in this epoch");
+}
+
+#[test]
+fn a_follower_of_a_tiered_partition_never_takes_its_local_start_for_the_partition_s() {
+    simulate(|world| async move {
+        let env = world.host("broker").env();
+        let partition = follower_in(&env);
+        take(&partition, &batch(0, 15)).await;
+        skip_tiered_records(&partition).await;
+        assert_eq!(partition.directory().set_aside_count(), 1);
+        let asked = partition.position(EPOCH).expect("it follows on");
+        assert_eq!((asked.from, asked.log_start, asked.last_epoch), (Offset(100), Offset(10), Some(LeaderEpoch(1))));
+        assert_eq!(take(&partition, &batch(100, 2)).await, Offset(102));
+
+        partition.learn_from_leader(&asked, Offset(102), Offset(20));
+        env.clock.sleep_until(env.clock.now() + Duration::from_secs(1)).await;
+        let ends = crate::partition::ReplicaEnds::of(&partition.log(), Offset(102), EPOCH, Offset::ZERO);
+        assert_eq!((ends.log_start, ends.local_start, ends.last_stable_offset), (Offset(20), Offset(100), Offset(50)));
+
+        let asked = partition.position(EPOCH).expect("it follows on");
+        partition.truncate_to_leader(&asked, LeaderEpoch(1), Offset(70)).await.expect("it follows in this epoch");
+        let asked = partition.position(EPOCH).expect("it follows on");
+        assert_eq!((asked.from, asked.log_start, partition.directory().set_aside_count()), (Offset(20), Offset(20), 2));
+    });
+}
+
 #[test]
 fn a_follower_that_ends_below_the_leader_s_log_start_begins_there() {
     simulate(|world| async move {

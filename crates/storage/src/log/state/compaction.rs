@@ -13,6 +13,8 @@ pub(crate) struct CompactionState {
     pub horizon: RemovalHorizon,
     rewrites: u64,
     is_being_copied: bool,
+    /// How many [`crate::CleanerPause`]s exist.
+    pub pauses: u32,
     /// Whether a complete copy is about to replace the log, which forbids truncations.
     pub is_sealed: bool,
     pub checkpointed: CheckpointCoverage,
@@ -27,6 +29,7 @@ impl CompactionState {
             horizon: RemovalHorizon::default(),
             rewrites: 0,
             is_being_copied: false,
+            pauses: 0,
             is_sealed: false,
             checkpointed: CheckpointCoverage::default(),
         }

@@ -7,6 +7,7 @@ mod offsets;
 mod pending_journaled_operations;
 mod producer_snapshots;
 mod segment_list;
+mod start_change;
 mod worker_queue_membership;
 
 use std::collections::VecDeque;
@@ -20,11 +21,13 @@ pub(crate) use pending_journaled_operations::{LogOperation, Replacement};
 use producer_snapshots::SnapshotSchedule;
 use record::{Offset, Timestamp};
 pub(crate) use segment_list::{DirectoryState, LogFiles};
+pub(crate) use start_change::StartChange;
 pub(crate) use worker_queue_membership::QueueMembership;
 
 use super::append::NewBatch;
 use super::read_failures::ReadFailure;
 use super::{LogListener, LogStartError, Verifications, resolve};
+use crate::TieredState;
 use crate::in_memory_log_tail::Tail;
 use crate::journal::record::SegmentPosition;
 use crate::leader_epochs::LeaderEpochs;
@@ -41,6 +44,10 @@ pub(crate) struct LogState {
     config: LogConfig,
     /// Whether the topic's configuration has been applied. Until then retention deletes nothing.
     pub is_configured: bool,
+    /// The first offset that the topic's table may lack.
+    pub table_position: Offset,
+    /// Whether the disk is too full for retention and compaction to wait for the table.
+    pub is_hold_lifted: bool,
     pub listener: Option<Arc<dyn LogListener>>,
     ends: LogEnds,
     files: LogFiles,
@@ -55,7 +62,7 @@ pub(crate) struct LogState {
     pub compaction: CompactionState,
     /// Pending operations such as truncations, which the next group commit journals after the log's data.
     operations: Vec<LogOperation>,
-    log_start_waiters: Vec<(Offset, TicketSender<Result<Offset, LogStartError>>)>,
+    log_start_waiters: Vec<(StartChange, TicketSender<Result<Offset, LogStartError>>)>,
     /// The newest journal commit that changed this state. A checkpoint of the log is exact up to that commit.
     lsn: u64,
     /// The durability recorded in the journal. It is `Relaxed` only for a log of an earlier release, until its first
@@ -78,6 +85,7 @@ pub(crate) enum AppendGate {
 
 /// The state of a log as recovery has restored it.
 pub(crate) struct RecoveredLog {
+    pub tiered_start: Option<Offset>,
     pub log_start: Offset,
     pub end: LogPosition,
     pub written: LogPosition,
@@ -102,6 +110,8 @@ impl LogState {
             stays_below: Offset(i64::MAX),
             config,
             is_configured: false,
+            table_position: Offset::ZERO,
+            is_hold_lifted: false,
             listener: None,
             ends: LogEnds::at(start),
             files: LogFiles::with(VecDeque::from([segment]), start),
@@ -134,7 +144,7 @@ impl LogState {
         files.durable_segment = (synced.place.segment == active && synced.place.position > 0).then_some(active);
         let first = files.active().clone();
         let mut state = Self {
-            ends: LogEnds { log_start: log.log_start, ..ends },
+            ends: LogEnds { tiered_start: log.tiered_start, log_start: log.log_start, ..ends },
             files,
             tail: log.tail,
             epochs: log.epochs,
@@ -309,7 +319,12 @@ impl LogState {
 
     /// The highest log start offset that was requested and is not durable yet.
     pub fn coming_log_start(&self) -> Option<Offset> {
-        self.log_start_waiters.iter().map(|(to, _)| *to).max()
+        self.log_start_waiters.iter().map(|(change, _)| change.deletes_below()).max()
+    }
+
+    /// Whether this change was requested and is not durable yet.
+    pub fn is_coming(&self, change: StartChange) -> bool {
+        self.log_start_waiters.iter().any(|(coming, _)| *coming == change)
     }
 
     /// Rejects further appends, and fails the pending requests to advance the log start offset.
@@ -320,9 +335,19 @@ impl LogState {
         }
     }
 
-    pub fn request_log_start(&mut self, to: Offset, sender: TicketSender<Result<Offset, LogStartError>>) {
-        self.log_start_waiters.push((to, sender));
-        self.operations.push(LogOperation::LogStart { to });
+    pub fn request_log_start(&mut self, change: StartChange, sender: TicketSender<Result<Offset, LogStartError>>) {
+        // A second record could follow the opposite change, which may be requested as soon as the first is durable.
+        if !matches!(change, StartChange::Tiered(_)) || !self.is_coming(change) {
+            self.operations.push(LogOperation::Start(change));
+        }
+        self.log_start_waiters.push((change, sender));
+    }
+
+    /// The result of a request for this change, if the log's start offsets are already as it would leave them.
+    pub fn start_after(&self, change: StartChange) -> Option<Offset> {
+        let LogEnds { log_start, tiered_start, .. } = self.ends;
+        let start = if matches!(change, StartChange::Local(_)) { log_start } else { self.ends.partition_start() };
+        (change.apply(log_start, tiered_start) == (log_start, tiered_start)).then_some(start)
     }
 
     /// Drops all pending operations when the directory goes offline. Their callers see a closed channel.
@@ -356,19 +381,21 @@ impl LogState {
         self.is_truncating = true;
     }
 
-    /// Applies a new log start offset that is durable in the journal, and resolves the requests that waited for it.
-    pub fn move_log_start(&mut self, to: Offset) {
-        if to > self.ends.log_start {
-            self.ends.log_start = to;
-            self.epochs.truncate_from_start(to);
-            self.producers.log_start_moved(to);
-            self.unmark_below(to);
+    /// Applies a change that is durable in the journal, and resolves the requests that waited for it.
+    pub fn move_log_start(&mut self, change: StartChange) {
+        let before = self.ends;
+        (self.ends.log_start, self.ends.tiered_start) = change.apply(before.log_start, before.tiered_start);
+        if self.ends.partition_start() > before.partition_start() {
+            self.epochs.truncate_from_start(self.ends.partition_start());
         }
-        let log_start = self.ends.log_start;
+        if self.ends.log_start > before.log_start {
+            self.producers.log_start_moved(self.ends.log_start);
+            self.unmark_below(self.ends.log_start);
+        }
         let mut index = 0;
         while index < self.log_start_waiters.len() {
-            if self.log_start_waiters[index].0 <= log_start {
-                resolve(self.log_start_waiters.swap_remove(index).1, Ok(log_start));
+            if let Some(start) = self.start_after(self.log_start_waiters[index].0) {
+                resolve(self.log_start_waiters.swap_remove(index).1, Ok(start));
             } else {
                 index += 1;
             }
@@ -568,14 +595,17 @@ impl LogState {
         self.producers = producers;
         self.snapshots.truncate(to);
         self.compaction.truncate(to, left.base_offset);
+        self.table_position = self.table_position.min(to);
         self.is_truncating = false;
         removed
     }
 
     /// Applies a durable full truncation in memory, with `segment` as the only segment. Returns all the old segments.
+    /// A tiered log stays so, but without `tiered` it has no records below `log_start`.
     pub fn restart(
         &mut self,
         log_start: Offset,
+        tiered: Option<&TieredState>,
         segment: Arc<Segment>,
         budget: &MemoryBudget,
     ) -> VecDeque<Arc<Segment>> {
@@ -588,12 +618,13 @@ impl LogState {
         self.files.sealed_below = base;
         self.files.durable_segment = None;
         self.verifications.clear();
-        self.ends = LogEnds { log_start, ..LogEnds::at(base) };
-        self.epochs = LeaderEpochs::default();
-        self.producers = ProducerState::new(base);
+        let tiered_start = tiered.map(|tiered| tiered.start).or(self.ends.tiered_start.map(|_| log_start));
+        self.ends = LogEnds { tiered_start, log_start, ..LogEnds::at(base) };
+        (self.epochs, self.producers) = TieredState::or_empty(tiered, base);
         self.snapshots.truncate(Offset(i64::MIN));
         self.faulty.clear();
         self.compaction.restart(base);
+        self.table_position = self.table_position.min(base);
         self.is_truncating = false;
         removed
     }

@@ -7,7 +7,9 @@ use crate::log::LogOffsets;
 /// How far a log's records have got on their way to disk. All end offsets are exclusive.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogEnds {
-    /// `log_start <= log_end`
+    /// The start of the partition, if the log is tiered. `tiered_start <= log_start`
+    pub tiered_start: Option<Offset>,
+    /// The first offset on this disk. `log_start <= log_end`
     pub log_start: Offset,
     pub log_end: Offset,
     /// Everything below has been added to a group commit of the journal. `captured_end <= log_end`
@@ -41,6 +43,7 @@ impl LogEnds {
     pub fn at(start: Offset) -> Self {
         let reach = LogPosition::start_of(start);
         Self {
+            tiered_start: None,
             log_start: start,
             log_end: start,
             captured_end: start,
@@ -51,16 +54,26 @@ impl LogEnds {
         }
     }
 
+    pub fn partition_start(&self) -> Offset {
+        self.tiered_start.unwrap_or(self.log_start)
+    }
+
     /// The subset of the offsets that other crates see.
     pub fn public(&self) -> LogOffsets {
-        LogOffsets { log_start: self.log_start, log_end: self.log_end, durable_end: self.durable_end }
+        LogOffsets {
+            tiered_start: self.partition_start(),
+            log_start: self.log_start,
+            log_end: self.log_end,
+            durable_end: self.durable_end,
+        }
     }
 
     /// Whether the inequalities documented on the fields hold. While a truncation is durable but not yet applied, the
     /// files may extend beyond the durable end.
     pub(super) fn are_in_order(&self, is_truncating: bool) -> bool {
         let [written, synced] = [self.written.place, self.synced.place];
-        (self.log_start <= self.log_end)
+        (self.partition_start() <= self.log_start)
+            & (self.log_start <= self.log_end)
             & (self.durable_end <= self.journal_end)
             & (self.journal_end <= self.captured_end)
             & (self.captured_end <= self.log_end)

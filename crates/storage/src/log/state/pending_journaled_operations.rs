@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use record::Offset;
 
-use super::LogPosition;
+use super::{LogPosition, StartChange};
+use crate::TieredState;
 use crate::log_dir_shared_state::{Offline, TicketSender};
 use crate::segment::{Segment, SegmentSummary};
 
@@ -18,12 +19,12 @@ pub(crate) enum LogOperation {
     Delete { sender: TicketSender<Result<(), Offline>> },
     /// Marks a range of offsets as damaged or lost.
     Faulty { range: Range<Offset> },
-    /// Advances the log start offset.
-    LogStart { to: Offset },
     /// Replaces old segments with a compacted one.
     Replace(Replacement),
-    /// Empties the log and restarts it at `start`.
-    Reset { start: Offset, set_aside: u32 },
+    /// Empties the log and restarts it at `start`, as a tiered log with this state if there is one.
+    Reset { start: Offset, set_aside: u32, tiered: Option<Arc<TieredState>> },
+    /// Changes the log's start offsets.
+    Start(StartChange),
     /// Recovery has synced the data that an earlier release wrote outside the journal. All later data is journaled.
     Synced { end: LogPosition },
 }

@@ -23,6 +23,7 @@ use crate::log::state::LogPosition;
 use crate::log_dir_layout;
 use crate::log_dir_shared_state::LogDirContext;
 use crate::memory_budget::MemoryBudget;
+use crate::planted_bugs::Switch;
 use crate::producer_state::ProducerState;
 use crate::segment::{BatchPosition, FilePosition, IndexSettings, OpenFiles, Segment, SegmentSummary};
 use crate::settings::Durability;
@@ -68,6 +69,7 @@ pub(crate) struct LogRepair {
     mode: RepairMode,
     synced: LogPosition,
     log_id: u64,
+    partition_start: Offset,
     log_start: Offset,
     first: Offset,
     log: LogInRepair,
@@ -80,8 +82,7 @@ pub(crate) struct LogRepair {
     faulty: Vec<Range<Offset>>,
     /// Base offsets and generations of the segments that the checkpoint and the journal know.
     known: Vec<(Offset, u32)>,
-    /// Enables a deliberate bug for tests: the checkpoint's producer state is used even after a truncation.
-    pub keeps_snapshot: bool,
+    pub switch: Switch,
 }
 
 /// The part of the log that has been recovered so far.
@@ -113,6 +114,7 @@ impl LogRepair {
             mode,
             synced: plan.synced,
             log_id: plan.log_id,
+            partition_start: plan.tiered_start.unwrap_or(plan.log_start),
             log_start: plan.log_start,
             first: Offset(i64::MIN),
             log: LogInRepair {
@@ -132,7 +134,7 @@ impl LogRepair {
                 .flat_map(|entry| &entry.segments)
                 .map(|it| (it.base_offset, it.generation))
                 .collect(),
-            keeps_snapshot: false,
+            switch: Switch::default(),
         }
     }
 
@@ -256,7 +258,7 @@ impl LogRepair {
         log.segments = VecDeque::from([self.empty_segment(self.log_start)]);
         log.noted = self.log_start;
         log.producers.apply_nothing(self.log_start);
-        log.epochs.truncate_from_start(self.log_start);
+        log.epochs.truncate_from_start(self.partition_start);
     }
 
     /// Restores a journal record's batches above the recovery point, to their segment or to the in-memory buffer.

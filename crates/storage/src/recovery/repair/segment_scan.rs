@@ -3,9 +3,11 @@ use std::collections::VecDeque;
 use std::io::{ErrorKind, IoSlice};
 use std::ops::ControlFlow;
 
+use planted_bugs::planted;
 use record::{BatchView, Offset};
 
 use super::{LogInRepair, LogRepair, OpenError};
+use crate::TieredState;
 use crate::checkpoint::CheckpointEntry;
 use crate::journal::record::SegmentPosition;
 use crate::leader_epochs::LeaderEpochs;
@@ -22,10 +24,11 @@ impl LogRepair {
             // The log is newer than the checkpoint, so its segments count as empty unless the journal says they were
             // synced.
             let base = plan.base;
+            let (epochs, producers) = TieredState::or_empty(plan.reset_state.as_deref(), base);
             return Ok(LogInRepair {
                 segments: VecDeque::from([self.empty_segment(base)]),
-                epochs: LeaderEpochs::default(),
-                producers: ProducerState::new(base),
+                epochs,
+                producers,
                 noted: base,
             });
         };
@@ -67,13 +70,16 @@ impl LogRepair {
             let until = summary.end_offset.min(left);
             self.note_active(&mut log, until)?;
         }
-        if self.keeps_snapshot {
-            log.producers = producers.clone();
-        } else {
-            log.producers.keep_below(left, producers);
+        log.producers.keep_below(left, producers);
+        if plan.tiered_start.is_some() {
+            log.producers.reopen_transactions(left, producers);
         }
-        // A compacted segment takes no appends and may end before the log does, so an empty one is added.
-        if log.segments.back().is_none_or(|last| last.generation() > 0) {
+        planted!(UseSnapshotBeyondEnd in self.switch => log.producers = producers.clone());
+        // A compacted segment takes no appends and may end before the log does, so an empty one is added. So it is
+        // after a segment below the log start offset, which may never have been synced.
+        let is_dropped = left <= plan.log_start && segments.iter().any(|summary| summary.base_offset == left);
+        if is_dropped || log.segments.back().is_none_or(|last| last.generation() > 0) {
+            log.producers.apply_nothing(left);
             log.segments.push_back(self.empty_segment(left));
             log.noted = left;
         }
@@ -92,7 +98,8 @@ impl LogRepair {
         entry: &CheckpointEntry,
         cut: Offset,
     ) -> Result<Option<LogInRepair>, OpenError> {
-        let Some(left) = plan.left.filter(|left| left.generation == 0 && !self.keeps_snapshot) else { return Ok(None) };
+        planted!(UseSnapshotBeyondEnd in self.switch => return Ok(None));
+        let Some(left) = plan.left.filter(|left| left.generation == 0) else { return Ok(None) };
         let mut epochs = entry.epochs.clone();
         epochs.truncate_from_end(cut);
         let producers = match entry.producers.is_empty() {

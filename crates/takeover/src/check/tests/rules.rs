@@ -154,7 +154,8 @@ fn all_that_ottla_refuses_in_the_files_is_named_at_once_and_once_for_all_nodes()
          group.consumer.assignors=com.example.Assignor"
     );
     let report = report(&cluster(33, &lines));
-    let expected = ["authorizer", "authentication-class", "config-refused", "tiered-storage", "config-refused"];
+    let expected = ["authorizer", "authentication-class", "config-refused", "config-refused"];
+    assert_eq!(only(&report, "tier-url").grade, Differs);
     assert_eq!(codes(&report.findings, Blocks), expected);
     assert!(report.findings.iter().filter(|it| it.grade == Blocks).all(|finding| finding.nodes.len() == 3));
     assert_eq!(only(&report, "authorizer").details, ["authorizer.class.name=com.example.Authorizer"]);
@@ -210,6 +211,7 @@ fn changed_defaults_come_with_the_lines_that_keep_them() {
 fn the_configs_of_topics_are_judged_by_the_key_table() {
     let mut cluster = cluster(21, "");
     add_topic(&mut cluster, "tiered", &[1, 2, 3], &[1, 2, 3], "remote.storage.enable=true");
+    add_topic(&mut cluster, "frozen", &[1], &[1], "remote.storage.enable=true\nremote.log.copy.disable=true");
     add_topic(
         &mut cluster,
         "old",
@@ -219,6 +221,7 @@ fn the_configs_of_topics_are_judged_by_the_key_table() {
     );
     let report = report(&cluster);
     assert_eq!(only(&report, "tiered-topics").details, ["tiered"]);
+    assert_eq!(only(&report, "tiered-growth").details, ["frozen", "tiered"]);
     assert!(only(&report, "topic-config-ignored").message.contains("before.max.ms"));
 }
 
@@ -398,7 +401,7 @@ fn a_start_is_refused_for_the_cluster_and_its_own_classes_but_not_for_health_or_
     assert_eq!(at_start(&Description::default(), "sasl.login.class=com.example.Login"), ["authentication-class"]);
     assert_eq!(at_start(&degraded, "group.coordinator.rebalance.protocols=classic,consumer"), ["early-access"]);
     assert_eq!(at_start(&cluster(20, ""), ""), ["old-release", "old-metadata-version"]);
-    assert_eq!(at_start(&cluster(33, "remote.log.storage.system.enable=true"), ""), ["tiered-storage"]);
+    assert_eq!(at_start(&cluster(33, "remote.log.storage.system.enable=true"), ""), [""; 0]);
 }
 
 #[test]

@@ -243,11 +243,11 @@ fn an_old_copy_does_not_beat_a_later_unclean_election() {
 #[cfg(feature = "mutants")]
 #[test]
 fn planted_bugs_of_elections_lose_records_in_these_scenarios() {
-    crate::plant(Some(Mutant::ClearElrInOutage));
+    crate::plant(Some(crate::Mutant::ClearElrInOutage));
     let mut cluster = Cluster::after_outage(&[]);
     cluster.set_min_isr(&Resource::BrokerDefault, Some("2"));
     assert_eq!(cluster.start_without_the_records(), Some(1));
-    crate::plant(Some(Mutant::OldCopyBeatsUncleanElection));
+    crate::plant(Some(crate::Mutant::OldCopyBeatsUncleanElection));
     assert_eq!(restore_a_copy_from_before_an_unclean_election(), Some(3));
     crate::plant(None);
 }

@@ -149,7 +149,7 @@ fn during_a_takeover_a_switch_to_flush_is_refused_while_a_stopped_replica_is_eli
 #[cfg(feature = "mutants")]
 #[test]
 fn the_planted_bug_of_durability_elects_a_crashed_replica() {
-    crate::plant(Some(Mutant::ForgetEarlierDurability));
+    crate::plant(Some(crate::Mutant::ForgetEarlierDurability));
     let (_, relax, switch) = SWITCHES[0];
     assert_eq!(crash_around_a_switch(relax, switch, false), Some(2));
     crate::plant(None);

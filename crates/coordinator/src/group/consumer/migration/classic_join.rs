@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use coordinator_runtime::{Now, Step};
+use crate::runtime::{Now, Step};
 use protocol::ErrorCode;
 use protocol::consumer_group_member_metadata_value::{
     ClassicMemberMetadata, ClassicProtocol, ConsumerGroupMemberMetadataValue,

@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use coordinator_runtime::{Now, Step};
+use crate::runtime::{Now, Step};
+use env::collections::Collect;
+use planted_bugs::planted;
 use protocol::heartbeat_request::HeartbeatRequest;
 use protocol::leave_group_request::MemberIdentity;
 use protocol::leave_group_response::MemberResponse;
@@ -17,7 +19,6 @@ use crate::group::consumer::ConsumerGroup;
 use crate::group::consumer::member::Member;
 use crate::group::modern::{self, MemberState};
 use crate::group::{GroupResponse, Groups, Timer};
-use crate::planted_bugs::{Mutant, has};
 
 impl<T> Groups<T> {
     /// Handles a classic Heartbeat. Returns `None` if there is no consumer group with this id.
@@ -71,10 +72,10 @@ impl<T> Groups<T> {
             return Err(SyncError::RebalanceInProgress);
         }
         let subscription = protocol.map(|protocol| protocol.metadata.clone()).unwrap_or_default();
-        let assignment = match has(Mutant::ClassicGetsTarget) {
-            true => write_assignment(&*group.target(member_id), &subscription, &self.image),
-            false => write_assignment(member.current.assigned.keys(), &subscription, &self.image),
-        };
+        let assignment = write_assignment(member.current.assigned.keys(), &subscription, &self.image);
+        planted!(ClassicGetsTarget => let assignment = {
+            write_assignment(&*group.target(member_id), &subscription, &self.image)
+        });
         let session_timeout = member.session_timeout(self.config.consumer.session_timeout);
         self.timers.cancel(&Timer::ConsumerSync(group_id.clone(), member_id.clone()));
         self.timers.set(Timer::ConsumerSession(group_id, member_id.clone()), now.at + session_timeout);
@@ -97,7 +98,7 @@ impl<T> Groups<T> {
     ) -> Option<Vec<MemberResponse>> {
         let group = self.consumers.get(group_id)?;
         let found: Vec<_> = members.iter().map(|member| group.named(member)).collect();
-        let leaving: BTreeSet<Arc<str>> = found.iter().flatten().cloned().collect();
+        let leaving: BTreeSet<Arc<str>> = found.iter().flatten().cloned().collect_set();
         self.operation.reason = members.first().and_then(|member| member.reason.clone());
         self.remove_consumers(group_id, &leaving, now, step);
         Some(members.iter().zip(found).map(|(member, found)| left(member, found.map(|_| ()))).collect())

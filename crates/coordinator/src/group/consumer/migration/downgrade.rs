@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use coordinator_runtime::{Now, Step};
+use crate::runtime::{Now, Step};
 use metadata::Image;
 
 use super::consumer_protocol::write_assignment;

@@ -1,8 +1,10 @@
 //! Upgrades a non-empty classic group to a consumer group when the first member joins with the consumer protocol. The
 //! classic members keep their assignments, and rejoin once there is a new target assignment.
 
-use coordinator_runtime::Step;
+use crate::runtime::Step;
+use env::collections::ColdSort;
 use metadata::Image;
+use planted_bugs::planted;
 use protocol::consumer_group_member_metadata_value::{
     ClassicMemberMetadata, ClassicProtocol, ConsumerGroupMemberMetadataValue,
 };
@@ -16,7 +18,6 @@ use crate::group::consumer::member::{AssignedPartitions, CurrentAssignment, Part
 use crate::group::consumer::record::ConsumerChange;
 use crate::group::consumer::record_helpers::GroupDraft;
 use crate::group::modern::{HeartbeatError, MemberState, hash_topics};
-use crate::planted_bugs::{Mutant, has};
 
 // The reasons for refusing an upgrade. All have the same error code, so only the message distinguishes them.
 const BY_POLICY: &str = "online upgrade is disabled";
@@ -87,7 +88,7 @@ fn read<T>(
         UnreadableAssignment::HasUserData => CUSTOM_ASSIGNOR,
         UnreadableAssignment::Malformed => MALFORMED,
     })?;
-    let assigned = if has(Mutant::UpgradeForgetsAssignments) { Partitions::new() } else { assigned };
+    planted!(UpgradeForgetsAssignments => let assigned = Partitions::new());
     let protocols = member.protocols.iter().map(|protocol| ClassicProtocol {
         name: protocol.name.clone(),
         metadata: protocol.metadata.clone(),
@@ -114,7 +115,7 @@ fn read<T>(
 
 /// Sorts and deduplicates subscribed topic names, as they are stored for all members.
 pub(in crate::group::consumer) fn sorted(mut names: Vec<String>) -> Vec<String> {
-    names.sort();
+    names.cold_sort();
     names.dedup();
     names
 }

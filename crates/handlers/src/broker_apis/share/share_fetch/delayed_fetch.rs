@@ -1,13 +1,15 @@
 //! Reads and acquires records for a ShareFetch, and waits while there are too few, like Kafka's `DelayedShareFetch`.
 use std::sync::Arc;
 
-use broker::error_codes;
-use broker::required_acl_permissions::On;
-use broker::share::partitions::{self, FetchLock, LeaderSharePartition, ReadAttempt, ReadRecords};
-use broker::share::sessions::{PartitionOutcome, RequestedSharePartition, SessionKey, SharePartitionId};
+use broker_services::error_codes;
+use broker_services::required_acl_permissions::On;
+use broker_services::share::partitions::{self, FetchLock, LeaderSharePartition, ReadAttempt, ReadRecords};
+use broker_services::share::sessions::{PartitionOutcome, RequestedSharePartition, SessionKey, SharePartitionId};
 use coordinator::share_partition::{
     AcquireMode, AcquireRequest, AcquiredRecords, FetchedBatches as Read, SharePartitionConfig,
 };
+use data_plane::min_bytes::available_bytes;
+use data_plane::request_context::Call;
 use env::Instant;
 use network::response_sender::{Chunk, Chunks};
 use protocol::ErrorCode;
@@ -17,8 +19,6 @@ use replication::partition::{Fetch, Fetched, ReadError, ReadRole, Visibility};
 use replication::purgatory::{DelayedRequest, Registration, WaitCondition};
 use replication::read_timeout::ReadTimeout;
 
-use crate::broker_apis::partitions::min_bytes::available_bytes;
-use crate::broker_apis::request_context::Call;
 use crate::broker_apis::share::acknowledgements::key_of;
 
 /// The maximum number of bytes read for one response, which stay in memory until the client has received them.
@@ -73,6 +73,11 @@ enum LastAttempt {
         changes: u64,
         high_watermark: Offset,
     },
+    /// The records at this offset had yet to come from the bucket.
+    Download {
+        changes: u64,
+        from: Offset,
+    },
     Failed(ErrorCode),
 }
 
@@ -88,7 +93,7 @@ pub async fn fetch(
     session: &SessionKey,
     asked: Vec<RequestedSharePartition>,
     limits: &FetchLimits,
-    deadline: Instant,
+    own_deadline: Instant,
 ) -> Vec<PartitionResult> {
     let (mut answers, mut targets) = (Vec::new(), Vec::new());
     for asked in asked {
@@ -101,8 +106,9 @@ pub async fn fetch(
         return answers;
     }
     let (clock, timeout) = (&*call.broker.env.clock, call.broker.replicas.read_timeout());
+    let began = clock.now();
     loop {
-        let is_late = clock.now() >= deadline;
+        let now = clock.now();
         let image = call.broker.image();
         let rules = call.broker.share_partitions.rules(&image, &session.group_id);
         let visibility = partitions::visibility(&image, &session.group_id);
@@ -112,7 +118,14 @@ pub async fn fetch(
         let bytes: usize =
             readings.iter().filter_map(|reading| reading.fetched.as_ref().ok()).map(|fetched| fetched.size_bytes).sum();
         let is_any_wrong = readings.iter().any(|reading| reading.fetched.is_err());
-        let is_due = is_late || is_any_wrong || (!readings.is_empty() && bytes >= limits.bytes_min);
+        // As in Kafka, a fetch that has only pending downloads waits for `remote.fetch.max.wait.ms` at least.
+        let awaits_download = bytes == 0 && targets.iter().any(|it| matches!(it.seen, LastAttempt::Download { .. }));
+        let deadline = match awaits_download {
+            true => own_deadline.max(began + call.broker.replicas.remote_fetch_wait_max()),
+            false => own_deadline,
+        };
+        let is_due =
+            now >= deadline || is_any_wrong || (!readings.is_empty() && !awaits_download && bytes >= limits.bytes_min);
         if is_due || bytes > 0 && Box::pin(has_enough_available(&targets, &readings, limits, visibility, timeout)).await
         {
             let taking = RecordAcquirer { call, session, limits, rules: &rules };
@@ -173,8 +186,11 @@ async fn read_all(
         let target = &mut targets[index];
         let fetch = fetch_of(&fetch_lock, bytes_max, minimum_one, visibility);
         let fetched = target.led.partition.read_as(ReadRole::Leader, &fetch, Some(timeout)).await;
-        if let (Ok(fetched), LastAttempt::Read { high_watermark, .. }) = (&fetched, &mut target.seen) {
-            *high_watermark = fetched.high_watermark;
+        if let (Ok(fetched), LastAttempt::Read { changes, .. }) = (&fetched, &target.seen) {
+            target.seen = match fetched.awaits_download {
+                true => LastAttempt::Download { changes: *changes, from: fetch.from },
+                false => LastAttempt::Read { changes: *changes, high_watermark: fetched.high_watermark },
+            };
             minimum_one &= fetched.size_bytes == 0;
         }
         readings.push(Reading { target: index, fetch_lock, fetched });
@@ -227,6 +243,12 @@ impl PartitionFetch {
                 self.led.register_for_change(waiting),
                 self.led.partition.register(WaitCondition::Committed(high_watermark.next()), waiting),
             ],
+            LastAttempt::Download { .. } => {
+                vec![
+                    self.led.register_for_change(waiting),
+                    self.led.partition.register(WaitCondition::Download, waiting),
+                ]
+            }
             LastAttempt::Failed(_) => Vec::new(), // A failed share partition is loaded again only by the next fetch.
         }
     }
@@ -238,6 +260,10 @@ impl PartitionFetch {
             LastAttempt::Read { changes, high_watermark } => {
                 let ends = self.led.partition.ends(None);
                 self.led.changes() == changes && ends.is_ok_and(|ends| ends.high_watermark == high_watermark)
+            }
+            LastAttempt::Download { changes, from } => {
+                let partition = &self.led.partition;
+                self.led.changes() == changes && partition.is_leader() && partition.awaits_download(from)
             }
             LastAttempt::Failed(_) => true,
         }

@@ -5,10 +5,11 @@ mod response;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker::share::sessions::{
+use broker_services::share::sessions::{
     EPOCH_FINAL, EPOCH_INITIAL, PartitionOutcome, RequestedSharePartition, SessionKey, SessionRequest, SharePartitionId,
 };
 use coordinator::share_partition::AcquireMode;
+use data_plane::request_context::Call;
 use network::connection::{Close, RequestResult};
 use network::response_sender::Chunk;
 use protocol::share_fetch_request::ShareFetchRequestView;
@@ -18,8 +19,7 @@ use record::TopicId;
 
 use self::delayed_fetch::{FetchLimits, PartitionResult};
 use self::response::ResponseBuilder;
-use super::acknowledgements::{Batch, RequestAcknowledgements};
-use crate::broker_apis::request_context::Call;
+use super::acknowledgements::{self, Batch, RequestAcknowledgements};
 
 /// The fields of a ShareFetch that the handler needs, so that the decoded request is not kept while it waits.
 struct Request {
@@ -49,7 +49,7 @@ pub async fn handle(call: Call) -> RequestResult {
         }
     };
     let (key, epoch) = (session.key, session.epoch);
-    let acknowledged = if said.is_empty() { BTreeMap::new() } else { call.acknowledge(&key, said) };
+    let acknowledged = if said.is_empty() { BTreeMap::new() } else { acknowledgements::acknowledge(&call, &key, said) };
     let fetched = match limits {
         _ if renews => Vec::new(),
         Ok(limits) => delayed_fetch::fetch(&call, &key, rotated(asked, epoch), &limits, deadline).await,
@@ -61,7 +61,7 @@ pub async fn handle(call: Call) -> RequestResult {
         outcomes.insert(id, acknowledged.outcome().await);
     }
     if epoch == EPOCH_FINAL {
-        call.close_share_session(&key).await;
+        acknowledgements::close_share_session(&call, &key).await;
     }
     reply(call, &key, epoch, fetched, outcomes)
 }
@@ -127,7 +127,7 @@ fn rotated(mut asked: Vec<RequestedSharePartition>, epoch: i32) -> Vec<Requested
 impl Request {
     fn read(call: &Call) -> Result<Result<Request, ErrorCode>, Close> {
         let request: ShareFetchRequestView<'_> = call.request()?;
-        let key = match call.share_member(request.group_id, request.member_id) {
+        let key = match acknowledgements::share_member(call, request.group_id, request.member_id) {
             Ok(key) => key,
             Err(error) => return Ok(Err(error)),
         };

@@ -1,8 +1,9 @@
 //! Builds a ShareFetch response from each partition's acquired records and acknowledgement result.
 use std::collections::BTreeMap;
 
-use broker::NodeAddress;
-use broker::share::sessions::SharePartitionId;
+use broker_services::NodeAddress;
+use broker_services::share::sessions::SharePartitionId;
+use data_plane::request_context::Call;
 use network::response_sender::Chunks;
 use protocol::share_fetch_response::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchResponse, ShareFetchableTopicResponse,
@@ -10,7 +11,6 @@ use protocol::share_fetch_response::{
 use protocol::{ErrorCode, Records, Uuid};
 
 use super::delayed_fetch::PartitionResult;
-use crate::broker_apis::request_context::Call;
 use crate::broker_apis::share::acknowledgements;
 
 pub struct ResponseBuilder<'c> {

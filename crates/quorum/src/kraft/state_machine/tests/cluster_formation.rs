@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use record::{BrokerId, Offset};
 
-use super::Bug;
+use super::Mutant;
 use super::disk::Disk;
 use super::faults::{DEFAULT_FAULTS, Faults};
 use super::scenarios::seeds;
@@ -96,7 +96,7 @@ fn an_initial_voter_that_dies_early_forms_the_same_cluster_again() {
     }
 }
 
-pub fn two_new_disks_of_three(bug: Option<Bug>) {
+pub fn two_new_disks_of_three(bug: Option<Mutant>) {
     let mut world = initial_voters(3, 3);
     world.bug = bug;
     (0..3).for_each(|node| world.start(node));

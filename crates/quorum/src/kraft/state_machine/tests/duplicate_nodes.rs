@@ -2,13 +2,13 @@
 use client::Address;
 use record::BrokerId;
 
-use super::Bug;
+use super::Mutant;
 use super::disk::Disk;
 use super::simulation::World;
 use crate::kraft::state_machine::Anomaly;
 
 /// Starts three voters and elects a leader. Returns the simulation and the node indexes, the leader first.
-pub fn three(seed: u64, bug: Option<Bug>) -> (World, [usize; 3]) {
+pub fn three(seed: u64, bug: Option<Mutant>) -> (World, [usize; 3]) {
     let mut world = World::new(seed);
     world.bug = bug;
     let all = world.start_cluster(3);
@@ -20,7 +20,7 @@ pub fn three(seed: u64, bug: Option<Bug>) -> (World, [usize; 3]) {
 
 /// Starts a copy of a follower, and isolates it with the leader. If the copy counted as a voter, the two would commit
 /// records that are later lost. Returns the simulation and the copied node.
-pub fn a_copy_joins_the_leader(seed: u64, bug: Option<Bug>) -> (World, usize) {
+pub fn a_copy_joins_the_leader(seed: u64, bug: Option<Mutant>) -> (World, usize) {
     let (mut world, [leader, copied, third]) = three(seed, bug);
     let copy = world.copy(copied);
     world.start(copy);

@@ -15,4 +15,4 @@ mod scenarios;
 mod simulation;
 mod static_quorums;
 
-pub use super::planted_bugs::Bug;
+pub use crate::planted_bugs::Mutant;

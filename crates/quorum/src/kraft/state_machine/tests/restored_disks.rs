@@ -1,7 +1,7 @@
 //! Tests in which a voter restarts from an older copy of its disk. Committed records must not be overwritten.
 use record::BrokerId;
 
-use super::Bug;
+use super::Mutant;
 use super::duplicate_nodes::three;
 use super::scenarios::seeds;
 use super::simulation::World;
@@ -21,7 +21,7 @@ pub enum Restored {
 
 /// Two voters commit records that the third lacks, and both crash. One restarts from a backup without those records.
 /// Returns the simulation, the only node that still has the records, and the restored node.
-fn roll_back(seed: u64, restored: Restored, restarts: bool, bug: Option<Bug>) -> (World, usize, usize) {
+fn roll_back(seed: u64, restored: Restored, restarts: bool, bug: Option<Mutant>) -> (World, usize, usize) {
     let (mut world, [leader, follower, lagging]) = three(seed, bug);
     let (restored, complete) = if restored == Restored::Leader { (leader, follower) } else { (follower, leader) };
     let copy = world.nodes[restored].disk.clone();
@@ -46,7 +46,7 @@ fn roll_back(seed: u64, restored: Restored, restarts: bool, bug: Option<Bug>) ->
     (world, complete, restored)
 }
 
-pub fn the_complete_voter_returns_in_time(seed: u64, restored: Restored, restarts: bool, bug: Option<Bug>) {
+pub fn the_complete_voter_returns_in_time(seed: u64, restored: Restored, restarts: bool, bug: Option<Mutant>) {
     let (mut world, complete, _) = roll_back(seed, restored, restarts, bug);
     world.run_ms(WAIT_MS * 8 / 10);
     world.start(complete);

@@ -1,7 +1,7 @@
 //! Runs small clusters under random faults, one for each seed, and checks that no committed record is lost.
 use std::time::Duration;
 
-use super::Bug;
+use super::Mutant;
 use super::faults::{DEFAULT_FAULTS, Faults};
 use super::simulation::World;
 use crate::kraft::Timing;
@@ -15,7 +15,7 @@ pub fn seeds(usual: u64) -> std::ops::Range<u64> {
     first..first + wanted.map_or(usual, |seeds| seeds.parse().expect("a number of seeds"))
 }
 
-fn cluster(seed: u64, bug: Option<Bug>) -> World {
+fn cluster(seed: u64, bug: Option<Mutant>) -> World {
     let mut world = World::new(seed);
     world.bug = bug;
     let voters = 1 + world.rng.index(5);
@@ -23,7 +23,7 @@ fn cluster(seed: u64, bug: Option<Bug>) -> World {
     world
 }
 
-pub fn run_scenario(seed: u64, faults: Faults, bug: Option<Bug>) -> World {
+pub fn run_scenario(seed: u64, faults: Faults, bug: Option<Mutant>) -> World {
     let mut world = cluster(seed, bug);
     world.run_with_faults(faults, Duration::from_secs(2));
     world.assert_converges();

@@ -10,7 +10,7 @@ use env::sim::SeededRng;
 use protocol::ErrorCode;
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
-use super::Bug;
+use super::Mutant;
 use super::disk::{Disk, Snapshot, StoredBatch};
 use super::invariants::InvariantChecker;
 use super::kafka_identity;
@@ -67,7 +67,7 @@ pub struct World {
     /// The probability that a crashed node's host refuses a connection, instead of not responding.
     pub refusals: f64,
     pub timing: Timing,
-    pub bug: Option<Bug>,
+    pub bug: Option<Mutant>,
     /// Whether a disk has lost data, after which committed records may be on less than a majority.
     pub has_lost: bool,
     /// The anomalies that the state machines have reported, with the id of each reporter.

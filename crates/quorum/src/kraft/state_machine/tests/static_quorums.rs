@@ -4,7 +4,7 @@ use std::time::Duration;
 use protocol::{ErrorCode, Uuid};
 use record::{BrokerId, LeaderEpoch, Offset};
 
-use super::Bug;
+use super::Mutant;
 use super::faults::{DEFAULT_FAULTS, Faults};
 use super::scenarios::seeds;
 use super::simulation::World;
@@ -21,7 +21,7 @@ fn list_voters(world: &mut World, nodes: &[usize]) {
 }
 
 /// Starts a static quorum as Kafka leaves it, and elects a leader. Returns the node indexes too, the leader first.
-fn static_quorum(seed: u64, count: i32, bug: Option<Bug>) -> (World, Vec<usize>) {
+fn static_quorum(seed: u64, count: i32, bug: Option<Mutant>) -> (World, Vec<usize>) {
     let mut world = World::new(seed);
     world.bug = bug;
     let mut all: Vec<usize> = (1..=count).map(|id| world.add_node(id)).collect();
@@ -111,7 +111,7 @@ fn an_upgrade_waits_for_a_voter_whose_disk_was_replaced() {
 }
 
 /// A voter elects one candidate and loses its disk. Then another candidate asks for its vote in the same epoch.
-pub fn a_voter_is_replaced_between_two_votes(seed: u64, bug: Option<Bug>) {
+pub fn a_voter_is_replaced_between_two_votes(seed: u64, bug: Option<Mutant>) {
     let (mut world, all) = static_quorum(seed, 3, bug);
     let (voter, first, second) = (all[0], all[1], all[2]);
     let epoch = world.machine(voter).epoch();
@@ -135,7 +135,7 @@ fn a_voter_with_a_new_disk_does_not_vote_twice_in_an_epoch() {
 }
 
 /// Two voters elect a successor of an isolated leader. One of them loses its disk, and then reaches only the old leader.
-pub fn a_replaced_voter_meets_a_deposed_leader(seed: u64, bug: Option<Bug>) {
+pub fn a_replaced_voter_meets_a_deposed_leader(seed: u64, bug: Option<Mutant>) {
     let (mut world, all) = static_quorum(seed, 3, bug);
     let deposed = all[0];
     world.partitions = vec![(deposed, all[1]), (deposed, all[2])];

@@ -1,0 +1,311 @@
+//! Gives the writers of tables the logs, the schema registry and the group coordinators. What this broker has is used
+//! directly. Other brokers are asked under the inter-broker identity, which needs ClusterAction and nothing else.
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coordinator::group::{Caller, GroupRequest};
+use env::BoxFuture;
+use private_api::Query;
+use private_api::groups::{ReadRecordTimes, RecordTime};
+use private_api::tables::{CommitTablePositions, PartitionEnds, ReadTableEnds, TablePosition};
+use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use protocol::{ErrorCode, Records, Uuid};
+use record::{BrokerId, LeaderEpoch, Offset, TopicId};
+use replication::partition::{Fetch, ReadError, Visibility};
+use schemas::SchemaId;
+use storage::Slice;
+use table_writer::{Chunk, FoundSchema, Host};
+
+use crate::auto_topic_creation::Creator;
+use crate::channels::broker_channel::{BrokerChannel, Purpose};
+use crate::future_combinators::{BoxedFuture, before, join_all};
+use crate::group_coordinator::OFFSETS_TOPIC;
+use crate::group_lag::local_logs;
+use crate::logging_rate_limit::LogLimit;
+use crate::request_sender::Requester;
+use crate::{Broker, error_codes};
+
+/// The replica id in the Fetch of a table's writer. Kafka gives it no meaning.
+pub const TABLE_WRITER_REPLICA_ID: i32 = -100;
+const CHUNK_BYTES: usize = 2 << 20;
+const FETCH_WAIT_MS: i32 = 500;
+/// A read holds the memory of a file, which other tables wait for.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+pub const PARTITIONS_PER_QUERY_MAX: usize = 10_000;
+const DIVERGED: &str = "its log has lost records";
+
+#[derive(Clone)]
+pub struct TableHost {
+    broker: Arc<Broker>,
+    warnings: Arc<LogLimit>,
+}
+
+impl Host for TableHost {
+    fn ends(&self, query: ReadTableEnds) -> BoxFuture<Vec<Option<PartitionEnds>>> {
+        let host = self.clone();
+        Box::pin(async move { host.ask_replicas(query, false).await })
+    }
+
+    fn read(&self, topic: TopicId, from: TablePosition) -> BoxFuture<Result<Chunk, String>> {
+        let host = self.clone();
+        Box::pin(async move {
+            let read = host.within(READ_TIMEOUT, Box::pin(host.read_from_leader(topic, from))).await;
+            read.unwrap_or_else(|| Err("the read has timed out".to_owned()))
+        })
+    }
+
+    fn schemas(&self, ids: Vec<SchemaId>, subject: String) -> BoxFuture<Result<Vec<FoundSchema>, String>> {
+        let registry = self.broker.registry.clone();
+        Box::pin(async move { registry.schemas_for_table(ids, subject).await })
+    }
+
+    fn commit_positions(&self, query: CommitTablePositions) -> BoxFuture<bool> {
+        let host = self.clone();
+        Box::pin(async move {
+            // A follower that misses this only holds its records for longer.
+            let told =
+                ReadTableEnds { topic_id: query.topic_id, positions: query.positions.clone(), with_times: false };
+            host.ask_replicas(told, true).await;
+            host.within(QUERY_TIMEOUT, Box::pin(host.ask_coordinator(query))).await == Some(true)
+        })
+    }
+
+    fn check_holds(&self, topics: &[Arc<metadata::Topic>]) {
+        self.broker.tiering.iter().for_each(|tiering| tiering.check_table_holds(topics));
+    }
+}
+
+impl TableHost {
+    pub fn new(broker: Arc<Broker>) -> TableHost {
+        TableHost { broker, warnings: Arc::default() }
+    }
+
+    fn channel(&self) -> &BrokerChannel {
+        &self.broker.latest_offsets.broker_channel
+    }
+
+    async fn within<T>(&self, timeout: Duration, work: BoxedFuture<'_, T>) -> Option<T> {
+        let clock = &*self.broker.env.clock;
+        before(clock, clock.now() + timeout, work).await
+    }
+
+    async fn ask<Q: Query>(&self, other: BrokerId, query: &Q) -> Option<Q::Result> {
+        let request = client::inspect::request(query).ok()?;
+        let response = self.channel().call(other, Purpose::TablePositions, &request, 0..=2).await;
+        client::inspect::result::<Q>(other.0, response.ok()?).ok()
+    }
+
+    /// Asks each partition's leader, or the followers in its ISR.
+    async fn ask_replicas(&self, query: ReadTableEnds, asks_followers: bool) -> Vec<Option<PartitionEnds>> {
+        let (image, mut by_broker) = (self.broker.image(), BTreeMap::<BrokerId, Vec<usize>>::new());
+        let topic = image.topics.by_id(TopicId(query.topic_id));
+        for (place, position) in query.positions.iter().enumerate() {
+            let Some(partition) = topic.and_then(|topic| topic.partitions.find(position.0)) else { continue };
+            let followers = partition.isr.iter().copied().filter(|id| asks_followers && Some(*id) != partition.leader);
+            for id in followers.chain(partition.leader.filter(|_| !asks_followers)) {
+                by_broker.entry(id).or_default().push(place);
+            }
+        }
+        let (mut parts, mut calls) = (Vec::new(), Vec::<BoxedFuture<'_, Option<Vec<Option<PartitionEnds>>>>>::new());
+        for (&id, places) in &by_broker {
+            for places in places.chunks(PARTITIONS_PER_QUERY_MAX) {
+                let positions = places.iter().map(|place| query.positions[*place]).collect();
+                let part = ReadTableEnds { topic_id: query.topic_id, positions, with_times: query.with_times };
+                let call = async move {
+                    match id == self.broker.node_id {
+                        true => Some(local_ends(&self.broker, &part).await),
+                        false => self.ask(id, &part).await,
+                    }
+                };
+                parts.push(places);
+                calls.push(Box::pin(async move { self.within(QUERY_TIMEOUT, Box::pin(call)).await.flatten() }));
+            }
+        }
+        let mut all = vec![None; query.positions.len()];
+        for (places, found) in parts.into_iter().zip(join_all(calls).await) {
+            places.iter().zip(found.unwrap_or_default()).for_each(|(place, ends)| all[*place] = ends);
+        }
+        all
+    }
+
+    async fn read_from_leader(&self, id: TopicId, (index, offset, last_epoch): TablePosition) -> Result<Chunk, String> {
+        let image = self.broker.image();
+        let topic = image.topics.by_id(id).ok_or("the topic is deleted")?;
+        let led = topic.partitions.find(index).and_then(|it| Some((it.leader?, it.leader_epoch)));
+        let (leader, epoch) = led.ok_or("it has no leader")?;
+        let refused = |code: i16| match ErrorCode::from_code(code) {
+            Some(error) => format!("broker {leader} responds with {error}"),
+            None => format!("broker {leader} responds with the error {code}"),
+        };
+        if leader == self.broker.node_id {
+            let partition = self.broker.replica_of(topic, index).map_err(|error| refused(error.code()))?;
+            let fetch = Fetch {
+                from: Offset(offset),
+                bytes_max: CHUNK_BYTES,
+                minimum_one: true,
+                visibility: Visibility::Committed,
+                leader_epoch: Some(epoch),
+                last_fetched_epoch: last_epoch.map(LeaderEpoch),
+            };
+            let failed = |error: ReadError| refused(error_codes::of_read(&error).code());
+            let (fetched, mut parts) = (partition.read(&fetch).await.map_err(failed)?, Vec::new());
+            for slice in fetched.slices {
+                parts.push(match slice {
+                    Slice::Memory(bytes) => bytes,
+                    Slice::File(slice) => partition.read_cold(slice).await.map_err(ReadError::Log).map_err(failed)?,
+                });
+            }
+            let aborted = fetched.aborted.iter().flatten().map(|it| (it.producer_id.0, it.first_offset.0)).collect();
+            return if fetched.diverging.is_some() { Err(DIVERGED.to_owned()) } else { Ok(Chunk { parts, aborted }) };
+        }
+        let partitions = vec![FetchPartition {
+            partition: index,
+            current_leader_epoch: epoch.0,
+            fetch_offset: offset,
+            last_fetched_epoch: last_epoch.unwrap_or(-1),
+            partition_max_bytes: CHUNK_BYTES as i32,
+            ..Default::default()
+        }];
+        let request = FetchRequest {
+            replica_id: TABLE_WRITER_REPLICA_ID,
+            max_wait_ms: FETCH_WAIT_MS,
+            min_bytes: 1,
+            max_bytes: CHUNK_BYTES as i32,
+            isolation_level: 1,
+            topics: vec![FetchTopic { topic_id: Uuid(id.0), partitions, ..Default::default() }],
+            ..Default::default()
+        };
+        // Version 13 is the first that names a topic by its id.
+        let response = self.channel().call(leader, Purpose::TableFetch, &request, 13..=13).await;
+        let response = response.map_err(|error| format!("broker {leader} cannot be reached: {error}"))?;
+        match response.responses.into_iter().flat_map(|topic| topic.partitions).next() {
+            None => Err(refused(response.error_code)),
+            Some(data) if data.error_code != 0 => Err(refused(data.error_code)),
+            Some(data) if data.diverging_epoch.end_offset >= 0 => Err(DIVERGED.to_owned()),
+            Some(data) => Ok(Chunk {
+                aborted: data
+                    .aborted_transactions
+                    .iter()
+                    .flatten()
+                    .map(|it| (it.producer_id, it.first_offset))
+                    .collect(),
+                parts: match data.records {
+                    Some(Records::InMemory(bytes)) => vec![bytes],
+                    _ => Vec::new(),
+                },
+            }),
+        }
+    }
+
+    async fn ask_coordinator(&self, query: CommitTablePositions) -> bool {
+        let broker = &*self.broker;
+        let Some(shard) = broker.groups.partition_of(&group_of(&query)) else {
+            let (controller_channel, internal) = (&*broker.controller_channel, &broker.settings.internal_topics);
+            let creator = Creator { controller_channel, internal, clock: &*broker.env.clock, warnings: &self.warnings };
+            creator.create(&[OFFSETS_TOPIC.to_owned()], None, &Requester::local()).await;
+            return false;
+        };
+        let leader =
+            broker.image().topics.by_name(OFFSETS_TOPIC).and_then(|topic| topic.partitions.find(shard)?.leader);
+        let Some(leader) = leader else { return false };
+        for positions in query.positions.chunks(PARTITIONS_PER_QUERY_MAX) {
+            let part = CommitTablePositions { topic_id: query.topic_id, positions: positions.to_vec() };
+            let is_stored = match leader == broker.node_id {
+                true => commit_locally(broker, &part).await,
+                false => self.ask(leader, &part).await == Some(true),
+            };
+            if !is_stored {
+                return false;
+            }
+        }
+        true
+    }
+}
+
+/// Notes the table's positions for retention and compaction, and describes the partitions that this broker leads.
+pub async fn local_ends(broker: &Broker, query: &ReadTableEnds) -> Vec<Option<PartitionEnds>> {
+    let image = broker.image();
+    let Some(topic) = image.topics.by_id(TopicId(query.topic_id)) else { return vec![None; query.positions.len()] };
+    let describe = |&(index, offset, epoch): &TablePosition| {
+        let partition = broker.replica_of(topic, index).ok()?;
+        let log = partition.log();
+        let Some(ends) = partition.ends(None).ok().filter(|it| it.is_high_watermark_current()) else {
+            let epoch_end = epoch.and_then(|epoch| log.end_offset_for_epoch(LeaderEpoch(epoch)));
+            log.set_table_position(Offset(offset.max(0)).min(epoch_end.map_or(log.ends().log_end, |(_, end)| end)));
+            return None;
+        };
+        let epoch_end = match epoch {
+            Some(epoch) => partition.end_offset_for_epoch(Some(ends.epoch), LeaderEpoch(epoch)).ok()?,
+            None => None,
+        };
+        let position = Offset(offset.max(0)).min(epoch_end.map_or(ends.log_end, |(_, end)| end));
+        log.set_table_position(position);
+        let position = position.max(ends.log_start);
+        Some(PartitionEnds {
+            log_start: ends.log_start.0,
+            last_stable_offset: ends.last_stable_offset.0,
+            log_end: ends.log_end.0,
+            leader_epoch: ends.epoch.0,
+            epoch_end: epoch_end.map(|(epoch, end)| (epoch.0, end.0)),
+            unread_bytes: match position {
+                _ if position >= ends.last_stable_offset => 0,
+                // Records that have left the disk are not left to wait any longer.
+                _ if position < ends.local_start => u32::MAX.into(),
+                _ => log.size_bytes_from(position).saturating_sub(log.size_bytes_from(ends.last_stable_offset)),
+            },
+            unread_since_ms: None,
+        })
+    };
+    let mut all: Vec<Option<PartitionEnds>> = query.positions.iter().map(describe).collect();
+    if query.with_times {
+        let (mut records, mut lagging) = (Vec::new(), Vec::new());
+        for (ends, &(index, offset, _)) in all.iter_mut().zip(&query.positions) {
+            if let Some(ends) = ends.as_mut().filter(|ends| offset.max(ends.log_start) < ends.last_stable_offset) {
+                records.push((topic.name.to_string(), index, offset));
+                lagging.push(ends);
+            }
+        }
+        let times = Box::pin(local_logs::record_times(broker, &ReadRecordTimes { records, is_urgent: true })).await;
+        for (ends, time) in lagging.into_iter().zip(times) {
+            if let Some(RecordTime::TimestampMs(ms)) = time {
+                ends.unread_since_ms = Some(ms);
+            }
+        }
+    }
+    all
+}
+
+/// Returns whether this broker coordinates the table's group, and has stored the positions.
+pub async fn commit_locally(broker: &Broker, query: &CommitTablePositions) -> bool {
+    let (image, group_id) = (broker.image(), group_of(query));
+    let Some(topic) = image.topics.by_id(TopicId(query.topic_id)) else { return false };
+    let partition = |&(partition_index, committed_offset, epoch): &TablePosition| OffsetCommitRequestPartition {
+        partition_index,
+        committed_offset,
+        committed_leader_epoch: epoch.unwrap_or(-1),
+        ..Default::default()
+    };
+    let existing = query.positions.iter().filter(|position| topic.partitions.find(position.0).is_some());
+    let topics = vec![OffsetCommitRequestTopic {
+        name: topic.name.to_string(),
+        topic_id: Uuid(query.topic_id),
+        partitions: existing.take(topic.partitions.len()).map(partition).collect(),
+        ..Default::default()
+    }];
+    let request = OffsetCommitRequest {
+        group_id: group_id.clone(),
+        generation_id_or_member_epoch: -1,
+        topics,
+        ..Default::default()
+    };
+    let caller = Caller { version: 9, ..Caller::default() };
+    let response = broker.groups.request(&group_id, &caller, GroupRequest::OffsetCommit(request)).await;
+    response.into_offset_commit().topics.iter().flat_map(|topic| &topic.partitions).all(|it| it.error_code == 0)
+}
+
+fn group_of(query: &CommitTablePositions) -> String {
+    format!("ottla.table.{}", TopicId(query.topic_id))
+}

@@ -1,0 +1,73 @@
+//! `ottla tier`: the state of tiered storage and backups, and the two decisions that only an operator can make.
+mod claim;
+mod resolve;
+mod status;
+
+use clap::Subcommand;
+use env::Env;
+use serde_json::Value;
+
+use crate::command_error::Failure;
+use crate::operation::PlanArgs;
+use crate::standard_streams::Console;
+
+#[derive(Debug, Subcommand)]
+pub enum TierCommand {
+    /// Show who owns the bucket, how far each partition is uploaded, and why an upload waits
+    Status(status::Status),
+    /// Make this cluster the owner of the bucket; any other cluster stops writing to it
+    Claim(claim::Claim),
+    /// End the conflicts between a topic's logs and the bucket; the losing records are set aside
+    Resolve(resolve::Resolve),
+}
+
+pub async fn run(command: TierCommand, env: Env, console: &mut Console) -> Result<(), Failure> {
+    match command {
+        TierCommand::Claim(claim) => Box::pin(claim.run(&env, console)).await,
+        TierCommand::Resolve(resolve) => Box::pin(resolve.run(&env, console)).await,
+        TierCommand::Status(status) => Box::pin(status.run(&env, console)).await,
+    }
+}
+
+/// Other commands go on without a terminal, but a script must not take over another cluster's records by accident.
+fn require_consent(args: &PlanArgs, console: &Console) -> Result<(), Failure> {
+    match args.dry_run || args.yes || console.input_is_terminal {
+        true => Ok(()),
+        false => Err(Failure::usage("nothing was changed, as there is no terminal to ask on").remedy("add --yes")),
+    }
+}
+
+/// Turns the 64-bit numbers of a broker's response, which are strings for the sake of JavaScript, into numbers.
+pub(crate) fn with_numbers(mut json: Value) -> Value {
+    const ENDINGS: [&str; 9] = ["_bytes", "_end", "_id", "_ms", "_offset", "_records", "_start", "files", "rows"];
+    match &mut json {
+        Value::Array(items) => items.iter_mut().for_each(|item| *item = with_numbers(item.take())),
+        Value::Object(fields) => {
+            for (key, value) in fields {
+                let text = value.as_str().filter(|_| ENDINGS.iter().any(|ending| key.ends_with(ending)));
+                *value = match text.and_then(|text| text.parse::<i64>().ok()) {
+                    Some(number) => number.into(),
+                    None => with_numbers(value.take()),
+                };
+            }
+        }
+        _ => {}
+    }
+    json
+}
+
+#[cfg(test)]
+mod tests {
+    use private_api::tier::{OpenTransaction, PartitionTier};
+
+    use super::*;
+    use crate::table_output::to_json;
+
+    #[test]
+    fn every_number_of_a_partition_becomes_a_number_and_a_numeric_name_stays_a_string() {
+        let (some, open_transaction) = (Some(Default::default()), Some(OpenTransaction::default()));
+        let status = PartitionTier { topic: "7".to_owned(), open_transaction, ..PartitionTier::default() };
+        let json = with_numbers(to_json([PartitionTier { tiered_end: some, last_stable_offset: some, ..status }]));
+        assert!(json[0]["topic"] == "7" && !json.to_string().contains("\"0\""), "{json}");
+    }
+}

@@ -1,0 +1,117 @@
+//! `ottla tier resolve` lists the partitions of a topic that conflict with the bucket, asks, and keeps one side.
+//! With `--rebuild-head` it asks every leader, since one that has no work may not know that its head is damaged.
+use clap::{Args, ValueEnum};
+use client::admin::tier_status::{self, ReplicaTier};
+use env::Env;
+use private_api::tier::{DescribeTier, Keep, TierState};
+use serde_json::json;
+
+use crate::command_error::Failure;
+use crate::operation::PlanArgs;
+use crate::standard_streams::Console;
+use crate::table_output::{Output, counted, to_json};
+
+#[derive(Args, Debug)]
+pub struct Resolve {
+    /// Topic whose conflicts to end
+    #[arg(add = crate::completions::topics())]
+    topic: String,
+
+    /// Whose records the partitions continue with
+    #[arg(long, value_enum, required_unless_present = "rebuild_head")]
+    keep: Option<Side>,
+
+    /// Rebuild damaged or missing heads from the objects in the bucket
+    #[arg(long, conflicts_with = "keep")]
+    rebuild_head: bool,
+
+    /// Only these partitions
+    #[arg(short, long, value_delimiter = ',')]
+    partition: Vec<i32>,
+
+    #[command(flatten)]
+    plan: PlanArgs,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Side {
+    Log,
+    Bucket,
+}
+
+impl Resolve {
+    pub(super) async fn run(self, env: &Env, console: &mut Console) -> Result<(), Failure> {
+        let (session, topic) = (self.plan.connect.session(env, console)?, &self.topic);
+        let only_problems = !self.rebuild_head;
+        let query = DescribeTier { topic: Some(topic.clone()), only_problems, ..DescribeTier::default() };
+        let report = tier_status::describe(&session, query).await?;
+        let is_chosen = |index: &i32| self.partition.is_empty() || self.partition.contains(index);
+        let (leaders, followers): (Vec<ReplicaTier>, Vec<ReplicaTier>) = (report.replicas.into_iter())
+            .filter(|it| {
+                (self.rebuild_head || it.status.state == TierState::Conflict) && is_chosen(&it.status.partition)
+            })
+            .partition(|it| it.status.is_leader);
+        let keep = match self.keep {
+            Some(Side::Log) => Keep::Log,
+            Some(Side::Bucket) => Keep::Bucket,
+            None => Keep::Objects,
+        };
+        match self.plan.output {
+            Output::Json => {
+                let conflicts = super::with_numbers(to_json(&leaders));
+                console.print(&json!({ "keep": keep, "conflicts": conflicts }).to_string())?;
+            }
+            Output::Table if leaders.is_empty() => {}
+            Output::Table => super::status::print_replicas(&leaders, console)?,
+        }
+        console.flush()?;
+        let mut failures: Vec<Failure> = report.errors.into_iter().map(Failure::from).collect();
+        if leaders.is_empty() && self.rebuild_head {
+            let what = format!("no leader that was asked keeps a chosen partition of {topic} in the bucket");
+            failures.push(Failure::new(what).remedy("find partitions without a leader with `ottla cluster health`"));
+            return console.end(failures);
+        }
+        if leaders.is_empty() {
+            console.say(&format!("no leader that was asked has a conflict of {topic} with the bucket"));
+            if let Some(ReplicaTier { broker, status }) = followers.first() {
+                let what = format!("the follower of {topic}/{} on broker {broker} has a conflict", status.partition);
+                failures.push(Failure::new(what).remedy("check that this broker has the leader's ottla.tier.url"));
+            }
+            return console.end(failures);
+        }
+        let (effect, question) = effect_and_question(keep, leaders.len() as u64, topic);
+        console.say(&effect);
+        if self.plan.dry_run {
+            console.say("nothing was changed, as this is a dry run");
+            return console.end(failures);
+        }
+        super::require_consent(&self.plan, console)?;
+        console.confirm(env, self.plan.yes, &question, "nothing was changed").await?;
+        for leader in &leaders {
+            match tier_status::resolve(&session, leader, keep).await {
+                Ok(done) => console.say(&format!("{topic}/{}: {done}", leader.status.partition)),
+                Err(error) => {
+                    let message = format!("{topic}/{}: {}", leader.status.partition, error.message);
+                    failures.push(client::Error { message, ..error }.into());
+                }
+            }
+        }
+        console.end(failures)
+    }
+}
+
+fn effect_and_question(keep: Keep, count: u64, topic: &str) -> (String, String) {
+    let loser = match keep {
+        Keep::Log => "bucket",
+        Keep::Bucket => "log",
+        Keep::Objects => {
+            let effect = "Only a head that is damaged or missing is replaced, and no object is deleted.";
+            return (effect.to_owned(), format!("check {} of {topic}?", counted(count, "head")));
+        }
+    };
+    let effect = format!(
+        "Consumers can no longer read the records that only the {loser} has. Those are set aside, and may have been \
+         acknowledged."
+    );
+    (effect, format!("resolve {} of {topic}?", counted(count, "conflict")))
+}

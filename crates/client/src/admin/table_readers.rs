@@ -1,0 +1,190 @@
+//! Writes the lines with which DuckDB, PyIceberg and Spark read a table. They have placeholders, and never credentials.
+use std::fmt::Write;
+
+use private_api::catalog_endpoint::{CatalogLogin, FindCatalogEndpoint};
+use private_api::tables::TableStatus;
+use serde::Serialize;
+
+use crate::inspect::ask_all;
+use crate::shell_words::{is_invisible, quoted};
+use crate::{Address, Session};
+
+const SPARK_PACKAGE: &str = "org.apache.iceberg:iceberg-spark-runtime-4.1_2.13:1.12.0";
+
+/// How to read a table. A reader is null if it has no way to.
+#[derive(Debug, Default, Serialize, schemars::JsonSchema)]
+pub struct TableReaders {
+    /// The URL of the REST catalog. It is null if the lines read the table from its location.
+    pub catalog_url: Option<String>,
+    /// SQL statements.
+    pub duckdb: Option<String>,
+    /// Python code.
+    pub pyiceberg: Option<String>,
+    /// A shell command.
+    pub spark: Option<String>,
+    /// What the user has to fill in or to know.
+    pub notes: Vec<String>,
+}
+
+/// `url` replaces the address of the embedded catalog, which a proxy or a container may have changed.
+pub async fn find(session: &Session, table: &TableStatus, url: Option<&str>) -> TableReaders {
+    if let Some(external) = &table.catalog_url {
+        return through_catalog(table, external, CatalogLogin::Token);
+    }
+    let responses = ask_all(session, &FindCatalogEndpoint { topic: table.topic.clone() }).await.unwrap_or_default();
+    let cluster = session.client.cluster();
+    let found = responses.into_iter().find_map(|(broker, endpoint)| {
+        let endpoint = endpoint.ok()??;
+        let host = endpoint.host.or_else(|| Some(cluster.brokers.get(&broker)?.address.host.clone()))?;
+        let (scheme, address) =
+            (if endpoint.has_tls { "https" } else { "http" }, Address { host, port: endpoint.port });
+        Some((format!("{scheme}://{address}/iceberg"), endpoint.login))
+    });
+    match found {
+        Some((_, CatalogLogin::Other)) => from_location(table, "The catalog takes neither passwords nor tokens"),
+        Some((own, login)) => through_catalog(table, url.unwrap_or(&own), login),
+        None => from_location(table, "No broker that has responded serves the catalog on ottla.console.listener"),
+    }
+}
+
+fn through_catalog(table: &TableStatus, url: &str, login: CatalogLogin) -> TableReaders {
+    let (url, is_external) = (shown_url(url), table.catalog_url.is_some());
+    let (for_duckdb, for_python, for_spark, note): (&str, &str, &[&str], _) = match login {
+        CatalogLogin::None | CatalogLogin::Other => ("AUTHORIZATION_TYPE 'none'", "", &[], None),
+        CatalogLogin::Password => (
+            "AUTHORIZATION_TYPE 'none',\n  EXTRA_HTTP_HEADERS MAP {'Authorization': 'Basic ' || to_base64(encode('USER:PASSWORD'))}",
+            r#", auth={"type": "basic", "basic": {"username": "USER", "password": "PASSWORD"}}"#,
+            &["rest.auth.type=basic", "rest.auth.basic.username=USER", "rest.auth.basic.password=PASSWORD"],
+            Some("Replace USER and PASSWORD with those of a Kafka user who may read the topic."),
+        ),
+        CatalogLogin::Token => (
+            "TOKEN 'TOKEN'",
+            r#", token="TOKEN""#,
+            &["token=TOKEN"],
+            Some(match is_external {
+                true => {
+                    "Replace WAREHOUSE with ottla.table.catalog.warehouse, and TOKEN with a token for that catalog."
+                }
+                false => "Replace TOKEN with the OAuth token of a Kafka user who may read the topic.",
+            }),
+        ),
+    };
+    let (warehouse, of_python) = if is_external { ("WAREHOUSE", r#", warehouse="WAREHOUSE""#) } else { ("ottla", "") };
+    let name = |quote: char| table.name.split('.').map(|part| enclosed(part, quote)).collect::<Vec<_>>().join(".");
+    let duckdb = format!(
+        "ATTACH '{warehouse}' AS ottla (TYPE iceberg, ENDPOINT {}, {for_duckdb});\nSELECT * FROM ottla.{} LIMIT 10;",
+        enclosed(&url, '\''),
+        name('"')
+    );
+    let pyiceberg = format!(
+        "from pyiceberg.catalog import load_catalog\n\
+         catalog = load_catalog(\"ottla\", type=\"rest\", uri={}{of_python}{for_python})\n\
+         print(catalog.load_table({}).scan(limit=10).to_arrow())",
+        python_string(&url),
+        python_string(&table.name)
+    );
+    let (uri, is_local) = (format!("uri={url}"), location(table).is_some_and(|it| it.starts_with("file:")));
+    let mut settings = vec!["type=rest", uri.as_str()];
+    settings.extend(is_external.then_some("warehouse=WAREHOUSE"));
+    settings.extend(is_local.then_some("io-impl=org.apache.iceberg.hadoop.HadoopFileIO"));
+    settings.extend(for_spark);
+    let mut spark = format!(
+        "spark-sql --packages {SPARK_PACKAGE} \\\n  --conf spark.sql.catalog.ottla=org.apache.iceberg.spark.SparkCatalog"
+    );
+    for setting in settings {
+        let _ = write!(spark, " \\\n  --conf {}", quoted(&format!("spark.sql.catalog.ottla.{setting}")));
+    }
+    let _ = write!(spark, " \\\n  -e {}", quoted(&format!("SELECT * FROM ottla.{} LIMIT 10", name('`'))));
+    let notes = note.into_iter().chain(store_note(table)).map(str::to_owned).collect();
+    TableReaders { catalog_url: Some(url), duckdb: Some(duckdb), pyiceberg: Some(pyiceberg), spark: Some(spark), notes }
+}
+
+fn from_location(table: &TableStatus, why: &str) -> TableReaders {
+    let Some(location) = location(table) else {
+        let notes = vec![format!("{why}, and the table's location is not known yet.")];
+        return TableReaders { notes, ..TableReaders::default() };
+    };
+    let duckdb = format!("SELECT * FROM iceberg_scan({}) LIMIT 10;", enclosed(location, '\''));
+    let pyiceberg = format!(
+        "from pyiceberg.table import StaticTable\nprint(StaticTable.from_metadata({}).scan(limit=10).to_arrow())",
+        python_string(location)
+    );
+    let mut notes = vec![format!("{why}, so these lines read the table from its location.")];
+    notes.extend(store_note(table).map(str::to_owned));
+    TableReaders { duckdb: Some(duckdb), pyiceberg: Some(pyiceberg), notes, ..TableReaders::default() }
+}
+
+fn location(table: &TableStatus) -> Option<&str> {
+    table.contents.as_ref().map(|contents| contents.location.as_str())
+}
+
+fn store_note(table: &TableStatus) -> Option<&'static str> {
+    Some(match location(table)?.starts_with("file:") {
+        true => "The table is in a directory, which the reader must have under the same path.",
+        false => "The reader needs its own credentials for the bucket, and Spark also Iceberg's bundle for that cloud.",
+    })
+}
+
+/// Removes the credentials of a URL, and percent-encodes what a URL cannot have.
+fn shown_url(url: &str) -> String {
+    let (scheme, rest) = url.split_at(url.find("://").map_or(0, |at| at + "://".len()));
+    let authority = rest.split('/').next().unwrap_or_default();
+    let rest = &rest[authority.rfind('@').map_or(0, |at| at + 1)..];
+    let mut shown = String::new();
+    for byte in scheme.bytes().chain(rest.trim_end_matches('/').bytes()) {
+        match byte.is_ascii_alphanumeric() || b"-._~:/[]%@?=&+,".contains(&byte) {
+            true => shown.push(byte.into()),
+            false => shown += &format!("%{byte:02X}"),
+        }
+    }
+    shown
+}
+
+/// Quotes a string or a name of SQL, which has no escapes for the characters that a terminal would obey.
+fn enclosed(text: &str, quote: char) -> String {
+    format!("{quote}{}{quote}", text.replace(is_invisible, "\u{fffd}").replace(quote, &format!("{quote}{quote}")))
+}
+
+fn python_string(text: &str) -> String {
+    serde_json::Value::from(text.replace(is_invisible, "\u{fffd}")).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use private_api::tables::TableContents;
+
+    use super::*;
+
+    fn table(location: &str) -> TableStatus {
+        let contents = Some(TableContents { location: location.to_owned(), ..TableContents::default() });
+        TableStatus { name: "select.2024".to_owned(), contents, ..TableStatus::default() }
+    }
+
+    #[test]
+    fn names_urls_and_locations_stay_text() {
+        let readers = through_catalog(&table("s3://b/t"), "http://al:secret@h:1/a'\"$(b)\n/", CatalogLogin::None);
+        assert_eq!(
+            readers.duckdb.unwrap(),
+            "ATTACH 'ottla' AS ottla (TYPE iceberg, ENDPOINT 'http://h:1/a%27%22%24%28b%29%0A', AUTHORIZATION_TYPE 'none');\n\
+             SELECT * FROM ottla.\"select\".\"2024\" LIMIT 10;"
+        );
+        assert!(readers.spark.unwrap().ends_with("-e 'SELECT * FROM ottla.`select`.`2024` LIMIT 10'"));
+        let readers = from_location(&table("file:///it's \"a\"\u{1b}"), "");
+        assert_eq!(readers.duckdb.unwrap(), "SELECT * FROM iceberg_scan('file:///it''s \"a\"\u{fffd}') LIMIT 10;");
+        assert!(readers.pyiceberg.unwrap().contains("from_metadata(\"file:///it's \\\"a\\\"\u{fffd}\")"));
+    }
+
+    #[test]
+    fn every_reader_gets_the_placeholders_of_the_login() {
+        for (login, has_password, has_token) in [
+            (CatalogLogin::None, false, false),
+            (CatalogLogin::Password, true, false),
+            (CatalogLogin::Token, false, true),
+        ] {
+            let TableReaders { duckdb, pyiceberg, spark, notes, .. } = through_catalog(&table(""), "http://h", login);
+            for text in [duckdb.unwrap(), pyiceberg.unwrap(), spark.unwrap(), notes.concat()] {
+                assert_eq!((text.contains("PASSWORD"), text.contains("TOKEN")), (has_password, has_token), "{text}");
+            }
+        }
+    }
+}

@@ -1,0 +1,64 @@
+// The table of the partitions that are tiered or backed up: their offsets and bytes in both tiers, and why an upload waits.
+import { Badge, Empty, MISSING, PagedTable, Sentence, TopicLink, formatBytes, formatDuration, formatInteger, html } from '../../kit.js';
+
+/**
+ * @typedef {object} Replica
+ * @property {string} topic
+ * @property {number} partition
+ * @property {number} broker
+ * @property {boolean} is_leader
+ * @property {keyof typeof MODES} mode
+ * @property {keyof typeof STATES} state
+ * @property {string | null} reason
+ * @property {boolean} is_problem
+ * @property {string} log_start
+ * @property {string} local_start
+ * @property {string | null} tiered_end
+ * @property {string} local_bytes
+ * @property {string} remote_bytes
+ * @property {string} lag_bytes
+ * @property {string} lag_ms
+ */
+
+const MODES = { 'tiered': 'Tiered', 'copy-disabled': 'Copy disabled', 'backup': 'Backup', 'switching-off': 'Switching off', 'suspended': 'Suspended' };
+const STATES = {
+  'unknown': ['info', 'Unknown'],
+  'up-to-date': ['good', 'Up to date'],
+  'waiting': ['info', 'Waiting'],
+  'uploading': ['info', 'Uploading'],
+  'blocked': ['warn', 'Blocked'],
+  'conflict': ['bad', 'Conflict'],
+};
+
+/** @param {string} lagMs */
+export const formatWait = (lagMs) => (lagMs === '0' ? MISSING : formatDuration(lagMs));
+
+/**
+ * @param {boolean} isOfTopic
+ * @returns {import('../../components/table.js').Column<Replica>[]}
+ */
+function columns(isOfTopic) {
+  return [
+    { key: 'partition', label: 'Partition', sort: true, cell: (row) =>
+      (isOfTopic ? html`<b>${row.partition}</b>` : html`<${TopicLink} name=${row.topic} tab="bucket" /> <span class="hint">${row.partition}</span>`) },
+    { key: 'broker', label: 'Broker', sort: true, optional: true, cell: (row) => (row.is_leader ? row.broker : `${row.broker} (follower)`) },
+    { key: 'mode', label: 'Mode', optional: true, cell: (row) => MODES[row.mode] },
+    { key: 'state', label: 'State', sort: true, cell: (row) =>
+      html`<${Badge} dot tone=${row.is_problem ? 'bad' : STATES[row.state][0]}>${STATES[row.state][1]}<//>` },
+    { key: 'local_start', label: 'Local start', numeric: true, optional: true, cell: (row) => formatInteger(row.local_start) },
+    { key: 'tiered_end', label: 'Tiered end', numeric: true, optional: true, cell: (row) => formatInteger(row.tiered_end) },
+    { key: 'local_bytes', label: 'Local', sort: true, numeric: true, optional: true, cell: (row) => formatBytes(row.local_bytes) },
+    { key: 'remote_bytes', label: 'Remote', sort: true, numeric: true, cell: (row) => formatBytes(row.remote_bytes) },
+    { key: 'lag_bytes', label: 'Lag', sort: true, numeric: true, cell: (row) => formatBytes(row.lag_bytes) },
+    { key: 'lag_ms', label: 'Waited', sort: true, numeric: true, optional: true, cell: (row) => formatWait(row.lag_ms) },
+  ];
+}
+
+/** @param {{ topic?: string }} props */
+export function TierPartitions({ topic }) {
+  return html`<${PagedTable} id="partitions" label="Partitions" path="tier/partitions" args=${{ topic }} columns=${columns(!!topic)}
+    sort=${topic ? 'partition' : 'state'} filter=${!topic} quiet=${!topic}
+    rowKey=${(/** @type {Replica} */ row) => `${row.topic}/${row.partition}/${row.broker}`}
+    detail=${(/** @type {Replica} */ row) => row.reason && html`<p class="hint"><${Sentence} text=${row.reason} /></p>`}
+    empty=${html`<${Empty} title="No partition is tiered or backed up" />`} />`;
+}

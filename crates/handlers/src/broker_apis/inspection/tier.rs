@@ -1,0 +1,40 @@
+//! Handles the queries about tiered storage. The state of a partition needs Describe on its topic, and that of the broker
+//! needs Describe on the cluster. Resolving a conflict needs Alter on the cluster.
+use broker_services::required_acl_permissions::On;
+use data_plane::request_context::Call;
+use private_api::tier::{BrokerTier, DescribeTier, NodeTier, ResolveTierConflict};
+use protocol::{ApiKey, ErrorCode};
+use replication::tiering::ResolveError;
+
+use super::refusal::Refusal;
+
+pub(super) async fn describe(call: &Call, query: DescribeTier) -> Result<BrokerTier, Refusal> {
+    let (broker, sees_cluster) = (&call.broker, call.may_as(ApiKey::DescribeLogDirs, On::Cluster));
+    if let Some(topic) = &query.topic {
+        call.check_as(ApiKey::ListOffsets, On::Topic(topic))?;
+        broker.image().topics.by_name(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    }
+    let Some(tiering) = &broker.tiering else {
+        let problems = broker.replicas.missing_store_notice().into_iter().collect();
+        let node = NodeTier { broker: broker.node_id.0, problems, ..NodeTier::default() };
+        return Ok(BrokerTier { node: sees_cluster.then_some(node), ..BrokerTier::default() });
+    };
+    let listed = tiering.describe(&query, &|topic| call.may_as(ApiKey::ListOffsets, On::Topic(topic)));
+    Ok(BrokerTier { node: sees_cluster.then(|| tiering.describe_node()), ..listed })
+}
+
+pub(super) async fn resolve(call: &Call, query: ResolveTierConflict) -> Result<String, Refusal> {
+    let checked = call.check_as(ApiKey::AlterReplicaLogDirs, On::Cluster);
+    checked.map_err(|code| Refusal::new(code, "this needs Alter on the cluster"))?;
+    let assigned =
+        call.broker.image().topics.by_name(&query.topic).map(|it| it.partitions.find(query.partition).is_some());
+    if assigned != Some(true) {
+        return Err(ErrorCode::UnknownTopicOrPartition.into());
+    }
+    let tiering = call.broker.tiering.as_ref().ok_or_else(|| Refusal::invalid("this broker has no ottla.tier.url"))?;
+    tiering.resolve(&query.topic, query.partition, query.keep).await.map_err(|error| match error {
+        ResolveError::Failed(reason) => Refusal::new(ErrorCode::KafkaStorageError, reason),
+        ResolveError::NotLeader => ErrorCode::NotLeaderOrFollower.into(),
+        ResolveError::Refused(reason) => Refusal::invalid(reason),
+    })
+}

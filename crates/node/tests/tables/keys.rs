@@ -1,0 +1,149 @@
+//! Tests the effect of each config of tables with the embedded catalog, and that of a table on retention and compaction.
+use protocol::ErrorCode;
+use record::Offset;
+
+use super::{PROMPT, contents, count_keys, rows, table};
+use crate::test_client::records::{batch_of, produce_request};
+use crate::tiering::fixture::{BucketCluster, TOPIC, VALUE_BYTES, with_bucket};
+
+#[test]
+fn the_mode_says_whether_and_how_records_are_written_and_a_new_name_begins_a_new_table() {
+    with_bucket(1, "", |cluster| async move {
+        cluster.create(TOPIC, &[1], "ottla.table.commit.ms=1000").await;
+        // No value has the id of a schema, so each one fails in the mode `schema`.
+        for (config, expected) in
+            [("ottla.table=raw", (2, 0)), ("ottla.table=schema", (4, 2)), ("ottla.table.name=post.archive", (6, 6))]
+        {
+            assert_eq!(count_keys(&cluster, "tables/post/archive/"), 0);
+            cluster.configure(config).await;
+            cluster.write(TOPIC, 2).await;
+            cluster.until_it_is(expected, |it| (rows(it), contents(it).failed_records.0)).await;
+        }
+        assert!(count_keys(&cluster, "tables/post/archive/data/") > 0);
+        cluster.configure("ottla.table=off").await;
+        let before = count_keys(&cluster, "tables/");
+        cluster.write(TOPIC, 2).await;
+        cluster.sleep(20.0).await;
+        assert_eq!(count_keys(&cluster, "tables/"), before);
+    });
+}
+
+#[test]
+fn new_records_wait_for_the_commit_interval() {
+    with_bucket(1, "", |cluster| async move {
+        cluster.create(TOPIC, &[1], "ottla.table=raw").await;
+        for (interval_s, count) in [(20, 1), (60, 3)] {
+            cluster.configure(&format!("ottla.table.commit.ms={}", interval_s * 1000)).await;
+            // A new writer commits its first records at once.
+            cluster.write(TOPIC, 1).await;
+            cluster.until_it_is(count, rows).await;
+            cluster.write(TOPIC, 1).await;
+            let waited = cluster.until_it_is(count + 1, rows).await;
+            assert!(waited.as_secs().abs_diff(interval_s) < 4, "{waited:?}");
+        }
+    });
+}
+
+#[test]
+fn writers_share_the_partitions() {
+    with_bucket(1, "", |cluster| async move {
+        assert_eq!(cluster.try_create(TOPIC, 3, &[1], PROMPT).await, ErrorCode::None);
+        for (round, (configured, running)) in (1..).zip([(1, 1), (2, 2), (8, 3)]) {
+            cluster.configure(&format!("ottla.table.writers={configured}")).await;
+            for partition in 0..3 {
+                cluster.ask(1, &produce_request(TOPIC, partition, batch_of("a")), 9).await;
+            }
+            cluster.sleep(10.0).await;
+            assert_eq!((table(&cluster).writers.len(), rows(&cluster)), (running, 3 * round));
+        }
+    });
+}
+
+#[test]
+fn the_files_of_tables_are_below_their_url() {
+    for (keys, expected) in [("", [1, 0]), ("ottla.table.url=s3://lake/own", [0, 1])] {
+        with_bucket(1, keys, move |cluster| async move {
+            cluster.create(TOPIC, &[1], PROMPT).await;
+            cluster.write(TOPIC, 1).await;
+            cluster.until_it_is(1, rows).await;
+            let counts = ["tables", "own"].map(|root| count_keys(&cluster, &format!("{root}/kafka/letters/data/")));
+            assert_eq!(counts, expected);
+        });
+    }
+}
+
+#[test]
+fn retention_waits_for_a_table_for_as_long_again_but_not_on_a_full_disk() {
+    for (is_store_down, disk_percent, kept_s, rows_and_gaps) in
+        [(false, 10, 60, (10, 0)), (true, 10, 120, (1, 1)), (true, 90, 60, (1, 1))]
+    {
+        let keys = "log.retention.check.interval.ms=1000 ottla.balance.disk.percent.max=80";
+        with_bucket(1, keys, move |cluster| async move {
+            cluster.create(TOPIC, &[1], &format!("{PROMPT} retention.ms=60000")).await;
+            cluster.write(TOPIC, 1).await;
+            cluster.until_it_is(1, rows).await;
+            cluster.store.set_down(is_store_down);
+            cluster.write(TOPIC, 9).await;
+            cluster.fill_disk(1, disk_percent);
+            let kept = cluster.until_it_is([10; 3], |it| it.offsets(1)).await;
+            assert!(kept.as_secs().abs_diff(kept_s) < 10, "{kept:?} instead of {kept_s} s");
+            cluster.store.set_down(false);
+            cluster.until_it_is(rows_and_gaps, |it| (rows(it), contents(it).gaps.len())).await;
+        });
+    }
+}
+
+/// A backup would pause the cleaner while it waits for the store.
+const COMPACTED: &str = "cleanup.policy=compact min.cleanable.dirty.ratio=0 ottla.backup=false";
+
+/// How many records a replica has. They all have one key, so compaction leaves one besides those of the active segment.
+fn records_on(cluster: &BucketCluster, id: i32) -> u64 {
+    cluster.log(id, TOPIC).size_bytes_from(Offset::ZERO) / VALUE_BYTES as u64
+}
+
+#[test]
+fn compaction_waits_for_a_table_on_every_replica() {
+    with_bucket(2, "log.cleaner.backoff.ms=1000", |mut cluster| async move {
+        let on_both = |it: &BucketCluster| [1, 2].map(|id| records_on(it, id));
+        cluster.create(TOPIC, &[2, 1], &format!("{PROMPT} {COMPACTED}")).await;
+        cluster.write(TOPIC, 7).await;
+        cluster.until_it_is([2, 2], on_both).await;
+        cluster.store.set_down(true);
+        cluster.write(TOPIC, 9).await;
+        cluster.sleep(30.0).await;
+        assert_eq!(on_both(&cluster), [11, 11]);
+        cluster.kill(2).await;
+        cluster.store.set_down(false);
+        cluster.until_it_is((16, 2), |it| (rows(it), records_on(it, 1))).await;
+    });
+}
+
+#[test]
+fn compaction_waits_for_a_table_neither_beyond_the_maximum_lag_nor_on_a_full_disk() {
+    for (config, disk_percent, kept_s) in [("max.compaction.lag.ms=60000", 10, 60), ("", 90, 0)] {
+        with_bucket(1, "log.cleaner.backoff.ms=1000 ottla.balance.disk.percent.max=80", move |cluster| async move {
+            cluster.create(TOPIC, &[1], &format!("{PROMPT} {COMPACTED} {config}")).await;
+            cluster.write(TOPIC, 1).await;
+            cluster.until_it_is(1, rows).await;
+            cluster.store.set_down(true);
+            cluster.write(TOPIC, 9).await;
+            cluster.fill_disk(1, disk_percent);
+            let kept = cluster.until_it_is(2, |it| records_on(it, 1)).await;
+            assert!(kept.as_secs().abs_diff(kept_s) < 15, "{kept:?} instead of {kept_s} s");
+            cluster.store.set_down(false);
+            cluster.until_it_is(3, rows).await;
+        });
+    }
+}
+
+#[test]
+fn a_table_that_begins_on_a_compacted_topic_gets_what_is_there() {
+    with_bucket(1, "log.cleaner.backoff.ms=1000", |cluster| async move {
+        cluster.create(TOPIC, &[1], COMPACTED).await;
+        cluster.write(TOPIC, 7).await;
+        cluster.until_it_is(2, |it| records_on(it, 1)).await;
+        cluster.configure(PROMPT).await;
+        cluster.write(TOPIC, 6).await;
+        cluster.until_it_is((8, 0, 2), |it| (rows(it), contents(it).gaps.len(), records_on(it, 1))).await;
+    });
+}

@@ -1,0 +1,91 @@
+//! Tests the backup of compacted topics.
+use protocol::Records;
+use record::{BatchBuilder, Batches, Timestamp};
+
+use super::fixture::*;
+
+const KEYS: &str = "ottla.tier.lag.max.ms=2000 log.cleaner.backoff.ms=100";
+const COMPACTED: &str = "cleanup.policy=compact min.cleanable.dirty.ratio=0 delete.retention.ms=2000";
+
+async fn put(cluster: &BucketCluster, key: &str, value: Option<&[u8]>) {
+    let mut batch = BatchBuilder::default();
+    batch.append(Timestamp(cluster.now_ms()), Some(key.as_bytes()), value);
+    cluster.produce(TOPIC, batch).await;
+}
+
+/// The keys of all records of [`TOPIC`] on node 2, tombstones included, without repetitions.
+async fn keys(cluster: &BucketCluster) -> Vec<String> {
+    let (mut keys, mut next) = (Vec::new(), 0);
+    while next < cluster.offsets(2)[2] {
+        let data = cluster.fetch(2, &fetch_request(&[(TOPIC, next)])).await;
+        let Some(Records::InMemory(bytes)) = data.records.filter(|_| data.error_code == 0) else { panic!("at {next}") };
+        assert!(!bytes.is_empty(), "nothing at offset {next}");
+        for batch in Batches::new(&bytes).flatten() {
+            let records = record::Records::new(&batch, batch.body()).unwrap().flatten();
+            keys.extend(records.map(|record| String::from_utf8_lossy(record.key.unwrap()).into_owned()));
+            next = batch.next_offset().0;
+        }
+    }
+    keys.dedup();
+    keys
+}
+
+#[test]
+fn a_key_that_is_deleted_during_an_outage_does_not_return_from_the_backup() {
+    with_bucket(2, KEYS, |mut cluster| async move {
+        cluster.create(TOPIC, &[2], COMPACTED).await;
+        put(&cluster, "deleted", Some(b"value")).await;
+        put(&cluster, "kept", Some(b"value")).await;
+        cluster.until_it_is(2, BucketCluster::tiered_end).await;
+        cluster.store.set_down(true);
+        put(&cluster, "deleted", None).await;
+        for _ in 0..3 {
+            cluster.write(TOPIC, 4).await;
+            cluster.sleep(100.0).await;
+        }
+        assert_eq!(keys(&cluster).await, ["kept", "key"]);
+        cluster.store.set_down(false);
+        cluster.until_it_is(15, BucketCluster::tiered_end).await;
+        cluster.lose_disk(2).await;
+        cluster.sleep(20.0).await;
+        cluster.start([2]).await.unwrap();
+        assert!(cluster.elects_uncleanly().await);
+        assert_eq!(cluster.offsets(2), [0, 0, 15]);
+        assert_eq!(keys(&cluster).await, ["kept", "key"]);
+    });
+}
+
+#[test]
+fn a_backup_shrinks_with_its_log_which_stays_local() {
+    with_bucket(2, KEYS, |cluster| async move {
+        cluster.create(TOPIC, &[2], COMPACTED).await;
+        for _ in 0..20 {
+            cluster.write(TOPIC, 2).await;
+            cluster.sleep(3.0).await;
+        }
+        cluster.sleep(260.0).await;
+        let objects = cluster.objects(cluster.key(TOPIC));
+        let stored_bytes: usize = objects.iter().map(|key| cluster.store.object(key).unwrap().len()).sum();
+        assert!(stored_bytes < 8 * VALUE_BYTES, "{stored_bytes} bytes in {objects:?}");
+        assert_eq!((cluster.tiered_end(), cluster.offsets(2)), (40, [0, 0, 40]));
+    });
+}
+
+#[test]
+fn the_cleaner_pauses_during_an_upload() {
+    with_bucket(2, KEYS, |cluster| async move {
+        cluster.create(TOPIC, &[2], COMPACTED).await;
+        // The first upload uses up the rate, and the second waits for it.
+        cluster.configure("remote.log.manager.copy.max.bytes.per.second=1").await;
+        for _ in 0..2 {
+            cluster.write(TOPIC, 1).await;
+            cluster.sleep(5.0).await;
+        }
+        cluster.write(TOPIC, 8).await;
+        cluster.sleep(30.0).await;
+        let progress = |it: &BucketCluster| (it.log(2, TOPIC).compacted_end().0, it.tiered_end());
+        assert_eq!(progress(&cluster), (0, 1));
+        cluster.configure("remote.log.manager.copy.max.bytes.per.second=1000000000").await;
+        cluster.until_it_is((9, 10), progress).await;
+    });
+}

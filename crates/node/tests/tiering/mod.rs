@@ -1,0 +1,12 @@
+//! Tests tiered storage, backups and restores on simulated nodes with a simulated object store.
+mod backups;
+mod copy_tier;
+pub mod fixture;
+mod keys;
+mod metrics;
+mod reads;
+mod replicas;
+mod reported_elsewhere;
+mod resolve;
+mod restores;
+mod rollbacks;

@@ -1,0 +1,147 @@
+//! `ottla cluster restore` prints its plan, and restores a cluster from its bucket. It lives here and not among the
+//! client commands, because it reads a node's configuration.
+use std::time::Duration;
+
+use cli::{Console, Failure, Output, Restore, Table, counted, printable, time_span};
+use env::Env;
+use node::cluster_restore::{Purpose, RestoreOptions, RestorePlan, RestoredTopic, StrayTopic};
+use serde_json::{Value, json};
+
+use crate::quorum_command::{NodeConfig, failed};
+
+/// An owner that has written this recently is probably still running.
+const ALIVE_MS: i64 = 120_000;
+
+pub async fn run(restore: Restore, env: Env, console: &mut Console) -> Result<(), Failure> {
+    let options = RestoreOptions {
+        at_ms: restore.at_ms(env.clock.wall_ms()),
+        brokers: restore.brokers,
+        cluster_id: restore.cluster_id,
+        is_read_only: restore.read_only,
+    };
+    let config = Box::new(NodeConfig { config: restore.config, overrides: restore.overrides }.load()?);
+    let plan = Box::pin(RestorePlan::make(&env, &config, &options)).await.map_err(failed)?;
+    match restore.output {
+        Output::Json => console.print(&to_json(&plan, options.is_read_only).to_string())?,
+        Output::Table => console.print(&describe(&plan, options.is_read_only, env.clock.wall_ms()))?,
+    }
+    console.flush()?;
+    if restore.dry_run {
+        return Ok(());
+    }
+    let question = match options.is_read_only {
+        true => format!("Is node {} to begin a read-only copy of this cluster?", config.node_id),
+        false => format!("Is the old cluster gone, and is node {} to take over its bucket?", config.node_id),
+    };
+    console.confirm(&env, restore.yes, &question, "nothing was changed").await?;
+    Box::pin(plan.run(&env, &config)).await.map_err(failed)?;
+    let steps = format!("\nNode {} has the metadata, and is the only voter.\n{NEXT_STEPS}", config.node_id);
+    match restore.output {
+        Output::Json => console.say(&steps),
+        Output::Table => console.print(&steps)?,
+    }
+    Ok(())
+}
+
+const NEXT_STEPS: &str = "\
+1. Start this node, and all others with empty directories. They need no formatting, and learn the cluster id from it.
+   No node of the old cluster may reach them.
+2. Controllers become voters if controller.quorum.voters lists them or they have
+   controller.quorum.auto.join.enable=true; otherwise use `ottla cluster voter add`.
+3. A partition gets its leader once all of its brokers run. If a broker stays away, run
+   `ottla partition elect --all --unclean`.
+4. Restart all clients. Healing and balancing are off: delete or set ottla.heal.after.ms and ottla.balance.after.ms,
+   which are now -1 in the default configuration of all brokers.";
+
+fn describe(plan: &RestorePlan, is_read_only: bool, now_ms: i64) -> String {
+    let age = |ms: i64| time_span(Duration::from_millis(now_ms.saturating_sub(ms).max(0).unsigned_abs()));
+    let brokers: Vec<String> = plan.brokers.iter().map(ToString::to_string).collect();
+    let mut lines = vec![format!(
+        "The metadata backup of cluster {} is {} old. It has {} and {}.\nThe replicas go to the brokers: {}.\n",
+        plan.cluster_id,
+        age(plan.backup_written_ms),
+        counted(plan.topics.len() as u64, "topic"),
+        counted(plan.acls as u64, "ACL"),
+        brokers.join(", "),
+    )];
+    let mut table = Table::new(&["TOPIC", "PARTITIONS", "RECORDS", "SIZE=size_bytes", "LAST", "AGE"]).with_sizes();
+    for RestoredTopic { name, partitions, purpose, size_bytes, last } in &plan.topics {
+        let (place, age) = last.map(|it| (format!("{}@{}", it.partition, it.offset), age(it.timestamp_ms))).unzip();
+        let source = source(*purpose);
+        table.row(vec![json!(name), json!(partitions), json!(source), json!(size_bytes), json!(place), json!(age)]);
+    }
+    lines.extend(table.lines());
+    lines.push(format!("\nWhat will be missing:\n{ALWAYS_MISSING}"));
+    let empty = plan.topics.iter().filter(|topic| topic.purpose.is_none()).count() as u64;
+    if empty > 0 {
+        lines
+            .push(format!("- All records of {} marked `none`, neither tiered nor backed up.", counted(empty, "topic")));
+    }
+    for StrayTopic { id, name, partitions } in &plan.strays {
+        lines.push(format!(
+            "- {} of the topic {} ({id}), which only the bucket has. If it was deleted, choose a backup with --at.",
+            counted(*partitions as u64, "partition"),
+            printable(name)
+        ));
+    }
+    if !plan.missing_secrets.is_empty() {
+        let cause =
+            if plan.has_secrets { "ottla.backup.key is not set" } else { "the cluster had no ottla.backup.key" };
+        lines.push(format!("- These secrets, because {cause}: {}.", printable(&plan.missing_secrets.join(", "))));
+    }
+    lines.extend(plan.damage.iter().map(|damage| format!("- {damage} It gets no leader until that is repaired.")));
+    if plan.reduced_partitions > 0 {
+        let partitions = counted(plan.reduced_partitions as u64, "partition");
+        lines.push(format!("- Replicas of {partitions}, because --brokers names too few brokers."));
+    }
+    lines.push(match plan.owner_written_ms.filter(|ms| now_ms.saturating_sub(*ms) < ALIVE_MS) {
+        _ if is_read_only => "\nThe new cluster will not own the bucket, and only reads it.".to_owned(),
+        Some(ms) => format!(
+            "\nThe bucket's owner wrote to it {} ago, and may still be running. It will lose the bucket. For a drill, use \
+             --read-only.",
+            age(ms)
+        ),
+        None => format!("\nThe new cluster will own the bucket, in generation {}.", plan.generation),
+    });
+    lines.join("\n")
+}
+
+const ALWAYS_MISSING: &str = "\
+- Records that were not uploaded yet. Each partition ends on its own, so a transaction may be cut. Committed offsets
+  beyond the end of their partition are lowered to it.
+- Later changes of topics, configurations, ACLs, users and quotas.";
+
+fn source(purpose: Option<Purpose>) -> &'static str {
+    match purpose {
+        Some(Purpose::Backup) => "backup",
+        Some(Purpose::Tiered) => "tiered",
+        None => "none",
+    }
+}
+
+fn to_json(plan: &RestorePlan, is_read_only: bool) -> Value {
+    let topic = |topic: &RestoredTopic| {
+        let last = topic.last.map(
+            |last| json!({"partition": last.partition, "offset": last.offset.0, "timestamp_ms": last.timestamp_ms}),
+        );
+        json!({
+            "topic": topic.name, "partitions": topic.partitions, "records": source(topic.purpose),
+            "size_bytes": topic.size_bytes, "last": last,
+        })
+    };
+    let stray = |it: &StrayTopic| json!({"topic": it.name, "id": it.id.to_string(), "partitions": it.partitions});
+    json!({
+        "cluster": plan.cluster_id,
+        "backup_written_ms": plan.backup_written_ms,
+        "owner_written_ms": plan.owner_written_ms,
+        "generation": plan.generation,
+        "read_only": is_read_only,
+        "brokers": Vec::from_iter(plan.brokers.iter().map(|id| id.0)),
+        "reduced_partitions": plan.reduced_partitions,
+        "acls": plan.acls,
+        "topics": Vec::from_iter(plan.topics.iter().map(topic)),
+        "strays": Vec::from_iter(plan.strays.iter().map(stray)),
+        "damage": plan.damage,
+        "missing_secrets": plan.missing_secrets,
+    })
+}

@@ -1,0 +1,24 @@
+//! What a broker knows beyond Kafka's protocol, as queries and their results. The commands and the HTTP API both use
+//! them. A broker checks the caller's ACLs for each query, as for a Kafka request.
+pub mod access;
+pub mod advertised_addresses;
+pub mod catalog_endpoint;
+pub mod clients;
+pub mod console_logins;
+pub mod follower_starts;
+pub mod groups;
+pub mod health;
+pub mod history;
+mod int64;
+mod query;
+pub mod rebalances;
+pub mod registry;
+pub mod search;
+pub mod tables;
+pub mod takeover;
+pub mod tier;
+pub mod traffic;
+pub mod unstable_partitions;
+
+pub use int64::Int64;
+pub use query::{Query, QueryError, REQUEST_BYTES_MAX, Request};

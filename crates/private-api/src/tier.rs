@@ -1,0 +1,166 @@
+//! What a broker knows about tiered storage and backups: who owns the bucket, and how far each partition is uploaded.
+//! A broker responds from its memory, and makes no request to the store for it.
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{Int64, Query};
+
+/// The most partitions in one response.
+pub const PARTITIONS_MAX: usize = 1000;
+
+/// Lists the replicas of the topics that the caller may describe, ordered by topic and partition.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct DescribeTier {
+    pub topic: Option<String>,
+    /// The `next` of the previous response.
+    pub after: Option<(String, i32)>,
+    /// Followers are listed only with this, or if they have a problem.
+    pub with_followers: bool,
+    /// Whether to list only the replicas that have a problem.
+    pub only_problems: bool,
+    /// The most partitions to list. The default and the limit are [`PARTITIONS_MAX`].
+    pub limit: Option<usize>,
+}
+
+impl Query for DescribeTier {
+    const NAME: &'static str = "DescribeTier";
+    type Result = BrokerTier;
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct BrokerTier {
+    /// It is `None` if the caller may not describe the cluster.
+    pub node: Option<NodeTier>,
+    pub partitions: Vec<PartitionTier>,
+    /// The `after` of the next request, if there are more partitions.
+    pub next: Option<(String, i32)>,
+}
+
+/// The state of tiered storage on one broker. The totals are those of the partitions that it leads.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct NodeTier {
+    pub broker: i32,
+    pub ownership: BucketOwnership,
+    /// The generation in which the cluster owns the bucket.
+    pub generation: Option<u32>,
+    /// Why the broker may not write to the bucket.
+    pub ownership_reason: Option<String>,
+    /// A failure of the store that lasts.
+    pub store_problem: Option<String>,
+    pub tiered_partitions: u32,
+    pub backed_up_partitions: u32,
+    pub remote_bytes: Int64,
+    pub lag_bytes: Int64,
+    /// The greatest lag of a partition.
+    pub lag_ms: Int64,
+    /// The notices that make the cluster unhealthy.
+    pub problems: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum BucketOwnership {
+    /// The broker has no `ottla.tier.url`.
+    #[default]
+    NoStore,
+    Unknown,
+    Owner,
+    NotOwner,
+}
+
+/// One replica of a partition that is tiered or backed up.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct PartitionTier {
+    pub topic: String,
+    pub partition: i32,
+    pub is_leader: bool,
+    pub mode: TierMode,
+    pub state: TierState,
+    /// Why the upload waits, or what is wrong and how to fix it.
+    pub reason: Option<String>,
+    /// Whether an operator must act.
+    pub is_problem: bool,
+    pub log_start: Int64,
+    /// The first offset on the disk of this replica.
+    pub local_start: Int64,
+    /// The first offset that the bucket lacks. It is null until the broker has read that from the bucket.
+    pub tiered_end: Option<Int64>,
+    pub last_stable_offset: Option<Int64>,
+    pub log_end: Int64,
+    pub local_bytes: Int64,
+    pub remote_bytes: Int64,
+    /// An estimate of the bytes that the leader has and the bucket lacks.
+    pub lag_bytes: Int64,
+    /// How long the oldest record that the bucket lacks has waited on this leader.
+    pub lag_ms: Int64,
+    /// The transaction that holds back the upload.
+    pub open_transaction: Option<OpenTransaction>,
+    /// In how many ranges of offsets the last weekly check found objects missing in the bucket.
+    pub missing_objects: u32,
+}
+
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum TierMode {
+    #[default]
+    Tiered,
+    /// `remote.log.copy.disable` is set: remote records are read and expire, but none are added.
+    CopyDisabled,
+    /// The topic is compacted, so its whole log stays local, and the bucket has a backup.
+    Backup,
+    /// Tiered storage was switched off, and the remote records are being deleted.
+    SwitchingOff,
+    /// The log has remote records, but the topic's configs ask neither for tiered storage nor for their deletion.
+    Suspended,
+}
+
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum TierState {
+    /// The broker has not read the partition's state from the bucket yet.
+    #[default]
+    Unknown,
+    /// The bucket has all records, or this replica is a follower without a problem.
+    UpToDate,
+    /// Some records are not due yet, or an open transaction holds them back.
+    Waiting,
+    Uploading,
+    /// An error, or the lack of ownership, stops the work. It is retried.
+    Blocked,
+    /// The log and the bucket have different records. Nothing is uploaded or deleted until that is resolved.
+    Conflict,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
+#[serde(default)]
+pub struct OpenTransaction {
+    pub producer_id: Int64,
+    pub first_offset: Int64,
+}
+
+/// Ends the conflict of one partition, or rebuilds its head. It goes to the leader, and needs Alter on the cluster.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct ResolveTierConflict {
+    pub topic: String,
+    pub partition: i32,
+    pub keep: Keep,
+}
+
+impl Query for ResolveTierConflict {
+    const NAME: &'static str = "ResolveTierConflict";
+    /// A sentence that says what was set aside, and where.
+    type Result = String;
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, Eq, JsonSchema, PartialEq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Keep {
+    Log,
+    Bucket,
+    /// The head is rebuilt from the objects, if it is damaged or missing.
+    Objects,
+}

@@ -1,0 +1,9 @@
+//! The registry's tests, as one program.
+mod costs;
+mod host;
+mod ids;
+mod other_registries;
+mod permissions;
+mod random_histories;
+mod routes;
+mod rules;

@@ -1,0 +1,190 @@
+//! One replica's consultation of its partition's head: the claim, the comparison, and then the reset to the tiered end
+//! or the download of a backup. The log changes only while the replica has no leader and is not reported.
+use std::sync::Arc;
+use std::time::Duration;
+
+use planted_bugs::planted;
+use record::{Batches, LeaderEpoch, Offset, Timestamp};
+use storage::{Log, Slice};
+use tier::format::{BatchMark, Head, LogFacts, Purpose};
+use tier::{HeadWriter, Ownership, Tier, TierError};
+
+use super::lost_markers;
+use super::rules::{Action, Comparison, Need};
+use crate::Partition;
+use crate::partition::{FetchPosition, FollowerError};
+
+const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+pub(super) async fn consult(
+    tier: &Arc<Tier>,
+    replica: &Partition,
+    purpose: Purpose,
+    epoch: LeaderEpoch,
+    need: Need,
+) -> Result<(), TierError> {
+    let (key, ownership) = (replica.tier_key(), tier.permit.ownership());
+    let is_owner = matches!(ownership, Ownership::Owner { .. });
+    if let (Need::Claim, Ownership::Unknown(reason)) = (need, ownership) {
+        // Most partitions of the internal topics are empty, and need not wait for the permit to find that out.
+        let has_nothing =
+            purpose == Purpose::Backup && tier.heads.load(key).await?.is_none_or(|it| it.tiered_end == Offset::ZERO);
+        return if has_nothing { Ok(()) } else { Err(TierError::NoPermit(reason)) };
+    }
+    let position = replica.position(epoch).ok_or(TierError::Changed)?;
+    // The claim fences an old leader that still reaches the store, and could upload the offsets that the next one uses.
+    let claims = need == Need::Claim && is_owner;
+    planted!(ReportWithoutClaim => let claims = false);
+    let mut writer = HeadWriter::new(tier.clone(), key, &replica.name().topic, epoch);
+    let head = match if claims { Some(Box::pin(writer.claim()).await) } else { None } {
+        None | Some(Err(TierError::Fenced(_))) => tier.heads.load(key).await?,
+        Some(claimed) => Some(claimed?),
+    };
+    let Some(head) = head.filter(|head| head.purpose == purpose && head.tiered_end > Offset::ZERO) else {
+        return Ok(());
+    };
+    match compare(tier, replica, &head).await?.action(is_owner) {
+        Action::Keep => {}
+        Action::Continue => note_lost_markers(tier, replica, &head).await?,
+        Action::Replace { sets_aside } => {
+            match purpose {
+                Purpose::Tiered => reset(tier, replica, &head, &position, need, sets_aside).await?,
+                Purpose::Backup => download(tier, replica, &head, &position).await?,
+            }
+            tracing::info!(
+                partition = %replica.name(), old_end = position.from.0, log_end = head.tiered_end.0,
+                "this replica lacked records that the bucket has, and continues after them"
+            );
+            note_lost_markers(tier, replica, &head).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn note_lost_markers(tier: &Tier, replica: &Partition, head: &Head) -> Result<(), TierError> {
+    let markers = lost_markers::find(tier, replica, head).await?;
+    replica.with_election(|election| election.markers = markers);
+    Ok(())
+}
+
+/// Batches are read only where epochs do not suffice: before records are discarded, or transactions are ended.
+pub(super) async fn compare(tier: &Tier, replica: &Partition, head: &Head) -> Result<Comparison, TierError> {
+    let log = replica.log();
+    let ends = log.ends();
+    let is_shorter = ends.log_end < head.tiered_end;
+    let last = head.last_batch.map_or(Offset::ZERO, |batch| batch.end).min(ends.log_end) - 1;
+    let matters = is_shorter || log.first_unstable_offset().is_some_and(|first| first < head.tiered_end);
+    let mut local = None;
+    if head.purpose == Purpose::Tiered && matters && last >= ends.log_start {
+        local = local_batch(replica, last).await;
+    }
+    let stored = match (local, head.last_batch) {
+        (Some(_), Some(batch)) if batch.base <= last => Some(batch),
+        (Some(_), _) if head.covers(last) => {
+            tier.download_chunk(replica.tier_key(), head, last).await?.and_then(|chunk| batch_at(&chunk.bytes, last))
+        }
+        _ => None,
+    };
+    let facts = LogFacts {
+        purpose: head.purpose,
+        start: ends.tiered_start,
+        local_start: ends.log_start,
+        end: ends.log_end,
+        epochs: log.epochs(),
+        ..LogFacts::default()
+    };
+    Ok(Comparison {
+        fit: head.fit(&facts, local, stored),
+        is_contained: ends.log_start == ends.log_end || stored.is_some(),
+        log_epoch: last_epoch(&log),
+        head_epoch: head.last_batch.map_or(LeaderEpoch::NONE, |batch| batch.epoch),
+    })
+}
+
+fn last_epoch(log: &Log) -> LeaderEpoch {
+    log.epoch_at(log.ends().log_end - 1).unwrap_or(LeaderEpoch::NONE)
+}
+
+/// Returns `None` if the batch is damaged.
+async fn local_batch(replica: &Partition, offset: Offset) -> Option<BatchMark> {
+    let read = replica.directory().read_cold(&replica.log(), offset, 1, offset.next(), true);
+    match read.await.ok()?.ok()?.slices.first()? {
+        Slice::Memory(bytes) => batch_at(bytes, offset),
+        Slice::File(_) => None,
+    }
+}
+
+fn batch_at(batches: &[u8], offset: Offset) -> Option<BatchMark> {
+    let mut marks = Batches::new(batches).map_while(Result::ok).map(|batch| BatchMark::of(&batch));
+    marks.find(|batch| (batch.base..batch.end).contains(&offset))
+}
+
+async fn reset(
+    tier: &Arc<Tier>,
+    replica: &Partition,
+    head: &Head,
+    position: &FetchPosition,
+    need: Need,
+    mut sets_aside: bool,
+) -> Result<(), TierError> {
+    let (mut state, loss) = tier.surviving_state(replica.tier_key(), head).await?;
+    match loss {
+        None => {}
+        // The election goes on after a limited wait, and a replica may have what the bucket has lost.
+        Some(error) if need != Need::Claim => return Err(error),
+        Some(error) => {
+            tracing::error!(partition = %replica.name(), "the partition continues without its producers. {error}");
+            let ends = replica.log().ends();
+            sets_aside |= ends.log_start < ends.log_end;
+        }
+    }
+    // DeleteRecords moves the partition's start before the head's.
+    state.start = state.start.max(position.log_start).min(state.end);
+    begin_reset(replica, position)?;
+    replica.begin_at_tiered(position, state, sets_aside).await.map_err(failed)?;
+    replica.set_tiered_end(head.tiered_end);
+    Ok(())
+}
+
+/// The high watermark rises only once the whole backup is durable, so an interrupted download begins again.
+async fn download(tier: &Tier, replica: &Partition, head: &Head, position: &FetchPosition) -> Result<(), TierError> {
+    let (key, epoch, clock) = (replica.tier_key(), position.leader_epoch, &tier.env.clock);
+    let mut next = tier.download_chunk(key, head, head.log_start).await?;
+    // The log start may lie inside the first batch.
+    let first = next.as_ref().and_then(|chunk| Some(Batches::new(&chunk.bytes).next()?.ok()?.base_offset()));
+    let start = first.unwrap_or(head.log_start).min(head.log_start);
+    if position.from > Offset::ZERO || start > Offset::ZERO {
+        begin_reset(replica, position)?;
+        replica.begin_at_leader_start(position, start).await.map_err(failed)?;
+        replica.with_election(|election| election.consultation.is_resetting = false);
+    }
+    while let Some(chunk) = next {
+        replica.wait_for_space(chunk.bytes.len()).await.map_err(|error| failed(FollowerError::of_no_space(error)))?;
+        if replica.with_election(|election| election.consultation.is_reported) {
+            return Err(TierError::Changed);
+        }
+        replica.append_from_backup(epoch, &chunk.bytes, Timestamp(clock.wall_ms())).map_err(failed)?;
+        next = tier.download_chunk(key, head, chunk.offsets.end).await?;
+    }
+    let end = replica.log().ends().log_end;
+    while !replica.is_safe_up_to(end) {
+        replica.position(epoch).ok_or(TierError::Changed)?;
+        clock.sleep_until(clock.now() + SYNC_POLL_INTERVAL).await;
+    }
+    // The next heartbeat must not report the log before its lost markers are known.
+    begin_reset(replica, position)?;
+    replica.finish_backup(epoch, end, head.log_start).map_err(failed)
+}
+
+/// Withholds the replica's report until the consultation ends, unless the log was reported meanwhile.
+fn begin_reset(replica: &Partition, position: &FetchPosition) -> Result<(), TierError> {
+    replica.with_election(|election| {
+        let consultation = &mut election.consultation;
+        consultation.is_resetting = consultation.epoch == Some(position.leader_epoch) && !consultation.is_reported;
+        if consultation.is_resetting { Ok(()) } else { Err(TierError::Changed) }
+    })
+}
+
+fn failed(error: FollowerError) -> TierError {
+    TierError::Source(format!("The log cannot be changed, because {error}."))
+}

@@ -1,0 +1,108 @@
+//! Ends the transactions whose markers were lost with the disks. Only records below the last stable offset are uploaded,
+//! so a transaction that overlaps an object had ended, and its coordinator sends no other marker. If it is open in a log
+//! that fits the head, the leader writes the marker: abort if the footer lists the transaction, and otherwise commit.
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use metadata::Partition as Assignment;
+use planted_bugs::planted;
+use record::builder::end_txn_marker;
+use record::control_records::EndTxnMarker;
+use record::{Decompressor, LeaderEpoch, Offset, ProducerId, Timestamp};
+use storage::Log;
+use storage::batch_validation::{self, Origin, Rules};
+use storage::producer_state::TransactionVersion;
+use tier::format::{Fit, Head, Purpose};
+use tier::{Tier, TierError};
+
+use super::head_consultation::compare;
+use crate::{Partition, Replicas};
+
+const RETRY_BACKOFF: Duration = Duration::from_secs(5);
+
+pub(crate) struct LostMarker {
+    producer_id: ProducerId,
+    first_offset: Offset,
+    committed: bool,
+    created: Timestamp,
+}
+
+impl LostMarker {
+    /// Appends the markers of the transactions that are still open. The caller has the lock of the leader's role.
+    pub fn append_all(markers: &[LostMarker], log: &Log, epoch: LeaderEpoch) -> Result<(), TierError> {
+        let failed = |error: &dyn std::fmt::Debug| TierError::Source(format!("A marker cannot be written: {error:?}."));
+        for (id, producer) in log.active_producers() {
+            let is_its = |it: &&LostMarker| it.producer_id == id && Some(it.first_offset) == producer.txn_first_offset;
+            let Some(&LostMarker { first_offset, committed, created, .. }) = markers.iter().find(is_its) else {
+                continue;
+            };
+            // The epochs stay as they are, so that the marker fences neither the producer nor its coordinator.
+            let marker = EndTxnMarker { committed, coordinator_epoch: producer.coordinator_epoch.max(0) };
+            let bytes = Bytes::from(end_txn_marker(created, id, producer.epoch, marker));
+            let origin = Origin::Marker(TransactionVersion::Legacy);
+            let batch =
+                batch_validation::validate(&bytes, &Rules::default(), origin, created, &mut Decompressor::default());
+            log.append(&batch.map_err(|error| failed(&error))?, &bytes, epoch, created)
+                .map_err(|error| failed(&error))?;
+            tracing::info!(
+                partition = %log.name(), producer_id = id.0, first_offset = first_offset.0, committed,
+                "a transaction's marker was lost, and is written again with the outcome that the bucket shows"
+            );
+        }
+        Ok(())
+    }
+}
+
+/// The log must fit the head.
+pub(crate) async fn find(tier: &Tier, replica: &Partition, head: &Head) -> Result<Vec<LostMarker>, TierError> {
+    planted!(NoMarkerAfterReset => return Ok(Vec::new()));
+    let producers = replica.log().active_producers().into_iter();
+    let mut open: Vec<_> = producers.filter_map(|(id, producer)| Some((producer.txn_first_offset?, id))).collect();
+    open.retain(|(first_offset, _)| *first_offset < head.tiered_end);
+    // A tiered end that only the log start has raised does not show that any transaction had ended.
+    if open.is_empty() || head.entries.is_empty() {
+        return Ok(Vec::new());
+    }
+    let aborted = tier.aborted_at_tiered_end(replica.tier_key(), head).await?;
+    let created = Timestamp(tier.env.clock.wall_ms());
+    let marker = |(first_offset, producer_id)| {
+        let committed = aborted.iter().all(|aborted| aborted.producer_id != producer_id);
+        LostMarker { producer_id, first_offset, committed, created }
+    };
+    Ok(open.into_iter().map(marker).collect())
+}
+
+impl Replicas {
+    /// Looks for lost markers as a new leader that may not have consulted the head, such as the successor of one that
+    /// failed before they were replicated. A marker can be lost only in an election after its transaction began.
+    pub(crate) fn seek_lost_markers(&self, replica: &Arc<Partition>, assignment: &Assignment, purpose: Purpose) {
+        let (log, epoch) = (replica.log(), assignment.leader_epoch);
+        let (Some(tier), Some(first)) = (self.tier().cloned(), log.first_unstable_offset()) else { return };
+        if log.epoch_at(first).is_some_and(|began| began >= assignment.lossy_epoch) {
+            return;
+        }
+        let (spawn, replica) = (tier.env.spawn.clone(), Arc::downgrade(replica));
+        let seek = async move {
+            let clock = &tier.env.clock;
+            while let Some(replica) = replica.upgrade().filter(|it| it.leader_epoch() == epoch && !it.is_offline()) {
+                let Err(error) = Box::pin(write(&tier, &replica, epoch, purpose)).await else { return };
+                tracing::debug!(partition = %replica.name(), %error, "the search for lost transaction markers has failed");
+                drop(replica);
+                clock.sleep_until(clock.now() + RETRY_BACKOFF).await;
+            }
+        };
+        spawn.task("lost markers", Box::pin(seek));
+    }
+}
+
+async fn write(tier: &Tier, replica: &Partition, epoch: LeaderEpoch, purpose: Purpose) -> Result<(), TierError> {
+    let Some(head) = tier.heads.load(replica.tier_key()).await?.filter(|head| head.purpose == purpose) else {
+        return Ok(());
+    };
+    if compare(tier, replica, &head).await?.fit != Fit::Fits {
+        return Ok(());
+    }
+    let markers = find(tier, replica, &head).await?;
+    if markers.is_empty() { Ok(()) } else { replica.append_lost_markers(epoch, &markers) }
+}

@@ -1,0 +1,108 @@
+//! Tells followers of tiered partitions where to begin. That is the tiered end if the leader's log fits the bucket, so
+//! that they copy only the tail. Otherwise it is the leader's local start, so healing never waits for the store.
+use std::sync::Arc;
+use std::time::Duration;
+
+use private_api::follower_starts::{FollowerStart, PARTITIONS_MAX, ReadFollowerStarts, STATES_BYTES_MAX};
+use record::{Batches, LeaderEpoch, Offset, TopicId};
+use storage::{Slice, TieredState};
+use tier::Tier;
+use tier::format::{BatchMark, Fit, LogFacts};
+use tokio::sync::oneshot;
+
+use crate::partition::Location;
+use crate::{Partition, Replicas};
+
+const STORE_TIMEOUT: Duration = Duration::from_secs(5);
+
+enum InBucket {
+    Conflict,
+    /// The log fits the bucket, which ends with this state.
+    Fits(TieredState),
+    /// The bucket has nothing above the local start, or cannot be read.
+    Nothing,
+}
+
+impl Replicas {
+    /// Looks at all partitions of the query at once.
+    pub async fn follower_starts(&self, query: &ReadFollowerStarts) -> Vec<Option<FollowerStart>> {
+        let (image, mut tickets) = (self.image(), Vec::new());
+        for &(topic_id, index, epoch) in query.partitions.iter().take(PARTITIONS_MAX) {
+            let (sender, ticket) = oneshot::channel();
+            tickets.push(ticket);
+            let topic_id = TopicId(topic_id);
+            let partition = image.topics.by_id(topic_id).and_then(|topic| self.partition(&topic.name, index));
+            if let Some((partition, tier)) = partition.filter(|it| it.topic_id() == topic_id).zip(self.tier().cloned())
+            {
+                let spawn = tier.env.spawn.clone();
+                let task = async move { drop(sender.send(start_of(&partition, &tier, LeaderEpoch(epoch)).await)) };
+                spawn.task("follower start", Box::pin(task));
+            }
+        }
+        let (mut starts, mut size_bytes) = (Vec::new(), 0);
+        for ticket in tickets {
+            let start = ticket.await.ok().flatten();
+            size_bytes += start.as_ref().map_or(0, |start| start.state.len());
+            starts.push(start);
+            if size_bytes > STATES_BYTES_MAX {
+                break;
+            }
+        }
+        starts
+    }
+}
+
+async fn start_of(partition: &Partition, tier: &Tier, epoch: LeaderEpoch) -> Option<FollowerStart> {
+    let location = partition.location();
+    partition.ends(Some(epoch)).ok().filter(|_| location.log.is_tiered())?;
+    let clock = &tier.env.clock;
+    let in_bucket = match tier.bucket.problem() {
+        Some(_) => InBucket::Nothing,
+        None => tokio::select! { biased;
+            found = look_up(partition, &location, tier) => found.unwrap_or(InBucket::Nothing),
+            () = clock.sleep_until(clock.now() + STORE_TIMEOUT) => InBucket::Nothing,
+        },
+    };
+    let (local, has_conflict) = (location.log.state_at_local_start(), matches!(in_bucket, InBucket::Conflict));
+    let state = match in_bucket {
+        // The leader's own epochs are the ones with which it will check the follower for divergence.
+        InBucket::Fits(state) if state.end > local.end => {
+            let epochs = location.log.epochs().within(&(local.start..state.end));
+            TieredState { start: local.start, epochs, ..state }
+        }
+        _ => local,
+    };
+    // A leader's log is not truncated, so all that was read above belongs to one history.
+    partition
+        .ends(Some(epoch))
+        .ok()
+        .filter(|_| location.log.is_tiered() && Arc::ptr_eq(&location, &partition.location()))?;
+    let mut encoded = Vec::new();
+    state.encode(&mut encoded);
+    Some(FollowerStart { state: encoded, has_conflict })
+}
+
+async fn look_up(partition: &Partition, location: &Location, tier: &Tier) -> Option<InBucket> {
+    // The starts are read before the head, which is then at least as new as the one that has let them move.
+    let (log, before) = (&location.log, location.log.ends());
+    let head = tier.heads.load(partition.tier_key()).await.ok()?.unwrap_or_default();
+    let (start, local_start, end) = (before.tiered_start, before.log_start, log.ends().log_end);
+    let stored = head.last_batch.filter(|batch| batch.end > local_start && batch.end <= end);
+    let local = match stored {
+        Some(batch) => Some(batch_at(location, batch.end - 1).await?),
+        None => None,
+    };
+    match head.fit(&LogFacts { start, local_start, end, epochs: log.epochs(), ..LogFacts::default() }, local, stored) {
+        Fit::Conflict(_) => Some(InBucket::Conflict),
+        Fit::Fits if head.covers(local_start) && tier.settings().followers_start_at_tiered_end => {
+            tier.state_at_tiered_end(partition.tier_key(), &head).await.ok().map(InBucket::Fits)
+        }
+        Fit::Fits | Fit::Shorter => Some(InBucket::Nothing),
+    }
+}
+
+async fn batch_at(Location { directory, log }: &Location, offset: Offset) -> Option<BatchMark> {
+    let read = directory.read_cold(log, offset, 1, Offset(i64::MAX), true).await.ok()?.ok()?;
+    let Slice::Memory(bytes) = read.slices.first()? else { return None };
+    Some(BatchMark::of(&Batches::new(bytes).next()?.ok()?))
+}

@@ -1,0 +1,240 @@
+//! Does the work that is due for one replica, in the bucket and on the disk. A job may be dropped at any point.
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use planted_bugs::planted;
+use private_api::tier::TierMode;
+use record::Offset;
+use tier::format::{Claim, Fit, Head, Purpose};
+use tier::{Source, Tier, TierError, Uploader};
+
+use super::figures::RequestCounts;
+use super::log_source::{LogSource, stable_end};
+use super::plan::Work;
+use super::policy::Policy;
+use super::remote::{OldestObject, Remote};
+
+/// A leadership's uploader outlives its jobs, since it must finish a write of the head whose outcome is unknown.
+pub(super) type SharedUploader = Arc<tokio::sync::Mutex<Option<Box<Uploader>>>>;
+
+pub(super) struct Job {
+    pub tier: Arc<Tier>,
+    pub source: LogSource,
+    pub policy: Policy,
+    pub work: Work,
+    /// Whether no other replica could repair damaged records.
+    pub is_only_replica: bool,
+    pub outcome: Outcome,
+}
+
+#[derive(Default)]
+pub(super) struct Outcome {
+    /// It begins as what the replica knew before the job.
+    pub remote: Option<Remote>,
+    /// What a sweep has found missing, if one has ended.
+    pub missing: Option<Vec<Range<Offset>>>,
+    pub has_deleted_local: bool,
+    pub counts: RequestCounts,
+    pub error: Option<TierError>,
+}
+
+impl Job {
+    pub async fn run(&mut self, shared: &SharedUploader) {
+        let mut uploader = shared.lock().await;
+        let result = self.take_steps(&mut uploader).await;
+        self.outcome.error = result.err().or(self.outcome.error.take());
+        let (partition, Outcome { remote, error, .. }) = (self.source.partition.name(), &self.outcome);
+        tracing::debug!(%partition, work = ?self.work, ?error, ?remote, "a tiering job has ended");
+    }
+
+    pub fn uploader<'a>(&self, kept: &'a mut Option<Box<Uploader>>) -> Result<&'a mut Uploader, TierError> {
+        let (partition, epoch) = (&self.source.partition, self.source.epoch.ok_or(TierError::Changed)?);
+        let new = || Box::new(Uploader::new(self.tier.clone(), partition.tier_key(), &partition.name().topic, epoch));
+        let uploader = kept.get_or_insert_with(new);
+        uploader.skips_faults = self.is_only_replica;
+        Ok(uploader)
+    }
+
+    async fn take_steps(&mut self, kept: &mut Option<Box<Uploader>>) -> Result<(), TierError> {
+        let work = self.work;
+        if work.reads_head {
+            return Box::pin(self.read_head(kept.as_deref_mut())).await;
+        }
+        if work.empties_head {
+            let head = Box::pin(self.uploader(kept)?.writer.empty()).await?;
+            tracing::info!(partition = %self.source.partition.name(), "the objects will be deleted after the delete delay");
+            self.outcome.remote = Some(Remote::of(&head, false));
+        }
+        if let Some(end) = work.uploads_to {
+            let result = Box::pin(self.upload(self.uploader(kept)?, end)).await;
+            self.go_on_after(result)?;
+        }
+        if work.retains {
+            let result = Box::pin(self.retain(self.uploader(kept)?)).await;
+            self.go_on_after(result)?;
+        }
+        if let Some(border) = work.deletes_local_below {
+            let result = Box::pin(self.delete_local(kept, border)).await;
+            self.go_on_after(result)?;
+        }
+        if work.deletes_garbage {
+            let result = Box::pin(self.delete_garbage(self.uploader(kept)?)).await;
+            self.go_on_after(result)?;
+        }
+        if work.sweeps {
+            Box::pin(self.sweep(self.uploader(kept)?)).await?;
+        }
+        Ok(())
+    }
+
+    /// Damage in one place must not stop the other steps, such as the retention that will remove it. Nor must a store
+    /// that takes no more objects, since the deletions make room there and on the disk.
+    fn go_on_after(&mut self, result: Result<(), TierError>) -> Result<(), TierError> {
+        match result {
+            Err(error)
+                if error.is_lost_object()
+                    || matches!(error, TierError::Faulty(_) | TierError::Source(_) | TierError::Store(_)) =>
+            {
+                self.outcome.error.get_or_insert(error);
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    /// Reads the head without claiming it. A leader also compares it with its log.
+    async fn read_head(&mut self, uploader: Option<&mut Uploader>) -> Result<(), TierError> {
+        let generation = self.tier.permit.generation().ok();
+        if let Some(uploader) = uploader.filter(|_| generation.is_some()) {
+            // An earlier write, such as the one that empties the head, must not take effect after this read.
+            uploader.writer.claim().await?;
+        }
+        let (key, log) = (self.source.partition.tier_key(), self.source.facts()?);
+        let head = self.tier.heads.load(key).await?.unwrap_or_default();
+        let mode = self.policy.mode(self.source.log()?.is_tiered());
+        let mut is_foreign = head.purpose != log.purpose;
+        let is_compared = matches!(mode, TierMode::Tiered | TierMode::CopyDisabled | TierMode::Backup);
+        if let Some(leader_epoch) = self.source.epoch.filter(|_| is_compared) {
+            if generation.is_some_and(|generation| head.claim > Claim { generation, leader_epoch }) {
+                return Err(TierError::Fenced(head.claim));
+            }
+            match self.tier.fit(key, &head, &self.source, &log).await? {
+                Fit::Fits => {}
+                _ if mode == TierMode::Backup => is_foreign = true,
+                Fit::Conflict(how) => return Err(TierError::Conflict(how)),
+                Fit::Shorter => {
+                    let (ours, theirs) = (log.end.0, head.tiered_end.0);
+                    let how = format!("The log ends at offset {ours}, but the bucket has records up to {theirs}.");
+                    return Err(TierError::Conflict(how));
+                }
+            }
+        }
+        self.note(&head, is_foreign).await
+    }
+
+    async fn upload(&mut self, uploader: &mut Uploader, end: Offset) -> Result<(), TierError> {
+        let log = self.source.log()?.clone();
+        let pause = (self.source.purpose == Purpose::Backup).then(|| log.pause_cleaner());
+        // A backup must have all that a compaction may have used, so its end is taken after the pause.
+        let end = if pause.is_some() { stable_end(&self.source.leader_ends()?, &log) } else { end };
+        self.source.read_bytes.store(0, Ordering::Relaxed);
+        self.outcome.counts.copy_requests += 1;
+        let uploaded = uploader.upload(&self.source, end).await;
+        drop(pause);
+        self.outcome.counts.copy_errors += u64::from(uploaded.as_ref().is_err_and(|it| *it != TierError::Changed));
+        let head = uploaded?;
+        self.outcome.counts.copy_bytes += self.source.read_bytes.load(Ordering::Relaxed);
+        self.adopt_start(&head)?;
+        self.note_written(&head).await
+    }
+
+    async fn retain(&mut self, uploader: &mut Uploader) -> Result<(), TierError> {
+        let tiered_end = uploader.writer.claim().await?.tiered_end;
+        let untiered_bytes = self.source.log()?.size_bytes_from(tiered_end);
+        uploader.held_from = self.source.log()?.held_from();
+        let head = uploader.retain(&self.source, &self.policy.total, untiered_bytes).await?;
+        self.adopt_start(&head)?;
+        self.note_written(&head).await
+    }
+
+    /// Moves the partition's start to that of a head that fits the log.
+    pub fn adopt_start(&self, head: &Head) -> Result<(), TierError> {
+        let (ends, log) = (self.source.leader_ends()?, self.source.log()?);
+        let start = head.log_start.min(ends.high_watermark);
+        if head.purpose == Purpose::Tiered && log.is_tiered() && start > ends.log_start {
+            tracing::info!(partition = %log.name(), log_start = start.0, "the log start follows that of the bucket");
+            // The result is ignored, since the next check compares the two starts again.
+            drop(log.advance_log_start(start));
+        }
+        Ok(())
+    }
+
+    async fn delete_local(&mut self, kept: &mut Option<Box<Uploader>>, border: Offset) -> Result<(), TierError> {
+        if self.policy.deletes_remote && self.source.epoch.is_some() {
+            // Tiering may just have been off, and an earlier leader's write that empties the head may still be under way.
+            self.uploader(kept)?.writer.claim().await?;
+        }
+        let (partition, key) = (&self.source.partition, self.source.partition.tier_key());
+        let confirmed = self.tier.confirmed_end(key, &self.source, border).await;
+        let head = self.tier.heads.cached(key).filter(|head| head.purpose == Purpose::Tiered);
+        let tiered_end = head.map_or(Offset::ZERO, |head| head.tiered_end);
+        planted!(DeleteLocalWithoutFit => let confirmed = Ok(tiered_end.min(border)));
+        let (end, log) = (confirmed?, self.source.log()?);
+        partition.set_tiered_end(tiered_end);
+        let before = log.ends().log_start;
+        if end > before {
+            // A disk that hangs holds only the jobs of its own log directory.
+            let local_start = log.delete_local_below(end).await;
+            self.outcome.has_deleted_local = matches!(local_start, Ok(Ok(start)) if start > before);
+        }
+        Ok(())
+    }
+
+    async fn delete_garbage(&mut self, uploader: &mut Uploader) -> Result<(), TierError> {
+        self.outcome.counts.delete_requests += 1;
+        let head = uploader.writer.delete_garbage().await;
+        self.outcome.counts.delete_errors += u64::from(head.is_err());
+        let head = head?;
+        self.note_written(&head).await
+    }
+
+    async fn sweep(&mut self, uploader: &mut Uploader) -> Result<(), TierError> {
+        let report = uploader.sweep(&self.source).await?;
+        let (deleted, repaired, missing) = (report.deleted_objects, report.repaired_objects, &report.missing);
+        tracing::debug!(partition = %self.source.partition.name(), deleted, repaired, ?missing, "swept the bucket");
+        self.outcome.missing = Some(report.missing);
+        if self.source.purpose == Purpose::Backup {
+            // The uploader replaces a backup of which the sweep has missed an object.
+            return Box::pin(self.upload(uploader, Offset::ZERO)).await;
+        }
+        let head = uploader.writer.claim().await?;
+        self.note_written(&head).await
+    }
+
+    /// Foreign records stay foreign until an upload has replaced them.
+    async fn note_written(&mut self, head: &Head) -> Result<(), TierError> {
+        let is_same = |remote: Remote| (remote.uploaded_ms, remote.end) == (head.uploaded_ms, head.tiered_end);
+        let is_foreign = self.outcome.remote.is_some_and(|remote| remote.is_foreign && is_same(remote));
+        self.note(head, is_foreign && head.tiered_end > Offset::ZERO).await
+    }
+
+    async fn note(&mut self, head: &Head, is_foreign: bool) -> Result<(), TierError> {
+        let mut remote = Remote::of(head, is_foreign);
+        let has_limit = self.policy.total.retention_ms >= 0 || self.policy.total.retention_bytes >= 0;
+        let has_retention = has_limit && self.policy.wants_tiered_log() && self.source.epoch.is_some();
+        if has_retention && head.entries.first().is_some_and(|first| first.is_page()) {
+            let (key, offsets) = (self.source.partition.tier_key(), head.log_start..head.tiered_end);
+            remote.oldest = match self.outcome.remote.filter(|known| known.start == remote.start) {
+                Some(Remote { oldest: Some(oldest), .. }) => Some(oldest),
+                _ => match self.tier.entries_within(key, head, offsets, 1).await {
+                    // A lost page expires as a whole.
+                    Err(error) if error.is_lost_object() => remote.oldest,
+                    entries => entries?.first().map(OldestObject::of),
+                },
+            };
+        }
+        self.outcome.remote = Some(remote);
+        Ok(())
+    }
+}

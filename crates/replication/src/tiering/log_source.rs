@@ -1,0 +1,126 @@
+//! A replica's log as the source of uploads and of comparisons with the bucket. It reads through the disk reader, which
+//! verifies each batch and yields to commits. Once the leadership has ended, every call fails.
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use planted_bugs::planted;
+use record::{LeaderEpoch, Offset, ProducerId};
+use storage::producer_state::{AbortedTransaction, ProducerState};
+use storage::{Log, ReadError, Slice};
+use tier::format::{LogFacts, Purpose};
+use tier::{Source, SourceFuture, TierError};
+
+use super::policy::{Goal, Policy};
+use crate::Replicas;
+use crate::partition::{Location, Partition, ReplicaEnds};
+
+pub(super) struct LogSource {
+    pub partition: Arc<Partition>,
+    pub purpose: Purpose,
+    /// The epoch in which the replica leads, or `None` for the work of a follower.
+    pub epoch: Option<LeaderEpoch>,
+    pub read_bytes: AtomicU64,
+    replicas: Arc<Replicas>,
+    location: Arc<Location>,
+    delete_retention_ms: i64,
+}
+
+/// The offset below which a leader's records may be uploaded.
+pub(super) fn stable_end(ends: &ReplicaEnds, log: &Log) -> Offset {
+    let end = ends.last_stable_offset;
+    planted!(UploadToHighWatermark => let end = ends.high_watermark);
+    end.min(log.ends().durable_end)
+}
+
+impl LogSource {
+    pub fn new(
+        replicas: Arc<Replicas>,
+        partition: Arc<Partition>,
+        policy: &Policy,
+        epoch: Option<LeaderEpoch>,
+    ) -> Self {
+        let purpose = if policy.goal == Goal::Backup { Purpose::Backup } else { Purpose::Tiered };
+        let (location, delete_retention_ms) = (partition.location(), policy.delete_retention_ms);
+        Self { partition, purpose, epoch, read_bytes: AtomicU64::new(0), replicas, location, delete_retention_ms }
+    }
+
+    /// Fails if the replica has moved to another directory, or no longer leads: its log may then be truncated.
+    pub fn log(&self) -> Result<&Arc<Log>, TierError> {
+        let has_role = self.epoch.is_none() || self.partition.led_epoch() == self.epoch;
+        let is_current = has_role && Arc::ptr_eq(&self.location, &self.partition.location());
+        if is_current { Ok(&self.location.log) } else { Err(TierError::Changed) }
+    }
+
+    pub fn leader_ends(&self) -> Result<ReplicaEnds, TierError> {
+        self.partition.ends(self.epoch).map_err(|_| TierError::Changed)
+    }
+
+    async fn read_batches(&self, offsets: Range<Offset>, bytes_max: usize) -> Result<Bytes, TierError> {
+        let (log, directory) = (self.log()?, &self.location.directory);
+        let read = async { directory.read_cold(log, offsets.start, bytes_max, offsets.end, true).await };
+        // A disk that hangs must not keep the memory that the uploads from other disks need.
+        let Some(read) = self.replicas.read_timeout().run(directory, read).await else {
+            return Err(TierError::Source(format!(
+                "The log directory {} does not respond.",
+                directory.path().display()
+            )));
+        };
+        self.log()?;
+        let read = read.unwrap_or(Err(ReadError::Offline)).map_err(tier_error)?;
+        self.read_bytes.fetch_add(read.size_bytes as u64, Ordering::Relaxed);
+        let memory = |slice| match slice {
+            Slice::Memory(bytes) => bytes,
+            _ => unreachable!("a cold read is all in memory"),
+        };
+        let mut parts: Vec<Bytes> = read.slices.into_iter().map(memory).collect();
+        Ok(if parts.len() == 1 { parts.remove(0) } else { parts.concat().into() })
+    }
+}
+
+impl Source for LogSource {
+    fn facts(&self) -> Result<LogFacts, TierError> {
+        let log = self.log()?;
+        // The count comes first, so that it changes if any later fact is of a rewritten log.
+        let (rewrites, ends) = (log.rewrites(), log.ends());
+        let is_backup = self.purpose == Purpose::Backup;
+        Ok(LogFacts {
+            purpose: self.purpose,
+            start: ends.tiered_start,
+            local_start: ends.log_start,
+            end: ends.log_end,
+            epochs: log.epochs(),
+            rewrites,
+            compacted_end: if is_backup { log.compacted_end() } else { Offset::ZERO },
+            removal_horizon: log.removal_horizon().end,
+            size_bytes: log.size_bytes(),
+            delete_retention_ms: self.delete_retention_ms,
+        })
+    }
+
+    fn read(&self, offsets: Range<Offset>, bytes_max: usize) -> SourceFuture<'_, Bytes> {
+        Box::pin(self.read_batches(offsets, bytes_max))
+    }
+
+    fn aborted(&self, offsets: Range<Offset>) -> Result<Vec<AbortedTransaction>, TierError> {
+        self.log()?.aborted_transactions(offsets).map_err(tier_error)
+    }
+
+    fn producers_at_local_start(&self) -> SourceFuture<'_, Option<ProducerState>> {
+        Box::pin(std::future::ready(self.log().map(|log| Some(log.state_at_local_start().producers))))
+    }
+
+    fn producer_ids(&self) -> Option<BTreeSet<ProducerId>> {
+        Some(self.log().ok()?.active_producers().into_iter().map(|(id, _)| id).collect())
+    }
+}
+
+fn tier_error(error: ReadError) -> TierError {
+    match error {
+        ReadError::Faulty { range, .. } => TierError::Faulty(range),
+        ReadError::Cold | ReadError::Deleted | ReadError::OutOfRange { .. } => TierError::Changed,
+        error => TierError::Source(format!("The log cannot be read: {error}.")),
+    }
+}

@@ -1,0 +1,91 @@
+//! Drives tiered storage and backups on a broker's replicas: it decides when to upload, and what to delete from the disk
+//! and from the bucket. The crate `tier` does the work in the bucket. These rules hold:
+//!
+//! 1. A log is durably marked as tiered before a record leaves its disk because the bucket has it.
+//! 2. Each replica reads the head itself before it deletes, and only a head that fits its own log lets it.
+//! 3. Nothing is deleted while another cluster owns the bucket, or the log and the bucket conflict.
+//! 4. An idle replica has no task and sends no request, except for one read of the head when it becomes leader.
+//! 5. No lock that an append needs is held during a request.
+mod backlog;
+mod disk_usage;
+mod figures;
+mod job;
+mod log_source;
+mod plan;
+mod policy;
+mod remote;
+mod resolve;
+mod schedule;
+mod status;
+#[cfg(test)]
+mod tests;
+mod tiered_replica;
+
+use std::sync::Arc;
+
+use env::Instant;
+use env::sync::Mutex;
+use metadata::{Resource, Update};
+use record::{BrokerId, TopicPartition};
+use tier::Tier;
+use tokio::sync::Notify;
+
+pub use self::figures::{RequestCounts, TopicFigures};
+pub use self::resolve::ResolveError;
+use self::schedule::Schedule;
+use crate::Replicas;
+
+pub struct Tiering {
+    node_id: BrokerId,
+    replicas: Arc<Replicas>,
+    tier: Arc<Tier>,
+    /// It is taken before the lock of a partition or a log.
+    schedule: Mutex<Schedule>,
+    changed: Notify,
+}
+
+impl Tiering {
+    pub fn new(replicas: Arc<Replicas>, tier: Arc<Tier>) -> Arc<Self> {
+        let (node_id, _) = replicas.node_and_epoch();
+        Arc::new(Self { node_id, replicas, tier, schedule: Mutex::default(), changed: Notify::new() })
+    }
+
+    pub fn tier(&self) -> &Arc<Tier> {
+        &self.tier
+    }
+
+    pub fn start(self: &Arc<Self>) {
+        self.tier.env.spawn.task("tiering", Box::pin(self.clone().run()));
+    }
+
+    /// Notes which replicas may have changed. It must be called after [`Replicas::apply`].
+    pub fn apply(&self, Update { image, delta }: &Update) {
+        let mut topics: Vec<&Arc<str>> = delta.topics_deleted.iter().map(|topic| &topic.name).collect();
+        let mut schedule = self.schedule.lock();
+        let schedule = &mut *schedule;
+        for resource in &delta.configs {
+            match resource {
+                Resource::Topic(name) => topics.push(name),
+                Resource::Broker(_) | Resource::BrokerDefault => schedule.refresh_all_at = Instant::default(),
+                Resource::ClientMetrics(_) | Resource::Group(_) => {}
+            }
+        }
+        for topic in topics {
+            let known = schedule.replicas.range(TopicPartition::new(topic.clone(), 0)..).map(|(name, _)| name);
+            schedule.stale.extend(known.take_while(|name| name.topic == *topic).cloned());
+            schedule.stale.extend(self.replicas.partitions(topic).iter().map(|partition| partition.name().clone()));
+        }
+        for &(topic_id, index) in &delta.partitions {
+            schedule.stale.extend(image.topics.by_id(topic_id).map(|it| TopicPartition::new(it.name.clone(), index)));
+        }
+        self.changed.notify_one();
+    }
+
+    /// Ends all jobs. A request that is under way may still take effect.
+    pub fn stop(&self) {
+        let mut schedule = self.schedule.lock();
+        schedule.is_stopped = true;
+        schedule.replicas.values_mut().for_each(tiered_replica::TieredReplica::start_over);
+        self.changed.notify_one();
+    }
+}

@@ -1,0 +1,244 @@
+//! Decides what is due for one replica. It sends no request and changes nothing, so an idle replica costs nothing. Its
+//! facts about the bucket may be old: they only start work, which then reads the head again.
+use std::time::Duration;
+
+use private_api::tier::TierMode;
+use record::{Offset, Timestamp};
+use storage::LogOffsets;
+use storage::retention::{self, RetainedLog, RetainedSegment};
+use storage::segment::SegmentSummary;
+use tier::format::Purpose;
+
+use super::policy::Policy;
+use super::remote::Remote;
+
+/// The time between sweeps is a week with the default lease, and ten minutes while an object is missing.
+const SWEEP_LEASES: u32 = 7 * 24 * 60;
+const REPAIR_SWEEP_LEASES: u32 = 10;
+
+/// The state of the node, which is the same for all its replicas.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct NodeFacts {
+    pub has_permit: bool,
+    /// The store fails, and the last that the node has heard is not that another cluster owns it.
+    pub is_outage: bool,
+    pub is_takeover_open: bool,
+    pub disk_percent_max: u8,
+    pub wall_ms: i64,
+    /// The times by which local records, remote records and garbage expire.
+    pub local_expiry_ms: Option<i64>,
+    pub remote_expiry_ms: Option<i64>,
+    pub store_ms: Option<i64>,
+    pub lag_max: Duration,
+    pub lease: Duration,
+    pub task_interval: Duration,
+}
+
+pub(super) struct ReplicaFacts<'a> {
+    pub node: &'a NodeFacts,
+    pub policy: &'a Policy,
+    pub is_tiered: bool,
+    pub ends: LogOffsets,
+    pub segments: &'a [SegmentSummary],
+    pub leader: Option<LeaderFacts>,
+    pub remote: Option<Remote>,
+    pub has_conflict: bool,
+    pub has_lost_object: bool,
+    pub is_damaged: bool,
+    pub is_disk_too_full: bool,
+    /// The border below which local retention, a full disk or damage would delete segments.
+    pub local_border: Option<Offset>,
+    /// The offset from which the total retention waits for the topic's table.
+    pub held_from: Option<Offset>,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct LeaderFacts {
+    pub high_watermark: Offset,
+    /// The records below this offset are durable, and their transactions have ended.
+    pub stable_end: Offset,
+    pub compacted_end: Offset,
+    pub untiered_bytes: u64,
+    pub lag: Option<Duration>,
+}
+
+/// The steps of one job, in the order in which it takes them.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub(super) struct Work {
+    pub reads_head: bool,
+    pub empties_head: bool,
+    pub uploads_to: Option<Offset>,
+    pub retains: bool,
+    pub deletes_local_below: Option<Offset>,
+    pub deletes_garbage: bool,
+    pub sweeps: bool,
+}
+
+impl ReplicaFacts<'_> {
+    fn mode(&self) -> TierMode {
+        self.policy.mode(self.is_tiered)
+    }
+
+    /// Whether the log must become tiered, or cease to be.
+    pub fn switch(&self) -> Option<bool> {
+        let NodeFacts { has_permit, is_outage, is_takeover_open, .. } = *self.node;
+        let is_off = match self.mode() {
+            TierMode::Tiered | TierMode::CopyDisabled => return (!self.is_tiered).then_some(true),
+            TierMode::Backup => false,
+            // Restored metadata may have this config from long ago, and then the cluster is not the owner. During a
+            // takeover Kafka deletes its remote records, without which its followers could not copy a tiered log.
+            TierMode::SwitchingOff => has_permit || is_outage || is_takeover_open,
+            // This replica was down while the configs allowed the deletion. It gives up no record that can still be read.
+            TierMode::Suspended => {
+                let is_all_local = self.ends.tiered_start >= self.ends.log_start;
+                has_permit && (is_all_local || self.remote.is_some_and(|remote| remote.was_switched_off()))
+            }
+        };
+        (is_off && self.is_tiered).then_some(false)
+    }
+
+    pub fn work(&self) -> Work {
+        let (mode, reads_head) = (self.mode(), Work { reads_head: true, ..Work::default() });
+        let local_border = self.local_border.filter(|_| self.node.has_permit && self.is_tiered);
+        let local_border = local_border.filter(|_| mode == TierMode::Tiered);
+        let (leader, remote) = match (self.leader, self.remote) {
+            (Some(leader), Some(remote)) if !self.has_conflict => (leader, remote),
+            (Some(_), _) => return reads_head,
+            _ if mode == TierMode::Suspended => return reads_head,
+            (None, _) => {
+                // Damage can be dropped once it is below the tiered end.
+                let reads_head = self.is_damaged && mode == TierMode::Tiered && local_border.is_none();
+                return Work { reads_head, deletes_local_below: local_border, ..Work::default() };
+            }
+        };
+        if !self.node.has_permit || mode == TierMode::Suspended || self.switch().is_some() {
+            return Work::default();
+        }
+        let deletes_garbage = remote.garbage_due_ms.is_some_and(|due_ms| Some(due_ms) <= self.node.store_ms);
+        let (start, sweeps) = (self.ends.tiered_start, self.is_sweep_due(&remote));
+        match mode {
+            TierMode::Backup => {
+                let is_bloated =
+                    leader.compacted_end > remote.start && remote.size_bytes / 2 >= self.size_bytes().max(1);
+                let is_outdated = remote.is_in_use && (remote.is_foreign || remote.start < start || is_bloated);
+                let is_due = is_outdated || self.upload_end(&leader, &remote).is_some();
+                Work { uploads_to: is_due.then_some(leader.stable_end), deletes_garbage, sweeps, ..Work::default() }
+            }
+            TierMode::Tiered | TierMode::CopyDisabled if self.is_tiered => {
+                let has_expired =
+                    remote.has_expired(&self.policy.total, leader.untiered_bytes, self.node.remote_expiry_ms);
+                let starts_differ = remote.start > start || remote.start < start && remote.oldest.is_some();
+                let local_border = local_border.and_then(|border| self.border_below(border.min(remote.uploaded_end())));
+                Work {
+                    uploads_to: self.upload_end(&leader, &remote).filter(|_| mode == TierMode::Tiered),
+                    retains: !remote.is_foreign && (has_expired || starts_differ),
+                    deletes_local_below: local_border,
+                    deletes_garbage,
+                    sweeps,
+                    ..Work::default()
+                }
+            }
+            TierMode::SwitchingOff if !self.is_tiered => {
+                let may_delete = self.policy.deletes_remote || remote.purpose == Purpose::Backup;
+                Work { empties_head: remote.is_in_use && may_delete, deletes_garbage, ..Work::default() }
+            }
+            _ => Work::default(),
+        }
+    }
+
+    /// The offset below which the committed records count as waiting for their upload.
+    pub fn awaited_end(&self, high_watermark: Offset) -> Option<Offset> {
+        match self.mode() {
+            // Nothing is uploaded before a takeover has finished, which is no reason for an alarm.
+            _ if self.node.is_takeover_open => None,
+            TierMode::Tiered if self.policy.copy_lag.is_some() => self.due_border(high_watermark),
+            TierMode::Tiered | TierMode::Backup => Some(high_watermark),
+            TierMode::CopyDisabled | TierMode::SwitchingOff | TierMode::Suspended => None,
+        }
+    }
+
+    fn upload_end(&self, leader: &LeaderFacts, remote: &Remote) -> Option<Offset> {
+        // The next check would come too late.
+        let is_overdue = leader.lag.is_some_and(|lag| lag + self.node.task_interval >= self.node.lag_max);
+        let end = match is_overdue && self.policy.copy_lag.is_none() {
+            true => leader.stable_end,
+            false => self.due_border(leader.stable_end)?,
+        };
+        (end > remote.uploaded_end().max(self.ends.log_start)).then_some(end)
+    }
+
+    /// The end of the closed segments below `end` that `remote.copy.lag.*` no longer delays (KIP-1241).
+    fn due_border(&self, end: Offset) -> Option<Offset> {
+        let (mut border, mut newer_bytes) = (None, self.size_bytes());
+        for (segment, next) in self.segments.iter().zip(self.segments.iter().skip(1)) {
+            newer_bytes -= u64::from(segment.size_bytes);
+            let age_ms = self.node.wall_ms.saturating_sub(segment.largest_timestamp().min(next.created).0);
+            // Kafka does not delay a segment with a timestamp in the future.
+            let age_ms = if segment.largest_timestamp().0 > self.node.wall_ms { i64::MAX } else { age_ms };
+            let is_due = self.policy.copy_lag.is_none_or(|lag| {
+                lag.age_ms.is_some_and(|ms| age_ms >= ms) || lag.newer_bytes.is_some_and(|bytes| newer_bytes >= bytes)
+            });
+            if next.base_offset > end || !is_due && !self.is_disk_too_full {
+                break;
+            }
+            border = Some(next.base_offset);
+        }
+        border
+    }
+
+    /// The last segment border up to `end`, if the disk has records below it.
+    fn border_below(&self, end: Offset) -> Option<Offset> {
+        let border = self.segments.iter().map(|segment| segment.base_offset).rfind(|base| *base <= end);
+        border.filter(|border| *border > self.ends.log_start)
+    }
+
+    fn size_bytes(&self) -> u64 {
+        self.segments.iter().map(|segment| u64::from(segment.size_bytes)).sum()
+    }
+
+    fn is_sweep_due(&self, remote: &Remote) -> bool {
+        let leases = if self.has_lost_object { REPAIR_SWEEP_LEASES } else { SWEEP_LEASES };
+        let age = self.node.store_ms.and_then(|now_ms| u64::try_from(now_ms.saturating_sub(remote.swept_ms)).ok());
+        let is_due = age.is_some_and(|age_ms| Duration::from_millis(age_ms) >= self.node.lease.saturating_mul(leases));
+        is_due && remote.is_in_use && !remote.is_foreign
+    }
+
+    /// The start to which the total retention moves the partition, as far as the local segments show that. So records
+    /// expire without an upload, in an outage or with `remote.log.copy.disable`. The head follows when it can.
+    pub fn expired_end(&self) -> Option<Offset> {
+        let (node, ends, high_watermark) = (self.node, self.ends, self.leader?.high_watermark);
+        let may_delete = node.is_outage || node.has_permit && self.remote.is_some();
+        if !may_delete || self.has_conflict || !self.is_tiered || !self.policy.wants_tiered_log() {
+            return None;
+        }
+        let is_all_local = ends.tiered_start >= ends.log_start;
+        let now_ms = match (is_all_local, node.is_outage) {
+            (true, true) => node.remote_expiry_ms.or(node.local_expiry_ms),
+            (true, false) | (false, true) => node.remote_expiry_ms,
+            // The older records in the bucket expire first, by their own timestamps.
+            (false, false) => None,
+        };
+        let first = self.segments.partition_point(|segment| segment.base_offset <= ends.log_start).saturating_sub(1);
+        let retained = |index: usize| {
+            let (segment, next) = (&self.segments[index], self.segments.get(index + 1));
+            // Records with old timestamps may follow newer ones in the bucket, which were all written before the closing.
+            let closed = next.map_or(Timestamp(node.wall_ms), |next| next.created);
+            let largest = segment.largest_timestamp();
+            let largest_timestamp = if is_all_local { largest } else { largest.max(closed) };
+            RetainedSegment {
+                base_offset: segment.base_offset,
+                size_bytes: segment.size_bytes.into(),
+                largest_timestamp,
+            }
+        };
+        let segments: Vec<_> = (first..self.segments.len()).map(retained).collect();
+        let (log_start, log_end) = (ends.log_start, ends.log_end);
+        let log = RetainedLog { segments: &segments, log_start, log_end, high_watermark, is_follower: false };
+        let expired = retention::expired_count(&log, &self.policy.total, now_ms.map(Timestamp), self.held_from);
+        let end = segments.get(expired).map_or(log_end, |kept| kept.base_offset);
+        (expired > 0 && end > ends.tiered_start).then_some(end)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,292 @@
+//! The one task that checks all replicas in turn, and starts a bounded number of jobs for those that have work. Each log
+//! directory has one queue for uploads and one for all else, so a slow disk or a large upload delays only its own kind.
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::Instant;
+use metadata::configs::{BrokerConfigs, Layers};
+use record::{TopicId, TopicPartition};
+use tier::Ownership;
+use tokio::sync::oneshot;
+
+use super::Tiering;
+use super::disk_usage::DiskUsage;
+use super::figures::RequestCounts;
+use super::job::{Job, Outcome};
+use super::log_source::LogSource;
+use super::plan::{NodeFacts, Work};
+use super::policy::Policy;
+use super::tiered_replica::{Phase, TieredReplica};
+use crate::topic_config::TopicConfigs;
+
+const JOBS_PER_QUEUE_MAX: usize = 8;
+/// One step visits at most so many replicas, and the next follows after a pause.
+const REPLICAS_PER_STEP_MAX: usize = 256;
+const STEP_PAUSE: Duration = Duration::from_millis(1);
+/// The checks that fall due within this time share one step.
+const STEP_INTERVAL: Duration = Duration::from_millis(50);
+/// After so many task intervals all replicas are visited, since a log can become tiered without a change of metadata.
+const REFRESH_INTERVALS: u32 = 10;
+/// The check of many replicas is spread over the task interval, and that of a few comes sooner.
+const SPREAD_PER_REPLICA: Duration = Duration::from_millis(10);
+
+/// A log directory, and whether the jobs are uploads.
+type QueueId = (TopicId, bool);
+
+#[derive(Default)]
+pub(super) struct Schedule {
+    pub replicas: BTreeMap<TopicPartition, TieredReplica>,
+    pub counts: BTreeMap<Arc<str>, RequestCounts>,
+    /// The sum of `counts`, with the topics that have gone.
+    pub totals: RequestCounts,
+    pub disks: DiskUsage,
+    /// The replicas whose role or configs may have changed.
+    pub stale: BTreeSet<TopicPartition>,
+    pub refresh_all_at: Instant,
+    pub is_stopped: bool,
+    checks: BTreeSet<(Instant, TopicPartition)>,
+    queues: BTreeMap<QueueId, Queue>,
+    /// The static configs from which the policies were resolved.
+    defaults: Arc<BrokerConfigs>,
+    measure_at: Instant,
+    /// Whether the last that the node has learned is that another cluster owns the bucket.
+    is_refused: bool,
+    started_jobs: u64,
+}
+
+#[derive(Default)]
+struct Queue {
+    waiting: VecDeque<TopicPartition>,
+    running: usize,
+}
+
+impl Schedule {
+    pub fn check_at(&mut self, name: &TopicPartition, at: Instant) {
+        let Some(replica) = self.replicas.get_mut(name) else { return };
+        self.checks.remove(&(std::mem::replace(&mut replica.check_at, at), name.clone()));
+        self.checks.insert((at, name.clone()));
+    }
+
+    fn remove(&mut self, name: &TopicPartition) {
+        let Some(replica) = self.replicas.remove(name) else { return };
+        self.checks.remove(&(replica.check_at, name.clone()));
+        let next = self.replicas.range(TopicPartition::new(name.topic.clone(), 0)..).next();
+        if next.is_none_or(|(next, _)| next.topic != name.topic) {
+            self.counts.remove(&name.topic);
+        }
+    }
+}
+
+impl Tiering {
+    pub(super) async fn run(self: Arc<Self>) {
+        let clock = self.tier.env.clock.clone();
+        while let Some(next_at) = self.step(clock.now()) {
+            tokio::select! { biased;
+                () = self.changed.notified() => {}
+                () = clock.sleep_until(next_at) => {}
+            }
+        }
+    }
+
+    /// Returns the time of the next step, or `None` after a stop.
+    fn step(self: &Arc<Self>, now: Instant) -> Option<Instant> {
+        let schedule = &mut *self.schedule.lock();
+        if schedule.is_stopped {
+            return None;
+        }
+        let (node, defaults) = (self.node_facts(schedule), self.replicas.defaults_of_logs());
+        if now >= schedule.refresh_all_at || !Arc::ptr_eq(&defaults, &schedule.defaults) {
+            schedule.refresh_all_at = now + node.task_interval.saturating_mul(REFRESH_INTERVALS);
+            schedule.defaults = defaults;
+            schedule.stale.extend(self.replicas.all().iter().map(|partition| partition.name().clone()));
+            schedule.stale.extend(schedule.replicas.keys().cloned());
+            let image = self.replicas.image();
+            self.tier.reader.counters.retain_topics(&|id| image.topics.by_id(id).is_some());
+        }
+        self.refresh(schedule, &node, now);
+        // Nothing may be deleted by a config that has just been replaced.
+        if !schedule.stale.is_empty() {
+            return Some(now + STEP_PAUSE);
+        }
+        if now >= schedule.measure_at {
+            schedule.measure_at = now + node.task_interval;
+            schedule.disks.measure(self.replicas.directories(), now);
+        }
+        for _ in 0..REPLICAS_PER_STEP_MAX {
+            let Some((_, name)) = schedule.checks.first().filter(|(at, _)| *at <= now).cloned() else { break };
+            check(schedule, &name, &node, now);
+        }
+        self.start_jobs(schedule, &node, now);
+        let next_at = schedule.checks.first().map_or(Instant::NEVER, |(at, _)| *at).min(schedule.refresh_all_at);
+        let has_more = next_at <= now || !schedule.stale.is_empty();
+        Some(if has_more { now + STEP_PAUSE } else { next_at.max(now + STEP_INTERVAL) })
+    }
+
+    /// `RemoteLogManagerTasksAvgIdlePercent`: the share, from 0 to 1, of the possible upload jobs that are not running.
+    pub fn upload_idle_ratio(&self) -> f64 {
+        let possible = JOBS_PER_QUEUE_MAX * self.replicas.directories().online().count().max(1);
+        let schedule = self.schedule.lock();
+        let running: usize = schedule.queues.iter().filter(|(id, _)| id.1).map(|(_, queue)| queue.running).sum();
+        possible.saturating_sub(running) as f64 / possible as f64
+    }
+
+    fn disk_percent_max(&self, image: &metadata::Image) -> u8 {
+        let layers = Layers::of_broker(&image.configs, self.node_id, self.replicas.broker_configs());
+        layers.broker_values("ottla.balance.disk.percent.max").find_map(|(it, _)| it.trim().parse().ok()).unwrap_or(100)
+    }
+
+    /// Lets retention and compaction wait for these topics' tables only on disks that are below their limit.
+    pub fn check_table_holds(&self, topics: &[Arc<metadata::Topic>]) {
+        let percent_max = self.disk_percent_max(&self.replicas.image());
+        self.replicas.directories().online().for_each(|directory| directory.refresh_space());
+        for topic in topics {
+            for partition in
+                topic.partitions.iter().filter_map(|(index, _)| self.replicas.partition(&topic.name, index))
+            {
+                let location = partition.location();
+                location.log.lift_retention_hold(super::disk_usage::is_too_full(&location.directory, percent_max));
+            }
+        }
+    }
+
+    fn node_facts(&self, schedule: &mut Schedule) -> NodeFacts {
+        let (permit, clock, settings) = (&self.tier.permit, &self.tier.env.clock, self.tier.settings());
+        let (ownership, image) = (permit.ownership(), self.replicas.image());
+        if !matches!(ownership, Ownership::Unknown(_)) {
+            schedule.is_refused = matches!(ownership, Ownership::NotOwner(_));
+        }
+        NodeFacts {
+            has_permit: matches!(ownership, Ownership::Owner { .. }),
+            is_outage: !schedule.is_refused && self.tier.bucket.problem().is_some(),
+            is_takeover_open: image.is_takeover_open(),
+            disk_percent_max: self.disk_percent_max(&image),
+            wall_ms: clock.wall_ms(),
+            local_expiry_ms: clock.expiry_ms(),
+            remote_expiry_ms: permit.expiry_ms(),
+            store_ms: permit.store_time_ms(),
+            lag_max: settings.lag_max,
+            lease: settings.lease,
+            // The lag limit could not be kept with fewer checks.
+            task_interval: settings.task_interval.min(settings.lag_max / 4).max(STEP_INTERVAL),
+        }
+    }
+
+    /// Adds, changes or removes some of the stale replicas.
+    fn refresh(&self, schedule: &mut Schedule, node: &NodeFacts, now: Instant) {
+        let (image, defaults) = (self.replicas.image(), schedule.defaults.clone());
+        let mut configs = TopicConfigs::new(&image, self.node_id, &defaults);
+        let spread = SPREAD_PER_REPLICA.saturating_mul((schedule.stale.len() + schedule.replicas.len()) as u32);
+        let spread_ms = spread.min(node.task_interval).as_millis() as u64;
+        for _ in 0..REPLICAS_PER_STEP_MAX {
+            let Some(name) = schedule.stale.pop_first() else { return };
+            let topic_id = image.topics.by_name(&name.topic).map(|topic| topic.id);
+            let partition = self.replicas.partition(&name.topic, name.partition);
+            let Some(partition) = partition.filter(|partition| Some(partition.topic_id()) == topic_id) else {
+                schedule.remove(&name);
+                continue;
+            };
+            let (policy, epoch) = (Policy::of(&name.topic, configs.of(&name.topic)), partition.led_epoch());
+            match schedule.replicas.get_mut(&name) {
+                Some(known) if Arc::ptr_eq(&known.partition, &partition) && known.epoch == epoch => {
+                    if known.policy == policy {
+                        continue;
+                    }
+                    known.configure(policy);
+                }
+                // A replica stays known after its configs have changed, since it may still have garbage.
+                Some(known) if known.partition.topic_id() == partition.topic_id() => {
+                    *known = TieredReplica { check_at: known.check_at, ..TieredReplica::new(partition, policy, epoch) };
+                }
+                _ => {
+                    schedule.remove(&name);
+                    if !policy.may_have_objects && !partition.log().is_tiered() {
+                        continue;
+                    }
+                    schedule.replicas.insert(name.clone(), TieredReplica::new(partition, policy, epoch));
+                }
+            }
+            // After a failover, the new leaders must not all read their heads at once.
+            schedule.check_at(&name, now + Duration::from_millis(self.tier.env.rng.next_u64() % (spread_ms + 1)));
+        }
+    }
+
+    fn start_jobs(self: &Arc<Self>, schedule: &mut Schedule, node: &NodeFacts, now: Instant) {
+        for (queue_id, queue) in &mut schedule.queues {
+            while queue.running < JOBS_PER_QUEUE_MAX
+                && let Some(name) = queue.waiting.pop_front()
+            {
+                let replica = schedule.replicas.get_mut(&name).filter(|it| matches!(it.phase, Phase::Queued));
+                let Some(replica) = replica else { continue };
+                replica.phase = Phase::Idle;
+                // The work is decided again, since the wait may have been long.
+                let work = replica.check(node, now);
+                if work == Work::default() {
+                    continue;
+                }
+                schedule.started_jobs += 1;
+                queue.running += 1;
+                let (id, (stop, stopped)) = (schedule.started_jobs, oneshot::channel());
+                replica.phase = Phase::Running { id, is_upload: work.uploads_to.is_some(), _stop: stop };
+                let (mut job, uploader) = (self.job(replica, work), replica.uploader.clone());
+                let (tiering, queue_id) = (self.clone(), *queue_id);
+                let task = async move {
+                    tokio::select! { biased;
+                        _ = stopped => {}
+                        () = job.run(&uploader) => {}
+                    }
+                    tiering.finish(queue_id, &name, id, job.outcome);
+                };
+                self.tier.env.spawn.task("tiering job", Box::pin(task));
+            }
+        }
+    }
+
+    pub(super) fn job(&self, replica: &TieredReplica, work: Work) -> Job {
+        let TieredReplica { partition, policy, epoch, remote, .. } = replica;
+        Job {
+            tier: self.tier.clone(),
+            source: LogSource::new(self.replicas.clone(), partition.clone(), policy, *epoch),
+            policy: *policy,
+            work,
+            is_only_replica: !partition.has_followers(),
+            outcome: Outcome { remote: *remote, ..Outcome::default() },
+        }
+    }
+
+    fn finish(&self, queue_id: QueueId, name: &TopicPartition, job_id: u64, outcome: Outcome) {
+        let (schedule, now) = (&mut *self.schedule.lock(), self.tier.env.clock.now());
+        let node = self.node_facts(schedule);
+        schedule.queues.entry(queue_id).and_modify(|queue| queue.running -= 1);
+        self.changed.notify_one();
+        let Some(replica) = schedule.replicas.get_mut(name) else { return };
+        if matches!(replica.phase, Phase::Running { id, .. } if id == job_id) {
+            schedule.counts.entry(name.topic.clone()).or_default().add(&outcome.counts);
+            schedule.totals.add(&outcome.counts);
+            if replica.finish(outcome, &node, now) {
+                let at = replica.next_job_at.min(replica.check_at);
+                schedule.check_at(name, at);
+            }
+        }
+    }
+}
+
+fn check(schedule: &mut Schedule, name: &TopicPartition, node: &NodeFacts, now: Instant) {
+    let replica = schedule.replicas.get_mut(name).expect("a replica leaves the checks when it is removed");
+    if replica.partition.led_epoch() != replica.epoch {
+        // A leadership that has waited for a truncation begins without a change of metadata.
+        schedule.stale.insert(name.clone());
+        return schedule.check_at(name, now + node.task_interval);
+    }
+    let (work, mut next_at) = (replica.check(node, now), now + node.task_interval);
+    if work != Work::default() && matches!(replica.phase, Phase::Idle) {
+        if now < replica.next_job_at {
+            next_at = next_at.min(replica.next_job_at);
+        } else {
+            replica.phase = Phase::Queued;
+            let queue_id = (replica.partition.directory().id(), work.uploads_to.is_some());
+            schedule.queues.entry(queue_id).or_default().waiting.push_back(name.clone());
+        }
+    }
+    schedule.check_at(name, next_at);
+}

@@ -1,0 +1,227 @@
+//! What the broker remembers of one replica between its jobs, and the checks that need no store: marking the log as
+//! tiered, and expiry in an outage. These never queue behind a job.
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::Instant;
+use private_api::tier::TierMode;
+use record::{LeaderEpoch, Offset, Timestamp};
+use storage::Log;
+use tier::TierError;
+use tier::format::Purpose;
+use tokio::sync::oneshot;
+
+use super::backlog::Backlog;
+use super::disk_usage::is_too_full;
+use super::job::{Outcome, SharedUploader};
+use super::log_source::stable_end;
+use super::plan::{LeaderFacts, NodeFacts, ReplicaFacts, Work};
+use super::policy::Policy;
+use super::remote::Remote;
+use crate::Partition;
+
+/// The shortest time from one job of a replica to its next, and the first backoff.
+const JOB_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest backoff, in task intervals.
+const BACKOFF_INTERVALS_MAX: u32 = 4;
+/// A replica logs that the store fails its jobs when that has happened so many times in a row.
+const STORE_FAILURES_LOGGED: u32 = 3;
+/// After so long without a job, a leader frees its copy of the head and of the producer state.
+const UPLOADER_IDLE_MAX: Duration = Duration::from_secs(120);
+
+pub(super) struct TieredReplica {
+    pub partition: Arc<Partition>,
+    pub policy: Policy,
+    /// The epoch in which the replica leads. Another epoch or role begins with a new `TieredReplica`.
+    pub epoch: Option<LeaderEpoch>,
+    pub uploader: SharedUploader,
+    pub remote: Option<Remote>,
+    pub backlog: Backlog,
+    /// It lasts through other failures, until the log is found to fit the head.
+    pub conflict: Option<TierError>,
+    pub failure: Option<TierError>,
+    /// The ranges whose objects the last sweep has found missing.
+    pub missing: Vec<Range<Offset>>,
+    pub phase: Phase,
+    pub check_at: Instant,
+    /// No job begins before this time.
+    pub next_job_at: Instant,
+    pub failures_in_a_row: u32,
+}
+
+pub(super) enum Phase {
+    Idle,
+    Queued,
+    /// Dropping the sender ends the job.
+    Running {
+        id: u64,
+        is_upload: bool,
+        _stop: oneshot::Sender<()>,
+    },
+}
+
+impl TieredReplica {
+    pub fn new(partition: Arc<Partition>, policy: Policy, epoch: Option<LeaderEpoch>) -> Self {
+        Self {
+            partition,
+            policy,
+            epoch,
+            uploader: SharedUploader::default(),
+            remote: None,
+            backlog: Backlog::default(),
+            conflict: None,
+            failure: None,
+            missing: Vec::new(),
+            phase: Phase::Idle,
+            check_at: Instant::NEVER,
+            next_job_at: Instant::default(),
+            failures_in_a_row: 0,
+        }
+    }
+
+    /// Ends the job, which may act on old facts, and has the head read again.
+    pub fn start_over(&mut self) {
+        (self.phase, self.remote, self.failure) = (Phase::Idle, None, None);
+        (self.next_job_at, self.failures_in_a_row) = (Instant::default(), 0);
+    }
+
+    pub fn configure(&mut self, policy: Policy) {
+        if policy.goal != self.policy.goal {
+            (self.backlog, self.conflict, self.missing) = Default::default();
+        }
+        self.policy = policy;
+        self.start_over();
+    }
+
+    /// Does what needs no store, and returns the work for a job.
+    pub fn check(&mut self, node: &NodeFacts, now: Instant) -> Work {
+        let location = self.partition.location();
+        let (directory, log) = (&location.directory, &*location.log);
+        if directory.is_offline() || directory.is_closed() {
+            return Work::default();
+        }
+        let (is_tiered, is_damaged) = (log.is_tiered(), !log.faulty_ranges().is_empty());
+        let is_disk_too_full = is_too_full(directory, node.disk_percent_max);
+        let uploaded_end = self.remote.map_or(Offset::ZERO, |remote| remote.uploaded_end());
+        let mut local_border = None;
+        if self.policy.mode(is_tiered) == TierMode::Tiered {
+            let expiry = node.local_expiry_ms.map(Timestamp);
+            local_border = log.local_deletion_wanted(&self.policy.local, expiry, is_disk_too_full);
+            local_border = local_border.max(is_damaged.then(|| log.repair_border(uploaded_end)).flatten());
+        }
+        let (segments, ends) = (log.segment_summaries(), log.ends());
+        let mut facts = ReplicaFacts {
+            node,
+            policy: &self.policy,
+            is_tiered,
+            ends,
+            segments: &segments,
+            leader: None,
+            remote: self.remote,
+            has_conflict: self.conflict.is_some(),
+            has_lost_object: self.failure.as_ref().is_some_and(TierError::is_lost_object),
+            is_damaged,
+            is_disk_too_full,
+            local_border,
+            held_from: log.held_from(),
+        };
+        if let Some(epoch) = self.epoch {
+            let Ok(leader) = self.partition.ends(Some(epoch)) else { return Work::default() };
+            if let Some(end) = facts.awaited_end(leader.high_watermark) {
+                // The records may have come right after the previous check.
+                self.backlog.committed(end, before(now, node.task_interval.min(node.lag_max)), node.lag_max);
+            }
+            self.backlog.settled(uploaded_end.max(ends.log_start));
+            facts.leader = Some(LeaderFacts {
+                high_watermark: leader.high_watermark,
+                stable_end: stable_end(&leader, log),
+                compacted_end: log.compacted_end(),
+                untiered_bytes: log.size_bytes_from(uploaded_end),
+                lag: self.backlog.lag(now),
+            });
+        }
+        let work = facts.work();
+        change_log(log, &facts);
+        self.missing.retain(|range| range.end > ends.tiered_start);
+        if work == Work::default() && node.has_permit && !matches!(self.phase, Phase::Running { .. }) {
+            (self.failure, self.conflict, self.failures_in_a_row) = (None, None, 0);
+            if let Ok(mut uploader) = self.uploader.try_lock() {
+                uploader.take_if(|_| now >= self.next_job_at + UPLOADER_IDLE_MAX);
+            }
+        }
+        work
+    }
+
+    /// Takes in the outcome of a job. Returns whether the replica may have more work, and should be checked soon.
+    pub fn finish(&mut self, outcome: Outcome, node: &NodeFacts, now: Instant) -> bool {
+        let has_progress = outcome.has_deleted_local || outcome.remote != self.remote;
+        if let Some(remote) = outcome.remote.filter(|_| outcome.remote != self.remote) {
+            self.learn(remote, node, now);
+        }
+        self.phase = Phase::Idle;
+        self.missing = outcome.missing.unwrap_or_else(|| std::mem::take(&mut self.missing));
+        let (name, interval) = (self.partition.name(), JOB_INTERVAL.min(node.task_interval));
+        let Some(error) = outcome.error else {
+            (self.failure, self.conflict, self.failures_in_a_row) = (None, None, 0);
+            self.next_job_at = now + if has_progress { interval } else { node.task_interval };
+            return has_progress;
+        };
+        let backoff = interval.saturating_mul(1 << self.failures_in_a_row.min(16));
+        self.next_job_at = now + backoff.min(node.task_interval.saturating_mul(BACKOFF_INTERVALS_MAX));
+        self.failures_in_a_row = self.failures_in_a_row.saturating_add(1);
+        match error {
+            TierError::Conflict(_) if self.policy.wants_tiered_log() => {
+                if self.conflict.is_none() {
+                    tracing::error!(partition = %name, "the log does not fit the bucket. {error}");
+                }
+                (self.conflict, self.failure) = (Some(error), None);
+            }
+            // A backup that does not fit is replaced, once the head has been read again.
+            TierError::Conflict(_) => self.remote = None,
+            // The store reports no failure while other requests succeed, such as the small writes of `owner`.
+            TierError::Store(_) if self.failures_in_a_row == STORE_FAILURES_LOGGED && !node.is_outage => {
+                tracing::warn!(partition = %name, "the work on the bucket will be retried. {error}");
+                self.failure = Some(error);
+            }
+            // The store reports its own failures once, and not for each partition.
+            TierError::Changed | TierError::NoPermit(_) | TierError::Store(_) => self.failure = Some(error),
+            _ => {
+                if self.failure.as_ref() != Some(&error) {
+                    tracing::warn!(partition = %name, "the work on the bucket will be retried. {error}");
+                }
+                self.failure = Some(error);
+            }
+        }
+        true
+    }
+
+    fn learn(&mut self, remote: Remote, node: &NodeFacts, now: Instant) {
+        let end = remote.uploaded_end();
+        self.partition.set_tiered_end(if remote.purpose == Purpose::Tiered { end } else { Offset::ZERO });
+        self.backlog.settled(end);
+        if self.remote.replace(remote).is_none() {
+            // Without this, leaders that change more often than the lag limit would never upload an active segment.
+            let segments = self.partition.log().segment_summaries();
+            let first = segments.iter().find(|segment| segment.end_offset > end);
+            let since_ms = first.map_or(node.wall_ms, |first| first.created.0.max(remote.uploaded_ms));
+            let waited = Duration::from_millis(node.wall_ms.saturating_sub(since_ms).max(0) as u64).min(node.lag_max);
+            self.backlog.backdate(before(now, waited));
+        }
+    }
+}
+
+/// The results are ignored, since the next check asks again for what has not happened.
+fn change_log(log: &Log, facts: &ReplicaFacts<'_>) {
+    if let Some(is_tiered) = facts.switch() {
+        tracing::debug!(partition = %log.name(), is_tiered, "switching tiered storage");
+        drop(log.set_tiered(is_tiered));
+    } else if let Some(start) = facts.expired_end() {
+        tracing::info!(partition = %log.name(), log_start = start.0, "retention removes the records below the log start");
+        drop(log.advance_log_start(start));
+    }
+}
+
+fn before(now: Instant, duration: Duration) -> Instant {
+    Instant(now.0.saturating_sub(u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)))
+}

@@ -1,0 +1,8 @@
+//! Confluent's REST APIs: the listener of the schema registry, and the REST proxy. Guards and logins are the console's.
+mod error_body;
+mod proxy;
+mod proxy_listener;
+mod registry_listener;
+
+pub use proxy_listener::ProxyListener;
+pub use registry_listener::{CallBackend, REGISTRY_BODY_BYTES_MAX, RegistryListener};

@@ -1,0 +1,460 @@
+//! The hosts of a simulated cluster with their configuration files, and what an administrator can do to them.
+mod node_configuration;
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use controller::ControllerHandle;
+use env::sim::{Disk, Host, SeededRng, World};
+use metadata::Image;
+use node_config::Config;
+use storage::CompactionSettings;
+use tier::simulated_store::SimulatedStore;
+
+pub use self::node_configuration::{Hardware, Volume};
+use super::incident_fault_selection::{DiskFault, ReturnDisk, StopMethod};
+use super::move_monitor::{MoveMonitor, describe_partition};
+use super::service_manager::{LaunchConfig, Service};
+use super::write_history::MARK_PREFIX;
+use super::{EventLog, Failure};
+use crate::cluster::PORT;
+use crate::cluster::faults::fail_directory;
+use crate::shape::{Controllers, Shape};
+use crate::single_broker::broker::DATA;
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Layout {
+    /// Three nodes that are brokers and controllers.
+    Combined,
+    /// Three nodes that are brokers and controllers. Node 1 has bootstrapped the quorum alone, and is the only
+    /// bootstrap server.
+    Grown,
+    /// Three brokers and three controllers.
+    Separate,
+    /// Three machines, each with a broker and a controller in processes of their own.
+    Colocated,
+    /// Three brokers and three controllers, of which the first two of each share one machine.
+    Crowded,
+}
+
+impl Layout {
+    /// Draws a layout that has the controllers where the shape wants them.
+    pub fn random(shape: Shape, chance: &mut SeededRng) -> Self {
+        let layout = *chance.pick(&[Self::Combined, Self::Combined, Self::Grown, Self::Separate]);
+        match (shape.controllers, layout) {
+            (Some(Controllers::Colocated), _) => Self::Colocated,
+            (Some(Controllers::Separate), _) => Self::Separate,
+            (Some(Controllers::Combined), Self::Separate) => Self::Combined,
+            (Some(Controllers::Combined) | None, layout) => layout,
+        }
+    }
+
+    fn has_separate_controllers(self) -> bool {
+        matches!(self, Self::Separate | Self::Colocated | Self::Crowded)
+    }
+}
+
+/// The hosts of one cluster. Clones share their state.
+#[derive(Clone)]
+pub struct Hosts {
+    world: World,
+    event_log: EventLog,
+    pub layout: Layout,
+    pub shape: Shape,
+    storage: storage::Settings,
+    pub monitor: MoveMonitor,
+    state: Arc<Mutex<HostsState>>,
+}
+
+struct HostsState {
+    hosts: BTreeMap<i32, NodeHost>,
+    /// Whether the configuration files list all controllers.
+    lists_all: bool,
+    snapshot_after_bytes: u64,
+    /// The lines that all configuration files have beyond the usual ones.
+    keys: Vec<String>,
+    /// A broker with outdated metadata, at which clients do not bootstrap.
+    shunned: Option<i32>,
+    /// The object store, and the word with which the names of these nodes begin there.
+    store: Option<(SimulatedStore, &'static str)>,
+    chance: SeededRng,
+}
+
+struct NodeHost {
+    machine: Host,
+    hardware: Hardware,
+    service: Service,
+    /// The parsed configuration file, cached because parsing takes longer than many simulated startups.
+    config: Option<Arc<Config>>,
+    /// The lines that only this node's configuration file has, in place of the usual ones with the same keys.
+    own_keys: Vec<String>,
+    backup: Option<Disk>,
+    clock_error_ms: i64,
+}
+
+const BROKERS: [i32; 3] = [1, 2, 3];
+const SEPARATE_CONTROLLERS: [i32; 3] = [101, 102, 103];
+const FREE_BYTES: u64 = 1 << 40;
+const SLOW_SYNC: Duration = Duration::from_millis(700);
+
+impl NodeHost {
+    fn new(world: &World, node: i32) -> Self {
+        Self::on(world.host(&format!("node-{node}")))
+    }
+
+    fn beside(world: &World, node: i32, other: &Self) -> Self {
+        Self::on(world.host_beside(&format!("node-{node}"), &other.machine))
+    }
+
+    fn on(machine: Host) -> Self {
+        machine.disk().watch_marks(MARK_PREFIX);
+        let (hardware, service, own_keys) = Default::default();
+        Self { machine, hardware, service, config: None, own_keys, backup: None, clock_error_ms: 0 }
+    }
+}
+
+impl Hosts {
+    pub fn new(world: &World, layout: Layout, shape: Shape, event_log: &EventLog, chance: &mut SeededRng) -> Self {
+        let mut hosts: BTreeMap<i32, NodeHost> = BTreeMap::new();
+        for node in BROKERS {
+            let host = match layout {
+                Layout::Crowded if node == 2 => NodeHost::beside(world, node, &hosts[&1]),
+                _ => NodeHost::new(world, node),
+            };
+            hosts.insert(node, host);
+        }
+        for (node, broker) in SEPARATE_CONTROLLERS.into_iter().zip(BROKERS) {
+            let host = match layout {
+                Layout::Combined | Layout::Grown => continue,
+                Layout::Separate => NodeHost::new(world, node),
+                Layout::Crowded if node == 103 => NodeHost::new(world, node),
+                Layout::Crowded => NodeHost::beside(world, node, &hosts[&1]),
+                Layout::Colocated => NodeHost::beside(world, node, &hosts[&broker]),
+            };
+            hosts.insert(node, host);
+        }
+        let state = HostsState {
+            hosts,
+            lists_all: layout != Layout::Grown,
+            snapshot_after_bytes: *chance.pick(&[4 << 10, 20 << 20]),
+            keys: Vec::new(),
+            shunned: None,
+            store: None,
+            chance: chance.fork(),
+        };
+        let storage = storage::Settings {
+            journal_file_bytes: 128 << 10,
+            journal_bytes_max: 4 << 20,
+            checkpoint_bytes: 256 << 10,
+            commit_bytes_max: 64 << 10,
+            memory_bytes_max: 8 << 20,
+            syncers: 0,
+            free_bytes_min: 1 << 20,
+            retention_check: Duration::from_secs(2),
+            compaction: CompactionSettings {
+                backoff: Duration::from_secs(3),
+                key_bytes_max: 16 << 10,
+                ..CompactionSettings::default()
+            },
+            ..storage::Settings::default()
+        };
+        let (monitor, state) = (MoveMonitor::new(world, event_log), Arc::new(Mutex::new(state)));
+        Self { world: world.clone(), event_log: event_log.clone(), layout, shape, storage, monitor, state }
+    }
+
+    /// Makes stopped hosts with the same nodes and configuration, at other addresses and with empty disks.
+    pub fn second_cluster(&self, chance: &mut SeededRng) -> Self {
+        let second = Self::new(&self.world, self.layout, self.shape, &self.event_log, chance);
+        self.brokers().into_iter().for_each(|broker| second.install(broker, Hardware::default()));
+        second.state().keys.clone_from(&self.state().keys);
+        second.correct_files();
+        second
+    }
+
+    /// Gives each node this object store from its next start on. The store knows node 1 as `{cluster}-1`.
+    pub fn use_store(&self, store: &SimulatedStore, cluster: &'static str) {
+        self.state().store = Some((store.clone(), cluster));
+    }
+
+    /// Adds a line to all configuration files, which takes effect at each node's next start.
+    pub fn configure(&self, key: &str, value: impl std::fmt::Display) {
+        let mut state = self.state();
+        state.keys.push(format!("{key}={value}"));
+        state.hosts.values_mut().for_each(|host| host.config = None);
+    }
+
+    /// Changes the configuration file of one node, which takes effect at its next start.
+    pub fn configure_node(&self, node: i32, keys: Vec<String>) {
+        self.with(node, |host| (host.own_keys, host.config) = (keys, None));
+    }
+
+    /// Gives a broker this hardware. A broker that does not exist yet gets a host, and is not started.
+    pub fn install(&self, broker: i32, hardware: Hardware) {
+        let mut state = self.state();
+        let host = state.hosts.entry(broker).or_insert_with(|| NodeHost::new(&self.world, broker));
+        hardware.install(&host.machine);
+        (host.hardware, host.config) = (hardware, None);
+    }
+
+    fn state(&self) -> MutexGuard<'_, HostsState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn with<T>(&self, node: i32, act: impl FnOnce(&mut NodeHost) -> T) -> T {
+        act(self.state().hosts.get_mut(&node).expect("a node of this cluster"))
+    }
+
+    pub fn machine(&self, node: i32) -> Host {
+        self.with(node, |host| host.machine.clone())
+    }
+
+    fn service(&self, node: i32) -> Service {
+        self.with(node, |host| host.service.clone())
+    }
+
+    pub fn all(&self) -> Vec<i32> {
+        self.state().hosts.keys().copied().collect()
+    }
+
+    pub fn brokers(&self) -> Vec<i32> {
+        self.all().into_iter().filter(|node| !SEPARATE_CONTROLLERS.contains(node)).collect()
+    }
+
+    pub fn voters(&self) -> Vec<i32> {
+        if self.layout.has_separate_controllers() { SEPARATE_CONTROLLERS } else { BROKERS }.to_vec()
+    }
+
+    /// The nodes that share the machine of this one, itself included.
+    pub fn on_machine_of(&self, node: i32) -> Vec<i32> {
+        self.all().into_iter().filter(|other| self.machine(*other).ip() == self.machine(node).ip()).collect()
+    }
+
+    /// The nodes on which `ottla quorum rejoin` was run, as a log had advised, since the last call.
+    pub fn take_rejoined(&self) -> Vec<i32> {
+        self.all().into_iter().filter(|node| std::mem::take(&mut self.service(*node).state().has_rejoined)).collect()
+    }
+
+    pub fn has_started(&self, node: i32) -> bool {
+        self.service(node).state().has_started
+    }
+
+    /// The brokers whose processes have started.
+    pub fn serving(&self) -> Vec<i32> {
+        self.brokers().into_iter().filter(|node| self.has_started(*node)).collect()
+    }
+
+    /// The brokers that clients ask for metadata.
+    pub fn bootstrap_servers(&self) -> Vec<i32> {
+        let shunned = self.state().shunned;
+        self.serving().into_iter().filter(|broker| Some(*broker) != shunned).collect()
+    }
+
+    pub fn shun(&self, broker: Option<i32>) {
+        self.state().shunned = broker;
+    }
+
+    /// Whether the node runs or is starting.
+    pub fn is_active(&self, node: i32) -> bool {
+        self.service(node).state().is_active
+    }
+
+    /// The controller and the metadata of a running broker.
+    pub fn controller(&self, broker: i32) -> Option<ControllerHandle> {
+        self.service(broker).state().metadata.clone()
+    }
+
+    /// The newest metadata that a running broker has. It is empty if none runs.
+    pub fn image(&self) -> Arc<Image> {
+        let image_of = |node| Some(self.controller(node)?.image());
+        self.all().into_iter().filter_map(image_of).max_by_key(|image| image.position.offset).unwrap_or_default()
+    }
+
+    pub fn address(&self, broker: i32) -> SocketAddr {
+        self.listener(broker, PORT)
+    }
+
+    /// The address of a node's listener. Nodes of one role that may share a machine have different ports.
+    fn listener(&self, node: i32, usual_port: u16) -> SocketAddr {
+        let shift = if self.layout == Layout::Crowded { 10 * node as u16 } else { 0 };
+        SocketAddr::new(self.machine(node).ip(), usual_port + shift)
+    }
+
+    pub fn disk(&self, node: i32) -> Disk {
+        self.machine(node).disk()
+    }
+
+    pub fn start(&self, node: i32) {
+        self.with(node, |host| host.hardware.install(&host.machine));
+        self.service(node).start(&self.world, &self.event_log, self.launch(node));
+    }
+
+    pub fn stop(&self, node: i32, how: StopMethod) {
+        self.service(node).stop(how);
+    }
+
+    pub async fn until_stopped(&self, node: i32) {
+        while self.is_active(node) {
+            self.world.sleep(Duration::from_millis(100)).await;
+        }
+    }
+
+    pub fn launch(&self, node: i32) -> LaunchConfig {
+        let (storage, monitor) = (self.storage.clone(), self.monitor.clone());
+        let stores = self.state().store.as_ref().map(|(store, cluster)| store.stores_for(format!("{cluster}-{node}")));
+        LaunchConfig { machine: self.machine(node), config: self.config(node), storage, monitor, stores }
+    }
+
+    /// Writes the controllers' current addresses into all configuration files, which take effect at each node's next
+    /// start.
+    pub fn correct_files(&self) {
+        let mut state = self.state();
+        state.lists_all = true;
+        state.hosts.values_mut().for_each(|host| host.config = None);
+    }
+
+    /// The node's disk without the unsynced writes that a power loss has happened to keep, since those may be torn.
+    pub fn synced_disk(&self, node: i32) -> Disk {
+        let synced = self.service(node).state().synced_at_power_loss.clone();
+        synced.unwrap_or_else(|| self.disk(node))
+    }
+
+    /// Copies the node's disk like a volume snapshot, with or without its unsynced data.
+    pub fn back_up(&self, node: i32, is_synced_only: bool) {
+        let disk = self.disk(node);
+        let copy = if is_synced_only { disk.durable_image() } else { disk.fork() };
+        self.with(node, |host| host.backup = Some(copy));
+    }
+
+    /// Whether the node has a disk backup with its current metadata directory id. A backup with an earlier id would not
+    /// belong to any KRaft voter.
+    pub fn has_backup(&self, node: i32) -> bool {
+        let present = self.metadata_identity(node);
+        self.with(node, |host| host.backup.as_ref().is_some_and(|backup| metadata_identity(backup) == present))
+    }
+
+    pub fn metadata_identity(&self, node: i32) -> String {
+        metadata_identity(&self.disk(node))
+    }
+
+    /// Gives a stopped node the disk with which it returns. A replaced disk is discarded.
+    pub fn change_disk(&self, node: i32, to: ReturnDisk) {
+        let disk = match to {
+            ReturnDisk::Own => return,
+            ReturnDisk::Copy(_) => self.with(node, |host| host.backup.as_ref().expect("the node was backed up").fork()),
+            ReturnDisk::Empty => {
+                // Node 1 may list only itself as a bootstrap server, and can then find its cluster only through a
+                // running peer.
+                if node == 1 && self.serving().len() < 2 {
+                    self.correct_files();
+                }
+                let disk = Disk::new(self.state().chance.next_u64());
+                disk.watch_marks(MARK_PREFIX);
+                disk
+            }
+        };
+        self.replace_disk(node, disk);
+    }
+
+    pub fn replace_disk(&self, node: i32, disk: Disk) {
+        let machine = self.machine(node);
+        machine.kill();
+        machine.replace_disk(disk);
+        self.service(node).state().synced_at_power_loss = None;
+    }
+
+    pub fn break_disk(&self, node: i32, fault: DiskFault) {
+        let machine = self.machine(node);
+        match fault {
+            DiskFault::Frozen => machine.freeze_disk(),
+            DiskFault::Full => machine.disk().set_free_bytes(0),
+            DiskFault::Slow => machine.slow_down_disk(SLOW_SYNC),
+            DiskFault::FrozenDirectory(path) => machine.freeze_directory(path),
+            DiskFault::FailedDirectory(path) => fail_directory(&machine.disk(), path),
+        }
+    }
+
+    /// A failed log directory also needs a restart of its node.
+    pub fn repair_disk(&self, node: i32) {
+        let machine = self.machine(node);
+        machine.thaw_disk();
+        machine.disk().set_free_bytes(FREE_BYTES);
+        machine.slow_down_disk(Duration::ZERO);
+    }
+
+    /// Moves stopped nodes, with their disks and clocks, to new hosts or to each other's.
+    pub fn move_nodes(&self, nodes: &[i32], swaps: bool) {
+        let mut machines: Vec<Host> = nodes.iter().map(|node| self.machine(*node)).collect();
+        let errors_ms: Vec<i64> = nodes.iter().map(|node| self.set_clock(*node, 0)).collect();
+        machines.iter().for_each(Host::kill);
+        let disks: Vec<Disk> = machines.iter().map(|machine| machine.disk().fork()).collect();
+        if swaps {
+            machines.rotate_left(1);
+        } else {
+            machines = nodes.iter().map(|node| self.world.host(&format!("node-{node}"))).collect();
+        }
+        for ((node, machine), disk) in nodes.iter().zip(machines).zip(disks) {
+            machine.kill();
+            machine.replace_disk(disk);
+            self.with(*node, |host| host.machine = machine);
+        }
+        // Until all have moved, two nodes may seem to share a machine, and so a clock.
+        for (node, error_ms) in nodes.iter().zip(errors_ms) {
+            self.set_clock(*node, error_ms);
+        }
+        self.correct_files();
+    }
+
+    /// Sets the clock of the node's machine this far ahead of the true time, and returns the previous offset.
+    pub fn set_clock(&self, node: i32, error_ms: i64) -> i64 {
+        let before_ms = self.with(node, |host| host.clock_error_ms);
+        self.machine(node).jump_wall_ms(error_ms - before_ms);
+        self.on_machine_of(node).into_iter().for_each(|node| self.with(node, |host| host.clock_error_ms = error_ms));
+        before_ms
+    }
+
+    // Checks that all nodes have only ever started with the same cluster id.
+
+    pub fn check_cluster_ids(&self) -> Result<(), Failure> {
+        let ids: Vec<_> = self.all().into_iter().map(|id| (id, self.service(id).state().cluster_ids.clone())).collect();
+        let mut all = ids.iter().flat_map(|(_, ids)| ids);
+        let first = all.next();
+        match all.all(|id| Some(id) == first) {
+            true => Ok(()),
+            false => Err(Failure::new("a second cluster", format!("the nodes have started in the clusters {ids:?}"))),
+        }
+    }
+
+    /// Describes each node's status, and each partition according to the newest metadata, for a failure message.
+    pub fn describe(&self) -> String {
+        let mut text = String::new();
+        for node in self.all() {
+            let service = self.service(node);
+            let state = service.state();
+            let status = match (state.is_active, state.has_started) {
+                (false, _) => "is stopped",
+                (true, false) => "has not started",
+                (true, true) => "runs",
+            };
+            let _ = writeln!(text, "  node {node} {status}  {}", state.last_error.as_deref().unwrap_or_default());
+        }
+        let image = self.image();
+        for topic in image.topics.iter() {
+            for (index, partition) in topic.partitions.iter() {
+                let _ = writeln!(text, "  {}-{index}: {}", topic.name, describe_partition(partition));
+            }
+        }
+        for (key, value) in image.operations.with_prefix("") {
+            let _ = writeln!(text, "  state {key}={value}");
+        }
+        text
+    }
+}
+
+/// Reads `meta.properties` of the metadata log directory, whose directory id identifies a voter.
+fn metadata_identity(disk: &Disk) -> String {
+    let properties = disk.visible(format!("{DATA}/metadata/meta.properties")).unwrap_or_default();
+    String::from_utf8_lossy(&properties).into_owned()
+}

@@ -1,0 +1,191 @@
+//! Runs a node as a service manager would: starts it, stops or kills it, and restarts it when it exits. If the node's
+//! log advises `ottla quorum rejoin`, that command is run first.
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use controller::ControllerHandle;
+use env::sim::{Disk, Host, World};
+use env::{Env, ObjectStores};
+use node::cluster_restore::{RestoreOptions, RestorePlan};
+use node::{ControllerOnlyNode, Node, STOP_MAX, StartError, Tuning, quorum_recovery};
+use node_config::Config;
+use tokio::sync::{Notify, oneshot};
+
+use super::EventLog;
+use super::incident_fault_selection::StopMethod;
+use super::move_monitor::MoveMonitor;
+use crate::single_broker::broker::RESOURCES;
+
+const RESTART_BACKOFF: Duration = Duration::from_secs(3);
+/// The service manager kills a process this long after SIGTERM.
+const KILL_AFTER: Duration = Duration::from_secs(45);
+
+/// The service that runs one node across its restarts. Clones share their state.
+#[derive(Clone, Default)]
+pub struct Service {
+    state: Arc<Mutex<ServiceState>>,
+    stop_requested: Arc<Notify>,
+}
+
+#[derive(Default)]
+pub struct ServiceState {
+    /// Whether a process runs, or is about to be started again.
+    pub is_active: bool,
+    /// The running broker's view of the metadata. It is `None` during startup and on a controller-only node.
+    pub metadata: Option<ControllerHandle>,
+    pub has_started: bool,
+    /// The cluster id of each process that has started successfully.
+    pub cluster_ids: Vec<String>,
+    /// The error with which the last process exited, until another one has started.
+    pub last_error: Option<String>,
+    /// What was synced when the power failed, until the next start or the next disk.
+    pub synced_at_power_loss: Option<Disk>,
+    /// Whether `ottla quorum rejoin` was run, as a log had advised.
+    pub has_rejoined: bool,
+    stop: Option<StopMethod>,
+}
+
+/// The host, configuration and storage settings with which a node is started.
+#[derive(Clone)]
+pub struct LaunchConfig {
+    pub machine: Host,
+    pub config: Arc<Config>,
+    pub storage: storage::Settings,
+    pub monitor: MoveMonitor,
+    pub stores: Option<Arc<dyn ObjectStores>>,
+}
+
+impl LaunchConfig {
+    /// Runs `ottla quorum rejoin`. The node must be stopped.
+    pub async fn rejoin(&self) -> Result<(), StartError> {
+        quorum_recovery::rejoin(&self.new_process(), &self.config).await.map(drop)
+    }
+
+    /// Runs `ottla quorum recover`. The node must be stopped.
+    pub async fn recover(&self) -> Result<(), StartError> {
+        quorum_recovery::recover(&self.new_process(), &self.config, None, false).await.map(drop)
+    }
+
+    /// Runs `ottla cluster restore`. The node must be stopped.
+    pub async fn restore(&self, options: RestoreOptions) -> Result<(), StartError> {
+        let env = self.new_process();
+        let plan = Box::pin(RestorePlan::make(&env, &self.config, &options)).await?;
+        Box::pin(plan.run(&env, &self.config)).await
+    }
+
+    fn new_process(&self) -> Env {
+        self.machine.kill();
+        Env { stores: self.stores.clone(), ..self.machine.boot() }
+    }
+}
+
+impl Service {
+    pub fn state(&self) -> MutexGuard<'_, ServiceState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn start(&self, world: &World, event_log: &EventLog, launch: LaunchConfig) {
+        let mut state = self.state();
+        assert!(!state.is_active, "the node runs already");
+        (state.is_active, state.stop, state.synced_at_power_loss) = (true, None, None);
+        world.env().spawn.task("service", Box::pin(self.clone().supervise(world.clone(), event_log.clone(), launch)));
+    }
+
+    pub fn stop(&self, how: StopMethod) {
+        self.state().stop = Some(how);
+        self.stop_requested.notify_one();
+    }
+
+    async fn until_stop_requested(&self) -> StopMethod {
+        loop {
+            let stop = self.state().stop;
+            match stop {
+                Some(stop) => return stop,
+                None => self.stop_requested.notified().await,
+            }
+        }
+    }
+
+    async fn supervise(self, world: World, event_log: EventLog, launch: LaunchConfig) {
+        let machine = &launch.machine;
+        loop {
+            let (env, lines_before) = (launch.new_process(), event_log.len());
+            let (sigterm, (report, mut ended)) = (Arc::new(Notify::new()), oneshot::channel());
+            let process = Box::pin(self.clone().serve(env.clone(), launch.clone(), sigterm.clone()));
+            env.spawn.task("node", Box::pin(async move { drop(report.send(process.await)) }));
+            let stop = tokio::select! { biased;
+                stop = self.until_stop_requested() => Some(stop),
+                error = &mut ended => {
+                    let error = error.ok().and_then(Result::err).expect("only an error ends a node without a signal");
+                    event_log.note(&world, "a node exits by itself", &format!("node {}: {error}", launch.config.node_id));
+                    self.state().last_error = Some(error);
+                    None
+                }
+            };
+            launch.monitor.note_stop(launch.config.node_id);
+            let had_started = std::mem::take(&mut self.state().has_started);
+            if stop == Some(StopMethod::Sigterm) && had_started {
+                sigterm.notify_one();
+                tokio::select! { biased;
+                    _ = ended => {}
+                    () = world.sleep(KILL_AFTER) => event_log.note(&world, "killed after SIGTERM", ""),
+                }
+            }
+            self.state().metadata = None;
+            if stop == Some(StopMethod::PowerLoss) {
+                self.state().synced_at_power_loss = Some(machine.disk().durable_image());
+                machine.power_loss();
+            } else {
+                // The host stays up without the process, and refuses connections.
+                launch.new_process();
+            }
+            if stop.is_none() && event_log.mentions("`ottla quorum rejoin", lines_before) {
+                let outcome = launch.rejoin().await.map_or_else(|error| error.0, |()| "done".to_owned());
+                let details = format!("node {}: {outcome}", launch.config.node_id);
+                event_log.note(&world, "command: quorum rejoin, as a log has advised", &details);
+                self.state().has_rejoined = true;
+            }
+            tokio::select! { biased;
+                _ = self.until_stop_requested() => break,
+                () = world.sleep(RESTART_BACKOFF) => {}
+            }
+        }
+        self.state().is_active = false;
+    }
+
+    async fn serve(self, env: Env, launch: LaunchConfig, sigterm: Arc<Notify>) -> Result<(), String> {
+        let LaunchConfig { machine, config, storage, monitor, .. } = launch;
+        if !config.cluster.is_broker {
+            let node = ControllerOnlyNode::start(env.clone(), &config, RESOURCES).await.map_err(|error| error.0)?;
+            self.has_started(node.cluster_id(), None);
+            tokio::select! { biased;
+                () = sigterm.notified() => {}
+                () = node.failed() => return Err("the metadata log has failed".to_owned()),
+            }
+            return stop_in_time(&env, node.stop()).await;
+        }
+        let tuning = Tuning { storage: Some(storage), without_history: true, ..Tuning::default() };
+        let node = Node::start_tuned(env.clone(), &config, RESOURCES, tuning).await.map_err(|error| error.0)?;
+        monitor.watch(&node, machine);
+        self.has_started(&node.broker().cluster_id, Some(node.broker().controller.clone()));
+        tokio::select! { biased;
+            () = sigterm.notified() => {}
+            reason = node.failed() => return Err(reason),
+        }
+        node.leave().await;
+        stop_in_time(&env, node.stop()).await
+    }
+
+    fn has_started(&self, cluster_id: &str, metadata: Option<ControllerHandle>) {
+        let mut state = self.state();
+        state.cluster_ids.push(cluster_id.to_owned());
+        (state.has_started, state.metadata, state.last_error) = (true, metadata, None);
+    }
+}
+
+async fn stop_in_time(env: &Env, stop: impl Future<Output = ()>) -> Result<(), String> {
+    tokio::select! { biased;
+        () = stop => Ok(()),
+        () = env.clock.sleep_until(env.clock.now() + STOP_MAX) => Err("stopping took too long".to_owned()),
+    }
+}

@@ -1,0 +1,134 @@
+//! The operations of a tiered log, whose oldest records may exist only in a bucket. The log knows nothing of the bucket:
+//! it keeps the partition's start and leader epochs below its local start, and deletes only what its caller grants.
+use record::{Offset, Timestamp};
+use tokio::sync::oneshot;
+
+use super::state::StartChange;
+use super::{Log, LogStartError, LogState};
+use crate::TieredState;
+use crate::flusher::FlusherJob;
+use crate::log_dir_shared_state::{Ticket, TicketSender};
+use crate::producer_state::ProducerState;
+use crate::retention::{self, RetainedLog, RetainedSegment, RetentionRules};
+use crate::segment::SegmentSummary;
+
+impl Log {
+    /// Whether the log is durably marked as tiered. Retention then deletes only what lies below the partition's start.
+    pub fn is_tiered(&self) -> bool {
+        self.state().ends().tiered_start.is_some()
+    }
+
+    /// Marks the log as tiered, after which older builds refuse the log directory. `false` removes the mark, and makes
+    /// the local start the partition's start. The result is the partition's start, once the change is durable.
+    pub fn set_tiered(&self, is_tiered: bool) -> Ticket<Result<Offset, LogStartError>> {
+        let (sender, ticket) = oneshot::channel();
+        if is_tiered && !self.is_tiered() && self.shared.takes_appends() {
+            self.shared.give(FlusherJob::BeginTiering { log: self.me.upgrade().expect("the log is alive"), sender });
+        } else {
+            self.request_tiered(is_tiered, sender);
+        }
+        ticket
+    }
+
+    pub(crate) fn request_tiered(&self, is_tiered: bool, sender: TicketSender<Result<Offset, LogStartError>>) {
+        self.change_start(self.state(), StartChange::Tiered(is_tiered), sender);
+    }
+
+    /// Deletes from this disk the whole segments below both `offset` and the high watermark. The caller must know that
+    /// the bucket has their records. The result is the local start, once it is durable. A log that is not tiered
+    /// deletes nothing.
+    pub fn delete_local_below(&self, offset: Offset) -> Ticket<Result<Offset, LogStartError>> {
+        let (sender, ticket) = oneshot::channel();
+        let state = self.state();
+        let end = offset.min(self.high_watermark_learned()).min(state.log_start_max());
+        let border = state.files().segments[state.files().index_of(end)].base_offset();
+        self.change_start(state, StartChange::Local(border.min(end).max(Offset::ZERO)), sender);
+        ticket
+    }
+
+    /// Returns the segment border below which local retention would delete, if the bucket had all records. A segment's
+    /// age counts from its greatest timestamp or its closing, whichever is earlier. With `is_urgent` all closed segments
+    /// are wanted. An expired active segment is rolled, but only when it is the last one left, so that an outage of
+    /// the store does not multiply segments.
+    pub fn local_deletion_wanted(
+        &self,
+        rules: &RetentionRules,
+        now: Option<Timestamp>,
+        is_urgent: bool,
+    ) -> Option<Offset> {
+        let mut state = self.state();
+        if !state.may_delete_locally() {
+            return None;
+        }
+        let (log_start, log_end) = (state.ends().log_start, state.ends().log_end);
+        let files = state.files();
+        let summaries: Vec<_> = files.segments.range(files.index_of(log_start)..).map(|it| it.summary()).collect();
+        let retained = |(index, summary): (usize, &SegmentSummary)| {
+            let closed = summaries.get(index + 1).map_or(Timestamp(i64::MAX), |next| next.created);
+            let largest_timestamp = summary.largest_timestamp().min(closed);
+            RetainedSegment { largest_timestamp, ..RetainedSegment::of(summary) }
+        };
+        let segments: Vec<_> = summaries.iter().enumerate().map(retained).collect();
+        let high_watermark = self.high_watermark_learned();
+        // A follower may go by its own clock here, since the partition's start does not move.
+        let view = RetainedLog { segments: &segments, log_start, log_end, high_watermark, is_follower: false };
+        let (expired, closed) = (retention::expired(&view, rules, now).len(), segments.len() - 1);
+        if expired > 0 && closed == 0 {
+            self.roll(&mut state, log_end, Timestamp(self.shared.env.clock.wall_ms()));
+            return Some(log_end);
+        }
+        let border = segments[if is_urgent { closed } else { expired.min(closed) }].base_offset;
+        (border > log_start).then_some(border)
+    }
+
+    /// Returns the segment border below which a deletion removes the faulty ranges that end at or below `tiered_end`,
+    /// if there are any. The active segment is rolled if it has one. The border may be above `tiered_end`.
+    pub fn repair_border(&self, tiered_end: Offset) -> Option<Offset> {
+        let mut state = self.state();
+        let end = state.faulty.iter().map(|range| range.end).rfind(|end| *end <= tiered_end)?;
+        let log_end = state.ends().log_end;
+        if !state.may_delete_locally() || end > log_end {
+            return None;
+        }
+        let border = state.files().segments.iter().map(|segment| segment.base_offset()).find(|base| *base >= end);
+        if border.is_none() && state.files().active().summary().size_bytes > 0 {
+            self.roll(&mut state, log_end, Timestamp(self.shared.env.clock.wall_ms()));
+            return Some(log_end);
+        }
+        border
+    }
+
+    /// The state with which another replica can begin at this log's local start. It needs no disk I/O: the producers
+    /// lack only what the batches from there on, or a marker below the high watermark, make irrelevant.
+    pub fn state_at_local_start(&self) -> TieredState {
+        let state = self.state();
+        let ends = state.ends().public();
+        let (start, end) = (ends.tiered_start, ends.log_start);
+        let mut producers = ProducerState::new(end);
+        producers.keep_below(end, &state.producers);
+        producers.reopen_transactions(end, &state.producers);
+        TieredState { start, end, epochs: state.epochs.within(&(start..end)), producers }
+    }
+
+    /// Describes the segments, oldest first. The last is the active one, and each was closed when the next was created.
+    pub fn segment_summaries(&self) -> Vec<SegmentSummary> {
+        self.state().files().segments.iter().map(|segment| segment.summary()).collect()
+    }
+
+    /// Estimates the size of the records from `offset` on. Within a segment, all records count as equally large.
+    pub fn size_bytes_from(&self, offset: Offset) -> u64 {
+        let state = self.state();
+        let size_bytes = |summary: SegmentSummary| {
+            let (all, above) = (summary.end_offset - summary.base_offset, summary.end_offset - offset);
+            (f64::from(summary.size_bytes) * (above as f64 / all.max(1) as f64).clamp(0.0, 1.0)) as u64
+        };
+        let files = state.files();
+        files.segments.range(files.index_of(offset)..).map(|segment| size_bytes(segment.summary())).sum()
+    }
+}
+
+impl LogState {
+    fn may_delete_locally(&self) -> bool {
+        self.gate() == super::AppendGate::Open && self.ends().tiered_start.is_some()
+    }
+}

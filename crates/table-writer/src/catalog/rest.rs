@@ -1,0 +1,221 @@
+//! The client of an external Iceberg REST catalog. It makes one attempt at each change, and the caller finds out what
+//! happened by loading the table.
+use std::time::Duration;
+
+use env::Instant;
+use env::sync::Mutex;
+use env::tls::{Secret, TlsSettings};
+use iceberg_format::{Commit, TableMetadata, TableSchema};
+use oauth::http::{self, HttpRequest};
+use oauth::{Proxies, TokenSettings, TokenSource};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::{Value, json};
+
+use super::{Catalog, CatalogError, CatalogFuture, LoadedTable};
+use crate::warehouse::{Warehouse, split_name, table_directory};
+
+const RESPONSE_BYTES_MAX: usize = 32 << 20;
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// A catalog's tokens may be opaque, so one is used for this long or until the catalog refuses it.
+const TOKEN_AGE_MAX: Duration = Duration::from_secs(600);
+const UNKNOWN_CA: &str =
+    "its certificate is not signed by a trusted CA; set ottla.table.catalog.ca.file to the CA's PEM file";
+
+/// The node's configs `ottla.table.catalog.*`.
+#[derive(Clone, Debug)]
+pub struct RestSettings {
+    pub url: String,
+    pub warehouse: Option<String>,
+    pub token: Option<TokenSettings>,
+    pub tls: TlsSettings,
+    pub allows_upkeep: bool,
+}
+
+pub struct RestCatalog {
+    warehouse: Warehouse,
+    settings: RestSettings,
+    /// The path of the namespaces, with the prefix that the catalog's configuration has.
+    namespaces: Mutex<Option<String>>,
+    token: Mutex<Option<(Secret, Instant)>>,
+}
+
+struct Response {
+    status: u16,
+    body: Value,
+}
+
+impl RestCatalog {
+    /// It sends no request.
+    pub fn new(warehouse: Warehouse, settings: RestSettings) -> RestCatalog {
+        RestCatalog { warehouse, settings, namespaces: Mutex::default(), token: Mutex::default() }
+    }
+
+    /// Sends a GET, or a POST of `body`, to a path below the namespaces.
+    async fn call(&self, path: &str, body: Option<&Value>) -> Result<Response, CatalogError> {
+        let known = self.namespaces.lock().clone();
+        let namespaces = match known {
+            Some(namespaces) => namespaces,
+            None => self.read_config().await?,
+        };
+        self.send(&format!("{namespaces}{path}"), body).await
+    }
+
+    async fn read_config(&self) -> Result<String, CatalogError> {
+        let query = self.settings.warehouse.as_ref();
+        let query = query.map(|name| format!("?warehouse={}", utf8_percent_encode(name, NON_ALPHANUMERIC)));
+        let config = self.send(&format!("config{}", query.unwrap_or_default()), None).await?;
+        if config.status != 200 || !config.body.is_object() {
+            let remedy = "Check ottla.table.catalog.url and ottla.table.catalog.warehouse.";
+            return Err(format!("{} {remedy}", self.error(&config, "send its configuration")).into());
+        }
+        let prefix = config.body["overrides"]["prefix"].as_str().or(config.body["defaults"]["prefix"].as_str());
+        let namespaces = match prefix.unwrap_or_default().trim_matches('/') {
+            "" => "namespaces".to_owned(),
+            prefix => format!("{prefix}/namespaces"),
+        };
+        *self.namespaces.lock() = Some(namespaces.clone());
+        Ok(namespaces)
+    }
+
+    fn send<'a>(&'a self, path: &'a str, body: Option<&'a Value>) -> CatalogFuture<'a, Response> {
+        Box::pin(async move {
+            let url = format!("{}/v1/{path}", self.settings.url.trim_end_matches('/'));
+            let proxies = match self.settings.token.as_ref().map(|token| &token.source) {
+                Some(TokenSource::Provider(endpoint)) => endpoint.proxies.clone(),
+                _ => Proxies::default(),
+            };
+            let mut is_retry = false;
+            loop {
+                let mut headers = vec![("content-type", "application/json".to_owned())];
+                if let Some(token) = self.token().await? {
+                    headers.push(("authorization", format!("Bearer {}", token.reveal())));
+                }
+                if body.is_some() {
+                    self.warehouse.permit.generation()?;
+                }
+                let request = HttpRequest {
+                    method: if body.is_some() { "POST" } else { "GET" },
+                    url: &url,
+                    headers: &headers,
+                    body: body.map(Value::to_string),
+                    tls: &self.settings.tls,
+                    proxies: &proxies,
+                    timeout: TIMEOUT,
+                    bytes_max: RESPONSE_BYTES_MAX,
+                };
+                let response = http::send(self.warehouse.env(), request).await.map_err(|why| {
+                    // The usual remedy for an unknown CA names Kafka's truststore, which does not apply here.
+                    let why = if why.contains("ssl.truststore") { UNKNOWN_CA } else { &why };
+                    CatalogError::OutcomeUnknown(format!("A request to {} failed: {why}.", self.title()))
+                })?;
+                if !matches!(response.status, 401 | 419) || self.token.lock().take().is_none() || is_retry {
+                    let body = serde_json::from_slice(&response.body).unwrap_or_default();
+                    return Ok(Response { status: response.status, body });
+                }
+                is_retry = true;
+            }
+        })
+    }
+
+    async fn token(&self) -> Result<Option<Secret>, String> {
+        let (Some(settings), env) = (&self.settings.token, self.warehouse.env()) else { return Ok(None) };
+        let known = self.token.lock().clone().filter(|(_, at)| env.clock.now() < *at + TOKEN_AGE_MAX);
+        if let Some((token, _)) = known {
+            return Ok(Some(token));
+        }
+        let token = oauth::token(env, &settings.source).await;
+        let token = token.map_err(|error| format!("There is no token for {}: {}.", self.title(), error.reason))?;
+        *self.token.lock() = Some((token.clone(), env.clock.now()));
+        Ok(Some(token))
+    }
+
+    fn title(&self) -> String {
+        format!("the catalog at {}", http::redacted(&self.settings.url))
+    }
+
+    fn error(&self, response: &Response, action: &str) -> CatalogError {
+        let message = response.body["error"]["message"].as_str().unwrap_or("no message").replace(char::is_control, " ");
+        let (title, status) = (self.title(), response.status);
+        let text =
+            format!("With the status {status}, {title} did not {action}: {:.300}.", message.trim_end_matches('.'));
+        match status {
+            401 | 403 | 419 => {
+                format!("{text} Check ottla.table.catalog.oauth.* and that client's permissions.").into()
+            }
+            408 | 500.. => CatalogError::OutcomeUnknown(text),
+            _ => CatalogError::Failed(text),
+        }
+    }
+}
+
+impl Catalog for RestCatalog {
+    fn load<'a>(&'a self, name: &'a str) -> CatalogFuture<'a, Option<LoadedTable>> {
+        Box::pin(async move {
+            let Some((namespace, table)) = split_name(name) else { return Ok(None) };
+            let mut response = self.call(&format!("/{namespace}/tables/{table}"), None).await?;
+            match (response.status, response.body.get_mut("metadata").map(Value::take)) {
+                (200, Some(metadata)) => {
+                    let metadata_location = response.body["metadata-location"].as_str().unwrap_or_default().to_owned();
+                    Ok(Some(LoadedTable {
+                        metadata: TableMetadata::from_json(metadata)?,
+                        metadata_location,
+                        version: None,
+                    }))
+                }
+                (404, _) => {
+                    // The prefix may have changed.
+                    *self.namespaces.lock() = None;
+                    Ok(None)
+                }
+                _ => Err(self.error(&response, &format!("load {name}"))),
+            }
+        })
+    }
+
+    fn create<'a>(&'a self, name: &'a str, schema: &'a TableSchema, properties: &'a Value) -> CatalogFuture<'a, ()> {
+        Box::pin(async move {
+            let (namespace, table) =
+                split_name(name).ok_or_else(|| format!("{name} is not a valid name of a table."))?;
+            // A client that may not create namespaces can still use one that exists.
+            let of_namespace = self.call("", Some(&json!({"namespace": [namespace], "properties": {}}))).await?;
+            let mut request = json!({"name": table, "schema": schema.to_json(0), "properties": properties});
+            request["properties"]["format-version"] = "2".into();
+            let (path, mut located) = (format!("/{namespace}/tables"), request.clone());
+            located["location"] = self.warehouse.url_of(&table_directory(name)).into();
+            let mut response = self.call(&path, Some(&located)).await?;
+            if matches!(response.status, 400 | 403 | 422) {
+                // Some catalogs insist on choosing the location.
+                response = self.call(&path, Some(&request)).await?;
+            }
+            match response.status {
+                200..300 => Ok(()),
+                404 if !matches!(of_namespace.status, 200..300 | 409) => {
+                    Err(self.error(&of_namespace, &format!("create the namespace {namespace}")))
+                }
+                409 => Err(CatalogError::Conflict),
+                _ => Err(self.error(&response, &format!("create {name}"))),
+            }
+        })
+    }
+
+    fn commit<'a>(&'a self, name: &'a str, _base: &'a LoadedTable, commit: &'a Commit) -> CatalogFuture<'a, ()> {
+        Box::pin(async move {
+            let (namespace, table) = split_name(name).ok_or(CatalogError::Conflict)?;
+            let request = json!({
+                "identifier": {"namespace": [namespace], "name": table},
+                "requirements": commit.requirements,
+                "updates": commit.updates,
+            });
+            let response = self.call(&format!("/{namespace}/tables/{table}"), Some(&request)).await?;
+            match response.status {
+                200..300 => Ok(()),
+                404 | 409 => Err(CatalogError::Conflict),
+                _ => Err(self.error(&response, &format!("commit to {name}"))),
+            }
+        })
+    }
+
+    fn allows_upkeep(&self) -> bool {
+        self.settings.allows_upkeep
+    }
+}

@@ -1,0 +1,278 @@
+//! Turns the committed records of chunks into the rows of one file. It runs on the worker and does no I/O, so it stops
+//! where it needs a schema of the registry or a new column.
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use iceberg_format::{Appended, DataFileWriter, Decoding, Mode, Position, Row, TableSchema};
+use record::record::Headers;
+use record::{
+    BatchView, BodyReader, Decompressor, LeaderEpoch, Offset, PartialRead, PartialRecord, PartialRecordReader, Record,
+    Records,
+};
+use schemas::{Part, SchemaId};
+
+use super::host::{Chunk, FoundSchema};
+use super::position_check::original_crc;
+
+/// A record may expand to this multiple of its batch's stored size, within `RECORD_BYTES_MAX`.
+const EXPANSION_MAX: usize = 32;
+/// The bounds of the limit on a decompressed record. A page of Parquet must stay below 2 GiB.
+const RECORD_BYTES_MAX: RangeInclusive<usize> = (32 << 20)..=(1 << 30);
+const IDS_PER_LOOKUP_MAX: usize = 256;
+const SCHEMAS_MAX: usize = 1024;
+const SCHEMA_BYTES_MAX: usize = 32 << 20;
+const NO_ID: &str = "The record has no schema id, neither in front of its value nor in a header.";
+const TOO_LARGE: &str = "The decompressed record is too large for a table. Read it from the topic.";
+
+pub(super) struct Encoder {
+    pub file: DataFileWriter,
+    pub failed_records: u64,
+    mode: Mode,
+    file_bytes_max: usize,
+    schemas: BTreeMap<SchemaId, FoundSchema>,
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Stop {
+    Damaged(String),
+    EndOfChunk,
+    /// The file must be dropped.
+    Failed(String),
+    Full,
+    NeedsColumns(Box<TableSchema>),
+    NeedsSchemas(Vec<SchemaId>),
+}
+
+impl Encoder {
+    pub fn new(schema: &TableSchema, mode: Mode, file_bytes_max: usize) -> Result<Encoder, String> {
+        let file = DataFileWriter::new(schema)?;
+        Ok(Encoder { file, failed_records: 0, mode, file_bytes_max, schemas: BTreeMap::new() })
+    }
+
+    pub fn learn(&mut self, ids: Vec<SchemaId>, found: Vec<FoundSchema>) {
+        let size_bytes: usize = self.schemas.values().flatten().map(|(_, schema)| schema.size_bytes()).sum();
+        if self.schemas.len() >= SCHEMAS_MAX || size_bytes > SCHEMA_BYTES_MAX {
+            self.schemas.clear();
+        }
+        self.schemas.extend(ids.into_iter().zip(found));
+    }
+
+    /// Appends the records from `position` on, and advances it.
+    pub fn encode(&mut self, partition: i32, chunk: &Chunk, position: &mut Position) -> Stop {
+        // A decompressor lives for one job of the worker, so a broker has at most one.
+        let decompressor = &mut Decompressor::new();
+        match self.append_batches(partition, chunk, position, decompressor) {
+            Err(Stop::NeedsSchemas(first)) => {
+                Stop::NeedsSchemas(self.missing_ids(partition, chunk, position.next_offset, first, decompressor))
+            }
+            ended => {
+                // An id that was unknown may be registered before the next chunk's records are written.
+                self.schemas.retain(|_, found| found.is_ok());
+                ended.err().unwrap_or(Stop::EndOfChunk)
+            }
+        }
+    }
+
+    fn append_batches(
+        &mut self,
+        partition: i32,
+        chunk: &Chunk,
+        position: &mut Position,
+        decompressor: &mut Decompressor,
+    ) -> Result<(), Stop> {
+        for (batch, is_data) in chunk.judged_batches() {
+            if batch.next_offset() <= position.next_offset {
+                continue;
+            }
+            if !batch.crc_is_valid() {
+                return Err(damaged(partition, &batch, &"the checksum is wrong"));
+            }
+            if is_data {
+                each_record(partition, &batch, decompressor, &mut |record, is_too_large| {
+                    if record.offset >= position.next_offset {
+                        self.append(partition, batch.partition_leader_epoch(), record, is_too_large)?;
+                        position.advance(record.offset.next(), batch.partition_leader_epoch(), original_crc(&batch));
+                    }
+                    Ok(())
+                })?;
+            }
+            position.advance(batch.next_offset(), batch.partition_leader_epoch(), original_crc(&batch));
+        }
+        Ok(())
+    }
+
+    fn append(
+        &mut self,
+        partition: i32,
+        leader_epoch: LeaderEpoch,
+        record: &Record<'_>,
+        is_too_large: bool,
+    ) -> Result<(), Stop> {
+        if self.file.is_full() || self.file.size_bytes() >= self.file_bytes_max {
+            return Err(Stop::Full);
+        }
+        let named = if self.mode == Mode::Schema { schema_id(record) } else { None };
+        let (schema_id, decoding) = match &named {
+            None if is_too_large => (None, Decoding::Failed(TOO_LARGE)),
+            None if self.mode == Mode::Schema => (None, Decoding::Failed(NO_ID)),
+            None => (None, Decoding::Raw),
+            Some((id, payload)) => match (self.schemas.get(id), *id) {
+                (None, id) => return Err(Stop::NeedsSchemas(vec![id])),
+                (Some(Ok((number, schema))), _) => (Some(*number), Decoding::Schema { schema, payload }),
+                (Some(Err(reason)), SchemaId::Number(number)) => (Some(number), Decoding::Failed(reason)),
+                (Some(Err(reason)), SchemaId::Guid(_)) => (None, Decoding::Failed(reason)),
+            },
+        };
+        let row = Row { partition, leader_epoch, record, schema_id, decoding };
+        match self.file.append(&row).map_err(Stop::Failed)? {
+            Appended::Failed => self.failed_records += 1,
+            Appended::NeedsSchema(schema) => return Err(Stop::NeedsColumns(schema)),
+            Appended::Row => {}
+        }
+        Ok(())
+    }
+
+    /// Adds the ids that the following records need, so that values which only look like ids share a barrier.
+    fn missing_ids(
+        &self,
+        partition: i32,
+        chunk: &Chunk,
+        from: Offset,
+        first: Vec<SchemaId>,
+        decompressor: &mut Decompressor,
+    ) -> Vec<SchemaId> {
+        let mut ids = BTreeSet::from_iter(first);
+        for (batch, _) in chunk.judged_batches().filter(|(batch, is_data)| *is_data && batch.next_offset() > from) {
+            let read = each_record(partition, &batch, decompressor, &mut |record, _| {
+                let id = schema_id(record).map(|(id, _)| id);
+                ids.extend(id.filter(|id| record.offset >= from && !self.schemas.contains_key(id)));
+                if ids.len() < IDS_PER_LOOKUP_MAX { Ok(()) } else { Err(Stop::Full) }
+            });
+            if read.is_err() {
+                break;
+            }
+        }
+        ids.into_iter().collect()
+    }
+}
+
+/// Decompresses a batch one record at a time. A record above the limit is skipped, and `visit` gets `true` with a substitute
+/// that has its offset and timestamp, and the reason as its value.
+fn each_record(
+    partition: i32,
+    batch: &BatchView<'_>,
+    decompressor: &mut Decompressor,
+    visit: &mut dyn FnMut(&Record<'_>, bool) -> Result<(), Stop>,
+) -> Result<(), Stop> {
+    let fail = |why: &dyn std::fmt::Display| damaged(partition, batch, why);
+    let bytes_max = batch.body().len().saturating_mul(EXPANSION_MAX);
+    let bytes_max = bytes_max.clamp(*RECORD_BYTES_MAX.start(), *RECORD_BYTES_MAX.end());
+    let mut body = BodyReader::new(decompressor, batch, usize::MAX, false).map_err(|error| fail(&error))?;
+    let mut reader = PartialRecordReader::new(batch, usize::MAX).map_err(|error| fail(&error))?;
+    // The bytes of the current record that were dropped, and those after them that are parsed and still in the window.
+    let (mut dropped, mut parsed) = (0, 0);
+    loop {
+        let mut rest = &body.window()[parsed..];
+        let read = reader.next(&mut rest, body.is_complete()).map_err(|error| fail(&error))?;
+        parsed = body.window().len() - rest.len();
+        let size_bytes = dropped + parsed;
+        match read {
+            PartialRead::End => return Ok(()),
+            PartialRead::NeedsMore => {
+                if size_bytes > bytes_max {
+                    body.take(parsed);
+                    (dropped, parsed) = (size_bytes, 0);
+                }
+                body.more().map_err(|error| fail(&error))?;
+            }
+            PartialRead::Record(PartialRecord { offset, offset_delta, timestamp, .. }) => {
+                if size_bytes > bytes_max {
+                    let (attributes, headers, key, value) = (0, Headers::default(), None, Some(TOO_LARGE.as_bytes()));
+                    let record =
+                        Record { attributes, headers, key, offset, offset_delta, size_bytes, timestamp, value };
+                    visit(&record, true)?;
+                } else {
+                    let whole = Records::new(batch, &body.window()[..parsed]).ok().and_then(|mut it| it.next()?.ok());
+                    visit(&whole.ok_or_else(|| fail(&"a record is malformed"))?, false)?;
+                }
+                body.take(parsed);
+                (dropped, parsed) = (0, 0);
+            }
+        }
+    }
+}
+
+fn schema_id<'a>(record: &Record<'a>) -> Option<(SchemaId, Cow<'a, [u8]>)> {
+    let header = record.headers.iter().filter(|(name, _)| *name == Part::Value.header().as_bytes()).last();
+    SchemaId::of_record(record.value?, header.and_then(|(_, value)| value))
+}
+
+fn damaged(partition: i32, batch: &BatchView<'_>, why: &dyn std::fmt::Display) -> Stop {
+    Stop::Damaged(format!(
+        "The batch at offset {} of partition {partition} cannot be read: {why}. If that lasts, `ottla topic trim` removes \
+         it, and the table records a gap.",
+        batch.base_offset()
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use record::{BatchBuilder, Compression, Timestamp};
+
+    use super::*;
+
+    /// Returns the size of each value that is within the limit, and the size of the buffer in MiB.
+    fn read(compression: Compression, sizes: &[usize]) -> (Vec<Option<usize>>, usize) {
+        let (mut builder, mut decompressor, mut found) =
+            (BatchBuilder::new(compression), Decompressor::new(), Vec::new());
+        sizes.iter().for_each(|size| builder.append(Timestamp(1), None, Some(&vec![0; *size])));
+        let bytes = builder.build();
+        let read =
+            each_record(0, &BatchView::parse(&bytes).unwrap(), &mut decompressor, &mut |record, is_too_large| {
+                assert_eq!(record.offset, Offset(found.len() as i64));
+                found.push(record.value.map(<[u8]>::len).filter(|_| !is_too_large));
+                Ok(())
+            });
+        assert_eq!(read, Ok(()));
+        (found, decompressor.held_bytes() >> 20)
+    }
+
+    #[test]
+    fn a_batch_takes_the_memory_of_one_record() {
+        let sizes = [0, 10, 40_000, 200_000].repeat(20);
+        for compression in Compression::ALL {
+            assert_eq!(read(compression, &sizes), (sizes.iter().copied().map(Some).collect(), 0), "{compression}");
+        }
+    }
+
+    #[test]
+    fn the_records_of_a_compacted_batch_keep_their_offsets_and_the_log_append_time() {
+        let with_records = Compression::ALL.map(|compression| (compression, &[(1, 10), (4, 200_000), (5, 0)][..]));
+        for (compression, records) in with_records.into_iter().chain([(Compression::None, &[][..])]) {
+            let (mut builder, mut found) = (BatchBuilder::new(compression), Vec::new());
+            (builder.base_offset, builder.log_append_time) = (Offset(10), Some(Timestamp(9)));
+            for &(delta, size) in records {
+                builder.skip_to(delta);
+                builder.append(Timestamp(1), None, Some(&vec![0; size]));
+            }
+            builder.skip_to(8);
+            let bytes = builder.build();
+            let read =
+                each_record(0, &BatchView::parse(&bytes).unwrap(), &mut Decompressor::new(), &mut |record, _| {
+                    found.push((record.offset, record.timestamp));
+                    Ok(())
+                });
+            let expected = Vec::from_iter(records.iter().map(|it| (Offset(10 + i64::from(it.0)), Timestamp(9))));
+            assert_eq!((read, found), (Ok(()), expected), "{compression}");
+        }
+    }
+
+    #[test]
+    fn a_record_is_skipped_only_if_it_is_both_large_and_highly_compressed() {
+        let expected = vec![Some(1), None, Some(31 << 20), Some(2)];
+        let (found, held_mib) = read(Compression::Zstd, &[1, 80 << 20, 31 << 20, 2]);
+        assert_eq!((found, held_mib <= 64), (expected, true), "{held_mib} MiB");
+        assert_eq!(read(Compression::None, &[33 << 20]).0, [Some(33 << 20)]);
+    }
+}

@@ -1,0 +1,56 @@
+//! What the writers need of their broker: the logs wherever they are led, the schema registry, and the group
+//! coordinators. Every call ends after a timeout.
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use env::BoxFuture;
+use private_api::tables::{CommitTablePositions, PartitionEnds, ReadTableEnds, TablePosition};
+use record::{BatchView, Batches, TopicId};
+use schemas::{Schema, SchemaId};
+
+pub trait Host: Send + Sync {
+    /// Asks each partition's leader.
+    fn ends(&self, query: ReadTableEnds) -> BoxFuture<Vec<Option<PartitionEnds>>>;
+    /// Reads as a `read_committed` consumer. It fails if the log does not fit the position's leader epoch.
+    fn read(&self, topic: TopicId, from: TablePosition) -> BoxFuture<Result<Chunk, String>>;
+    /// The outer error means that the registry cannot tell now. An id is unknown only after a barrier within this call.
+    fn schemas(&self, ids: Vec<SchemaId>, subject: String) -> BoxFuture<Result<Vec<FoundSchema>, String>>;
+    /// Tells the followers, and the table's group. Returns whether the group has the positions.
+    fn commit_positions(&self, query: CommitTablePositions) -> BoxFuture<bool>;
+    /// Lifts the hold on retention and compaction of these topics on disks above their limit, and restores it on the others.
+    fn check_holds(&self, topics: &[Arc<metadata::Topic>]);
+}
+
+/// A schema with its number, or the reason why there is none.
+pub type FoundSchema = Result<(i32, Arc<Schema>), String>;
+
+/// Consecutive batches of one partition.
+#[derive(Default)]
+pub struct Chunk {
+    pub parts: Vec<Bytes>,
+    /// The producer id and the first offset of each aborted transaction.
+    pub aborted: BTreeSet<(i64, i64)>,
+}
+
+impl Chunk {
+    /// The batches before the first that is truncated.
+    pub(super) fn batches(&self) -> impl Iterator<Item = BatchView<'_>> {
+        self.parts.iter().flat_map(|part| Batches::new(part)).map_while(Result::ok)
+    }
+
+    /// Each batch, and whether its records are committed data.
+    pub(super) fn judged_batches(&self) -> impl Iterator<Item = (BatchView<'_>, bool)> {
+        let mut aborted = self.aborted.clone();
+        self.batches().map(move |batch| {
+            let producer = batch.producer_id().0;
+            let begun = aborted.range((producer, i64::MIN)..(producer, batch.next_offset().0)).next().copied();
+            let begun = begun.filter(|_| batch.is_transactional());
+            if let Some(transaction) = begun.filter(|_| batch.is_control()) {
+                aborted.remove(&transaction); // The producer's next marker is the one that aborts it.
+            }
+            let is_data = !batch.is_control() && begun.is_none();
+            (batch, is_data)
+        })
+    }
+}

@@ -1,0 +1,418 @@
+//! One writer of a table. It asks the leaders for new records, and when a commit is due it runs a round: files are
+//! encoded and uploaded, and committed with the positions. Between rounds it has no buffer and sends the store nothing.
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::Instant;
+use iceberg_format::{Gap, Position};
+use private_api::tables::{CommitTablePositions, ReadTableEnds, TablePosition, TableState as State};
+use record::Offset;
+
+use super::Tables;
+use super::host::Host;
+use super::position_check::not_compared;
+use super::reading::Reading;
+use super::report::{Progress, contents_of};
+use super::schedule::{Assignment, BACKOFF_MIN, Backlog, backoff, checked, locate};
+use super::uploads::{Uploads, write_file};
+use super::worker::TableWorker;
+use crate::table::{Append, Outcome, Table, TableError, TableState};
+
+const FILES_PER_COMMIT_MAX: usize = 16;
+const UPKEEP_BACKOFF: Duration = Duration::from_secs(60);
+
+pub(super) struct Writer {
+    tables: Arc<Tables>,
+    host: Arc<dyn Host>,
+    worker: Arc<TableWorker>,
+    assignment: Assignment,
+    progress: Arc<Progress>,
+    table: Table,
+    /// The table as it was last loaded.
+    state: Option<TableState>,
+    must_load: bool,
+    has_load_failed: bool,
+    /// The generation of the bucket in which the table's positions were last found to fit the logs.
+    generation: u32,
+    /// Where reading continues: the table's positions, unless the log has lost records or deleted them unread.
+    positions: BTreeMap<i32, Position>,
+    /// The partitions whose last batch this writer has yet to compare with the log, and why. They are not read.
+    uncompared: BTreeMap<i32, String>,
+    /// What `positions` have skipped, and the table has yet to record.
+    gaps: BTreeMap<i32, Range<Offset>>,
+    /// The work of a commit that has failed. Nothing more is read until it is settled.
+    pending: Option<Append>,
+    /// The ends that flushes have asked of this cycle.
+    flush_ends: BTreeMap<i32, i64>,
+    last_partition: i32,
+    round_began: Option<Instant>,
+    upkeep_at: Instant,
+    /// The positions that the group has, when it may next be sent others, and how often that has failed.
+    of_group: (Vec<TablePosition>, Instant, u32),
+}
+
+/// What the leaders have said.
+#[derive(Default)]
+struct Polled {
+    ends: BTreeMap<i32, Offset>,
+    backlog: Backlog,
+    problem: Option<String>,
+}
+
+impl Writer {
+    pub fn new(
+        tables: Arc<Tables>,
+        host: Arc<dyn Host>,
+        worker: Arc<TableWorker>,
+        assignment: Assignment,
+        progress: Arc<Progress>,
+    ) -> Writer {
+        let (table, now) = (tables.table(&assignment.table, &assignment.topic, assignment.topic_id), tables.now());
+        Writer {
+            tables,
+            host,
+            worker,
+            assignment,
+            progress,
+            table,
+            state: None,
+            must_load: true,
+            has_load_failed: false,
+            generation: 0,
+            positions: BTreeMap::new(),
+            uncompared: BTreeMap::new(),
+            gaps: BTreeMap::new(),
+            pending: None,
+            flush_ends: BTreeMap::new(),
+            last_partition: -1,
+            round_began: None,
+            upkeep_at: now,
+            of_group: (Vec::new(), now, 0),
+        }
+    }
+
+    /// It never returns, and may be dropped at any point.
+    pub async fn run(&mut self) {
+        let (clock, interval) = (self.tables.warehouse.env().clock.clone(), self.assignment.commit_interval());
+        let mut failures = 0;
+        loop {
+            self.flush_ends = std::mem::take(&mut self.progress.report.lock().flush_ends);
+            let result = Box::pin(self.cycle()).await;
+            let wait = match &result {
+                Ok(None) if self.round_began.is_none() && self.progress.report.lock().has_more => Duration::ZERO,
+                Ok(None) => {
+                    let until_due = self.round_began.map(|began| interval.saturating_sub(clock.now().since(began)));
+                    until_due.filter(|it| !it.is_zero()).unwrap_or(interval).min(self.assignment.poll_interval())
+                }
+                // The other partitions keep their commit interval.
+                Ok(Some(_)) => backoff(failures).min(interval),
+                Err(_) => backoff(failures),
+            };
+            self.must_load |= result.is_err();
+            let failure = match result {
+                Ok(problem) => problem.map(|reason| (State::Blocked, reason)),
+                Err(TableError::Retry(reason)) => Some((State::Blocked, reason)),
+                Err(TableError::Stop(reason)) => Some((State::Stopped, reason)),
+            };
+            failures = if failure.is_some() { failures + 1 } else { 0 };
+            self.tables.counters.errors.add(failure.is_some().into());
+            self.progress.report.lock().settle(&self.assignment.table, failure, clock.now());
+            if !self.must_load {
+                Box::pin(self.commit_to_group()).await;
+                Box::pin(self.keep_up()).await;
+            }
+            let wake_at = clock.now() + wait;
+            if failures > 0 {
+                clock.sleep_until(clock.now() + BACKOFF_MIN).await;
+            }
+            tokio::select! { biased;
+                () = self.progress.wake.notified() => {}
+                () = clock.sleep_until(wake_at) => {}
+            }
+        }
+    }
+
+    /// Returns why some records cannot be read, if the table itself is in order.
+    async fn cycle(&mut self) -> Result<Option<String>, TableError> {
+        let is_flush_wanted = !self.flush_ends.is_empty();
+        let (is_first, interval) = (self.state.is_none(), self.assignment.commit_interval());
+        self.progress.report.lock().has_more = false;
+        if is_first && let Err(error) = Box::pin(self.open()).await {
+            // A table that has stopped shows its lag too.
+            if matches!(error, TableError::Stop(_))
+                && let Ok(all) = Box::pin(self.table.positions_after_reset()).await
+            {
+                self.advance(self.assignment.partitions().filter_map(|it| Some((it, *all.get(&it)?))).collect());
+                Box::pin(self.poll()).await;
+            }
+            return Err(error);
+        }
+        if is_first || !self.must_load && !self.uncompared.is_empty() {
+            Box::pin(self.compare_last_batches(is_first)).await?;
+        }
+        let mut polled = self.poll().await;
+        if let Some(work) = self.pending.take() {
+            Box::pin(self.commit(work)).await?;
+            // The positions may now be those of another cluster's writer.
+            if self.positions.values().any(|it| it.generation != self.generation || it.is_unconfirmed) {
+                Box::pin(self.open()).await?;
+            }
+            polled = self.poll().await;
+        } else if !is_first && (self.must_load || is_flush_wanted || polled.backlog.is_due(interval)) {
+            // Another writer may have moved the positions, or a user may have changed the table.
+            if Box::pin(self.open()).await? || is_flush_wanted {
+                polled = self.poll().await;
+            }
+        }
+        if !polled.backlog.is_due(interval) {
+            return Ok(polled.problem);
+        }
+        let problem = Box::pin(self.round(polled.ends)).await?;
+        // This lets retention proceed, and updates the lag.
+        Ok(problem.or(self.poll().await.problem))
+    }
+
+    async fn open(&mut self) -> Result<bool, TableError> {
+        let generation = self.tables.warehouse.permit.generation()?;
+        let has_failed_before = std::mem::replace(&mut self.has_load_failed, true);
+        let state = self.table.open(self.assignment.mode()).await?;
+        let state = Box::pin(self.check_positions(state, generation)).await?;
+        (self.generation, self.has_load_failed) = (generation, false);
+        if has_failed_before {
+            self.progress.report.lock().end_stop();
+        }
+        Ok(self.adopt(state))
+    }
+
+    /// Compares the positions of other generations with the logs. The result is committed at once, because retention may
+    /// delete the batches that it rests on.
+    async fn check_positions(&mut self, mut state: TableState, generation: u32) -> Result<TableState, TableError> {
+        let (mut work, partitions) = (Append::default(), Vec::from_iter(self.assignment.partitions()));
+        for &partition in &partitions {
+            let found = state.positions.partitions.get(&partition).copied();
+            let Some(mut position) = found.filter(|it| it.generation != generation) else { continue };
+            let fits = self.tables.confirm(&*self.host, (self.assignment.topic_id, partition), position).await?;
+            (position.generation, position.is_unconfirmed) = (generation, !fits);
+            work.positions.insert(partition, position);
+        }
+        if !work.positions.is_empty() {
+            state = Box::pin(self.table.append(&state, &work)).await?.1;
+        }
+        for partition in partitions {
+            match state.positions.partitions.get(&partition) {
+                Some(it) if it.generation != generation => {
+                    return Err(TableError::Retry("Another writer has moved the table's positions.".to_owned()));
+                }
+                Some(it) if it.is_unconfirmed => return Err(self.table.unconfirmed(partition, it.next_offset)),
+                _ => {}
+            }
+        }
+        Ok(state)
+    }
+
+    /// Stops the table if the disks have gone back by so little that the generation is the same. Only then does it send
+    /// requests to the table's store.
+    async fn compare_last_batches(&mut self, is_first: bool) -> Result<(), TableError> {
+        let (mut positions, mut work) = (Vec::from_iter(self.positions.clone()), Append::default());
+        positions.retain(|(at, _)| is_first || self.uncompared.contains_key(at));
+        positions.retain(|(_, it)| it.batch_crc.is_some() && !it.leader_epoch.is_none());
+        let found = self.tables.find_replaced(&*self.host, self.assignment.topic_id, &positions).await;
+        self.uncompared.clear();
+        for ((partition, mut position), is_replaced) in positions.into_iter().zip(found) {
+            let reason = match is_replaced {
+                Ok(false) => continue,
+                Ok(true) => {
+                    position.is_unconfirmed = true;
+                    work.positions.insert(partition, position);
+                    not_compared(partition, "the result is not committed yet")
+                }
+                Err(reason) => reason,
+            };
+            self.uncompared.insert(partition, reason);
+        }
+        if let Some(state) = self.state.as_ref().filter(|_| !work.positions.is_empty()) {
+            if Box::pin(self.table.append(state, &work)).await?.0 == Outcome::Committed {
+                self.uncompared.retain(|partition, _| !work.positions.contains_key(partition));
+            }
+            Box::pin(self.open()).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the table has other positions for this writer than before, from which it then continues.
+    fn adopt(&mut self, state: TableState) -> bool {
+        let own = |state: &TableState| -> BTreeMap<i32, Position> {
+            self.assignment.partitions().filter_map(|it| Some((it, *state.positions.partitions.get(&it)?))).collect()
+        };
+        let positions = own(&state);
+        let is_same = |old: &TableState| old.description.uuid == state.description.uuid && own(old) == positions;
+        let has_moved = !self.state.as_ref().is_some_and(is_same);
+        if has_moved {
+            self.gaps.clear();
+            self.advance(positions);
+        }
+        let mut report = self.progress.report.lock();
+        (report.contents, report.load_count) = (Some(contents_of(&state)), report.load_count + 1);
+        (self.state, self.must_load) = (Some(state), false);
+        has_moved
+    }
+
+    fn advance(&mut self, positions: BTreeMap<i32, Position>) {
+        (self.progress.report.lock().unread_since_ms, self.positions) = (None, positions);
+    }
+
+    async fn poll(&mut self) -> Polled {
+        let positions = self.assignment.partitions().map(|it| checked(it, self.positions.get(&it))).collect();
+        let with_times = self.progress.report.lock().unread_since_ms.is_none();
+        let found = self.host.ends(ReadTableEnds { topic_id: self.assignment.topic_id.0, positions, with_times }).await;
+        let (mut polled, mut positions, mut since_ms) = (Polled::default(), self.positions.clone(), None::<i64>);
+        for (partition, ends) in self.assignment.partitions().zip(found) {
+            let before = positions.get(&partition).copied();
+            let Some(ends) = ends else {
+                polled.problem.get_or_insert_with(|| {
+                    format!("Partition {partition} has no leader that responds. `ottla cluster health` may say why.")
+                });
+                continue;
+            };
+            let Some((position, gap)) = locate(before, &ends) else {
+                polled.problem = Some(format!(
+                    "The table has records of partition {partition} from a later leader epoch than its leader's. If that \
+                     lasts, begin a new table with ottla.table.name."
+                ));
+                continue;
+            };
+            if let Some(reason) = self.uncompared.get(&partition) {
+                polled.problem.get_or_insert_with(|| reason.clone());
+                continue;
+            }
+            if let Some(before) = before.filter(|before| position.next_offset < before.next_offset) {
+                let (table, from, to) = (&self.assignment.table, before.next_offset.0, position.next_offset.0);
+                tracing::warn!(
+                    table,
+                    partition,
+                    from,
+                    to,
+                    "the log has lost records of the table, which reads it again"
+                );
+            }
+            if let Some(gap) = gap {
+                self.gaps.entry(partition).or_insert(gap.clone()).end = gap.end;
+            }
+            positions.insert(partition, position);
+            polled.ends.insert(partition, Offset(ends.last_stable_offset));
+            polled.backlog.offsets += ends.last_stable_offset.saturating_sub(position.next_offset.0).max(0) as u64;
+            polled.backlog.size_bytes += ends.unread_bytes;
+            polled.backlog.is_flush_wanted |= self.flush_ends.get(&partition) > Some(&position.next_offset.0);
+            since_ms = since_ms.into_iter().chain(ends.unread_since_ms).min();
+        }
+        if positions != self.positions {
+            self.advance(positions);
+        }
+        let since_round = self.round_began.map(|began| self.tables.now().since(began));
+        polled.backlog = Backlog { since_round, has_gap: !self.gaps.is_empty(), ..polled.backlog };
+        let mut report = self.progress.report.lock();
+        (report.lag_records, report.unread_since_ms) = (polled.backlog.offsets, report.unread_since_ms.or(since_ms));
+        let located = polled.ends.keys().map(|partition| (*partition, self.positions[partition].next_offset.0));
+        report.checked_positions = (report.load_count, located.collect());
+        polled
+    }
+
+    async fn round(&mut self, ends: BTreeMap<i32, Offset>) -> Result<Option<String>, TableError> {
+        let (began, tables) = (self.tables.now(), self.tables.clone());
+        let mut state = self.state.clone().expect("a round follows a load");
+        self.round_began = None;
+        for position in self.positions.values_mut() {
+            position.generation = self.generation;
+        }
+        self.progress.report.lock().begin_writing();
+        let gaps = self.gaps.iter().map(|(&partition, offsets)| Gap { partition, offsets: offsets.clone() }).collect();
+        let mut uploads = Uploads::new(Append { positions: self.positions.clone(), gaps, ..Append::default() });
+        let (host, worker, assignment) = (&*self.host, &*self.worker, &self.assignment);
+        let (positions, last_partition) = (self.positions.clone(), self.last_partition);
+        let mut reading = Reading { host, worker, assignment, positions, ends, last_partition, problem: None };
+        let mut failure = None;
+        for count in 0..FILES_PER_COMMIT_MAX {
+            let has_time = count == 0 || tables.now().since(began) < assignment.commit_interval();
+            if failure.is_some() || !has_time || !reading.has_more() {
+                break;
+            }
+            failure =
+                Box::pin(write_file(&tables, &mut self.table, &mut state, &mut reading, &mut uploads)).await.err();
+        }
+        let (failure, work) = (uploads.finish().await.err().or(failure), uploads.work);
+        let (has_more, problem) = (reading.has_more(), reading.problem);
+        self.last_partition = reading.last_partition;
+        let committed = self.state.as_ref().map(|state| &state.positions.partitions);
+        let has_moved =
+            work.positions.iter().any(|(at, position)| committed.and_then(|it| it.get(at)) != Some(position));
+        let mut is_kept = true;
+        // Progress without rows is committed too. Otherwise the next writer would take expired markers for a gap.
+        if !work.files.is_empty() || !work.gaps.is_empty() || has_moved {
+            is_kept = Box::pin(self.commit(work)).await? == Outcome::Committed;
+        }
+        if let Some(error) = failure {
+            return Err(error);
+        }
+        self.progress.report.lock().has_more = has_more;
+        self.round_began = (is_kept && !has_more && problem.is_none()).then_some(began);
+        Ok(problem)
+    }
+
+    async fn commit(&mut self, work: Append) -> Result<Outcome, TableError> {
+        let began_with = self.state.as_ref().expect("a commit follows a load");
+        let (outcome, state) = match self.table.append(began_with, &work).await {
+            Ok(appended) => appended,
+            Err(error) => {
+                self.pending = matches!(error, TableError::Retry(_)).then_some(work);
+                return Err(error);
+            }
+        };
+        // Both outcomes continue from the table's positions, even if those are as before.
+        self.state = None;
+        self.adopt(state);
+        self.tables.counters.count(&work, outcome);
+        if let Some(Gap { partition, offsets }) = work.gaps.last().filter(|_| outcome == Outcome::Committed) {
+            let notice = format!(
+                "the table {} lacks the offsets {} to {} of partition {partition}, which were deleted before it had them",
+                self.assignment.table,
+                offsets.start,
+                offsets.end.0 - 1
+            );
+            tracing::error!(partitions = work.gaps.len(), "{notice}");
+            self.progress.report.lock().gap = Some((self.tables.now(), notice));
+        }
+        Ok(outcome)
+    }
+
+    /// The group only shows the lag in other tools, so a failure stops nothing.
+    async fn commit_to_group(&mut self) {
+        let positions: Vec<_> = self.positions.iter().map(|(at, position)| checked(*at, Some(position))).collect();
+        let (committed, retry_at, failures) = &mut self.of_group;
+        if positions == *committed || self.tables.now() < *retry_at {
+            return;
+        }
+        let query = CommitTablePositions { topic_id: self.assignment.topic_id.0, positions: positions.clone() };
+        if self.host.commit_positions(query).await {
+            (*committed, *failures) = (positions, 0);
+        } else {
+            (*retry_at, *failures) = (self.tables.now() + backoff(*failures), *failures + 1);
+        }
+    }
+
+    async fn keep_up(&mut self) {
+        // A writer that queued for the node's one upkeep would miss its commits.
+        let Some(_slot) = self.tables.upkeep.try_acquire().ok().filter(|_| self.tables.now() >= self.upkeep_at) else {
+            return;
+        };
+        let does_upkeep = self.assignment.index == 0 && self.tables.catalog.allows_upkeep();
+        let Some(step) = self.table.due_upkeep(does_upkeep) else { return };
+        self.must_load = true;
+        if let Err(error) = self.table.upkeep(step).await {
+            tracing::warn!(table = self.assignment.table, ?step, "the upkeep of a table will be retried. {error}");
+            self.tables.counters.upkeep_errors.add(1);
+            self.upkeep_at = self.tables.now() + UPKEEP_BACKOFF;
+        }
+    }
+}

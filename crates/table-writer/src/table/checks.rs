@@ -1,0 +1,84 @@
+//! The reasons for which a writer stops, each with its remedy.
+use iceberg_format::{POSITIONS_PROPERTY, Positions, TableMetadata, TableSchema};
+use record::Offset;
+
+use super::{Table, TableError};
+use crate::warehouse::marker_key;
+
+impl Table {
+    /// Refuses a table that no reset would help, and returns the schema of any other.
+    pub(super) fn check_writable(&self, table: &TableMetadata) -> Result<TableSchema, TableError> {
+        let stop = |cause: &str| TableError::Stop(format!("The table {} {cause} {}", self.name, self.other_name()));
+        if table.format_version() != 2 {
+            return Err(stop(&format!(
+                "has format version {}, and Ottla writes only version 2.",
+                table.format_version()
+            )));
+        }
+        let schema = table.schema().map_err(TableError::Stop)?;
+        if table.property(POSITIONS_PROPERTY).is_none() && !schema.fields.iter().any(|it| it.name == "kafka_offset") {
+            return Err(stop("exists already, and is not the table of a topic."));
+        }
+        self.warehouse.key_of(table.location()).map_err(|reason| stop(&format!("cannot be written: {reason}")))?;
+        if table.unpartitioned_spec_id().is_none() {
+            return Err(stop("has no partition spec without fields any more, and Ottla writes with no other."));
+        }
+        Ok(schema)
+    }
+
+    /// The positions from which this topic's records may be appended.
+    pub(super) fn positions_of(&self, table: &TableMetadata) -> Result<Positions, TableError> {
+        let Some(positions) = table.positions() else {
+            let cause = format!("has no valid property {POSITIONS_PROPERTY}, which says what records it has");
+            return Err(self.needs_reset(&cause, "go on all the same, which may write records twice"));
+        };
+        if positions.topic_id != self.topic_id {
+            let cause = format!("has the records of another or an earlier topic, with the id {}", positions.topic_id);
+            return Err(self.needs_reset(&cause, "add this topic's records to them, if that topic had its name"));
+        }
+        if positions.snapshot.is_some_and(|mark| table.is_rolled_back_before(mark)) {
+            return Err(self.needs_reset("was rolled back", "go on without the rows that the rollback removed"));
+        }
+        Ok(positions)
+    }
+
+    /// Refuses to continue the rows of a topic with another name, because this topic's readers would get them.
+    pub(super) async fn check_is_heir(&self, table: &TableMetadata) -> Result<(), TableError> {
+        let id = table.positions().map(|positions| positions.topic_id);
+        if id == Some(self.topic_id) || table.snapshots().is_empty() {
+            return Ok(());
+        }
+        match self.warehouse.object(&marker_key(&self.name, id.unwrap_or(self.topic_id))).await? {
+            Some(marker) if marker.bytes == self.topic.as_bytes() => Ok(()),
+            _ => Err(TableError::Stop(format!(
+                "The table {} has the records of another topic, so it cannot take those of {}. {}",
+                self.name,
+                self.topic,
+                self.other_name()
+            ))),
+        }
+    }
+
+    pub(super) fn dropped(&self) -> TableError {
+        self.needs_reset("was dropped", "create it again")
+    }
+
+    pub(crate) fn unconfirmed(&self, partition: i32, next: Offset) -> TableError {
+        let cause = format!(
+            "may lack records of partition {partition} below offset {next}: the log does not have the table's last \
+             batch, as after a rollback of all disks"
+        );
+        self.needs_reset(&cause, "go on without them")
+    }
+
+    fn needs_reset(&self, cause: &str, effect: &str) -> TableError {
+        let (name, topic, other_name) = (&self.name, &self.topic, self.other_name());
+        TableError::Stop(format!(
+            "The table {name} {cause}. `ottla table reset {topic} --continue` will {effect}. {other_name}"
+        ))
+    }
+
+    fn other_name(&self) -> String {
+        format!("`ottla config set topic {} ottla.table.name=NAMESPACE.NAME` begins a new table.", self.topic)
+    }
+}

@@ -1,0 +1,111 @@
+//! When each step of a table's upkeep is due. That follows from what was last loaded, so asking costs no request, and a
+//! table that stays idle has no step left after four days.
+use iceberg_format::TableMetadata;
+
+use super::cleanup::{ORPHAN_AGE_MS, expiry_times};
+use super::{Table, TableError};
+
+pub(super) const MINUTE_MS: i64 = 60_000;
+pub(super) const HOUR_MS: i64 = 60 * MINUTE_MS;
+/// After this many snapshots, the manifests are searched for something to merge.
+const MERGE_INTERVAL: i64 = 32;
+/// Expiry waits for this many snapshots, but at most for an hour.
+const EXPIRY_BATCH: usize = 50;
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum UpkeepStep {
+    Expire,
+    /// Merges small data files, or else small manifests.
+    Merge,
+    Sweep,
+    WriteVersionHint,
+}
+
+#[derive(Default)]
+pub(super) struct Schedule {
+    pub is_hint_stale: bool,
+    sequence_number: i64,
+    /// The sequence number at which a search last found nothing to merge.
+    merged_at: i64,
+    expiry_due_ms: Option<i64>,
+    expiry_backoff_until_ms: i64,
+    /// When a file may last have been written. An earlier writer may have left some just before the first load.
+    wrote_ms: i64,
+    swept_ms: i64,
+    sweep_due_ms: Option<i64>,
+}
+
+impl Schedule {
+    pub fn loaded(&mut self, table: &TableMetadata) {
+        self.sequence_number = table.last_sequence_number();
+        self.merged_at = self.merged_at.min(self.sequence_number);
+        self.wrote(table.last_updated_ms());
+        let times = expiry_times(table);
+        let of_batch = times.get(EXPIRY_BATCH - 1).map_or(i64::MAX, |(time_ms, _)| *time_ms);
+        self.expiry_due_ms = times.first().map(|(time_ms, _)| time_ms.saturating_add(HOUR_MS).min(of_batch));
+    }
+
+    pub fn wrote(&mut self, now_ms: i64) {
+        self.wrote_ms = self.wrote_ms.max(now_ms);
+    }
+
+    fn due_step(&mut self, now_ms: i64) -> Option<UpkeepStep> {
+        if self.sweep_due_ms.is_none() {
+            self.wrote(now_ms);
+        }
+        let sweep_due_ms = *self.sweep_due_ms.get_or_insert(now_ms + HOUR_MS);
+        if self.expiry_due_ms.is_some_and(|due_ms| due_ms.max(self.expiry_backoff_until_ms) <= now_ms) {
+            Some(UpkeepStep::Expire)
+        } else if self.sequence_number.saturating_sub(self.merged_at) >= MERGE_INTERVAL {
+            Some(UpkeepStep::Merge)
+        } else if sweep_due_ms <= now_ms && self.swept_ms < self.wrote_ms.saturating_add(ORPHAN_AGE_MS + HOUR_MS) {
+            Some(UpkeepStep::Sweep)
+        } else {
+            None
+        }
+    }
+}
+
+impl Table {
+    /// The next step, by the table as this handle last loaded it. Ask after each commit and about once a minute. Only
+    /// the one writer that does the table's upkeep passes `does_upkeep`; the others still repair the version hint.
+    pub fn due_upkeep(&mut self, does_upkeep: bool) -> Option<UpkeepStep> {
+        let permit = &self.warehouse.permit;
+        permit.generation().ok()?;
+        let step = permit.expiry_ms().filter(|_| does_upkeep).and_then(|now_ms| self.schedule.due_step(now_ms));
+        step.or(self.schedule.is_hint_stale.then_some(UpkeepStep::WriteVersionHint))
+    }
+
+    /// Runs one step, which changes neither positions nor rows. A node runs one at a time. After an error, wait before
+    /// asking for the next step.
+    pub async fn upkeep(&mut self, step: UpkeepStep) -> Result<(), TableError> {
+        let _slot = self.warehouse.upkeep.clone().acquire_owned().await;
+        self.warehouse.permit.generation()?;
+        let now_ms = self.warehouse.permit.expiry_ms();
+        let now_ms = || now_ms.ok_or_else(|| "This node does not know the time by which files expire.".to_owned());
+        // Each step is put off before it runs, so that one which keeps failing does not starve the others.
+        match step {
+            UpkeepStep::Expire => {
+                self.schedule.expiry_backoff_until_ms = now_ms()? + MINUTE_MS;
+                Box::pin(self.expire(now_ms()?)).await?;
+                self.schedule.expiry_backoff_until_ms = 0;
+            }
+            UpkeepStep::Merge => {
+                self.schedule.merged_at = self.schedule.sequence_number;
+                let has_merged = Box::pin(self.merge()).await?;
+                self.schedule.merged_at = self.schedule.sequence_number - if has_merged { MERGE_INTERVAL } else { 0 };
+            }
+            UpkeepStep::Sweep => {
+                self.schedule.sweep_due_ms = Some(now_ms()? + HOUR_MS);
+                Box::pin(self.sweep(now_ms()?)).await?;
+                (self.schedule.swept_ms, self.schedule.sweep_due_ms) = (now_ms()?, Some(now_ms()? + 24 * HOUR_MS));
+            }
+            UpkeepStep::WriteVersionHint => {
+                let (table, _) = self.load().await?;
+                self.catalog.write_version_hint(&table).await?;
+                self.schedule.is_hint_stale = false;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,97 @@
+//! Decides whether a log and a head have the same history. Leader epochs alone do not show that, since a cluster whose
+//! disks were rolled back uses them again. Two logs that have the same batch at an offset agree below it.
+use planted_bugs::planted;
+use record::{BatchView, LeaderEpoch, Offset};
+use storage::leader_epochs::LeaderEpochs;
+
+use super::head::{Head, Purpose};
+
+/// Identifies a batch.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct BatchMark {
+    pub base: Offset,
+    pub end: Offset,
+    pub epoch: LeaderEpoch,
+    pub crc: u32,
+}
+
+impl BatchMark {
+    pub fn of(batch: &BatchView<'_>) -> BatchMark {
+        let (base, end) = (batch.base_offset(), batch.next_offset());
+        BatchMark { base, end, epoch: batch.partition_leader_epoch(), crc: batch.crc() }
+    }
+}
+
+/// A log at one moment.
+#[derive(Clone, Debug, Default)]
+pub struct LogFacts {
+    pub purpose: Purpose,
+    // start <= local_start <= end
+    /// The partition's start, as clients see it.
+    pub start: Offset,
+    pub local_start: Offset,
+    pub end: Offset,
+    pub epochs: LeaderEpochs,
+    /// A count that changes with each truncation and compaction.
+    pub rewrites: u64,
+    /// Only a backup needs this field and those after it. Compaction has changed no batch from this offset on.
+    pub compacted_end: Offset,
+    /// Compaction has removed no tombstone or marker from this offset on. It is 0 if that is not known.
+    pub removal_horizon: Offset,
+    pub size_bytes: u64,
+    pub delete_retention_ms: i64,
+}
+
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub enum Fit {
+    /// The log continues what the bucket has, which may be nothing.
+    Fits,
+    /// The log ends below the tiered end, and nothing in it contradicts the bucket.
+    Shorter,
+    /// The text is a sentence that says how they differ.
+    Conflict(String),
+}
+
+impl Head {
+    /// `stored` is the bucket's version of the last batch that both should have, if there is one, and `local` is what
+    /// the log has in its place. A head of another purpose counts as blank.
+    pub fn fit(&self, log: &LogFacts, local: Option<BatchMark>, stored: Option<BatchMark>) -> Fit {
+        let tiered_end = if self.purpose == log.purpose { self.tiered_end } else { Offset::ZERO };
+        if tiered_end.max(log.start) < log.local_start {
+            let missing = format!("{} to {}", tiered_end.max(log.start).0, log.local_start.0 - 1);
+            return Fit::Conflict(format!("The offsets {missing} are neither in the bucket nor on this disk."));
+        }
+        if self.purpose != log.purpose {
+            return Fit::Fits;
+        }
+        planted!(FitByEpochsAlone => let stored = stored.filter(|_| false));
+        if let Some(stored) = stored.filter(|stored| local != Some(*stored)) {
+            return Fit::Conflict(format!(
+                "The log and the bucket have different batches at offset {}.",
+                stored.base.0
+            ));
+        }
+        let last = self.last_batch.map_or(Offset::ZERO, |batch| batch.end).min(log.end) - 1;
+        if let (Some(ours), Some(theirs)) = (log.epochs.epoch_for(last), self.epochs.epoch_for(last))
+            && ours != theirs
+            // The head knows epochs only from batches, and compaction removes those.
+            && (self.purpose == Purpose::Tiered || log.end >= tiered_end)
+        {
+            let epochs = format!("leader epoch {} in the log, but {} in the bucket", ours.0, theirs.0);
+            return Fit::Conflict(format!("Offset {} has {epochs}.", last.0));
+        }
+        let last = tiered_end.min(log.end) - 1;
+        if let (None, Some(ours), Some(theirs)) = (self.last_batch, log.epochs.epoch_for(last), self.epochs.latest())
+            && ours > theirs.epoch
+            && self.purpose == Purpose::Tiered
+            // Faulty entries have no last batch either, and the epochs of their records are not known.
+            && self.entries.is_empty()
+        {
+            return Fit::Conflict(format!(
+                "Offset {} has leader epoch {} in the log, but the partition had passed it in epoch {}.",
+                last.0, ours.0, theirs.epoch.0
+            ));
+        }
+        if log.end < tiered_end { Fit::Shorter } else { Fit::Fits }
+    }
+}

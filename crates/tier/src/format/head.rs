@@ -1,0 +1,251 @@
+//! A partition's head, which says what the bucket has of it, and the transitions of a head as pure functions.
+//! An object that leaves the entries enters the garbage in the same transition, and never returns from there.
+use std::ops::Range;
+
+use bytes::{BufMut, Bytes};
+use env::collections::ColdSort;
+use record::{LeaderEpoch, Offset, Timestamp};
+use storage::leader_epochs::LeaderEpochs;
+
+use super::envelope::{self, Fields, FormatError, require};
+use super::fit::BatchMark;
+use super::names::{Claim, ObjectId, PartitionKey};
+use super::page::{Entry, Garbage, GarbageList, Page};
+
+const MAGIC: [u8; 4] = *b"OTHD";
+// These limits keep a head below 64 KiB, up to a partition of 2^37 objects.
+/// A head has at most this many segment entries, as many items of garbage, and a quarter as many pages of each level.
+pub const HEAD_ITEMS_MAX: usize = 256;
+const EPOCHS_MAX: usize = 512;
+const SET_ASIDE_MAX: usize = 16;
+
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub enum Purpose {
+    /// The bucket has the very batches of the log, which may leave the disks.
+    #[default]
+    Tiered = 0,
+    /// The bucket has a copy of a compacted log, which only a restore reads.
+    Backup = 1,
+}
+
+/// The default is the blank head, which says as little as a missing one.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct Head {
+    /// A new random number in each write, by which a writer recognizes its own.
+    pub write_id: u128,
+    pub claim: Claim,
+    pub purpose: Purpose,
+    pub topic_name: String,
+    // entries[0].start() <= log_start < entries[0].end, or log_start == tiered_end without entries.
+    pub log_start: Offset,
+    pub tiered_end: Offset,
+    /// The last batch that was uploaded. It outlives its object, so that only a log that fits adopts the log start.
+    pub last_batch: Option<BatchMark>,
+    /// When the last upload, and the last upload of a whole backup, began to read the log, by the cluster's clock.
+    pub uploaded_ms: i64,
+    pub replaced_ms: i64,
+    /// When the last sweep ended or the head was created, by the store's clock.
+    pub swept_ms: i64,
+    /// The newest leader epochs. [`super::EndState`] has all. After a start has passed the tiered end, this is
+    /// the writer's epoch alone, and no record below that start has a later one.
+    pub epochs: LeaderEpochs,
+    /// Adjacent entries up to the tiered end: pages of falling levels, and then segment objects.
+    pub entries: Vec<Entry>,
+    /// Pages of the records that lost a conflict, oldest first.
+    pub set_aside: Vec<Entry>,
+    pub garbage: Vec<Garbage>,
+}
+
+impl Head {
+    pub fn size_bytes(&self) -> u64 {
+        self.entries.iter().map(|entry| entry.size_bytes).sum()
+    }
+
+    pub fn max_timestamp(&self) -> Option<Timestamp> {
+        self.entries.iter().map(|entry| entry.max_timestamp).max()
+    }
+
+    /// Whether a consumer can read `offset` from the bucket.
+    pub fn covers(&self, offset: Offset) -> bool {
+        self.purpose == Purpose::Tiered && (self.log_start..self.tiered_end).contains(&offset)
+    }
+
+    /// Adds entries at the tiered end. `epochs` are those of the whole log up to their end.
+    pub fn append(&mut self, entries: &[Entry], last_batch: Option<BatchMark>, epochs: &LeaderEpochs) {
+        for entry in entries {
+            assert_eq!(entry.start(), self.tiered_end, "entries have no gap or overlap");
+            self.entries.push(*entry);
+            self.tiered_end = entry.end;
+        }
+        self.last_batch = last_batch.or(self.last_batch);
+        self.epochs = epochs.within(&(self.log_start..self.tiered_end));
+        if let Some(oldest) = epochs.iter().nth(epochs.len().saturating_sub(EPOCHS_MAX)) {
+            self.epochs.truncate_from_start(oldest.start);
+        }
+    }
+
+    /// Raises the log start, and discards the entries below it. If it passes the tiered end, uploads resume there.
+    pub fn raise_start(&mut self, start: Offset, due_ms: i64) {
+        self.log_start = self.log_start.max(start);
+        let expired = self.entries.partition_point(|entry| entry.end <= start);
+        self.garbage.extend(self.entries.drain(..expired).map(|entry| Garbage::of(&entry, due_ms)));
+        self.epochs.truncate_from_start(self.log_start);
+        if start > self.tiered_end {
+            (self.tiered_end, self.last_batch, self.epochs) = (start, None, LeaderEpochs::default());
+            // The claims of a takeover have generation 0, and say nothing about Kafka's epochs.
+            if self.claim.generation > 0 {
+                self.epochs.assign(self.claim.leader_epoch, start);
+            }
+        }
+    }
+
+    /// A head without a batch cannot show that its start is one of this log's history. So it gives way to the records
+    /// that a disk has below that start, as a follower's start does to a new leader's.
+    pub fn lower_start(&mut self, local_start: Offset) {
+        if self.last_batch.is_none() && self.entries.is_empty() && local_start < self.log_start {
+            self.clear(0);
+            self.raise_start(local_start, 0);
+        }
+    }
+
+    /// Discards all entries, and forgets the offsets too: the disks still have records below the old tiered end, which
+    /// a log start there would delete if uploads began again.
+    pub fn clear(&mut self, due_ms: i64) {
+        self.raise_start(self.tiered_end, due_ms);
+        (self.log_start, self.tiered_end) = (Offset::ZERO, Offset::ZERO);
+        (self.last_batch, self.epochs) = (None, LeaderEpochs::default());
+    }
+
+    /// Replaces entries by others that have the same records.
+    pub fn replace(&mut self, indexes: Range<usize>, entries: &[Entry], due_ms: i64) {
+        self.garbage.extend(self.entries[indexes.clone()].iter().map(|entry| Garbage::of(entry, due_ms)));
+        self.splice(indexes, entries);
+    }
+
+    /// Replaces the page at `index` by its entries.
+    pub fn unfold(&mut self, index: usize, page: &Page, due_ms: i64) {
+        self.garbage.push(Garbage::alone(self.entries[index].id, due_ms));
+        self.splice(index..index + 1, &page.entries);
+    }
+
+    /// The entries that should move into a page next: a run of one level that is too long, or precedes a higher level.
+    pub fn next_fold(&self, items_max: usize) -> Option<Range<usize>> {
+        let mut start = 0;
+        for run in self.entries.chunk_by(|one, next| one.level == next.level) {
+            let (level, end) = (run[0].level, start + run.len());
+            let is_too_long = run.len() >= if level == 0 { items_max } else { (items_max / 4).max(2) };
+            if is_too_long || self.entries.get(end).is_some_and(|next| next.level > level) {
+                return Some(start..end.min(start + items_max * 3 / 4));
+            }
+            start = end;
+        }
+        None
+    }
+
+    /// Moves entries into a page, which the caller must write before the head.
+    pub fn fold(&mut self, indexes: Range<usize>, id: ObjectId) -> Page {
+        let page = Page { entries: self.entries[indexes.clone()].to_vec() };
+        self.splice(indexes, &[page.entry(id)]);
+        page
+    }
+
+    /// Moves the entries from `index` on into a page that is set aside, which the caller must write before the head.
+    /// If there are too many such pages, the oldest is discarded.
+    pub fn set_aside_from(&mut self, index: usize, id: ObjectId, due_ms: i64) -> Page {
+        let page = Page { entries: self.entries.split_off(index) };
+        self.set_aside.push(page.entry(id));
+        if self.set_aside.len() > SET_ASIDE_MAX {
+            self.garbage.push(Garbage::of(&self.set_aside.remove(0), due_ms));
+        }
+        (self.tiered_end, self.last_batch) = (id.base, None);
+        self.log_start = self.log_start.min(id.base);
+        self.epochs.truncate_from_end(id.base);
+        page
+    }
+
+    /// Moves all but the `kept` items of garbage that are due first into a list, which the caller must write before the head.
+    pub fn spill_garbage(&mut self, id: ObjectId, kept: usize) -> GarbageList {
+        self.garbage.cold_sort_by_key(|item| item.due_ms);
+        let garbage = self.garbage.split_off(kept);
+        let (due_ms, size_bytes) = (garbage.last().map_or(0, |last| last.due_ms), Garbage::total_bytes(&garbage));
+        self.garbage.push(Garbage { id, with_contents: true, due_ms, size_bytes });
+        GarbageList { garbage }
+    }
+
+    fn splice(&mut self, indexes: Range<usize>, entries: &[Entry]) {
+        self.entries = [&self.entries[..indexes.start], entries, &self.entries[indexes.end..]].concat();
+    }
+
+    fn is_valid(&self) -> bool {
+        let has_its_offsets = match (self.entries.first(), self.entries.last()) {
+            (Some(first), Some(last)) => {
+                (first.start()..first.end).contains(&self.log_start) && last.end == self.tiered_end
+            }
+            _ => self.log_start == self.tiered_end,
+        };
+        has_its_offsets
+            && Entry::are_adjacent(&self.entries)
+            && self.last_batch.is_none_or(|batch| batch.base < batch.end && batch.end <= self.tiered_end)
+            && self.garbage.iter().all(|item| self.entries.iter().all(|entry| entry.id != item.id))
+    }
+
+    pub fn encode(&self, key: PartitionKey) -> Bytes {
+        assert!(self.is_valid(), "the transitions keep a head valid, or `decode` refuses it");
+        let mut out = envelope::begin(MAGIC, &key.head());
+        out.put_u128(self.write_id);
+        self.claim.put(&mut out);
+        out.put_u8(self.purpose as u8);
+        envelope::put_text(&mut out, &self.topic_name);
+        for field in [self.log_start.0, self.tiered_end.0, self.uploaded_ms, self.replaced_ms, self.swept_ms] {
+            out.put_i64(field);
+        }
+        out.put_u8(self.last_batch.is_some().into());
+        if let Some(batch) = self.last_batch {
+            out.put_i64(batch.base.0);
+            out.put_i64(batch.end.0);
+            out.put_i32(batch.epoch.0);
+            out.put_u32(batch.crc);
+        }
+        self.epochs.encode(&mut out);
+        Entry::put_all(&self.entries, &mut out);
+        Entry::put_all(&self.set_aside, &mut out);
+        Garbage::put_all(&self.garbage, &mut out);
+        envelope::seal(out)
+    }
+
+    pub fn decode(key: PartitionKey, bytes: &[u8]) -> Result<Head, FormatError> {
+        let mut fields = envelope::open(MAGIC, &key.head(), bytes)?;
+        let head = Head {
+            write_id: u128::from_be_bytes(fields.take()?),
+            claim: Claim::take(&mut fields)?,
+            purpose: *[Purpose::Tiered, Purpose::Backup].get(usize::from(fields.u8()?)).ok_or(FormatError::Content)?,
+            topic_name: fields.text()?.to_owned(),
+            log_start: fields.offset()?,
+            tiered_end: fields.offset()?,
+            uploaded_ms: fields.i64()?,
+            replaced_ms: fields.i64()?,
+            swept_ms: fields.i64()?,
+            last_batch: take_last_batch(&mut fields)?,
+            epochs: LeaderEpochs::decode(&mut fields.0).map_err(|_| FormatError::Content)?,
+            entries: fields.list(Entry::take)?,
+            set_aside: fields.list(Entry::take)?,
+            garbage: fields.list(Garbage::take)?,
+        };
+        fields.finish()?;
+        let is_bounded = head.garbage.len() <= HEAD_ITEMS_MAX
+            && head.set_aside.len() <= SET_ASIDE_MAX
+            && head.epochs.len() <= EPOCHS_MAX;
+        require(is_bounded && head.is_valid()).map(|()| head)
+    }
+}
+
+fn take_last_batch(fields: &mut Fields<'_>) -> Result<Option<BatchMark>, FormatError> {
+    match fields.u8()? {
+        0 => Ok(None),
+        1 => {
+            let (base, end) = (fields.offset()?, fields.offset()?);
+            Ok(Some(BatchMark { base, end, epoch: LeaderEpoch(fields.i32()?), crc: fields.u32()? }))
+        }
+        _ => Err(FormatError::Content),
+    }
+}

@@ -1,0 +1,35 @@
+//! Tiered storage: the layout of the bucket, and the upload, retention and reading of remote records. Three rules hold:
+//!
+//! 1. The bucket has the metadata of remote records, since no restored disk rolls it back.
+//! 2. A record leaves a disk only once the bucket is known to have that very record.
+//! 3. Produce, ordinary failover and healing never wait for the store.
+mod bucket;
+mod directory_store;
+mod error;
+pub mod format;
+mod garbage;
+mod head_writer;
+mod heads;
+mod lookups;
+pub mod permit;
+pub mod planted_bugs;
+pub mod reader;
+pub mod settings;
+#[cfg(any(test, feature = "sim"))]
+pub mod simulated_store;
+mod source;
+mod tier;
+mod topics;
+mod uploader;
+
+pub use bucket::{Bucket, BucketCounters, Priority, RequestCounters, open_store};
+pub use error::TierError;
+pub use head_writer::HeadWriter;
+pub use heads::Heads;
+pub use permit::{Ownership, Permit};
+pub use reader::Reader;
+pub use settings::TierSettings;
+pub use source::{Source, SourceFuture};
+pub use tier::{Tier, UploadCounters};
+pub use topics::StoredTopic;
+pub use uploader::{Expiry, RebuiltHead, SweepReport, Uploader};

@@ -1,0 +1,21 @@
+//! Bugs that can be planted in tiered storage on purpose, to show that the tests and the simulation find them. Only
+//! builds with the feature `mutants` contain them.
+
+planted_bugs::declare! {
+    /// A footer lists only the aborted transactions whose markers are in its object.
+    AbortedByMarker,
+    /// The objects of an upload are deleted when the outcome of the head's write is unknown.
+    DeleteAfterUnknownOutcome,
+    /// The head is written without waiting for the objects that it names.
+    EntryBeforeObject,
+    /// A log fits a head if their leader epochs agree, whatever the batches are.
+    FitByEpochsAlone,
+    /// A writer whose condition has failed writes its head over the other writer's.
+    HeadWithoutCondition,
+    /// A backup is only appended to, even if compaction may have removed a tombstone that it lacks.
+    NoFullUploadAfterOutage,
+    /// The sweep deletes unnamed objects of any claim.
+    SweepIgnoresEpochs,
+    /// The sweep does not look into pages.
+    SweepIgnoresPages,
+}

@@ -1,0 +1,285 @@
+//! Reads remote records. A read never waits: it returns what is in memory, or begins a download and wakes its caller
+//! later. A failure is never reported as an absence of records, since consumers would skip them.
+mod chunk_cache;
+mod counters;
+mod downloads;
+mod index;
+mod problems;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+use std::future::poll_fn;
+use std::ops::Range;
+use std::sync::Arc;
+use std::task::{Poll, Waker, ready};
+
+use bytes::Bytes;
+use env::collections::ColdSort;
+use env::sync::Mutex;
+use env::{Clock, Env};
+use record::{Batches, Decompressor, Offset, Timestamp, TopicPartition};
+use storage::TimestampOffset;
+use storage::producer_state::AbortedTransaction;
+
+use self::chunk_cache::ChunkCache;
+pub use self::chunk_cache::LoadedChunk;
+pub use self::counters::{ReadCounts, ReaderCounters};
+use self::downloads::{ATTEMPTS_MAX, unavailable};
+use self::index::{Index, overlapping};
+use self::problems::Problems;
+use crate::error::TierError;
+use crate::format::{Head, PartitionKey, Purpose};
+use crate::{Bucket, Tier, TierSettings};
+
+/// The reader's state. The reads themselves are methods of [`Tier`], since they need its heads and settings.
+pub struct Reader {
+    pub counters: ReaderCounters,
+    clock: Arc<dyn Clock>,
+    chunks: Mutex<ChunkCache>,
+    index: Index,
+    problems: Mutex<Problems>,
+}
+
+#[derive(Clone, Copy)]
+pub struct RemoteFetch<'a> {
+    pub name: &'a TopicPartition,
+    pub key: PartitionKey,
+    pub from: Offset,
+    pub bytes_max: usize,
+    /// The first batch is returned even if it exceeds `bytes_max`.
+    pub minimum_one: bool,
+    /// No returned batch ends above this offset.
+    pub up_to: Offset,
+    /// The disk has the records from this offset on. The read passes it only to get over a gap that compaction has left.
+    pub remote_end: Offset,
+    /// Whether the bucket must have the records, so that a failure is a problem of its own.
+    pub is_only_copy: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct RemoteRead {
+    /// Each element has whole batches.
+    pub batches: Vec<Bytes>,
+    pub size_bytes: usize,
+    /// The end of the last batch.
+    pub end: Offset,
+    /// The aborted transactions that overlap the batches, in the order of their markers.
+    pub aborted: Vec<AbortedTransaction>,
+}
+
+/// Each text is a sentence for an operator.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub enum RemoteError {
+    /// The head does not have the offset.
+    Absent(String),
+    /// The object with these offsets is missing or damaged.
+    Faulty {
+        range: Range<Offset>,
+        reason: String,
+    },
+    Unavailable(String),
+}
+
+impl Reader {
+    /// The reader gets half of the buffers, and uses a sixteenth of that for pages and footers.
+    pub fn new(env: &Env, bucket: Bucket, settings: &TierSettings) -> Self {
+        let bytes_max = settings.buffer_bytes_max / 2;
+        Self {
+            counters: ReaderCounters::default(),
+            clock: env.clock.clone(),
+            chunks: Mutex::new(ChunkCache::new(bytes_max - bytes_max / 16)),
+            index: Index::new(bucket, bytes_max / 16),
+            problems: Mutex::default(),
+        }
+    }
+
+    /// Describes a missing or damaged object, or a failure that has kept a consumer waiting for long.
+    pub fn problem(&self) -> Option<String> {
+        self.problems.lock().describe(self.clock.now())
+    }
+
+    /// The memory of the chunks that are cached or being downloaded.
+    pub fn buffered_bytes(&self) -> usize {
+        self.chunks.lock().bytes()
+    }
+
+    /// The chunks that wait for memory or for the rate limit, for Kafka's `RemoteLogReaderTaskQueueSize`.
+    pub fn queued_chunks(&self) -> usize {
+        self.chunks.lock().queued_chunks()
+    }
+
+    fn note_failure(&self, name: &TopicPartition, key: PartitionKey, offset: Offset, error: &RemoteError) {
+        self.problems.lock().failed(key, &name.to_string(), offset, error, self.clock.now());
+    }
+}
+
+impl Tier {
+    /// Returns the batches that are in memory, from the one that contains `from`. They are none only if the limits allow
+    /// none. After any other outcome, `waker` is woken when it is worth reading again.
+    pub fn read(self: &Arc<Self>, fetch: &RemoteFetch<'_>, waker: &Waker) -> Poll<Result<RemoteRead, RemoteError>> {
+        let (key, mut read, mut next) =
+            (fetch.key, RemoteRead { end: fetch.from, ..RemoteRead::default() }, fetch.from);
+        while next < fetch.up_to {
+            let chunk = if read.batches.is_empty() {
+                match ready!(self.with_chunks(|cache| cache.want(key, next, waker))) {
+                    Ok(chunk) => chunk,
+                    Err(error) => {
+                        if fetch.is_only_copy {
+                            self.reader.note_failure(fetch.name, key, fetch.from, &error);
+                        }
+                        return Poll::Ready(Err(error));
+                    }
+                }
+            } else {
+                let loaded = self.reader.chunks.lock().loaded(key, next);
+                let Some(chunk) = loaded.filter(|_| next < fetch.remote_end) else { break };
+                chunk
+            };
+            let size_before = read.size_bytes;
+            let is_finished = read.take(&chunk, next, fetch);
+            if read.size_bytes > size_before {
+                self.with_chunks(|cache| cache.note_read(key, &chunk.offsets, is_finished, fetch.remote_end));
+            }
+            if !is_finished {
+                break;
+            }
+            next = chunk.offsets.end;
+        }
+        if read.size_bytes > 0 {
+            // Objects that were copied from Kafka may differ in where a transaction's marker is. The latest is right.
+            read.aborted.cold_sort_by_key(|aborted| (aborted.first_offset, std::cmp::Reverse(aborted.last_offset)));
+            read.aborted.dedup_by_key(|aborted| aborted.first_offset);
+            read.aborted.cold_sort_by_key(|aborted| aborted.last_offset);
+            self.reader.counters.count(key.topic, &|counts| {
+                counts.fetch_requests += 1;
+                counts.fetch_bytes += read.size_bytes as u64;
+            });
+            self.reader.problems.lock().succeeded(key, fetch.from);
+        }
+        Poll::Ready(Ok(read))
+    }
+
+    /// Finds the first record within `offsets` whose timestamp is at least `timestamp`.
+    pub async fn offset_for_timestamp(
+        self: &Arc<Self>,
+        name: &TopicPartition,
+        key: PartitionKey,
+        timestamp: Timestamp,
+        mut offsets: Range<Offset>,
+    ) -> Result<Option<TimestampOffset>, RemoteError> {
+        while !offsets.is_empty() {
+            let found = match self.find_place(key, offsets.clone(), Some(timestamp)).await {
+                Ok(Some(place)) => {
+                    let log_start = self.heads.cached(key).map_or(Offset::ZERO, |head| head.log_start);
+                    offsets.start = offsets.start.max(place.chunk.start).max(log_start);
+                    poll_fn(|context| self.with_chunks(|cache| cache.want(key, offsets.start, context.waker()))).await
+                }
+                Ok(None) => break,
+                Err(error) => Err(error),
+            };
+            let chunk = found.inspect_err(|error| self.reader.note_failure(name, key, offsets.start, error))?;
+            self.with_chunks(|cache| cache.note_read(key, &chunk.offsets, true, Offset::ZERO));
+            if let Some(found) = first_since(&chunk, timestamp, offsets.start)? {
+                return Ok(Some(found).filter(|found| found.offset < offsets.end));
+            }
+            offsets.start = chunk.offsets.end;
+        }
+        Ok(None)
+    }
+
+    /// Estimates a record's timestamp by the greatest one in its object, so that no records are downloaded.
+    pub async fn timestamp_near(&self, key: PartitionKey, offset: Offset) -> Option<i64> {
+        let head = self.heads.covering(key, offset).await.ok()??;
+        let Ok(entry) = self.reader.index.entry(key, &head, offset..offset.next(), Timestamp(i64::MIN)).await else {
+            self.heads.forget(key); // It may name a page that has been deleted.
+            return None;
+        };
+        Some(entry?.max_timestamp.0).filter(|timestamp_ms| *timestamp_ms >= 0)
+    }
+
+    /// The offset after the last record that was uploaded, if any was. A cached head will do unless it ends below
+    /// `local_start`, which shows that it is old.
+    pub async fn tiered_end(&self, key: PartitionKey, local_start: Offset) -> Result<Option<Offset>, RemoteError> {
+        let head = match self.heads.cached(key).filter(|head| head.tiered_end >= local_start) {
+            Some(head) => Some(head),
+            None => self.heads.load(key).await.map_err(unavailable)?,
+        };
+        Ok(head.filter(|head| head.purpose == Purpose::Tiered && head.last_batch.is_some()).map(|head| head.tiered_end))
+    }
+
+    /// Downloads the first chunk of a head that ends above `from`, or returns `None` after the last. Its batches may begin
+    /// below `from`. This is for the download of a backup: it skips faulty entries, and bypasses the cache and its limits.
+    pub async fn download_chunk(
+        &self,
+        key: PartitionKey,
+        head: &Head,
+        from: Offset,
+    ) -> Result<Option<LoadedChunk>, TierError> {
+        let (index, mut attempts) = (&self.reader.index, 0);
+        loop {
+            attempts += 1;
+            let chunk = match index.place(key, head, from..head.tiered_end, Some(Timestamp(i64::MIN))).await {
+                Ok(Some(place)) => index.chunk(key, &place).await.map(Some),
+                Ok(None) => Ok(None),
+                Err(fault) => Err(fault.error),
+            };
+            if attempts == ATTEMPTS_MAX || !chunk.as_ref().is_err_and(TierError::is_lost_object) {
+                return chunk;
+            }
+        }
+    }
+}
+
+impl RemoteRead {
+    /// Adds the chunk's batches that end above `from`, within the limits. Returns whether the chunk has no more to give.
+    fn take(&mut self, chunk: &LoadedChunk, from: Offset, fetch: &RemoteFetch<'_>) -> bool {
+        let (mut taken, mut is_finished) = (0..0, true);
+        for batch in Batches::new(&chunk.bytes).map_while(Result::ok) {
+            let (size_bytes, end, is_first) = (batch.size_bytes(), batch.next_offset(), self.size_bytes == 0);
+            if end <= from {
+                taken = taken.end + size_bytes..taken.end + size_bytes;
+                continue;
+            }
+            if !is_first && batch.base_offset() >= fetch.remote_end {
+                break;
+            }
+            let fits = self.size_bytes + size_bytes <= fetch.bytes_max || is_first && fetch.minimum_one;
+            if !fits || end > fetch.up_to {
+                is_finished = false;
+                break;
+            }
+            (taken.end, self.size_bytes, self.end) = (taken.end + size_bytes, self.size_bytes + size_bytes, end);
+        }
+        if !taken.is_empty() {
+            self.aborted.extend(overlapping(&chunk.aborted, &(from..self.end)));
+            // A slice keeps the whole chunk alive for as long as a slow client likes, but only its own size is counted.
+            self.batches.push(match taken.len() < chunk.bytes.len() / 2 {
+                true => Bytes::copy_from_slice(&chunk.bytes[taken]),
+                false => chunk.bytes.slice(taken),
+            });
+        }
+        is_finished
+    }
+}
+
+fn first_since(chunk: &LoadedChunk, since: Timestamp, from: Offset) -> Result<Option<TimestampOffset>, RemoteError> {
+    let mut decompressor = Decompressor::default();
+    for batch in Batches::new(&chunk.bytes).map_while(Result::ok) {
+        let found = TimestampOffset::find(&batch, since, from, &mut decompressor).map_err(|_| RemoteError::Faulty {
+            range: batch.base_offset()..batch.next_offset(),
+            reason: "The records of its batch cannot be decoded.".to_owned(),
+        })?;
+        if found.is_some() {
+            return Ok(found);
+        }
+    }
+    Ok(None)
+}
+
+impl fmt::Display for RemoteError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self::Absent(reason) | Self::Faulty { reason, .. } | Self::Unavailable(reason)) = self;
+        f.write_str(reason)
+    }
+}

@@ -1,0 +1,78 @@
+//! Work on whole topics in the bucket: finding which ones it has, and removing a deleted one.
+use std::collections::{BTreeMap, BTreeSet};
+
+use record::TopicId;
+
+use crate::error::TierError;
+use crate::format::{PartitionKey, TOPICS_DIRECTORY};
+use crate::tier::Tier;
+
+/// What the bucket has of a topic, including garbage.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct StoredTopic {
+    /// The indexes of the partitions that have a head, in no particular order.
+    pub partitions: Vec<i32>,
+    pub objects: u64,
+    pub size_bytes: u64,
+    /// When the newest object was written, by the store's clock.
+    pub modified_ms: i64,
+}
+
+impl Tier {
+    /// Lists the whole bucket, which costs about one request for each 1,000 objects.
+    pub async fn stored_topics(&self) -> Result<BTreeMap<TopicId, StoredTopic>, TierError> {
+        self.stored_below(TOPICS_DIRECTORY).await
+    }
+
+    /// Lists only the directories of the topics, and the objects of those that `is_known` does not accept.
+    pub async fn stray_topics(
+        &self,
+        is_known: &(dyn Fn(TopicId) -> bool + Sync),
+    ) -> Result<BTreeMap<TopicId, StoredTopic>, TierError> {
+        let (mut unknown, mut strays, mut page) = (BTreeSet::new(), BTreeMap::new(), None);
+        loop {
+            let listing = self.bucket.list_shallow(TOPICS_DIRECTORY, page).await?;
+            let id_of = |key: &str| key.strip_prefix(TOPICS_DIRECTORY)?.split_once('/')?.0.parse::<TopicId>().ok();
+            unknown.extend(listing.objects.iter().filter_map(|object| id_of(&object.key)).filter(|id| !is_known(*id)));
+            let Some(next) = listing.next else { break };
+            page = Some(next);
+        }
+        for topic in unknown {
+            strays.extend(self.stored_below(&format!("{TOPICS_DIRECTORY}{topic}/")).await?);
+        }
+        Ok(strays)
+    }
+
+    async fn stored_below(&self, prefix: &str) -> Result<BTreeMap<TopicId, StoredTopic>, TierError> {
+        let (mut topics, mut page) = (BTreeMap::<TopicId, StoredTopic>::new(), None);
+        loop {
+            let listing = self.bucket.list(prefix, page).await?;
+            for object in &listing.objects {
+                let Some((key, name)) = PartitionKey::parse(&object.key) else { continue };
+                let topic = topics.entry(key.topic).or_default();
+                topic.partitions.extend((name == "head").then_some(key.index));
+                topic.objects += 1;
+                topic.size_bytes = topic.size_bytes.saturating_add(object.size_bytes);
+                topic.modified_ms = topic.modified_ms.max(object.modified_ms);
+            }
+            let Some(next) = listing.next else { return Ok(topics) };
+            page = Some(next);
+        }
+    }
+
+    /// Deletes all objects of a deleted topic. The heads go first, so that none ever names a deleted object. After an
+    /// error, or if the future is dropped, the next call continues.
+    pub async fn delete_topic(&self, topic: TopicId) -> Result<(), TierError> {
+        for only_heads in [true, false] {
+            let mut page = None;
+            loop {
+                let listing = self.bucket.list(&format!("{TOPICS_DIRECTORY}{topic}/"), page).await?;
+                let keys = listing.objects.into_iter().map(|object| object.key);
+                self.delete_all(keys.filter(|key| !only_heads || key.ends_with("/head")).collect()).await?;
+                let Some(next) = listing.next else { break };
+                page = Some(next);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,88 @@
+//! Ends a conflict in favour of the log. The bucket's records from the local start on are set aside in the head. Those
+//! below it stay, since the log has no other copy of them.
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use record::Offset;
+use storage::producer_state::AbortedTransaction;
+
+use super::Uploader;
+use super::copy::{self, CopyPlan};
+use crate::error::TierError;
+use crate::format::{Entry, Fit, Footer, Head, LogFacts, ObjectKind, PartitionKey, Purpose};
+use crate::head_writer::Edit;
+use crate::source::{Source, SourceFuture};
+use crate::tier::Tier;
+
+impl Uploader {
+    /// Does `ottla tier resolve --keep log`. Afterwards the log fits, and the partition's start must follow the returned
+    /// head's: if the bucket's records do not lead up to the local start, all are set aside and that is the new start.
+    pub async fn keep_log(&mut self, source: &dyn Source) -> Result<Arc<Head>, TierError> {
+        let (tier, key, log) = (self.writer.tier.clone(), self.writer.key, source.facts()?);
+        let mut edit = self.writer.edit().await?;
+        if self.fit(&mut edit.head, source, &log).await? == Fit::Fits {
+            return self.commit(edit, source, &log).await;
+        }
+        let (border, log_start) = (log.local_start, edit.head.log_start);
+        let mut leads_up = log.start < border && log.purpose == Purpose::Tiered && edit.head.covers(border - 1);
+        if leads_up {
+            let epoch = log.epochs.epoch_for(border - 1);
+            let last = tier.stored_batch(key, &edit.head, border - 1).await?;
+            leads_up = last.is_some_and(|last| last.end == border && epoch.is_none_or(|epoch| epoch == last.epoch));
+        }
+        if leads_up {
+            // The object at the border is cut there. Its first part is written again, with the state at its new end.
+            let index = self.writer.unfold_to(&mut edit, border - 1, None).await?;
+            let entry = edit.head.entries[index];
+            let mut stored = StoredSource { tier: &tier, key, entry, footer: tier.footer(key, &entry).await? };
+            stored.footer.aborted.retain(|aborted| aborted.last_offset < border);
+            let open = source.aborted(border..border.next())?;
+            stored.footer.aborted.extend(open.iter().filter(|aborted| aborted.first_offset < border));
+            self.set_aside_from(&mut edit, index).await?;
+            let mut state = copy::rebuild_state(source, &log, border).await?;
+            let offsets = entry.start()..border;
+            let plan = CopyPlan { offsets, at_least: border, state: Some(&mut state), skips_faults: false };
+            let copied = Box::pin(copy::copy(&mut self.writer, &edit, &stored, plan)).await?;
+            edit.head.append(&copied.entries, copied.last_batch, &state.epochs);
+            self.writer.raise_start(&mut edit, log_start).await?;
+        } else {
+            self.set_aside_from(&mut edit, 0).await?;
+            edit.head.clear(tier.delayed_due_ms()?);
+            edit.head.purpose = log.purpose;
+            self.writer.raise_start(&mut edit, border).await?;
+        }
+        self.commit(edit, source, &log).await
+    }
+
+    async fn set_aside_from(&mut self, edit: &mut Edit, index: usize) -> Result<(), TierError> {
+        let Some(base) = edit.head.entries.get(index).map(Entry::start) else { return Ok(()) };
+        let id = self.writer.new_id(edit, base, ObjectKind::Page);
+        let page = edit.head.set_aside_from(index, id, self.writer.tier.delayed_due_ms()?);
+        self.writer.put(&id, page.encode(self.writer.key, &id)).await
+    }
+}
+
+/// One object in the bucket as the source of a copy.
+struct StoredSource<'a> {
+    tier: &'a Tier,
+    key: PartitionKey,
+    entry: Entry,
+    footer: Footer,
+}
+
+impl Source for StoredSource<'_> {
+    fn facts(&self) -> Result<LogFacts, TierError> {
+        let start = self.entry.start();
+        Ok(LogFacts { start, local_start: start, end: self.entry.end, ..LogFacts::default() })
+    }
+
+    fn read(&self, offsets: Range<Offset>, _bytes_max: usize) -> SourceFuture<'_, Bytes> {
+        Box::pin(self.tier.stored_batches(self.key, &self.entry, &self.footer, offsets))
+    }
+
+    fn aborted(&self, offsets: Range<Offset>) -> Result<Vec<AbortedTransaction>, TierError> {
+        let overlaps = |one: &&AbortedTransaction| one.first_offset < offsets.end && one.last_offset >= offsets.start;
+        Ok(self.footer.aborted.iter().filter(overlaps).copied().collect())
+    }
+}

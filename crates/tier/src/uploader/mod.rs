@@ -1,0 +1,227 @@
+//! A leader's work on its partition in the bucket: uploads, merges, retention, the sweep and the end of a conflict.
+//! Each operation claims the head, checks that the log fits it, and ends in one conditional write. The caller decides
+//! when to do what, and may drop any future.
+mod backup;
+mod conflict;
+mod copy;
+mod object_builder;
+mod rebuild;
+mod retention;
+mod sweep;
+#[cfg(test)]
+mod tests;
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use record::{LeaderEpoch, Offset};
+
+use self::copy::CopyPlan;
+pub use self::rebuild::RebuiltHead;
+pub use self::retention::Expiry;
+pub use self::sweep::SweepReport;
+use crate::error::TierError;
+use crate::format::{EndState, Entry, Fit, Head, LogFacts, PartitionKey, Purpose};
+use crate::head_writer::{Edit, HeadWriter};
+use crate::source::Source;
+use crate::tier::Tier;
+
+const MERGED_ENTRIES: usize = 32;
+
+pub struct Uploader {
+    pub writer: HeadWriter,
+    /// Whether damaged records become a faulty entry, so that uploads go on. Set it only if no replica can repair them.
+    pub skips_faults: bool,
+    /// Objects with records from this offset on wait for the topic's table, and expire only by the doubled rules.
+    pub held_from: Option<Offset>,
+    /// The state at the end of the last upload, and the object that has it. It saves a download.
+    state: Option<(Entry, EndState)>,
+    /// The oldest segment entry as retention last found it, which saves reading pages while nothing expires.
+    oldest: Option<Entry>,
+    /// A merge has failed below this offset, and is not tried again.
+    merges_from: Offset,
+    /// A sweep has found an object of the backup missing.
+    is_backup_incomplete: bool,
+}
+
+impl Uploader {
+    pub fn new(tier: Arc<Tier>, key: PartitionKey, topic_name: &str, leader_epoch: LeaderEpoch) -> Self {
+        Self {
+            writer: HeadWriter::new(tier, key, topic_name, leader_epoch),
+            skips_faults: false,
+            held_from: None,
+            state: None,
+            oldest: None,
+            merges_from: Offset::ZERO,
+            is_backup_incomplete: false,
+        }
+    }
+
+    /// Uploads from the tiered end toward `up_to`, below which all must be durable and stable at the time of the call.
+    /// One call uploads at most about 256 MiB, so call again while the returned head's tiered end advances. The head's
+    /// log start follows the log's. If it is the greater one, a tiered partition must follow it.
+    ///
+    /// A backup is uploaded again as a whole if it needs that. The caller should pause the cleaner meanwhile, since a
+    /// compaction makes the upload fail with [`TierError::Changed`].
+    pub async fn upload(&mut self, source: &dyn Source, up_to: Offset) -> Result<Arc<Head>, TierError> {
+        let (tier, log) = (self.writer.tier.clone(), source.facts()?);
+        let (now_ms, up_to) = (tier.env.clock.wall_ms(), up_to.min(log.end));
+        let mut edit = self.writer.edit().await?;
+        let fit = self.fit(&mut edit.head, source, &log).await?;
+        let is_backup = log.purpose == Purpose::Backup && log.start == log.local_start;
+        if !is_backup {
+            require_fit(&fit, &edit.head, &log)?;
+        }
+        let is_foreign = fit != Fit::Fits || edit.head.purpose != log.purpose;
+        let is_whole = is_foreign
+            || is_backup && (self.is_backup_incomplete || backup::needs_whole_upload(&edit.head, &log, now_ms));
+        // A backup never ends below what compaction has changed, or a key could lack both its old and its new value.
+        let mut at_least = if is_backup { log.compacted_end } else { Offset::ZERO };
+        let unchanged = self.writer.head().cloned().ok_or(TierError::Changed)?;
+        if is_whole {
+            // The new entries should not end below the old ones.
+            at_least = at_least.max(unchanged.tiered_end.min(up_to));
+            edit.head.clear(if is_foreign { tier.delayed_due_ms()? } else { tier.garbage_due_ms()? });
+            edit.head.purpose = log.purpose;
+        }
+        if up_to < at_least || is_whole && !is_foreign && up_to < unchanged.tiered_end {
+            return Ok(unchanged);
+        }
+        self.writer.raise_start(&mut edit, log.start).await?;
+        let offsets = edit.head.tiered_end..up_to;
+        if is_whole && is_backup && offsets.is_empty() && log.end < unchanged.tiered_end {
+            // An empty log, as after the loss of all disks, is no reason to discard the backup.
+            return Ok(unchanged);
+        }
+        let mut state = None;
+        if !offsets.is_empty() {
+            if edit.head.entries.is_empty() {
+                edit.head.replaced_ms = now_ms;
+            }
+            let mut end_state = Box::pin(self.state_at_tiered_end(&edit.head, source, &log)).await?;
+            let plan = CopyPlan { offsets, at_least, state: Some(&mut end_state), skips_faults: self.skips_faults };
+            let copied = Box::pin(copy::copy(&mut self.writer, &edit, source, plan)).await?;
+            if let Some(last) = copied.entries.last() {
+                edit.head.append(&copied.entries, copied.last_batch, &end_state.epochs);
+                edit.head.uploaded_ms = now_ms;
+                state = Some((*last, end_state));
+            }
+        }
+        let head = self.commit(edit, source, &log).await?;
+        self.state = state.or(self.state.take());
+        self.is_backup_incomplete &= !is_whole;
+        // The records are safe by now. A failed merge is repeated after the next upload.
+        Ok(Box::pin(self.merge(&head, source, &log)).await.ok().flatten().unwrap_or(head))
+    }
+
+    /// Claims the head, and fails with [`TierError::Conflict`] unless the log fits it. Only after that may the partition
+    /// adopt the head's log start.
+    pub async fn check(&mut self, source: &dyn Source) -> Result<Arc<Head>, TierError> {
+        let log = source.facts()?;
+        let edit = self.fitting_edit(source, &log).await?;
+        self.commit(edit, source, &log).await
+    }
+
+    /// Begins an edit of a head that the log fits. A head of another purpose is made blank.
+    async fn fitting_edit(&mut self, source: &dyn Source, log: &LogFacts) -> Result<Edit, TierError> {
+        let mut edit = self.writer.edit().await?;
+        let fit = self.fit(&mut edit.head, source, log).await?;
+        require_fit(&fit, &edit.head, log)?;
+        if edit.head.purpose != log.purpose {
+            edit.head.clear(self.writer.tier.delayed_due_ms()?);
+            edit.head.purpose = log.purpose;
+        }
+        Ok(edit)
+    }
+
+    /// A log that has reached the tiered end since `log` was taken is not shorter. If the log fits, the partition may
+    /// adopt the start that `head` has afterwards.
+    async fn fit(&self, head: &mut Head, source: &dyn Source, log: &LogFacts) -> Result<Fit, TierError> {
+        match self.writer.tier.fit(self.writer.key, head, source, log).await? {
+            Fit::Shorter if source.facts()?.end >= head.tiered_end => Err(TierError::Changed),
+            Fit::Fits => {
+                head.lower_start(log.local_start);
+                Ok(Fit::Fits)
+            }
+            fit => Ok(fit),
+        }
+    }
+
+    /// Commits, unless the log was truncated or compacted since `log`: what was read could then be of two histories.
+    async fn commit(&mut self, edit: Edit, source: &dyn Source, log: &LogFacts) -> Result<Arc<Head>, TierError> {
+        if source.facts()?.rewrites != log.rewrites {
+            return Err(TierError::Changed);
+        }
+        Box::pin(self.writer.commit(edit)).await
+    }
+
+    async fn state_at_tiered_end(
+        &mut self,
+        head: &Head,
+        source: &dyn Source,
+        log: &LogFacts,
+    ) -> Result<EndState, TierError> {
+        let (tier, key) = (&self.writer.tier, self.writer.key);
+        if let Some((_, state)) = self.state.take().filter(|(entry, _)| head.entries.last() == Some(entry)) {
+            return Ok(state);
+        }
+        if let Some(last) = tier.last_entry(key, head).await? {
+            match tier.end_state(key, &last).await {
+                Err(error) if error.is_lost_object() => {}
+                state => return state,
+            }
+        }
+        copy::rebuild_state(source, log, head.tiered_end).await
+    }
+
+    /// Uploads a run of small objects again as one, if there is such a run and it is still on the disk.
+    async fn merge(
+        &mut self,
+        head: &Head,
+        source: &dyn Source,
+        log: &LogFacts,
+    ) -> Result<Option<Arc<Head>>, TierError> {
+        let from = self.merges_from.max(log.local_start).max(log.compacted_end).max(head.log_start);
+        let Some(indexes) = small_run(&head.entries, from, self.writer.tier.object_bytes_max as u64) else {
+            return Ok(None);
+        };
+        let (mut edit, small) = (self.writer.edit().await?, &head.entries[indexes.clone()]);
+        let (start, end) = (small[0].start(), small[MERGED_ENTRIES - 1].end);
+        let plan = CopyPlan { offsets: start..end, at_least: end, state: None, skips_faults: false };
+        let copied = copy::copy(&mut self.writer, &edit, source, plan).await?;
+        let size_bytes: u64 = small.iter().map(|entry| entry.size_bytes).sum();
+        match copied.entries[..] {
+            [merged] if merged.end == end && merged.size_bytes == size_bytes && edit.head == *head => {
+                let age_from_ms = small.iter().map(|entry| entry.age_from_ms).fold(i64::MIN, i64::max);
+                let merged = Entry { is_merged: true, age_from_ms, ..merged };
+                edit.head.replace(indexes, &[merged], self.writer.tier.garbage_due_ms()?);
+                self.commit(edit, source, log).await.map(Some)
+            }
+            _ => {
+                self.merges_from = end;
+                Ok(None)
+            }
+        }
+    }
+}
+
+fn require_fit(fit: &Fit, head: &Head, log: &LogFacts) -> Result<(), TierError> {
+    match fit {
+        Fit::Fits => Ok(()),
+        Fit::Shorter => Err(TierError::Conflict(format!(
+            "The log ends at offset {}, but the bucket has records up to {}.",
+            log.end.0, head.tiered_end.0
+        ))),
+        Fit::Conflict(how) => Err(TierError::Conflict(how.clone())),
+    }
+}
+
+/// The first run that fits into one object. The last entry stays, since it has the state. A merged entry stays too, or
+/// its old records would never expire.
+fn small_run(entries: &[Entry], from: Offset, bytes_max: u64) -> Option<Range<usize>> {
+    let may_merge = |entry: &Entry| !entry.is_page() && !entry.is_faulty && !entry.is_merged && entry.start() >= from;
+    let start = entries.split_last()?.1.windows(MERGED_ENTRIES).position(|run| {
+        run.iter().all(may_merge) && run.iter().map(|entry| entry.size_bytes).sum::<u64>() < bytes_max
+    })?;
+    Some(start..start + MERGED_ENTRIES)
+}

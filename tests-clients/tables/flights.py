@@ -1,0 +1,172 @@
+"""Real flights become a table while their schema changes and brokers are killed. Each reader returns the totals of the source file."""
+
+import io
+import json
+import os
+import re
+import subprocess
+from collections import Counter
+from datetime import UTC, datetime
+from importlib import import_module
+
+import tabled  # isort: skip
+import tiered
+from api import CACHE, ottla, registry_of
+from avro_flights import FIRST, SECOND, read_flights
+from confluent_kafka import KafkaException, Producer
+from harness.cache import Cache
+from harness.tables import with_spark
+from nodes import TIMEOUT_SECONDS, Cluster, expect, expect_equal, run, wait_until
+from stores import ACCESS_KEY, REGION, SECRET_KEY, Minio, Store
+from tabled import READERS, Readers, Row, describe, flush, framed
+
+COUNT, COUNT_FULL = 18_000, 600_000
+# The number of transactions that commit. The second half has the second schema.
+SLICES = 6
+REPLICAS = [[1, 2, 3], [2, 3, 1], [3, 1, 2]]
+TOTALS = "origin, count(*) AS flights, sum(delay) AS delay, sum(distance) AS distance, sum({seconds}) AS seconds"
+Totals = Counter[tuple[str, str]]
+
+
+def totals_of(rows: list[Row]) -> Totals:
+    """Adds up flights, or the rows of a query for `TOTALS`."""
+    totals: Totals = Counter()
+    for row in rows:
+        if isinstance(date := row.get("date"), datetime):
+            row = row | {"flights": 1, "seconds": date.astimezone(UTC).timestamp()}
+        totals.update({(row["origin"], name): int(row.get(name) or 0) for name in ("flights", "delay", "distance", "seconds")})
+    return totals
+
+
+def encoded(schema_id: int, schema: object, flights: list[Row]) -> list[tuple[str, bytes]]:
+    fastavro = import_module("fastavro")
+    parsed, records = fastavro.parse_schema(schema), []
+    for flight in flights:
+        fastavro.schemaless_writer(payload := io.BytesIO(), parsed, flight)
+        records.append((flight["origin"], framed(schema_id, payload.getvalue())))
+    return records
+
+
+def send(producer: Producer, records: list[tuple[str, bytes]]) -> None:
+    producer.begin_transaction()
+    for key, value in records:
+        producer.produce("flights", value, key)
+    expect_equal(producer.flush(TIMEOUT_SECONDS), 0, "the flights that got no response")
+
+
+def end(producer: Producer, commits: bool) -> bool:
+    try:
+        (producer.commit_transaction if commits else producer.abort_transaction)(TIMEOUT_SECONDS)
+    except KafkaException as error:
+        expect(error.args[0].retriable(), f"a transaction has failed with {error}")
+        return False
+    return True
+
+
+def row_count(cluster: Cluster) -> int:
+    """A table has no contents while its writers move to other brokers."""
+    return int((describe(cluster, "flights")["contents"] or {}).get("rows", 0))
+
+
+def write_flights(cluster: Cluster) -> list[Row]:
+    """Returns what was committed. Each broker is killed once, right after a commit, while another transaction is open."""
+    registry, flights = registry_of(cluster[1]), read_flights(COUNT_FULL if cluster.full else COUNT)
+    cluster.start_all({"broker.session.timeout.ms": 3000})
+    cluster.create_topic("flights", REPLICAS)
+    wait_until(lambda: registry.call("GET", "/subjects")[0] == 200, "the registry responds")
+    own = {"queue.buffering.max.messages": 0, "transaction.timeout.ms": 600_000, "compression.type": "lz4"}
+    committer, aborter = (Producer(cluster.client_config() | own | {"transactional.id": name}) for name in ("committer", "aborter"))
+    for producer in (committer, aborter):
+        producer.init_transactions(TIMEOUT_SECONDS)
+    size = len(flights) // SLICES
+    for flight in flights[:len(flights) // 2]:
+        del flight["distance"]
+    for number in range(SLICES):
+        schema = FIRST if number < SLICES // 2 else SECOND
+        records = encoded(registry.register("flights-value", schema), schema, flights[number * size:][:size])
+        send(committer, records)
+        send(aborter, records[::7])
+        wait_until(lambda: end(committer, commits=True), "the transaction is committed")
+        victim = cluster[number // 2 + 1] if number % 2 else None
+        if victim:
+            cluster.kill(victim.id)
+        wait_until(lambda: end(aborter, commits=False), "the transaction is aborted")
+        if victim:
+            victim.start().wait_until_ready()
+            for topic in ("flights", "_schemas", "__transaction_state"):
+                wait_until(lambda topic=topic: {len(isr) for _, isr in cluster.partitions(topic)} == {3}, f"the replicas of {topic} are in sync")
+        if number == 0:
+            ottla(cluster, "config", "set", "topic", "flights", "ottla.table=schema", "ottla.table.commit.ms=1000", "ottla.table.writers=2")
+        # The writers commit by themselves, so each later fault meets a table that has rows.
+        wait_until(lambda number=number: row_count(cluster) > number * size, "the table grows")
+    # The markers of the last transactions are written after their producers have got a response.
+    wait_until(lambda: row_count(cluster) >= len(flights), "the table has all flights")
+    flush(cluster, "flights")
+    return flights
+
+
+def with_spark_sql(cluster: Cluster, store: Store | None, command: str) -> list[str]:
+    """Runs a printed command. The jars come from the cache instead of Maven Central, and the user's own settings from a file."""
+    cache, home = Cache(CACHE), cluster.home / "spark"
+    python, jars = with_spark(cache), [*cache.jars("iceberg").glob("iceberg-*"), *cache.jars("iceberg-aws").iterdir()]
+    package = re.search(r"--packages org.apache.iceberg:(\S+):(\S+)", command)
+    assert package
+    expect_equal(f"{package[1]}-{package[2]}.jar", jars[0].name, "the package of the printed command")
+    settings = {"master": "local[1]", "ui.enabled": "false", "sql.shuffle.partitions": "1", "sql.catalogImplementation": "in-memory",
+                "driver.extraJavaOptions": "-XX:TieredStopAtLevel=1"}
+    if store:
+        own = {"endpoint": store.endpoint(), "path-style-access": "true", "access-key-id": ACCESS_KEY, "secret-access-key": SECRET_KEY}
+        settings |= {f"sql.catalog.ottla.s3.{name}": value for name, value in own.items()}
+    home.mkdir(exist_ok=True)
+    (home / "spark-defaults.conf").write_text("".join(f"spark.{name} {value}\n" for name, value in settings.items()))
+    variables = {"PATH": f"{python.parent}:{os.environ['PATH']}", "HOME": str(home), "SPARK_CONF_DIR": str(home), "SPARK_LOCAL_IP": "127.0.0.1",
+                 "AWS_REGION": REGION, "AWS_EC2_METADATA_DISABLED": "true"}
+    command = command.replace(package[0], f"--driver-class-path {':'.join(map(str, jars))}")
+    done = subprocess.run(["bash", "-c", f"exec {command}"], cwd=home, env=variables, stdin=subprocess.DEVNULL, capture_output=True, text=True,
+                          timeout=4 * TIMEOUT_SECONDS, check=False)
+    (home / "errors.log").write_text(done.stderr)
+    expect(done.returncode == 0, f"Spark has failed: {done.stderr[-600:]}")
+    return done.stdout.splitlines()
+
+
+def check_flights(cluster: Cluster, *, has_minio: bool, has_spark: bool) -> None:
+    store = tiered.start_store(cluster, Minio) if has_minio else None
+    if store:
+        cluster.keys |= tiered.QUICK | store.properties()
+    else:
+        tabled.use_directory(cluster)
+    readers, flights = Readers(cluster, store), write_flights(cluster)
+    expected, table, text = totals_of(flights), describe(cluster, "flights"), ottla(cluster, "table", "describe", "flights")
+    printed = table["readers"]
+    expect_equal((table["contents"]["rows"], table["contents"]["failed_records"]), (len(flights), 0), "the rows and the failed records")
+    for reader in (*READERS, "spark"):
+        expect(printed[reader] in text and "/iceberg" in printed[reader], f"the lines for {reader} are not those of the catalog: {text}")
+    for reader in READERS:
+        expect_equal(len(readers.run(reader, printed[reader])), 10, f"the rows that the printed lines show in {reader}")
+    query = printed["duckdb"].replace("*", TOTALS.format(seconds="epoch(date)")).replace("LIMIT 10", "GROUP BY origin")
+    expect_equal(totals_of(readers.run("duckdb", query)), expected, "the totals in DuckDB")
+    rows = readers.run("pyiceberg", printed["pyiceberg"].replace("limit=10", ""))
+    expect_equal(totals_of(rows), expected, "the totals in PyIceberg")
+    expect_equal(len({(row["kafka_partition"], row["kafka_offset"]) for row in rows}), len(flights), "the number of distinct offsets")
+    if has_spark:
+        query = f"SELECT to_json(struct(*)) FROM (SELECT {TOTALS.format(seconds='unix_seconds(date)')} FROM ottla.kafka.flights GROUP BY origin)"
+        lines = with_spark_sql(cluster, store, printed["spark"].replace("LIMIT 10", f"LIMIT 10; {query}"))
+        expect_equal(totals_of([json.loads(line) for line in lines if line.startswith('{"origin"')]), expected, "the totals in Spark")
+    cluster.wait_until_healthy()
+
+
+def duckdb_and_pyiceberg_count_the_flights_in_minio(cluster: Cluster) -> None:
+    check_flights(cluster, has_minio=True, has_spark=False)
+
+
+def spark_counts_the_flights_in_minio(cluster: Cluster) -> None:
+    check_flights(cluster, has_minio=True, has_spark=True)
+
+
+def spark_counts_the_flights_in_a_directory(cluster: Cluster) -> None:
+    check_flights(cluster, has_minio=False, has_spark=True)
+
+
+if __name__ == "__main__":
+    run(duckdb_and_pyiceberg_count_the_flights_in_minio, spark_counts_the_flights_in_minio, spark_counts_the_flights_in_a_directory,
+        side_by_side=1, all_need=["plain"])
