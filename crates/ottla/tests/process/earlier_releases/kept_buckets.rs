@@ -6,7 +6,7 @@ use super::{kept, tar_archive};
 use crate::broker::{Broker, ExitResult, Signal, TestDir, client, ended, free_port, member, ottla, run, server, until};
 
 /// The commits from which the releases were built.
-const RELEASES: [&str; 1] = ["4bcf7734"];
+const RELEASES: [&str; 1] = ["211da003"];
 
 fn settings(home: &TestDir) -> Vec<String> {
     let (port, url) = (free_port(), format!("ottla.tier.url=file://{}", home.join("bucket").display()));
