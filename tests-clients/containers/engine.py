@@ -19,7 +19,7 @@ import tempfile
 import threading
 from pathlib import Path
 
-from nodes import ROOT, THREADS_VARIABLE, TIMEOUT_SECONDS, Failed, expect, wait_until
+from nodes import NODE_VARIABLES, ROOT, TIMEOUT_SECONDS, Failed, expect, wait_until
 
 # The variable says that the program runs in its namespaces, and whether it was started by root.
 INSIDE = "OTTLA_TEST_CONTAINERS"
@@ -148,7 +148,7 @@ class Container:
         users = (line.split(":") for line in (self.root / "etc/passwd").read_text().splitlines())
         uid, gid = map(str, user or next(fields[2:4] for fields in users if fields[2] == settings["User"]))
         expect(uid != "0", "the container runs as root")
-        variables = dict(text.split("=", 1) for text in settings["Env"]) | {"HOSTNAME": name} | THREADS_VARIABLE | (variables or {})
+        variables = dict(text.split("=", 1) for text in settings["Env"]) | {"HOSTNAME": name} | NODE_VARIABLES | (variables or {})
         self.sandbox = [
             *enter, *(["--setuid", uid, "--setgid", gid] if is_real_root() else []),
             "bwrap", "--unshare-user", "--uid", uid, "--gid", gid, "--unshare-pid", "--as-pid-1", "--unshare-uts", "--hostname", name,

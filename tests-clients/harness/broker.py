@@ -20,6 +20,8 @@ READY_LOOK_SECONDS = 0.05
 STOP_SECONDS_MAX = 45
 # Servers run many tasks at once. On a machine with two cores a node would by default run one.
 TASK_THREADS = "4"
+# Health, warnings, moves and retention must not depend on how full this machine's disk is.
+ANY_DISK = {"ottla.disk.warning.free.bytes": "0", "ottla.balance.disk.percent.max": "100"}
 
 # Both products read these properties; a suite may add to them. The tests of other projects expect node 0 and four partitions
 # by default.
@@ -246,7 +248,7 @@ class Ottla(Broker):
 
     def __init__(self, binary: Path, home: Path, properties=None, port=None):
         self.http = f"127.0.0.1:{free_port()}"
-        own = {"ottla.http.listener": self.http, "ottla.console.listener": "127.0.0.1:0", "ottla.disk.warning.free.bytes": "0"}
+        own = {"ottla.http.listener": self.http, "ottla.console.listener": "127.0.0.1:0"} | ANY_DISK
         own["ottla.task.threads"] = TASK_THREADS
         super().__init__(home, own | (properties or {}), port)
         self.binary = binary

@@ -15,7 +15,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from nodes import THREADS_VARIABLE, TIMEOUT_SECONDS, expect, wait_until
+from nodes import NODE_VARIABLES, TIMEOUT_SECONDS, expect, wait_until
 
 INSIDE = "OTTLA_TEST_NAMESPACES"
 OWN_FILES = ("hosts", "nsswitch.conf", "resolv.conf", "ottla")
@@ -89,7 +89,7 @@ class Host:
 
     def shell(self, command):
         """Commands run in /etc/ottla."""
-        variables = ["PATH=/etc/guide-bin:/usr/bin:/bin", *map("=".join, THREADS_VARIABLE.items())]
+        variables = ["PATH=/etc/guide-bin:/usr/bin:/bin", *map("=".join, NODE_VARIABLES.items())]
         return [*self.inside, "env", "-i", *variables, "sh", "-c", f"cd /etc/ottla && exec {command}"]
 
     def attempt(self, command, text=""):

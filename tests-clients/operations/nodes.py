@@ -49,7 +49,11 @@ from confluent_kafka import (
     TopicPartition,
 )
 from confluent_kafka.admin import AdminClient, NewTopic
-from shapes import TASK_THREADS, Shape
+from shapes import Shape
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
+from harness.broker import ANY_DISK, TASK_THREADS
 
 ROOT = Path(__file__).resolve().parents[2]
 # The ports are below the range from which the kernel chooses those of outgoing connections.
@@ -57,8 +61,10 @@ CLIENT_PORT, CONTROLLER_PORT, HTTP_PORT, CONSOLE_PORT, RESERVATION_PORT = 21092,
 # How long a test waits for something that must happen. It is generous, because the machine may be busy.
 TIMEOUT_SECONDS = 90
 POLL_SECONDS = 0.2
-# This sets the number of task threads for a node whose file and command line a test must leave as they are.
-THREADS_VARIABLE = {"KAFKA_OTTLA_TASK_THREADS": TASK_THREADS}
+# These set the task threads and ANY_DISK for a node whose file and command line a test must leave as they are.
+NODE_VARIABLES = {
+    "KAFKA_" + key.upper().replace(".", "_"): value for key, value in (ANY_DISK | {"ottla.task.threads": TASK_THREADS}).items()
+}
 # The ids of the controllers in a shape that runs them apart from the brokers 1 to 3.
 CONTROLLERS_APART = (11, 12, 13)
 # The nodes of a test log these at every start.
@@ -132,9 +138,7 @@ class Node:
             "min.insync.replicas": 2,
             "ottla.http.listener": f"{self.host}:{self.http_port}",
             "ottla.console.listener": f"{self.host}:{self.console_port}",
-            # Health and warnings must not depend on how full this machine's disk is.
-            "ottla.disk.warning.free.bytes": 0,
-            "ottla.balance.disk.percent.max": 100,
+            **ANY_DISK,
             # Earlier releases do not know this key.
             "ottla.task.threads": None if self.is_old() else TASK_THREADS,
         }

@@ -10,9 +10,7 @@ from nodes import TIMEOUT_SECONDS, expect, expect_equal, run, wait_until
 from shapes import needs
 from workload import KEYS, PARTITIONS, TOPICS, Clients
 
-# The disk of this machine may be fuller than the default limit allows.
-QUICK = {"ottla.balance.after.ms": 1000, "ottla.balance.disk.percent.max": 100,
-         "broker.session.timeout.ms": 4000, "broker.heartbeat.interval.ms": 500}
+QUICK = {"ottla.balance.after.ms": 1000, "broker.session.timeout.ms": 4000, "broker.heartbeat.interval.ms": 500}
 
 
 def start_with_clients(cluster, keys):

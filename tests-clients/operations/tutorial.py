@@ -21,8 +21,8 @@ from pathlib import Path
 from guides import Section
 from namespaces import enter_own_network
 from nodes import (
+    NODE_VARIABLES,
     ROOT,
-    THREADS_VARIABLE,
     TIMEOUT_SECONDS,
     Cluster,
     Failed,
@@ -33,8 +33,6 @@ from nodes import (
 
 PAGE = "tutorial.md"
 READERS = ROOT / "target/cache/table-readers"
-# Health and balancing must not depend on how full this machine's disk is.
-ANY_DISK = {"KAFKA_OTTLA_DISK_WARNING_FREE_BYTES": "0", "KAFKA_OTTLA_BALANCE_DISK_PERCENT_MAX": "100"}
 SHOWS_STATE = re.compile(r"ottla \w+ (describe|health|list|status)\b.*|ottla cluster restore .* --dry-run")
 NO_BACKUP_YET = "There is no metadata backup"
 
@@ -91,7 +89,7 @@ class Reader:
         programs.mkdir()
         (programs / "ottla").symlink_to(cluster.binary)
         home = with_duckdb_extensions(cluster.home / "user")
-        variables = {"PATH": f"{programs}:{READERS}/bin:{os.defpath}", "HOME": str(home)} | THREADS_VARIABLE | ANY_DISK
+        variables = {"PATH": f"{programs}:{READERS}/bin:{os.defpath}", "HOME": str(home)} | NODE_VARIABLES
         self.surroundings = {"cwd": self.directory, "env": variables, "stdin": subprocess.DEVNULL}
         self.terminals, self.pid = {}, None
         # The terminal that the next block belongs to. None is the one for commands that end.

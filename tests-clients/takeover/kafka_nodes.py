@@ -64,7 +64,7 @@ class KafkaNode(nodes.Node):
             "ottla.takeover": "true",
             "ottla.http.listener": f"{self.host}:{HTTP_PORT}",
             "ottla.console.listener": f"{self.host}:{CONSOLE_PORT}",
-            "ottla.disk.warning.free.bytes": 0,
+            **nodes.ANY_DISK,
             "ottla.task.threads": nodes.TASK_THREADS,
         }
 

@@ -81,7 +81,7 @@ def topics_keep_their_names_and_groups_go_on_where_they_stopped(kafka):
     (kafka.home / "ottla").mkdir()
     ottla = Cluster(kafka.binary, kafka.home / "ottla")
     kafka.defer(ottla.close)
-    ottla.start_all({"ottla.disk.warning.free.bytes": 0, "group.initial.rebalance.delay.ms": 0})
+    ottla.start_all({"group.initial.rebalance.delay.ms": 0})
     kafka.create_topic(TOPIC, [[1] for _ in PARTITIONS], {"retention.ms": RETENTION_MS})
     # The aborted record and its marker are not copied, so the offsets of the two clusters differ.
     write_aborted(kafka)

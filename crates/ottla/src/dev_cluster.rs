@@ -197,6 +197,8 @@ impl Broker {
             ("min.insync.replicas", min_isr.to_string()),
             ("node.id", number.to_string()),
             ("offsets.topic.replication.factor", replicas.to_string()),
+            // The brokers share one disk, so no move can relieve it, and a laptop's is often fuller than the default limit.
+            ("ottla.balance.disk.percent.max", "100".to_owned()),
             ("ottla.memory.bytes", memory_bytes.to_string()),
             ("process.roles", if is_controller { "broker,controller" } else { "broker" }.to_owned()),
         ];

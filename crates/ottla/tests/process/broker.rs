@@ -19,8 +19,13 @@ pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// not wait for.
 pub const STOP_MAX: Duration = Duration::from_secs(15);
 
-/// Servers run many tasks at once, but on two cores a node would by default run one. Child processes inherit the variable.
-pub const FOUR_TASK_THREADS: [(&str, &str); 1] = [("KAFKA_OTTLA_TASK_THREADS", "4")];
+/// These make a node independent of the machine's cores, and of how full its disk is. Child processes inherit them.
+pub const NODE_VARIABLES: [(&str, &str); 3] = [
+    // Servers run many tasks at once, but on two cores a node would by default run one.
+    ("KAFKA_OTTLA_TASK_THREADS", "4"),
+    ("KAFKA_OTTLA_BALANCE_DISK_PERCENT_MAX", "100"),
+    ("KAFKA_OTTLA_DISK_WARNING_FREE_BYTES", "0"),
+];
 
 /// The directory of one test, which is removed after it.
 pub struct TestDir {
@@ -69,7 +74,7 @@ pub fn ottla(home: &TestDir, arguments: &[&str]) -> Command {
     stop_ignoring_hangups();
     let mut command = Command::new(env!("CARGO_BIN_EXE_ottla"));
     command.args(arguments).current_dir(home.path()).env_clear().env("TMPDIR", home.path());
-    command.envs(FOUR_TASK_THREADS);
+    command.envs(NODE_VARIABLES);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
 }

@@ -41,10 +41,14 @@ fn a_cluster_loses_a_broker_and_nothing_else() {
     let settings =
         ["--override", "broker.session.timeout.ms=600000", "--override", "controller.quorum.fetch.timeout.ms=600000"];
     let mut command = ottla(&home, &["dev", "--brokers", "3", "--port", &port.to_string()]);
-    let mut supervise = command.args(settings).spawn().unwrap();
+    let mut supervise = command.args(settings).env_remove("KAFKA_OTTLA_BALANCE_DISK_PERCENT_MAX").spawn().unwrap();
     let said = OutputCapture::to(supervise.stderr.take().unwrap());
     let greeting = said.wait_for("topic describe letters");
     let cluster = Cluster { home, bootstrap };
+    // The brokers share one disk, so its use must hold up no move.
+    let configs = cluster.run(&["config", "get", "broker", "1"]).with_code(0).out;
+    let limit = configs.lines().find_map(|line| line.strip_prefix("ottla.balance.disk.percent.max"));
+    assert_eq!(limit.and_then(|rest| rest.split_whitespace().next()), Some("100"), "{configs}");
     cluster.run(&["topic", "create", "letters", "-p", "6"]).with_code(0);
     cluster.produce("before\n");
     kill_process(first(&greeting), Signal::KILL).unwrap();

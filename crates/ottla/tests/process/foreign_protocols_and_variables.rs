@@ -27,7 +27,7 @@ fn a_client_of_another_protocol_is_logged_once_with_that_protocol() {
 #[test]
 fn variables_of_kubernetes_services_are_no_settings() {
     let home = TestDir::new("services");
-    let mut command = ottla(&home, &[QUIET, &["--strict", "--override", "ottla.disk.warning.free.bytes=0"]].concat());
+    let mut command = ottla(&home, &[QUIET, &["--strict"]].concat());
     for (name, value) in [
         ("KAFKA_PORT", "tcp://10.0.0.1:9092"),
         ("KAFKA_SERVICE_HOST", "10.0.0.1"),

@@ -213,7 +213,7 @@ fn every_file_is_printed() {
 fn give_back_without_a_configuration_asks_for_one() {
     let home = TestDir::new("no-config");
     let mut command = ottla(&home, &["takeover", "give-back", "--dry-run"]);
-    command.env_clear(); // The variable for the task threads would count as a configuration.
+    command.env_clear(); // The variables of the tests' nodes would count as a configuration.
     let said = run(command).with_code(1).err;
     assert!(said.contains("no configuration was given") && said.contains("--config"), "{said}");
 }

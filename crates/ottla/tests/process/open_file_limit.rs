@@ -53,7 +53,7 @@ fn start(home: &TestDir) -> Broker {
         .current_dir(home.path())
         .env_clear()
         .env("TMPDIR", home.path())
-        .envs(crate::broker::FOUR_TASK_THREADS);
+        .envs(crate::broker::NODE_VARIABLES);
     limited.stdin(std::process::Stdio::null());
     limited.stdout(std::process::Stdio::piped()).stderr(std::process::Stdio::piped());
     Broker::spawn(limited)

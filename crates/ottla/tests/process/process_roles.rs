@@ -26,7 +26,6 @@ fn a_controller_without_a_broker_serves_one_beside_it() {
     let said = OutputCapture::to(controller.stderr.take().unwrap());
     let health = address_after(&said.wait_for("health on"), "metrics on http://");
     let (status, body) = http(health, "/health/ready");
-    // The word `ready` is followed by a warning if this machine's disk is nearly full.
     assert!(status == 200 && body.starts_with("ready"), "{status} {body}");
     assert!(http(health, "/metrics").1.contains("kafka_controller_kafkacontroller_activecontrollercount 1"));
 

@@ -27,7 +27,7 @@ fn among_mounts(home: &TestDir, script: &str, arguments: &[&str]) -> Option<Comm
     command.args(["-ec", script]).arg(plain.get_program()).args(plain.get_args()).current_dir(home.path());
     command
         .env("TMPDIR", home.path())
-        .envs(crate::broker::FOUR_TASK_THREADS)
+        .envs(crate::broker::NODE_VARIABLES)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());

@@ -44,7 +44,7 @@ fn ottla_alone_serves_both_loopbacks_and_its_banner_can_be_typed() {
 fn typed(home: &TestDir, line: &str) -> Command {
     let mut shell = Command::new("sh");
     shell.args(["-c", line]).current_dir(home.path()).stdin(std::process::Stdio::null());
-    shell.envs(crate::broker::FOUR_TASK_THREADS);
+    shell.envs(crate::broker::NODE_VARIABLES);
     shell.stdout(std::process::Stdio::piped()).stderr(std::process::Stdio::piped());
     shell
 }

@@ -22,7 +22,7 @@ fn lives_with(name: &str, injected: &[&str]) {
         command.arg(plain.get_program()).args(plain.get_args()).current_dir(home.path());
         command
             .env("TMPDIR", home.path())
-            .envs(crate::broker::FOUR_TASK_THREADS)
+            .envs(crate::broker::NODE_VARIABLES)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
