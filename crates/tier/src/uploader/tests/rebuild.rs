@@ -2,7 +2,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use record::Offset;
+use record::{LeaderEpoch, Offset};
 
 use super::fixture::{Cluster, KEY, MemoryLog, run};
 use super::tiny_objects;
@@ -224,5 +224,71 @@ fn a_backup_begins_again_unless_the_log_lacks_its_records() {
         let head = uploader.upload(&log, log.end()).await.unwrap();
         assert_eq!((head.purpose, head.tiered_end), (Purpose::Backup, log.end()));
         cluster.check(&log);
+    });
+}
+
+fn compacted_topic(batches: usize, value: &[u8]) -> MemoryLog {
+    let log = MemoryLog::default();
+    log.0.lock().facts.purpose = Purpose::Backup;
+    log.append(batches, value, 1);
+    log
+}
+
+/// Backs up six records in one object, and damages the head. Returns the object's key too.
+async fn damaged_backup(cluster: &Cluster) -> (MemoryLog, Uploader, String) {
+    let log = compacted_topic(3, b"a");
+    let head = cluster.leader(1).1.upload(&log, log.end()).await.unwrap();
+    damage_head(cluster);
+    (log, cluster.leader(2).1, KEY.object(&head.entries[0].id))
+}
+
+#[test]
+fn a_log_that_ends_inside_the_last_object_does_not_replace_a_backup() {
+    run(1, |cluster| async move {
+        let ((_, mut uploader, object), short) = (damaged_backup(&cluster).await, compacted_topic(2, b"a"));
+        assert!(refusal(&cluster, &mut uploader, &short).await.contains(&object));
+        cluster.store.lose(&KEY.head());
+        assert!(refusal(&cluster, &mut uploader, &short).await.contains(&object));
+    });
+}
+
+#[test]
+fn a_log_of_another_history_does_not_replace_a_backup() {
+    run(1, |cluster| async move {
+        let ((_, mut uploader, object), other) = (damaged_backup(&cluster).await, compacted_topic(5, b"other"));
+        assert!(refusal(&cluster, &mut uploader, &other).await.contains(&object));
+
+        // After a compaction, only the leader epoch shows the difference.
+        other.0.lock().facts.compacted_end = Offset(8);
+        other.0.lock().facts.epochs.assign(LeaderEpoch(2), Offset(2));
+        assert!(refusal(&cluster, &mut uploader, &other).await.contains(&object));
+    });
+}
+
+#[test]
+fn a_log_that_was_compacted_or_trimmed_since_replaces_its_backup() {
+    run(1, |cluster| async move {
+        let (log, mut uploader, _) = damaged_backup(&cluster).await;
+        log.append(2, b"b", 2);
+        // A replica that has copied a compacted log has gaps above its own compacted end.
+        log.0.lock().batches.remove(2);
+        for start in [0, 8] {
+            log.advance_start(Offset(start));
+            assert!(uploader.rebuild_head(&log).await.unwrap().unwrap().head.entries.is_empty());
+            damage_head(&cluster);
+        }
+    });
+}
+
+#[test]
+fn the_start_of_a_log_of_another_history_drops_no_object_from_a_rebuilt_head() {
+    run(1, |cluster| async move {
+        let ((_, mut uploader, old), other) = (three_objects(&cluster).await, MemoryLog::default());
+        other.append(5, b"other", 1);
+        other.advance_start(Offset(8));
+        damage_head(&cluster);
+        let head = uploader.rebuild_head(&other).await.unwrap().unwrap().head;
+        assert_eq!((head.log_start, &head.entries), (Offset(0), &old.entries));
+        assert!(matches!(uploader.check(&other).await, Err(TierError::Conflict(_))));
     });
 }
