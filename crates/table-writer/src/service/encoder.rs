@@ -19,11 +19,15 @@ use super::position_check::original_crc;
 const EXPANSION_MAX: usize = 32;
 /// The bounds of the limit on a decompressed record. A page of Parquet must stay below 2 GiB.
 const RECORD_BYTES_MAX: RangeInclusive<usize> = (32 << 20)..=(1 << 30);
+/// The largest stored batch that a row takes in place of a record above the limit.
+const KEPT_BATCH_BYTES_MAX: usize = 32 << 20;
 const IDS_PER_LOOKUP_MAX: usize = 256;
 const SCHEMAS_MAX: usize = 1024;
 const SCHEMA_BYTES_MAX: usize = 32 << 20;
 const NO_ID: &str = "The record has no schema id, neither in front of its value nor in a header.";
 const TOO_LARGE: &str = "The decompressed record is too large for a table. Read it from the topic.";
+const BATCH_KEPT: &str =
+    "The decompressed record is too large for a table. Its whole record batch follows the first line of kafka_value.";
 
 pub(super) struct Encoder {
     pub file: DataFileWriter,
@@ -89,9 +93,9 @@ impl Encoder {
                 return Err(damaged(partition, &batch, &"the checksum is wrong"));
             }
             if is_data {
-                each_record(partition, &batch, decompressor, &mut |record, is_too_large| {
+                each_record(partition, &batch, decompressor, &mut |record, skip_reason| {
                     if record.offset >= position.next_offset {
-                        self.append(partition, batch.partition_leader_epoch(), record, is_too_large)?;
+                        self.append(partition, batch.partition_leader_epoch(), record, skip_reason)?;
                         position.advance(record.offset.next(), batch.partition_leader_epoch(), original_crc(&batch));
                     }
                     Ok(())
@@ -107,16 +111,15 @@ impl Encoder {
         partition: i32,
         leader_epoch: LeaderEpoch,
         record: &Record<'_>,
-        is_too_large: bool,
+        skip_reason: Option<&str>,
     ) -> Result<(), Stop> {
         if self.file.is_full() || self.file.size_bytes() >= self.file_bytes_max {
             return Err(Stop::Full);
         }
         let named = if self.mode == Mode::Schema { schema_id(record) } else { None };
         let (schema_id, decoding) = match &named {
-            None if is_too_large => (None, Decoding::Failed(TOO_LARGE)),
-            None if self.mode == Mode::Schema => (None, Decoding::Failed(NO_ID)),
-            None => (None, Decoding::Raw),
+            None if self.mode == Mode::Schema => (None, Decoding::Failed(skip_reason.unwrap_or(NO_ID))),
+            None => (None, skip_reason.map_or(Decoding::Raw, Decoding::Failed)),
             Some((id, payload)) => match (self.schemas.get(id), *id) {
                 (None, id) => return Err(Stop::NeedsSchemas(vec![id])),
                 (Some(Ok((number, schema))), _) => (Some(*number), Decoding::Schema { schema, payload }),
@@ -157,13 +160,17 @@ impl Encoder {
     }
 }
 
-/// Decompresses a batch one record at a time. A record above the limit is skipped, and `visit` gets `true` with a substitute
-/// that has its offset and timestamp, and the reason as its value.
+/// Takes a record, and the reason if it is a substitute.
+type Visit<'a> = dyn FnMut(&Record<'_>, Option<&str>) -> Result<(), Stop> + 'a;
+
+/// Decompresses a batch one record at a time. A record above the limit is skipped, and `visit` gets a substitute with its
+/// offset and timestamp. The value is the reason, since the mode `raw` has no column for that. In the batch's first
+/// substitute, the stored batch follows on the next line.
 fn each_record(
     partition: i32,
     batch: &BatchView<'_>,
     decompressor: &mut Decompressor,
-    visit: &mut dyn FnMut(&Record<'_>, bool) -> Result<(), Stop>,
+    visit: &mut Visit<'_>,
 ) -> Result<(), Stop> {
     let fail = |why: &dyn std::fmt::Display| damaged(partition, batch, why);
     let bytes_max = batch.body().len().saturating_mul(EXPANSION_MAX);
@@ -172,6 +179,7 @@ fn each_record(
     let mut reader = PartialRecordReader::new(batch, usize::MAX).map_err(|error| fail(&error))?;
     // The bytes of the current record that were dropped, and those after them that are parsed and still in the window.
     let (mut dropped, mut parsed) = (0, 0);
+    let mut to_keep = Some(batch.bytes()).filter(|bytes| bytes.len() <= KEPT_BATCH_BYTES_MAX);
     loop {
         let mut rest = &body.window()[parsed..];
         let read = reader.next(&mut rest, body.is_complete()).map_err(|error| fail(&error))?;
@@ -188,13 +196,17 @@ fn each_record(
             }
             PartialRead::Record(PartialRecord { offset, offset_delta, timestamp, .. }) => {
                 if size_bytes > bytes_max {
-                    let (attributes, headers, key, value) = (0, Headers::default(), None, Some(TOO_LARGE.as_bytes()));
+                    let (reason, value) = match to_keep.take() {
+                        Some(stored) => (BATCH_KEPT, [BATCH_KEPT.as_bytes(), b"\n", stored].concat()),
+                        None => (TOO_LARGE, TOO_LARGE.as_bytes().to_vec()),
+                    };
+                    let (attributes, headers, key, value) = (0, Headers::default(), None, Some(&value[..]));
                     let record =
                         Record { attributes, headers, key, offset, offset_delta, size_bytes, timestamp, value };
-                    visit(&record, true)?;
+                    visit(&record, Some(reason))?;
                 } else {
                     let whole = Records::new(batch, &body.window()[..parsed]).ok().and_then(|mut it| it.next()?.ok());
-                    visit(&whole.ok_or_else(|| fail(&"a record is malformed"))?, false)?;
+                    visit(&whole.ok_or_else(|| fail(&"a record is malformed"))?, None)?;
                 }
                 body.take(parsed);
                 (dropped, parsed) = (0, 0);
@@ -228,12 +240,11 @@ mod tests {
             (BatchBuilder::new(compression), Decompressor::new(), Vec::new());
         sizes.iter().for_each(|size| builder.append(Timestamp(1), None, Some(&vec![0; *size])));
         let bytes = builder.build();
-        let read =
-            each_record(0, &BatchView::parse(&bytes).unwrap(), &mut decompressor, &mut |record, is_too_large| {
-                assert_eq!(record.offset, Offset(found.len() as i64));
-                found.push(record.value.map(<[u8]>::len).filter(|_| !is_too_large));
-                Ok(())
-            });
+        let read = each_record(0, &BatchView::parse(&bytes).unwrap(), &mut decompressor, &mut |record, skip_reason| {
+            assert_eq!(record.offset, Offset(found.len() as i64));
+            found.push(record.value.map(<[u8]>::len).filter(|_| skip_reason.is_none()));
+            Ok(())
+        });
         assert_eq!(read, Ok(()));
         (found, decompressor.held_bytes() >> 20)
     }
@@ -274,5 +285,22 @@ mod tests {
         let (found, held_mib) = read(Compression::Zstd, &[1, 80 << 20, 31 << 20, 2]);
         assert_eq!((found, held_mib <= 64), (expected, true), "{held_mib} MiB");
         assert_eq!(read(Compression::None, &[33 << 20]).0, [Some(33 << 20)]);
+    }
+
+    #[test]
+    fn the_first_skipped_record_of_a_batch_keeps_the_stored_batch() {
+        let (mut builder, mut found) = (BatchBuilder::new(Compression::Zstd), Vec::new());
+        for size in [1, 33 << 20, 33 << 20] {
+            builder.append(Timestamp(1), None, Some(&vec![0; size]));
+        }
+        let bytes = builder.build();
+        let read =
+            each_record(0, &BatchView::parse(&bytes).unwrap(), &mut Decompressor::new(), &mut |record, reason| {
+                found.push((reason.map(str::to_owned), record.value.unwrap().to_vec()));
+                Ok(())
+            });
+        let kept = (Some(BATCH_KEPT.to_owned()), [BATCH_KEPT.as_bytes(), b"\n", &bytes[..]].concat());
+        let later = (Some(TOO_LARGE.to_owned()), TOO_LARGE.as_bytes().to_vec());
+        assert_eq!((read, found), (Ok(()), vec![(None, vec![0]), kept, later]));
     }
 }
