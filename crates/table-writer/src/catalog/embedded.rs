@@ -59,8 +59,10 @@ impl EmbeddedCatalog {
                 // Later commits may have deleted the file since the pointer was read.
                 Content::Missing => dangling = Some(file.to_owned()),
                 content => {
-                    let metadata = self.parse(&metadata_location, content.into_bytes(&metadata_location)?)?;
-                    return Ok((Some(LoadedTable { metadata, metadata_location, version: version.clone() }), version));
+                    let bytes = content.into_bytes(&metadata_location)?;
+                    let (size_bytes, metadata) = (bytes.len(), self.parse(&metadata_location, bytes)?);
+                    let table = LoadedTable { metadata, metadata_location, size_bytes, version: version.clone() };
+                    return Ok((Some(table), version));
                 }
             }
         }

@@ -43,6 +43,8 @@ pub trait Catalog: Send + Sync {
 pub struct LoadedTable {
     pub metadata: TableMetadata,
     pub metadata_location: String,
+    /// The size of the metadata file, or of the response that had the metadata.
+    pub size_bytes: usize,
     /// The version of the embedded catalog's pointer.
     pub version: Option<Version>,
 }

@@ -42,6 +42,7 @@ pub struct RestCatalog {
 struct Response {
     status: u16,
     body: Value,
+    size_bytes: usize,
 }
 
 impl RestCatalog {
@@ -110,7 +111,7 @@ impl RestCatalog {
                 })?;
                 if !matches!(response.status, 401 | 419) || self.token.lock().take().is_none() || is_retry {
                     let body = serde_json::from_slice(&response.body).unwrap_or_default();
-                    return Ok(Response { status: response.status, body });
+                    return Ok(Response { status: response.status, body, size_bytes: response.body.len() });
                 }
                 is_retry = true;
             }
@@ -159,6 +160,7 @@ impl Catalog for RestCatalog {
                     Ok(Some(LoadedTable {
                         metadata: TableMetadata::from_json(metadata)?,
                         metadata_location,
+                        size_bytes: response.size_bytes,
                         version: None,
                     }))
                 }

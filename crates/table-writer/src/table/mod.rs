@@ -279,7 +279,7 @@ impl Table {
         let (schema, positions) = (self.check_writable(&table.metadata)?, self.positions_of(&table.metadata)?);
         self.schedule.loaded(&table.metadata);
         if self.hinted != table.metadata_location {
-            self.slots = table.metadata.json().to_string().len().div_ceil(SLOT_BYTES).min(SLOTS_PER_TABLE_MAX);
+            self.slots = table.size_bytes.div_ceil(SLOT_BYTES).min(SLOTS_PER_TABLE_MAX);
             self.schedule.is_hint_stale = self.catalog.write_version_hint(table).await.is_err();
             if !self.schedule.is_hint_stale {
                 self.hinted.clone_from(&table.metadata_location);
