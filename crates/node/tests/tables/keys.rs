@@ -137,6 +137,27 @@ fn compaction_waits_for_a_table_neither_beyond_the_maximum_lag_nor_on_a_full_dis
 }
 
 #[test]
+fn a_broker_without_a_store_waits_for_a_table_but_not_on_a_full_disk() {
+    let keys = "log.retention.check.interval.ms=1000 log.cleaner.backoff.ms=1000 ottla.balance.disk.percent.max=80";
+    for (config, records_left) in [("retention.ms=60000", 0), (COMPACTED, 2)] {
+        with_bucket(2, keys, move |mut cluster| async move {
+            cluster.create(TOPIC, &[2], &format!("{PROMPT} {config}")).await;
+            cluster.stop(2).await;
+            cluster.keys.retain(|key| !key.starts_with("ottla.tier.url="));
+            cluster.start([2]).await.expect("it starts");
+            assert!(cluster.running[&2].broker().tables.is_none());
+            cluster.until_it_is(true, |it| it.partition().leader.is_some()).await;
+            cluster.write(TOPIC, 10).await;
+            cluster.sleep(70.0).await;
+            assert_eq!(records_on(&cluster, 2), 10, "{config}");
+            cluster.fill_disk(2, 90);
+            let kept = cluster.until_it_is(records_left, |it| records_on(it, 2)).await;
+            assert!(kept.as_secs() < 25, "{kept:?} with {config}");
+        });
+    }
+}
+
+#[test]
 fn a_table_that_begins_on_a_compacted_topic_gets_what_is_there() {
     with_bucket(1, "log.cleaner.backoff.ms=1000", |cluster| async move {
         cluster.create(TOPIC, &[1], COMPACTED).await;
