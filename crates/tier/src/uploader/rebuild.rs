@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use super::Uploader;
 use crate::error::TierError;
-use crate::format::{Entry, FormatError, Head, LogFacts, ObjectId, ObjectKind, PartitionKey, Purpose};
+use crate::format::{BatchMark, Entry, FormatError, Head, LogFacts, ObjectId, ObjectKind, PartitionKey, Purpose};
 use crate::lookups::{damaged, first_batch};
 use crate::source::Source;
 use crate::tier::Tier;
@@ -47,13 +47,14 @@ struct Found {
 
 impl Uploader {
     /// Does `ottla tier resolve --rebuild-head`, or returns `None` if the head is intact. The log need not fit the new
-    /// head: that is then a conflict like any other. A backup begins again, since its whole log is on the disk.
+    /// head: that is then a conflict like any other. A backup has no conflicts, so it begins again only if the
+    /// log has its records.
     pub async fn rebuild_head(&mut self, source: &dyn Source) -> Result<Option<RebuiltHead>, TierError> {
         let (tier, key, claim) = (self.writer.tier.clone(), self.writer.key, self.writer.own_claim()?);
         let Some(LostHead { stored, damaged_bytes }) = lost_head(&tier, key).await? else { return Ok(None) };
         let (log, listed) = (source.facts()?, list(&tier, key).await?);
         let is_backup = log.purpose == Purpose::Backup && log.start == log.local_start;
-        if damaged_bytes.is_none() && (is_backup || listed.is_empty()) {
+        if damaged_bytes.is_none() && listed.is_empty() {
             return Ok(None);
         }
         let claims = listed.keys().map(|id| id.claim).chain(stored.iter().map(|(head, _)| head.claim));
@@ -63,8 +64,13 @@ impl Uploader {
         let mut head = Head { claim, swept_ms: tier.store_time_ms()?, ..Head::default() };
         if !is_backup {
             Box::pin(self.add_objects(&mut head, listed, source, &log)).await?;
-        } else if let Some(id) = listed.keys().find(|id| id.base >= log.end) {
-            return Err(not_in_log(key, id));
+        } else {
+            for Found { entry, .. } in read_entries(&tier, key, listed, log.start).await? {
+                Box::pin(check_backup(&tier, key, &entry, source, &log)).await?;
+            }
+            if damaged_bytes.is_none() {
+                return Ok(None);
+            }
         }
         let mut damaged_copy = None;
         if let Some(bytes) = damaged_bytes {
@@ -89,8 +95,12 @@ impl Uploader {
     ) -> Result<(), TierError> {
         let (tier, key) = (&self.writer.tier, self.writer.key);
         // A log that has lost its disk does not know where the partition starts.
-        let start = listed.keys().next().map(|id| id.base).filter(|lowest| *lowest >= log.end).unwrap_or(log.start);
+        let mut start = listed.keys().next().map(|id| id.base).filter(|lowest| *lowest >= log.end).unwrap_or(log.start);
         let mut found = read_entries(tier, key, listed, start).await?;
+        // Nor does one of another history, so the older objects stay until the operator has resolved the conflict.
+        if Box::pin(contradicts_log(tier, key, &found, source, log)).await? {
+            start = found.iter().rfold(start, |at, it| if it.entry.end >= at { at.min(it.entry.start()) } else { at });
+        }
         found.retain(|it| it.entry.end > start);
         let chain = chain(&found, start, log.local_start)?;
         for Found { entry, .. } in &found {
@@ -291,12 +301,60 @@ async fn check_duplicate(
         )));
     }
     let last = spare.end - 1;
-    let is_local = (log.local_start..log.end).contains(&last);
-    let local = if is_local { first_batch(&source.read(last..log.end, 1).await?) } else { None };
+    let local = local_batch(source, log, last).await?;
     if local.is_none() || local != tier.batch_in(key, spare, last).await? {
         return Err(not_in_log(key, &spare.id));
     }
     Ok(())
+}
+
+/// Checks that the log has the records of a backup's object, unless they were trimmed or compacted.
+async fn check_backup(
+    tier: &Tier,
+    key: PartitionKey,
+    entry: &Entry,
+    source: &dyn Source,
+    log: &LogFacts,
+) -> Result<(), TierError> {
+    if entry.is_faulty || entry.end <= log.start {
+        return Ok(());
+    }
+    let last = entry.end - 1;
+    let is_in_log = match (local_batch(source, log, last).await?, tier.batch_in(key, entry, last).await?) {
+        // The replica that uploaded may have compacted more than this one, but rarely the end of an upload.
+        (Some(local), Some(stored)) if entry.state_bytes > 0 && (log.compacted_end..=last).contains(&local.base) => {
+            local == stored
+        }
+        // A replica that has copied a compacted log may have an earlier epoch for a gap, but never a later one.
+        (Some(_), Some(stored)) => log.epochs.epoch_for(last) <= Some(stored.epoch),
+        _ => false,
+    };
+    if is_in_log { Ok(()) } else { Err(not_in_log(key, &entry.id)) }
+}
+
+/// Whether the last object that overlaps the local log has a batch there that the log lacks.
+async fn contradicts_log(
+    tier: &Tier,
+    key: PartitionKey,
+    found: &[Found],
+    source: &dyn Source,
+    log: &LogFacts,
+) -> Result<bool, TierError> {
+    let overlaps = |it: &&Found| !it.entry.is_faulty && it.entry.start() < log.end && it.entry.end > log.local_start;
+    let Some(Found { entry, .. }) = found.iter().rfind(overlaps) else { return Ok(false) };
+    let last = entry.end.min(log.end) - 1;
+    Ok(local_batch(source, log, last).await? != tier.batch_in(key, entry, last).await?)
+}
+
+/// The batch that has `offset`, or the next one after a gap. It is `None` if the disk does not have it intact.
+async fn local_batch(source: &dyn Source, log: &LogFacts, offset: Offset) -> Result<Option<BatchMark>, TierError> {
+    if !(log.local_start..log.end).contains(&offset) {
+        return Ok(None);
+    }
+    match source.read(offset..log.end, 1).await {
+        Err(TierError::Faulty(_)) => Ok(None),
+        bytes => Ok(first_batch(&bytes?)),
+    }
 }
 
 fn not_in_log(key: PartitionKey, id: &ObjectId) -> TierError {
