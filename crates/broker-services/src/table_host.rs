@@ -72,10 +72,6 @@ impl Host for TableHost {
             host.within(QUERY_TIMEOUT, Box::pin(host.ask_coordinator(query))).await == Some(true)
         })
     }
-
-    fn check_holds(&self, topics: &[Arc<metadata::Topic>]) {
-        self.broker.tiering.iter().for_each(|tiering| tiering.check_table_holds(topics));
-    }
 }
 
 impl TableHost {

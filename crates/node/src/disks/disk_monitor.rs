@@ -25,7 +25,8 @@ use crate::disks::disk_stall_detector::{CommitWindows, Commits, StallGauge};
 const TIMEOUT_FOR_HEALTH: Duration = Duration::from_secs(2);
 /// How many readings are taken per stall timeout. A single broker takes only one, because no other could take over.
 const READINGS: u32 = 8;
-/// Commit times are averaged over windows of this length.
+/// Commit times are averaged over windows of this length. After each, the logs that wait for a table on a full disk are
+/// released.
 const WINDOW: Duration = Duration::from_secs(5);
 /// After a disk has been stuck for this long, Produce requests no longer wait for it, even if they hold up no other
 /// directory. They hold request memory, and their clients have given up (`request.timeout.ms`).
@@ -162,6 +163,7 @@ impl DiskMonitor {
         if now >= self.window_ends_at {
             self.window_ends_at = now + WINDOW;
             self.disks.iter_mut().for_each(Disk::end_window);
+            self.broker.iter().for_each(|broker| broker.replicas.check_table_holds());
         }
         let may_demote = self.stall_timeout.is_some();
         let reports = self.disks.iter_mut().map(|disk| disk.read(interval, timeout, may_demote)).collect();

@@ -1,13 +1,17 @@
-//! Watches how full the log directories are: which of them must give up uploaded segments early, and how long each has
-//! room for its current growth.
+//! Watches how full the log directories are: which of them must give up uploaded segments early and wait for no table,
+//! and how long each has room for its current growth.
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use env::Instant;
 use env::disk::Space;
+use metadata::Image;
+use metadata::configs::Layers;
 use record::TopicId;
 use storage::{LogDir, LogDirs};
+
+use crate::Replicas;
 
 /// The growth is measured over one to two such periods.
 const GROWTH_PERIOD: Duration = Duration::from_secs(300);
@@ -43,6 +47,29 @@ impl DiskUsage {
     pub fn first_full(&self) -> Option<(PathBuf, Duration)> {
         let growing = self.0.values().filter_map(|usage| Some((usage.path.clone(), usage.time_left?)));
         growing.min_by_key(|(_, time_left)| *time_left)
+    }
+}
+
+impl Replicas {
+    /// Lets retention and compaction wait for tables only on disks that are below their limit. A broker without a store
+    /// needs this too, since its logs wait for tables as well.
+    pub fn check_table_holds(&self) {
+        let image = self.image();
+        let mut tables = image.configs.tables().peekable();
+        if tables.peek().is_none() {
+            return;
+        }
+        let percent_max = self.disk_percent_max(&image);
+        self.directories().online().for_each(|directory| directory.refresh_space());
+        for partition in tables.flat_map(|(topic, _)| self.partitions(topic)) {
+            let location = partition.location();
+            location.log.lift_retention_hold(is_too_full(&location.directory, percent_max));
+        }
+    }
+
+    pub(super) fn disk_percent_max(&self, image: &Image) -> u8 {
+        let layers = Layers::of_broker(&image.configs, self.node_and_epoch().0, self.broker_configs());
+        layers.broker_values("ottla.balance.disk.percent.max").find_map(|(it, _)| it.trim().parse().ok()).unwrap_or(100)
     }
 }
 

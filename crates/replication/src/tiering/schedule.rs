@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::Instant;
-use metadata::configs::{BrokerConfigs, Layers};
+use metadata::configs::BrokerConfigs;
 use record::{TopicId, TopicPartition};
 use tier::Ownership;
 use tokio::sync::oneshot;
@@ -131,25 +131,6 @@ impl Tiering {
         possible.saturating_sub(running) as f64 / possible as f64
     }
 
-    fn disk_percent_max(&self, image: &metadata::Image) -> u8 {
-        let layers = Layers::of_broker(&image.configs, self.node_id, self.replicas.broker_configs());
-        layers.broker_values("ottla.balance.disk.percent.max").find_map(|(it, _)| it.trim().parse().ok()).unwrap_or(100)
-    }
-
-    /// Lets retention and compaction wait for these topics' tables only on disks that are below their limit.
-    pub fn check_table_holds(&self, topics: &[Arc<metadata::Topic>]) {
-        let percent_max = self.disk_percent_max(&self.replicas.image());
-        self.replicas.directories().online().for_each(|directory| directory.refresh_space());
-        for topic in topics {
-            for partition in
-                topic.partitions.iter().filter_map(|(index, _)| self.replicas.partition(&topic.name, index))
-            {
-                let location = partition.location();
-                location.log.lift_retention_hold(super::disk_usage::is_too_full(&location.directory, percent_max));
-            }
-        }
-    }
-
     fn node_facts(&self, schedule: &mut Schedule) -> NodeFacts {
         let (permit, clock, settings) = (&self.tier.permit, &self.tier.env.clock, self.tier.settings());
         let (ownership, image) = (permit.ownership(), self.replicas.image());
@@ -160,7 +141,7 @@ impl Tiering {
             has_permit: matches!(ownership, Ownership::Owner { .. }),
             is_outage: !schedule.is_refused && self.tier.bucket.problem().is_some(),
             is_takeover_open: image.is_takeover_open(),
-            disk_percent_max: self.disk_percent_max(&image),
+            disk_percent_max: self.replicas.disk_percent_max(&image),
             wall_ms: clock.wall_ms(),
             local_expiry_ms: clock.expiry_ms(),
             remote_expiry_ms: permit.expiry_ms(),

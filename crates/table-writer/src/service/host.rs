@@ -18,8 +18,6 @@ pub trait Host: Send + Sync {
     fn schemas(&self, ids: Vec<SchemaId>, subject: String) -> BoxFuture<Result<Vec<FoundSchema>, String>>;
     /// Tells the followers, and the table's group. Returns whether the group has the positions.
     fn commit_positions(&self, query: CommitTablePositions) -> BoxFuture<bool>;
-    /// Lifts the hold on retention and compaction of these topics on disks above their limit, and restores it on the others.
-    fn check_holds(&self, topics: &[Arc<metadata::Topic>]);
 }
 
 /// A schema with its number, or the reason why there is none.

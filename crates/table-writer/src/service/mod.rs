@@ -34,8 +34,6 @@ use crate::catalog::{Catalog, EmbeddedCatalog, RestCatalog, RestSettings};
 use crate::table::Table;
 use crate::warehouse::Warehouse;
 
-/// How often the disks of topics with tables are compared with their limit.
-const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// A burst of metadata changes is applied at this interval.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -121,26 +119,17 @@ impl Tables {
                 state.has_tables = true;
                 state.image.clone()
             };
-            let (mut topics, mut wanted) = (Vec::new(), Vec::new());
+            let (mut has_tables, mut wanted) = (false, Vec::new());
             for (topic, table, config) in tables_of(&image) {
                 wanted.extend(assignments(topic, &table, config, self.node_id));
-                topics.push(topic.clone());
+                has_tables = true;
             }
             drop(image);
-            if !self.run_writers(&host, wanted, !topics.is_empty()) {
+            if !self.run_writers(&host, wanted, has_tables) {
                 return;
             }
             clock.sleep_until(self.now() + UPDATE_INTERVAL).await;
-            while !topics.is_empty() {
-                host.check_holds(&topics);
-                tokio::select! { biased;
-                    () = self.changed.notified() => break,
-                    () = clock.sleep_until(self.now() + DISK_CHECK_INTERVAL) => {}
-                }
-            }
-            if topics.is_empty() {
-                self.changed.notified().await;
-            }
+            self.changed.notified().await;
         }
     }
 

@@ -120,8 +120,6 @@ impl Host for MemoryLog {
     fn commit_positions(&self, _: CommitTablePositions) -> BoxFuture<bool> {
         Box::pin(std::future::ready(true))
     }
-
-    fn check_holds(&self, _: &[Arc<Topic>]) {}
 }
 
 struct Fixture {
