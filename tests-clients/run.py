@@ -103,7 +103,8 @@ def run_suite(suite, given, cache, work):
     except Exception as error:  # The run goes on: an exception here would hide the suites after this one.
         result.checks.append(Check("starts", FAILED, str(error)))
     if not any(check.outcome == FAILED for check in result.checks):
-        shutil.rmtree(home / "broker" / "data", ignore_errors=True)
+        for data in [home / "broker/data", *home.glob("broker/*/data")]:
+            shutil.rmtree(data, ignore_errors=True)
     result.seconds = time.monotonic() - started
     return result
 

@@ -73,6 +73,8 @@ class SecuredCluster(Cluster):
             "ottla.cluster.name": "flights-production",
             # A test elects the preferred leaders, which the controller would otherwise do every five minutes.
             "auto.leader.rebalance.enable": "false",
+            # Some tests write records with old timestamps, which retention would delete.
+            "log.retention.check.interval.ms": 86_400_000,
             "group.initial.rebalance.delay.ms": 0,
             "offsets.topic.num.partitions": 6,
             "transaction.state.log.num.partitions": 3,

@@ -19,6 +19,8 @@ export async function startNode({ defer }, keys = {}) {
     'ottla.http.listener': `${host}:21644`,
     'ottla.console.listener': `${host}:21680`,
     'ottla.task.threads': 4,
+    'ottla.disk.warning.free.bytes': 0,
+    'ottla.balance.disk.percent.max': 100,
     ...keys,
     ...more,
   }).flatMap(([key, value]) => ['--override', `${key}=${value}`]);

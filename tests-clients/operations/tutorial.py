@@ -130,9 +130,12 @@ class Reader:
             # On a busy machine the killed broker might be back before its absence is seen. So `ottla dev` is paused
             # until the page looks at its terminal again.
             self.terminals["1"].process.send_signal(signal.SIGSTOP)
-        done = wait_until(lambda: NO_BACKUP_YET not in (tried := self.shell(commands.replace("PID", str(self.pid)))).stdout and tried,
+        # A command that shows a state fails if a node takes seconds to respond.
+        last = commands.splitlines()[-1]
+        typed = f"{commands.rstrip()} || {last}" if SHOWS_STATE.fullmatch(last) else commands
+        done = wait_until(lambda: NO_BACKUP_YET not in (tried := self.shell(typed.replace("PID", str(self.pid)))).stdout and tried,
                           "the metadata is backed up")
-        self.last_command, self.printed = commands.splitlines()[-1], done.stdout
+        self.last_command, self.printed = last, done.stdout
         is_only_unhealthy = done.returncode == 10 and SHOWS_STATE.fullmatch(commands.strip())
         expect(done.returncode == 0 or is_only_unhealthy, f"`{commands}` has exited with {done.returncode}: {done.stdout[-500:]}")
 

@@ -8,10 +8,11 @@ import subprocess
 from collections import Counter
 from datetime import UTC, datetime
 from importlib import import_module
+from typing import Any
 
 import tabled  # isort: skip
 import tiered
-from api import CACHE, ottla, registry_of
+from api import CACHE, attempt, ottla, registry_of, submission
 from avro_flights import FIRST, SECOND, read_flights
 from confluent_kafka import KafkaException, Producer
 from harness.cache import Cache
@@ -83,6 +84,9 @@ def write_flights(cluster: Cluster) -> list[Row]:
         del flight["distance"]
     for number in range(SLICES):
         schema = FIRST if number < SLICES // 2 else SECOND
+        # The registry may time out on a broker that has just restarted. Registering again returns the same id.
+        wait_until(lambda schema=schema: registry.call("POST", "/subjects/flights-value/versions", submission(schema))[0] == 200,
+                   "the schema is registered")
         records = encoded(registry.register("flights-value", schema), schema, flights[number * size:][:size])
         send(committer, records)
         send(aborter, records[::7])
@@ -129,6 +133,13 @@ def with_spark_sql(cluster: Cluster, store: Store | None, command: str) -> list[
     return done.stdout.splitlines()
 
 
+def describe_in_both_forms(cluster: Cluster) -> tuple[dict[str, Any], str] | None:
+    """The JSON and the text of `table describe`, unless a writer is moving or a broker has been too slow for one of them."""
+    table, text = describe(cluster, "flights"), attempt(cluster, "table", "describe", "flights").stdout
+    url = table["readers"]["catalog_url"]
+    return (table, text) if table["contents"] and url and url in text else None
+
+
 def check_flights(cluster: Cluster, *, has_minio: bool, has_spark: bool) -> None:
     store = tiered.start_store(cluster, Minio) if has_minio else None
     if store:
@@ -136,7 +147,7 @@ def check_flights(cluster: Cluster, *, has_minio: bool, has_spark: bool) -> None
     else:
         tabled.use_directory(cluster)
     readers, flights = Readers(cluster, store), write_flights(cluster)
-    expected, table, text = totals_of(flights), describe(cluster, "flights"), ottla(cluster, "table", "describe", "flights")
+    expected, (table, text) = totals_of(flights), wait_until(lambda: describe_in_both_forms(cluster), "both forms name one catalog")
     printed = table["readers"]
     expect_equal((table["contents"]["rows"], table["contents"]["failed_records"]), (len(flights), 0), "the rows and the failed records")
     for reader in (*READERS, "spark"):

@@ -162,10 +162,13 @@ def replace_a_disk(cluster: Cluster, logs: list[list[Flight]], tiered_ends: list
         copied, whole = (segments(cluster[node], "flights", partition) for node in (3, 1))
         expect_equal(min(copied), end, f"the first offset of flights-{partition} on the new disk")
         expect(sum(copied.values()) * 10 < sum(whole.values()), f"the new disk has the segments {copied}, and an old one {whole}")
-    cluster.ottla("partition", "elect", "--all")
+
+    def leads_again() -> bool:
+        cluster.ottla("partition", "elect", "--all")
+        return all([leader for leader, _ in cluster.partitions("flights", [via])] == [1, 2, 3] for via in cluster.brokers)
+
     # librdkafka's search by time fails if the broker that it has asked first still names the old leader.
-    wait_until(lambda: all([leader for leader, _ in cluster.partitions("flights", [via])] == [1, 2, 3] for via in cluster.brokers),
-               "all brokers know that broker 3 leads again")
+    wait_until(leads_again, "all brokers know that broker 3 leads again")
     check_with_librdkafka(cluster, logs)
 
 

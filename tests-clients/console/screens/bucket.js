@@ -28,7 +28,7 @@ export default {
     ottla('topic create letters -p 1 -c remote.storage.enable=true');
     ottla('produce letters', 'a\nb\nc\n');
     const tab = await context.newTab(null, node.url);
-    const partition = async () => (await tab.api('tier/partitions?topic=letters')).json.items[0];
+    const partition = async () => (await tab.api('tier/partitions?topic=letters')).json.items?.[0];
     await tab.open('bucket');
     await until(async () => (await partition())?.tiered_end === '3', 'the records are uploaded');
     await eventually(async () => assert.match(await tab.row('letters').innerText(), /Tiered.*Up to date/s));
@@ -39,9 +39,9 @@ export default {
     const owner = join(store, readdirSync(store).find((name) => !name.startsWith('.')), 'owner');
     await until(async () => {
       rmSync(owner, { force: true });
-      return (await tab.api('tier')).json.bucket.needs_claim;
+      return (await tab.api('tier')).json.bucket?.needs_claim;
     }, 'the cluster has found that it is not the owner');
-    await until(async () => (await tab.api('tier')).json.brokers[0].ownership === 'not-owner', 'the broker has found that too');
+    await until(async () => (await tab.api('tier')).json.brokers?.[0]?.ownership === 'not-owner', 'the broker has found that too');
     ottla('produce letters', 'd\n');
     await tab.see('ottla tier claim --dry-run');
     await tab.main.getByRole('link', { name: 'letters' }).click();
@@ -52,6 +52,6 @@ export default {
 
     ottla('tier claim --yes');
     await tab.see(/^Up to date$/);
-    assert.equal((await partition()).tiered_end, '4');
+    await eventually(async () => assert.equal((await partition())?.tiered_end, '4'));
   },
 };

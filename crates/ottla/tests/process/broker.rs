@@ -131,6 +131,14 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
+/// Whether a node's log ends with its clean stop. Only the counts of suppressed lines may follow.
+pub fn has_stopped(log: &str) -> bool {
+    log.trim_end()
+        .lines()
+        .rfind(|line| !line.contains(" lines like this one: "))
+        .is_some_and(|line| line.ends_with("stopped"))
+}
+
 /// The exit status and the output of a process.
 #[derive(Debug)]
 pub struct ExitResult {
@@ -308,7 +316,7 @@ impl Broker {
         let ended = self.ended().with_code(0);
         let took = began.elapsed();
         assert!(took < STOP_MAX, "{took:?}: {}", ended.err);
-        assert!(ended.err.trim_end().ends_with("stopped"), "{}", ended.err);
+        assert!(has_stopped(&ended.err), "{}", ended.err);
         ended
     }
 

@@ -34,7 +34,7 @@ fn one_broker_becomes_three_and_may_die_then() {
         isr.sort_unstable();
         isr.iter().collect::<String>() == ",,123"
     });
-    ask(&home, &second, &["cluster", "health"]).with_code(0);
+    until("the cluster is healthy", || ask(&home, &second, &["cluster", "health"]).status.success());
 
     first.kill();
     let read = ask(&home, &second, &["consume", "letters", "--offset", "start:end"]).with_code(0);

@@ -2,7 +2,7 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::broker::{Broker, TestDir, ottla, run};
+use crate::broker::{Broker, TestDir, ottla, run, until};
 
 /// Returns the completions that bash offers after these words.
 #[track_caller]
@@ -30,10 +30,19 @@ fn bash_offers_commands_and_the_names_that_are_there() {
     run(ottla(&home, &["group", "seek", "readers", "--to", "start", "-t", "letters", "-b", &address])).with_code(0);
 
     assert!(offered(&home, &broker, "ottla topic").contains(&"describe".to_owned()));
-    let topics = offered(&home, &broker, "ottla topic describe");
-    assert!(["letters", "numbers"].iter().all(|name| topics.iter().any(|topic| topic == name)), "{topics:?}");
-    let groups = offered(&home, &broker, "ottla group describe");
-    assert!(groups.iter().any(|group| group == "readers") && !groups.iter().any(|group| group == "letters"));
+    // Completion offers nothing if the broker takes more than a second.
+    let once_offered = |words: &str, name: &str| {
+        let mut names = Vec::new();
+        until(words, || {
+            names = offered(&home, &broker, words);
+            names.iter().any(|it| it == name)
+        });
+        names
+    };
+    let topics = once_offered("ottla topic describe", "letters");
+    assert!(topics.iter().any(|topic| topic == "numbers"), "{topics:?}");
+    let groups = once_offered("ottla group describe", "readers");
+    assert!(!groups.iter().any(|group| group == "letters"), "{groups:?}");
     // A `-b` option on the command line takes precedence over the environment variable.
     let elsewhere = offered(&home, &broker, "ottla topic describe -b 127.0.0.1:1");
     assert!(!elsewhere.iter().any(|topic| topic == "letters"), "{elsewhere:?}");

@@ -3,7 +3,9 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, kill_process};
 
-use crate::broker::{ExitResult, OutputCapture, Signal, TIMEOUT, TestDir, client, ended, ottla, produce, run};
+use crate::broker::{
+    ExitResult, OutputCapture, Signal, TIMEOUT, TestDir, client, ended, has_stopped, ottla, produce, run,
+};
 
 /// Chooses a port below the ephemeral range. Each test process gets ports of its own.
 fn first_port() -> u16 {
@@ -80,7 +82,7 @@ fn a_cluster_loses_a_broker_and_nothing_else() {
     ended(supervise).with_code(0);
     for number in 1..=3 {
         let log = std::fs::read_to_string(cluster.home.join(&format!("ottla-cluster/broker-{number}.log"))).unwrap();
-        assert!(log.trim_end().ends_with("stopped"), "{log}");
+        assert!(has_stopped(&log), "{log}");
     }
 }
 

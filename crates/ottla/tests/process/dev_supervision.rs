@@ -7,7 +7,7 @@ use std::process::{Child, Stdio};
 
 use serde_json::Value;
 
-use crate::broker::{OutputCapture, TestDir, address_after, client, ended, http, ottla, produce, run};
+use crate::broker::{OutputCapture, TestDir, address_after, client, ended, has_stopped, http, ottla, produce, run};
 
 /// A process that has printed its line. It stops when this is dropped, because its stdin closes then.
 struct Dev {
@@ -132,7 +132,7 @@ fn the_ports_follow_from_the_first_and_a_taken_console_port_is_replaced() {
         assert_eq!(dev.ready["bootstrap_servers"], format!("localhost:{port}"));
         assert_eq!(host(&dev.ready["brokers"][0]["http"]).port(), port + 552);
         assert_eq!(host(&dev.ready["console"]).port() != port + 588, is_taken);
-        assert!(dev.stop().trim_end().ends_with("stopped"));
+        assert!(has_stopped(&dev.stop()));
     }
 }
 

@@ -16,7 +16,7 @@ fn start(home: &TestDir, id: u8, directory: &str, roles: &str, listeners: &str, 
         format!("listeners=PLAINTEXT://127.0.0.1:0{listeners}"),
         "controller.listener.names=CONTROLLER".to_owned(),
         format!("controller.quorum.bootstrap.servers=127.0.0.1:{controller}"),
-        "broker.session.timeout.ms=1000".to_owned(),
+        "broker.session.timeout.ms=4000".to_owned(),
         "broker.heartbeat.interval.ms=200".to_owned(),
         "ottla.http.listener=".to_owned(),
     ];

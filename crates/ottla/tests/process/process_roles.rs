@@ -1,7 +1,7 @@
 //! A controller and a broker as processes of their own.
 use crate::broker::{
-    Broker, OutputCapture, Signal, TIMEOUT, TestDir, address_after, client, ended, free_port, http, produce, run,
-    server,
+    Broker, OutputCapture, Signal, TIMEOUT, TestDir, address_after, client, ended, free_port, has_stopped, http,
+    produce, run, server,
 };
 
 /// Builds the command of a node with the keys that brokers and controllers both need.
@@ -39,7 +39,7 @@ fn a_controller_without_a_broker_serves_one_beside_it() {
     rustix::process::kill_process(rustix::process::Pid::from_child(&controller), Signal::TERM).unwrap();
     let began = std::time::Instant::now();
     ended(controller).with_code(0);
-    assert!(began.elapsed() < TIMEOUT && said.text().trim_end().ends_with("stopped"));
+    assert!(began.elapsed() < TIMEOUT && has_stopped(&said.text()));
 }
 
 #[test]

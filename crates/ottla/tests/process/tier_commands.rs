@@ -21,8 +21,21 @@ fn command(home: &TestDir, broker: &Broker, line: &str) -> ExitResult {
     run(client(home, broker.address, &line.split(' ').collect::<Vec<_>>()))
 }
 
+/// Repeats a command that changes nothing until it succeeds. `tier status` waits 3 s for the controller, which a
+/// stalled disk can exceed.
+fn output(home: &TestDir, broker: &Broker, line: &str) -> String {
+    let mut out = String::new();
+    until(line, || {
+        let result = command(home, broker, line);
+        eprint!("{}", result.err);
+        out = result.out;
+        result.status.success()
+    });
+    out
+}
+
 fn json(home: &TestDir, broker: &Broker, line: &str) -> Value {
-    serde_json::from_str(&command(home, broker, &format!("{line} -o json")).with_code(0).out).unwrap()
+    serde_json::from_str(&output(home, broker, &format!("{line} -o json"))).unwrap()
 }
 
 #[test]
@@ -37,7 +50,7 @@ fn remote_records_show_in_status_describe_metrics_warnings_and_in_the_health_of_
     let remote_bytes = status["remote_bytes"].as_u64().unwrap();
     assert!(remote_bytes > 0 && status["log_start"] == 0 && status["tiered_end"] == 3, "{status}");
     assert_eq!(json(&home, &broker, "topic describe letters")[0]["partitions"][0]["remote_bytes"], remote_bytes);
-    let table = command(&home, &broker, "tier status").with_code(0).out;
+    let table = output(&home, &broker, "tier status");
     assert!(table.contains("file://") && table.contains("letters") && table.contains("BACKED_UP"), "{table}");
     assert!(table.contains("  yes     tiered"), "{table}");
     command(&home, &broker, "tier status missing").with_code(3);
