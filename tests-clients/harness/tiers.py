@@ -31,7 +31,7 @@ LONG = {
     # These are variants of suites that `ci` runs.
     "connect-exactly-once", "connect-exactly-once-cluster", "karapace", "monitors", "platformatic", "rolling-restart",
     "schema-registry", "share-groups-cluster", "streams-cluster", "tokens-beside-kafka", "transactions-cluster",
-    "follower-reads-beside-kafka", "follower-reads-from-kafka", "follower-reads-killed",
+    "flights-beside-kafka", "follower-reads-beside-kafka", "follower-reads-from-kafka", "follower-reads-killed",
     # The step `unit` runs the same tests against a broker in their own process.
     "ottla-commands",
     # These compile Ottla again, or install a Debian system.
@@ -51,7 +51,7 @@ LONG = {
     # This sends thousands of generated requests.
     "operations-http_schema",
     # These are upgrades and migrations.
-    "takeover-aged-3.9", "takeover-aged-4.4", "takeover-beside_kafka", "takeover-untouched-older",
+    "takeover-aged-3.9", "takeover-aged-4.4", "takeover-beside_kafka", "takeover-untouched", "takeover-untouched-older",
     "handover", "handover-to-kafka", "new-levels", "new-levels-formatted", "operations-upgrade", "operations-upgrade_671052f8",
     "takeover-4.0", "takeover-4.1", "takeover-4.4", "takeover-baseline", "takeover-empty-dynamic", "takeover-empty-static",
     "takeover-finish", "takeover-killed", "takeover-mirror_maker", "takeover-older_releases", "takeover-secured",

@@ -319,4 +319,4 @@ if __name__ == "__main__":
         another_password_a_missing_scram_user_and_a_missing_acl_are_reported,
         controllers_that_are_no_super_users_are_named_on_both_sides,
         the_setup_of_a_connection_times_out_as_configured,
-        side_by_side=10, all_need=["combined"])
+        side_by_side=5, all_need=["combined"])

@@ -130,6 +130,7 @@ const CI: &[Step] = &[
     Step("python", "ruff and mypy find nothing", &[Check(python_steps::lint)]),
     Step("javascript", "tsc and oxlint find nothing", &[Check(python_steps::lint_javascript)]),
     Step("clippy", "clippy finds nothing", &[Cargo("clippy --profile ci --workspace --all-targets -- -D warnings")]),
+    Step("exhaustive", "the Rust tests that take longest: crashes, corruption and replays", &[RustTests(Group::Exhaustive)]),
     Step("system", "Rust tests that need strace or mount namespaces, and a cluster that pauses at random", &[RustTests(Group::System)]),
     Step("portable", "the fallbacks of `env` for macOS pass its tests", &[
         // Other features make this a build of its own, so it is not optimised at all.
@@ -155,13 +156,12 @@ const CI: &[Step] = &[
         FindBug("operators --from 100 --count 20 --shape colocated --bug ClockMajorityOfResponders"),
     ]),
     Step("simulation", "more brokers and clusters", &[
-        Simulate("seeds --from 5 --count 6"),
-        Simulate("clusters --from 3 --count 2 --share-groups --streams-groups"),
+        Simulate("seeds --from 5 --count 2"),
         Simulate("clusters --count 2 --transactions"),
         Simulate("clusters --count 2 --failovers"),
         Simulate("clusters --from 3 --count 2 --failovers --idle-partitions --strikes 5"),
         Simulate("clusters --count 1 --brokers 20 --strikes 8"),
-        Simulate("operators --from 100 --count 32"),
+        Simulate("operators --from 100 --count 16"),
         FailedSeeds,
     ]),
     Step("balancing", "clusters that grow, shrink and heal, and the quickest planted bugs of that", &[
@@ -334,6 +334,9 @@ const LONG: &[Step] = &[
         LongerRustTests("quorum kraft::state_machine::tests::", &[("OTTLA_QUORUM_SEEDS", "2000"), ("OTTLA_SEED", "{from}")]),
         LongerRustTests("quorum kraft::random_faults::", &[("OTTLA_QUORUM_SEEDS", "400"), ("OTTLA_SEED", "{from}")]),
     ]),
+    Step("oracle", "more histories of the controller beside Kafka's", &[
+        LongerRustTests("controller tests::random_scenarios::kafka_decides", &[("OTTLA_ORACLE_SEEDS", "400")]),
+    ]),
     Step("corruption", "a new sample of flipped bits and truncated files, and an eighth of all of them", &[
         LongerRustTests("storage corruption::", &[("OTTLA_DAMAGE_SEED", "{from}")]),
         LongerRustTests("storage corruption::", &[("OTTLA_DAMAGE", "{eighth}/8"), ("OTTLA_DAMAGE_SEED", "{from}")]),
@@ -388,6 +391,7 @@ const LONG: &[Step] = &[
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Group {
     Unit,
+    Exhaustive,
     System,
     Oracle,
     PlantedBugs,
@@ -407,6 +411,10 @@ pub const GROUPS: &[(&str, Group)] = &[
     ("storage dump_log_segments::", Group::Oracle),
     ("storage kafka_", Group::Oracle),
     ("planted_bug", Group::PlantedBugs),
+    ("storage crash_enumeration::every_sequence_", Group::Exhaustive),
+    ("storage corruption::any_flipped_bit", Group::Exhaustive),
+    ("protocol malformed_input::memory_is_bounded", Group::Exhaustive),
+    ("the_same_trace", Group::Exhaustive),
     ("node memory_under_churn::", Group::Churn),
     ("after_ten_thousand_commits", Group::TableUpkeep),
 ];

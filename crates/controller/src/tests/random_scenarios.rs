@@ -430,7 +430,8 @@ fn whatever_happens_the_rules_hold_and_every_record_can_be_read_back() {
 #[test]
 fn kafka_decides_the_same_and_can_replay_whatever_we_write() {
     let Some(mut kafka) = kafka_process::start() else { return };
-    for seed in 0..400 {
+    let seeds = std::env::var("OTTLA_ORACLE_SEEDS").map_or(80, |seeds| seeds.parse().expect("a number"));
+    for seed in 0..seeds {
         let world = run(seed, Some(&mut kafka));
         kafka.compare_image(&world.state.image);
     }
