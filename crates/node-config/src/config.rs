@@ -133,6 +133,8 @@ pub struct LogConfig {
     pub producer_expiration_check_interval: Duration,
     /// The value of `ottla.disk.warning.free.bytes`.
     pub warning_free_bytes: u64,
+    /// The value of `ottla.journal.file.bytes`.
+    pub journal_file_bytes: u64,
     pub cleaner: CleanerConfig,
 }
 
@@ -276,6 +278,7 @@ pub(crate) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
             retention_check_interval: ms("log.retention.check.interval.ms"),
             producer_expiration_check_interval: ms("producer.id.expiration.check.interval.ms"),
             warning_free_bytes: settings.number("ottla.disk.warning.free.bytes") as u64,
+            journal_file_bytes: settings.number("ottla.journal.file.bytes") as u64,
             cleaner: CleanerConfig {
                 is_enabled: settings.boolean("log.cleaner.enable"),
                 backoff: ms("log.cleaner.backoff.ms"),

@@ -17,6 +17,7 @@ mod durability;
 mod failing_disks;
 mod format_migration;
 mod invalid_config_values;
+mod journal_size;
 mod log_configs;
 mod log_dirs;
 mod lost_wake_ups;

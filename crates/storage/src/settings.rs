@@ -87,6 +87,8 @@ impl Default for Settings {
 
 /// The size of a journal file is a multiple of this.
 const BLOCK: u64 = env::buffer::BLOCK as u64;
+/// Every journal file stays open, so smaller files must not mean more of them.
+const JOURNAL_FILES_MAX: u64 = 32;
 /// On a volume smaller than this, the journal and the free space reserve are scaled down.
 const VOLUME_BYTES: u64 = 4 << 30;
 
@@ -101,14 +103,28 @@ impl Settings {
         if bytes == 0 || bytes >= VOLUME_BYTES {
             return self;
         }
+
         let journal_file_bytes = (bytes / 64).clamp(1 << 20, self.journal_file_bytes) / BLOCK * BLOCK;
         let journal_bytes_max = (bytes / 4).clamp(8 * journal_file_bytes, self.journal_bytes_max);
         Self {
-            journal_file_bytes,
             journal_bytes_max,
             checkpoint_bytes: self.checkpoint_bytes.min(journal_bytes_max / 5),
-            commit_bytes_max: self.commit_bytes_max.min(journal_file_bytes as usize / 2),
             free_bytes_min: self.free_bytes_min.min(bytes / 32),
+            ..self.with_journal_files_of(journal_file_bytes)
+        }
+    }
+
+    /// Sets the size of new journal files, and with it the limits of a group commit and of the whole journal.
+    pub fn with_journal_files_of(self, bytes: u64) -> Self {
+        let journal_file_bytes = bytes / BLOCK * BLOCK;
+        assert!(journal_file_bytes > 0, "a journal file has at least one block");
+
+        let journal_bytes_max = self.journal_bytes_max.min(JOURNAL_FILES_MAX * journal_file_bytes);
+        Self {
+            journal_file_bytes,
+            journal_bytes_max,
+            checkpoint_bytes: self.checkpoint_bytes.min(journal_bytes_max / 4),
+            commit_bytes_max: self.commit_bytes_max.min(journal_file_bytes as usize / 2),
             ..self
         }
     }
