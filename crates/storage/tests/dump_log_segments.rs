@@ -172,7 +172,7 @@ fn complains(output: &str) -> bool {
 fn dump(tools: &Path, options: &[&str], files: &[&Path]) -> String {
     let files: Vec<&str> = files.iter().map(|file| file.to_str().unwrap()).collect();
     let output = Command::new("java")
-        .args(["-Xmx256m", "-cp"])
+        .args(["-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp"])
         .arg(tools.join("*"))
         .arg("org.apache.kafka.tools.DumpLogSegments")
         .args(options)

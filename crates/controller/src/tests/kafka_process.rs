@@ -54,7 +54,14 @@ pub fn start() -> Option<Kafka> {
     let jars = jars::jars("broker", "kafka-metadata")?;
     let class_path = format!("{}:{}/*", compile(&jars).display(), jars.display());
     let mut java = Command::new("java")
-        .args(["-Xmx512m", "-cp", &class_path, "org.apache.kafka.controller.Judge"])
+        .args([
+            "-Xmx512m",
+            "-XX:TieredStopAtLevel=1",
+            "-XX:+UseSerialGC",
+            "-cp",
+            &class_path,
+            "org.apache.kafka.controller.Judge",
+        ])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()

@@ -30,7 +30,7 @@ impl Kafka {
         };
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/oracle").join(source);
         let mut java = Command::new("java")
-            .args(["-Xmx256m", "-cp"])
+            .args(["-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp"])
             .arg(jars.join("*"))
             .arg(source)
             .stdin(Stdio::piped())

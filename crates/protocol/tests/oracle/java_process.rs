@@ -137,7 +137,7 @@ fn run_oracle<T>(asked: Vec<u8>, read: impl FnOnce(&mut dyn Read) -> T) -> Optio
     };
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/oracle/Oracle.java");
     let mut java = Command::new("java")
-        .args(["-Xmx512m", "-cp"])
+        .args(["-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp"])
         .arg(jars.join("*"))
         .arg(source)
         .stdin(Stdio::piped())

@@ -38,7 +38,7 @@ pub struct Oracle {
 impl Oracle {
     pub fn start(jars: &Path, directory: &Path) -> Oracle {
         let mut process = Command::new("java")
-            .args(["-Xmx512m", "-cp"])
+            .args(["-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp"])
             .arg(jars.join("*"))
             .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/java/LogOracle.java"))
             .arg(directory)
