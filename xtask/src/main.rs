@@ -5,17 +5,22 @@ use std::process::{Command, ExitCode, Stdio};
 
 use tiers::Tier;
 
-mod config_test_coverage;
 mod console_files;
 mod doc_links;
 mod import_cycles;
+mod job;
+mod job_costs;
 mod licences;
 mod message_schemas;
+mod options;
 mod part_history;
 mod planted_bug_form;
 mod python_steps;
 mod rust_tests;
+mod scheduler;
+mod shipped_features;
 mod simulation_steps;
+mod step_jobs;
 mod step_runner;
 mod test_results;
 mod tidy;
@@ -28,10 +33,10 @@ cargo xtask COMMAND
   test           format, tidy, Rust tests, some seeds, and a real client against one and three brokers
   ci             what .ci/run runs after `test`: linters, Kafka as the oracle, planted bugs, each client family
   long           everything else: the optimised builds, new seeds, the clients' own test suites. It runs in
-                 parts of at most 30 minutes, and leaves out those that have passed at this commit until all have
+                 parts, first those that passed longest ago, and records each pass in xtask/long-passes.txt
   package        write the packages into target/dist; `package --help` has its options
   schema JAR..   rewrite crates/protocol/schema from Kafka's jars
-  tidy           check layers, import cycles, banned names, file headers, links, that every test file is compiled, and that every key has a test
+  tidy           check layers, import cycles, banned names, file headers, links, and that every test file is compiled
   licences       check the licences of all dependencies
 
 Options of test, ci and long:
@@ -42,12 +47,16 @@ Options of test, ci and long:
   --suites NAME,..    run these client suites instead of those of the step
   --complete          fail if a test is skipped, as OTTLA_TEST_COMPLETE=1 does
 
+Options of test and ci:
+
+  --record-costs      write the seconds of each job into xtask/job-costs.txt, by which later runs order their jobs
+
 Options of long:
 
-  --seeds COUNT       simulate this many seeds of one broker and of operators (1000), and a fifth as many other clusters
+  --minutes N         run the part that passed longest ago, and the next ones that fit into N minutes; builds do not count
+  --seeds COUNT       run this many new seeds of each simulation, instead of as many as fit into its time
   --from SEED         begin with this seed instead of a new one
   --progress FILE     keep the progress of the step `seeds` in this file, and resume from it
-  --restart           also run the parts that have passed already
 ";
 
 fn main() -> ExitCode {
@@ -82,6 +91,10 @@ fn root() -> PathBuf {
     xtask.parent().expect("xtask is a folder of the workspace").to_owned()
 }
 
+fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
 fn target_directory(root: &Path) -> PathBuf {
     root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or("target".into()))
 }
@@ -96,6 +109,11 @@ fn command(root: &Path, program: impl AsRef<std::ffi::OsStr>) -> Command {
         if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
             command.env_remove(name);
         }
+    }
+
+    // With huge pages in its allocator, rustc has a sixth of the page faults and takes a tenth less time.
+    if Path::new("/sys/kernel/mm/transparent_hugepage").exists() {
+        command.env("MALLOC_CONF", "thp:always,metadata_thp:always");
     }
     command
 }

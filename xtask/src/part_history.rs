@@ -1,118 +1,156 @@
-//! Remembers when and at which commit each part of `cargo xtask long` last passed, so that a stopped run can go on. The
-//! history is a JSON file in the target directory.
+//! Records the last pass of each part of `cargo xtask long`, so that a short run can take the parts that passed longest
+//! ago. The record is a file of the repository with one line for each part.
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
+use crate::tiers::Part;
+use crate::{command, output_of};
 
-use crate::{command, output_of, target_directory};
+pub const FILE: &str = "xtask/long-passes.txt";
+const HEADER: &str = "\
+# The last pass of each part of `cargo xtask long`, which writes this file: the part, the time in UTC, the commit, and
+# the seconds that it took. A `+` after the commit stands for uncommitted changes.
+";
+/// The first seed of a part that has never passed. The other tiers use seeds below it.
+const FIRST_SEED: u64 = 1_000_000;
+/// No part runs more seeds in a second, so two passes of a part share no seed.
+const SEEDS_PER_SECOND_MAX: u64 = 100;
+/// The form of a time, with a zero for each digit. Such texts sort in the order of their times.
+const TIME_FORM: &str = "0000-00-00T00:00:00Z";
 
 pub struct PartHistory {
     file: PathBuf,
-    /// The checked-out commit, followed by a digest of the uncommitted changes if there are any.
+    passes: BTreeMap<String, Pass>,
+}
+
+pub struct Pass {
+    at: String,
     commit: String,
-    /// `run` numbers the whole runs. `parts` has `passed` for each part, and `first_seed` while it has begun and not passed.
-    state: Value,
+    seconds: u64,
+}
+
+impl Pass {
+    pub fn now(root: &Path, commit: &str, seconds: u64) -> Result<Self, String> {
+        let at = output_of(command(root, "date").args(["-u", "+%Y-%m-%dT%H:%M:%SZ"]))?;
+        Ok(Self { at: at.trim().to_owned(), commit: commit.to_owned(), seconds })
+    }
 }
 
 impl PartHistory {
-    pub fn open(root: &Path) -> Result<Self, String> {
-        Self::read(target_directory(root).join("long-history.json"), checked_out_commit(root))
-    }
+    /// Reads the record, and leaves out the lines of parts that no longer exist.
+    pub fn open(root: &Path, parts: &[Part]) -> Result<Self, String> {
+        let file = root.join(FILE);
+        let text = fs::read_to_string(&file).map_err(|error| format!("{FILE}: {error}"))?;
 
-    fn read(file: PathBuf, commit: String) -> Result<Self, String> {
-        let state = match fs::read(&file) {
-            Ok(bytes) => serde_json::from_slice(&bytes).ok().filter(|state: &Value| state["parts"].is_object()),
-            Err(_) => Some(json!({"run": 1, "parts": {}})),
-        };
-        let state = state.ok_or_else(|| format!("{} is damaged; remove it to run all parts again", file.display()))?;
-        Ok(Self { file, commit, state })
-    }
-
-    /// Whether the part has passed in the present run, with the code that is checked out.
-    pub fn is_done(&self, part: &str) -> bool {
-        let Value::Object(entry) = &self.state["parts"][part] else { return false };
-        let is_current = |passed: &Value| passed["run"] == self.state["run"] && passed["commit"] == self.commit;
-        entry.get("passed").is_some_and(is_current) && !entry.contains_key("first_seed")
-    }
-
-    /// Begins a run in which no part has passed yet.
-    pub fn begin_run(&mut self) {
-        self.state["run"] = json!(self.state["run"].as_u64().unwrap_or_default() + 1);
-    }
-
-    /// Returns the first seed of a part. One that has failed or was stopped gets the same seeds again, since new ones
-    /// would hide its failure.
-    pub fn begin(&mut self, part: &str, new_seed: u64) -> Result<u64, String> {
-        let first_seed = self.state["parts"][part]["first_seed"].as_u64().unwrap_or(new_seed);
-        self.state["parts"][part]["first_seed"] = json!(first_seed);
-        self.save().map(|()| first_seed)
-    }
-
-    pub fn pass(&mut self, part: &str, seconds: u64) -> Result<(), String> {
-        let date = output_of(command(Path::new("."), "date").args(["-u", "+%Y-%m-%d %H:%M UTC"]))?;
-        let passed = json!({"at": date.trim(), "commit": self.commit, "run": self.state["run"], "seconds": seconds});
-        self.state["parts"][part] = json!({"passed": passed});
-        self.save()
-    }
-
-    pub fn describe(&self, part: &str) -> String {
-        let entry = &self.state["parts"][part];
-        let mut text = match (entry["passed"]["at"].as_str(), entry["passed"]["commit"].as_str()) {
-            (Some(at), Some(commit)) => format!("last passed {at} at {commit}, in {} s", entry["passed"]["seconds"]),
-            _ => "never passed here".to_owned(),
-        };
-        if entry["first_seed"].is_u64() {
-            text += "; its last run has failed or was stopped";
+        let mut passes = BTreeMap::new();
+        for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+            let refusal = || format!("{FILE}: `{line}` is not `PART TIME COMMIT SECONDS`; remove the line");
+            let (name, pass) = parse_line(line).ok_or_else(refusal)?;
+            if parts.iter().any(|part| part.name() == name) {
+                passes.insert(name.to_owned(), pass);
+            }
         }
-        text
+        Ok(Self { file, passes })
     }
 
-    fn save(&self) -> Result<(), String> {
+    /// Sorts the parts that have never passed to the front, and the others by the time of their last pass.
+    pub fn sort_by_age(&self, parts: &mut [&Part]) {
+        parts.sort_by_key(|part| self.passes.get(part.name()).map(|pass| &pass.at));
+    }
+
+    pub fn expected_seconds(&self, part: &Part) -> u64 {
+        self.passes.get(part.name()).map_or(part.minutes() * 60, |pass| pass.seconds)
+    }
+
+    /// The first seed follows from the last pass. So a part that fails gets the same seeds again, since new ones would
+    /// hide its failure.
+    pub fn first_seed(&self, part: &Part) -> u64 {
+        let Some(pass) = self.passes.get(part.name()) else { return FIRST_SEED };
+        let digits: String = pass.at.chars().filter(char::is_ascii_digit).collect();
+        let time: u64 = digits.parse().expect("a time has 14 digits");
+
+        // The addend varies the remainders of the seed, by which some tests choose their cases.
+        time * SEEDS_PER_SECOND_MAX + time % SEEDS_PER_SECOND_MAX
+    }
+
+    pub fn record(&mut self, part: &Part, pass: Pass) -> Result<(), String> {
+        self.passes.insert(part.name().to_owned(), pass);
+
+        let mut text = HEADER.to_owned();
+        for (name, Pass { at, commit, seconds }) in &self.passes {
+            text += &format!("{name} {at} {commit} {seconds}\n");
+        }
+
         let temporary = self.file.with_extension("tmp");
-        fs::create_dir_all(self.file.parent().expect("the file is in the target directory"))
-            .and_then(|()| fs::write(&temporary, format!("{:#}\n", self.state)))
-            .and_then(|()| fs::rename(&temporary, &self.file))
-            .map_err(|error| format!("{}: {error}", self.file.display()))
+        let written = fs::write(&temporary, text).and_then(|()| fs::rename(&temporary, &self.file));
+        written.map_err(|error| format!("{FILE}: {error}"))
+    }
+
+    pub fn describe(&self, part: &Part) -> String {
+        match self.passes.get(part.name()) {
+            Some(Pass { at, commit, seconds }) => format!("last passed {at} at {commit}, in {seconds} s"),
+            None => format!("no pass is recorded; its budget is {} min", part.minutes()),
+        }
     }
 }
 
-fn checked_out_commit(root: &Path) -> String {
+fn parse_line(line: &str) -> Option<(&str, Pass)> {
+    let [name, at, commit, seconds] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
+    let pass = Pass { at: at.to_owned(), commit: commit.to_owned(), seconds: seconds.parse().ok()? };
+    (at.replace(|letter: char| letter.is_ascii_digit(), "0") == TIME_FORM).then_some((name, pass))
+}
+
+pub fn checked_out_commit(root: &Path) -> String {
     let git = |arguments: &str| output_of(command(root, "git").args(arguments.split(' ')));
-    match (git("rev-parse --short=8 HEAD"), git("diff HEAD")) {
+    match (git("rev-parse --short=8 HEAD"), git(&format!("status --porcelain -- . :!{FILE}"))) {
         (Ok(commit), Ok(changes)) if changes.is_empty() => commit.trim().to_owned(),
-        (Ok(commit), Ok(changes)) => {
-            let digest: String = Sha256::digest(changes)[..4].iter().map(|byte| format!("{byte:02x}")).collect();
-            format!("{}+changes-{digest}", commit.trim())
-        }
-        _ => "an unknown commit".to_owned(),
+        (Ok(commit), Ok(_)) => format!("{}+", commit.trim()),
+        _ => "unknown".to_owned(),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::job::with_test_shell;
+    use crate::tiers::Step;
+
+    const PARTS: &[Part] =
+        &[Part(1, Step("newer", "", &[])), Part(2, Step("older", "", &[])), Part(3, Step("never", "", &[]))];
+
+    fn order(history: &PartHistory) -> Vec<&'static str> {
+        let mut parts: Vec<&Part> = PARTS.iter().collect();
+        history.sort_by_age(&mut parts);
+        parts.iter().map(|part| part.name()).collect()
+    }
 
     #[test]
-    fn a_stopped_run_goes_on_with_its_missing_parts_and_their_seeds() {
-        let file = std::env::temp_dir().join(format!("ottla-long-history-{}.json", std::process::id()));
-        let at = |commit: &str| PartHistory::read(file.clone(), commit.to_owned()).unwrap();
-        let mut stopped = at("a");
-        assert_eq!(stopped.begin("one", 7), Ok(7));
-        stopped.pass("one", 12).unwrap();
-        assert_eq!(stopped.begin("two", 7), Ok(7));
+    fn a_pass_moves_its_part_to_the_end_and_gives_it_new_seeds_whatever_the_commit() {
+        with_test_shell("history", |shell| {
+            let root = &shell.root;
+            let lines = "newer 2020-02-01T00:00:00Z a 5\nolder 2020-01-31T23:00:00Z b 7\ngone 2020-01-01T00:00:00Z c 1";
+            fs::write(root.join(FILE), lines).unwrap();
+            let mut history = PartHistory::open(root, PARTS).unwrap();
+            assert_eq!(order(&history), ["never", "older", "newer"]);
+            assert!(PARTS.iter().map(|part| history.expected_seconds(part)).eq([5, 7, 180]));
 
-        let mut resumed = at("a");
-        assert_eq!(["one", "two", "three"].map(|part| resumed.is_done(part)), [true, false, false]);
-        assert!(resumed.describe("one").ends_with("UTC at a, in 12 s"));
-        assert!(!at("b").is_done("one"), "the part has not seen this code");
-        assert_eq!(resumed.begin("two", 9), Ok(7));
-        resumed.pass("two", 1).unwrap();
-        assert_eq!(resumed.begin("two", 9), Ok(9));
-        assert!(!resumed.is_done("two"), "a later failure outweighs an earlier success");
-        resumed.begin_run();
-        assert!(!resumed.is_done("one"));
-        fs::remove_file(&file).unwrap();
+            let seeds = [0, 1].map(|index| history.first_seed(&PARTS[index]));
+            history.record(&PARTS[1], Pass::now(root, "d", 9).unwrap()).unwrap();
+
+            let history = PartHistory::open(root, PARTS).unwrap();
+            assert_eq!(order(&history), ["never", "newer", "older"]);
+            assert_eq!(history.first_seed(&PARTS[0]), seeds[0]);
+            assert!(history.first_seed(&PARTS[1]) > seeds[1]);
+            let text = fs::read_to_string(root.join(FILE)).unwrap();
+            assert_eq!(text.lines().filter(|line| !line.starts_with('#')).count(), 2, "{text}");
+        });
+    }
+
+    #[test]
+    fn a_damaged_line_is_refused_and_the_tracked_record_has_none() {
+        assert!(parse_line("seeds yesterday a 5").is_none());
+        assert!(parse_line("=======").is_none());
+        PartHistory::open(&crate::root(), crate::tiers::LONG).unwrap();
     }
 }

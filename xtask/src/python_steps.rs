@@ -5,9 +5,10 @@ use std::process::{Child, Command, ExitCode, Stdio};
 
 use serde_json::Value;
 
+use crate::job::JobShell;
 use crate::test_results::Outcome;
 use crate::tiers::Tier;
-use crate::{command, execute, output_of, target_directory};
+use crate::{command, output_of};
 
 /// Mypy needs pytest for the types in the wheel's plugin, and confluent-kafka for those in the examples.
 const LINTERS: [&str; 4] = ["ruff==0.17.8", "mypy==2.5.0", "pytest==9.2.0", "confluent-kafka==2.16.1"];
@@ -18,7 +19,7 @@ fn harness(root: &Path) -> Command {
     harness
 }
 
-/// Downloads what a tier's client suites need while the earlier steps run. It prints nothing: a suite fetches what is
+/// Downloads what a tier's client suites need during the build. It prints nothing: a suite fetches what is
 /// still missing itself, and reports the error.
 pub struct Prefetch(Child);
 
@@ -27,13 +28,6 @@ impl Prefetch {
         let mut harness = harness(root);
         harness.args(["--broker", "ottla", "--tier", tier.name(), "--prepare"]);
         harness.stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok().map(Self)
-    }
-
-    pub fn wait(mut self) {
-        if let Ok(None) = self.0.try_wait() {
-            println!("waiting for the downloads and builds of the clients");
-        }
-        let _ = self.0.wait();
     }
 }
 
@@ -57,18 +51,29 @@ pub fn suites(root: &Path) -> Result<Vec<(String, String)>, String> {
     Ok(names.map(|(tier, name)| (tier.to_owned(), name.trim().to_owned())).collect())
 }
 
-/// Runs `tests-clients/run.py` with these arguments. `suites`, if given, replaces the suites that they select.
-pub fn clients(root: &Path, arguments: &str, suites: Option<&str>, broker: &Path) -> Result<Outcome, String> {
-    let file = target_directory(root).join(format!("clients-{}.json", std::process::id()));
-    let mut harness = harness(root);
-    harness.args(arguments.split(' ')).args(suites.into_iter().flat_map(|suites| ["--only", suites]));
-    let ended = execute(harness.arg("--ottla-binary").arg(broker).arg("--summary").arg(&file));
-    let summary = fs::read(&file).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+/// Runs `tests-clients/run.py` with these arguments. `command_tests` is the program with the tests of `cli`, if it is
+/// built. The suite that runs it would otherwise ask Cargo, and wait for the lock that another job holds.
+pub fn clients(
+    shell: &mut JobShell,
+    arguments: &str,
+    broker: &Path,
+    command_tests: Option<&Path>,
+) -> Result<Outcome, String> {
+    let file = shell.log.with_extension(format!("{}.json", std::process::id()));
+    let mut harness = harness(&shell.root);
+    harness.args(arguments.split(' ')).arg("--ottla-binary").arg(broker).arg("--summary").arg(&file);
+    harness.envs(command_tests.map(|program| ("OTTLA_COMMAND_TESTS", program)));
+    // The harness has a timeout for each suite, and stops the suite's nodes when it expires.
+    shell.lift_timeout();
+    let ended = shell.run(&mut harness);
+
+    let summary: Value = fs::read(&file).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
     let _ = fs::remove_file(&file); // The summary file is missing if the harness has crashed.
-    let outcome = outcome_of(&summary.unwrap_or_default());
+
+    let outcome = outcome_of(&summary);
     match ended {
         Err(problem) if outcome.failed.is_empty() => Err(problem),
-        _ if outcome.times.is_empty() => Err(format!("tests-clients/run.py {arguments} has run no suite")),
+        _ if summary["suites"][0].is_null() => Err(format!("tests-clients/run.py {arguments} has run no suite")),
         _ => Ok(outcome),
     }
 }
@@ -78,8 +83,6 @@ fn outcome_of(summary: &Value) -> Outcome {
     let mut outcome = Outcome::default();
     for suite in summary["suites"].as_array().into_iter().flatten() {
         let name = text(&suite["name"]);
-        let seconds = suite["seconds"].as_f64().unwrap_or_default().round() as u64;
-        outcome.times.push((seconds, format!("{name} against {}", text(&summary["broker"]))));
         if suite["not run"] != "" {
             outcome.skipped.push(format!("{name}: {}", text(&suite["not run"])));
         }
@@ -109,27 +112,26 @@ pub fn package(root: &Path, arguments: &[String]) -> ExitCode {
 }
 
 /// Runs ruff on the files that `ruff.toml` does not exclude, and mypy on those of them that are not tests.
-pub fn lint(root: &Path) -> Result<String, String> {
-    let environment = root.join("target/cache/linters");
-    let tool = |name: &str| command(root, environment.join("bin").join(name));
-    if !environment.join("bin/pip").exists() {
-        execute(command(root, "python3").args(["-m", "venv"]).arg(&environment))?;
+pub fn lint(shell: &mut JobShell) -> Result<String, String> {
+    let environment = shell.root.join("target/cache/linters");
+    let [pip, ruff, mypy] = ["pip", "ruff", "mypy"].map(|name| environment.join("bin").join(name));
+    if !pip.exists() {
+        shell.run(shell.command("python3").args(["-m", "venv"]).arg(&environment))?;
     }
-    execute(tool("pip").args(["install", "--quiet", "--disable-pip-version-check"]).args(LINTERS))?;
-    execute(tool("ruff").args(["check", "--no-cache"]))?;
-    let listed = output_of(tool("ruff").args(["check", "--show-files"]))?;
-    let files: Vec<&str> = listed.lines().filter(|file| file.ends_with(".py")).collect();
-    let sources: Vec<&&str> = files.iter().filter(|file| !file.contains("/tests-clients/")).collect();
-    if !sources.is_empty() {
-        let options = ["--strict", "--follow-imports=silent", "--allow-untyped-calls", "--cache-dir=target/mypy"];
-        execute(tool("mypy").env("MYPYPATH", "tests-clients").args(options).args(&sources))?;
-    }
-    Ok(format!("ruff has checked {} files, and mypy {}", files.len(), sources.len()))
+    shell.run(
+        shell.command(pip).args(["install", "--quiet", "--disable-pip-version-check", "--no-compile"]).args(LINTERS),
+    )?;
+
+    shell.run(shell.command(&ruff).args(["check", "--no-cache"]))?;
+
+    let listed = shell.run(shell.command(&ruff).args(["check", "--show-files"]))?;
+    let sources = listed.lines().filter(|file| file.ends_with(".py") && !file.contains("/tests-clients/"));
+    let options = ["--strict", "--follow-imports=silent", "--allow-untyped-calls", "--cache-dir=target/mypy"];
+    shell.run(shell.command(mypy).env("MYPYPATH", "tests-clients").args(options).args(sources))
 }
 
-pub fn lint_javascript(root: &Path) -> Result<String, String> {
-    execute(command(root, "python3").arg("tests-clients/console/lint.py"))?;
-    Ok("tsc has checked the console and the examples, and oxlint also the tests".to_owned())
+pub fn lint_javascript(shell: &mut JobShell) -> Result<String, String> {
+    shell.run(shell.command("python3").arg("tests-clients/console/lint.py"))
 }
 
 #[cfg(test)]
@@ -154,6 +156,5 @@ mod tests {
         assert_eq!(outcome.passed, 1);
         assert_eq!(outcome.failed, ["kcat/acks: why"]);
         assert_eq!(outcome.skipped, ["java: no java", "kcat/acks: why"]);
-        assert_eq!(outcome.times[1], (3, "kcat against ottla".to_owned()));
     }
 }

@@ -7,8 +7,6 @@ pub struct Outcome {
     pub failed: Vec<String>,
     /// The name of each test that could not run, with the reason.
     pub skipped: Vec<String>,
-    /// The seconds of suites and of slow tests, for the summary.
-    pub times: Vec<(u64, String)>,
 }
 
 impl Outcome {
@@ -28,7 +26,6 @@ impl Outcome {
         self.passed += other.passed;
         self.failed.extend(other.failed);
         self.skipped.extend(other.skipped);
-        self.times.extend(other.times);
     }
 
     pub fn totals(&self) -> String {

@@ -5,10 +5,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::{
-    cargo_metadata, config_test_coverage, console_files, doc_links, import_cycles, planted_bug_form,
-    unlisted_test_files,
-};
+use crate::{cargo_metadata, console_files, doc_links, import_cycles, planted_bug_form, unlisted_test_files};
 
 /// The layers, bottom up. A crate may use only crates of lower layers (ARCHITECTURE.md).
 const LAYERS: &[&[&str]] = &[
@@ -91,7 +88,6 @@ pub fn run(root: &Path) -> Result<String, String> {
     for package in metadata["packages"].as_array().into_iter().flatten() {
         unlisted_test_files::check(root, package, &mut findings)?;
     }
-    config_test_coverage::check(root, &mut findings)?;
     console_files::check(root, &mut findings)?;
     doc_links::check(root, &mut findings)?;
     let mut files = 0;

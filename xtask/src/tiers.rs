@@ -1,16 +1,15 @@
 //! What `cargo xtask test`, `ci` and `long` run. This file has only tables; `step_runner.rs` runs them, and
 //! `tests-clients/harness/tiers.py` has the tier of each client suite.
-use std::path::Path;
-
-use crate::{licences, python_steps, tidy};
+use crate::job::JobShell;
+use crate::{licences, python_steps, shipped_features, tidy};
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Tier {
-    /// The README's test command. It needs only Rust, a C compiler and Python, and takes 15 minutes on two cores.
+    /// The README's test command. It needs only Rust, a C compiler and Python.
     Test,
-    /// What `.ci/run` runs after `Test`, with the same build. Both together take at most 40 minutes.
+    /// What `.ci/run` runs after `Test`, with the same build.
     Ci,
-    /// All slower tests. They use the optimised builds, and each step is a part of at most 30 minutes on two cores.
+    /// All slower tests. They use the optimised builds, and run in parts.
     Long,
 }
 
@@ -23,11 +22,11 @@ impl Tier {
         }
     }
 
-    pub fn steps(self) -> &'static [Step] {
+    pub fn steps(self) -> Vec<&'static Step> {
         match self {
-            Tier::Test => TEST,
-            Tier::Ci => CI,
-            Tier::Long => LONG,
+            Tier::Test => TEST.iter().collect(),
+            Tier::Ci => CI.iter().collect(),
+            Tier::Long => LONG.iter().map(|part| &part.1).collect(),
         }
     }
 }
@@ -45,91 +44,92 @@ impl Step {
     }
 }
 
-/// A set of client suites that `long` divides into parts.
-#[derive(Clone, Copy, PartialEq)]
-pub enum Suites {
-    /// The suites of the tier `long`.
-    Long,
-    /// All suites of `operations/`, in their long variants.
-    FullOperations,
-}
+/// A step of `long`, after its budget: the minutes that it may take on two cores, without builds.
+pub struct Part(pub u64, pub Step);
 
-impl Suites {
-    /// Selects the suites of the part with these prefixes from `all`, which has tiers and names. A suite is in the first
-    /// part that has a prefix of its name.
-    pub fn of_part<'a>(self, prefixes: &[&str], all: &'a [(String, String)]) -> Vec<&'a str> {
-        let part_of = |name: &str| {
-            LONG.iter().flat_map(|step| step.2).find_map(|action| match action {
-                SomeClients(suites, part) if *suites == self && part.iter().any(|it| name.starts_with(it)) => {
-                    Some(*part)
-                }
-                _ => None,
-            })
-        };
-        let is_member = |(tier, name): &&(String, String)| match self {
-            Suites::Long => tier == "long",
-            Suites::FullOperations => name.starts_with("operations-"),
-        };
-        all.iter()
-            .filter(is_member)
-            .map(|(_, name)| name.as_str())
-            .filter(|name| part_of(name) == Some(prefixes))
-            .collect()
+impl Part {
+    pub fn minutes(&self) -> u64 {
+        self.0
+    }
+
+    pub fn name(&self) -> &'static str {
+        self.1.0
     }
 }
 
+/// Selects the suites of the part of `long` with these prefixes from `all`, which has tiers and names. A suite is in the
+/// first part that has a prefix of its name.
+pub fn suites_of_part<'a>(prefixes: &[&str], all: &'a [(String, String)]) -> Vec<&'a str> {
+    let part_of = |name: &str| {
+        Tier::Long.steps().iter().flat_map(|step| step.2).find_map(|action| match action {
+            SomeClients(part) if part.iter().any(|prefix| name.starts_with(prefix)) => Some(*part),
+            _ => None,
+        })
+    };
+
+    let of_long = all.iter().filter(|(tier, _)| tier == "long").map(|(_, name)| name.as_str());
+    of_long.filter(|name| part_of(name) == Some(prefixes)).collect()
+}
+
 pub enum Action {
-    Check(fn(&Path) -> Result<String, String>),
+    Check(fn(&mut JobShell) -> Result<String, String>),
     Cargo(&'static str),
     /// Builds the tests, the broker and the simulator. Every action that needs them builds them too.
     Build,
-    BuildBroker,
-    BuildSimulator,
     RustTests(Group),
     /// Runs once more the Rust tests whose names contain the word, with variables that make them longer or give them new
     /// seeds. `{from}` stands for the first seed of the run, and `{eighth}` for a number from 1 to 8 that depends on it.
     LongerRustTests(&'static str, &'static [(&'static str, &'static str)]),
-    /// Arguments of `sim`. `{seeds}`, `{clusters}`, `{from}` and `{progress}` stand for the options of `long`.
+    /// Arguments of `sim`.
     Simulate(&'static str),
+    /// Runs new seeds for this many seconds, with these arguments of `sim`.
+    NewSeeds(u64, &'static str),
     /// Arguments of `sim` that plant a bug. Some seed must fail with the bug, and pass without it.
     FindBug(&'static str),
     /// Repeats this tier's lines of `xtask/failed-seeds.txt`.
     FailedSeeds,
-    /// Arguments of `tests-clients/run.py`.
-    Clients(&'static str),
+    /// The client suites of this tier, each as a job of its own.
+    Clients,
+    /// Runs this client suite against Apache Kafka.
+    ClientsOfKafka(&'static str),
     /// The client suites whose names begin with one of these prefixes, unless an earlier part has them.
-    SomeClients(Suites, &'static [&'static str]),
-    /// Compares the instructions of the hot paths with the agreed figures.
-    Instructions,
-    /// Compares the instructions of a replicated produce beside few and beside many idle partitions.
-    IdleInstructions,
+    SomeClients(&'static [&'static str]),
+    /// Runs these client suites in their long variants, and with clusters of random shapes.
+    FullClients(&'static [&'static str]),
+    /// A program that counts the broker's instructions, and its option for the binary.
+    CountInstructions(&'static str),
 }
 
 use Action::{
-    Build, BuildBroker, BuildSimulator, Cargo, Check, Clients, FailedSeeds, FindBug, IdleInstructions, Instructions,
-    LongerRustTests, RustTests, Simulate, SomeClients,
+    Build, Cargo, Check, Clients, ClientsOfKafka, CountInstructions, FailedSeeds, FindBug, FullClients,
+    LongerRustTests, NewSeeds, RustTests, Simulate, SomeClients,
 };
 
 #[rustfmt::skip]
 const TEST: &[Step] = &[
     Step("format", "rustfmt changes nothing", &[Cargo("fmt --all --check")]),
-    Step("tidy", "layers, banned names, links, and every test is in a tier", &[Check(tidy::run), Check(python_steps::check_tiers)]),
+    Step("tidy", "layers, banned names, links, and every test is in a tier", &[Check(|shell| tidy::run(&shell.root)), Check(|shell| python_steps::check_tiers(&shell.root))]),
     Step("build", "the tests, the broker and the simulator", &[Build]),
     Step("unit", "Rust tests that need no other program", &[RustTests(Group::Unit)]),
     Step("simulation", "brokers and clusters that are killed and lose power", &[
-        Simulate("seeds --count 4"),
-        Simulate("clusters --count 2 --share-groups --streams-groups"),
-        Simulate("operators --count 8"),
+        Simulate("seeds --count 1"),
+        Simulate("clusters --count 1 --share-groups --streams-groups"),
+        Simulate("operators --count 4"),
     ]),
-    Step("clients", "librdkafka against one broker and against three", &[Clients("--broker ottla --tier test")]),
+    Step("clients", "librdkafka against one broker and against three", &[Clients]),
 ];
 
 #[rustfmt::skip]
 const CI: &[Step] = &[
-    Step("licences", "all licences are permissive", &[Check(licences::run)]),
+    Step("licences", "all licences are permissive", &[Check(|shell| licences::run(&shell.root))]),
     Step("python", "ruff and mypy find nothing", &[Check(python_steps::lint)]),
     Step("javascript", "tsc and oxlint find nothing", &[Check(python_steps::lint_javascript)]),
     Step("clippy", "clippy finds nothing", &[Cargo("clippy --profile ci --workspace --all-targets -- -D warnings")]),
+    // With `--workspace`, Cargo merges the features of `sim` into every crate: planted bugs, and other types of locks.
+    Step("shipped", "the binary compiles with the features that ship, which include none for tests", &[
+        Cargo("check --profile ci --package ottla"),
+        Check(shipped_features::check),
+    ]),
     Step("exhaustive", "the Rust tests that take longest: crashes, corruption and replays", &[RustTests(Group::Exhaustive)]),
     Step("system", "Rust tests that need strace or mount namespaces, and a cluster that pauses at random", &[RustTests(Group::System)]),
     Step("portable", "the fallbacks of `env` for macOS pass its tests", &[
@@ -138,7 +138,7 @@ const CI: &[Step] = &[
     ]),
     Step("oracle", "Apache Kafka gives the same results", &[
         RustTests(Group::Oracle),
-        Clients("--broker kafka --only ottla-commands"),
+        ClientsOfKafka("ottla-commands"),
     ]),
     Step("cluster-bugs", "the simulation of clusters finds the quickest planted bugs of replication", &[
         FindBug("clusters --count 40 --failovers --shape plain --bug FetchBeforeSync"),
@@ -156,7 +156,9 @@ const CI: &[Step] = &[
         FindBug("operators --from 100 --count 20 --shape colocated --bug ClockMajorityOfResponders"),
     ]),
     Step("simulation", "more brokers and clusters", &[
-        Simulate("seeds --from 5 --count 2"),
+        Simulate("seeds --from 2 --count 5"),
+        Simulate("clusters --from 2 --count 1 --share-groups --streams-groups"),
+        Simulate("operators --from 5 --count 4"),
         Simulate("clusters --count 2 --transactions"),
         Simulate("clusters --count 2 --failovers"),
         Simulate("clusters --from 3 --count 2 --failovers --idle-partitions --strikes 5"),
@@ -196,49 +198,48 @@ const CI: &[Step] = &[
         FindBug("tiering --tables --count 4 --incidents 1 --only store-errors --shape plain --bug PositionsOverwritten"),
         FindBug("tiering --tables --count 4 --incidents 1 --only restore --shape plain --bug SkipLeaderEpochCheck"),
     ]),
-    Step("idle-partitions", "a replicated produce takes no more instructions beside 10,000 idle partitions", &[IdleInstructions]),
-    Step("clients", "each client family, Kafka's recorded responses, operations", &[Clients("--broker ottla --tier ci")]),
+    Step("idle-partitions", "a replicated produce takes no more instructions beside 10,000 idle partitions", &[
+        CountInstructions("bench/idle_instructions.py --ottla-binary"),
+    ]),
+    Step("clients", "each client family, Kafka's recorded responses, operations", &[Clients]),
 ];
 
 #[rustfmt::skip]
-const LONG: &[Step] = &[
-    Step("build/simulator", "the optimised simulator", &[BuildSimulator]),
-    Step("build/broker", "the release binary", &[BuildBroker]),
-    Step("build/tests", "the Rust tests", &[Build]),
-    Step("failed-seeds", "the seeds that have failed before", &[FailedSeeds]),
-    Step("seeds", "new seeds of one broker", &[Simulate("seeds --from {from} --count {seeds} {progress}")]),
-    Step("clusters/records", "new seeds of clusters", &[Simulate("clusters --from {from} --count {clusters}")]),
-    Step("clusters/groups", "the same with share groups and streams groups", &[
-        Simulate("clusters --from {from} --count {clusters} --share-groups --streams-groups"),
-    ]),
-    Step("clusters/transactions", "the same with transactions", &[Simulate("clusters --from {from} --count {clusters} --transactions")]),
-    Step("clusters/failovers", "the same with many changes of leaders and ISRs", &[
-        Simulate("clusters --from {from} --count {clusters} --failovers"),
-        Simulate("clusters --from {from} --count {clusters} --failovers --idle-partitions"),
-    ]),
-    Step("clusters/large", "the same with 100 brokers", &[Simulate("clusters --from {from} --count 6 --brokers 100 --strikes 16")]),
-    Step("operators/incidents", "new seeds of clusters with an operator", &[Simulate("operators --from {from} --count {seeds}")]),
-    Step("operators/moves", "the same while replicas move", &[Simulate("operators --from {from} --count {clusters} --moves")]),
-    Step("operator-bugs", "scripted incidents find the planted bugs of elections and the cluster time that need a rare sequence", &[
+pub const LONG: &[Part] = &[
+    Part(2, Step("failed-seeds", "the seeds that have failed before", &[FailedSeeds])),
+    Part(3, Step("seeds", "new seeds of one broker", &[NewSeeds(180, "seeds")])),
+    Part(2, Step("clusters/records", "new seeds of clusters", &[NewSeeds(120, "clusters")])),
+    Part(2, Step("clusters/groups", "the same with share groups and streams groups", &[
+        NewSeeds(120, "clusters --share-groups --streams-groups"),
+    ])),
+    Part(2, Step("clusters/transactions", "the same with transactions", &[NewSeeds(120, "clusters --transactions")])),
+    Part(2, Step("clusters/failovers", "the same with many changes of leaders and ISRs", &[
+        NewSeeds(120, "clusters --failovers"),
+        NewSeeds(120, "clusters --failovers --idle-partitions"),
+    ])),
+    Part(2, Step("clusters/large", "the same with 100 brokers", &[NewSeeds(120, "clusters --brokers 100 --strikes 16")])),
+    Part(2, Step("operators/incidents", "new seeds of clusters with an operator", &[NewSeeds(120, "operators")])),
+    Part(2, Step("operators/moves", "the same while replicas move", &[NewSeeds(120, "operators --moves")])),
+    Part(1, Step("operator-bugs", "scripted incidents find the planted bugs of elections and the cluster time that need a rare sequence", &[
         FindBug("operators --count 4 --incident crowded-machine --shape plain --bug ClockVotePerNode"),
         FindBug("operators --count 4 --incident durability-switch --shape plain --bug ForgetEarlierDurability"),
         FindBug("operators --count 4 --incident clocks-in-turn --shape plain --bug JumpOnStaleClocks"),
         FindBug("operators --count 4 --incident old-copy --shape plain --bug OldCopyBeatsUncleanElection"),
-    ]),
-    Step("registry/clusters", "new seeds of clusters with clients of the schema registry", &[
-        Simulate("clusters --from {from} --count {clusters} --registry"),
-        Simulate("clusters --from {from} --count {clusters} --registry --failovers"),
-    ]),
-    Step("registry/operators", "the same with an operator", &[
-        Simulate("operators --from {from} --count {seeds} --registry"),
-        Simulate("operators --from {from} --count {clusters} --registry --moves"),
-        Simulate("operators --from {from} --count 40 --incident lost-registrations"),
-        Simulate("operators --from {from} --count 40 --incident lost-reservations"),
+    ])),
+    Part(2, Step("registry/clusters", "new seeds of clusters with clients of the schema registry", &[
+        NewSeeds(120, "clusters --registry"),
+        NewSeeds(120, "clusters --registry --failovers"),
+    ])),
+    Part(2, Step("registry/operators", "the same with an operator", &[
+        NewSeeds(120, "operators --registry"),
+        NewSeeds(120, "operators --registry --moves"),
+        NewSeeds(30, "operators --incident lost-registrations"),
+        NewSeeds(30, "operators --incident lost-reservations"),
         FindBug("operators --count 4 --incident lost-registrations --shape plain --bug IgnoreReservedIds"),
-    ]),
-    Step("tiering/seeds", "new seeds of clusters with tiered storage", &[Simulate("tiering --from {from} --count {clusters}")]),
+    ])),
+    Part(3, Step("tiering/seeds", "new seeds of clusters with tiered storage", &[NewSeeds(180, "tiering")])),
     // A test of `controller` finds `SpaceOfNewReplica`.
-    Step("tiering/upload-bugs", "they find the planted bugs of uploads and remote reads", &[
+    Part(2, Step("tiering/upload-bugs", "they find the other planted bugs of uploads and remote reads", &[
         FindBug("tiering --count 20 --incidents 1 --only store-outage --shape plain --bug AbortedByMarker"),
         FindBug("tiering --count 20 --incidents 1 --only lost-responses --shape plain --bug DeleteAfterUnknownOutcome"),
         FindBug("tiering --count 40 --incidents 2 --only store-errors --shape plain --bug EntryBeforeObject"),
@@ -248,9 +249,8 @@ const LONG: &[Step] = &[
         FindBug("tiering --count 20 --incidents 1 --only store-outage --shape plain --bug StoreErrorAsOutOfRange"),
         FindBug("tiering --count 30 --incidents 1 --only zombie --shape plain --bug SweepIgnoresEpochs"),
         FindBug("tiering --count 20 --incidents 1 --only crash --shape plain --bug SweepIgnoresPages"),
-        FindBug("tiering --count 20 --incidents 1 --only store-outage --shape plain --bug UploadToHighWatermark"),
-    ]),
-    Step("tiering/restore-bugs", "the same for the planted bugs of ownership, rollbacks and restores", &[
+    ])),
+    Part(2, Step("tiering/restore-bugs", "the same for the planted bugs of ownership, rollbacks and restores", &[
         FindBug("tiering --count 30 --incidents 1 --only conflict --shape plain --bug DeleteLocalWithoutFit"),
         FindBug("tiering --count 30 --incidents 1 --only conflict --shape plain --bug FitByEpochsAlone"),
         FindBug("tiering --count 30 --incidents 1 --only restore --shape plain --bug KeepOffsetsOverRestore"),
@@ -258,133 +258,120 @@ const LONG: &[Step] = &[
         FindBug("tiering --count 20 --incidents 1 --only copied-cluster --shape plain --bug NoOwnershipWait"),
         FindBug("tiering --count 20 --incidents 1 --only copied-cluster --shape plain --bug PermitFromOldToken"),
         FindBug("tiering --count 60 --incidents 1 --only restore,store-errors --shape plain --bug ReportWithoutClaim"),
-        FindBug("tiering --count 20 --incidents 1 --only restore --shape plain --bug ReportWithoutHead"),
-    ]),
-    Step("tables/upkeep", "a table stays small through 10,000 commits", &[RustTests(Group::TableUpkeep)]),
-    Step("tables/seeds", "new seeds of clusters with Iceberg tables", &[Simulate("tiering --tables --from {from} --count 200 --incidents 1")]),
-    Step("tables/bugs", "they find the planted bugs of the table writer", &[
+    ])),
+    Part(2, Step("tables/upkeep", "a table stays small through 10,000 commits", &[RustTests(Group::TableUpkeep)])),
+    Part(2, Step("tables/seeds", "new seeds of clusters with Iceberg tables", &[NewSeeds(120, "tiering --tables --incidents 1")])),
+    Part(2, Step("tables/bugs", "they find the other planted bugs of the table writer", &[
         FindBug("tiering --tables --count 30 --incidents 2 --only store-errors --shape plain --bug DeleteFilesAfterTimeout"),
         FindBug("tiering --tables --count 20 --incidents 5 --only store-errors --without store-errors --shape plain --bug ExpiryDeletesSharedFile"),
         FindBug("tiering --tables --count 20 --incidents 1 --only store-errors --shape plain --bug PositionsInSecondCommit"),
-        FindBug("tiering --tables --count 20 --incidents 1 --only store-errors --shape plain --bug PositionsOverwritten"),
         FindBug("tiering --tables --count 30 --incidents 1 --only zombie --shape plain --bug RetryWithoutComparingPositions"),
-        FindBug("tiering --tables --count 20 --incidents 1 --only restore --shape plain --bug SkipLeaderEpochCheck"),
         FindBug("tiering --tables --count 20 --incidents 1 --only registry-outage --shape plain --bug UnavailableRegistryIsUnknownId"),
-    ]),
-    Step("balancing", "new seeds of clusters that grow, shrink and heal", &[Simulate("balancing --from {from} --count 40")]),
-    Step("balancing-bugs", "these scenarios find every planted bug of healing, balancing and catch-up", &[
+    ])),
+    Part(3, Step("balancing", "new seeds of clusters that grow, shrink and heal", &[NewSeeds(180, "balancing")])),
+    Part(1, Step("balancing-bugs", "these scenarios find the other planted bugs of healing, balancing and catch-up", &[
         FindBug("balancing --count 20 --scenario steady-producers --shape plain --bug BaselineDuringCatchUp"),
-        FindBug("balancing --count 20 --scenario followers-die --shape plain --bug CompleteBelowMinIsr"),
         FindBug("balancing --count 20 --scenario huge-partition --shape plain --bug CountCatchUpAsLoad"),
         FindBug("balancing --count 20 --scenario stray-logs --shape plain --bug DropStrayAtOnce"),
-        FindBug("balancing --count 20 --scenario wrong-clock --shape plain --bug HealByWallClock"),
         FindBug("balancing --count 20 --scenario rack-down --shape plain --bug HealInRackOutage"),
-        FindBug("balancing --count 20 --scenario one-way-split --shape plain --bug HealInSplit"),
-        FindBug("balancing --count 20 --scenario unequal-disks --shape plain --bug IgnoreIncomingBytes"),
-        FindBug("balancing --count 20 --scenario rolling-restarts --shape plain --bug KeepLeaseInMemory"),
         FindBug("balancing --count 20 --scenario disk-stalls --shape plain --bug MonitorWaitsForDisk"),
         FindBug("balancing --count 20 --scenario huge-partition --shape plain --bug NoCatchUpFloor"),
         FindBug("balancing --count 20 --scenario balance-command --shape plain --bug NoHysteresis"),
-        FindBug("balancing --count 20 --scenario controller-dies --shape plain --bug OwnershipInLaterBatch"),
-        FindBug("balancing --count 20 --scenario late-return --shape plain --bug ReassignWithoutLeader"),
         FindBug("balancing --count 20 --scenario lost-quorum --shape plain --bug RecoveryTrustsOldIsr"),
         FindBug("balancing --count 20 --scenario lost-quorum --shape plain --bug RecoveryWithoutGaps"),
-        FindBug("balancing --count 20 --scenario cancelled-drain --shape plain --bug RemoveBeforeAdd"),
         FindBug("balancing --count 20 --scenario all-disks-stall --shape plain --bug ResignWithoutEvidence"),
         FindBug("balancing --count 20 --scenario unequal-disks --shape plain --bug SpaceByBroker"),
         FindBug("balancing --count 20 --scenario throttle --shape plain --bug ThrottleCountingFollower"),
-    ]),
-    Step("test-bugs", "the Rust tests find their planted bugs", &[RustTests(Group::PlantedBugs)]),
-    Step("bugs", "the simulation of one broker finds every planted bug", &[Simulate("bugs --count 20")]),
-    Step("group-bugs", "the simulation of clusters finds every planted bug of groups", &[
+    ])),
+    Part(3, Step("test-bugs", "the Rust tests find their planted bugs", &[RustTests(Group::PlantedBugs)])),
+    Part(10, Step("bugs", "the simulation of one broker finds every planted bug", &[Simulate("bugs --count 20")])),
+    Part(1, Step("group-bugs", "the simulation of clusters finds every planted bug of groups", &[
         FindBug("clusters --count 40 --share-groups --shape plain --group-bug AcknowledgedUnwritten"),
         FindBug("clusters --count 40 --share-groups --shape plain --group-bug AcquiredIsFree"),
         FindBug("clusters --count 40 --share-groups --shape plain --group-bug HolesArePassed"),
         FindBug("clusters --count 40 --share-groups --shape plain --group-bug ReleaseForgetsDelivery"),
         FindBug("clusters --count 40 --streams-groups --shape plain --group-bug TargetFreesTasks"),
-    ]),
+    ])),
     // The other bugs of `sim clusters --bug` need rare timing, and no seed is known to find them. Each has a direct
     // test in `replication` or `controller`, and a `planted_bug` test that shows that it fails with the bug.
-    Step("cluster-bugs/leaders", "the simulation of clusters finds the planted bugs of leaders", &[
-        FindBug("clusters --count 200 --failovers --shape plain --bug IgnoreFollowerWithoutFetch"),
+    Part(2, Step("cluster-bugs/leaders", "the simulation of clusters finds the other planted bugs of leaders", &[
         FindBug("clusters --count 200 --failovers --shape plain --bug IgnoreJoiningFollower"),
-        FindBug("clusters --count 200 --failovers --shape plain --bug IgnoreLeaderSync"),
-        FindBug("clusters --count 200 --failovers --shape plain --bug IgnoreLeavingFollower"),
-        FindBug("clusters --count 200 --failovers --shape plain --bug IgnoreMinIsr"),
         FindBug("clusters --count 200 --failovers --shape plain --bug KeepLeadershipOverRestart"),
         FindBug("clusters --count 200 --failovers --shape plain --bug KeepPendingIsr"),
         FindBug("clusters --count 200 --failovers --shape plain --bug TrustRestoredDisk"),
-    ]),
-    Step("cluster-bugs/followers", "the same for the planted bugs of followers", &[
-        FindBug("clusters --count 200 --failovers --shape plain --bug FetchBeforeSync"),
+    ])),
+    Part(2, Step("cluster-bugs/followers", "the same for the planted bugs of followers", &[
         FindBug("clusters --count 200 --failovers --shape plain --bug KeepEmptyEpochs"),
         FindBug("clusters --count 200 --failovers --shape plain --bug OmitLastFetchedEpoch"),
         FindBug("clusters --count 200 --shape plain --bug ServeFollowerLogEnd"),
-        FindBug("clusters --count 200 --failovers --shape plain --bug SkipDivergenceCheck"),
-    ]),
-    Step("churn", "the live heap of three nodes while clients, groups and topics come and go", &[RustTests(Group::Churn)]),
-    Step("fuzz", "half a minute for each parser of files, SASL and TLS", &[
+    ])),
+    Part(1, Step("churn", "the live heap of three nodes while clients, groups and topics come and go", &[RustTests(Group::Churn)])),
+    Part(4, Step("fuzz", "half a minute for each parser of files, SASL and TLS", &[
         LongerRustTests(" fuzz::", &[("OTTLA_FUZZ_SECONDS", "30"), ("OTTLA_FUZZ_SEED", "{from}")]),
         LongerRustTests("::fuzz::", &[("OTTLA_FUZZ_SECONDS", "30"), ("OTTLA_FUZZ_SEED", "{from}")]),
-    ]),
-    Step("races", "a real cluster that pauses at random locks, for ten minutes", &[
+    ])),
+    Part(11, Step("races", "a real cluster that pauses at random locks, for ten minutes", &[
         LongerRustTests("ottla races::a_cluster", &[("OTTLA_RACE_SECONDS", "600")]),
-    ]),
-    Step("quorum", "more seeds of the metadata quorum", &[
+    ])),
+    Part(4, Step("quorum", "more seeds of the metadata quorum", &[
         LongerRustTests("quorum kraft::state_machine::tests::", &[("OTTLA_QUORUM_SEEDS", "2000"), ("OTTLA_SEED", "{from}")]),
         LongerRustTests("quorum kraft::random_faults::", &[("OTTLA_QUORUM_SEEDS", "400"), ("OTTLA_SEED", "{from}")]),
-    ]),
-    Step("oracle", "more histories of the controller beside Kafka's", &[
+    ])),
+    Part(2, Step("oracle", "more histories of the controller beside Kafka's", &[
         LongerRustTests("controller tests::random_scenarios::kafka_decides", &[("OTTLA_ORACLE_SEEDS", "400")]),
-    ]),
-    Step("corruption", "a new sample of flipped bits and truncated files, and an eighth of all of them", &[
+    ])),
+    Part(4, Step("corruption", "a new sample of flipped bits and truncated files, and an eighth of all of them", &[
         LongerRustTests("storage corruption::", &[("OTTLA_DAMAGE_SEED", "{from}")]),
         LongerRustTests("storage corruption::", &[("OTTLA_DAMAGE", "{eighth}/8"), ("OTTLA_DAMAGE_SEED", "{from}")]),
-    ]),
-    Step("crashes/storage", "more and new crashes of the log engine", &[
+    ])),
+    Part(3, Step("crashes/storage", "more and new crashes of the log engine", &[
         LongerRustTests("storage crash_enumeration::", &[("OTTLA_ENUMERATION", "4"), ("OTTLA_SEED", "{from}")]),
         LongerRustTests("storage compacted_transactions::", &[("OTTLA_ENUMERATION", "10")]),
-    ]),
-    Step("crashes/takeover", "more and new crashes of an adoption and a give-back", &[
+    ])),
+    Part(3, Step("crashes/takeover", "more and new crashes of an adoption and a give-back", &[
         LongerRustTests("takeover conversion::crash_enumeration::", &[("OTTLA_ENUMERATION", "10"), ("OTTLA_SEED", "{from}")]),
-    ]),
-    Step("threads", "more rounds of the log engine on real threads", &[LongerRustTests("storage concurrency::", &[("OTTLA_THREADS", "100")])]),
-    Step("instructions", "a request costs no more than bench/instructions.toml says", &[Instructions]),
-    Step("clients/librdkafka", "librdkafka's own tests, against the release binary", &[SomeClients(Suites::Long, &["librdkafka-own"])]),
-    Step("clients/own-tests", "the own tests of other clients", &[SomeClients(Suites::Long, &["kafka-python-own", "rdkafka-own", "rskafka-own"])]),
-    Step("clients/frameworks", "Connect, Streams, Flink, Spark and schema registries", &[
-        SomeClients(Suites::Long, &["connect-", "streams-", "flink", "spark", "schema-registry", "karapace"]),
-    ]),
-    Step("clients/flights", "real data through four clients", &[SomeClients(Suites::Long, &["flights"])]),
-    Step("clients/load", "memory and speed under load", &[SomeClients(Suites::Long, &["churn", "events", "growth", "hostile"])]),
-    Step("clients/handover", "handovers to and from Kafka, and new feature levels", &[SomeClients(Suites::Long, &["handover", "new-levels"])]),
-    Step("clients/upgrade-671052f8", "the upgrade from 671052f8", &[SomeClients(Suites::Long, &["operations-upgrade_671052f8"])]),
-    Step("clients/upgrade", "the upgrade from c9a428c", &[SomeClients(Suites::Long, &["operations-upgrade"])]),
-    Step("clients/containers", "the chart and the Debian package without their runtimes", &[SomeClients(Suites::Long, &["containers-", "packages-debian"])]),
-    Step("runtimes/docker", "the image under a Docker engine, with Compose and Testcontainers", &[
-        SomeClients(Suites::Long, &["runtimes-docker", "runtimes-testcontainers"]),
-    ]),
-    Step("runtimes/kubernetes", "the chart on a kubelet", &[SomeClients(Suites::Long, &["runtimes-kubernetes"])]),
-    Step("runtimes/systemd", "the Debian package under systemd", &[SomeClients(Suites::Long, &["runtimes-systemd"])]),
-    Step("runtimes/arm64", "the portable binary for arm64 under qemu", &[SomeClients(Suites::Long, &["packages-arm64"])]),
-    Step("clients/portable", "the portable binary", &[SomeClients(Suites::Long, &["packages-portable"])]),
-    Step("clients/cargo", "`cargo install`", &[SomeClients(Suites::Long, &["packages-cargo"])]),
-    Step("clients/takeover-releases", "takeovers from Kafka 4.0, 4.1 and 4.4", &[SomeClients(Suites::Long, &["takeover-4."])]),
-    Step("clients/takeover-faults", "takeovers with security, and with killed controllers", &[
-        SomeClients(Suites::Long, &["takeover-secured", "takeover-killed"]),
-    ]),
-    Step("clients/kerberos", "Kerberos with a real KDC, and a takeover with it", &[
-        SomeClients(Suites::Long, &["operations-kerberos", "takeover-kerberos", "takeover-kerberos-4.4"]),
-    ]),
-    Step("clients/takeover-variants", "takeovers with empty directories, their end, and Kafka alone", &[
-        SomeClients(Suites::Long, &["takeover-empty", "takeover-finish", "takeover-baseline"]),
-    ]),
-    Step("clients/takeover-aged-3.9", "a takeover of a cluster from ZooKeeper", &[SomeClients(Suites::Long, &["takeover-aged-3.9"])]),
-    Step("clients/takeover-aged-4.4", "the same after its upgrade to Kafka 4.4", &[SomeClients(Suites::Long, &["takeover-aged-4.4"])]),
-    Step("clients/takeover-others", "the other suites of takeovers", &[SomeClients(Suites::Long, &["takeover-"])]),
-    Step("clients/others", "all other suites of this tier", &[SomeClients(Suites::Long, &[""])]),
-    Step("operations/http", "the long variants of the HTTP API's suites", &[SomeClients(Suites::FullOperations, &["operations-http"])]),
-    Step("operations/others", "the long variants of the other operations", &[SomeClients(Suites::FullOperations, &[""])]),
+    ])),
+    Part(1, Step("threads", "more rounds of the log engine on real threads", &[LongerRustTests("storage concurrency::", &[("OTTLA_THREADS", "100")])])),
+    Part(3, Step("instructions", "a request costs no more than bench/instructions.toml says", &[CountInstructions("bench/instructions.py --binary")])),
+    Part(3, Step("clients/librdkafka", "librdkafka's own tests, against the release binary", &[SomeClients(&["librdkafka-own"])])),
+    Part(5, Step("clients/own-tests", "the own tests of other clients", &[SomeClients(&["kafka-python-own", "rdkafka-own", "rskafka-own"])])),
+    Part(5, Step("clients/frameworks", "Connect, Streams, Flink, Spark and schema registries", &[
+        SomeClients(&["connect-", "streams-", "flink", "spark", "schema-registry", "karapace"]),
+    ])),
+    Part(5, Step("clients/flights", "real data through four clients", &[SomeClients(&["flights"])])),
+    Part(5, Step("clients/load", "memory and speed under load", &[SomeClients(&["churn", "events", "growth", "hostile"])])),
+    Part(7, Step("clients/handover", "handovers to and from Kafka, and new feature levels", &[SomeClients(&["handover", "new-levels"])])),
+    Part(2, Step("clients/upgrade-671052f8", "the upgrade from 671052f8", &[SomeClients(&["operations-upgrade_671052f8"])])),
+    Part(2, Step("clients/upgrade", "the upgrade from c9a428c", &[SomeClients(&["operations-upgrade"])])),
+    Part(8, Step("clients/containers", "the chart and the Debian package without their runtimes", &[SomeClients(&["containers-", "packages-debian"])])),
+    Part(7, Step("runtimes/docker", "the image under a Docker engine, with Compose and Testcontainers", &[
+        SomeClients(&["runtimes-docker", "runtimes-testcontainers"]),
+    ])),
+    Part(10, Step("runtimes/kubernetes", "the chart on a kubelet", &[SomeClients(&["runtimes-kubernetes"])])),
+    Part(3, Step("runtimes/systemd", "the Debian package under systemd", &[SomeClients(&["runtimes-systemd"])])),
+    Part(12, Step("runtimes/arm64", "the portable binary for arm64 under qemu", &[SomeClients(&["packages-arm64"])])),
+    Part(12, Step("clients/portable", "the portable binary", &[SomeClients(&["packages-portable"])])),
+    Part(10, Step("clients/cargo", "`cargo install`", &[SomeClients(&["packages-cargo"])])),
+    Part(9, Step("clients/takeover-releases", "takeovers from Kafka 4.0, 4.1 and 4.4", &[SomeClients(&["takeover-4."])])),
+    Part(10, Step("clients/takeover-faults", "takeovers with security, and with killed controllers", &[
+        SomeClients(&["takeover-secured", "takeover-killed"]),
+    ])),
+    Part(3, Step("clients/kerberos", "Kerberos with a real KDC, and a takeover with it", &[
+        SomeClients(&["operations-kerberos", "takeover-kerberos"]),
+    ])),
+    Part(9, Step("clients/takeover-variants", "takeovers with empty directories, and their end", &[
+        SomeClients(&["takeover-empty", "takeover-finish"]),
+    ])),
+    Part(6, Step("clients/takeover-aged-3.9", "a takeover of a cluster from ZooKeeper", &[SomeClients(&["takeover-aged-3.9"])])),
+    Part(6, Step("clients/takeover-aged-4.4", "the same after its upgrade to Kafka 4.4", &[SomeClients(&["takeover-aged-4.4"])])),
+    Part(17, Step("clients/takeover-others", "the other suites of takeovers", &[SomeClients(&["takeover-"])])),
+    Part(25, Step("clients/others", "all other suites of this tier", &[SomeClients(&[""])])),
+    Part(10, Step("operations/http", "the long variants of the HTTP API's suites", &[
+        FullClients(&["operations-http_guards", "operations-http_schema"]),
+    ])),
+    Part(3, Step("operations/shapes", "the operations that depend on a cluster's shape, in new shapes", &[
+        FullClients(&["operations-controllers", "operations-directories", "operations-elections", "operations-health", "operations-quorum", "operations-scaling"]),
+    ])),
 ];
 
 /// Each Rust test is in one group, and one step runs each group.
@@ -414,10 +401,19 @@ pub const GROUPS: &[(&str, Group)] = &[
     ("storage crash_enumeration::every_sequence_", Group::Exhaustive),
     ("storage corruption::any_flipped_bit", Group::Exhaustive),
     ("protocol malformed_input::memory_is_bounded", Group::Exhaustive),
+    ("storage corruption::any_truncated_file", Group::Exhaustive),
+    ("storage crash_enumeration::sampled_sequences_", Group::Exhaustive),
+    ("tier uploader::tests::faults::competing_leaders", Group::Exhaustive),
+    ("controller tests::random_scenarios::whatever_happens", Group::Exhaustive),
+    ("node network_configs::move_speed::", Group::Exhaustive),
     ("the_same_trace", Group::Exhaustive),
     ("node memory_under_churn::", Group::Churn),
     ("after_ten_thousand_commits", Group::TableUpkeep),
 ];
+
+/// The tests whose names begin with one of these run nodes or threads on the real clock, unless they are in a module
+/// `simulated`. They run beside the computing tests, and with a higher priority.
+pub const ON_THE_REAL_CLOCK: &[&str] = &["ottla ", "cli ", "env ", "cloud-store ", "oauth ", "quorum kafka::"];
 
 #[cfg(test)]
 mod tests {
@@ -425,16 +421,23 @@ mod tests {
 
     #[test]
     fn exactly_one_step_runs_each_group_and_each_tier_of_suites() {
-        let actions = || [TEST, CI, LONG].into_iter().flatten().flat_map(|step| step.2);
+        let actions = || [Tier::Test, Tier::Ci, Tier::Long].into_iter().flat_map(Tier::steps).flat_map(|step| step.2);
         for group in GROUPS.iter().map(|(_, group)| *group).chain([Group::Unit]) {
             let runs = actions().filter(|action| matches!(action, RustTests(run) if *run == group));
             assert_eq!(runs.count(), 1, "{group:?}");
         }
         for tier in [Tier::Test, Tier::Ci] {
-            let wanted = format!("--broker ottla --tier {}", tier.name());
-            let runs = actions().filter(|action| matches!(action, Clients(arguments) if *arguments == wanted));
-            assert_eq!(runs.count(), 1, "{wanted}");
+            let runs = tier.steps().into_iter().flat_map(|step| step.2).filter(|action| matches!(action, Clients));
+            assert_eq!(runs.count(), 1, "{}", tier.name());
         }
+    }
+
+    #[test]
+    fn the_budgets_of_long_fit_into_six_hours_with_its_builds() {
+        const BUILD_MINUTES: u64 = 25;
+        let minutes: u64 = LONG.iter().map(Part::minutes).sum();
+        assert!(BUILD_MINUTES + minutes <= 6 * 60, "the parts take {minutes} minutes; merge or shorten some");
+        assert!(LONG.iter().all(|part| (1..=30).contains(&part.minutes())));
     }
 
     #[test]
@@ -442,11 +445,11 @@ mod tests {
         let mut all = python_steps::suites(&crate::root()).unwrap();
         all.push(("long".to_owned(), "a-new-suite".to_owned()));
         let mut run = Vec::new();
-        for action in LONG.iter().flat_map(|step| step.2) {
-            let SomeClients(suites, prefixes) = action else { continue };
-            let part = suites.of_part(prefixes, &all);
+        for action in Tier::Long.steps().iter().flat_map(|step| step.2) {
+            let SomeClients(prefixes) = action else { continue };
+            let part = suites_of_part(prefixes, &all);
             assert!(!part.is_empty(), "{prefixes:?}");
-            run.extend(part.into_iter().filter(|_| *suites == Suites::Long));
+            run.extend(part);
         }
         let mut listed: Vec<&str> = all.iter().filter(|(tier, _)| tier == "long").map(|(_, name)| &name[..]).collect();
         run.sort_unstable();

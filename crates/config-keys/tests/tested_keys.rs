@@ -20,13 +20,16 @@ struct Claim {
 /// Returns the text of a file, given its path from the root of the repository.
 type Read<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-pub fn check(root: &Path, findings: &mut String) -> Result<(), String> {
-    let entries = fs::read_dir(root.join(TABLES)).map_err(|error| format!("{TABLES}: {error}\n"))?;
+#[test]
+fn every_key_with_an_effect_has_a_test() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let entries = fs::read_dir(root.join(TABLES)).unwrap();
     let mut tables: Vec<String> =
         entries.flatten().map(|entry| format!("{TABLES}/{}", entry.file_name().display())).collect();
     tables.sort();
-    findings.push_str(&compare(&claims(), &tables, &|path| fs::read_to_string(root.join(path)).ok()));
-    Ok(())
+
+    let findings = compare(&claims(), &tables, &|path| fs::read_to_string(root.join(path)).ok());
+    assert!(findings.is_empty(), "{findings}");
 }
 
 fn claims() -> Vec<Claim> {
