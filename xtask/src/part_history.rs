@@ -76,7 +76,15 @@ impl PartHistory {
 
     pub fn record(&mut self, part: &Part, pass: Pass) -> Result<(), String> {
         self.passes.insert(part.name().to_owned(), pass);
+        self.save()
+    }
 
+    pub fn forget(&mut self, part: &str) -> Result<(), String> {
+        self.passes.remove(part);
+        self.save()
+    }
+
+    fn save(&self) -> Result<(), String> {
         let mut text = HEADER.to_owned();
         for (name, Pass { at, commit, seconds }) in &self.passes {
             text += &format!("{name} {at} {commit} {seconds}\n");

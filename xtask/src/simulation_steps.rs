@@ -77,7 +77,7 @@ impl Simulator {
             return Ok(());
         }
 
-        keep_failed_seeds(&shell.root, &output).map_err(|error| format!("{FAILED_SEEDS}: {error}"))?;
+        keep_failed_seeds(&shell.root, &arguments, &output).map_err(|error| format!("{FAILED_SEEDS}: {error}"))?;
         Err(format!(
             "sim {arguments}: {status}. The failed seeds are now in {FAILED_SEEDS}; say there what they have found."
         ))
@@ -142,11 +142,17 @@ fn without(arguments: &str, options: &[&str]) -> String {
     kept.join(" ")
 }
 
-/// Appends the arguments of each `again:` line of the simulator to [`FAILED_SEEDS`], unless they are there.
-fn keep_failed_seeds(root: &Path, output: &str) -> std::io::Result<()> {
+/// Appends the arguments of each `again:` line of the simulator to [`FAILED_SEEDS`], unless they are there. A simulator
+/// that has aborted prints no such line, and then its whole `batch` is kept.
+fn keep_failed_seeds(root: &Path, batch: &str, output: &str) -> std::io::Result<()> {
     let kept = fs::read_to_string(root.join(FAILED_SEEDS))?;
     let commands = output.lines().filter_map(|line| line.trim().strip_prefix("again: ")?.split_once(" -- "));
-    let lines = commands.map(|(_, arguments)| format!("long {arguments}\n"));
+    let mut failed: Vec<&str> = commands.map(|(_, arguments)| arguments).collect();
+    if failed.is_empty() {
+        failed.push(batch);
+    }
+
+    let lines = failed.iter().map(|arguments| format!("long {arguments}\n"));
     let new: String = lines.filter(|line| !kept.contains(line)).collect();
     File::options().append(true).open(root.join(FAILED_SEEDS))?.write_all(new.as_bytes())
 }

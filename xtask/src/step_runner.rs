@@ -13,7 +13,7 @@ use crate::python_steps::Prefetch;
 use crate::scheduler::{self, Finished};
 use crate::step_jobs::StepJobs;
 use crate::test_results::Outcome;
-use crate::tiers::{LONG, Part, Step, Tier};
+use crate::tiers::{Action, LONG, Part, Step, Tier};
 
 const NAME_WIDTH: usize = 28;
 
@@ -83,13 +83,16 @@ fn run_parts(root: &Path, options: &Options) -> Result<Summary, String> {
     let step_jobs = StepJobs::new(root, Tier::Long, options);
     let mut summary = Summary::default();
     let mut spent_seconds = 0;
+    let mut is_first = true;
 
     for part @ Part(minutes, step @ Step(name, description, _)) in parts {
-        if !fits(options.minutes, spent_seconds, history.expected_seconds(part)) {
+        // The first part always runs, or short runs would never reach a long one.
+        if !is_first && !fits(options.minutes, spent_seconds, history.expected_seconds(part)) {
             continue;
         }
         if options.list {
             println!("{name:<NAME_WIDTH$} {description}\n{:<NAME_WIDTH$}   {}", "", history.describe(part));
+            is_first = false;
             spent_seconds += history.expected_seconds(part);
             continue;
         }
@@ -98,7 +101,10 @@ fn run_parts(root: &Path, options: &Options) -> Result<Summary, String> {
         let jobs = step_jobs.of(step, options.from.unwrap_or_else(|| history.first_seed(part)));
         let began = Instant::now();
         let finished = schedule(root, Tier::Long, &costs, jobs)?;
-        let seconds = began.elapsed().as_secs().max(1);
+        let seconds = began.elapsed().as_secs();
+        // A part that this machine cannot run stays the oldest, and must not use up the turn of the next.
+        let is_skipped = finished.iter().any(|job| !job.outcome.skipped.is_empty());
+        is_first &= is_skipped;
         spent_seconds += seconds;
         println!("<== {name} took {seconds} s, and its budget is {} s", minutes * 60);
 
@@ -108,13 +114,18 @@ fn run_parts(root: &Path, options: &Options) -> Result<Summary, String> {
             history.record(part, Pass::now(root, &commit, seconds)?)?;
             println!("The pass is recorded in {}; commit that file.", part_history::FILE);
         }
+
+        // A slower run of this part may end before the seed that has failed, so the part that repeats it becomes due.
+        if !has_passed && step.2.iter().any(|action| matches!(action, Action::NewSeeds(..))) {
+            history.forget("failed-seeds")?;
+        }
     }
     Ok(summary)
 }
 
-/// Whether a part still fits into `--minutes`. The first always runs, or short runs would never reach a long part.
+/// Whether a part still fits into `--minutes`.
 fn fits(minutes: Option<u64>, spent_seconds: u64, part_seconds: u64) -> bool {
-    spent_seconds == 0 || minutes.is_none_or(|minutes| spent_seconds + part_seconds <= minutes.saturating_mul(60))
+    minutes.is_none_or(|minutes| spent_seconds + part_seconds <= minutes.saturating_mul(60))
 }
 
 fn schedule(root: &Path, tier: Tier, costs: &JobCosts, jobs: Vec<Job>) -> Result<Vec<Finished>, String> {
@@ -155,8 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_short_run_takes_the_oldest_part_and_then_those_that_fit() {
-        assert!(fits(Some(5), 0, 1200));
+    fn a_short_run_takes_the_parts_that_fit() {
         assert!(fits(Some(5), 200, 100));
         assert!(!fits(Some(5), 200, 101));
         assert!(fits(None, 20_000, 1200));
