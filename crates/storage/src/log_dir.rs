@@ -56,8 +56,8 @@ impl LogDir {
     /// Recovers the log directory and starts its worker threads. Blocks until that is done.
     pub fn open(env: &Env, path: &Path, identity: &Identity, settings: Settings) -> Result<LogDir, OpenError> {
         let (mut properties, lock) = claim(env, path, identity, || format(env, path, &settings))?;
-        let shared = Arc::new(LogDirContext::new(env, path.into(), settings));
-        let recovered = recover(&shared)?;
+        let recovered = recover(env, path, settings)?;
+        let shared = recovered.shared;
         properties.was_clean = recovered.was_clean;
         shared.set_aside.load(&*env.disk, path);
         *shared.lock.lock() = Some(lock);

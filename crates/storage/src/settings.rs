@@ -114,7 +114,20 @@ impl Settings {
         }
     }
 
-    /// Sets the size of new journal files, and with it the limits of a group commit and of the whole journal.
+    /// Keeps the size of the journal files that a directory was formatted with, whatever its volume or the configuration
+    /// has become since. Recovery takes a file that is smaller than a checkpoint says for truncated.
+    pub(crate) fn for_existing_journal(self, file_bytes: u64) -> Self {
+        let is_plausible = (BLOCK..=Self::default().journal_file_bytes).contains(&file_bytes);
+        if file_bytes == self.journal_file_bytes || !is_plausible {
+            return self;
+        }
+
+        // The journal needs a second file to go on in while the first is checkpointed.
+        let journal_bytes_max = self.journal_bytes_max.max(2 * file_bytes);
+        Self { journal_bytes_max, ..self }.with_journal_files_of(file_bytes)
+    }
+
+    /// Sets the size of the journal files, and with it the limits of a group commit and of the whole journal.
     pub fn with_journal_files_of(self, bytes: u64) -> Self {
         let journal_file_bytes = bytes / BLOCK * BLOCK;
         assert!(journal_file_bytes > 0, "a journal file has at least one block");

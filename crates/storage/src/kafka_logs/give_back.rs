@@ -50,11 +50,11 @@ pub fn prepare_give_back(
     undo_give_back(env, path)?;
     let mut writer = FileWriter::new(disk, path);
     // Without memory for tails, recovery writes all records to their segments.
-    let shared = Arc::new(LogDirContext::new(env, path.into(), Settings { memory_bytes_max: 0, ..settings.clone() }));
-    let recovered = recover(&shared);
+    let recovered = recover(env, path, Settings { memory_bytes_max: 0, ..settings.clone() });
     // Even if the give-back fails, the node's user must be able to write what root has created in the recovery.
     inherit_owners(disk, path)?;
     let recovered = recovered.map_err(|error| ConversionError::of_log_dir(path, error))?;
+    let shared = recovered.shared.clone();
     let logs = recovered.registry.after(None, usize::MAX);
     check(&shared, &recovered, &logs, damaged)?;
 

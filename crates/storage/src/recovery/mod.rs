@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use checkpoint_loader::{open_journal, read_checkpoints};
-use env::{Disk, OpenOptions};
+use env::{Disk, Env, OpenOptions};
 pub use error::OpenError;
 pub(crate) use error::{io_error, journal_error};
 use journal_bypass_verification::end_at_torn_direct_write;
@@ -36,6 +36,7 @@ use crate::log_registry::LogRegistry;
 use crate::settings::Settings;
 
 pub(crate) struct RecoveredDirectory {
+    pub shared: Arc<LogDirContext>,
     pub journal: JournalWriter,
     pub checkpoints: Checkpoints,
     pub registry: LogRegistry,
@@ -46,10 +47,12 @@ pub(crate) struct RecoveredDirectory {
     pub may_lack_logs: bool,
 }
 
-pub(crate) fn recover(shared: &Arc<LogDirContext>) -> Result<RecoveredDirectory, OpenError> {
-    let env = &shared.env;
-    let found = read_checkpoints(&*env.disk, &shared.path)?;
+pub(crate) fn recover(env: &Env, path: &Path, settings: Settings) -> Result<RecoveredDirectory, OpenError> {
+    let found = read_checkpoints(&*env.disk, path)?;
     let header = found.header.clone();
+    let settings = settings.for_existing_journal(header.journal_file_bytes);
+    let shared = &Arc::new(LogDirContext::new(env, path.into(), settings));
+
     let journal_files = open_journal(&*env.disk, &shared.path, OpenOptions::WRITE.direct())?;
     let mut scanner = JournalScanner::new(&shared.path.join(log_dir_layout::JOURNAL), &journal_files)?;
     scanner.switch = shared.settings.switch();
@@ -113,7 +116,8 @@ pub(crate) fn recover(shared: &Arc<LogDirContext>) -> Result<RecoveredDirectory,
         sequence: header.sequence,
         start: header.journal_start,
     };
-    Ok(RecoveredDirectory { journal, checkpoints, registry, was_clean, wants_checkpoint, may_lack_logs })
+    let shared = shared.clone();
+    Ok(RecoveredDirectory { shared, journal, checkpoints, registry, was_clean, wants_checkpoint, may_lack_logs })
 }
 
 /// Every record of the journal is replayed.
