@@ -196,7 +196,8 @@ class FullNode:
         served = set(self.served_apis(self.node.address)) | set(self.served_apis(self.node.controller_address))
         listed = set(self.whole_cluster) | set(" ".join(large_requests.NOT_GROWING.values()).split())
         expect_equal(served ^ listed, set(), "the APIs that large_requests.py lacks, or that do not exist")
-        sources = "".join(path.read_text() for path in (ROOT / "crates/private-api/src").rglob("*.rs"))
+        sources = "".join(path.read_text() for crate in ("private-api", "search")
+                          for path in (ROOT / "crates" / crate / "src").rglob("*.rs"))
         named = set(re.findall(r'const NAME: &\'static str = "(.+)";', sources))
         listed = {*large_requests.queries([], []), *large_requests.QUERIES_NOT_GROWING}
         expect_equal(named ^ listed, set(), "the queries that large_requests.py lacks")

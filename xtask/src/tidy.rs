@@ -14,8 +14,8 @@ use crate::{
 const LAYERS: &[&[&str]] = &[
     &["env", "planted-bugs", "record", "schemas"],
     &["balancer", "config-keys", "iceberg-format", "private-api", "kerberos", "protocol", "security", "tls"],
-    &["storage", "client", "registry"],
-    &["quorum", "oauth", "tier"],
+    &["storage", "registry", "search"],
+    &["quorum", "oauth", "tier", "client"],
     &["metadata", "cloud-store"],
     &["replication", "coordinator", "controller", "legacy-metadata", "node-config"],
     &["network", "http-server", "table-writer", "takeover"],

@@ -1,9 +1,9 @@
 //! Formats consumed records, either with the `%` placeholders that kcat and rpk use, or as one JSON object each.
 use client::record_text;
 use client::registry::Decoded;
-use private_api::search::json_object;
 use record::Record;
 use schemas::SchemaId;
+use search::json_object;
 use serde_json::Value;
 
 use crate::record_decoding::{DecodedParts, PARTS, part_name};

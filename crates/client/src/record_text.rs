@@ -1,5 +1,5 @@
 //! Writes records as text that a terminal or a spreadsheet only shows, and never acts on.
-use private_api::search::{FoundRecord, Payload};
+use search::{FoundRecord, Payload};
 
 use crate::shell_words::is_invisible;
 

@@ -1,8 +1,7 @@
 //! The query with which followers of tiered partitions learn where to begin, so that they copy only what the bucket lacks.
 use serde::{Deserialize, Serialize};
 
-use crate::Query;
-use crate::search::{from_base64, to_base64};
+use crate::{Query, base64_bytes};
 
 /// The most partitions in one query.
 pub const PARTITIONS_MAX: usize = 32;
@@ -27,7 +26,7 @@ impl Query for ReadFollowerStarts {
 pub struct FollowerStart {
     /// The start of the partition, the offset at which the follower begins, and the leader epochs and producers below
     /// it, as docs/format.md describes them.
-    #[serde(serialize_with = "to_base64", deserialize_with = "from_base64")]
+    #[serde(with = "base64_bytes")]
     pub state: Vec<u8>,
     /// Whether the bucket contradicts the leader's log. The follower may then have the only copy of its records.
     pub has_conflict: bool,

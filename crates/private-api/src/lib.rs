@@ -2,6 +2,7 @@
 //! them. A broker checks the caller's ACLs for each query, as for a Kafka request.
 pub mod access;
 pub mod advertised_addresses;
+pub mod base64_bytes;
 pub mod catalog_endpoint;
 pub mod clients;
 pub mod console_logins;
@@ -13,7 +14,6 @@ mod int64;
 mod query;
 pub mod rebalances;
 pub mod registry;
-pub mod search;
 pub mod tables;
 pub mod takeover;
 pub mod tier;

@@ -31,7 +31,7 @@ fn no_private_tag_is_defined_outside_the_table() {
 
 #[test]
 fn the_table_has_each_private_query_once() {
-    let sources = sources(&Path::new(CRATES).join("private-api/src"));
+    let sources = ["private-api/src", "search/src"].map(|path| sources(&Path::new(CRATES).join(path))).concat();
     let after_names = sources.iter().flat_map(|(_, text)| text.split("const NAME: &'static str = \"").skip(1));
     let mut defined: Vec<&str> = after_names.filter_map(|rest| rest.split('"').next()).collect();
     defined.sort_by_key(|name| name.to_lowercase());

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use env::{Env, Instant};
-use private_api::search::{Scan, ScanRecords, Scanned, SchemaLookup, SharedBy};
 use protocol::ErrorCode;
 use record::{Decompressor, Offset, TopicId};
 use replication::Partition;
 use schemas::{Part, SchemaId};
+use search::{Scan, ScanRecords, Scanned, SchemaLookup, SharedBy};
 use storage::producer_state::AbortedTransaction;
 use storage::{FileSlice, Log, ReadError, Slice};
 

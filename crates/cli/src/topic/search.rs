@@ -7,9 +7,9 @@ use clap::Args;
 use client::offset_lookup::{OffsetRange, OffsetSpec};
 use client::record_text;
 use client::registry::{Decoded, Schemas};
-use client::search::{self, Found, Leaders, Progress, SearchRequest};
+use client::search::{self as client_search, Found, Leaders, Progress, SearchRequest};
 use env::{Env, Instant};
-use private_api::search::{Filter, FoundRecord, KeyType, Payload};
+use search::{Filter, FoundRecord, KeyType, Payload};
 
 use crate::command_error::Failure;
 use crate::offset_syntax::{parse_range, parse_time};
@@ -193,7 +193,7 @@ impl Search {
                 warn_of_held_back(offsets, &self.topic, "--uncommitted", console);
                 held_back_due = if offsets > 0 { Instant::NEVER } else { env.clock.now() + HELD_BACK_INTERVAL };
             }
-            let mut search = search::Search::open(&session, leaders, request.clone()).await?;
+            let mut search = client_search::Search::open(&session, leaders, request.clone()).await?;
             if let Some(schemas) = &schemas {
                 search = search.with_schemas(schemas.clone());
             }
@@ -221,7 +221,7 @@ impl Search {
             }
             console.flush()?;
             request.cursor = Some(search.cursor());
-            env.clock.sleep_until(env.clock.now() + search::FOLLOW_INTERVAL).await;
+            env.clock.sleep_until(env.clock.now() + client_search::FOLLOW_INTERVAL).await;
         }
     }
 
@@ -230,7 +230,7 @@ impl Search {
         (self.num.unwrap_or(u64::MAX) - tally.printed).min(u32::MAX.into()) as usize
     }
 
-    fn report(&self, search: &mut search::Search, tally: &mut Tally, console: &mut Console) {
+    fn report(&self, search: &mut client_search::Search, tally: &mut Tally, console: &mut Console) {
         for warning in search.take_warnings() {
             console.end_progress();
             console.say(&format!("warning: {warning}"));

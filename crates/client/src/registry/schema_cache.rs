@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use env::sync::Mutex;
 use env::{Env, Instant};
-use private_api::search::{SchemaLookup, SharedBy};
 use record::Record;
 use schemas::{EncodeOptions, Format, InvalidRecord, JsonStyle, Part, Schema, SchemaId, Validation};
+use search::{SchemaLookup, SharedBy};
 
 use super::{Entry, RegistryClient, RegistryError, Version};
 use crate::{Error, ErrorKind};

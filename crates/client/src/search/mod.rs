@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::Instant;
-use private_api::search::{Filter, FoundRecord, ScanRecords, Scanned, Undecoded};
 use protocol::ErrorCode;
+use search::{Filter, FoundRecord, ScanRecords, Scanned, Undecoded};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 pub use background::in_background;

@@ -2,7 +2,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use private_api::search::FoundRecord;
+use search::FoundRecord;
 
 use super::{Found, Search};
 use crate::Error;

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use env::Instant;
-use private_api::search::{Scan, ScanRecords, Scanned};
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::fetch_response::PartitionData;
 use protocol::{ErrorCode, Records};
 use record::{BatchError, Batches, Decompressor, TopicPartition};
+use search::{Scan, ScanRecords, Scanned};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::background::in_background;

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use env::Instant;
-use private_api::search::Scanned;
+use search::Scanned;
 
 /// A backward window stops growing at this size, well below what one scan can do.
 const WINDOW_BYTES: u64 = 4 << 20;

@@ -1,7 +1,6 @@
 //! Tests that a stuck log directory holds up no request for another directory and no start, and that it is reported.
 use env::sim::disk::{Call, Fault};
 use private_api::groups::ReadRecordTimes;
-use private_api::search::ScanRecords;
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::find_coordinator_request::FindCoordinatorRequest;
 use protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
@@ -11,6 +10,7 @@ use protocol::share_fetch_request::{self, ShareFetchRequest};
 use protocol::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use protocol::{ApiKey, ErrorCode, Message, Uuid};
 use record::{BrokerId, Offset, ProducerEpoch, ProducerId, Sequence};
+use search::ScanRecords;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::cluster::{Cluster, TOPIC, with_nodes};

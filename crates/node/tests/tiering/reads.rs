@@ -2,7 +2,6 @@
 use metadata::Resource;
 use private_api::follower_starts::ReadFollowerStarts;
 use private_api::groups::DescribeGroupLag;
-use private_api::search::ScanRecords;
 use private_api::tier::{DescribeTier, Keep, ResolveTierConflict};
 use protocol::create_acls_request::{AclCreation, CreateAclsRequest};
 use protocol::end_txn_request::EndTxnRequest;
@@ -11,6 +10,7 @@ use protocol::share_fetch_request::{self, ShareFetchRequest};
 use protocol::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
 use protocol::{ErrorCode, Uuid};
 use record::{BatchBuilder, BrokerId};
+use search::ScanRecords;
 
 use super::fixture::*;
 use crate::test_client::records::fetched;

@@ -1,8 +1,8 @@
 //! Converts keys and values to JSON: by their schemas in the registry, as records of Kafka's own, or as typed keys.
 use client::registry::{Decoded, RecordPart, RegistryClient, Schemas};
-use private_api::search::{FoundRecord, KeyType, Payload};
 use record::control_records::EndTxnMarker;
 use schemas::{JsonStyle, Part, SchemaId};
+use search::{FoundRecord, KeyType, Payload};
 use serde::Serialize;
 
 use super::internal_records::InternalSchemas;

@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use client::record_text::{CSV_HEADER, csv_row};
 use client::search::{Found, Search, in_background};
-use private_api::search::{FoundRecord, Payload};
+use search::{FoundRecord, Payload};
 use serde::Deserialize;
 use tokio::sync::OwnedSemaphorePermit;
 

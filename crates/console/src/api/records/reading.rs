@@ -5,8 +5,8 @@ use std::time::Duration;
 use client::offset_lookup::OffsetSpec;
 use client::search::{FOLLOW_INTERVAL, Found, Search, SearchRequest};
 use env::Instant;
-use private_api::search::{FoundRecord, KeyType};
 use schemas::Part;
+use search::{FoundRecord, KeyType};
 use serde::{Deserialize, Serialize};
 use tokio::sync::OwnedSemaphorePermit;
 

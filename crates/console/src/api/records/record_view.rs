@@ -1,7 +1,7 @@
 //! A record as the API returns it.
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use private_api::search::{FoundRecord, Payload, Transaction};
+use search::{FoundRecord, Payload, Transaction};
 use serde::Serialize;
 
 use super::decoding::DecodedPayload;

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use client::offset_lookup::OffsetSpec;
 use client::search::{Cursor, Leaders, Search, SearchRequest};
-use private_api::search::{Filter, KeyType};
+use search::{Filter, KeyType};
 use serde::{Deserialize, Serialize};
 
 use crate::api::transactions::unstable_partitions;

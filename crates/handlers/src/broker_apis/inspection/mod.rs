@@ -13,6 +13,7 @@ mod tables;
 mod takeover;
 mod tier;
 
+use ::search::ScanRecords;
 use data_plane::admission::UNKNOWN_RESPONSE_BYTES;
 use data_plane::request_context::{Call, RequestResult};
 use network::connection::Handled;
@@ -22,7 +23,6 @@ use private_api::follower_starts::ReadFollowerStarts;
 use private_api::groups::{ReadLogBounds, ReadRecordTimes};
 use private_api::health::{DescribeControllerHealth, DescribeHealth};
 use private_api::registry::{CALL_BYTES_MAX, CallRegistry, WriteRegistry};
-use private_api::search::ScanRecords;
 use private_api::tables::{CommitTablePositions, FlushTable, LoadCatalogTable, ReadTableEnds};
 use private_api::{Query, REQUEST_BYTES_MAX, Request};
 use protocol::describe_cluster_response::DescribeClusterResponse;

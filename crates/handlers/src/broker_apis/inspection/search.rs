@@ -6,10 +6,10 @@ use broker_services::record_search::{LogScan, SCAN_TIME_MAX, ScanError};
 use broker_services::registry::SchemaLookupError;
 use broker_services::required_acl_permissions::On;
 use data_plane::request_context::Call;
-use private_api::search::{ScanRecords, Scanned, SchemaLookup, SharedBy};
 use protocol::{ApiKey, ErrorCode};
 use record::Offset;
 use schemas::SchemaId;
+use search::{ScanRecords, Scanned, SchemaLookup, SharedBy};
 
 use super::refusal::Refusal;
 

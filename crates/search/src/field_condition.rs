@@ -4,8 +4,8 @@ use std::cmp::Ordering;
 
 use memchr::memmem::Finder;
 
-use super::decimal::{Decimal, OwnedDecimal};
-use super::json_path::{self, Step, split_string, unquoted};
+use crate::decimal::{Decimal, OwnedDecimal};
+use crate::json_path::{self, Step, split_string, unquoted};
 
 /// The most names and indexes in a path.
 const STEPS_MAX: usize = 32;

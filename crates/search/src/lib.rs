@@ -13,16 +13,14 @@ mod scan;
 #[cfg(test)]
 mod tests;
 
+use private_api::Query;
 use serde::{Deserialize, Serialize};
 
 pub use decoder::{SchemaLookup, SharedBy};
 pub use filter::Filter;
 pub use found_record::{FoundRecord, Payload, Transaction, json_object};
-pub(crate) use found_record::{from_base64, to_base64};
 pub use key_type::KeyType;
 pub use scan::Scan;
-
-use crate::Query;
 
 /// Finds records in a partition that this broker leads. It needs Read on the topic.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]

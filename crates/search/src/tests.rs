@@ -3,8 +3,8 @@ use record::control_records::EndTxnMarker;
 use record::{BatchBuilder, Compression, Decompressor, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use schemas::{EncodeOptions, Format, Schema, SchemaId, Validation};
 
-use super::decimal::Decimal;
-use super::*;
+use crate::decimal::Decimal;
+use crate::*;
 
 fn at(offset: i64, mut batch: Vec<u8>) -> Vec<u8> {
     batch[..8].copy_from_slice(&offset.to_be_bytes());

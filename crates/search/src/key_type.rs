@@ -28,7 +28,7 @@ impl KeyType {
     }
 
     /// Returns the keys that `text` stands for. Java writes a UUID as text, and many others write its 16 bytes.
-    pub(super) fn encodings(self, text: &str) -> Result<Vec<Vec<u8>>, String> {
+    pub(crate) fn encodings(self, text: &str) -> Result<Vec<Vec<u8>>, String> {
         let one = |bytes: &[u8]| vec![bytes.to_vec()];
         let (encodings, expected) = match self {
             KeyType::Int => (text.parse().ok().map(|it: i32| one(&it.to_be_bytes())), "a whole number of 32 bits"),

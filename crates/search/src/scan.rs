@@ -6,12 +6,12 @@ use record::control_records::ControlKind;
 use record::{BatchView, Batches, Compression, CompressionError, Decompressor, Record, Records};
 use schemas::{Part, SchemaId};
 
-use super::decoder::Decoder;
-use super::filter::Matcher;
-use super::{FoundRecord, ScanRecords, Scanned, SchemaLookup, SharedBy, Skipped, Transaction};
+use crate::decoder::Decoder;
+use crate::filter::Matcher;
+use crate::{FoundRecord, ScanRecords, Scanned, SchemaLookup, SharedBy, Skipped, Transaction};
 
 /// A batch that decompresses to more is skipped.
-pub(super) const BATCH_BYTES_MAX: usize = 32 << 20;
+pub(crate) const BATCH_BYTES_MAX: usize = 32 << 20;
 /// A scan ends with the match that brings its result to this size.
 const RESULT_BYTES_MAX: usize = 256 << 10;
 /// A larger match is too large for a broker's response, unless its payloads are cut to at most this size.
@@ -30,7 +30,7 @@ pub struct Scan {
     query: ScanRecords,
     matcher: Matcher,
     /// A test turns this off, to show that passing over records changes no result.
-    pub(super) has_shortcuts: bool,
+    pub(crate) has_shortcuts: bool,
     decoder: Decoder,
     /// The id for which the scan has stopped.
     wanted: Option<(Part, SchemaId)>,

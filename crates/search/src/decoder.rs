@@ -8,10 +8,10 @@ use memchr::memmem::Finder;
 use record::Record;
 use schemas::{JsonStyle, Part, Schema, SchemaId};
 
-use super::{Filter, Undecoded};
+use crate::{Filter, Undecoded};
 
 /// A key or value with longer JSON is tested as bytes. This also bounds the time that decoding it takes.
-pub(super) const JSON_BYTES_MAX: usize = 8 << 20;
+pub(crate) const JSON_BYTES_MAX: usize = 8 << 20;
 /// A scan ends once it has been told about this many ids.
 const LOOKUPS_MAX: usize = 256;
 /// It also ends once its schemas take this much memory, but not for the two ids that its first record may have.
@@ -36,7 +36,7 @@ pub enum SchemaLookup {
 /// Says whether the result of a lookup holds for another id too. Keys that are numbers look like very many ids.
 pub type SharedBy = Box<dyn Fn(SchemaId) -> bool + Send>;
 
-pub(super) struct Decoder {
+pub(crate) struct Decoder {
     /// Whether the conditions test the key, and the value.
     is_tested: [bool; 2],
     needs_json: bool,
@@ -49,7 +49,7 @@ pub(super) struct Decoder {
 
 /// What has become of a record's key and value.
 #[derive(Default)]
-pub(super) struct Decoded<'a> {
+pub(crate) struct Decoded<'a> {
     pub json: [Option<&'a [u8]>; 2],
     /// Why a part is tested only as bytes, if the user should know.
     pub undecoded: Option<Cow<'a, str>>,
@@ -60,7 +60,7 @@ pub(super) struct Decoded<'a> {
 }
 
 /// The schema ids of a key and a value, each with its payload.
-pub(super) type Payloads<'a> = [Option<(SchemaId, Cow<'a, [u8]>)>; 2];
+pub(crate) type Payloads<'a> = [Option<(SchemaId, Cow<'a, [u8]>)>; 2];
 
 impl Decoder {
     pub fn new(filter: &Filter) -> Decoder {

@@ -7,9 +7,9 @@ use record::Record;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
-use super::field_condition::{FieldCondition, FieldExpression};
-use super::pattern::{Pattern, TooCostly};
-use super::{KeyType, json_escapes, json_path};
+use crate::field_condition::{FieldCondition, FieldExpression};
+use crate::pattern::{Pattern, TooCostly};
+use crate::{KeyType, json_escapes, json_path};
 
 /// The most header and field conditions of one search.
 const CONDITIONS_MAX: usize = 16;
@@ -68,7 +68,7 @@ impl Filter {
 }
 
 #[derive(Default)]
-pub(super) struct Matcher {
+pub(crate) struct Matcher {
     /// A match contains at least one byte string of each of these lists.
     clues: Vec<Vec<Occurrences>>,
     text: Option<Finder<'static>>,

@@ -1,10 +1,10 @@
 //! A record as a search returns it, and the JSON object as which commands and exports write a record.
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use private_api::base64_bytes;
 use record::{BatchBuilder, BatchView, Offset, Record, Records, Timestamp};
 use schemars::JsonSchema;
-use serde::de::Error;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 /// Headers are cut to no fewer bytes than this. Those that then exceed the limit are left out.
@@ -40,13 +40,13 @@ pub enum Transaction {
 /// A key, a value, or a part of a header. `bytes` may be only its beginning.
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Payload {
-    #[serde(serialize_with = "to_base64", deserialize_with = "from_base64")]
+    #[serde(with = "base64_bytes")]
     pub bytes: Vec<u8>,
     pub size_bytes: usize,
 }
 
 impl FoundRecord {
-    pub(super) fn new(
+    pub(crate) fn new(
         batch: &BatchView<'_>,
         record: &Record<'_>,
         transaction: Option<Transaction>,
@@ -138,12 +138,4 @@ fn put_bytes(object: &mut Value, name: &str, bytes: Option<&[u8]>) {
         Some((Ok(text), _)) => object[name] = json!(text),
         Some((Err(_), bytes)) => object[format!("{name}_base64")] = json!(BASE64_STANDARD.encode(bytes)),
     }
-}
-
-pub(crate) fn to_base64<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(&BASE64_STANDARD.encode(bytes))
-}
-
-pub(crate) fn from_base64<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
-    BASE64_STANDARD.decode(String::deserialize(deserializer)?).map_err(D::Error::custom)
 }
