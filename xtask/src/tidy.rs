@@ -13,8 +13,8 @@ use crate::{
 /// The layers, bottom up. A crate may use only crates of lower layers (ARCHITECTURE.md).
 const LAYERS: &[&[&str]] = &[
     &["env", "planted-bugs", "record", "schemas"],
-    &["balancer", "config-keys", "iceberg-format", "private-api", "kerberos", "protocol", "security", "tls"],
-    &["storage", "registry", "search"],
+    &["config-keys", "iceberg-format", "private-api", "kerberos", "protocol", "security", "tls"],
+    &["storage", "registry", "search", "balancer"],
     &["quorum", "oauth", "tier", "client"],
     &["metadata", "cloud-store"],
     &["replication", "coordinator", "controller", "legacy-metadata", "node-config"],

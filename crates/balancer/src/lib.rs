@@ -1,9 +1,6 @@
 //! Decides which replicas move where, to heal, drain and balance a cluster. The planner is a pure function of a
-//! [`cluster_model::ClusterModel`]; the active controller builds the model and runs the moves. [`admin_messages`] are
-//! what the `ottla` commands and that controller exchange.
+//! [`cluster_model::ClusterModel`]; the active controller builds the model and runs the moves.
 
-pub mod admin_messages;
-pub mod bucket_status;
 pub mod cluster_model;
 pub mod plan;
 pub mod planner;

@@ -1,7 +1,7 @@
 //! The check of assignments that an operator has chosen.
 
-use balancer::admin_messages::Assignment;
 use balancer::planner::{CheckedAssignments, check_assignments};
+use private_api::admin_messages::Assignment;
 
 use crate::cluster::{Cluster, GIB, directory};
 

@@ -1,6 +1,6 @@
 //! The parts of the refusals and warnings that the `ottla` commands get.
 
-use balancer::admin_messages::Response;
+use private_api::admin_messages::Response;
 
 /// A refusal that lasts until the operator acts.
 pub fn refused(reason: String) -> Response {

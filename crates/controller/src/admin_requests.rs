@@ -1,13 +1,13 @@
-//! Dispatches the private requests of the `ottla` commands (`balancer::admin_messages`). The caller has decoded and
+//! Dispatches the private requests of the `ottla` commands (`private_api::admin_messages`). The caller has decoded and
 //! authorized them. A preview is decided like the operation itself, and its records are dropped.
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use balancer::admin_messages::{Operation, Preview, Request, Response};
 use balancer::planner::CheckedAssignments;
 use env::Instant;
 use metadata::configs::has_store;
+use private_api::admin_messages::{Operation, Preview, Request, Response};
 use protocol::ErrorCode;
 use record::BrokerId;
 

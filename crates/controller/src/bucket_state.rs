@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use balancer::admin_messages::{Operation, Request, Response};
 use env::BoxFuture;
 use metadata::Resource;
 use metadata::configs::{has_store, is_tiered};
 use metadata::tier::{BucketOwnership, DeletedTopic};
+use private_api::admin_messages::{Operation, Request, Response};
 use protocol::ErrorCode;
 use record::TopicId;
 

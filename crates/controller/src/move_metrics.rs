@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use balancer::admin_messages::{Remaining, Status};
 use balancer::plan::{Cause, Reason};
+use private_api::admin_messages::{Remaining, Status};
 
 #[derive(Debug, Default)]
 pub struct MoveMetrics(Mutex<MoveSummary>);

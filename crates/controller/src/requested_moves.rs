@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
-use balancer::admin_messages::{Assignment, LISTED_MAX, Preview, Response};
 use balancer::plan::{Blocked, Cause, Move};
 use balancer::planner::{CheckedAssignments, check_assignments};
 use env::collections::Collect;
 use metadata::{Broker, Image, Partition, PartitionId, Topics};
+use private_api::admin_messages::{Assignment, LISTED_MAX, Preview, Response};
 use protocol::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };

@@ -1,11 +1,11 @@
 //! Decides which topic the schema registry owns, and reserves its schema ids, so that none is given out twice even if
 //! the topic loses records. The controller never reads the topic: whoever claims it has checked its records.
 
-use balancer::admin_messages::{Preview, RegistryOperation, Response, SchemaIdMarks};
 use metadata::schema_registry::{
     CONTEXT_BYTES_MAX, CONTEXTS_MAX, floor_record, mark_record, owner_record, released_record,
 };
 use metadata::{Resource, Topic};
+use private_api::admin_messages::{Preview, RegistryOperation, Response, SchemaIdMarks};
 use protocol::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };

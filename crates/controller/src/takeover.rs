@@ -4,10 +4,10 @@
 //! A node may be stopped and given back at any moment, and its Kafka could not read higher levels. A node whose metadata
 //! log has the marker refuses to be given back, so the levels may rise only once every node has replayed the marker.
 
-use balancer::admin_messages::{Preview, Response};
 use env::Instant;
 use metadata::ottla_configs::config_record;
 use metadata::{Broker, MetadataVersion, OperationState, Resource, ottla_version};
+use private_api::admin_messages::{Preview, Response};
 use protocol::register_controller_record::RegisterControllerRecord;
 use record::BrokerId;
 

@@ -1,10 +1,10 @@
 //! Writes the metrics of healing, draining and balancing. Only the active controller knows what is left to move and
 //! what is blocked, so other nodes write zeros.
-use balancer::plan::{Cause, Reason};
 use controller::ControllerHandle;
 use controller::move_metrics::MoveSummary;
 use http_server::prometheus_format::ScraperGone;
 use metadata::Image;
+use private_api::moves::{Cause, Reason};
 
 use crate::sample_writer::MetricsWriter;
 

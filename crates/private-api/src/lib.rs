@@ -1,8 +1,11 @@
 //! What a broker knows beyond Kafka's protocol, as queries and their results. The commands and the HTTP API both use
 //! them. A broker checks the caller's ACLs for each query, as for a Kafka request.
+//! [`admin_messages`] are the private requests to the active controller.
 pub mod access;
+pub mod admin_messages;
 pub mod advertised_addresses;
 pub mod base64_bytes;
+pub mod bucket_status;
 pub mod catalog_endpoint;
 pub mod clients;
 pub mod console_logins;
@@ -11,6 +14,7 @@ pub mod groups;
 pub mod health;
 pub mod history;
 mod int64;
+pub mod moves;
 mod query;
 pub mod rebalances;
 pub mod registry;

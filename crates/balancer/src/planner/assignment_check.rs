@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use private_api::admin_messages::Assignment;
+
 use super::disk_space::{bytes_needed, fill_percent_max};
 use super::draft::{Draft, Horizon};
 use super::obstacles::counted;
-use crate::admin_messages::Assignment;
 use crate::cluster_model::{ClusterModel, Partition};
 use crate::plan::{Balance, Goals, Move, Reason};
 

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use balancer::admin_messages::{self, RegistryOperation, Response};
 use bytes::Bytes;
 use client::CallError;
 use env::Instant;
 use planted_bugs::planted;
+use private_api::admin_messages::{self, RegistryOperation, Response};
 use private_api::registry::{CallRegistry, RegistryResponse, WriteRegistry};
 use protocol::TaggedField;
 use protocol::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;

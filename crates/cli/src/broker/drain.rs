@@ -1,12 +1,12 @@
 //! `ottla broker drain` moves all replicas off brokers. `ottla broker remove` does the same, and then takes the brokers
 //! out of the metadata quorum and of the cluster.
-use balancer::admin_messages::{BrokerStatus, Operation};
 use clap::Args;
 use client::Session;
 use client::admin::operation_progress::{self, Progress};
 use client::admin::{balancing, broker_removal};
 use env::Env;
 use env::collections::ColdSort;
+use private_api::admin_messages::{BrokerStatus, Operation};
 
 use crate::command_error::Failure;
 use crate::operation::{self, Plan, PlanArgs, ProgressBar, Waiter};

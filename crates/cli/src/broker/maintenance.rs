@@ -3,12 +3,12 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use balancer::admin_messages::Operation;
 use clap::Args;
 use client::admin::balancing::{self, Refusal};
 use client::admin::maintenance;
 use client::admin::operation_progress::Progress;
 use env::Env;
+use private_api::admin_messages::Operation;
 
 use crate::command_error::Failure;
 use crate::operation::{Plan, PlanArgs, ProgressBar, Waiter};

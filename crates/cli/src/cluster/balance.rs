@@ -1,9 +1,9 @@
 //! `ottla cluster balance` evens out replicas, leaderships and disk use, and repairs the spread over racks.
-use balancer::admin_messages::{Operation, Preview, Status};
 use clap::Args;
 use client::admin::balancing;
 use client::admin::operation_progress::{self, BALANCE_REASONS};
 use env::Env;
+use private_api::admin_messages::{Operation, Preview, Status};
 
 use crate::command_error::{Exit, Failure};
 use crate::operation::{self, Plan, PlanArgs, ProgressBar, Waiter};

@@ -1,11 +1,11 @@
 //! `ottla cluster health` prints the problems of brokers, controllers and replicas, each with its remedy.
-use balancer::plan::Cause;
 use clap::Args;
 use client::admin::health::{self, HealthReport};
 use client::admin::health_problems::{self, elect_command};
 use client::admin::move_health::MoveHealth;
 use client::admin::takeover;
 use env::Env;
+use private_api::moves::Cause;
 use serde_json::json;
 
 use crate::command_error::{Exit, Failure};
@@ -102,10 +102,10 @@ fn print_moves(moves: &MoveHealth, console: &mut Console) -> Result<(), Failure>
 
 #[cfg(test)]
 mod tests {
-    use balancer::plan::{Blocked, Reason};
     use client::admin::health::{FailingDisk, WaitingElections};
     use client::admin::node_health::{FaultyReplicaRange, NodeFindings, NodeNotice, UnreachableNode};
     use private_api::health::FaultyRange;
+    use private_api::moves::{Blocked, Reason};
     use record::TopicPartition;
 
     use super::*;

@@ -6,11 +6,11 @@ mod waiting;
 
 use std::time::Duration;
 
-use balancer::admin_messages::Operation;
 use clap::Args;
 use client::admin::balancing::{self, Refusal, Verdict};
 use client::{Error, Session};
 use env::Env;
+use private_api::admin_messages::Operation;
 
 use crate::command_error::{Exit, Failure};
 use crate::connection_args::ConnectionArgs;

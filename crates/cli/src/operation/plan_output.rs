@@ -1,9 +1,9 @@
 //! Prints the plan of an operation: what moves where, how many bytes, and what is at risk.
 use std::collections::BTreeMap;
 
-use balancer::admin_messages::{Preview, Remaining};
-use balancer::plan::{Blocked, Move, Reason};
 use client::admin::balancing::{Refusal, Verdict};
+use private_api::admin_messages::{Preview, Remaining};
+use private_api::moves::{Blocked, Move, Reason};
 use serde::Serialize;
 use serde_json::json;
 

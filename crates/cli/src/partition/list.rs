@@ -1,8 +1,8 @@
 //! `ottla partition list` shows where partitions are, or with `--moving` how far their reassignments have come.
-use balancer::admin_messages::Status;
 use clap::Args;
 use client::admin::{partitions, topics};
 use env::Env;
+use private_api::admin_messages::Status;
 
 use crate::command_error::Failure;
 use crate::connection_args::ConnectionArgs;

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use balancer::admin_messages::{Assignment, Operation, Preview};
 use clap::{ArgGroup, Args};
 use client::Session;
 use client::admin::{balancing, operation_progress, partition_moves, topics};
 use env::Env;
+use private_api::admin_messages::{Assignment, Operation, Preview};
 use record::TopicPartition;
 
 use super::reassignment_file;

@@ -1,5 +1,5 @@
 //! Parses the JSON file that `kafka-reassign-partitions.sh` takes with `--reassignment-json-file`.
-use balancer::admin_messages::Assignment;
+use private_api::admin_messages::Assignment;
 use serde::Deserialize;
 
 use crate::command_error::Failure;

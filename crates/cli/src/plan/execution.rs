@@ -1,5 +1,4 @@
 //! Has the cluster validate the changes of a plan, and applies them in batches.
-use balancer::admin_messages::Preview;
 use client::Session;
 use client::admin::acls::{self, AclBinding};
 use client::admin::configs::{self, Resource, ResourceKind};
@@ -7,6 +6,7 @@ use client::admin::reassignments::{self, Reassignment};
 use client::admin::topics::{self, TopicResults};
 use client::admin::{permissions, quotas};
 use env::BoxFuture;
+use private_api::admin_messages::Preview;
 use serde::Serialize;
 
 use super::change::{Change, Operation};

@@ -1,10 +1,10 @@
 //! `ottla schema claim`, `release` and `skip-ids` change what the controller stores for the brokers' own registry: whether it
 //! writes to its topic, and which ids it has given out.
-use balancer::admin_messages::{Operation, RegistryOperation};
 use clap::Args;
 use client::Session;
 use client::admin::{balancing, schema_registry};
 use env::Env;
+use private_api::admin_messages::{Operation, RegistryOperation};
 
 use crate::command_error::Failure;
 use crate::operation::{self, Plan, PlanArgs};

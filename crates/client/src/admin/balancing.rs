@@ -1,10 +1,10 @@
-//! Sends the private requests of [`balancer::admin_messages`] to the active controller, through any broker. They are
+//! Sends the private requests of [`private_api::admin_messages`] to the active controller, through any broker. They are
 //! retried while brokers or the controller restart, since repeating them does no harm.
 use std::collections::BTreeSet;
 
-use balancer::admin_messages::{LISTED_MAX, Operation, Preview, Request, Response, Status};
-use balancer::plan::Move;
 use env::collections::Collect;
+use private_api::admin_messages::{LISTED_MAX, Operation, Preview, Request, Response, Status};
+use private_api::moves::Move;
 use protocol::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
 use protocol::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
 use protocol::private_fields::ADMIN_MESSAGE;

@@ -1,8 +1,8 @@
 //! The steps of a broker's removal that follow its drain: a combined node leaves the metadata quorum, the operator stops
 //! the process, and the controller unregisters the broker. Each step finds its state in the cluster, so it can be resumed.
-use balancer::admin_messages::{BrokerStatus, Status};
-use balancer::plan::Reason;
 use env::collections::ColdSort;
+use private_api::admin_messages::{BrokerStatus, Status};
+use private_api::moves::Reason;
 
 use super::balancing::{self, Refusal};
 use super::operation_progress::{Progress, observer};

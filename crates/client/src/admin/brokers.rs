@@ -2,7 +2,7 @@
 //! metadata and from each broker's log directories.
 use std::collections::BTreeMap;
 
-use balancer::admin_messages::BrokerStatus;
+use private_api::admin_messages::BrokerStatus;
 use serde::Serialize;
 
 use super::log_dir_usage::LogDirUsage;

@@ -1,5 +1,5 @@
 //! Observes a broker's maintenance: the wait for the cluster's one lease, and the handover of its leaderships.
-use balancer::admin_messages::Operation;
+use private_api::admin_messages::Operation;
 
 use super::balancing::{self, Refusal, Verdict};
 use super::operation_progress::{Progress, observer};

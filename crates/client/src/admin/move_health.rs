@@ -1,6 +1,6 @@
 //! The part of a health check that is about reassignments: what moves, and why something does not.
-use balancer::admin_messages::Remaining;
-use balancer::plan::{Blocked, Cause, Reason};
+use private_api::admin_messages::Remaining;
+use private_api::moves::{Blocked, Cause, Reason};
 use record::TopicPartition;
 use serde::Serialize;
 

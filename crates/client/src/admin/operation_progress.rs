@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use balancer::admin_messages::{Assignment, BalanceEnd, BrokerStatus, Status};
-use balancer::plan::{Blocked, Cause, Reason};
 use env::collections::Collect;
+use private_api::admin_messages::{Assignment, BalanceEnd, BrokerStatus, Status};
+use private_api::moves::{Blocked, Cause, Reason};
 
 use super::partition_moves::{by_id, id_of};
 use super::{balancing, partitions, topics};

@@ -2,9 +2,9 @@
 //! pins such moves. For other controllers this module does the checks, and sends Kafka's AlterPartitionReassignments.
 use std::collections::{BTreeMap, BTreeSet};
 
-use balancer::admin_messages::{Assignment, MoveProgress, Operation, Preview, Request};
-use balancer::plan::Move;
 use env::collections::{ColdSort, Collect};
+use private_api::admin_messages::{Assignment, MoveProgress, Operation, Preview, Request};
+use private_api::moves::Move;
 use protocol::ErrorCode;
 use record::TopicPartition;
 

@@ -1,9 +1,9 @@
 //! Lists partitions, and the reassignments that are under way with their progress.
 use std::collections::BTreeMap;
 
-use balancer::admin_messages::{MoveProgress, Status};
-use balancer::plan::{Move, Reason};
 use env::collections::{ColdSort, Collect};
+use private_api::admin_messages::{MoveProgress, Status};
+use private_api::moves::{Move, Reason};
 use protocol::ApiKey;
 use protocol::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
 use record::TopicPartition;

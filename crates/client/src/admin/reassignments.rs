@@ -1,9 +1,9 @@
 //! Changes the replication factor of topics, with AlterPartitionReassignments. Replicas that remain do not move.
 use std::collections::{BTreeMap, BTreeSet};
 
-use balancer::admin_messages::{Assignment, Preview, Request};
-use balancer::plan::{Blocked, Cause};
 use env::collections::Collect;
+use private_api::admin_messages::{Assignment, Preview, Request};
+use private_api::moves::{Blocked, Cause};
 use protocol::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };

@@ -1,6 +1,6 @@
 //! Asks the active controller who owns the bucket, and claims it for this cluster.
-use balancer::admin_messages::{Operation, Request, Response};
-pub use balancer::bucket_status::{BucketStatus, StrayTopic, WaitingTopic};
+use private_api::admin_messages::{Operation, Request, Response};
+pub use private_api::bucket_status::{BucketStatus, StrayTopic, WaitingTopic};
 
 use super::balancing::{self, Verdict};
 use crate::{Error, Session};

@@ -7,12 +7,12 @@ mod memory_log;
 
 use std::time::{Duration, Instant};
 
-use balancer::admin_messages::{Operation, Request, Response};
 use bytes::Bytes;
 use clap::Parser;
 use controller::metadata_log_interface::Event;
 use env::Env;
 use metadata::Image;
+use private_api::admin_messages::{Operation, Request, Response};
 use record::{BrokerId, Offset};
 use serde_json::{Value, json};
 

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use balancer::admin_messages::Remaining;
 use balancer::plan::{Balance, Blocked, Goals, Move, Reason};
 use balancer::planner;
 use metadata::PartitionId;
+use private_api::admin_messages::Remaining;
 use record::BrokerId;
 
 use super::intent::Intent;

@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use balancer::admin_messages::LISTED_MAX;
 use balancer::plan::Reason;
 use env::Instant;
 use metadata::{Image, Partition, PartitionId, PersistentMap, Replicas};
+use private_api::admin_messages::LISTED_MAX;
 use record::BrokerId;
 
 use super::model_builder::replica_bytes;

@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
 
-use balancer::admin_messages::{BalanceEnd, LISTED_MAX, Operation, Preview, Response};
 use balancer::cluster_model::Mobility;
 use balancer::plan::{Blocked, Cause, Move, Plan, Reason};
 use balancer::planner;
 use metadata::{Drain, PartitionId};
+use private_api::admin_messages::{BalanceEnd, LISTED_MAX, Operation, Preview, Response};
 use record::BrokerId;
 
 use super::agenda::goals;

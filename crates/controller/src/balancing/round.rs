@@ -1,9 +1,9 @@
 //! The decision of one round: the records that supervise and start moves, end jobs and remove drained brokers. Like
 //! every decision it changes nothing itself, since it is repeated or dropped if its records cannot be proposed.
 
-use balancer::admin_messages::BalanceEnd;
 use balancer::plan::{Cause, Reason};
 use metadata::{Broker, Drain, MaintenanceLease, OperationState, PartitionId};
+use private_api::admin_messages::BalanceEnd;
 use record::BrokerId;
 
 use super::model_builder;

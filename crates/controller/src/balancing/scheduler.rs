@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use balancer::admin_messages::BalanceEnd;
 use balancer::plan::{Blocked, Cause, Reason};
 use env::Instant;
 use metadata::{Image, PartitionId, directory_id};
 use planted_bugs::planted;
+use private_api::admin_messages::BalanceEnd;
 use protocol::MetadataRecord;
 use record::BrokerId;
 

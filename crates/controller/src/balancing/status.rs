@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use balancer::admin_messages::{BrokerStatus, LISTED_MAX, MoveProgress, Status};
 use balancer::plan::{Blocked, Cause, Move, Reason};
 use metadata::{Broker, Drain, Partition, PartitionId, Replicas};
+use private_api::admin_messages::{BrokerStatus, LISTED_MAX, MoveProgress, Status};
 use record::BrokerId;
 
 use super::agenda::Agenda;

@@ -1,9 +1,9 @@
 //! The entries of the operation state for the balance job, and the end of all plans after a recovery of the quorum.
 
-use balancer::admin_messages::BalanceEnd;
 use balancer::plan::Reason;
 use metadata::ottla_configs::config_record;
 use metadata::{Drain, Image, MaintenanceLease, OperationState, Resource};
+use private_api::admin_messages::BalanceEnd;
 use protocol::config_record::ConfigRecord;
 
 use crate::balancing_keys::{BALANCE_AFTER, HEAL_AFTER};

@@ -9,9 +9,9 @@ mod restart_safety;
 
 use std::time::Duration;
 
-use balancer::admin_messages::{Preview, Response};
 use env::Instant;
 use metadata::{Image, MaintenanceLease, OperationState};
+use private_api::admin_messages::{Preview, Response};
 use protocol::Uuid;
 use record::BrokerId;
 

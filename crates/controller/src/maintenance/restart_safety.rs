@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use balancer::admin_messages::{Preview, Response};
 use env::Instant;
 use env::collections::{ColdSort, Collect};
 use metadata::{Broker, Image, Partition, Replicas};
+use private_api::admin_messages::{Preview, Response};
 use private_api::advertised_addresses::AddressState;
 use record::BrokerId;
 

@@ -1,4 +1,4 @@
-use balancer::admin_messages::Operation;
+use private_api::admin_messages::Operation;
 use private_api::advertised_addresses::{AddressState, ReportAddresses};
 use protocol::create_topics_request::CreatableTopic;
 

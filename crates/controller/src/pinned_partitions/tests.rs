@@ -1,4 +1,4 @@
-use balancer::admin_messages::Operation;
+use private_api::admin_messages::Operation;
 use protocol::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsTopic};
 use protocol::create_topics_request::CreatableTopic;
 use protocol::delete_topics_request::DeleteTopicsRequest;

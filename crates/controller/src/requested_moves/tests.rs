@@ -1,7 +1,7 @@
-use balancer::admin_messages::Operation;
 use metadata::Resource;
 use metadata::load_report::{DirectoryLoad, LoadReport, Rates, ReplicaLoad};
 use metadata::ottla_configs::config_record;
+use private_api::admin_messages::Operation;
 
 use super::*;
 use crate::tests::operated_cluster::{accepted, assert_refused, reassignment};

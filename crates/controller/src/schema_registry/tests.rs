@@ -1,6 +1,6 @@
-use balancer::admin_messages::Operation;
 use metadata::schema_registry::{RECOVERY_ID_GAP, records_after_recovery};
 use metadata::{ottla_version, takeover};
+use private_api::admin_messages::Operation;
 use protocol::alter_configs_request::{self, AlterConfigsRequest};
 use protocol::broker_registration_request::Feature;
 use protocol::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
-use balancer::admin_messages::Operation;
 use metadata::MetadataVersion;
+use private_api::admin_messages::Operation;
 use protocol::broker_registration_request::Feature;
 use protocol::controller_registration_request::{self, ControllerRegistrationRequest};
 use protocol::feature_level_record::FeatureLevelRecord;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use balancer::admin_messages::{Operation, Request, Response};
 use metadata::{Partition, PartitionId, ottla_version};
+use private_api::admin_messages::{Operation, Request, Response};
 use protocol::Uuid;
 use protocol::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,

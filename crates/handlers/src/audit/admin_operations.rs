@@ -1,6 +1,6 @@
-//! Describes, for the audit log, the operation of an `ottla` command (`balancer::admin_messages`).
-use balancer::admin_messages::{Operation, RegistryOperation, Request};
+//! Describes, for the audit log, the operation of an `ottla` command (`private_api::admin_messages`).
 use data_plane::resource_descriptions::Subjects;
+use private_api::admin_messages::{Operation, RegistryOperation, Request};
 
 /// Returns what the request changes, or `None` if it only reads.
 pub(super) fn subjects(json: &[u8]) -> Option<Subjects> {

@@ -1,8 +1,8 @@
 //! Decodes, authorizes and answers the private requests of the `ottla` commands, which are a tagged field of
-//! ListPartitionReassignments and AlterPartitionReassignments (`balancer::admin_messages`).
-use balancer::admin_messages::{Operation, Request, Response};
+//! ListPartitionReassignments and AlterPartitionReassignments (`private_api::admin_messages`).
 use broker_services::required_acl_permissions::On;
 use network::audit_events::truncated;
+use private_api::admin_messages::{Operation, Request, Response};
 use protocol::private_fields::ADMIN_MESSAGE;
 use protocol::{ApiKey, ErrorCode, Message, TaggedField};
 

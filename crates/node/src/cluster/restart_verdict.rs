@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use balancer::admin_messages::{Operation, Request, Response};
 use broker_services::channels::controller_channel::{ControllerChannel, Purpose};
 use env::{Env, Instant};
+use private_api::admin_messages::{Operation, Request, Response};
 use protocol::list_partition_reassignments_request::ListPartitionReassignmentsRequest;
 use protocol::private_fields::ADMIN_MESSAGE;
 use protocol::{ErrorCode, TaggedField};

@@ -2,13 +2,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use balancer::admin_messages::{Preview, Request, Response};
-use balancer::bucket_status::{BucketStatus, TOPICS_MAX, WaitingTopic};
 use controller::{BucketAdmin, BucketView};
 use env::BoxFuture;
 use env::objects::ObjectError;
 use metadata::tier::{OwnershipLoss, Token};
 use metadata::{Image, Resource};
+use private_api::admin_messages::{Preview, Request, Response};
+use private_api::bucket_status::{BucketStatus, TOPICS_MAX, WaitingTopic};
 use protocol::ErrorCode;
 
 use super::bucket_owner::BucketOwner;

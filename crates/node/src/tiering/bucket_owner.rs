@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use balancer::bucket_status::StrayTopic;
 use controller::{BucketAdmin, BucketView};
 use env::Instant;
 use env::objects::ObjectError;
 use env::sync::Mutex;
 use env::tls::Secret;
 use metadata::tier::{BucketOwnership, Token};
+use private_api::bucket_status::StrayTopic;
 use protocol::ErrorCode;
 use tier::Ownership;
 

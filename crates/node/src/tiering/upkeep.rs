@@ -2,10 +2,10 @@
 //! deleted topics, and looks for strays. It writes and deletes only while the cluster is the owner.
 use std::sync::Arc;
 
-use balancer::bucket_status::{StrayTopic, TOPICS_MAX};
 use env::Instant;
 use metadata::tier::{DeletedTopic, Token};
 use metadata::{Acls, Configs, DelegationTokens, Features, Image, Quotas, ScramCredentials};
+use private_api::bucket_status::{StrayTopic, TOPICS_MAX};
 use record::{BrokerId, TopicId};
 
 use super::bucket_owner::{BucketOwner, Duty};

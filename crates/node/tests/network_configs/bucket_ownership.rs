@@ -1,7 +1,7 @@
 //! Tests the ownership of the bucket, the metadata backups and deleted topics on simulated nodes, with a lease of 20 s.
-use balancer::admin_messages::{Operation, Request, Response};
-use balancer::bucket_status::BucketStatus;
 use bytes::Bytes;
+use private_api::admin_messages::{Operation, Request, Response};
+use private_api::bucket_status::BucketStatus;
 use protocol::delete_topics_request::DeleteTopicsRequest;
 use tier::Ownership;
 

@@ -1,6 +1,6 @@
 //! Tests reading from followers (KIP-392). Node 1 is the controller, node 2 leads, node 3 follows, and each has a rack of
 //! its own.
-use balancer::admin_messages::{Operation, Request, Response};
+use private_api::admin_messages::{Operation, Request, Response};
 use protocol::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };

@@ -1,5 +1,5 @@
 //! Tests the admin requests and the maintenance lease on three combined nodes.
-use balancer::admin_messages::{Operation, REQUEST_BYTES_MAX, Request, Response};
+use private_api::admin_messages::{Operation, REQUEST_BYTES_MAX, Request, Response};
 use protocol::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
 use protocol::create_acls_request::{AclCreation, CreateAclsRequest};
 use protocol::list_partition_reassignments_request::ListPartitionReassignmentsRequest;

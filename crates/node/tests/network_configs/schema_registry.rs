@@ -1,9 +1,9 @@
 //! Tests the schema registry's service on simulated nodes, through the query that carries its REST API.
 use std::net::IpAddr;
 
-use balancer::admin_messages::{Operation, RegistryOperation, Request, Response};
 use broker_services::registry::SchemaLookupError;
 use private_api::Query;
+use private_api::admin_messages::{Operation, RegistryOperation, Request, Response};
 use private_api::health::DescribeHealth;
 use private_api::registry::{CallRegistry, DescribeRegistryTopic, RegistryResponse};
 use protocol::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;

@@ -2,8 +2,8 @@
 //! it. Only then do the feature levels rise. Each step finds its state in the cluster, so all can be repeated.
 use std::collections::BTreeSet;
 
-use balancer::admin_messages::{Operation, Request};
 use env::collections::Collect;
+use private_api::admin_messages::{Operation, Request};
 use protocol::ErrorCode;
 use protocol::unregister_controller_request::UnregisterControllerRequest;
 use protocol::update_features_request::{FeatureUpdateKey, UpdateFeaturesRequest};

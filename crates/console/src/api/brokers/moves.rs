@@ -1,9 +1,9 @@
 //! Describes the reassignments that are under way, one by one and summed up for each broker.
 use std::collections::BTreeMap;
 
-use balancer::admin_messages::{MoveProgress, Status};
-use balancer::plan::{Blocked, Cause, Reason};
 use client::admin::{balancing, partitions};
+use private_api::admin_messages::{MoveProgress, Status};
+use private_api::moves::{Blocked, Cause, Reason};
 use serde::Serialize;
 
 use crate::{ApiError, Caller, Int64, NoArguments, Order, Page, Paging};
@@ -105,7 +105,7 @@ async fn status(caller: &Caller) -> Result<Status, ApiError> {
 
 #[cfg(test)]
 mod tests {
-    use balancer::plan::Move;
+    use private_api::moves::Move;
 
     use super::*;
 

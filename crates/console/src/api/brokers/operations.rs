@@ -1,7 +1,7 @@
 //! Starts and cancels balancing and drains, and elects preferred leaders. The controller carries a job out by itself.
-use balancer::admin_messages::{Operation, Preview};
 use client::admin::balancing::{self, Refusal};
 use client::admin::{elections, operation_progress};
+use private_api::admin_messages::{Operation, Preview};
 use serde::{Deserialize, Serialize};
 
 use crate::{ApiError, Caller, Change, Command, Int64, NoArguments, Outcome};

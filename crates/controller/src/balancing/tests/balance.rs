@@ -1,8 +1,8 @@
 //! Tests new brokers, the relief of full disks, and the job of `ottla cluster balance`.
 
-use balancer::admin_messages::{BalanceEnd, Operation};
 use balancer::plan::{Cause, Reason};
 use metadata::{Drain, MaintenanceLease, OperationState, Resource};
+use private_api::admin_messages::{BalanceEnd, Operation};
 use protocol::ErrorCode;
 use protocol::alter_configs_request::{AlterConfigsRequest, AlterConfigsResource, AlterableConfig};
 use record::BrokerId;

@@ -1,7 +1,7 @@
 //! Tests draining and removing brokers, and what is refused.
 
-use balancer::admin_messages::Operation;
 use metadata::Resource;
+use private_api::admin_messages::Operation;
 use protocol::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
 use record::BrokerId;
 

@@ -1,8 +1,8 @@
 //! Tests that nothing automatic gives replicas or leaderships to a broker that is misconfigured.
 
-use balancer::admin_messages::Operation;
 use balancer::plan::{Cause, Reason};
 use metadata::Resource;
+use private_api::admin_messages::Operation;
 use private_api::advertised_addresses::{AddressState, ReportAddresses};
 use record::BrokerId;
 

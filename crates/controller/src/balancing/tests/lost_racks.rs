@@ -1,8 +1,8 @@
 //! Tests that a rack which healing has given up is filled again, and that no other placement is undone.
 
-use balancer::admin_messages::Operation;
 use balancer::plan::{Cause, Reason};
 use metadata::Resource;
+use private_api::admin_messages::Operation;
 
 use super::test_cluster::{GIB, TestCluster};
 

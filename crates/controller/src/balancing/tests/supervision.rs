@@ -1,8 +1,8 @@
 //! Tests what happens to a move while it is under way.
 
-use balancer::admin_messages::Operation;
 use balancer::plan::{Cause, Reason};
 use metadata::Resource;
+use private_api::admin_messages::Operation;
 use protocol::Uuid;
 use protocol::remove_topic_record::RemoveTopicRecord;
 use record::BrokerId;

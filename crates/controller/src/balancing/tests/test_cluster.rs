@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use balancer::admin_messages::{Operation, Preview, Response, Status};
 use balancer::plan::{Cause, Reason};
 use metadata::load_report::{DirectoryLoad, LoadReport, Rates, Reachability, ReplicaLoad};
 use metadata::ottla_configs::config_record;
 use metadata::{Partition, PartitionId, Resource, ottla_version, shared_configs};
+use private_api::admin_messages::{Operation, Preview, Response, Status};
 use protocol::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
 };

@@ -1,5 +1,5 @@
 //! What the operator of the balancing scenarios asks of the cluster.
-use balancer::admin_messages::{Request, Response, Status};
+use private_api::admin_messages::{Request, Response, Status};
 use protocol::TaggedField;
 use protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
 use protocol::list_partition_reassignments_request::ListPartitionReassignmentsRequest;

@@ -1,10 +1,10 @@
 //! One simulated user of a cluster with tiered storage: its connections, its random numbers, and the requests that
 //! several workloads and the operator share. Each request is sent once.
 use ::client::inspect;
-use balancer::admin_messages::{Operation, Request, Response};
 use env::sim::{SeededRng, World};
 use metadata::Partition;
 use private_api::Query;
+use private_api::admin_messages::{Operation, Request, Response};
 use private_api::tier::{DescribeTier, PartitionTier};
 use protocol::alter_partition_reassignments_request::{
     AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,

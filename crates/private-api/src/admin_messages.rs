@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::bucket_status::BucketStatus;
-use crate::plan::{Blocked, Move};
+use crate::moves::{Blocked, Move, Reason};
 
 /// The longest JSON of a request. It holds 10,000 assignments with topic names of the greatest length.
 pub const REQUEST_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -214,7 +214,7 @@ pub struct MoveProgress {
 
 #[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub struct Remaining {
-    pub reason: crate::plan::Reason,
+    pub reason: Reason,
     /// A partition counts once, as in [`Preview::move_count`], even if several of its replicas move in turn.
     pub moves: u64,
     pub bytes: u64,
