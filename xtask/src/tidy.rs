@@ -14,7 +14,7 @@ use crate::{
 const LAYERS: &[&[&str]] = &[
     &["env", "planted-bugs", "record", "schemas"],
     &["config-keys", "iceberg-format", "private-api", "kerberos", "protocol", "security", "tls"],
-    &["storage", "registry", "search", "balancer"],
+    &["storage", "registry", "search", "balancer", "connections"],
     &["quorum", "oauth", "tier", "client"],
     &["metadata", "cloud-store"],
     &["replication", "coordinator", "controller", "legacy-metadata", "node-config"],
@@ -30,7 +30,7 @@ const LAYERS: &[&[&str]] = &[
 /// Crates in these layers are synchronous.
 const SYNCHRONOUS_LAYERS: std::ops::Range<usize> = 1..5;
 /// Crates in the synchronous layers that may be async anyway.
-const ASYNC_ALLOWED: &[&str] = &["client", "cloud-store", "kerberos", "oauth", "quorum", "tier", "tls"];
+const ASYNC_ALLOWED: &[&str] = &["client", "cloud-store", "connections", "kerberos", "oauth", "quorum", "tier", "tls"];
 
 /// Crates that may use the banned names, since they wrap the operating system.
 const MAY_NAME_ANYTHING: &[&str] = &["env", "kerberos", "tls"];

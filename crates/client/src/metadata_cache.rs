@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use connections::{Address, CallError, Connection, ConnectionOptions, first_success};
 use env::Env;
 use env::collections::{ColdSort, Collect};
 use env::sync::Mutex;
@@ -13,12 +14,6 @@ use protocol::metadata_response::MetadataResponse;
 use protocol::{ApiKey, ErrorCode, Uuid};
 use record::TopicPartition;
 use tokio::sync::Mutex as AsyncMutex;
-
-use crate::address::Address;
-use crate::call_error::CallError;
-use crate::connection::Connection;
-use crate::happy_eyeballs::first_success;
-use crate::socket::ConnectionOptions;
 
 /// A client of one cluster. Clones are cheap, and share the connections and the metadata cache.
 #[derive(Clone)]

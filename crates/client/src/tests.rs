@@ -281,26 +281,6 @@ async fn a_broker_that_is_not_where_the_cluster_says_is_explained() {
     assert!(error.starts_with("cannot connect to 127.0.0.1:1: ") && error.ends_with("advertised.listeners"), "{error}");
 }
 
-#[test]
-fn addresses_are_read_and_written() {
-    for (text, host, port) in [
-        ("localhost:9092", "localhost", 9092),
-        ("[::1]:1", "::1", 1),
-        ("PLAINTEXT://h:2", "h", 2),
-        ("1.2.3.4:65535", "1.2.3.4", 65535),
-    ] {
-        assert_eq!(text.parse(), Ok(Address::new(host, port)), "{text}");
-    }
-    for text in ["", "localhost", ":9092", "h:0", "h:65536", "::1:9092", "h:x"] {
-        assert!(text.parse::<Address>().is_err(), "{text}");
-    }
-    assert_eq!(
-        Address::parse_list("a:1, [::1]:2,").unwrap().iter().map(Address::to_string).collect::<Vec<_>>(),
-        ["a:1", "[::1]:2"]
-    );
-    assert!(Address::parse_list(" , ").is_err());
-}
-
 /// A network whose connections must be replaced after a second, and which refuses all connections after the third.
 struct ShortLivedNet {
     connections: std::sync::Arc<std::sync::atomic::AtomicUsize>,

@@ -1,6 +1,6 @@
 //! Parses and validates `listeners`, `advertised.listeners` and `listener.security.protocol.map`, by Kafka's rules
 //! (`SocketServerConfigs.listenerListToEndPoints`, `KafkaConfig.validateValues`).
-use client::Address;
+use connections::Address;
 
 use crate::errors::Problem;
 use crate::raw_config_values::Settings;

@@ -2,7 +2,7 @@
 //! quorum timeouts. They are validated as in `KafkaConfig.validateValues`.
 use std::time::Duration;
 
-use client::Address;
+use connections::Address;
 
 use crate::errors::Problem;
 use crate::listeners::Listeners;

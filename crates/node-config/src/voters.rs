@@ -1,5 +1,5 @@
 //! Parses the entries of `controller.quorum.voters` and `controller.quorum.bootstrap.servers`.
-use client::Address;
+use connections::Address;
 
 use crate::raw_config_values::{Settings, node_id};
 

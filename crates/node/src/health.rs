@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use broker_services::health_queries::HealthQueries;
-use client::Address;
+use connections::Address;
 use env::tls::CertificateLifetime;
 use env::{Clock, Env};
 use http_server::server::HttpListener;

@@ -2,7 +2,7 @@
 use std::io;
 use std::time::Duration;
 
-use client::Address;
+use connections::Address;
 use env::{Connection, Env};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -13,7 +13,7 @@ use crate::proxy::Proxy;
 const HEAD_BYTES_MAX: usize = 16 * 1024;
 
 pub async fn direct(env: &Env, address: &Address, timeout: Duration) -> io::Result<Connection> {
-    client::reach(env, address, timeout).await.map_err(|error| io::Error::other(error.to_string()))
+    connections::reach(env, address, timeout).await.map_err(|error| io::Error::other(error.to_string()))
 }
 
 /// Opens a tunnel to the target through an HTTP proxy (RFC 9110, 9.3.6). The proxy resolves the target's name.

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use client::Address;
+use connections::Address;
 use env::tls::Secret;
 use percent_encoding::percent_decode_str;
 

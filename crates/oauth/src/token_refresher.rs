@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-use client::Credentials;
+use connections::Credentials;
 use env::sync::Mutex;
 use env::tls::Secret;
 use env::{BoxFuture, Env};

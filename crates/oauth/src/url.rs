@@ -1,7 +1,7 @@
 //! Parses HTTP URLs, and resolves the targets of redirects.
 use std::fmt;
 
-use client::Address;
+use connections::Address;
 use hyper::Uri;
 
 #[derive(Debug)]

@@ -84,7 +84,7 @@ impl Refusal {
 
     /// Nodes that have their permissions by ACLs are refused for a moment at each start of this one.
     fn is_lasting(&self) -> bool {
-        self.request.has_acls || self.last_at >= self.since + client::LASTING_AFTER
+        self.request.has_acls || self.last_at >= self.since + connections::LASTING_AFTER
     }
 }
 

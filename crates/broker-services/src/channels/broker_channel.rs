@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Address, Attempt, CallError, Connection, ConnectionOptions, Links};
+use connections::{Address, Attempt, CallError, Connection, ConnectionOptions, Links};
 use controller::ControllerHandle;
 use env::Env;
 use protocol::Request;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{Address, Attempt, CallError, Connection, ConnectionOptions, Links, Versions};
+use connections::{Address, Attempt, CallError, Connection, ConnectionOptions, Links, Versions};
 use env::Env;
 use network::connection::Close;
 use protocol::default_principal_data::DefaultPrincipalData;

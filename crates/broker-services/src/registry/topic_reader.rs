@@ -177,6 +177,6 @@ async fn fetch(
     })
 }
 
-pub(super) fn unreachable(context: &RegistryContext, broker: BrokerId, error: &client::CallError) -> String {
+pub(super) fn unreachable(context: &RegistryContext, broker: BrokerId, error: &connections::CallError) -> String {
     format!("Broker {broker}, which has the topic '{}', cannot be reached: {error}.", context.settings.topic)
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::CallError;
+use connections::CallError;
 use env::Instant;
 use planted_bugs::planted;
 use private_api::admin_messages::{self, RegistryOperation, Response};

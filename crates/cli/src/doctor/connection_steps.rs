@@ -76,7 +76,7 @@ impl ConnectionSteps {
         if ips != *host {
             passed.push(Finding::passed(Step::Name, format!("{host} resolves to {ips}")));
         }
-        let (reason, kind) = match client::reach(&self.env, address, timeout).await {
+        let (reason, kind) = match connections::reach(&self.env, address, timeout).await {
             Ok(connection) => {
                 passed.push(Finding::passed(Step::Port, format!("{} accepts connections", connection.peer)));
                 return Ok(connection);

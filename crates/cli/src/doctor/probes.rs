@@ -56,7 +56,7 @@ pub async fn sasl_handshake(connection: &mut Connection, mechanism: &str) -> Opt
 /// Whether the server responds to the first message of `protocol` on a new connection.
 pub async fn speaks(env: &Env, address: &Address, protocol: Protocol, timeout: Duration) -> bool {
     let probe = async {
-        let mut connection = client::reach(env, address, timeout).await.ok()?;
+        let mut connection = connections::reach(env, address, timeout).await.ok()?;
         Some(match protocol {
             Protocol::Http => exchange(&mut connection, b"HEAD / HTTP/1.0\r\n\r\n").await.ok()? == *b"HTTP",
             Protocol::Kafka => api_versions(&mut connection).await.is_ok(),

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use connections::voters_tagged_field;
 use env::collections::Collect;
 use protocol::describe_cluster_request::DescribeClusterRequest;
 use protocol::describe_log_dirs_request::DescribeLogDirsRequest;
@@ -17,7 +18,7 @@ use super::move_health::{self, MoveHealth};
 use super::node_health::NodeFindings;
 use super::takeover::{self, TakeoverState};
 use super::{cluster, quorum};
-use crate::{Cluster, Connection, Error, ErrorKind, Partition, Session, Topics, voters_tagged_field};
+use crate::{Cluster, Connection, Error, ErrorKind, Partition, Session, Topics};
 
 /// How long to wait for the active controller, and for each node. A controller election ends within this time.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);

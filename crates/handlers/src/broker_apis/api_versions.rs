@@ -2,7 +2,7 @@
 use std::ops::RangeInclusive;
 
 use broker_services::{Broker, features};
-use client::Versions;
+use connections::Versions;
 use data_plane::request_context::{Call, ServedApi};
 use network::connection::RequestResult;
 use protocol::api_versions_request::ApiVersionsRequestView;

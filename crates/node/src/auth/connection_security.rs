@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use client::{Credentials, SecuritySettings};
+use connections::{Credentials, SecuritySettings};
 use env::{Env, TlsServer};
 use kerberos::{Acceptor, Login};
 use metadata::Image;

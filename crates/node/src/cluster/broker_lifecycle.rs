@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use broker_services::channels::controller_channel::{ControllerChannel, Purpose};
-use client::CallError;
+use connections::CallError;
 use env::sync::Mutex;
 use env::{Env, Instant};
 use metadata::Image;

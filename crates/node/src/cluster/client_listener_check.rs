@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker_services::future_combinators::{BoxedFuture, join_all};
-use client::Address;
+use connections::Address;
 use env::Env;
 use metadata::{Broker, Endpoint, Image};
 use record::BrokerId;
@@ -58,7 +58,7 @@ impl ClientListenerCheck {
     /// The established brokers are tried only once, so that a later outage of theirs does not excuse a wrong address.
     async fn check(&self, endpoint: &Endpoint, established: &[Address]) {
         let attempts = established.iter().map(|address| -> BoxedFuture<'_, bool> {
-            Box::pin(async move { Box::pin(client::reach(&self.env, address, TIMEOUT)).await.is_ok() })
+            Box::pin(async move { Box::pin(connections::reach(&self.env, address, TIMEOUT)).await.is_ok() })
         });
         let outcomes: Vec<bool> = join_all(attempts.collect()).await;
         if outcomes.iter().filter(|is_reached| **is_reached).count() * 2 <= outcomes.len() {
@@ -66,7 +66,7 @@ impl ClientListenerCheck {
         }
         let (address, mut backoff) = (address_of(endpoint), BACKOFF_MIN);
         loop {
-            let Err(error) = Box::pin(client::reach(&self.env, &address, TIMEOUT)).await else { return };
+            let Err(error) = Box::pin(connections::reach(&self.env, &address, TIMEOUT)).await else { return };
             if backoff == WARNING_BACKOFF {
                 tracing::warn!(
                     "this node reaches other brokers on the listener {}, but not the new broker {} ({error}); correct \

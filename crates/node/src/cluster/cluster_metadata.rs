@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_services::suspected_dead_brokers::SuspectedBrokers;
-use client::{Address, Links, SetupTimeout};
+use connections::{Address, Links, SetupTimeout};
 use controller::{ControllerHandle, ControllerOptions};
 use env::Env;
 use metadata::Update;

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use broker_services::logging_rate_limit::LogLimit;
-use client::CallError;
+use connections::CallError;
 use env::Instant;
 use protocol::ErrorCode;
 
 /// A shorter loss of contact with the controller is not reported, because a controller election may take this long.
-pub(crate) const ELECTION_MAX: Duration = client::LASTING_AFTER;
+pub(crate) const ELECTION_MAX: Duration = connections::LASTING_AFTER;
 
 #[derive(Default)]
 pub(crate) struct ControllerContact {
@@ -56,7 +56,7 @@ const NO_ACTIVE_CONTROLLER: &str =
 
 /// Explains to the operator why a request to the controller got no response, and what to do.
 pub(crate) fn cause_of_failure(error: &CallError, knows_active: bool) -> String {
-    if knows_active { client::node_error_messages::of_failure(error) } else { NO_ACTIVE_CONTROLLER.to_owned() }
+    if knows_active { connections::node_error_messages::of_failure(error) } else { NO_ACTIVE_CONTROLLER.to_owned() }
 }
 
 /// Explains to the operator an error code that the controller has returned, and what to do.

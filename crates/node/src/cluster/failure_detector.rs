@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use broker_services::suspected_dead_brokers::SuspectedBrokers;
-use client::{Address, CallError, ConnectFailure, Links};
+use connections::{Address, CallError, ConnectFailure, Links};
 use controller::ControllerHandle;
 use env::Env;
 use env::sync::Mutex;

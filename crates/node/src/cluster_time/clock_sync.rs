@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Address, Connection, ConnectionOptions, Links};
+use connections::{Address, Connection, ConnectionOptions, Links};
 use env::collections::Collect;
 use env::sync::Mutex;
 use env::{Clock, ClusterTime, Env, Instant};

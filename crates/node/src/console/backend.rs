@@ -3,7 +3,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use client::{Address, ConnectionOptions, Session};
+use client::Session;
+use connections::{Address, ConnectionOptions};
 use console::{AuthorizationCode, AuthorizationRequest, Backend, Credentials, Login, SignOnError};
 use env::{BoxFuture, Connection, Env};
 use handlers::broker_apis::impersonation::ClientIdentity;

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use client::{Address, CallError, ConnectFailure, Connection, ConnectionOptions};
+use connections::{Address, CallError, ConnectFailure, Connection, ConnectionOptions};
 use env::net::Receive;
 use env::sync::Mutex;
 use env::{BoxFuture, Env, Instant};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_services::Broker;
-use client::{Address, CallError};
+use connections::{Address, CallError};
 use env::{BoxFuture, Connection, Env, ListenOptions, Listener, Net};
 use handlers::broker_apis::impersonation::{self, ClientIdentity};
 use network::connection::ConnectionSettings;
@@ -94,12 +94,12 @@ impl CallerNetwork {
 
     async fn impersonate(&self, id: BrokerId, address: &Address, is_plaintext: bool) -> io::Result<Connection> {
         let failed = |reason: String| io::Error::other(format!("broker {id} {reason}"));
-        let mut connection = client::reach(&self.access.env, address, CONNECT_TIMEOUT).await.map_err(|error| {
+        let mut connection = connections::reach(&self.access.env, address, CONNECT_TIMEOUT).await.map_err(|error| {
             let reason = if let CallError::Connect { reason, .. } = error { reason } else { error.to_string() };
             failed(format!("cannot be reached on the inter-broker listener: {reason}"))
         })?;
         let response =
-            client::call_during_setup(&mut connection, &self.caller.request(), impersonation::VERSION).await?;
+            connections::call_during_setup(&mut connection, &self.caller.request(), impersonation::VERSION).await?;
         // On the caller's own listener, with neither logins nor ACLs, this is the connection that the caller would get.
         let is_callers_own = is_plaintext
             && self.caller.principal.is_anonymous()

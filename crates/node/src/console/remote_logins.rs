@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Address, Connection, ConnectionOptions};
+use connections::{Address, Connection, ConnectionOptions};
 use env::sync::Mutex;
 use private_api::console_logins::{ConsoleLogin, FindConsoleLogin};
 use record::BrokerId;

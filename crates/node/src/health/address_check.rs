@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_services::logging_rate_limit::LogLimit;
-use client::Address;
+use connections::Address;
 use env::collections::ColdSort;
 use env::sync::Mutex;
 use env::{Clock, Env, Instant};
@@ -107,7 +107,7 @@ impl AddressCheck {
                 Some(Err(problem)) => {
                     let now = self.clock().now();
                     let since = *failing_since.get_or_insert(now);
-                    if now >= since + client::LASTING_AFTER && warnings.allow(now).is_some() {
+                    if now >= since + connections::LASTING_AFTER && warnings.allow(now).is_some() {
                         tracing::warn!("{problem}");
                     }
                     self.set(endpoint_type, AddressState::Unreachable(problem));

@@ -2,7 +2,7 @@
 use std::sync::{Arc, OnceLock};
 
 use broker_services::authorizer::Authorizer;
-use client::Links;
+use connections::Links;
 use controller::ControllerHandle;
 use env::Clock;
 use http_server::{Health, Status, WriteMetrics};

@@ -2,7 +2,8 @@
 //! one that was opened earlier does not show that the address can still be reached.
 use std::time::Duration;
 
-use client::{Address, CallError, Connection, ConnectionOptions, inspect};
+use client::inspect;
+use connections::{Address, CallError, Connection, ConnectionOptions};
 use controller::ControllerHandle;
 use env::Env;
 use handlers::wall_clock_exchange::ClockReport;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use broker_services::future_combinators::{BoxedFuture, join_all};
 use broker_services::health_queries::HealthQueries;
-use client::{Address, FailingPeer};
+use connections::{Address, FailingPeer};
 use env::collections::ColdSort;
 use private_api::advertised_addresses::{AddressProbe, EndpointIdentity, EndpointType, ProbeAddresses};
 use private_api::health::{ControllerHealth, DescribeControllerHealth, DescribeHealth, NodeHealth};
@@ -84,7 +84,7 @@ impl NodeQueries {
         let down = down.filter_map(|(peer, _)| Some((self.endpoint_type_of(peer.address.as_ref()?)?, peer.address?)));
         let reconnects = down.take(FAILING_PEERS_MAX).map(|(endpoint_type, address)| -> BoxedFuture<'_, ()> {
             Box::pin(async move {
-                let reaching = Box::pin(client::reach(self.peers.env(endpoint_type), &address, RECONNECT_TIMEOUT));
+                let reaching = Box::pin(connections::reach(self.peers.env(endpoint_type), &address, RECONNECT_TIMEOUT));
                 tokio::select! { biased;
                     reached = reaching => if reached.is_ok() {
                         links.reached(&address, clock.now());

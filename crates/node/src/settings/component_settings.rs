@@ -226,7 +226,7 @@ pub(crate) fn controller(config: &Config, check_broker: Arc<CheckBroker>) -> Con
     }
 }
 
-pub(crate) fn replication(config: &Config, links: client::Links) -> ReplicationSettings {
+pub(crate) fn replication(config: &Config, links: connections::Links) -> ReplicationSettings {
     let set = &config.replication;
     ReplicationSettings {
         inter_broker_listener: config.inter_broker_listener.clone(),

@@ -1,7 +1,7 @@
 //! Encodes and decodes the batches and control records of the metadata log and its snapshots, in Kafka's format.
 //! Metadata records are opaque bytes here.
 use bytes::Bytes;
-use client::Address;
+use connections::Address;
 use protocol::kraft_version_record::KRaftVersionRecord;
 use protocol::leader_change_message::{self, LeaderChangeMessage};
 use protocol::snapshot_footer_record::SnapshotFooterRecord;

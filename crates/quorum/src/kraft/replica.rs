@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use client::Address;
+use connections::Address;
 use env::collections::Collect;
 use protocol::Uuid;
 use record::BrokerId;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use client::Address;
+use connections::Address;
 use env::real::Runtime;
 use protocol::MetadataRecord;
 use protocol::config_record::ConfigRecord;

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::Address;
+use connections::Address;
 use env::sim::{Host, World};
 use protocol::MetadataRecord;
 use protocol::feature_level_record::FeatureLevelRecord;

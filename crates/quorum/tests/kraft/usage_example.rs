@@ -14,7 +14,7 @@ fn a_controller_opens_follows_decides_takes_a_snapshot_and_closes() {
     simulate(Simulated::seed(1), |world| async move {
         let host = world.host("n1");
         let env = host.env();
-        let address = client::Address::new("localhost", 9093);
+        let address = connections::Address::new("localhost", 9093);
         let settings = Settings {
             node_id: BrokerId(1),
             endpoints: vec![(LISTENER.to_owned(), address.clone())],

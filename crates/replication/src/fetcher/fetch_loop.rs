@@ -1,6 +1,6 @@
 //! The replica fetcher's loop: fetch, append, wait until the records are durable, and fetch again. The leader treats
 //! all records below the fetch offset as durable on this follower. All fetchers of a leader run this loop.
-use client::{Address, Attempt, Connection, ConnectionOptions};
+use connections::{Address, Attempt, Connection, ConnectionOptions};
 use protocol::fetch_request::{FetchRequest, ReplicaState};
 use record::BrokerId;
 
@@ -131,7 +131,7 @@ impl Fetcher {
         attempt: &Attempt,
         session: &mut FetchSessionHandler,
         plan: &FetchPlan,
-    ) -> Result<(), client::CallError> {
+    ) -> Result<(), connections::CallError> {
         let version = self.common.cluster.load().metadata_version.fetch_version();
         let request = self.request(session, plan, version);
         let version = connection.version_of(protocol::ApiKey::Fetch, version..=version)?;

@@ -23,7 +23,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use client::Links;
+use connections::Links;
 use env::sync::{MappedMutexGuard, Mutex};
 use env::{Env, Instant};
 use metadata::{Image, MetadataVersion};

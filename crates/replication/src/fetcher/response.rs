@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use client::{Attempt, CallError, Connection, Response};
+use connections::{Attempt, CallError, Connection, Response};
 use protocol::ErrorCode;
 use protocol::fetch_request::FetchRequest;
 use protocol::fetch_response::PartitionDataView;

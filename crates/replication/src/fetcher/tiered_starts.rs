@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use client::Connection;
+use connections::Connection;
 use planted_bugs::planted;
 use private_api::follower_starts::{FollowerStart, PARTITIONS_MAX, ReadFollowerStarts};
 use record::Offset;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use client::{CallError, Connection};
+use connections::{CallError, Connection};
 use protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use record::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 

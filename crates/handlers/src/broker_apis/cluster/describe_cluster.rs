@@ -1,5 +1,5 @@
 //! Handles DescribeCluster on a broker listener, which lists the brokers for admin clients (KIP-700).
-use client::voters_tagged_field;
+use connections::voters_tagged_field;
 use data_plane::request_context::{Call, RequestResult};
 use protocol::ErrorCode;
 use protocol::describe_cluster_request::DescribeClusterRequestView;

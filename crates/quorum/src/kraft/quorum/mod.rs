@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{Address, Links};
+use connections::{Address, Links};
 use env::{Env, Next, Worker};
 use protocol::{MetadataRecord, Uuid};
 use record::{BatchView, BrokerId, LeaderEpoch, Offset, OffsetAndEpoch, Timestamp};

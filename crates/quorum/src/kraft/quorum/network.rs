@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{Address, Attempt, CallError, ConnectFailure, Connection, ConnectionOptions, Links};
+use connections::{Address, Attempt, CallError, ConnectFailure, Connection, ConnectionOptions, Links};
 use env::sync::Mutex;
 use env::{BoxFuture, Env};
 use protocol::api_versions_request::ApiVersionsRequest;
@@ -138,7 +138,7 @@ async fn note_outcome(
         Ok(QuorumResponse::Error(ErrorCode::BrokerNotAvailable)) => attempt.failed_because(NO_METADATA.to_owned()),
         Ok(QuorumResponse::Error(error @ (ErrorCode::ClusterAuthorizationFailed | ErrorCode::UnknownServerError))) => {
             let principal = client::inspect::own_principal(connection, within).await;
-            attempt.refused_because(*error, client::node_error_messages::of_denial(*error, principal.as_deref()));
+            attempt.refused_because(*error, connections::node_error_messages::of_denial(*error, principal.as_deref()));
         }
         Ok(QuorumResponse::Error(error)) => attempt.refused(*error),
         Ok(QuorumResponse::VoterChanged { error, message }) => match (error, message) {

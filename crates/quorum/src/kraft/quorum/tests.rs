@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use client::Address;
+use connections::Address;
 use env::sim::{Host, World, simulate};
 use env::{BoxFuture, Env};
 use protocol::{ErrorCode, Uuid};

@@ -5,7 +5,7 @@
 //! A majority could not form a cluster safely: two of three disks may be new while the third has all the data.
 use std::sync::Arc;
 
-use client::Address;
+use connections::Address;
 use env::Instant;
 use env::collections::ColdSort;
 use planted_bugs::planted;

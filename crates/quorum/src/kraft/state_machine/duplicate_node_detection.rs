@@ -1,7 +1,7 @@
 //! Detects another process that runs with this node's id. A copied directory turns one voter into two, which could both
 //! vote in the same epoch, and directory ids cannot tell a copy from its original. So a replica sends `Identify` to
 //! each of its own advertised addresses, and joins the quorum only if no other process responds as this node.
-use client::Address;
+use connections::Address;
 use env::Instant;
 use planted_bugs::planted;
 use protocol::Uuid;

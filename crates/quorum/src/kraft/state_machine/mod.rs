@@ -33,7 +33,7 @@ mod voter_probes;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::Address;
+use connections::Address;
 use env::Instant;
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 

@@ -2,7 +2,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use client::Address;
+use connections::Address;
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
 use super::InitialVoter;

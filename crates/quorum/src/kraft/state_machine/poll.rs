@@ -2,7 +2,7 @@
 //! poll, which repeats until the state is stable.
 use std::time::Duration;
 
-use client::Address;
+use connections::Address;
 use env::Instant;
 use planted_bugs::planted;
 use protocol::ErrorCode;

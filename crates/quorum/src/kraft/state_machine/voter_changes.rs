@@ -2,7 +2,7 @@
 //! record of its own epoch, and the previous change. Otherwise two voter sets could have disjoint majorities.
 use std::ops::RangeInclusive;
 
-use client::Address;
+use connections::Address;
 use env::Instant;
 use planted_bugs::planted;
 use protocol::ErrorCode;

@@ -1,6 +1,6 @@
 //! While a controller has no leader, it probes every address in the voter set and the configuration for the node's id
 //! and log end offset. That finds voters whose address has changed, and explains why no leader can be elected.
-use client::Address;
+use connections::Address;
 use env::Instant;
 use record::BrokerId;
 

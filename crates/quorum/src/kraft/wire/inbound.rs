@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use client::Address;
+use connections::Address;
 use env::Instant;
 use protocol::add_raft_voter_request::AddRaftVoterRequest;
 use protocol::add_raft_voter_response::AddRaftVoterResponse;

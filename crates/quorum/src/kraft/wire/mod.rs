@@ -4,7 +4,7 @@ pub mod inbound;
 mod log_state_tagged_field;
 pub mod outbound;
 
-use client::Address;
+use connections::Address;
 use protocol::{ErrorCode, Uuid};
 use record::BrokerId;
 

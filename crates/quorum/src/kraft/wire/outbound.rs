@@ -3,7 +3,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::Address;
+use connections::Address;
 use protocol::add_raft_voter_request::{self, AddRaftVoterRequest};
 use protocol::add_raft_voter_response::AddRaftVoterResponse;
 use protocol::api_versions_response::ApiVersionsResponse;

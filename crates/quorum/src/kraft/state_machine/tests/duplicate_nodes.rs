@@ -1,5 +1,5 @@
 //! Tests with two processes that use one node id, because a directory was copied or the id was assigned twice.
-use client::Address;
+use connections::Address;
 use record::BrokerId;
 
 use super::Mutant;

@@ -1,7 +1,7 @@
 //! Tests in which an operator moves, removes, replaces or recovers voters.
 use std::time::Duration;
 
-use client::Address;
+use connections::Address;
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
 use super::disk::Snapshot;

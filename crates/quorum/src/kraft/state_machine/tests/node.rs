@@ -1,7 +1,7 @@
 //! One simulated replica: its Raft state machine, its disk, and its queue of pending effects.
 use std::collections::{BTreeMap, VecDeque};
 
-use client::Address;
+use connections::Address;
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
 use super::disk::{Disk, Snapshot, StoredBatch};

@@ -4,17 +4,16 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::Address;
+use connections::Address;
 use env::Instant;
 use env::sim::SeededRng;
 use protocol::ErrorCode;
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
-use super::Mutant;
 use super::disk::{Disk, Snapshot, StoredBatch};
 use super::invariants::InvariantChecker;
-use super::kafka_identity;
 use super::node::{EventPayload, Node, QueuedEffect, Requester};
+use super::{Mutant, kafka_identity};
 use crate::kraft::message::{Batch, FetchOutcome, QuorumRequest, QuorumResponse, RequestBody, ResponseBody};
 use crate::kraft::replica::Endpoints;
 use crate::kraft::state_machine::{

@@ -58,3 +58,28 @@ impl fmt::Display for BadAddress {
 }
 
 impl std::error::Error for BadAddress {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_are_read_and_written() {
+        for (text, host, port) in [
+            ("localhost:9092", "localhost", 9092),
+            ("[::1]:1", "::1", 1),
+            ("PLAINTEXT://h:2", "h", 2),
+            ("1.2.3.4:65535", "1.2.3.4", 65535),
+        ] {
+            assert_eq!(text.parse(), Ok(Address::new(host, port)), "{text}");
+        }
+        for text in ["", "localhost", ":9092", "h:0", "h:65536", "::1:9092", "h:x"] {
+            assert!(text.parse::<Address>().is_err(), "{text}");
+        }
+        assert_eq!(
+            Address::parse_list("a:1, [::1]:2,").unwrap().iter().map(Address::to_string).collect::<Vec<_>>(),
+            ["a:1", "[::1]:2"]
+        );
+        assert!(Address::parse_list(" , ").is_err());
+    }
+}

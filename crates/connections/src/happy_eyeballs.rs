@@ -9,7 +9,7 @@ use env::{Clock, Instant};
 
 /// Returns the first success, or all errors in the order of the attempts. The next attempt begins when one has failed, or
 /// after `delay`.
-pub(crate) async fn first_success<T, E, F>(clock: &dyn Clock, delay: Duration, attempts: Vec<F>) -> Result<T, Vec<E>>
+pub async fn first_success<T, E, F>(clock: &dyn Clock, delay: Duration, attempts: Vec<F>) -> Result<T, Vec<E>>
 where
     F: Future<Output = Result<T, E>> + Unpin,
 {
