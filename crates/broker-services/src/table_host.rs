@@ -89,9 +89,9 @@ impl TableHost {
     }
 
     async fn ask<Q: Query>(&self, other: BrokerId, query: &Q) -> Option<Q::Result> {
-        let request = client::inspect::request(query).ok()?;
+        let request = connections::queries::request(query).ok()?;
         let response = self.channel().call(other, Purpose::TablePositions, &request, 0..=2).await;
-        client::inspect::result::<Q>(other.0, response.ok()?).ok()
+        connections::queries::result::<Q>(other.0, response.ok()?).ok()
     }
 
     /// Asks each partition's leader, or the followers in its ISR.

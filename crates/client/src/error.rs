@@ -1,6 +1,8 @@
 //! The error type of the producer, the consumer and the admin operations, with an optional hint for the user.
 use std::{fmt, io};
 
+use connections::describe_error;
+use connections::queries::{FailureCause, QueryFailure};
 use protocol::ErrorCode;
 
 use crate::{CallError, ConnectFailure};
@@ -78,12 +80,10 @@ impl Error {
 
     /// Converts the error code and the error message of a response. `subject` names the topic, group or other resource.
     pub(crate) fn from_code(subject: &str, code: i16, message: Option<&str>) -> Error {
-        let error = ErrorCode::from_code(code);
-        let name = error.map_or_else(|| format!("error {code}"), |error| format!("{error}, {code}"));
-        let message = match message.filter(|message| !message.is_empty()).or_else(|| error.and_then(meaning)) {
-            Some(message) => format!("{subject}: {message} ({name})"),
-            None => format!("{subject}: {name}"),
-        };
+        Error::with_code(ErrorCode::from_code(code), describe_error(subject, code, message))
+    }
+
+    fn with_code(error: Option<ErrorCode>, message: String) -> Error {
         let (kind, hint) = match error.unwrap_or(ErrorCode::UnknownServerError) {
             ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => {
                 (ErrorKind::NotFound, Some(Hint::ListTopics))
@@ -109,27 +109,6 @@ impl Error {
     }
 }
 
-/// Explains an error that came without a message, if its name alone is not clear.
-fn meaning(error: ErrorCode) -> Option<&'static str> {
-    Some(match error {
-        ErrorCode::CorruptMessage => "the log on the broker's disk is damaged",
-        ErrorCode::GroupIdNotFound => "there is no such group",
-        ErrorCode::InvalidTopicException => "no topic can have this name",
-        ErrorCode::KafkaStorageError => "the broker cannot use its disk",
-        ErrorCode::LeaderNotAvailable => "it currently has no leader",
-        ErrorCode::MessageTooLarge => "the records are larger than the topic allows",
-        ErrorCode::NonEmptyGroup => "the group has members",
-        ErrorCode::OffsetOutOfRange => "there is no such offset",
-        ErrorCode::TopicAuthorizationFailed
-        | ErrorCode::GroupAuthorizationFailed
-        | ErrorCode::ClusterAuthorizationFailed
-        | ErrorCode::TransactionalIdAuthorizationFailed => "access is denied",
-        ErrorCode::TransactionalIdNotFound => "there is no such transactional id",
-        ErrorCode::UnknownTopicId | ErrorCode::UnknownTopicOrPartition => "there is no such topic or partition",
-        _ => return None,
-    })
-}
-
 impl From<CallError> for Error {
     fn from(error: CallError) -> Error {
         let hint = match error {
@@ -142,6 +121,24 @@ impl From<CallError> for Error {
         };
         let kind = if error.is_retriable() { ErrorKind::Unreachable } else { ErrorKind::Other };
         Error { kind, hint, ..Error::new(error.to_string()) }
+    }
+}
+
+impl From<QueryFailure> for Error {
+    fn from(QueryFailure { cause, code, message }: QueryFailure) -> Error {
+        match cause {
+            FailureCause::Call(error) => Error::from(*error),
+            FailureCause::QueryRefused if code == Some(ErrorCode::InvalidRequest) => {
+                Error { code, ..Error::invalid_argument(message) }
+            }
+            FailureCause::QueryRefused | FailureCause::RequestRefused => Error::with_code(code, message),
+            FailureCause::Undecodable => Error::new(message).hint("use the release that the cluster runs"),
+            FailureCause::Unencodable => Error::invalid_argument(message),
+            FailureCause::Unsupported => {
+                let hint = "this needs brokers that run this release of Ottla or a later one";
+                Error { code, ..Error::new(message) }.hint(hint)
+            }
+        }
     }
 }
 

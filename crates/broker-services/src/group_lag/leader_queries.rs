@@ -89,9 +89,9 @@ async fn latest_offsets(broker: &Broker, query: &ReadLogBounds) -> Vec<Option<(i
 
 /// The channel logs a connection that keeps failing, so the error is only the code of the leader's refusal.
 async fn ask<Q: Query>(broker: &Broker, leader: BrokerId, query: &Q) -> Result<Q::Result, Option<ErrorCode>> {
-    let request = client::inspect::request(query).map_err(|error| error.code)?;
+    let request = connections::queries::request(query).map_err(|error| error.code)?;
     let response = broker.group_lag.broker_channel.call(leader, Purpose::GroupLag, &request, 0..=2).await;
-    client::inspect::result::<Q>(leader.0, response.map_err(|_| None)?).map_err(|error| error.code)
+    connections::queries::result::<Q>(leader.0, response.map_err(|_| None)?).map_err(|error| error.code)
 }
 
 #[cfg(test)]
@@ -108,7 +108,7 @@ mod tests {
         };
         let parts = split(query.clone());
         assert!(flat(&parts) == flat(&[query]));
-        let size = |part| client::inspect::request(part).unwrap().unknown_tagged_fields[0].value.len();
+        let size = |part| connections::queries::request(part).unwrap().unknown_tagged_fields[0].value.len();
         assert!(parts.iter().all(|part| size(part) < private_api::REQUEST_BYTES_MAX));
     }
 }

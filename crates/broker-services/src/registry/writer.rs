@@ -145,7 +145,7 @@ impl Writer {
             fail(ErrorCode::ForwardingFailed, &format!("The leader of the topic '{topic}' takes no write: {why}."))
         };
         let query = WriteRegistry { topic: topic.clone(), call: call.clone() };
-        let request = client::inspect::request(&query).map_err(|error| not_forwarded(&error.message))?;
+        let request = connections::queries::request(&query).map_err(|error| not_forwarded(&error.message))?;
         let deposed = async {
             context.until_changed(Some(leadership)).await;
             context.sleep(FORMER_LEADER_TIMEOUT).await;
@@ -154,7 +154,7 @@ impl Writer {
         let reason = tokio::select! { biased;
             sent = sent => match sent {
                 Ok(response) => {
-                    let result = client::inspect::result::<WriteRegistry>(leader.0, response);
+                    let result = connections::queries::result::<WriteRegistry>(leader.0, response);
                     return Ok(result.map_err(|error| not_forwarded(&error.message))??);
                 }
                 Err(error @ CallError::Connect { .. }) => {

@@ -63,7 +63,7 @@ async fn ask_broker(connection: &Connection, id: i32, timeout: Duration) -> Resu
         Err(error) if error.kind == ErrorKind::NotAuthorized => error,
         outcome => return outcome,
     };
-    let principal = inspect::own_principal(connection, timeout).await;
+    let principal = connections::queries::own_principal(connection, timeout).await;
     let message = format!(
         "it denies Describe on the cluster to {}; add an ACL for that, or compare super.users and \
          allow.everyone.if.no.acl.found in its file with those of the other nodes",

@@ -53,7 +53,9 @@ pub struct Standing {
 /// Returns `None` if the broker runs Kafka or an older release, which do not tell. It needs DESCRIBE on the cluster.
 pub async fn own_standing(session: &Session) -> Result<Option<Standing>, Error> {
     let connection = session.client.any().await?;
-    let Some(principal) = inspect::own_principal(&connection, session.timeout).await else { return Ok(None) };
+    let Some(principal) = connections::queries::own_principal(&connection, session.timeout).await else {
+        return Ok(None);
+    };
     // No delegation token has this id, so the decision is that for a resource without ACLs.
     let resource_type = super::acls::resource_code("delegation-token").expect("it is a resource type");
     let (host, name) = (Ipv4Addr::UNSPECIFIED.into(), "?".to_owned());

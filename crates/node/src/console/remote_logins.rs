@@ -49,7 +49,7 @@ impl RemoteLogins {
         loop {
             let connection = self.connection(broker, &address).await?;
             attempts_left -= 1;
-            match client::inspect::ask_on(&connection, broker, query, TIMEOUT).await {
+            match connections::queries::ask(&connection, broker, query, TIMEOUT).await {
                 // The broker may have closed an idle connection just now.
                 Err(_) if connection.is_closed() && attempts_left > 0 => {}
                 found => return found.map_err(|error| error.message),

@@ -2,8 +2,7 @@
 //! one that was opened earlier does not show that the address can still be reached.
 use std::time::Duration;
 
-use client::inspect;
-use connections::{Address, CallError, Connection, ConnectionOptions};
+use connections::{Address, CallError, Connection, ConnectionOptions, queries};
 use controller::ControllerHandle;
 use env::Env;
 use handlers::wall_clock_exchange::ClockReport;
@@ -90,7 +89,7 @@ impl PeerQueries {
             match ClockReport::of(&response.map_err(|error| error.to_string())?) {
                 None => Ok(None),
                 Some(other) if other.node_id != *id => Err(format!("node {} responds there", other.node_id)),
-                Some(_) => match inspect::ask_on(&connection, id.0, query, timeout).await {
+                Some(_) => match queries::ask(&connection, id.0, query, timeout).await {
                     Err(error) if error.code.is_none() => Err(error.message),
                     result => Ok(result.ok()),
                 },
@@ -119,7 +118,7 @@ impl PeerQueries {
         for address in self.addresses_of(endpoint_type, BrokerId(query.node)) {
             let identify = async {
                 let connection = self.connect(endpoint_type, &address).await?;
-                inspect::ask_on(&connection, query.node, &IdentifyEndpoint {}, STEP_TIMEOUT)
+                queries::ask(&connection, query.node, &IdentifyEndpoint {}, STEP_TIMEOUT)
                     .await
                     .map_err(|error| error.code.map_or(error.message, |_| "another node responds there".to_owned()))
             };

@@ -113,7 +113,7 @@ impl Fetcher {
             (partition.topic_id().0, partition.name().partition, position.leader_epoch.0)
         };
         let query = ReadFollowerStarts { partitions: all.iter().map(named).collect() };
-        let starts = client::inspect::ask_on(&connection, self.leader.0, &query, TIMEOUT).await;
+        let starts = connections::queries::ask(&connection, self.leader.0, &query, TIMEOUT).await;
         *kept = starts.is_ok().then_some(connection);
         starts.map_err(|error| error.to_string())
     }

@@ -137,7 +137,7 @@ async fn note_outcome(
         }
         Ok(QuorumResponse::Error(ErrorCode::BrokerNotAvailable)) => attempt.failed_because(NO_METADATA.to_owned()),
         Ok(QuorumResponse::Error(error @ (ErrorCode::ClusterAuthorizationFailed | ErrorCode::UnknownServerError))) => {
-            let principal = client::inspect::own_principal(connection, within).await;
+            let principal = connections::queries::own_principal(connection, within).await;
             attempt.refused_because(*error, connections::node_error_messages::of_denial(*error, principal.as_deref()));
         }
         Ok(QuorumResponse::Error(error)) => attempt.refused(*error),
