@@ -15,9 +15,9 @@ const LAYERS: &[&[&str]] = &[
     &["env", "planted-bugs", "record", "schemas"],
     &["config-keys", "iceberg-format", "private-api", "kerberos", "protocol", "security", "tls"],
     &["storage", "registry", "search", "balancer", "connections"],
-    &["quorum", "oauth", "tier", "client"],
-    &["metadata", "cloud-store"],
-    &["replication", "coordinator", "controller", "legacy-metadata", "node-config"],
+    &["quorum", "tier", "client", "http-client"],
+    &["metadata", "oauth"],
+    &["replication", "coordinator", "controller", "legacy-metadata", "node-config", "cloud-store"],
     &["network", "http-server", "table-writer", "takeover"],
     &["broker-services", "console"],
     &["data-plane", "rest-api"],
@@ -30,7 +30,8 @@ const LAYERS: &[&[&str]] = &[
 /// Crates in these layers are synchronous.
 const SYNCHRONOUS_LAYERS: std::ops::Range<usize> = 1..5;
 /// Crates in the synchronous layers that may be async anyway.
-const ASYNC_ALLOWED: &[&str] = &["client", "cloud-store", "connections", "kerberos", "oauth", "quorum", "tier", "tls"];
+const ASYNC_ALLOWED: &[&str] =
+    &["client", "cloud-store", "connections", "http-client", "kerberos", "oauth", "quorum", "tier", "tls"];
 
 /// Crates that may use the banned names, since they wrap the operating system.
 const MAY_NAME_ANYTHING: &[&str] = &["env", "kerberos", "tls"];

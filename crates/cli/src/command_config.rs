@@ -243,7 +243,8 @@ fn token(env: &Env, host: Host<'_>, properties: &ClientProperties) -> Result<Cre
         endpoint.timeout = endpoint.timeout.min(TOKEN_REQUEST_TIMEOUT);
         endpoint.retry_timeout = endpoint.retry_timeout.min(TOKEN_RETRIES_TIMEOUT);
     }
-    Ok(TokenRefresher::start(env, settings.with_proxies(&oauth::Proxies::of(&env::process::variables()))).credentials())
+    Ok(TokenRefresher::start(env, settings.with_proxies(&http_client::Proxies::of(&env::process::variables())))
+        .credentials())
 }
 
 #[cfg(test)]

@@ -7,8 +7,7 @@ use client::registry::{RegistryClient, Transport, Version};
 use client::{Error, ErrorKind, Session};
 use env::tls::Secret;
 use env::{BoxFuture, Env};
-use oauth::Proxies;
-use oauth::http::{self, HttpRequest};
+use http_client::{HttpRequest, Proxies};
 use private_api::registry::{CallRegistry, RegistryResponse};
 
 use crate::command_config::RegistrySettings;
@@ -68,11 +67,11 @@ pub fn over_http(
     let Some(urls) = urls.or(settings.urls.take()).filter(|urls| !urls.trim().is_empty()) else { return Ok(None) };
     let mut servers = Vec::new();
     for url in urls.split(',').map(|url| url.trim().trim_end_matches('/')) {
-        let of_url = http::basic_authorization_of(url).map_err(|why| {
+        let of_url = http_client::basic_authorization_of(url).map_err(|why| {
             Failure::usage(format!("the URL of the schema registry is wrong: {why}"))
                 .remedy("write it like http://localhost:8081, and percent-encode a password in it")
         })?;
-        let of_file = settings.user_info.as_ref().map(|it| http::basic_authorization(it.reveal().as_bytes()));
+        let of_file = settings.user_info.as_ref().map(|it| http_client::basic_authorization(it.reveal().as_bytes()));
         let bearer = settings.token.as_ref().map(|token| Secret::new(format!("Bearer {}", token.reveal())));
         servers.push((url.to_owned(), of_url.or(of_file).or(bearer)));
     }
@@ -125,7 +124,7 @@ impl HttpRegistry {
                 timeout: self.timeout / self.servers.len() as u32,
                 bytes_max: RESPONSE_BYTES_MAX,
             };
-            match http::send(&self.env, outgoing).await {
+            match http_client::send(&self.env, outgoing).await {
                 Ok(response) => {
                     let (status, body) = (response.status, String::from_utf8_lossy(&response.body).into_owned());
                     if status < 500 {
@@ -133,7 +132,9 @@ impl HttpRegistry {
                     }
                     failed = Some(RegistryResponse { status, body });
                 }
-                Err(why) => message = format!("cannot reach the schema registry at {}: {why}", http::redacted(url)),
+                Err(why) => {
+                    message = format!("cannot reach the schema registry at {}: {why}", http_client::redacted(url))
+                }
             }
         }
         let hint = Some("--schema-registry names another; with an empty URL, the brokers are asked".into());

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use env::Env;
-use oauth::Proxies;
+use http_client::Proxies;
 use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;

@@ -26,7 +26,7 @@ struct CloudStores {
 impl ObjectStores for CloudStores {
     fn open(&self, env: &Env, settings: &StoreSettings) -> Result<Arc<dyn Objects>, String> {
         let options = options::Options::parse(settings, &self.variables)?;
-        let client = builder::build(env, &options, oauth::Proxies::of(&self.variables))?;
+        let client = builder::build(env, &options, http_client::Proxies::of(&self.variables))?;
         Ok(Arc::new(store::CloudStore::new(client, options)))
     }
 }

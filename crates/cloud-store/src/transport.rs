@@ -14,12 +14,12 @@ use env::sync::Mutex;
 use env::tls::{Store, StoreKind, StoreSource, TlsFailure, TlsFailureCause};
 use env::{BoxFuture, Env, Instant, TlsClient};
 use http_body_util::BodyExt;
+use http_client::Proxies;
 use hyper::body::{Body, Bytes};
 use hyper::client::conn::http1;
 use hyper::header::{HOST, HeaderValue, RANGE, USER_AGENT};
 use hyper::{Response, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
-use oauth::Proxies;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse, HttpService,
 };
@@ -121,7 +121,7 @@ impl Connector {
         if let Ok(server) = HeaderValue::from_str(server) {
             request.headers_mut().entry(HOST).or_insert(server);
         }
-        request.headers_mut().entry(USER_AGENT).or_insert(HeaderValue::from_static(oauth::http::AGENT));
+        request.headers_mut().entry(USER_AGENT).or_insert(HeaderValue::from_static(http_client::AGENT));
         let (has_body, has_range) = (request.body().content_length() > 0, request.headers().contains_key(RANGE));
         let response = link.exchange(&shared.env, request).await.map_err(failed)?;
         // A server that refuses a write may leave its body unread, and close the connection without saying so.
@@ -143,7 +143,7 @@ impl Connector {
     async fn open(&self, origin: String, host: &str) -> Result<Link, String> {
         let (env, none) = (&self.shared.env, Proxies::default());
         let proxies = if self.is_for_metadata { &none } else { &self.shared.proxies };
-        let (mut connection, is_forwarded) = oauth::http::connect(env, &origin, proxies, CONNECT_TIMEOUT).await?;
+        let (mut connection, is_forwarded) = http_client::connect(env, &origin, proxies, CONNECT_TIMEOUT).await?;
         if origin.starts_with("https:") {
             let handshake = self.shared.tls()?.connect(connection, host);
             connection = tokio::select! {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use oauth::Proxies;
+use http_client::Proxies;
 
 use crate::authorizer::AuthorizerConfig;
 use crate::config_value_sources::Sources;

@@ -2,8 +2,9 @@
 //! itself judges its URL and its options when the node opens it.
 use env::objects::StoreSettings;
 use env::tls::{Secret, Store, StoreKind, StoreSource, TlsSettings};
+use http_client::Proxies;
 use metadata::configs::TIER_URL;
-use oauth::{Proxies, TokenSettings, TokenSource};
+use oauth::{TokenSettings, TokenSource};
 use security::jaas::JaasConfig;
 
 use crate::errors::Problem;

@@ -4,9 +4,9 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use env::Env;
 use env::disk::read_file;
 use env::tls::Secret;
+use http_client::BYTES_MAX;
 use serde_json::{Map, Value, json};
 
-use crate::http::BYTES_MAX;
 use crate::settings::{AssertionSettings, AssertionSource};
 
 type JsonObject = Map<String, Value>;

@@ -1,17 +1,11 @@
 //! Obtains the OAuth tokens with which a node or a command authenticates as a client: from an identity provider (RFC
-//! 6749) or from a file, according to Kafka's configs. `openid` obtains those of the console's users. The crate
-//! includes a small HTTP client.
+//! 6749) or from a file, according to Kafka's configs. `openid` obtains those of the console's users.
 mod assertion;
-mod connection;
-pub mod http;
 pub mod openid;
-mod proxy;
 mod settings;
 mod token_refresher;
 mod token_request;
-mod url;
 
-pub use proxy::Proxies;
 pub use settings::{
     AssertionSettings, AssertionSource, Endpoint, Grant, RefreshSettings, TokenSettings, TokenSource, file_of_url,
     provider_tls,

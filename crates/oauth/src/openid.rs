@@ -9,13 +9,11 @@ use env::sync::Mutex;
 use env::tls::{Secret, TlsSettings};
 use env::{Env, Instant};
 use form_urlencoded::{Serializer, byte_serialize};
+use http_client::{HttpRequest, Proxies, Url};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::http::{self, HttpRequest};
-use crate::proxy::Proxies;
 use crate::token_request::{RetrievalError, token_response};
-use crate::url::Url;
 
 const METADATA_LIFETIME: Duration = Duration::from_secs(60);
 const TOKEN_BYTES_MAX: usize = 64 << 10;
@@ -158,13 +156,13 @@ impl OpenIdClient {
             return Ok(metadata);
         }
         let url = &self.settings.discovery_url;
-        let response = http::send(&self.env, self.request(url, &[], None)).await;
+        let response = http_client::send(&self.env, self.request(url, &[], None)).await;
         let parsed = response.and_then(|response| match response.status {
             200 => ProviderMetadata::parse(&response.body, url.starts_with("https:")),
             status => Err(format!("the response has the HTTP status {status}")),
         });
         let metadata = Arc::new(parsed.map_err(|why| RetrievalError {
-            reason: format!("the provider's metadata at {} cannot be read: {why}", http::redacted(url)),
+            reason: format!("the provider's metadata at {} cannot be read: {why}", http_client::redacted(url)),
             is_retriable: true,
         })?);
         *self.metadata.lock() = Some((metadata.clone(), now));
@@ -184,8 +182,8 @@ impl OpenIdClient {
             body: form,
             tls: &self.settings.tls,
             proxies: &self.proxies,
-            timeout: http::DEFAULT_TIMEOUT,
-            bytes_max: http::BYTES_MAX,
+            timeout: http_client::DEFAULT_TIMEOUT,
+            bytes_max: http_client::BYTES_MAX,
         }
     }
 

@@ -5,11 +5,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use env::tls::{Secret, TlsSettings};
+use http_client::Proxies;
 use security::jaas::JaasConfig;
 use security::tls::{InvalidConfig, tls_settings};
-
-use crate::http;
-use crate::proxy::Proxies;
 
 /// How a node or a command obtains and refreshes its OAuth token, and which SASL extensions it sends with it.
 #[derive(Clone, Debug, PartialEq)]
@@ -31,7 +29,7 @@ impl TokenSource {
     pub fn redacted(&self) -> String {
         match self {
             Self::File(path) => path.display().to_string(),
-            Self::Provider(endpoint) => http::redacted(&endpoint.url),
+            Self::Provider(endpoint) => http_client::redacted(&endpoint.url),
         }
     }
 }
@@ -212,7 +210,7 @@ impl ConfigLookup<'_> {
     }
 
     fn endpoint(&self, url: String, grant: Grant) -> Result<Box<Endpoint>, InvalidConfig> {
-        let timeout = |key| if self.text(key).is_some() { self.ms(key) } else { Ok(http::DEFAULT_TIMEOUT) };
+        let timeout = |key| if self.text(key).is_some() { self.ms(key) } else { Ok(http_client::DEFAULT_TIMEOUT) };
         Ok(Box::new(Endpoint {
             url,
             tls: provider_tls(Some(self.login))?,

@@ -4,10 +4,10 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use env::Env;
 use env::tls::Secret;
 use form_urlencoded::{Serializer, byte_serialize};
+use http_client::HttpRequest;
 use serde_json::Value;
 
 use crate::assertion::{assertion, read_text};
-use crate::http::{self, HttpRequest};
 use crate::settings::{Endpoint, Grant, TokenSource};
 
 /// The error of a failed attempt to obtain a token. It contains no secrets.
@@ -46,7 +46,7 @@ async fn from_provider(env: &Env, endpoint: &Endpoint) -> Result<Secret, Retriev
         tls: &endpoint.tls,
         proxies: &endpoint.proxies,
         timeout: endpoint.timeout,
-        bytes_max: http::BYTES_MAX,
+        bytes_max: http_client::BYTES_MAX,
     };
     let body = token_response(env, request).await?;
     let token = ["access_token", "id_token"].iter().filter_map(|name| body[name].as_str()).map(str::trim);
@@ -58,8 +58,9 @@ async fn from_provider(env: &Env, endpoint: &Endpoint) -> Result<Secret, Retriev
 pub async fn token_response(env: &Env, request: HttpRequest<'_>) -> Result<Value, RetrievalError> {
     let url = request.url;
     let wrong = |why: &str| no_token(url, why);
-    let answer =
-        http::send(env, request).await.map_err(|why| RetrievalError { reason: wrong(&why), is_retriable: true })?;
+    let answer = http_client::send(env, request)
+        .await
+        .map_err(|why| RetrievalError { reason: wrong(&why), is_retriable: true })?;
     let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     if !matches!(answer.status, 200 | 201) {
         let reason = wrong(&format!("it responds with the status {}{}", answer.status, error_description(&body)));
@@ -69,7 +70,7 @@ pub async fn token_response(env: &Env, request: HttpRequest<'_>) -> Result<Value
 }
 
 fn no_token(url: &str, why: &str) -> String {
-    format!("{} gives no token: {why}", http::redacted(url))
+    format!("{} gives no token: {why}", http_client::redacted(url))
 }
 
 /// Extracts the error code and description, which are not secret, from an error response (RFC 6749, 5.2).

@@ -9,7 +9,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use env::sim::{Host, Settings, World, simulate};
 use env::tls::Secret;
 use env::{BoxFuture, Connection, Env, ListenOptions, Listener, Net};
-use oauth::{AssertionSource, Endpoint, Grant, Proxies, RefreshSettings, TokenRefresher, TokenSettings, TokenSource};
+use http_client::Proxies;
+use oauth::{AssertionSource, Endpoint, Grant, RefreshSettings, TokenRefresher, TokenSettings, TokenSource};
 use security::jaas::JaasConfig;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

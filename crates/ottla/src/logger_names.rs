@@ -6,6 +6,7 @@ const CRATES: &[(&str, &[&str])] = &[
     ("admin", &["console", "http_server", "rest_api"]),
     ("client", &["connections"]),
     ("node", &["kerberos", "legacy_metadata", "metrics", "node_config", "takeover"]),
+    ("oauth", &["http_client"]),
     ("server", &["broker_services", "data_plane", "handlers", "network"]),
 ];
 

@@ -7,9 +7,9 @@ use broker_services::logging_rate_limit::LogLimit;
 use env::Env;
 use env::disk::read_file;
 use env::sync::Mutex;
+use http_client::{HttpRequest, Proxies};
 use node_config::TokenConfig;
-use oauth::http::{self, HttpRequest};
-use oauth::{Proxies, file_of_url};
+use oauth::file_of_url;
 use security::jwt::{JsonWebKeySet, JwtValidator};
 use tokio::sync::Notify;
 
@@ -127,7 +127,7 @@ impl JwksSource {
     async fn fetch(&self) -> Result<Vec<u8>, String> {
         let TokenConfig { keys_url: url, keys_tls: tls, .. } = &self.config;
         if let Some(path) = file_of_url(url) {
-            return read_file(&*self.env.disk, &path, http::BYTES_MAX as u64).map_err(|error| error.to_string());
+            return read_file(&*self.env.disk, &path, http_client::BYTES_MAX as u64).map_err(|error| error.to_string());
         }
         if !url.starts_with("http") {
             return Err("it must begin with https://, http:// or file:".to_owned());
@@ -139,10 +139,10 @@ impl JwksSource {
             body: None,
             tls,
             proxies: &self.proxies,
-            timeout: http::DEFAULT_TIMEOUT,
-            bytes_max: http::BYTES_MAX,
+            timeout: http_client::DEFAULT_TIMEOUT,
+            bytes_max: http_client::BYTES_MAX,
         };
-        let answer = http::send(&self.env, question).await?;
+        let answer = http_client::send(&self.env, question).await?;
         match answer.status {
             200 => Ok(answer.body),
             other => Err(format!("the response has the HTTP status {other}")),
@@ -152,7 +152,7 @@ impl JwksSource {
     fn parse(&self, fetched: Result<Vec<u8>, String>) -> Result<JsonWebKeySet, String> {
         fetched.and_then(|text| JsonWebKeySet::parse(&text)).map_err(|error| {
             let url = &self.config.keys_url;
-            let shown = file_of_url(url).map_or_else(|| http::redacted(url), |path| path.display().to_string());
+            let shown = file_of_url(url).map_or_else(|| http_client::redacted(url), |path| path.display().to_string());
             format!("the key set {shown} cannot be read: {error}")
         })
     }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use env::Instant;
 use env::sync::Mutex;
 use env::tls::{Secret, TlsSettings};
+use http_client::{HttpRequest, Proxies};
 use iceberg_format::{Commit, TableMetadata, TableSchema};
-use oauth::http::{self, HttpRequest};
-use oauth::{Proxies, TokenSettings, TokenSource};
+use oauth::{TokenSettings, TokenSource};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
@@ -104,7 +104,7 @@ impl RestCatalog {
                     timeout: TIMEOUT,
                     bytes_max: RESPONSE_BYTES_MAX,
                 };
-                let response = http::send(self.warehouse.env(), request).await.map_err(|why| {
+                let response = http_client::send(self.warehouse.env(), request).await.map_err(|why| {
                     // The usual remedy for an unknown CA names Kafka's truststore, which does not apply here.
                     let why = if why.contains("ssl.truststore") { UNKNOWN_CA } else { &why };
                     CatalogError::OutcomeUnknown(format!("A request to {} failed: {why}.", self.title()))
@@ -131,7 +131,7 @@ impl RestCatalog {
     }
 
     fn title(&self) -> String {
-        format!("the catalog at {}", http::redacted(&self.settings.url))
+        format!("the catalog at {}", http_client::redacted(&self.settings.url))
     }
 
     fn error(&self, response: &Response, action: &str) -> CatalogError {

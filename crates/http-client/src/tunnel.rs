@@ -6,8 +6,8 @@ use connections::Address;
 use env::{Connection, Env};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::http::AGENT;
 use crate::proxy::Proxy;
+use crate::request::AGENT;
 
 /// The maximum size of a proxy's response to CONNECT.
 const HEAD_BYTES_MAX: usize = 16 * 1024;

@@ -15,8 +15,8 @@ use hyper::header::{ACCEPT, CACHE_CONTROL, CONNECTION, HOST, LOCATION, USER_AGEN
 use hyper_util::rt::TokioIo;
 use percent_encoding::percent_decode_str;
 
-use crate::connection;
 use crate::proxy::{Proxies, Proxy};
+use crate::tunnel;
 use crate::url::Url;
 
 /// The maximum size of the body of an identity provider's response.
@@ -126,9 +126,9 @@ pub async fn connect(env: &Env, url: &str, proxies: &Proxies, timeout: Duration)
 
 async fn open(env: &Env, url: &Url, proxy: Option<&Proxy>, timeout: Duration) -> Result<Connection, String> {
     let connected = match proxy {
-        Some(proxy) if url.is_https => connection::tunnel(env, proxy, &url.address, timeout).await,
-        Some(proxy) => connection::direct(env, &proxy.address, timeout).await,
-        None => connection::direct(env, &url.address, timeout).await,
+        Some(proxy) if url.is_https => tunnel::tunnel(env, proxy, &url.address, timeout).await,
+        Some(proxy) => tunnel::direct(env, &proxy.address, timeout).await,
+        None => tunnel::direct(env, &url.address, timeout).await,
     };
     connected.map_err(|error| error.to_string())
 }
