@@ -3,23 +3,15 @@
 use std::error::Error;
 use std::fmt;
 use std::net::IpAddr;
-use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll, Waker};
-use std::time::Duration;
 
 use env::objects::ObjectError;
-use env::sync::Mutex;
 use env::tls::{Store, StoreKind, StoreSource, TlsFailure, TlsFailureCause};
-use env::{BoxFuture, Env, Instant, TlsClient};
-use http_body_util::BodyExt;
-use http_client::Proxies;
-use hyper::body::{Body, Bytes};
-use hyper::client::conn::http1;
+use env::{Env, TlsClient};
+use http_client::{Pool, PooledConnection, Proxies};
 use hyper::header::{HOST, HeaderValue, RANGE, USER_AGENT};
-use hyper::{Response, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
+use hyper::{StatusCode, Uri};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse, HttpService,
 };
@@ -27,15 +19,6 @@ use object_store::{ClientConfigKey, ClientOptions};
 
 use crate::failure;
 use crate::options::Options;
-
-/// This is below the shortest deadline of a request, so that the error can name its cause.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
-/// How long a connection may move no bytes. The deadline of a large request is much longer.
-const STALL_TIMEOUT: Duration = Duration::from_secs(20);
-/// S3 closes a connection that has been idle for about 20 s.
-const IDLE_TIME_MAX: Duration = Duration::from_secs(15);
-const IDLE_CONNECTIONS_MAX: usize = 64;
-const BODY_BYTES_MAX: usize = 1 << 30;
 
 #[derive(Clone)]
 pub struct Connector {
@@ -50,8 +33,7 @@ struct Shared {
     tls: OnceLock<Arc<dyn TlsClient>>,
     allows_instance_credentials: bool,
     has_metadata_client: AtomicBool,
-    /// The most recently used connection is the last.
-    idle: Mutex<Vec<Link>>,
+    pool: Pool<HttpRequestBody>,
 }
 
 /// The object ends before the requested range.
@@ -66,18 +48,6 @@ impl fmt::Display for RangeNotSatisfiable {
 
 impl Error for RangeNotSatisfiable {}
 
-/// An HTTP connection.
-struct Link {
-    /// The scheme, host and port.
-    origin: String,
-    sender: http1::SendRequest<HttpRequestBody>,
-    /// This future does the connection's I/O. It is `None` once the connection has closed.
-    driver: Option<BoxFuture<()>>,
-    /// Whether a proxy forwards the requests, and so needs whole URLs.
-    is_forwarded: bool,
-    used_at: Instant,
-}
-
 impl Connector {
     pub fn new(env: &Env, options: &Options, proxies: Proxies) -> Result<Self, String> {
         let shared = Shared {
@@ -87,7 +57,7 @@ impl Connector {
             tls: OnceLock::new(),
             allows_instance_credentials: options.allows_instance_credentials,
             has_metadata_client: AtomicBool::new(false),
-            idle: Mutex::default(),
+            pool: Pool::new(env),
         };
         if options.ca_file.is_some() {
             shared.tls().map_err(|why| format!("The object store's option ca_file cannot be used: {why}."))?;
@@ -111,22 +81,19 @@ impl Connector {
         let failed =
             |why: String| ObjectError::OutcomeUnknown(format!("A request to the server {server} failed: {why}."));
         let origin = format!("{}://{server}", uri.scheme_str().unwrap_or_default());
-        let mut link = match shared.take_idle(&origin) {
-            Some(link) => link,
+        let mut connection = match shared.pool.take_idle(&origin) {
+            Some(connection) => connection,
             None => Box::pin(self.open(origin, host(&uri))).await.map_err(failed)?,
         };
-        if !link.is_forwarded {
-            *request.uri_mut() = uri.path_and_query().cloned().map(Uri::from).unwrap_or_default();
-        }
         if let Ok(server) = HeaderValue::from_str(server) {
             request.headers_mut().entry(HOST).or_insert(server);
         }
         request.headers_mut().entry(USER_AGENT).or_insert(HeaderValue::from_static(http_client::AGENT));
         let (has_body, has_range) = (request.body().content_length() > 0, request.headers().contains_key(RANGE));
-        let response = link.exchange(&shared.env, request).await.map_err(failed)?;
+        let response = shared.pool.exchange(&mut connection, request).await.map_err(failed)?;
         // A server that refuses a write may leave its body unread, and close the connection without saying so.
         if response.status().is_success() || !has_body {
-            shared.keep_idle(link);
+            shared.pool.keep_idle(connection);
         }
         // Azurite responds with success to a range that begins at the end of the object.
         let is_empty_range = has_range && response.status().is_success() && response.body().is_empty();
@@ -140,27 +107,13 @@ impl Connector {
         }
     }
 
-    async fn open(&self, origin: String, host: &str) -> Result<Link, String> {
-        let (env, none) = (&self.shared.env, Proxies::default());
-        let proxies = if self.is_for_metadata { &none } else { &self.shared.proxies };
-        let (mut connection, is_forwarded) = http_client::connect(env, &origin, proxies, CONNECT_TIMEOUT).await?;
-        if origin.starts_with("https:") {
-            let handshake = self.shared.tls()?.connect(connection, host);
-            connection = tokio::select! {
-                biased;
-                connection = handshake => connection.map_err(describe_handshake)?,
-                () = env.clock.sleep_until(env.clock.now() + STALL_TIMEOUT) => {
-                    return Err("the TLS handshake timed out".to_owned());
-                }
-            };
-        }
-        let stream = TokioIo::new(tokio::io::join(connection.receiver, connection.sender));
-        // Without vectored writes, hyper would copy each body.
-        let handshake = http1::Builder::new().writev(true).handshake(stream);
-        let (sender, driver) = handshake.await.map_err(describe)?;
-        // The driver's errors also reach the request.
-        let driver: BoxFuture<()> = Box::pin(async move { driver.await.unwrap_or_default() });
-        Ok(Link { origin, sender, driver: Some(driver), is_forwarded, used_at: env.clock.now() })
+    async fn open(&self, origin: String, host: &str) -> Result<PooledConnection<HttpRequestBody>, String> {
+        let shared = &*self.shared;
+        let none = Proxies::default();
+        let proxies = if self.is_for_metadata { &none } else { &shared.proxies };
+        let tls_handshake =
+            |connection| async move { shared.tls()?.connect(connection, host).await.map_err(describe_handshake) };
+        shared.pool.open(origin, proxies, tls_handshake).await
     }
 }
 
@@ -192,7 +145,7 @@ impl Shared {
         if let Some(client) = self.tls.get() {
             return Ok(client.clone());
         }
-        let mut settings = oauth::provider_tls(None).map_err(|(key, why, _)| format!("{key} {why}"))?;
+        let mut settings = http_client::tls_settings(&|_| None).map_err(|(key, why, _)| format!("{key} {why}"))?;
         settings.truststore = self.ca_file.as_ref().map(|path| Store {
             kind: StoreKind::Pem,
             source: StoreSource::File(path.into()),
@@ -202,72 +155,6 @@ impl Shared {
         let client = self.env.tls.as_ref().ok_or("this program was built without TLS")?.client(&settings)?;
         Ok(self.tls.get_or_init(|| client).clone())
     }
-
-    fn take_idle(&self, origin: &str) -> Option<Link> {
-        let now = self.env.clock.now();
-        loop {
-            let mut link = {
-                let mut idle = self.idle.lock();
-                idle.retain(|link| now.since(link.used_at) < IDLE_TIME_MAX);
-                let at = idle.iter().rposition(|link| link.origin == origin)?;
-                idle.remove(at)
-            };
-            // This notices if the server has closed the connection.
-            drive(&mut link.driver, &mut Context::from_waker(Waker::noop()));
-            if link.driver.is_some() && link.sender.is_ready() {
-                return Some(link);
-            }
-        }
-    }
-
-    fn keep_idle(&self, mut link: Link) {
-        drive(&mut link.driver, &mut Context::from_waker(Waker::noop()));
-        link.used_at = self.env.clock.now();
-        let mut idle = self.idle.lock();
-        if link.driver.is_some() && link.sender.is_ready() && idle.len() < IDLE_CONNECTIONS_MAX {
-            idle.push(link);
-        }
-    }
-}
-
-impl Link {
-    async fn exchange(&mut self, env: &Env, request: HttpRequest) -> Result<Response<Bytes>, String> {
-        let response = self.sender.send_request(request);
-        let mut receive = pin!(async move {
-            let (head, mut body) = response.await.map_err(describe)?.into_parts();
-            let mut bytes = Vec::with_capacity(body.size_hint().lower().min(BODY_BYTES_MAX as u64) as usize);
-            while let Some(frame) = body.frame().await {
-                bytes.extend_from_slice(&frame.map_err(describe)?.into_data().unwrap_or_default());
-                if bytes.len() > BODY_BYTES_MAX {
-                    return Err(format!("its response has more than {BODY_BYTES_MAX} bytes"));
-                }
-            }
-            Ok(Response::from_parts(head, Bytes::from(bytes)))
-        });
-        let mut armed_at = env.clock.now();
-        let mut timer = env.clock.sleep_until(armed_at + STALL_TIMEOUT);
-        std::future::poll_fn(|context| {
-            drive(&mut self.driver, context);
-            if let Poll::Ready(result) = receive.as_mut().poll(context) {
-                return Poll::Ready(result);
-            }
-            // Whenever the socket moves bytes, it wakes this future before the timer does.
-            if timer.as_mut().poll(context).is_ready() {
-                return Poll::Ready(Err(format!("the connection moved no bytes for {} s", STALL_TIMEOUT.as_secs())));
-            }
-            let now = env.clock.now();
-            if now.since(armed_at) >= STALL_TIMEOUT / 10 {
-                (armed_at, timer) = (now, env.clock.sleep_until(now + STALL_TIMEOUT));
-                context.waker().wake_by_ref();
-            }
-            Poll::Pending
-        })
-        .await
-    }
-}
-
-fn drive(driver: &mut Option<BoxFuture<()>>, context: &mut Context<'_>) {
-    driver.take_if(|driver| driver.as_mut().poll(context).is_ready());
 }
 
 fn host(uri: &Uri) -> &str {
@@ -291,14 +178,6 @@ fn describe_handshake(error: std::io::Error) -> String {
                 .to_owned()
         }
         _ => error.to_string(),
-    }
-}
-
-fn describe(error: hyper::Error) -> String {
-    match error.source() {
-        _ if error.is_parse() => "the response is not HTTP".to_owned(),
-        Some(cause) => format!("{error}: {cause}"),
-        None => error.to_string(),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Chooses the HTTP proxy for requests to an identity provider: by the Java system properties in `KAFKA_OPTS`, as Kafka
+//! Chooses the HTTP proxy for a request: by the Java system properties in `KAFKA_OPTS`, as Kafka
 //! does, or else by curl's environment variables, as librdkafka does.
 use std::net::IpAddr;
 

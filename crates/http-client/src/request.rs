@@ -1,29 +1,28 @@
-//! A minimal HTTP client that uses one connection per request, through a proxy if one is configured. It follows
+//! Sends a request on a connection of its own, through a proxy if one is configured. It follows
 //! redirects only within the configured server, so that a redirect cannot reach arbitrary hosts.
 use std::sync::Once;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use env::Env;
 use env::tls::{Secret, TlsSettings};
-use env::{Connection, Env};
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::Full;
 use hyper::Request;
 use hyper::body::Bytes;
 use hyper::client::conn::http1;
 use hyper::header::{ACCEPT, CACHE_CONTROL, CONNECTION, HOST, LOCATION, USER_AGENT};
-use hyper_util::rt::TokioIo;
 use percent_encoding::percent_decode_str;
 
+use crate::connection::{ExchangeError, HttpConnection};
 use crate::proxy::{Proxies, Proxy};
-use crate::tunnel;
 use crate::url::Url;
+use crate::{AGENT, connector};
 
 /// The maximum size of the body of an identity provider's response.
 pub const BYTES_MAX: usize = 1024 * 1024;
 /// The timeout of an HTTP request if none is configured.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
-pub const AGENT: &str = concat!("ottla/", env!("CARGO_PKG_VERSION"));
 const REDIRECTS_MAX: usize = 5;
 
 pub struct HttpRequest<'q> {
@@ -112,34 +111,13 @@ async fn send_with_timeout(
     }
 }
 
-/// Connects to the server of a URL, through its proxy if it has one, for a caller that speaks TLS and HTTP itself. The flag
-/// says whether a proxy forwards the requests, and so needs whole URLs.
-pub async fn connect(env: &Env, url: &str, proxies: &Proxies, timeout: Duration) -> Result<(Connection, bool), String> {
-    let url = Url::parse(url)?;
-    let proxy = proxies.find(url.is_https, &url.address.host).transpose().map_err(String::clone)?;
-    let connection = open(env, &url, proxy, timeout).await.map_err(|why| match proxy {
-        Some(proxy) => format!("through the proxy {}, which NO_PROXY can bypass: {why}", proxy.address),
-        None => why,
-    })?;
-    Ok((connection, proxy.is_some() && !url.is_https))
-}
-
-async fn open(env: &Env, url: &Url, proxy: Option<&Proxy>, timeout: Duration) -> Result<Connection, String> {
-    let connected = match proxy {
-        Some(proxy) if url.is_https => tunnel::tunnel(env, proxy, &url.address, timeout).await,
-        Some(proxy) => tunnel::direct(env, &proxy.address, timeout).await,
-        None => tunnel::direct(env, &url.address, timeout).await,
-    };
-    connected.map_err(|error| error.to_string())
-}
-
 async fn exchange(
     env: &Env,
     request: &HttpRequest<'_>,
     url: &Url,
     proxy: Option<&Proxy>,
 ) -> Result<HttpResponse, String> {
-    let mut connection = open(env, url, proxy, request.timeout).await?;
+    let mut connection = connector::open(env, url, proxy, request.timeout).await?;
     if url.is_https {
         let tls = env.tls.as_ref().ok_or("this program was built without TLS")?;
         let handshake = tls.client(request.tls)?.connect(connection, &url.address.host);
@@ -161,19 +139,13 @@ async fn exchange(
         .body(Full::new(Bytes::from(request.body.clone().unwrap_or_default())))
         .map_err(|error| error.to_string())?;
 
-    let stream = TokioIo::new(tokio::io::join(connection.receiver, connection.sender));
-    let (mut sender, driver) = http1::handshake(stream).await.map_err(|error| describe(&error))?;
-    let receive = async move {
-        let response = sender.send_request(outgoing).await.map_err(|error| describe(&error))?;
-        let status = response.status().as_u16();
-        let location = response.headers().get(LOCATION).and_then(|value| value.to_str().ok()).map(str::to_owned);
-        let body = Limited::new(response.into_body(), request.bytes_max).collect().await;
-        let body = body.map_err(|error| format!("its response cannot be read: {error}"))?.to_bytes().to_vec();
-        Ok(HttpResponse { status, body, location })
-    };
-    // hyper's connection driver does the I/O until the response is complete. Its errors also surface in `receive`.
-    let (response, _) = tokio::join!(receive, driver);
-    response
+    let mut connection = HttpConnection::over(connection, &http1::Builder::new()).await.map_err(describe)?;
+    let response = connection.exchange(outgoing, request.bytes_max).await;
+    connection.close().await;
+
+    let (head, body) = response.map_err(describe)?.into_parts();
+    let location = head.headers.get(LOCATION).and_then(|value| value.to_str().ok()).map(str::to_owned);
+    Ok(HttpResponse { status: head.status.as_u16(), body, location })
 }
 
 /// Returns the value of the header `Authorization` for `USER:PASSWORD`.
@@ -196,9 +168,11 @@ pub fn redacted(url: &str) -> String {
     format!("{scheme}://{}/{path}", authority.rsplit('@').next().unwrap_or_default())
 }
 
-fn describe(error: &hyper::Error) -> String {
-    match error.is_parse() {
-        true => "the response is not HTTP".to_owned(),
-        false => error.to_string(),
+fn describe(error: ExchangeError) -> String {
+    match error {
+        ExchangeError::Body(error) => format!("its response cannot be read: {error}"),
+        ExchangeError::Head(error) => error.to_string(),
+        ExchangeError::NotHttp => error.to_string(),
+        ExchangeError::TooLarge { .. } => "its response cannot be read: length limit exceeded".to_owned(),
     }
 }

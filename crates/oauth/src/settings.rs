@@ -7,7 +7,7 @@ use std::time::Duration;
 use env::tls::{Secret, TlsSettings};
 use http_client::Proxies;
 use security::jaas::JaasConfig;
-use security::tls::{InvalidConfig, tls_settings};
+use security::tls::InvalidConfig;
 
 /// How a node or a command obtains and refreshes its OAuth token, and which SASL extensions it sends with it.
 #[derive(Clone, Debug, PartialEq)]
@@ -166,10 +166,7 @@ pub fn file_of_url(url: &str) -> Option<PathBuf> {
 
 /// Returns the TLS settings for the identity provider. As in Kafka, they come only from the JAAS options.
 pub fn provider_tls(login: Option<&JaasConfig>) -> Result<TlsSettings, InvalidConfig> {
-    tls_settings(&|key| match login.and_then(|login| login.option(key)) {
-        Some(value) => Some(value.reveal().to_owned()),
-        None => config_keys::broker_key(key).and_then(|key| key.default).map(str::to_owned),
-    })
+    http_client::tls_settings(&|key| Some(login?.option(key)?.reveal().to_owned()))
 }
 
 fn java_class(key: &'static str, class: &str, known: &str) -> InvalidConfig {

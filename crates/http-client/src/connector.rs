@@ -6,18 +6,28 @@ use connections::Address;
 use env::{Connection, Env};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use crate::AGENT;
 use crate::proxy::Proxy;
-use crate::request::AGENT;
+use crate::url::Url;
 
 /// The maximum size of a proxy's response to CONNECT.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
 
-pub async fn direct(env: &Env, address: &Address, timeout: Duration) -> io::Result<Connection> {
+pub async fn open(env: &Env, url: &Url, proxy: Option<&Proxy>, timeout: Duration) -> Result<Connection, String> {
+    let connected = match proxy {
+        Some(proxy) if url.is_https => tunnel(env, proxy, &url.address, timeout).await,
+        Some(proxy) => direct(env, &proxy.address, timeout).await,
+        None => direct(env, &url.address, timeout).await,
+    };
+    connected.map_err(|error| error.to_string())
+}
+
+async fn direct(env: &Env, address: &Address, timeout: Duration) -> io::Result<Connection> {
     connections::reach(env, address, timeout).await.map_err(|error| io::Error::other(error.to_string()))
 }
 
 /// Opens a tunnel to the target through an HTTP proxy (RFC 9110, 9.3.6). The proxy resolves the target's name.
-pub async fn tunnel(env: &Env, proxy: &Proxy, target: &Address, timeout: Duration) -> io::Result<Connection> {
+async fn tunnel(env: &Env, proxy: &Proxy, target: &Address, timeout: Duration) -> io::Result<Connection> {
     let mut connection = direct(env, &proxy.address, timeout).await?;
     let authorization =
         proxy.authorization.as_ref().map(|value| format!("Proxy-Authorization: {}\r\n", value.reveal()));
