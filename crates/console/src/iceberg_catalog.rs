@@ -8,10 +8,10 @@ use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use client::Session;
 use client::admin::tables;
+use gateway::json_response;
 use serde_json::{Value, json};
 
 use crate::ApiError;
-use crate::routes::json_response;
 
 /// Clients send only what is listed here, and refuse the rest themselves.
 const ENDPOINTS: [&str; 6] = [

@@ -37,8 +37,8 @@ fn document() -> Value {
     };
     let mut paths = Map::new();
     let mut routes = crate::api::routes();
-    crate::gateway::session_routes::describe(&mut routes);
-    crate::gateway::sign_on_routes::describe(&mut routes);
+    crate::server::session_routes::describe(&mut routes);
+    crate::server::sign_on_routes::describe(&mut routes);
     for route in routes.0 {
         let method = route.method.as_str().to_lowercase();
         paths.insert(route.path.to_owned(), json!({ method: operation(&route, &mut generators) }));

@@ -1,9 +1,10 @@
 //! The table of the API's routes. It reads each handler's arguments, and writes its result as JSON. In tests it also
 //! keeps their types, from which `openapi` derives the OpenAPI document.
-use axum::http::{Method, StatusCode, header};
+use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use env::BoxFuture;
+use gateway::json_response;
 #[cfg(test)]
 pub use schemars::JsonSchema as Described;
 use serde::de::DeserializeOwned;
@@ -228,13 +229,6 @@ fn split_paging(query: &str) -> (String, String) {
 
 fn json<T: Serialize>(result: impl Future<Output = Result<T, ApiError>> + Send + 'static) -> Reply {
     Box::pin(async move { Ok(json_response(&result.await?)) })
-}
-
-pub(crate) fn json_response(value: &impl Serialize) -> Response {
-    match serde_json::to_vec(value) {
-        Ok(json) => ([(header::CONTENT_TYPE, "application/json")], json).into_response(),
-        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
-    }
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 
 /// The loggers that stand for other crates than the one of their own name.
 const CRATES: &[(&str, &[&str])] = &[
-    ("admin", &["console", "http_server", "rest_api"]),
+    ("admin", &["console", "gateway", "http_server", "rest_api"]),
     ("client", &["connections"]),
     ("node", &["kerberos", "legacy_metadata", "metrics", "node_config", "takeover"]),
     ("oauth", &["http_client"]),

@@ -2,7 +2,7 @@
 use axum::body::Body;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
-use console::ApiError;
+use gateway::ApiError;
 
 pub fn refusal(error: ApiError, media_type: &'static str) -> Response {
     let code = match u32::from(error.status) {

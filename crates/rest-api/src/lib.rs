@@ -1,4 +1,4 @@
-//! Confluent's REST APIs: the listener of the schema registry, and the REST proxy. Guards and logins are the console's.
+//! Confluent's REST APIs: the listener of the schema registry, and the REST proxy. Guards and logins are the gateway's.
 mod error_body;
 mod proxy;
 mod proxy_listener;

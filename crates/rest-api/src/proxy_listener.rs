@@ -6,8 +6,8 @@ use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
-use console::{ApiError, ClientApi, ClientGateway, Sender, media_type, out_of_memory};
 use env::BoxFuture;
+use gateway::{ApiError, ClientApi, ClientGateway, Sender, media_type, out_of_memory};
 
 use crate::error_body::refusal;
 use crate::proxy::{Proxy, ProxyCaller, ProxySettings};

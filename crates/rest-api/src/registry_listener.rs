@@ -6,8 +6,8 @@ use axum::body::{Body, HttpBody};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
-use console::{ApiError, ClientApi, ClientGateway, Sender, header_text, media_type, out_of_memory, read_body};
 use env::BoxFuture;
+use gateway::{ApiError, ClientApi, ClientGateway, Sender, header_text, media_type, out_of_memory, read_body};
 use private_api::registry::{CallRegistry, RegistryResponse};
 use security::Principal;
 

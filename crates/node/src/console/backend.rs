@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use client::Session;
 use connections::{Address, ConnectionOptions};
-use console::{AuthorizationCode, AuthorizationRequest, Backend, Credentials, Login, SignOnError};
 use env::{BoxFuture, Connection, Env};
+use gateway::{AuthorizationCode, AuthorizationRequest, Backend, Credentials, Login, SignOnError};
 use handlers::broker_apis::impersonation::ClientIdentity;
 use network::audit_events::{Event, truncated};
 use network::authentication::Authenticator;

@@ -1,9 +1,9 @@
 //! Verifies a password or a token from HTTP against the SASL mechanisms of a Kafka listener.
 use std::sync::Arc;
 
-use console::{Credentials, Login};
 use env::Instant;
 use env::tls::Secret;
+use gateway::{Credentials, Login};
 use network::authentication::SaslContext;
 use security::Principal;
 use security::sasl::scram::ITERATIONS_MIN;

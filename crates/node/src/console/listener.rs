@@ -3,10 +3,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use broker_services::Broker;
-use console::{ClientGateway, Console, LoginAttempts, Settings, WorkMemory};
+use console::{Console, WorkMemory};
 use controller::ControllerHandle;
 use env::tls::ClientAuth;
 use env::{BoxFuture, Env, Listener};
+use gateway::{ClientGateway, LoginAttempts, Settings};
 use http_server::Buffers;
 use http_server::server::HttpListener;
 use node_config::{Config, ListenerSecurity};

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use console::{Credentials, LoginAttempts};
 use env::Instant;
 use env::sync::Mutex;
+use gateway::{Credentials, LoginAttempts};
 
 use super::credentials::Verdict;
 

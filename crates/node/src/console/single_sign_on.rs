@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use console::{AuthorizationCode, AuthorizationRequest, Login, SignOnError};
 use env::sync::Mutex;
 use env::tls::Secret;
 use env::{Env, Instant};
+use gateway::{AuthorizationCode, AuthorizationRequest, Login, SignOnError};
 use network::authentication::SaslContext;
 use oauth::RetrievalError;
 use oauth::openid::{OpenIdClient, Tokens};

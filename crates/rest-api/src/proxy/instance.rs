@@ -136,7 +136,7 @@ pub(super) async fn call(
     let sender = proxy.instances.calls.lock().get(&key).cloned().ok_or_else(missing)?;
     let (body, charge) = request::read_body(proxy, body).await?;
     let query = request.uri.query().unwrap_or_default().to_owned();
-    let accept = console::header_text(request, "accept").unwrap_or_default().to_ascii_lowercase();
+    let accept = gateway::header_text(request, "accept").unwrap_or_default().to_ascii_lowercase();
     let call = Call { method: request.method.clone(), route, query, accept, body, _charge: charge };
     let (reply, outcome) = oneshot::channel();
     sender.send((call, reply)).await.map_err(|_| missing())?;

@@ -111,7 +111,7 @@ impl Proxy {
     fn base_url(&self, caller: &ProxyCaller, request: &Parts) -> String {
         match &self.settings.base_url {
             Some(url) => url.trim_end_matches('/').to_owned(),
-            None => format!("{}://{}", caller.scheme, console::header_text(request, "host").unwrap_or_default()),
+            None => format!("{}://{}", caller.scheme, gateway::header_text(request, "host").unwrap_or_default()),
         }
     }
 }

@@ -98,7 +98,7 @@ impl Quoting {
 
 /// The `Content-Type` without its parameters.
 pub(super) fn media_type(request: &Parts) -> String {
-    console::media_type(request).unwrap_or_default().to_ascii_lowercase()
+    gateway::media_type(request).unwrap_or_default().to_ascii_lowercase()
 }
 
 pub(super) async fn read_body(proxy: &Proxy, mut body: Body) -> Outcome<(Vec<u8>, Charge)> {

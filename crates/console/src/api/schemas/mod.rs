@@ -2,8 +2,6 @@
 mod changes;
 mod subjects;
 
-use axum::http::StatusCode;
-use client::registry::RegistryError;
 use serde::{Deserialize, Serialize};
 
 use crate::{ApiError, Routes};
@@ -27,16 +25,6 @@ struct SchemaReference {
     subject: String,
     /// By default it is the latest.
     version: Option<i32>,
-}
-
-impl From<RegistryError> for ApiError {
-    fn from(error: RegistryError) -> ApiError {
-        // The first three digits of the registry's code are its HTTP status.
-        let status = error.code.map(|code| if code >= 10_000 { code / 100 } else { code });
-        let is_invalid = status == Some(422) && !matches!(error.code, Some(42205 | 42206));
-        let error = ApiError::from(client::Error::from(error));
-        if is_invalid { ApiError { status: StatusCode::BAD_REQUEST.as_u16(), ..error } } else { error }
-    }
 }
 
 /// An empty name would make a path of the registry mean the global setting.

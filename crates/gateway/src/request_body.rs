@@ -10,8 +10,7 @@ use env::Clock;
 use http_body_util::BodyExt;
 use http_server::{Buffers, Charge};
 
-use super::guards;
-use crate::ApiError;
+use crate::{ApiError, guards};
 
 const TIME_MAX: Duration = Duration::from_secs(20);
 /// A body without a length gets this much room at first, and twice as much whenever it needs more.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use env::Instant;
 use env::sync::Mutex;
 
-use super::backend::Login;
+use crate::backend::Login;
 
 pub type Key = [u8; 32];
 

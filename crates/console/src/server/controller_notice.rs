@@ -6,9 +6,9 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use env::Env;
+use gateway::guards;
 use http_server::server::{Handler, HttpListener, Open};
 
-use super::guards;
 use crate::ApiError;
 
 const MESSAGE: &str = "this node is a controller only, and serves no clients";

@@ -3,15 +3,14 @@ use axum::http::header;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use env::tls::Secret;
+use gateway::guards::api_path_of_page;
+use gateway::logins::{Identity, LoginKind, Peer, Proof};
+use gateway::{Credentials, Login, json_response};
 use security::Principal;
 use serde::{Deserialize, Serialize};
 
-use super::backend::{Credentials, Login};
-use super::guards::api_path_of_page;
-use super::logins::{Identity, LoginKind, Peer, Proof};
 use super::site::Console;
 use crate::ApiError;
-use crate::routes::json_response;
 
 pub const SESSION: &str = "/session";
 pub const LOGIN: &str = "/session/login";

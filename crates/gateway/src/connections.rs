@@ -8,10 +8,9 @@ use axum::response::Response;
 use env::{BoxFuture, Env};
 use http_server::server::{Handler, HttpListener, Open};
 
-use super::backend::{Backend, Settings};
-use super::forwarded_for;
-use super::logins::Peer;
-use crate::ApiError;
+use crate::backend::{Backend, Settings};
+use crate::logins::Peer;
+use crate::{ApiError, forwarded_for};
 
 type Respond = Arc<dyn Fn(Parts, Body, Peer) -> BoxFuture<Response> + Send + Sync>;
 

@@ -1,13 +1,14 @@
 //! The error of an API request: a status, Kafka's name of the error, a sentence, and a remedy.
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use client::registry::RegistryError;
 use client::{ErrorKind, Hint};
 use protocol::ErrorCode;
 use serde::Serialize;
 
 /// Why a request, or a part of it, has failed.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "openapi", derive(schemars::JsonSchema))]
 pub struct ApiError {
     /// The HTTP status.
     pub status: u16,
@@ -75,9 +76,19 @@ impl From<client::CallError> for ApiError {
     }
 }
 
+impl From<RegistryError> for ApiError {
+    fn from(error: RegistryError) -> ApiError {
+        // The first three digits of the registry's code are its HTTP status.
+        let status = error.code.map(|code| if code >= 10_000 { code / 100 } else { code });
+        let is_invalid = status == Some(422) && !matches!(error.code, Some(42205 | 42206));
+        let error = ApiError::from(client::Error::from(error));
+        if is_invalid { ApiError { status: StatusCode::BAD_REQUEST.as_u16(), ..error } } else { error }
+    }
+}
+
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        (status, crate::routes::json_response(&self)).into_response()
+        (status, crate::json_response(&self)).into_response()
     }
 }

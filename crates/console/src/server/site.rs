@@ -7,22 +7,21 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use env::{BoxFuture, Env};
+use gateway::login_table::LoginTable;
+use gateway::logins::{Identity, LoginAttempts, Logins, Peer, Proof, unauthorized};
+use gateway::{Backend, Settings, connections, guards, json_response, request_body};
 use http_server::Buffers;
 use http_server::server::HttpListener;
 use private_api::console_logins::ConsoleLogin;
 use security::Principal;
 use tokio::sync::oneshot;
 
-use super::backend::{Backend, Settings};
 use super::concurrency_limit::ConcurrencyLimit;
-use super::login_table::LoginTable;
-use super::logins::{Identity, LoginAttempts, Logins, Peer, Proof, unauthorized};
 use super::session_pool::SessionPool;
 use super::session_routes::{LOGIN, LOGOUT, SESSION};
 use super::sign_on_routes::{BEGIN, FINISH};
-use super::{connections, files, guards, request_body, stream_body};
+use super::{files, stream_body};
 use crate::iceberg_catalog::{self, Resource};
-use crate::routes::json_response;
 use crate::{ApiError, Caller, Route, Routes, WorkMemory};
 
 const BODY_BYTES_MAX: usize = 2 << 20;

@@ -27,10 +27,10 @@ pub fn respond(request: &Parts) -> Result<Response, ApiError> {
             "the page's path ends with /, and the API is below /api/v1; /metrics and /health are on ottla.http.listener",
         )
     })?;
-    super::guards::require_method(request, &Method::GET)?;
+    gateway::guards::require_method(request, &Method::GET)?;
     // The names of the files stay the same after an upgrade, so a browser must always ask.
     let caching = [(header::ETAG, file.etag), (header::CACHE_CONTROL, "no-cache")];
-    Ok(match super::guards::header_text(request, "if-none-match").is_some_and(|known| known.contains(file.etag)) {
+    Ok(match gateway::guards::header_text(request, "if-none-match").is_some_and(|known| known.contains(file.etag)) {
         true => (StatusCode::NOT_MODIFIED, caching).into_response(),
         false => (caching, [(header::CONTENT_TYPE, file.content_type)], file.bytes).into_response(),
     })
@@ -40,7 +40,8 @@ pub fn respond(request: &Parts) -> Result<Response, ApiError> {
 /// relative, since the proxy's scheme, name and port are unknown here.
 fn page_with_slash(request: &Parts) -> Option<String> {
     let path = request.uri.path();
-    let is_navigation = super::guards::header_text(request, "accept").is_some_and(|types| types.contains("text/html"));
+    let is_navigation =
+        gateway::guards::header_text(request, "accept").is_some_and(|types| types.contains("text/html"));
     let is_of_other_port = path == "/metrics" || path.starts_with("/health");
     let (_, name) = path.rsplit_once('/')?;
     (is_navigation && !is_of_other_port && name.is_ascii()).then(|| format!("./{name}/"))

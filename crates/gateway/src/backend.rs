@@ -1,4 +1,4 @@
-//! What the console needs from its node. The node decides who a client is, and the console only asks.
+//! What the gateway needs from its node. The node decides who a client is, and the gateway only asks.
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -56,7 +56,7 @@ pub struct Login {
 }
 
 #[derive(Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "openapi", derive(schemars::JsonSchema))]
 pub struct AuthorizationRequest {
     /// Where the user logs in at the identity provider.
     pub url: String,
@@ -67,7 +67,7 @@ pub struct AuthorizationRequest {
 }
 
 #[derive(Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "openapi", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct AuthorizationCode {
     pub code: String,

@@ -3,13 +3,12 @@
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::Response;
+use gateway::logins::Peer;
+use gateway::{AuthorizationCode, SignOnError, json_response};
 use serde::Deserialize;
 
-use super::backend::{AuthorizationCode, SignOnError};
-use super::logins::Peer;
 use super::site::Console;
 use crate::ApiError;
-use crate::routes::json_response;
 
 pub const BEGIN: &str = "/session/oidc/begin";
 pub const FINISH: &str = "/session/oidc/finish";
@@ -65,8 +64,8 @@ fn explained(error: SignOnError) -> ApiError {
 pub fn describe(api: &mut crate::Routes) {
     use axum::http::Method;
 
-    use super::backend::AuthorizationRequest;
     use super::session_routes::SessionInfo;
+    use gateway::AuthorizationRequest;
     api.document::<SignOnForm, AuthorizationRequest>(Method::POST, BEGIN, "Begins a login by OpenID Connect.");
     api.document::<AuthorizationCode, SessionInfo>(
         Method::POST,

@@ -9,9 +9,9 @@ use env::Env;
 use private_api::console_logins::ConsoleLogin;
 use sha2::{Digest, Sha256};
 
-use super::backend::{Backend, Login, Settings};
-use super::guards::{api_path_of_page, header_text};
-use super::login_table::{Key, LoginTable};
+use crate::backend::{Backend, Login, Settings};
+use crate::guards::{api_path_of_page, header_text};
+use crate::login_table::{Key, LoginTable};
 
 /// A browser has one cookie for each path at which it has logged in.
 const COOKIES_PER_REQUEST_MAX: usize = 4;

@@ -14,11 +14,11 @@ use security::sasl::ScramHash;
 use serde::Serialize;
 use tokio::sync::Semaphore;
 
-use super::backend::{Backend, Credentials, Login, Settings};
-use super::cookies::{Cookie, Cookies};
-use super::guards::header_text;
-use super::login_table::{FailureTable, Key, LoginTable};
 use crate::ApiError;
+use crate::backend::{Backend, Credentials, Login, Settings};
+use crate::cookies::{Cookie, Cookies};
+use crate::guards::header_text;
+use crate::login_table::{FailureTable, Key, LoginTable};
 
 /// How long verified credentials of a header need no new hashing, and make no new line in the audit log.
 const VERIFIED_LIFETIME: Duration = Duration::from_secs(60);
@@ -55,7 +55,7 @@ pub enum Proof {
 
 /// How a request was authenticated.
 #[derive(Clone, Copy, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "openapi", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum LoginKind {
     Certificate,

@@ -1,4 +1,4 @@
-//! The console's guards and logins for a listener that serves programs: the schema registry's, or the REST proxy's. It
+//! The guards and logins for a listener that serves programs: the schema registry's, or the REST proxy's. It
 //! takes no cookies, and its limits suit a fleet of clients.
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -16,12 +16,11 @@ use http_server::Buffers;
 use http_server::server::HttpListener;
 use security::Principal;
 
-use super::backend::{Backend, Settings};
-use super::connections::{self, check_address};
-use super::guards;
-use super::login_table::LoginTable;
-use super::logins::{Identity, LoginAttempts, Logins, Peer, Proof, unauthorized};
-use crate::ApiError;
+use crate::backend::{Backend, Settings};
+use crate::connections::{self, check_address};
+use crate::login_table::LoginTable;
+use crate::logins::{Identity, LoginAttempts, Logins, Peer, Proof, unauthorized};
+use crate::{ApiError, guards};
 
 /// A whole fleet may have one principal, and each of its addresses has a login of its own.
 const LOGINS_MAX: usize = 4096;

@@ -1,0 +1,21 @@
+//! What lies between a socket and a handler of the console, the schema registry or the REST proxy: guards, logins and
+//! the limits on a request's body. It has no routes, and its [`Backend`] decides who a client is.
+mod api_error;
+mod backend;
+mod client_gateway;
+pub mod connections;
+pub mod cookies;
+mod forwarded_for;
+pub mod guards;
+pub mod login_table;
+pub mod logins;
+pub mod request_body;
+mod response_body;
+
+pub use api_error::ApiError;
+pub use backend::{AuthorizationCode, AuthorizationRequest, Backend, Credentials, Login, Settings, SignOnError};
+pub use client_gateway::{ClientApi, ClientGateway, Sender};
+pub use guards::{header_text, media_type};
+pub use logins::LoginAttempts;
+pub use request_body::{out_of_memory, read_body};
+pub use response_body::json_response;
