@@ -10,6 +10,7 @@ pub mod clock;
 pub mod collections;
 pub mod counters;
 pub mod disk;
+pub mod join;
 pub mod net;
 pub mod objects;
 mod os;
@@ -32,7 +33,7 @@ pub use disk::{Disk, File, OpenOptions};
 pub use net::{Connection, ListenOptions, Listener, Net};
 pub use objects::{ObjectStores, Objects};
 pub use rng::Rng;
-pub use spawn::{Next, Spawn, Worker, WorkerHandle, one_shot_worker};
+pub use spawn::{Next, Spawn, Worker, WorkerHandle, one_shot_worker, run_blocking};
 pub use tls::{Tls, TlsClient, TlsServer};
 
 pub type BoxFuture<T> = std::pin::Pin<Box<dyn Future<Output = T> + Send>>;

@@ -44,6 +44,18 @@ pub fn one_shot_worker(job: impl FnOnce() + Send + 'static) -> Box<dyn Worker> {
     Box::new(OneShot(Some(job)))
 }
 
+/// Runs `job` on a short-lived thread, and returns its result. It fails only if the process exits first.
+pub async fn run_blocking<T: Send + 'static>(
+    spawn: &dyn Spawn,
+    name: &'static str,
+    job: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, String> {
+    let (sender, result) = tokio::sync::oneshot::channel();
+    // Sending the result fails only if the caller has stopped waiting for it.
+    spawn.worker(name, one_shot_worker(move || drop(sender.send(job()))));
+    result.await.map_err(|_| "the process is exiting".to_owned())
+}
+
 pub trait Worker: Send {
     fn step(&mut self) -> Next;
     /// How long it is worth keeping a core busy for the next wake-up, instead of sleeping at once. This is only a hint.

@@ -1,7 +1,7 @@
 //! Reads every head in the bucket, to find what each topic of a metadata backup will have after the restore.
 use std::collections::BTreeMap;
 
-use broker_services::future_combinators::{BoxedFuture, join_all};
+use env::join::{BoxedFuture, join_all};
 use metadata::configs::BrokerConfigs;
 use metadata::{Image, PartitionId};
 use record::{BrokerId, LeaderEpoch, Offset, TopicId};

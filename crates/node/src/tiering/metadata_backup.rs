@@ -16,8 +16,6 @@ use tier::Bucket;
 use tier::format::envelope::{self, Fields, FormatError};
 
 use super::owner_object::BackupEntry;
-use crate::blocking_disk_tasks::on_worker;
-use crate::start_error::StartError;
 
 const MAGIC: [u8; 4] = *b"OTMB";
 pub(crate) const NONCE_BYTES: usize = 24;
@@ -45,9 +43,9 @@ impl MetadataBackup {
         let key = key.cloned();
         let decode = move || {
             let decoded = Self::decode(&name, &object.bytes, key.as_ref());
-            decoded.map_err(|problem| StartError(format!("The metadata backup {name} cannot be used: {problem}.")))
+            decoded.map_err(|problem| format!("The metadata backup {name} cannot be used: {problem}."))
         };
-        on_worker(bucket.env(), "metadata backup", decode).await.map_err(|error| error.0)
+        env::run_blocking(&*bucket.env().spawn, "metadata backup", decode).await?
     }
 
     /// `name` begins with the cluster id, and `nonce` must be random.

@@ -11,7 +11,6 @@ use record::{BrokerId, TopicId};
 use super::bucket_owner::{BucketOwner, Duty};
 use super::metadata_backup::{MetadataBackup, NONCE_BYTES};
 use super::owner_object::{BACKUPS, BackupEntry, Owner};
-use crate::blocking_disk_tasks::on_worker;
 
 /// With the default lease this is a day. So often the bucket is listed for strays, and unchanged metadata is backed up.
 const DAY_LEASES: u32 = 1440;
@@ -89,8 +88,8 @@ impl BucketOwner {
         let written_ms = tier.permit.store_time_ms().ok_or("The time of the store is unknown.")?;
         let mut entry = BackupEntry { id, written_ms, size_bytes: 0 };
         let (name, key) = (format!("{}/{}", self.access.cluster_id, entry.key()), self.backup_key.clone());
-        let encode = move || Ok(MetadataBackup::encode(&name, image, key.as_ref(), nonce));
-        let bytes = on_worker(&tier.env, "metadata backup", encode).await.map_err(|error| error.0)?;
+        let encode = move || MetadataBackup::encode(&name, image, key.as_ref(), nonce);
+        let bytes = env::run_blocking(&*tier.env.spawn, "metadata backup", encode).await?;
         entry.size_bytes = bytes.len() as u64;
         tier.permit.generation()?;
         tier.bucket.put(&entry.key(), vec![bytes]).await.map_err(|error| error.to_string())?;
