@@ -18,7 +18,7 @@ const LAYERS: &[&[&str]] = &[
     &["quorum", "tier", "client", "http-client"],
     &["metadata", "oauth", "cloud-store"],
     &["replication", "coordinator", "controller", "legacy-metadata", "node-config"],
-    &["network", "http-server", "table-writer", "takeover"],
+    &["network", "http-server", "table-writer", "takeover", "cluster-bucket"],
     &["broker-services", "gateway"],
     &["data-plane", "rest-api", "console"],
     &["handlers"],

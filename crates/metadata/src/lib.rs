@@ -63,7 +63,7 @@ pub use image::{Image, MissingReplica};
 pub use loader::{LoadError, Loader};
 pub use metadata_version::MetadataVersion;
 pub use operation_state::OperationState;
-pub use partition::{Directories, Partition, Replicas};
+pub use partition::{Directories, PARTITION_EPOCH_GAP, Partition, Replicas};
 pub use partition_lookup_tables::{PartitionId, ReplicaMembership};
 pub use pinned_partitions::PinnedPartitions;
 pub use quotas::{Limit, Limits, QuotaEntity, QuotaEntityPart, Quotas};

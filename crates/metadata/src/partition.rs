@@ -11,6 +11,9 @@ use crate::MetadataVersion;
 use crate::brokers::directory_id;
 use crate::replay::ReplayError;
 
+/// How many leader epochs and partition epochs a quorum recovery or a restore skips, since lost records may have used them.
+pub const PARTITION_EPOCH_GAP: i32 = 1 << 20;
+
 pub type Replicas = SmallVec<[BrokerId; 4]>;
 /// The log directory of each replica, in the order of the replicas.
 pub type Directories = SmallVec<[Uuid; 3]>;

@@ -147,7 +147,7 @@ impl NodeProbe for Monitors {
     }
 
     fn tier(&self) -> Option<TierSample> {
-        self.tier.as_ref().map(|it| TierSample { bucket: it.tier.bucket.clone(), backup_age: it.backup_age() })
+        self.tier.as_ref().map(|it| TierSample { bucket: it.tier.bucket.clone(), backup_age: it.bucket.backup_age() })
     }
 
     fn disks(&self) -> Vec<DiskSample> {
@@ -174,7 +174,7 @@ impl RunningStatus for ControllerStatus {
         let mut advice: Vec<String> = disks.notice().into_iter().chain(clock::notice(&**clock)).collect();
         advice.extend(credentials.notices(clock.wall_ms()));
         advice.extend(self.monitors.sockets.notice());
-        let problems = self.monitors.tier.as_ref().map(|tier| tier.notices().problems).unwrap_or_default();
+        let problems = self.monitors.tier.as_ref().map(|tier| tier.bucket.notices().problems).unwrap_or_default();
         NodeReport { not_ready: disks.not_ready().or(not_ready), problems, advice, ..NodeReport::default() }
     }
 

@@ -9,10 +9,6 @@ planted_bugs::declare! {
     JumpOnStaleClocks,
     /// The disk monitor waits for pending writes, as if it ran on the thread that makes them.
     MonitorWaitsForDisk,
-    /// A controller writes to the bucket without waiting to see whether another cluster still does.
-    NoOwnershipWait,
-    /// A broker takes its permit for the bucket from a token that is older than its registration.
-    PermitFromOldToken,
     /// A quorum recovery keeps the leader, the ISR and the ELR of each partition.
     RecoveryTrustsOldIsr,
     /// A quorum recovery does not skip the epochs and producer ids that the lost records may have used.

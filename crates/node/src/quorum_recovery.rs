@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use env::disk::{remove_dir_all, replace_file};
 use env::{Disk, Env};
-use metadata::{Delta, Image, Loader, MetadataVersion, Partition, RemovedTopics, ReplayError};
+use metadata::{Delta, Image, Loader, MetadataVersion, PARTITION_EPOCH_GAP, Partition, RemovedTopics, ReplayError};
 use node_config::Config;
 use planted_bugs::planted;
 use protocol::fence_broker_record::FenceBrokerRecord;
@@ -25,11 +25,10 @@ const UNFINISHED: &str = "metadata.recovering";
 const NEXT: &str = "metadata.next";
 /// The directory name of a replaced metadata log. A number is appended.
 const OLD: &str = MetadataDir::OLD_LOG;
-/// The lost tail of the metadata log may have assigned offsets (which are broker epochs), producer ids, leader epochs
-/// and partition epochs. The recovered log skips this many of each, so that none is used twice.
+/// The lost tail of the metadata log may have assigned offsets (which are broker epochs) and producer ids. The
+/// recovered log skips this many of each, so that none is used twice.
 const OFFSET_GAP: i64 = 1 << 32;
 const PRODUCER_ID_GAP: i64 = 1 << 32;
-pub(crate) const PARTITION_EPOCH_GAP: i32 = 1 << 20;
 
 /// A summary of the metadata that a quorum recovery has read.
 #[derive(Clone, Debug)]

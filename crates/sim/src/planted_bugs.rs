@@ -82,6 +82,7 @@ const OF_COORDINATOR: [coordinator::Mutant; 1] = [coordinator::Mutant::KeepOffse
 pub enum ClusterBug {
     Balancer(balancer::Mutant),
     BrokerServices(broker_services::Mutant),
+    ClusterBucket(cluster_bucket::Mutant),
     Controller(controller::Mutant),
     Coordinator(coordinator::Mutant),
     Node(node::Mutant),
@@ -101,6 +102,7 @@ impl ClusterBug {
             .chain(of_controller)
             .chain(OF_COORDINATOR.map(Self::Coordinator))
             .chain(of_node)
+            .chain(cluster_bucket::Mutant::ALL.iter().copied().map(Self::ClusterBucket))
             .chain(registry::Mutant::ALL.iter().copied().map(Self::Registry))
             .chain(replication::Mutant::ALL.iter().copied().map(Self::Replication))
             .chain(table_writer::planted_bugs::Mutant::ALL.iter().copied().map(Self::TableWriter))
@@ -111,6 +113,7 @@ impl ClusterBug {
         match self {
             Self::Balancer(mutant) => format!("{mutant:?}"),
             Self::BrokerServices(mutant) => format!("{mutant:?}"),
+            Self::ClusterBucket(mutant) => format!("{mutant:?}"),
             Self::Controller(mutant) => format!("{mutant:?}"),
             Self::Coordinator(mutant) => format!("{mutant:?}"),
             Self::Node(mutant) => format!("{mutant:?}"),
@@ -130,6 +133,7 @@ impl ClusterBug {
         }
         balancer::plant(among(balancer::Mutant::ALL, bug));
         broker_services::plant(among(broker_services::Mutant::ALL, bug));
+        cluster_bucket::plant(among(cluster_bucket::Mutant::ALL, bug));
         controller::plant(among(controller::Mutant::ALL, bug));
         coordinator::plant(among(&OF_COORDINATOR, bug));
         node::plant(among(node::Mutant::ALL, bug));

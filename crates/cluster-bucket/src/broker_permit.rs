@@ -7,14 +7,14 @@ use metadata::Image;
 use tier::Ownership;
 use tokio::sync::Notify;
 
-use super::access::BucketAccess;
-use super::notices::Notices;
-use super::ownership::{self, BrokerView, OwnerRead};
+use crate::access::BucketAccess;
+use crate::notices::Notices;
+use crate::ownership::{self, BrokerView, OwnerRead};
 
 /// After so many leases without a permit, the cluster is unhealthy. A restart of all nodes takes one and a half.
 const UNKNOWN_LEASES_MAX: u32 = 3;
 
-pub(super) struct BrokerPermit {
+pub(crate) struct BrokerPermit {
     access: Arc<BucketAccess>,
     state: Mutex<PermitState>,
     read_now: Notify,

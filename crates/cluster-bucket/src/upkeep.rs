@@ -8,9 +8,9 @@ use metadata::{Acls, Configs, DelegationTokens, Features, Image, Quotas, ScramCr
 use private_api::bucket_status::{StrayTopic, TOPICS_MAX};
 use record::{BrokerId, TopicId};
 
-use super::bucket_owner::{BucketOwner, Duty};
-use super::metadata_backup::{MetadataBackup, NONCE_BYTES};
-use super::owner_object::{BACKUPS, BackupEntry, Owner};
+use crate::bucket_owner::{BucketOwner, Duty};
+use crate::metadata_backup::{MetadataBackup, NONCE_BYTES};
+use crate::owner_object::{BACKUPS, BackupEntry, Owner};
 
 /// With the default lease this is a day. So often the bucket is listed for strays, and unchanged metadata is backed up.
 const DAY_LEASES: u32 = 1440;
@@ -51,7 +51,7 @@ impl Content {
 }
 
 impl BucketOwner {
-    pub(super) async fn keep_backups(self: Arc<Self>) {
+    pub(crate) async fn keep_backups(self: Arc<Self>) {
         let access = &self.access;
         // This has the start of the term of the last backup, its content, and when it must be repeated anyway.
         let mut last: Option<(Option<Instant>, Content, Instant)> = None;
@@ -125,7 +125,7 @@ impl BucketOwner {
     }
 
     /// One task purges and lists, so that a topic that is purged during a listing does not look like a stray.
-    pub(super) async fn keep_topics(self: Arc<Self>) {
+    pub(crate) async fn keep_topics(self: Arc<Self>) {
         let access = &self.access;
         let mut list_at = Instant(0);
         loop {

@@ -8,10 +8,10 @@ use env::objects::{ObjectError, Version};
 use env::sync::Mutex;
 use tier::Tier;
 
-use super::owner_object::{FoundOwner, Owner};
-use super::ownership::OwnerRead;
+use crate::owner_object::{FoundOwner, Owner};
+use crate::ownership::OwnerRead;
 
-pub(super) struct BucketAccess {
+pub(crate) struct BucketAccess {
     pub tier: Arc<Tier>,
     pub controller: ControllerHandle,
     pub cluster_id: String,

@@ -1,20 +1,11 @@
-//! A node's part in tiered storage that concerns the whole bucket: who owns it, the backups of the metadata, and the
-//! objects of deleted topics. The partitions' part is in `replication::tiering`.
-mod access;
-mod admin_requests;
-mod broker_permit;
-mod bucket_owner;
-pub(crate) mod metadata_backup;
-mod notices;
-pub(crate) mod owner_object;
-mod ownership;
-mod upkeep;
-
+//! Opens a node's object stores, and starts what uses them with the node's configs. The crate `cluster-bucket` has what
+//! concerns the whole bucket, and `replication::tiering` the partitions' part.
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker_services::Broker;
+use cluster_bucket::{BucketSettings, ClusterBucket, Notices};
 use config_keys::Value;
 use controller::ControllerHandle;
 use env::objects::StoreSettings;
@@ -28,10 +19,6 @@ use table_writer::catalog::RestSettings;
 use table_writer::{Tables, Warehouse};
 use tier::{Bucket, Tier, TierSettings};
 
-use self::access::BucketAccess;
-use self::broker_permit::BrokerPermit;
-use self::bucket_owner::BucketOwner;
-use self::notices::Notices;
 use crate::settings::broker_configs::NodeConfigs;
 use crate::settings::memory_budget::MemoryBudget;
 use crate::start_error::StartError;
@@ -40,11 +27,7 @@ pub(crate) struct NodeTier {
     pub tier: Arc<Tier>,
     /// It is `Some` on a broker.
     pub tables: Option<Arc<Tables>>,
-    access: Arc<BucketAccess>,
-    /// It is `Some` on a broker.
-    permit: Option<Arc<BrokerPermit>>,
-    /// It is `Some` on a controller.
-    owner: Option<Arc<BucketOwner>>,
+    pub bucket: ClusterBucket,
 }
 
 /// Opens the configured store, which checks its URL and its options and sends no request.
@@ -84,13 +67,17 @@ impl NodeTier {
             .and_then(|tables| {
                 tables.inspect_err(|reason| tracing::warn!("this broker cannot write Iceberg tables. {reason}")).ok()
             });
-        let (cluster_id, url) = (cluster_id.to_owned(), format!("{}/{cluster_id}", of_tier.store.url));
-        let timed_version = Default::default();
-        let access = Arc::new(BucketAccess { tier: tier.clone(), controller, cluster_id, lease, timed_version });
-        let permit = config.cluster.is_broker.then(|| BrokerPermit::start(access.clone()));
-        let start_owner = || BucketOwner::start(access.clone(), url, of_tier.backup_key.clone(), permit.is_none());
-        let owner = config.cluster.is_controller.then(start_owner);
-        Arc::new(NodeTier { tier, tables, access, permit, owner })
+
+        let of_bucket = BucketSettings {
+            cluster_id: cluster_id.to_owned(),
+            url: format!("{}/{cluster_id}", of_tier.store.url),
+            lease,
+            backup_key: of_tier.backup_key.clone(),
+            is_broker: config.cluster.is_broker,
+            is_controller: config.cluster.is_controller,
+        };
+        let bucket = ClusterBucket::start(tier.clone(), controller, of_bucket);
+        Arc::new(NodeTier { tier, tables, bucket })
     }
 
     /// Applies a broker's metadata. `incarnation` is that of this process.
@@ -101,35 +88,7 @@ impl NodeTier {
         }
         let own = update.image.brokers.find(BrokerId(configs.config().node_id));
         let epoch = own.filter(|own| own.incarnation == incarnation).map(|own| own.epoch);
-        self.permit.iter().for_each(|permit| permit.apply(&update.image, epoch));
-    }
-
-    /// The age of the last backup of the metadata, or of the term if the controller knows none. It is zero on all nodes
-    /// but the active controller.
-    pub fn backup_age(&self) -> Duration {
-        let Some(owner) = &self.owner else { return Duration::ZERO };
-        let now_ms = self.tier.permit.store_time_ms().unwrap_or_else(|| self.tier.env.clock.wall_ms());
-        let term = owner.term.lock();
-        match term.found.as_ref().and_then(|found| found.owner.as_ref()?.backups.last()) {
-            Some(backup) => Duration::from_millis(now_ms.saturating_sub(backup.written_ms).max(0) as u64),
-            None => term.since.map_or(Duration::ZERO, |since| self.access.now().since(since)),
-        }
-    }
-
-    pub fn notices(&self) -> Notices {
-        let mut notices = Notices::default();
-        match &self.permit {
-            Some(permit) => {
-                permit.add_notices(&mut notices);
-                notices.problems.extend(self.tier.bucket.problem().into_iter().chain(self.tier.reader.problem()));
-            }
-            None => {
-                let loss = self.access.controller.image().operations.bucket_ownership().loss;
-                notices.problems.extend(loss.map(|loss| loss.to_string()));
-            }
-        }
-        notices.problems.extend(self.owner.iter().flat_map(|owner| owner.problems()));
-        notices
+        self.bucket.apply(&update.image, epoch);
     }
 }
 
@@ -169,7 +128,7 @@ fn open_tables(
 
 /// The notices of a broker, which may have no store although its cluster has tiered topics.
 pub(crate) fn broker_notices(tier: Option<&NodeTier>, broker: &Broker) -> Notices {
-    let mut notices = tier.map(NodeTier::notices).unwrap_or_default();
+    let mut notices = tier.map(|tier| tier.bucket.notices()).unwrap_or_default();
     notices.problems.extend(broker.tiering.iter().flat_map(|tiering| tiering.problems()));
     notices.problems.extend(broker.tables.iter().flat_map(|tables| tables.problems()));
     let image = broker.image();

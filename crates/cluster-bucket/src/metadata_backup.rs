@@ -15,7 +15,7 @@ use sha2::{Digest, Sha256};
 use tier::Bucket;
 use tier::format::envelope::{self, Fields, FormatError};
 
-use super::owner_object::BackupEntry;
+use crate::owner_object::BackupEntry;
 
 const MAGIC: [u8; 4] = *b"OTMB";
 pub(crate) const NONCE_BYTES: usize = 24;

@@ -2,13 +2,13 @@
 //! partition has a leader, and every number that the lost cluster may have used after the backup is skipped.
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::{Delta, Image, Partition, PartitionId, Replicas, directory_id, restored_ends, schema_registry};
+use metadata::{
+    Delta, Image, PARTITION_EPOCH_GAP, Partition, PartitionId, Replicas, directory_id, restored_ends, schema_registry,
+};
 use planted_bugs::planted;
 use protocol::config_record::ConfigRecord;
 use quorum::kraft::RECOVERY_EPOCH_GAP;
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch, ProducerId};
-
-use crate::quorum_recovery::PARTITION_EPOCH_GAP;
 
 /// The gap in metadata offsets and producer ids. It also covers the gaps of quorum recoveries after the backup.
 const NUMBER_GAP: i64 = 1 << 40;

@@ -8,8 +8,8 @@ use env::tls::Secret;
 use metadata::tier::Token;
 use tier::Bucket;
 
-use crate::tiering::metadata_backup::MetadataBackup;
-use crate::tiering::owner_object::{BACKUPS, BackupEntry, Owner};
+use crate::metadata_backup::MetadataBackup;
+use crate::owner_object::{BACKUPS, BackupEntry, Owner};
 
 /// A listing ends after so many objects.
 const LISTED_MAX: usize = 200_000;

@@ -1,7 +1,7 @@
 //! What the health check says about the bucket.
 
 #[derive(Default)]
-pub(crate) struct Notices {
+pub struct Notices {
     /// These make the cluster unhealthy.
     pub problems: Vec<String>,
     pub advice: Vec<String>,

@@ -13,14 +13,14 @@ use private_api::bucket_status::StrayTopic;
 use protocol::ErrorCode;
 use tier::Ownership;
 
-use super::access::BucketAccess;
-use super::owner_object::{BackupEntry, FoundOwner, Owner};
-use super::ownership::{Step, TokenWriter, WAITS_FOR_COPIES};
+use crate::access::BucketAccess;
+use crate::owner_object::{BackupEntry, FoundOwner, Owner};
+use crate::ownership::{Step, TokenWriter, WAITS_FOR_COPIES};
 
 /// The longest time between two looks at the controller. It also spaces the writes: GCS allows one a second.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
-pub(super) struct BucketOwner {
+pub(crate) struct BucketOwner {
     pub access: Arc<BucketAccess>,
     /// The URL of the cluster's directory.
     pub url: String,
@@ -32,7 +32,7 @@ pub(super) struct BucketOwner {
 
 /// What this node has learned since it became the active controller.
 #[derive(Default)]
-pub(super) struct Term {
+pub(crate) struct Term {
     pub since: Option<Instant>,
     /// The last step of the last round, with the time until which it may be relied on.
     pub outcome: Option<(Step, Instant)>,
@@ -46,7 +46,7 @@ pub(super) struct Term {
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Duty {
+pub(crate) enum Duty {
     Tokens,
     Backups,
     Topics,

@@ -11,10 +11,10 @@ use private_api::admin_messages::{Preview, Request, Response};
 use private_api::bucket_status::{BucketStatus, TOPICS_MAX, WaitingTopic};
 use protocol::ErrorCode;
 
-use super::bucket_owner::BucketOwner;
-use super::metadata_backup::MetadataBackup;
-use super::owner_object::{BACKUPS, FoundOwner};
-use super::ownership::{Step, WAITS_FOR_COPIES};
+use crate::bucket_owner::BucketOwner;
+use crate::metadata_backup::MetadataBackup;
+use crate::owner_object::{BACKUPS, FoundOwner};
+use crate::ownership::{Step, WAITS_FOR_COPIES};
 
 /// The longest wait for the store in each of the two stages of a request, which must end before the client's timeout.
 const STORE_WAIT_MAX: Duration = Duration::from_secs(8);

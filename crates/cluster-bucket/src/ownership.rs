@@ -9,14 +9,14 @@ use metadata::tier::{BucketOwnership, OwnershipLoss, Token};
 use planted_bugs::planted;
 use tier::Ownership;
 
-use super::owner_object::FoundOwner;
+use crate::owner_object::FoundOwner;
 
-pub(super) const WAITS_FOR_COPIES: &str = "After a restart of all nodes, the controller waits for one and a half times \
+pub(crate) const WAITS_FOR_COPIES: &str = "After a restart of all nodes, the controller waits for one and a half times \
     ottla.tier.lease.ms before it writes to the bucket, in case this cluster is a copy of one that still runs.";
 
 /// One read of the object `owner`.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct OwnerRead {
+pub(crate) struct OwnerRead {
     /// The token, or why there is none.
     pub token: Result<Token, OwnershipLoss>,
     pub began: Instant,
@@ -31,7 +31,7 @@ impl OwnerRead {
 }
 
 /// The controller's side. It lasts as long as the process, also while another controller is active.
-pub(super) struct TokenWriter {
+pub(crate) struct TokenWriter {
     lease: Duration,
     /// Whether this process knows that its cluster is not a fresh copy of one that still runs.
     may_write: bool,
@@ -42,7 +42,7 @@ pub(super) struct TokenWriter {
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Step {
+pub(crate) enum Step {
     Commit(BucketOwnership),
     /// Commit a new pending token of this generation.
     NewToken(u32),
@@ -116,7 +116,7 @@ impl TokenWriter {
 
 /// What a broker's metadata says at one moment.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub(super) struct BrokerView {
+pub(crate) struct BrokerView {
     pub ownership: BucketOwnership,
     pub hold: Option<String>,
     /// The epoch of this process, while the metadata has its registration.
@@ -126,7 +126,7 @@ pub(super) struct BrokerView {
 }
 
 /// The broker's side. `last` is its last read, with its metadata from before that. `None` leaves the permit as it is.
-pub(super) fn permit(view: &BrokerView, last: Option<&(BrokerView, OwnerRead)>, lease: Duration) -> Option<Ownership> {
+pub(crate) fn permit(view: &BrokerView, last: Option<&(BrokerView, OwnerRead)>, lease: Duration) -> Option<Ownership> {
     let unknown = |reason: &str| Some(Ownership::Unknown(reason.to_owned()));
     let not_owner = |loss: OwnershipLoss| Some(Ownership::NotOwner(loss.to_string()));
     if let Some(loss) = view.ownership.loss {

@@ -1,5 +1,5 @@
-//! Restores a cluster from its bucket, on one empty and stopped controller. It writes only the object `owner` and a
-//! metadata log without leaders. The nodes then start empty, and the elections bring the records back.
+//! Plans the restore of a cluster from its bucket: which backup it takes, and what metadata it makes of that. It writes
+//! only the object `owner`, and leaves the metadata log to the node.
 mod backups;
 mod restored_image;
 mod survey;
@@ -7,10 +7,11 @@ mod survey;
 use std::collections::BTreeSet;
 
 use env::Env;
+use env::objects::StoreSettings;
+use env::tls::Secret;
 use metadata::Image;
+use metadata::configs::BrokerConfigs;
 use metadata::tier::{BucketOwnership, OwnershipLoss, Token};
-use node_config::Config;
-use quorum::kraft::InitialSnapshot;
 use record::BrokerId;
 pub use tier::format::Purpose;
 use tier::{Bucket, Tier, TierSettings};
@@ -19,12 +20,7 @@ use self::backups::Backups;
 use self::restored_image::Restoration;
 use self::survey::Survey;
 pub use self::survey::{LastRecord, RestoredTopic, StrayTopic};
-use crate::blocking_disk_tasks::on_worker;
-use crate::disks::log_dirs::MetadataDir;
-use crate::quorum_recovery::StoppedNode;
-use crate::settings::component_settings;
-use crate::start_error::StartError;
-use crate::tiering::owner_object::{BackupEntry, Owner};
+use crate::owner_object::{BackupEntry, Owner};
 
 /// How often `owner` is written before the restore gives up. A surviving cluster may write it in between.
 const ATTEMPTS_MAX: usize = 8;
@@ -40,8 +36,15 @@ pub struct RestoreOptions {
     pub is_read_only: bool,
 }
 
+/// What a restore needs of the controller's configuration.
+pub struct RestoreSource<'a> {
+    pub store: &'a StoreSettings,
+    pub backup_key: Option<&'a Secret>,
+    pub broker_configs: &'a BrokerConfigs,
+}
+
 /// What a restore will bring back. Times are by the store's clock, except those of records.
-pub struct RestorePlan {
+pub struct PlannedRestore {
     pub cluster_id: String,
     pub backup_written_ms: i64,
     /// When a cluster last showed that it owns the bucket.
@@ -67,31 +70,20 @@ pub struct RestorePlan {
     token: Option<Token>,
 }
 
-impl RestorePlan {
+impl PlannedRestore {
     /// Reads the bucket, and changes nothing.
-    pub async fn make(env: &Env, config: &Config, options: &RestoreOptions) -> Result<RestorePlan, StartError> {
-        let remedy = "run this with the configuration of a controller, as it was in the lost cluster";
-        let refused = |what: &str| StartError(format!("node {} {what}; {remedy}", config.node_id));
-        let settings = config.tier.as_ref().ok_or_else(|| refused("has no ottla.tier.url"))?;
-        if !config.cluster.is_controller {
-            return Err(refused("is not a controller"));
-        }
-        let node = empty_node(env, config).await?;
-        let cluster_id = match (node.cluster_id(), options.cluster_id.as_deref()) {
-            (Some(own), Some(wanted)) if own != wanted => {
-                return Err(StartError(format!(
-                    "this node is configured or formatted for cluster {own}, and not for {wanted}; correct one of the two"
-                )));
-            }
-            (own, wanted) => wanted.or(own).map(str::to_owned),
-        };
-        let in_store = |text: String| StartError(format!("{}: {text}", settings.store.url));
-        let root = Bucket::new(env, tier::open_store(env, &settings.store).map_err(StartError)?, "");
-        let backups = Box::pin(Backups::find(&root, cluster_id)).await.map_err(in_store)?;
-        let read = Box::pin(backups.read(options.at_ms, settings.backup_key.as_ref())).await;
+    pub async fn make(
+        env: &Env,
+        source: &RestoreSource<'_>,
+        options: &RestoreOptions,
+    ) -> Result<PlannedRestore, String> {
+        let in_store = |text: String| format!("{}: {text}", source.store.url);
+        let root = Bucket::new(env, tier::open_store(env, source.store)?, "");
+        let backups = Box::pin(Backups::find(&root, options.cluster_id.clone())).await.map_err(in_store)?;
+        let read = Box::pin(backups.read(options.at_ms, source.backup_key)).await;
         let (entry, backup) = read.map_err(in_store)?;
         let tier = Tier::new(env, backups.bucket.clone(), TierSettings::default());
-        let survey = Box::pin(Survey::of(&tier, &backup.image, &component_settings::broker_configs(config))).await;
+        let survey = Box::pin(Survey::of(&tier, &backup.image, source.broker_configs)).await;
         let survey = survey.map_err(|error| in_store(error.to_string()))?;
 
         let generation = backups.generation.max(survey.generation);
@@ -103,7 +95,7 @@ impl RestorePlan {
             ends: &survey.ends,
             brokers: &brokers,
         };
-        let (mut image, reduced_partitions) = restoration.image(&backup.image).map_err(StartError)?;
+        let (mut image, reduced_partitions) = restoration.image(&backup.image)?;
         image.next_producer_id.0 = image.next_producer_id.0.max(backups.producer_id_ceiling);
         // No object has the token of a read-only restore, so its cluster is not the owner even if the old one is gone.
         let generation = if options.is_read_only { generation } else { next };
@@ -113,8 +105,8 @@ impl RestorePlan {
             // The controller treats this as an operator's claim, and so does not wait to find out whether it is a copy.
             false => BucketOwnership { confirmed: None, pending: Some(token), loss: None },
         };
-        restored_image::apply(&mut image, vec![ownership.record()]).map_err(StartError)?;
-        Ok(RestorePlan {
+        restored_image::apply(&mut image, vec![ownership.record()])?;
+        Ok(PlannedRestore {
             cluster_id: backups.cluster_id,
             backup_written_ms: entry.written_ms,
             owner_written_ms: backups.owner_written_ms,
@@ -134,18 +126,14 @@ impl RestorePlan {
         })
     }
 
-    /// Takes the bucket, and then writes the metadata log. Until a node has started, a restore may be repeated.
-    pub async fn run(&self, env: &Env, config: &Config) -> Result<(), StartError> {
-        let node = empty_node(env, config).await?;
-        if let Some(token) = self.token {
-            self.take_bucket(token).await.map_err(StartError)?;
-        }
-        let (node_id, cluster_id, image) = (BrokerId(config.node_id), self.cluster_id.clone(), self.image.clone());
-        let beginning = InitialSnapshot { node_id, cluster_id, end: image.position, is_static: false };
-        on_worker(env, "restore", move || node.begin_log(&beginning, image)).await
+    /// The metadata with which the log of the restored cluster begins.
+    pub fn image(&self) -> &Image {
+        &self.image
     }
 
-    async fn take_bucket(&self, token: Token) -> Result<(), String> {
+    /// Makes the restored cluster the owner of the bucket, unless the restore is read-only.
+    pub async fn take_bucket(&self) -> Result<(), String> {
+        let Some(token) = self.token else { return Ok(()) };
         let mut cause = String::new();
         for _ in 0..ATTEMPTS_MAX {
             let found = Owner::read(&self.bucket, &self.cluster_id).await;
@@ -171,18 +159,4 @@ impl RestorePlan {
         }
         Err(format!("the object `owner` cannot be written. {cause} The restore may be repeated"))
     }
-}
-
-/// A node that has only waited for its cluster, or has an earlier restore that it never started on, counts as empty.
-async fn empty_node(env: &Env, config: &Config) -> Result<StoppedNode, StartError> {
-    let directory = MetadataDir::find(env, config).await?;
-    if !directory.is_new {
-        return Err(StartError(format!(
-            "a node has run in {} or in another of log.dirs, and a restore needs empty directories. Move their contents \
-             away, or use `ottla quorum recover` if they still have the cluster's metadata",
-            directory.path().display()
-        )));
-    }
-    let node = StoppedNode::of(env, config, &directory);
-    on_worker(env, "restore", move || node.lock().map(drop).map(|()| node)).await
 }
