@@ -20,6 +20,7 @@ mod features;
 mod image;
 pub mod load_report;
 mod loader;
+pub mod log_classifier;
 mod metadata_version;
 pub mod operation_state;
 pub mod ottla_configs;

@@ -31,7 +31,7 @@ pub mod read_timeout;
 mod reassigned_logs;
 pub mod replica_manager;
 mod stalled_followers;
-pub mod stray_logs;
+mod stray_logs;
 pub mod throttle;
 pub mod tiering;
 mod topic_config;

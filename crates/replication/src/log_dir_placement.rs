@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use env::sync::Mutex;
 use metadata::directory_id;
+use metadata::log_classifier::MisplacedLogs;
 use protocol::Uuid;
 use record::{TopicId, TopicPartition};
 use storage::{Log, LogDir, LogDirs};
@@ -14,7 +15,6 @@ use tokio::sync::Notify;
 use crate::failing_disks::FailingDisks;
 use crate::load_reporter::LoadReporter;
 use crate::log_dir_space::INCOMING_MAX;
-use crate::misplaced_logs::MisplacedLogs;
 
 /// At most this many preferred log directories are kept for partitions that do not exist here yet. Kafka has no limit.
 const PREFERENCES_MAX: usize = 10_000;

@@ -1,18 +1,16 @@
 //! Finds the replicas whose log is not in the directory that the metadata names, at startup. The metadata may be an
 //! older copy, or may lack or have a report that a crash has overtaken, and earlier releases dropped moves that the
 //! controller had accepted. The assigned directory prevails only if it really has the replica.
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use metadata::log_classifier::MisplacedLogs;
 use metadata::{Image, directory_id};
 use record::{BrokerId, TopicId};
 use storage::LogDir;
 
-use crate::log_dir_placement::{Placement, Replica, holds_nothing};
+use crate::log_dir_placement::{Placement, holds_nothing};
 use crate::partition::Location;
 use crate::stray_logs::{self, has_other_records};
-
-/// The directory that really has each such replica. It is `None` if several may have it.
-pub(crate) type MisplacedLogs = BTreeMap<Replica, Option<TopicId>>;
 
 /// Compares the logs on disk with the metadata (blocking).
 pub(crate) fn find(image: &Image, node: BrokerId, placement: &Placement) -> MisplacedLogs {

@@ -1,8 +1,8 @@
 //! Predicts what the broker's next start will do with stray logs, which the cluster metadata does not list as its
-//! replicas (`replication::stray_logs`). Skips a log whose replica is in a directory that was not verified.
+//! replicas (`metadata::log_classifier`). Skips a log whose replica is in a directory that was not verified.
+use metadata::log_classifier::{FoundLog, LogClassifier, StrayAction};
 use metadata::{Image, MissingReplica};
 use record::BrokerId;
-use replication::stray_logs::{FoundLog, LogClassifier, StrayAction};
 use storage::offline_inspection::{Finding, LogReport, Remedy, Report};
 
 /// Adds a finding for each stray log. `reports` has the report of each log directory of broker `node_id`.
