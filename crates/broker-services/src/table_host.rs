@@ -12,7 +12,7 @@ use private_api::tables::{CommitTablePositions, PartitionEnds, ReadTableEnds, Ta
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::{ErrorCode, Records, Uuid};
-use record::{BrokerId, LeaderEpoch, Offset, TopicId};
+use record::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicId};
 use replication::partition::{Fetch, ReadError, Visibility};
 use schemas::SchemaId;
 use storage::Slice;
@@ -154,7 +154,7 @@ impl TableHost {
                     Slice::File(slice) => partition.read_cold(slice).await.map_err(ReadError::Log).map_err(failed)?,
                 });
             }
-            let aborted = fetched.aborted.iter().flatten().map(|it| (it.producer_id.0, it.first_offset.0)).collect();
+            let aborted = fetched.aborted.iter().flatten().map(|it| (it.producer_id, it.first_offset)).collect();
             return if fetched.diverging.is_some() { Err(DIVERGED.to_owned()) } else { Ok(Chunk { parts, aborted }) };
         }
         let partitions = vec![FetchPartition {
@@ -186,7 +186,7 @@ impl TableHost {
                     .aborted_transactions
                     .iter()
                     .flatten()
-                    .map(|it| (it.producer_id, it.first_offset))
+                    .map(|it| (ProducerId(it.producer_id), Offset(it.first_offset)))
                     .collect(),
                 parts: match data.records {
                     Some(Records::InMemory(bytes)) => vec![bytes],

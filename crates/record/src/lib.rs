@@ -8,6 +8,7 @@ pub mod compression;
 pub mod control_records;
 pub mod ids;
 pub mod partial_record;
+mod read_committed;
 pub mod record;
 mod varint;
 
@@ -20,4 +21,5 @@ pub use ids::{
     TopicId, TopicPartition,
 };
 pub use partial_record::{PartialRead, PartialRecord, PartialRecordReader};
+pub use read_committed::{BatchClass, ReadCommittedFilter};
 pub use record::{Record, RecordError, Records};

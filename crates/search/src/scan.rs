@@ -1,9 +1,8 @@
 //! Applies one query to the batches that its caller reads, be that a broker with its log or a client with a Fetch
 //! response. It does no I/O, and bounds the memory that a batch and the result can take.
-use std::collections::BTreeSet;
-
-use record::control_records::ControlKind;
-use record::{BatchView, Batches, Compression, CompressionError, Decompressor, Record, Records};
+use record::{
+    BatchClass, BatchView, Batches, Compression, CompressionError, Decompressor, ReadCommittedFilter, Record, Records,
+};
 use schemas::{Part, SchemaId};
 
 use crate::decoder::Decoder;
@@ -40,8 +39,7 @@ pub struct Scan {
     has_large_matches: bool,
     untimed_bytes: usize,
     last_stable_offset: i64,
-    /// The producer id and first offset of each aborted transaction whose marker is still to come.
-    aborted: BTreeSet<(i64, i64)>,
+    aborted: ReadCommittedFilter,
 }
 
 impl Scan {
@@ -61,7 +59,7 @@ impl Scan {
             has_large_matches: true,
             untimed_bytes: 0,
             last_stable_offset: i64::MAX,
-            aborted: BTreeSet::new(),
+            aborted: ReadCommittedFilter::default(),
         })
     }
 
@@ -106,10 +104,10 @@ impl Scan {
         self.result
     }
 
-    /// Takes what a `read_committed` Fetch response says about the batches that follow: the producer id and first offset
-    /// of each aborted transaction.
-    pub fn set_transactions(&mut self, last_stable_offset: i64, aborted: Vec<(i64, i64)>) {
-        (self.last_stable_offset, self.aborted) = (last_stable_offset, aborted.into_iter().collect());
+    /// Takes what a `read_committed` Fetch response says about the batches that follow.
+    pub fn set_transactions(&mut self, last_stable_offset: i64, aborted: ReadCommittedFilter) {
+        self.last_stable_offset = last_stable_offset;
+        self.aborted = aborted;
     }
 
     /// Goes on at `offset`, because there are no more records before it.
@@ -268,27 +266,15 @@ impl Scan {
         Ok(false)
     }
 
-    /// Follows the transactions as Kafka's consumer does (`CompletedFetch`).
     fn transaction_of(&mut self, batch: &BatchView<'_>) -> Option<Transaction> {
-        if !batch.is_transactional() {
-            return None;
-        }
-        let (producer, offset) = (batch.producer_id().0, batch.last_offset().0);
-        let aborted = self.aborted.range((producer, i64::MIN)..=(producer, offset)).next().copied();
-        if !batch.is_control() {
-            return Some(match aborted {
-                Some(_) => Transaction::Aborted,
-                None if offset >= self.last_stable_offset => Transaction::Pending,
-                None => Transaction::Committed,
-            });
-        }
-        match ControlKind::of(&Records::new(batch, batch.body()).ok()?.next()?.ok()?).ok()? {
-            ControlKind::Abort => {
-                self.aborted.extract_if((producer, i64::MIN)..=(producer, offset), |_| true).for_each(drop);
-                Some(Transaction::AbortMarker)
-            }
-            ControlKind::Commit => Some(Transaction::CommitMarker),
-            _ => None,
+        match self.aborted.classify(batch) {
+            BatchClass::AbortMarker => Some(Transaction::AbortMarker),
+            BatchClass::AbortedData => Some(Transaction::Aborted),
+            BatchClass::CommitMarker => Some(Transaction::CommitMarker),
+            BatchClass::Data if !batch.is_transactional() => None,
+            BatchClass::Data if batch.last_offset().0 >= self.last_stable_offset => Some(Transaction::Pending),
+            BatchClass::Data => Some(Transaction::Committed),
+            BatchClass::OtherControl => None,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Tests of the conditions, the transactions and the limits of a scan, on batches in memory.
 use record::control_records::EndTxnMarker;
-use record::{BatchBuilder, Compression, Decompressor, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use record::{BatchBuilder, Compression, Decompressor, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use schemas::{EncodeOptions, Format, Schema, SchemaId, Validation};
 
 use crate::decimal::Decimal;
@@ -315,7 +315,7 @@ fn aborted_records_and_markers_are_found_only_on_request() {
     let bytes: Vec<u8> = (0..).zip(log).flat_map(|(offset, batch)| at(offset, batch)).collect();
     let states = |uncommitted, filter| {
         let mut scan = Scan::new(ScanRecords { uncommitted, ..query(filter) }).unwrap();
-        scan.set_transactions(8, vec![(1, 0), (1, 6)]);
+        scan.set_transactions(8, [(ProducerId(1), Offset(0)), (ProducerId(1), Offset(6))].into_iter().collect());
         scan.search(&bytes, &mut Decompressor::new(), &|| false);
         scan.into_result().records.iter().map(|record| record.transaction.unwrap()).collect::<Vec<_>>()
     };

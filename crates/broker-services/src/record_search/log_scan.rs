@@ -187,7 +187,7 @@ impl LogScan {
     }
 
     fn set_transactions(&self, scan: &mut Scan, aborted: &[AbortedTransaction]) {
-        let aborted = aborted.iter().map(|aborted| (aborted.producer_id.0, aborted.first_offset.0));
+        let aborted = aborted.iter().map(|aborted| (aborted.producer_id, aborted.first_offset));
         scan.set_transactions(self.last_stable_offset.0, aborted.collect());
     }
 

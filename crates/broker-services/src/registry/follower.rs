@@ -7,7 +7,7 @@ use std::time::Duration;
 use env::Instant;
 use env::sync::{Mutex, RwLock};
 use planted_bugs::planted;
-use record::{BatchError, BatchView, Batches, Decompressor, Offset, Record, Records};
+use record::{BatchClass, BatchError, BatchView, Batches, Decompressor, Offset, Record, Records};
 use registry::Registry;
 use tokio::sync::Notify;
 
@@ -242,13 +242,7 @@ impl Follower {
         let batches = parts.iter().flat_map(|part| Batches::new(part));
         for batch in batches.take_while(|batch| !matches!(batch, Err(BatchError::Truncated { .. }))) {
             let batch = batch.map_err(|error| self.damaged(&error))?;
-            let producer = batch.producer_id().0;
-            let begun = aborted.range((producer, i64::MIN)..(producer, batch.next_offset().0)).next().copied();
-            let begun = begun.filter(|_| batch.is_transactional());
-            if let Some(transaction) = begun.filter(|_| batch.is_control()) {
-                aborted.remove(&transaction); // The producer's next marker is the one that aborts it.
-            }
-            self.apply_batch(&batch, batch.is_control() || begun.is_some(), &mut decompressor)?;
+            self.apply_batch(&batch, aborted.classify(&batch) != BatchClass::Data, &mut decompressor)?;
         }
         let progress = &mut self.state.write().progress;
         progress.is_loaded |= progress.next >= last_stable_offset;

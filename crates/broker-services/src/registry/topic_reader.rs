@@ -1,13 +1,12 @@
 //! Reads the committed records and the offsets of the registry's topic from its leader, in one leader epoch. Another
 //! broker is asked as by a consumer, so it may run Kafka. This broker's own log is read directly.
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use protocol::{ErrorCode, Records, Uuid};
-use record::{BrokerId, LeaderEpoch, Offset};
+use record::{BrokerId, LeaderEpoch, Offset, ProducerId, ReadCommittedFilter};
 use replication::Partition;
 use replication::partition::{Fetch, ReadError, Visibility};
 use replication::purgatory::{DelayedRequest, WaitCondition};
@@ -30,8 +29,7 @@ const EARLIEST: i64 = -2;
 pub(super) struct Chunk {
     /// The last batch of each part may be truncated.
     pub parts: Vec<Bytes>,
-    /// The producer id and the first offset of each aborted transaction.
-    pub aborted: BTreeSet<(i64, i64)>,
+    pub aborted: ReadCommittedFilter,
     pub last_stable_offset: Offset,
 }
 
@@ -131,7 +129,7 @@ async fn read_own(
             Slice::File(slice) => partition.read_cold(slice).await.map_err(ReadError::Log)?,
         });
     }
-    let aborted = fetched.aborted.iter().flatten().map(|it| (it.producer_id.0, it.first_offset.0)).collect();
+    let aborted = fetched.aborted.iter().flatten().map(|it| (it.producer_id, it.first_offset)).collect();
     Ok(Chunk { parts, aborted, last_stable_offset: fetched.last_stable_offset })
 }
 
@@ -171,7 +169,12 @@ async fn fetch(
                 Some(Records::InMemory(bytes)) if !bytes.is_empty() => vec![bytes],
                 _ => Vec::new(),
             },
-            aborted: data.aborted_transactions.iter().flatten().map(|it| (it.producer_id, it.first_offset)).collect(),
+            aborted: data
+                .aborted_transactions
+                .iter()
+                .flatten()
+                .map(|it| (ProducerId(it.producer_id), Offset(it.first_offset)))
+                .collect(),
             last_stable_offset: Offset(data.last_stable_offset),
         }),
     })

@@ -6,7 +6,10 @@ use std::time::Duration;
 use env::Instant;
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::{ApiKey, ErrorCode};
-use record::{BatchError, Batches, CompressionError, Decompressor, Records, TopicPartition};
+use record::{
+    BatchClass, BatchError, Batches, CompressionError, Decompressor, Offset, ProducerId, ReadCommittedFilter, Records,
+    TopicPartition,
+};
 use tokio::sync::mpsc;
 
 use super::RecordSink;
@@ -269,7 +272,7 @@ impl Fetcher {
                 }
                 let bytes = answer.records.unwrap_or_default();
                 let aborted = answer.aborted_transactions.into_iter().flatten().filter(|_| self.is_read_committed);
-                let aborted = aborted.map(|it| (it.producer_id, it.first_offset)).collect();
+                let aborted = aborted.map(|it| (ProducerId(it.producer_id), Offset(it.first_offset))).collect();
                 let decompressor = &mut self.decompressor;
                 if read_partition(&partition, position, bytes, aborted, decompressor, bytes_max, sink)? == Flow::Stop {
                     return Ok(ReadOutcome::Stopped);
@@ -323,12 +326,11 @@ enum ReadOutcome {
     Stopped,
 }
 
-/// `aborted` has the producer id and the first offset of each aborted transaction in `bytes`.
 fn read_partition(
     partition: &TopicPartition,
     position: &mut Position,
     bytes: &[u8],
-    mut aborted: BTreeSet<(i64, i64)>,
+    mut aborted: ReadCommittedFilter,
     decompressor: &mut Decompressor,
     batch_bytes_max: usize,
     sink: &mut impl RecordSink,
@@ -344,19 +346,14 @@ fn read_partition(
             Err(error) => return Err(corrupt(position.next, error.to_string())),
         };
         let next = batch.next_offset().0;
-        let producer = batch.producer_id().0;
-        let begun = aborted.range((producer, i64::MIN)..(producer, next)).next().copied();
-        let begun = begun.filter(|_| batch.is_transactional());
-        if let Some(transaction) = begun.filter(|_| batch.is_control()) {
-            aborted.remove(&transaction); // The producer's next marker is the one that aborts it.
-        }
+        let class = aborted.classify(&batch);
         if next <= position.next {
             continue;
         }
         if !batch.crc_is_valid() {
             return Err(corrupt(batch.base_offset().0, "the checksum is wrong".to_owned()));
         }
-        if !batch.is_control() && begun.is_none() {
+        if class == BatchClass::Data {
             let body = decompressor.body(&batch, batch_bytes_max).map_err(|error| match error {
                 CompressionError::TooLarge { .. } => Error::new(format!(
                     "{}: the batch at offset {} has more than {batch_bytes_max} bytes when decompressed, and the next \

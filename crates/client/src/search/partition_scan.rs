@@ -8,7 +8,7 @@ use env::Instant;
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::fetch_response::PartitionData;
 use protocol::{ErrorCode, Records};
-use record::{BatchError, Batches, Decompressor, TopicPartition};
+use record::{BatchError, Batches, Decompressor, Offset, ProducerId, TopicPartition};
 use search::{Scan, ScanRecords, Scanned};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -139,7 +139,8 @@ fn begin(query: ScanRecords, fetched: &PartitionData, is_empty: bool) -> Result<
     let visible_end = if query.uncommitted { fetched.high_watermark } else { fetched.last_stable_offset };
     let mut scan = Scan::new(query).map_err(Error::invalid_argument)?;
     let aborted = fetched.aborted_transactions.iter().flatten();
-    scan.set_transactions(fetched.last_stable_offset, aborted.map(|it| (it.producer_id, it.first_offset)).collect());
+    let aborted = aborted.map(|it| (ProducerId(it.producer_id), Offset(it.first_offset)));
+    scan.set_transactions(fetched.last_stable_offset, aborted.collect());
     if is_empty {
         // Compaction has removed all records up to there.
         scan.advance_to(visible_end);

@@ -1,12 +1,11 @@
 //! What the writers need of their broker: the logs wherever they are led, the schema registry, and the group
 //! coordinators. Every call ends after a timeout.
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use env::BoxFuture;
 use private_api::tables::{CommitTablePositions, PartitionEnds, ReadTableEnds, TablePosition};
-use record::{BatchView, Batches, TopicId};
+use record::{BatchClass, BatchView, Batches, ReadCommittedFilter, TopicId};
 use schemas::{Schema, SchemaId};
 
 pub trait Host: Send + Sync {
@@ -27,8 +26,7 @@ pub type FoundSchema = Result<(i32, Arc<Schema>), String>;
 #[derive(Default)]
 pub struct Chunk {
     pub parts: Vec<Bytes>,
-    /// The producer id and the first offset of each aborted transaction.
-    pub aborted: BTreeSet<(i64, i64)>,
+    pub aborted: ReadCommittedFilter,
 }
 
 impl Chunk {
@@ -41,13 +39,7 @@ impl Chunk {
     pub(super) fn judged_batches(&self) -> impl Iterator<Item = (BatchView<'_>, bool)> {
         let mut aborted = self.aborted.clone();
         self.batches().map(move |batch| {
-            let producer = batch.producer_id().0;
-            let begun = aborted.range((producer, i64::MIN)..(producer, batch.next_offset().0)).next().copied();
-            let begun = begun.filter(|_| batch.is_transactional());
-            if let Some(transaction) = begun.filter(|_| batch.is_control()) {
-                aborted.remove(&transaction); // The producer's next marker is the one that aborts it.
-            }
-            let is_data = !batch.is_control() && begun.is_none();
+            let is_data = aborted.classify(&batch) == BatchClass::Data;
             (batch, is_data)
         })
     }

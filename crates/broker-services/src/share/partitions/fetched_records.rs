@@ -1,13 +1,11 @@
 //! The record batches read for a share fetch. A member receives whole batches, and the offsets it has acquired in them.
-use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
 use coordinator::share_partition::{AcquiredRecords, LogBatch};
 use network::response_sender::{Chunk, Chunks};
 use protocol::ErrorCode;
-use record::control_records::EndTxnMarker;
-use record::{BatchView, Batches};
+use record::{BatchClass, BatchView, Batches, ReadCommittedFilter};
 use replication::Partition;
 use replication::partition::{Fetched, ReadError};
 use replication::read_timeout::ReadTimeout;
@@ -46,7 +44,7 @@ impl ReadRecords {
                 break; // The slice ends in a corrupt or partial batch, so using the next slice would leave a gap.
             }
         }
-        read.mark_aborted(fetched.aborted.unwrap_or_default());
+        read.mark_aborted(&fetched.aborted.unwrap_or_default());
         Ok(read)
     }
 
@@ -64,25 +62,14 @@ impl ReadRecords {
     }
 
     /// Marks the batches of aborted transactions, which a `read_committed` share group skips.
-    fn mark_aborted(&mut self, mut aborted: Vec<AbortedTransaction>) {
+    fn mark_aborted(&mut self, aborted: &[AbortedTransaction]) {
         if aborted.is_empty() {
             return;
         }
-        aborted.sort_unstable_by_key(|transaction| transaction.first_offset);
-        let mut aborted = aborted.into_iter().peekable();
-        let mut producers = BTreeSet::new();
+        let mut filter: ReadCommittedFilter = aborted.iter().map(|it| (it.producer_id, it.first_offset)).collect();
         for (batch, (chunk, place)) in self.batches.iter_mut().zip(&self.places) {
             let Ok(view) = BatchView::parse(&self.chunks[*chunk][place.clone()]) else { return };
-            while let Some(transaction) = aborted.next_if(|transaction| transaction.first_offset < batch.offsets.end) {
-                producers.insert(transaction.producer_id);
-            }
-            if view.is_control() {
-                if is_abort(&view) {
-                    producers.remove(&view.producer_id());
-                }
-            } else {
-                batch.is_aborted = view.is_transactional() && producers.contains(&view.producer_id());
-            }
+            batch.is_aborted = filter.classify(&view) == BatchClass::AbortedData;
         }
     }
 
@@ -105,12 +92,6 @@ impl ReadRecords {
         }
         pieces.into_iter().map(|(chunk, place)| Chunk::Memory(self.chunks[chunk].slice(place))).collect()
     }
-}
-
-/// Whether a control batch holds an abort marker. The marker is its only record and is never compressed.
-fn is_abort(batch: &BatchView<'_>) -> bool {
-    let marker = record::Records::new(batch, batch.body()).ok().and_then(|mut records| records.next());
-    matches!(marker, Some(Ok(record)) if EndTxnMarker::parse(&record).is_ok_and(|marker| !marker.committed))
 }
 
 async fn from_file(partition: &Partition, slice: FileSlice, timeout: Option<&ReadTimeout>) -> Result<Bytes, ErrorCode> {

@@ -25,7 +25,7 @@ use super::*;
 #[derive(Default)]
 struct MemoryLog {
     batches: Mutex<Vec<Bytes>>,
-    aborted: Mutex<Vec<(i64, i64)>>,
+    aborted: Mutex<Vec<(ProducerId, Offset)>>,
     start: Mutex<i64>,
     epoch: Mutex<i32>,
     /// A read from this offset fails.
@@ -61,7 +61,7 @@ impl MemoryLog {
 
     fn transaction(&self, values: &[&[u8]], committed: bool) {
         let (id, epoch) = (ProducerId(7), ProducerEpoch(0));
-        self.aborted.lock().extend((!committed).then_some((id.0, self.end())));
+        self.aborted.lock().extend((!committed).then_some((id, Offset(self.end()))));
         self.append_to(BatchBuilder::default().with_producer(id, epoch, Sequence(0), true), values);
         self.push(record::builder::end_txn_marker(
             Timestamp(1),
@@ -101,7 +101,7 @@ impl Host for MemoryLog {
             let batches = self.batches.lock();
             batches.iter().map(|it| view(it)).any(|it| it.is_control() && (first..from).contains(&it.base_offset().0))
         };
-        let aborted = self.aborted.lock().iter().filter(|(_, first)| !has_ended(*first)).copied().collect();
+        let aborted = self.aborted.lock().iter().filter(|(_, first)| !has_ended(first.0)).copied().collect();
         Box::pin(std::future::ready(Ok(Chunk { parts, aborted })))
     }
 
