@@ -6,6 +6,7 @@ pub mod auto_topic_creation;
 mod broker;
 pub mod channels;
 pub mod client_telemetry;
+mod committed_read;
 mod coordinator_host;
 pub mod error_codes;
 pub mod features;

@@ -9,33 +9,30 @@ use env::BoxFuture;
 use private_api::Query;
 use private_api::groups::{ReadRecordTimes, RecordTime};
 use private_api::tables::{CommitTablePositions, PartitionEnds, ReadTableEnds, TablePosition};
-use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use protocol::{ErrorCode, Records, Uuid};
-use record::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicId};
-use replication::partition::{Fetch, ReadError, Visibility};
+use protocol::{ErrorCode, Uuid};
+use record::{BrokerId, LeaderEpoch, Offset, TopicId};
 use schemas::SchemaId;
-use storage::Slice;
 use table_writer::{Chunk, FoundSchema, Host};
 
+use crate::Broker;
 use crate::auto_topic_creation::Creator;
 use crate::channels::broker_channel::{BrokerChannel, Purpose};
+use crate::committed_read::{CommittedRead, ReadFailure};
 use crate::future_combinators::{BoxedFuture, before, join_all};
 use crate::group_coordinator::OFFSETS_TOPIC;
 use crate::group_lag::local_logs;
 use crate::logging_rate_limit::LogLimit;
 use crate::request_sender::Requester;
-use crate::{Broker, error_codes};
 
 /// The replica id in the Fetch of a table's writer. Kafka gives it no meaning.
 pub const TABLE_WRITER_REPLICA_ID: i32 = -100;
 const CHUNK_BYTES: usize = 2 << 20;
-const FETCH_WAIT_MS: i32 = 500;
+const FETCH_WAIT: Duration = Duration::from_millis(500);
 /// A read holds the memory of a file, which other tables wait for.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 pub const PARTITIONS_PER_QUERY_MAX: usize = 10_000;
-const DIVERGED: &str = "its log has lost records";
 
 #[derive(Clone)]
 pub struct TableHost {
@@ -136,63 +133,27 @@ impl TableHost {
             Some(error) => format!("broker {leader} responds with {error}"),
             None => format!("broker {leader} responds with the error {code}"),
         };
-        if leader == self.broker.node_id {
-            let partition = self.broker.replica_of(topic, index).map_err(|error| refused(error.code()))?;
-            let fetch = Fetch {
-                from: Offset(offset),
-                bytes_max: CHUNK_BYTES,
-                minimum_one: true,
-                visibility: Visibility::Committed,
-                leader_epoch: Some(epoch),
-                last_fetched_epoch: last_epoch.map(LeaderEpoch),
-            };
-            let failed = |error: ReadError| refused(error_codes::of_read(&error).code());
-            let (fetched, mut parts) = (partition.read(&fetch).await.map_err(failed)?, Vec::new());
-            for slice in fetched.slices {
-                parts.push(match slice {
-                    Slice::Memory(bytes) => bytes,
-                    Slice::File(slice) => partition.read_cold(slice).await.map_err(ReadError::Log).map_err(failed)?,
-                });
-            }
-            let aborted = fetched.aborted.iter().flatten().map(|it| (it.producer_id, it.first_offset)).collect();
-            return if fetched.diverging.is_some() { Err(DIVERGED.to_owned()) } else { Ok(Chunk { parts, aborted }) };
-        }
-        let partitions = vec![FetchPartition {
+
+        let read = CommittedRead {
+            topic: id,
             partition: index,
-            current_leader_epoch: epoch.0,
-            fetch_offset: offset,
-            last_fetched_epoch: last_epoch.unwrap_or(-1),
-            partition_max_bytes: CHUNK_BYTES as i32,
-            ..Default::default()
-        }];
-        let request = FetchRequest {
-            replica_id: TABLE_WRITER_REPLICA_ID,
-            max_wait_ms: FETCH_WAIT_MS,
-            min_bytes: 1,
-            max_bytes: CHUNK_BYTES as i32,
-            isolation_level: 1,
-            topics: vec![FetchTopic { topic_id: Uuid(id.0), partitions, ..Default::default() }],
-            ..Default::default()
+            leader_epoch: epoch,
+            from: Offset(offset),
+            last_fetched_epoch: last_epoch.map(LeaderEpoch),
+            bytes_max: CHUNK_BYTES,
         };
-        // Version 13 is the first that names a topic by its id.
-        let response = self.channel().call(leader, Purpose::TableFetch, &request, 13..=13).await;
-        let response = response.map_err(|error| format!("broker {leader} cannot be reached: {error}"))?;
-        match response.responses.into_iter().flat_map(|topic| topic.partitions).next() {
-            None => Err(refused(response.error_code)),
-            Some(data) if data.error_code != 0 => Err(refused(data.error_code)),
-            Some(data) if data.diverging_epoch.end_offset >= 0 => Err(DIVERGED.to_owned()),
-            Some(data) => Ok(Chunk {
-                aborted: data
-                    .aborted_transactions
-                    .iter()
-                    .flatten()
-                    .map(|it| (ProducerId(it.producer_id), Offset(it.first_offset)))
-                    .collect(),
-                parts: match data.records {
-                    Some(Records::InMemory(bytes)) => vec![bytes],
-                    _ => Vec::new(),
-                },
-            }),
+        let outcome = if leader == self.broker.node_id {
+            let partition = self.broker.replica_of(topic, index).map_err(|error| refused(error.code()))?;
+            read.local(&partition).await
+        } else {
+            read.remote(self.channel(), leader, Purpose::TableFetch, TABLE_WRITER_REPLICA_ID, FETCH_WAIT).await
+        };
+
+        match outcome {
+            Ok(chunk) if chunk.has_diverged => Err("its log has lost records".to_owned()),
+            Ok(chunk) => Ok(Chunk { parts: chunk.parts, aborted: chunk.aborted }),
+            Err(ReadFailure::Refused { code }) => Err(refused(code)),
+            Err(ReadFailure::Unreachable(error)) => Err(format!("broker {leader} cannot be reached: {error}")),
         }
     }
 

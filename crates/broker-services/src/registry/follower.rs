@@ -12,8 +12,9 @@ use registry::Registry;
 use tokio::sync::Notify;
 
 use super::context::{Leadership, LogId, RETRY_BACKOFF, RegistryContext};
-use super::topic_reader::{self, Chunk};
+use super::topic_reader;
 use super::worker::{Priority, RegistryWorker};
+use crate::committed_read::Chunk;
 use crate::logging_rate_limit::LogLimit;
 
 /// The most that one batch may take once it is decompressed.
@@ -237,7 +238,7 @@ impl Follower {
         self.advanced.notify_waiters();
     }
 
-    fn apply(&self, Chunk { parts, mut aborted, last_stable_offset }: Chunk) -> Result<(), String> {
+    fn apply(&self, Chunk { parts, mut aborted, last_stable_offset, .. }: Chunk) -> Result<(), String> {
         let mut decompressor = Decompressor::new();
         let batches = parts.iter().flat_map(|part| Batches::new(part));
         for batch in batches.take_while(|batch| !matches!(batch, Err(BatchError::Truncated { .. }))) {
