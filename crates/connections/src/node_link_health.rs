@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::sync::Mutex;
-use env::{Clock, Env, Instant};
+use env::{Backoff, Clock, Env, Instant};
 use protocol::{ErrorCode, Message};
 
 use crate::address::Address;
@@ -255,7 +255,7 @@ impl Attempt {
 
     fn timeout(&self) -> Duration {
         let SetupTimeout { initial, max } = self.setup_timeout;
-        initial.saturating_mul(2_u32.saturating_pow(self.peer.lock().timeouts)).min(max)
+        Backoff::new(initial, max).delay(self.peer.lock().timeouts)
     }
 
     fn set_up<T>(&self, outcome: Result<T, CallError>) -> Result<T, CallError> {

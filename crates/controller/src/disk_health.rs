@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use env::Instant;
 use env::collections::ColdSort;
+use env::{Backoff, Instant};
 use metadata::failing_disks::may_hold;
 use metadata::{Broker, Image};
 use planted_bugs::planted;
@@ -24,8 +24,7 @@ const SLOW_MS_MIN: u32 = 100;
 const SLOW_FACTOR: u32 = 5;
 /// How long a disk that lost its leaderships for bad health must stay healthy before it is used again. Each repeated
 /// failure doubles this backoff.
-const BACKOFF_MIN: Duration = Duration::from_secs(10);
-const BACKOFF_MAX: Duration = Duration::from_secs(320);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(320));
 /// The backoff doubles if a disk fails again within this time after it was put back into use.
 const RELAPSE_WITHIN: Duration = Duration::from_secs(600);
 
@@ -184,7 +183,7 @@ impl DemotionHistory {
         };
         if !self.is_demoted && now - since >= CONFIRMED_AFTER && is_any_peer_good() {
             let is_relapse = self.demoted_until.is_some_and(|until| now < until + RELAPSE_WITHIN);
-            self.backoff = if is_relapse { (self.backoff * 2).min(BACKOFF_MAX) } else { BACKOFF_MIN };
+            self.backoff = if is_relapse { BACKOFF.after(self.backoff) } else { BACKOFF.first() };
             self.is_demoted = true;
         }
         if self.is_demoted {

@@ -4,6 +4,7 @@
 #[cfg(not(unix))]
 compile_error!("Ottla needs Linux, or macOS for development. On Windows, use WSL 2 or the container image.");
 
+mod backoff;
 pub mod buffer;
 pub mod child_process;
 pub mod clock;
@@ -27,6 +28,7 @@ pub mod tls;
 
 use std::sync::Arc;
 
+pub use backoff::Backoff;
 pub use buffer::AlignedBuffer;
 pub use clock::{Clock, ClusterTime, Instant};
 pub use disk::{Disk, File, OpenOptions};

@@ -2,8 +2,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use env::Instant;
 use env::sync::Mutex;
+use env::{Backoff, Instant};
 
 use crate::backend::Login;
 
@@ -61,7 +61,7 @@ impl LoginTable {
 
 /// After this many wrong passwords in a row, each further attempt has to wait twice as long as the one before.
 const FAILURES_WITHOUT_BACKOFF: u32 = 5;
-const BACKOFF_MAX: Duration = Duration::from_secs(60);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 const FAILURE_ENTRIES_MAX: usize = 4096;
 
 /// The number of failures in a row, and when the next attempt is allowed, for each pair of address and user name.
@@ -83,8 +83,8 @@ impl FailureTable {
         }
         let (count, until) = all.entry(key).or_default();
         *count = count.saturating_add(1);
-        let backoff = count.checked_sub(FAILURES_WITHOUT_BACKOFF).map(|more| Duration::from_secs(1 << more.min(16)));
-        *until = now + backoff.unwrap_or_default().min(BACKOFF_MAX);
+        let backoff = count.checked_sub(FAILURES_WITHOUT_BACKOFF).map(|more| BACKOFF.delay(more));
+        *until = now + backoff.unwrap_or_default();
     }
 
     pub fn clear(&self, key: &Key) {
@@ -112,10 +112,11 @@ mod tests {
             is_valid: Arc::new(|| true),
             provider_logout_url: None,
         };
-        table.insert(key(0), login("alice"), now, BACKOFF_MAX);
-        (1..=LOGINS_MAX).for_each(|number| table.insert(key(number), login("bob"), now, BACKOFF_MAX));
+        table.insert(key(0), login("alice"), now, BACKOFF.max());
+        (1..=LOGINS_MAX).for_each(|number| table.insert(key(number), login("bob"), now, BACKOFF.max()));
         assert_eq!([0, 1, LOGINS_MAX].map(|number| table.find(&key(number), now).is_some()), [true, false, true]);
-        (0..2 * LOGINS_MAX).for_each(|number| table.insert(key(number), login(&number.to_string()), now, BACKOFF_MAX));
+        (0..2 * LOGINS_MAX)
+            .for_each(|number| table.insert(key(number), login(&number.to_string()), now, BACKOFF.max()));
         assert_eq!(table.all.lock().len(), LOGINS_MAX);
     }
 
@@ -129,6 +130,6 @@ mod tests {
         assert_eq!((0..12).map(fail).collect::<Vec<_>>(), [0, 0, 0, 0, 1, 2, 4, 8, 16, 32, 60, 60]);
         (1..=FAILURE_ENTRIES_MAX).for_each(|number| table.add(key(number), now));
         assert_eq!(table.0.lock().len(), FAILURE_ENTRIES_MAX);
-        assert_eq!(table.backoff(&key(0), now), BACKOFF_MAX);
+        assert_eq!(table.backoff(&key(0), now), BACKOFF.max());
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Once, Weak};
 use std::time::Duration;
 
 use env::sync::Mutex;
-use env::{Env, Instant};
+use env::{Backoff, Env, Instant};
 use tokio::sync::{Notify, Semaphore};
 
 use crate::blocking_calls::LOGINS;
@@ -45,8 +45,7 @@ pub(crate) struct Tickets {
 
 /// This is the default `clockskew` of every implementation.
 const SKEW_SECONDS_MAX: i64 = 300;
-const BACKOFF_MIN: Duration = Duration::from_secs(1);
-const BACKOFF_MAX: Duration = Duration::from_secs(10);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(10));
 /// A KDC that refuses the login is asked less often, since it may lock the account.
 const REFUSED_BACKOFF_MAX: Duration = Duration::from_secs(60);
 const TURNS_MAX: usize = 10_000;
@@ -139,14 +138,14 @@ async fn keep_logged_in(weak: Weak<Login>) {
         drop(login);
         backoff = match outcome {
             Ok(_) => Duration::ZERO,
-            Err(Cause::Kdc | Cause::TicketCache) => (backoff * 2).clamp(BACKOFF_MIN, BACKOFF_MAX),
-            Err(_) => (backoff * 2).clamp(BACKOFF_MIN, REFUSED_BACKOFF_MAX),
+            Err(Cause::Kdc | Cause::TicketCache) => BACKOFF.after(backoff),
+            Err(_) => BACKOFF.with_max(REFUSED_BACKOFF_MAX).after(backoff),
         };
         let random = env.rng.next_u64() as f64 / u64::MAX as f64;
-        let delay = outcome.map_or(backoff, |lifetime| renewal.delay(lifetime, random)).max(BACKOFF_MIN);
+        let delay = outcome.map_or(backoff, |lifetime| renewal.delay(lifetime, random)).max(BACKOFF.first());
         let early = async {
             renew_early.notified().await;
-            env.clock.sleep_until(ended + renewal.interval_min.max(backoff).clamp(BACKOFF_MIN, delay)).await;
+            env.clock.sleep_until(ended + renewal.interval_min.max(backoff).clamp(BACKOFF.first(), delay)).await;
         };
         tokio::select! {
             biased;

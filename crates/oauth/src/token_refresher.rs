@@ -8,7 +8,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use connections::Credentials;
 use env::sync::Mutex;
 use env::tls::Secret;
-use env::{BoxFuture, Env};
+use env::{Backoff, BoxFuture, Env};
 use serde_json::Value;
 use tokio::sync::Notify;
 
@@ -118,11 +118,12 @@ impl TokenRefresher {
     /// Fetches a token, and retries retriable errors with exponential backoff until the retry timeout.
     async fn fetch(&self, source: &TokenSource) -> Result<Token, String> {
         let clock = &self.env.clock;
-        let (mut backoff, retry_timeout) = match source {
+        let (first_backoff, retry_timeout) = match source {
             TokenSource::File(_) => (Duration::ZERO, Duration::ZERO),
             TokenSource::Provider(endpoint) => (endpoint.backoff, endpoint.retry_timeout),
         };
         let deadline = clock.now() + retry_timeout;
+        let mut backoff = first_backoff;
         loop {
             match token_request::token(&self.env, source).await {
                 Ok(text) => {
@@ -136,7 +137,7 @@ impl TokenRefresher {
                 }
                 Err(_) => clock.sleep_until((clock.now() + backoff).min(deadline)).await,
             }
-            backoff *= 2;
+            backoff = Backoff::unbounded(first_backoff).after(backoff);
         }
     }
 }

@@ -11,18 +11,18 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
+use env::Backoff;
 use env::collections::ColdSort;
 use private_api::groups::GroupLagDetail;
 use protocol::ErrorCode;
 use rustc_hash::FxHasher;
 
-pub use history::{series, trend};
-pub use record_times::WaitingRecord;
-pub use state::{LagMonitor, LagSnapshot, RecordTimes};
-
 use crate::broker::Broker;
 use crate::future_combinators::{BoxedFuture, yield_now};
+pub use history::{series, trend};
 use measurement::{Turn, measure};
+pub use record_times::WaitingRecord;
+pub use state::{LagMonitor, LagSnapshot, RecordTimes};
 
 /// The most offsets that one measurement covers. The lag of further groups is unknown.
 const OFFSETS_MAX: usize = 200_000;
@@ -74,7 +74,9 @@ pub fn start_sampler(broker: &Arc<Broker>) {
     }
     let (weak, clock) = (Arc::downgrade(broker), broker.env.clock.clone());
     let task = async move {
-        let (mut interval, mut fingerprint) = (SAMPLE_INTERVAL, 0);
+        let backoff = Backoff::new(SAMPLE_INTERVAL, IDLE_SAMPLE_INTERVAL);
+        let mut interval = SAMPLE_INTERVAL;
+        let mut fingerprint = 0;
         loop {
             clock.sleep_until(clock.now() + interval).await;
             let Some(broker) = weak.upgrade() else { return };
@@ -82,7 +84,7 @@ pub fn start_sampler(broker: &Arc<Broker>) {
             let is_idle = std::mem::replace(&mut fingerprint, snapshot.fingerprint) == snapshot.fingerprint;
             // Without offsets a sample costs nothing, so the first group need not wait for a long interval.
             let backs_off = is_idle && snapshot.offsets > 0;
-            interval = if backs_off { (interval * 2).min(IDLE_SAMPLE_INTERVAL) } else { SAMPLE_INTERVAL };
+            interval = if backs_off { backoff.after(interval) } else { SAMPLE_INTERVAL };
             interval = interval.max(SAMPLE_INTERVAL_PER_OFFSET * snapshot.offsets);
         }
     };

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coordinator::transaction::{Partitions, TxnMarkers};
-use env::Instant;
+use env::{Backoff, Instant};
 use protocol::ErrorCode;
 use protocol::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
 use record::{BrokerId, Decompressor, Timestamp};
@@ -30,8 +30,7 @@ pub struct MarkerWriter {
     stalled_count: AtomicUsize,
 }
 
-const BACKOFF_MIN: Duration = Duration::from_millis(20);
-const BACKOFF_MAX: Duration = Duration::from_millis(500);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
 /// A topic counts as deleted only after being unknown for this long, because this broker's metadata may lag behind.
 const GONE_AFTER: Duration = Duration::from_secs(1);
 /// How long a marker waits for replication before it fails and is resent. The sender's request timeout is longer.
@@ -79,7 +78,7 @@ impl MarkerWriter {
         let TxnMarkers { producer, commits, version, .. } = *markers;
         let marker = Marker { producer, commits, version, coordinator_epoch: shard.epoch().0 };
         let mut left = markers.partitions.clone();
-        let mut pause = BACKOFF_MIN;
+        let mut pause = BACKOFF.first();
         let gone_at = clock.now() + GONE_AFTER;
         while !left.is_empty() && !shard.is_unloaded() {
             left = match self.send_to_leaders(&marker, left, gone_at).await {
@@ -94,12 +93,12 @@ impl MarkerWriter {
             };
             if !left.is_empty() {
                 clock.sleep_until(clock.now() + pause).await;
-                pause = (pause * 2).min(BACKOFF_MAX);
+                pause = BACKOFF.after(pause);
             }
         }
         // Writing the completed state is retried, because the transaction log may be below its minimum ISR for a while.
         while let Some(false) = shard.with(&*clock, |machine, log, now| machine.complete(log, markers, now)) {
-            clock.sleep_until(clock.now() + BACKOFF_MAX).await;
+            clock.sleep_until(clock.now() + BACKOFF.max()).await;
         }
     }
 

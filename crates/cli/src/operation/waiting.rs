@@ -4,16 +4,15 @@ use std::time::Duration;
 
 use client::admin::operation_progress::Progress;
 use client::{Error, ErrorKind, Session};
-use env::{BoxFuture, Env, Instant};
+use env::{Backoff, BoxFuture, Env, Instant};
 
 use super::ProgressBar;
 use crate::command_error::Failure;
 use crate::standard_streams::Console;
 use crate::table_output::time_span;
 
-/// The time between two observations doubles from the first of these to the second, so that short operations end soon.
-const INTERVAL_MIN: Duration = Duration::from_millis(50);
-const INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// The time between two observations is short at first, so that short operations end soon.
+const INTERVAL: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 /// The wait fails when the cluster has not responded for this long, or for `--timeout` if that is longer.
 const OUTAGE_MAX: Duration = Duration::from_secs(600);
 /// Obstacles in which only figures have changed are repeated this often at most.
@@ -49,7 +48,7 @@ impl Waiter {
         observe: impl Fn() -> F,
     ) -> Result<(), Failure> {
         let clock = self.env.clock.clone();
-        let (mut interval, mut responded_at, mut next_at) = (INTERVAL_MIN, clock.now(), clock.now());
+        let (mut interval, mut responded_at, mut next_at) = (INTERVAL.first(), clock.now(), clock.now());
         let mut seemed_unfinished = false;
         let failure = loop {
             let observation = Box::pin(async {
@@ -61,7 +60,8 @@ impl Waiter {
                 observed = observation => observed,
             };
             let now = clock.now();
-            (next_at, interval) = (now + interval, INTERVAL_MAX.min(interval * 2));
+            next_at = now + interval;
+            interval = INTERVAL.after(interval);
             let is_unfinished = matches!(observed, Ok(Progress::Unfinished(_)));
             match observed {
                 Ok(Progress::Done) => {
@@ -80,7 +80,7 @@ impl Waiter {
                 }
                 Err(error) if error.kind == ErrorKind::Unreachable && now.since(responded_at) < self.outage_max => {
                     // The connection to a broker that restarts fails once, which is not worth a message.
-                    if now.since(responded_at) > 3 * INTERVAL_MAX {
+                    if now.since(responded_at) > 3 * INTERVAL.max() {
                         let limit = time_span(self.outage_max);
                         let obstacle = format!("The cluster does not respond, and is retried for {limit}: {error}");
                         self.say_obstacles(vec![obstacle], now, console);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use broker_services::error_codes;
 use broker_services::required_acl_permissions::On;
 use coordinator::transaction::{Partitions, Producer};
+use env::Backoff;
 use protocol::ErrorCode;
 use protocol::produce_request::{ProduceRequestView, TopicProduceDataView};
 use record::BatchView;
@@ -107,8 +108,8 @@ async fn submit(
     let broker = &call.broker;
     let clock = &*broker.env.clock;
     let give_up_at = clock.now() + broker.settings.add_partitions_retry_max;
-    let pause_max: Duration = broker.settings.add_partitions_retry_backoff;
-    let mut pause = FIRST_BACKOFF.min(pause_max);
+    let backoff = Backoff::new(FIRST_BACKOFF, broker.settings.add_partitions_retry_backoff);
+    let mut pause = backoff.first();
     let verdicts = loop {
         let verdicts = broker.transactions.verify(transactional_id, producer, partitions.clone(), adds).await;
         // The previous transaction is still completing. Retrying here is faster than a retry by the client.
@@ -117,7 +118,7 @@ async fn submit(
             break verdicts;
         }
         clock.sleep_until(clock.now() + pause).await;
-        pause = (pause * 2).min(pause_max);
+        pause = backoff.after(pause);
     };
     verdicts.into_iter().map(|(partition, error)| (partition, client_error(error, call.version))).collect()
 }

@@ -4,9 +4,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use broker_services::logging_rate_limit::LogLimit;
-use env::Env;
 use env::disk::read_file;
 use env::sync::Mutex;
+use env::{Backoff, Env};
 use http_client::{HttpRequest, Proxies};
 use node_config::TokenConfig;
 use oauth::file_of_url;
@@ -79,7 +79,7 @@ impl JwksSource {
                 fetched => return self.parse(fetched),
             }
             clock.sleep_until((clock.now() + backoff).min(deadline)).await;
-            backoff = backoff.saturating_mul(2);
+            backoff = Backoff::unbounded(self.config.keys_retry).after(backoff);
         }
     }
 
@@ -118,7 +118,7 @@ impl JwksSource {
                         );
                     }
                     interval = backoff;
-                    backoff = backoff.max(INTERVAL_MIN).saturating_mul(2).min(config.keys_retry_max);
+                    backoff = Backoff::new(config.keys_retry, config.keys_retry_max).after(backoff.max(INTERVAL_MIN));
                 }
             }
         }

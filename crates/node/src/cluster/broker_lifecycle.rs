@@ -7,7 +7,7 @@ use std::time::Duration;
 use broker_services::channels::controller_channel::{ControllerChannel, Purpose};
 use connections::CallError;
 use env::sync::Mutex;
-use env::{Env, Instant};
+use env::{Backoff, Env, Instant};
 use metadata::Image;
 use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
 use protocol::broker_heartbeat_response::BrokerHeartbeatResponse;
@@ -66,9 +66,8 @@ struct LifecycleState {
     failing_disks: Vec<FailingDisk>,
 }
 
-/// The initial backoff after the controller was unreachable or rejected this broker. It doubles with each retry.
-const RETRY_MIN: Duration = Duration::from_millis(10);
-const RETRY_MAX: Duration = Duration::from_millis(500);
+/// The backoff after the controller was unreachable or rejected this broker. It doubles with each retry.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 /// The minimum heartbeat timeout. As in Kafka the timeout is `broker.heartbeat.interval.ms`, but a very short interval
 /// would be too little, because the response may wait for a metadata commit.
 const HEARTBEAT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
@@ -121,7 +120,7 @@ impl BrokerLifecycle {
     pub async fn register(&self, controller: &ControllerChannel) -> Result<(), StartError> {
         let clock = &self.env.clock;
         let give_up_at = clock.now() + self.times.registration_max;
-        let mut backoff = RETRY_MIN;
+        let mut backoff = BACKOFF.first();
         loop {
             let reason = match self.register_once(controller).await {
                 Ok(()) => return Ok(()),
@@ -137,7 +136,7 @@ impl BrokerLifecycle {
                 )));
             }
             clock.sleep_until(clock.now() + backoff).await;
-            backoff = (backoff * 2).min(RETRY_MAX);
+            backoff = BACKOFF.after(backoff);
         }
     }
 
@@ -165,21 +164,21 @@ impl BrokerLifecycle {
 
     /// Sends heartbeats until the controller allows the shutdown. A later one could disturb the next process.
     pub async fn run(self: Arc<Self>, controller: Arc<ControllerChannel>) {
-        let mut backoff = RETRY_MIN;
+        let mut backoff = BACKOFF.first();
         loop {
             let next = match self.send_heartbeat(&controller).await {
                 _ if self.state.lock().may_shut_down => return,
                 Some(answer) if answer.is_fenced && self.state.lock().is_ready => {
                     // The controller unfences this broker only after it has applied more metadata, so retry soon.
-                    backoff = (backoff * 2).min(self.times.heartbeat_interval);
+                    backoff = BACKOFF.with_max(self.times.heartbeat_interval).after(backoff);
                     backoff
                 }
                 Some(_) => {
-                    backoff = RETRY_MIN;
+                    backoff = BACKOFF.first();
                     self.times.heartbeat_interval
                 }
                 None => {
-                    backoff = (backoff * 2).min(RETRY_MAX);
+                    backoff = BACKOFF.after(backoff);
                     backoff
                 }
             };

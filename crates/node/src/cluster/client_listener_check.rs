@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use broker_services::future_combinators::{BoxedFuture, join_all};
 use connections::Address;
-use env::Env;
+use env::{Backoff, Env};
 use metadata::{Broker, Endpoint, Image};
 use record::BrokerId;
 
@@ -13,8 +13,7 @@ const LISTENERS_MAX: usize = 8;
 const ESTABLISHED_MAX: usize = 3;
 /// The timeout of the DNS lookup and of the connection. The controller waits ten seconds before it names a broker.
 const TIMEOUT: Duration = Duration::from_secs(2);
-const BACKOFF_MIN: Duration = Duration::from_millis(250);
-const BACKOFF_MAX: Duration = Duration::from_secs(30);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(30));
 /// A failure is logged once, when the backoff has doubled to this.
 const WARNING_BACKOFF: Duration = Duration::from_secs(4);
 
@@ -64,7 +63,7 @@ impl ClientListenerCheck {
         if outcomes.iter().filter(|is_reached| **is_reached).count() * 2 <= outcomes.len() {
             return;
         }
-        let (address, mut backoff) = (address_of(endpoint), BACKOFF_MIN);
+        let (address, mut backoff) = (address_of(endpoint), BACKOFF.first());
         loop {
             let Err(error) = Box::pin(connections::reach(&self.env, &address, TIMEOUT)).await else { return };
             if backoff == WARNING_BACKOFF {
@@ -76,7 +75,7 @@ impl ClientListenerCheck {
                 );
             }
             self.env.clock.sleep_until(self.env.clock.now() + backoff).await;
-            backoff = (backoff * 2).min(BACKOFF_MAX);
+            backoff = BACKOFF.after(backoff);
         }
     }
 }

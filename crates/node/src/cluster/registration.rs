@@ -9,8 +9,8 @@ use broker_services::channels::controller_channel::{ControllerChannel, Purpose};
 use broker_services::features::FEATURES;
 use broker_services::logging_rate_limit::LogLimit;
 use controller::ControllerHandle;
-use env::Env;
 use env::collections::ColdSort;
+use env::{Backoff, Env};
 use metadata::{MetadataVersion, ottla_version, partition_limits};
 use node_config::Config;
 use protocol::broker_registration_request::{self, BrokerRegistrationRequest};
@@ -23,9 +23,8 @@ use crate::disks::log_dirs;
 use crate::settings::partition_limits::PartitionLimits;
 use crate::settings::stated_configs;
 
-/// The initial backoff between checks of whether this controller is registered. It doubles after each check.
-const BACKOFF_MIN: Duration = Duration::from_millis(20);
-const BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// The backoff between checks of whether this controller is registered. It doubles after each check.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(2));
 
 pub(crate) fn controller_request(
     env: &Env,
@@ -64,7 +63,7 @@ pub(crate) async fn keep_controller_registered(
     to_controller: Arc<ControllerChannel>,
     request: ControllerRegistrationRequest,
 ) {
-    let (mut backoff, warnings) = (BACKOFF_MIN, LogLimit::default());
+    let (mut backoff, warnings) = (BACKOFF.first(), LogLimit::default());
     loop {
         let image = controller.image();
         let is_begun = image.features.level(MetadataVersion::FEATURE).is_some();
@@ -86,7 +85,7 @@ pub(crate) async fn keep_controller_registered(
             }
         }
         env.clock.sleep_until(env.clock.now() + backoff).await;
-        backoff = (backoff * 2).min(BACKOFF_MAX);
+        backoff = BACKOFF.after(backoff);
     }
 }
 

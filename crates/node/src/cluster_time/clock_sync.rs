@@ -7,7 +7,7 @@ use std::time::Duration;
 use connections::{Address, Connection, ConnectionOptions, Links};
 use env::collections::Collect;
 use env::sync::Mutex;
-use env::{Clock, ClusterTime, Env, Instant};
+use env::{Backoff, Clock, ClusterTime, Env, Instant};
 use handlers::wall_clock_exchange::ClockReport;
 use metadata::{Broker, Image, MetadataVersion, Update, ottla_version};
 use node_config::Config;
@@ -106,7 +106,7 @@ const PEERS_MAX: usize = 6;
 /// With this many voters, one wrong clock is outvoted without polling any broker.
 const VOTERS_ENOUGH: usize = 3;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-const BACKOFF_MIN: Duration = Duration::from_millis(50);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), POLL_INTERVAL);
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// A peer's clock is assumed to be read halfway through the round trip, so a slower response is too imprecise.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
@@ -279,7 +279,7 @@ impl ClockSync {
             Endpoint::Controller(address) => (&self.to_controllers, &self.controller_links, address),
             Endpoint::Fenced { .. } | Endpoint::None => return,
         };
-        let (mut connection, mut backoff) = (None, BACKOFF_MIN);
+        let (mut connection, mut backoff) = (None, BACKOFF.first());
         loop {
             let mut poll_now = std::pin::pin!(self.poll_now.notified());
             poll_now.as_mut().enable();
@@ -292,7 +292,7 @@ impl ClockSync {
                 return;
             }
             let delay = if response == Response::Missing { backoff } else { POLL_INTERVAL };
-            backoff = if response == Response::Missing { (backoff * 2).min(POLL_INTERVAL) } else { BACKOFF_MIN };
+            backoff = if response == Response::Missing { BACKOFF.after(backoff) } else { BACKOFF.first() };
             tokio::select! { biased;
                 () = poll_now => {}
                 () = self.clock.sleep_until(self.clock.now() + delay) => {}

@@ -8,7 +8,7 @@ use broker_services::logging_rate_limit::LogLimit;
 use connections::Address;
 use env::collections::ColdSort;
 use env::sync::Mutex;
-use env::{Clock, Env, Instant};
+use env::{Backoff, Clock, Env, Instant};
 use private_api::advertised_addresses::{AddressProbe, AddressState, EndpointType, ProbeAddresses, ReportAddresses};
 use quorum::kraft::ReplicaKey;
 use record::{BrokerId, Offset};
@@ -122,7 +122,7 @@ impl AddressCheck {
                 None => {
                     failing_since = None;
                     self.set(endpoint_type, AddressState::Accepted);
-                    let doubled = (backoff * 2).min(RECHECK_INTERVAL);
+                    let doubled = Backoff::new(RETRY_INTERVAL, RECHECK_INTERVAL).after(backoff);
                     std::mem::replace(&mut backoff, doubled)
                 }
             };

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::Instant;
+use env::{Backoff, Instant};
 use record::LeaderEpoch;
 use rustc_hash::FxHashMap;
 
@@ -33,7 +33,7 @@ pub(super) struct LanePartitions {
     /// The number of partitions that have a `position`.
     fetched_count: usize,
     /// The backoff of all partitions after a connection or a whole request has failed.
-    pub backoff: Backoff,
+    pub backoff: BackoffState,
     /// When the last Fetch response arrived, unless a connection or a request has failed since.
     pub responded_at: Option<Instant>,
     pub failing: FailingPartitions,
@@ -48,7 +48,7 @@ pub(super) struct FollowedPartition {
     pub partition: Arc<Partition>,
     pub epoch: LeaderEpoch,
     pub standing: Standing,
-    pub backoff: Backoff,
+    pub backoff: BackoffState,
     /// The position that the fetch session has, or gets with the next request. It changes only between requests, so a
     /// response refers to it. It is `None` for a partition outside the session.
     position: Option<FetchPosition>,
@@ -59,9 +59,9 @@ pub(super) struct FollowedPartition {
     pub start_query: StartQuery,
 }
 
-/// An exponential backoff.
+/// How far a partition or a fetcher is in its exponential backoff.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Backoff {
+pub(super) struct BackoffState {
     /// Nothing is fetched before this time.
     pub until: Instant,
     /// The number of consecutive errors.
@@ -199,7 +199,7 @@ impl LanePartitions {
 
 impl FollowedPartition {
     pub fn new(partition: Arc<Partition>, epoch: LeaderEpoch, standing: Standing, now: Instant) -> Self {
-        let backoff = Backoff::default();
+        let backoff = BackoffState::default();
         let mut followed = Self {
             partition,
             epoch,
@@ -229,11 +229,11 @@ impl FollowedPartition {
     }
 }
 
-impl Backoff {
+impl BackoffState {
     /// Begins the next backoff, which is twice as long as the previous one, up to `backoff_max`.
     pub fn failed(&mut self, now: Instant, backoff_max: Duration) {
-        let doubled = BACKOFF_MIN.saturating_mul(2_u32.saturating_pow(self.errors.into()));
-        self.until = now + doubled.min(backoff_max).max(BACKOFF_MIN);
+        let backoff = Backoff::new(BACKOFF_MIN, backoff_max.max(BACKOFF_MIN));
+        self.until = now + backoff.delay(self.errors.into());
         self.errors = self.errors.saturating_add(1);
     }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use env::Backoff;
 use record::{Batches, Offset, Timestamp};
 use storage::{LogDir, ReadError, Slice};
 use tokio::sync::Semaphore;
@@ -24,8 +25,7 @@ const COPY_BYTES_MAX: usize = 1 << 20;
 const COPY_MEMORY_SHARE: usize = 16;
 /// A move that has waited this long for one thing counts as stalled. The timeout doubles each time that it ends or
 /// prevents a pause of appends, so that a move to a slow disk still ends.
-const STALL_TIMEOUT_MIN: Duration = Duration::from_secs(2);
-const STALL_TIMEOUT_MAX: Duration = Duration::from_secs(64);
+const STALL_TIMEOUT: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(64));
 
 struct Copier<'a> {
     partition: &'a Partition,
@@ -48,7 +48,7 @@ enum Stop {
 pub(super) fn start(partition: Arc<Partition>, ended: Arc<Semaphore>, moves: Arc<Moves>) {
     let (spawn, source, unmarked) = (moves.env.spawn.clone(), partition.location(), Some(moves.accept()));
     let task = async move {
-        let (partition, ended, moves, stall_timeout) = (&*partition, &ended, &*moves, STALL_TIMEOUT_MIN);
+        let (partition, ended, moves, stall_timeout) = (&*partition, &ended, &*moves, STALL_TIMEOUT.first());
         let mut copier = Copier { partition, source, ended, moves, unmarked, turn: None, stall_timeout };
         let Err(stop) = tokio::select! { biased;
             _ = ended.acquire() => return,
@@ -199,7 +199,7 @@ impl Copier<'_> {
         self.with_move(|_, _| assignments.tell(replica, id_of(&self.source.directory)))?;
         self.until(Obstacle::Controller, copy, || !assignments.is_pending(replica)).await?;
         if self.turn.is_none() {
-            self.stall_timeout = (self.stall_timeout * 2).min(STALL_TIMEOUT_MAX);
+            self.stall_timeout = STALL_TIMEOUT.after(self.stall_timeout);
             return Ok(());
         }
         self.with_move(|_, _| self.partition.pause())
@@ -235,7 +235,7 @@ impl Copier<'_> {
         let (clock, mut stall) = (&self.moves.env.clock, None);
         let (assignments, replica) = (&self.moves.assignments, self.replica());
         while !directory.is_closed() && !self.source.directory.is_closed() {
-            let (has_failed, repeat_at) = (directory.is_offline(), clock.now() + STALL_TIMEOUT_MIN);
+            let (has_failed, repeat_at) = (directory.is_offline(), clock.now() + STALL_TIMEOUT.first());
             let reported = if has_failed { &self.source.directory } else { directory };
             self.with_move(|_, _| assignments.tell(replica, id_of(reported)))?;
             let is_taken_back = || has_failed && !assignments.is_pending(replica);
@@ -279,7 +279,7 @@ impl Copier<'_> {
         }
         if self.partition.is_paused() {
             self.with_move(|_, _| self.partition.resume())?;
-            self.stall_timeout = (self.stall_timeout * 2).min(STALL_TIMEOUT_MAX);
+            self.stall_timeout = STALL_TIMEOUT.after(self.stall_timeout);
         }
         let _stall = self.moves.stall(obstacle);
         self.turn = None;

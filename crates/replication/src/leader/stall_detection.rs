@@ -3,7 +3,7 @@
 //! that fetches, however slowly, has `replica.lag.time.max.ms` as in Kafka.
 use std::time::Duration;
 
-use env::Instant;
+use env::{Backoff, Instant};
 use metadata::Replicas;
 use metadata::failing_disks::isr_floor;
 use record::BrokerId;
@@ -57,7 +57,7 @@ impl Follower {
             if fetch.at > stall.backoff_until + FORGOTTEN_AFTER {
                 stall.doublings = 0;
             }
-            stall.backoff_until = fetch.at + timeout.unwrap_or_default() * (1 << stall.doublings);
+            stall.backoff_until = fetch.at + Backoff::unbounded(timeout.unwrap_or_default()).delay(stall.doublings);
             stall.doublings = (stall.doublings + 1).min(DOUBLINGS_MAX);
         }
     }

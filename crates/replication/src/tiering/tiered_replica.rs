@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::Instant;
+use env::{Backoff, Instant};
 use private_api::tier::TierMode;
 use record::{LeaderEpoch, Offset, Timestamp};
 use storage::Log;
@@ -25,6 +25,7 @@ use crate::Partition;
 const JOB_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest backoff, in task intervals.
 const BACKOFF_INTERVALS_MAX: u32 = 4;
+const DOUBLINGS_MAX: u32 = 16;
 /// A replica logs that the store fails its jobs when that has happened so many times in a row.
 const STORE_FAILURES_LOGGED: u32 = 3;
 /// After so long without a job, a leader frees its copy of the head and of the producer state.
@@ -167,8 +168,8 @@ impl TieredReplica {
             self.next_job_at = now + if has_progress { interval } else { node.task_interval };
             return has_progress;
         };
-        let backoff = interval.saturating_mul(1 << self.failures_in_a_row.min(16));
-        self.next_job_at = now + backoff.min(node.task_interval.saturating_mul(BACKOFF_INTERVALS_MAX));
+        let backoff = Backoff::new(interval, node.task_interval.saturating_mul(BACKOFF_INTERVALS_MAX));
+        self.next_job_at = now + backoff.delay(self.failures_in_a_row.min(DOUBLINGS_MAX));
         self.failures_in_a_row = self.failures_in_a_row.saturating_add(1);
         match error {
             TierError::Conflict(_) if self.policy.wants_tiered_log() => {

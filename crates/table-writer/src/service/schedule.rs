@@ -3,6 +3,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use env::Backoff;
 use iceberg_format::{FILE_BYTES_MAX, Mode, Position};
 use metadata::Topic;
 use metadata::configs::{TableConfig, TableMode};
@@ -12,8 +13,7 @@ use record::{BrokerId, LeaderEpoch, Offset, TopicId};
 
 /// How often a writer asks the leaders for new records, unless its commit interval is shorter.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-pub(super) const BACKOFF_MIN: Duration = Duration::from_millis(500);
-const BACKOFF_MAX: Duration = Duration::from_secs(30);
+pub(super) const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
 
 /// All that a writer is configured with. If any of it changes, the writer is replaced.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -111,10 +111,6 @@ impl Backlog {
     }
 }
 
-pub(super) fn backoff(failures_in_a_row: u32) -> Duration {
-    BACKOFF_MIN.saturating_mul(1 << failures_in_a_row.min(16)).min(BACKOFF_MAX)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -168,6 +164,9 @@ mod tests {
         ] {
             assert_eq!(backlog.is_due(interval), expected, "{backlog:?}");
         }
-        assert_eq!([0, 1, 99].map(backoff), [BACKOFF_MIN, BACKOFF_MIN * 2, BACKOFF_MAX]);
+        assert_eq!(
+            [0, 1, 99].map(|failures| BACKOFF.delay(failures)),
+            [BACKOFF.first(), BACKOFF.first() * 2, BACKOFF.max()]
+        );
     }
 }

@@ -15,7 +15,7 @@ use super::host::Host;
 use super::position_check::not_compared;
 use super::reading::Reading;
 use super::report::{Progress, contents_of};
-use super::schedule::{Assignment, BACKOFF_MIN, Backlog, backoff, checked, locate};
+use super::schedule::{Assignment, BACKOFF, Backlog, checked, locate};
 use super::uploads::{Uploads, write_file};
 use super::worker::TableWorker;
 use crate::table::{Append, Outcome, Table, TableError, TableState};
@@ -107,8 +107,8 @@ impl Writer {
                     until_due.filter(|it| !it.is_zero()).unwrap_or(interval).min(self.assignment.poll_interval())
                 }
                 // The other partitions keep their commit interval.
-                Ok(Some(_)) => backoff(failures).min(interval),
-                Err(_) => backoff(failures),
+                Ok(Some(_)) => BACKOFF.delay(failures).min(interval),
+                Err(_) => BACKOFF.delay(failures),
             };
             self.must_load |= result.is_err();
             let failure = match result {
@@ -125,7 +125,7 @@ impl Writer {
             }
             let wake_at = clock.now() + wait;
             if failures > 0 {
-                clock.sleep_until(clock.now() + BACKOFF_MIN).await;
+                clock.sleep_until(clock.now() + BACKOFF.first()).await;
             }
             tokio::select! { biased;
                 () = self.progress.wake.notified() => {}
@@ -397,7 +397,7 @@ impl Writer {
         if self.host.commit_positions(query).await {
             (*committed, *failures) = (positions, 0);
         } else {
-            (*retry_at, *failures) = (self.tables.now() + backoff(*failures), *failures + 1);
+            (*retry_at, *failures) = (self.tables.now() + BACKOFF.delay(*failures), *failures + 1);
         }
     }
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::{BoxFuture, Instant};
+use env::{Backoff, BoxFuture, Instant};
 use iceberg_format::{
     Commit, DataFile, Description, Gap, ManifestEntry, Mode, POSITIONS_PROPERTY, Position, Positions, TableSchema,
 };
@@ -32,6 +32,7 @@ use crate::warehouse::{SLOT_BYTES, SLOTS_PER_TABLE_MAX, Warehouse, marker_key};
 
 /// A file that is older is not committed any more, so that the sweep can delete it after three days.
 const FILE_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
+const COMMIT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(3200));
 /// How many conflicts one call puts up with. An unknown outcome counts as four, because it takes long.
 const ATTEMPTS_MAX: u32 = 8;
 
@@ -323,7 +324,7 @@ impl Attempts {
         self.failure = result.err();
         if self.failure.is_some() {
             let env = warehouse.env();
-            let backoff = Duration::from_millis(env.rng.next_u64() % (50 << self.count.min(6)));
+            let backoff = COMMIT_BACKOFF.jitter(self.count, &*env.rng);
             env.clock.sleep_until(env.clock.now() + backoff).await;
         }
         Ok(())

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use client::{Client, Purpose, Topic, Topics};
-use env::Env;
+use env::{Backoff, Env};
 use node_config::Config;
 use record::{LeaderEpoch, Offset, TopicId};
 use serde::Serialize;
@@ -19,7 +19,7 @@ use crate::concurrency::side_by_side;
 
 /// A partition is given up after so many attempts without progress. They outlast a leader election.
 const ATTEMPTS_MAX: u32 = 6;
-const FIRST_BACKOFF: Duration = Duration::from_millis(500);
+const BACKOFF: Backoff = Backoff::unbounded(Duration::from_millis(500));
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// With this memory, a partition fills one object while another is on its way. Half of it is meant for downloads.
 const PARTITION_BUFFER_BYTES: usize = 64 << 20;
@@ -154,7 +154,7 @@ impl PartitionCopy {
             if failures == ATTEMPTS_MAX {
                 return Err(error);
             }
-            clock.sleep_until(clock.now() + FIRST_BACKOFF * (1 << (failures - 1))).await;
+            clock.sleep_until(clock.now() + BACKOFF.delay(failures - 1)).await;
         }
     }
 

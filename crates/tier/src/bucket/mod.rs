@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use env::objects::{Condition, Listing, Object, ObjectError, StoreSettings, Version};
-use env::{BoxFuture, Env, Objects};
+use env::{Backoff, BoxFuture, Env, Objects};
 
 use self::failures::Failures;
 use self::slots::Slots;
@@ -25,7 +25,7 @@ const BYTES_PER_SECOND_MIN: u64 = 256 << 10;
 const ATTEMPTS_MAX: u32 = 5;
 /// How many of the attempts may run into their deadline, which grows each time.
 const TIMEOUTS_MAX: u32 = 3;
-const FIRST_BACKOFF_MS: u64 = 50;
+const BACKOFF: Backoff = Backoff::unbounded(Duration::from_millis(50)).with_factor(3);
 const QUEUE_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Opens the store that a URL names. It sends no request.
@@ -241,8 +241,7 @@ impl Shared {
                 // The other errors promise that nothing was written, which an earlier attempt may have done.
                 return Err(unknown.filter(|_| priority != Priority::Read).unwrap_or(error));
             }
-            let backoff_ms = FIRST_BACKOFF_MS * 3u64.pow(attempts - 1);
-            let backoff = Duration::from_millis(backoff_ms + self.env.rng.next_u64() % backoff_ms);
+            let backoff = BACKOFF.delay(attempts - 1) + BACKOFF.jitter(attempts - 1, &*self.env.rng);
             clock.sleep_until(clock.now() + backoff).await;
         }
     }

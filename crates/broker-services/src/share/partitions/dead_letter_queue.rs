@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use controller::ControllerHandle;
 use coordinator::share_partition::{DeadLetterCause, DeadLetters};
-use env::Env;
+use env::{Backoff, Env};
 use metadata::{Image, Resource, Topic};
 use protocol::create_topics_request::CreateTopicsRequest;
 use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
@@ -50,8 +50,7 @@ enum DeadLetterError {
 }
 
 const TRIES_MAX: u32 = 5;
-const BACKOFF_MIN: Duration = Duration::from_secs(1);
-const BACKOFF_MAX: Duration = Duration::from_secs(30);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
 const TIMEOUT_MS: i32 = 30_000;
 /// The maximum number of records in a batch. It is halved while the topic rejects the batch as too large.
 const RECORDS_MAX: i64 = 500;
@@ -89,7 +88,7 @@ impl DeadLetterQueue {
                 tracing::error!(%group, %partition, offsets, %error, "records were archived without a dead letter record");
                 return;
             }
-            let pause = BACKOFF_MAX.min(BACKOFF_MIN * 2u32.pow(tries - 1));
+            let pause = BACKOFF.delay(tries - 1);
             self.env.clock.sleep_until(self.env.clock.now() + pause).await;
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use controller::ControllerHandle;
 pub use coordinator::share_state::{ReadState, StateBatch, StateSummary, WriteState};
 use coordinator::share_state::{ShareKey, ShareStateError, ShareStateRequest, ShareStateResponse, StateOperation};
-use env::Env;
+use env::{Backoff, Env};
 use metadata::SHARE_GROUP_STATE_TOPIC;
 use protocol::{ErrorCode, Uuid};
 use record::{BrokerId, Offset, TopicId};
@@ -43,8 +43,7 @@ pub struct PersisterContext {
     pub internal_topics: InternalTopics,
 }
 
-const BACKOFF_MIN: Duration = Duration::from_millis(20);
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 /// How long to retry while a share coordinator is moving or loading. Kafka makes five attempts instead.
 const RETRY_MAX: Duration = Duration::from_secs(15);
 
@@ -98,14 +97,14 @@ impl SharePersister {
         let clock = &*self.context.env.clock;
         let mut request = ShareStateRequest { share, is_known: false, operation };
         let give_up_at = clock.now() + RETRY_MAX;
-        let mut pause = BACKOFF_MIN;
+        let mut pause = BACKOFF.first();
         loop {
             let answer = self.submit_once(&mut request).await;
             if !answer.error().is_some_and(is_retriable) || clock.now() + pause >= give_up_at {
                 return answer;
             }
             clock.sleep_until(clock.now() + pause).await;
-            pause = (pause * 2).min(BACKOFF_MAX);
+            pause = BACKOFF.after(pause);
         }
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use env::Instant;
+use env::{Backoff, Instant};
 use record::BrokerId;
 
 /// The destination of an outbound request.
@@ -114,9 +114,9 @@ impl RequestTracker {
     }
 
     pub fn failed(&mut self, peer: Peer, now: Instant) {
-        let backoff = self.backoff;
+        let backoff = Backoff::unbounded(self.backoff);
         let state = self.states.entry(peer).or_default();
-        state.backoff_until = now + backoff * (1 << state.failures.min(DOUBLINGS_MAX));
+        state.backoff_until = now + backoff.delay(state.failures.min(DOUBLINGS_MAX));
         state.failures = state.failures.saturating_add(1);
     }
 
