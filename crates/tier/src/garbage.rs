@@ -17,11 +17,6 @@ const DELETES_PER_CALL: usize = 1024;
 const DELETES_IN_FLIGHT_MAX: usize = 16;
 
 impl HeadWriter {
-    /// Whether [`Self::delete_garbage`] has work in `head`.
-    pub fn has_due_garbage(&self, head: &Head) -> bool {
-        self.tier.permit.store_time_ms().is_some_and(|now_ms| head.garbage.iter().any(|item| item.due_ms <= now_ms))
-    }
-
     /// Deletes garbage that is due by the store's time. If there is very much, some remains for the next call.
     pub async fn delete_garbage(&mut self) -> Result<Arc<Head>, TierError> {
         let (mut edit, now_ms) = (self.edit().await?, self.tier.store_time_ms()?);
