@@ -85,6 +85,12 @@ const BANNED: &[(&str, &str)] = &[
     ("{:p}", "a name or a number of ours: addresses differ from run to run"),
 ];
 
+/// The race search does not see these locks.
+const STD_LOCKS: &[&str] = &["std::sync::Mutex", "std::sync::RwLock"];
+/// The race search logs from within a lock, so the log's own lock must not be one of `env::sync`. Nor are those of the
+/// simulator, which has one thread for each seed.
+const MAY_HAVE_STD_LOCKS: &[&str] = &["crates/ottla/src/logging_rate_limiter.rs", "crates/sim", "crates/sim-cluster"];
+
 pub fn run(root: &Path) -> Result<String, String> {
     let mut findings = String::new();
     let metadata = cargo_metadata(root, &["--no-deps"])?;
@@ -174,6 +180,10 @@ fn check_file(place: &Path, package: &str, layer: usize, text: &str, findings: &
             let imported = imported_paths(&lines[index..]);
             for (what, instead) in BANNED.iter().filter(|(what, _)| names(line, what) || names(&imported, what)) {
                 find(what, instead);
+            }
+            let std_lock = STD_LOCKS.iter().find(|what| names(line, what) || names(&imported, what));
+            if let Some(what) = std_lock.filter(|_| !MAY_HAVE_STD_LOCKS.iter().any(|path| place.starts_with(path))) {
+                find(what, "`env::sync`, whose order the race search checks");
             }
         }
         // The sending half of a oneshot channel is no more async than a callback. Higher layers await the other half.
@@ -301,6 +311,7 @@ mod tests {
     fn a_banned_name_is_found_in_a_grouped_import() {
         for (import, what) in [
             ("use std::{fmt, fs};", "std::fs"),
+            ("use std::sync::{Arc, Mutex};", "std::sync::Mutex"),
             ("pub use std::collections::{BTreeMap, HashMap};", "collections::HashMap"),
             ("use std::{\n    io::{self, Read},\n    thread,\n};", "std::thread"),
         ] {

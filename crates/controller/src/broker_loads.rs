@@ -2,9 +2,9 @@
 //! is queued, so they cost the deciding thread nothing. They are in memory only: a new controller asks for all again.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use env::Instant;
+use env::sync::{Mutex, MutexGuard};
 use metadata::load_report::{DirectoryLoad, LoadReceipt, LoadReport, Reachability, ReplicaLoad};
 use metadata::{Image, Partition, PartitionId, PersistentMap};
 use planted_bugs::planted;
@@ -44,8 +44,7 @@ pub struct BrokerLoad {
 
 impl BrokerLoads {
     fn cluster(&self) -> MutexGuard<'_, ClusterLoad> {
-        // Ignore lock poisoning: the next reports overwrite the state.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Stores a report, unless its broker epoch is stale or a later report has overtaken it.

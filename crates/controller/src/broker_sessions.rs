@@ -2,10 +2,10 @@
 //! controller does not fence live brokers (KAFKA-15019).
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use env::Instant;
+use env::sync::{Mutex, MutexGuard};
 use metadata::Image;
 use record::BrokerId;
 
@@ -50,8 +50,7 @@ impl BrokerSessions {
     }
 
     fn contacts(&self) -> MutexGuard<'_, Option<BTreeMap<BrokerId, LastHeartbeat>>> {
-        // Ignore lock poisoning: a panic cannot leave the map inconsistent.
-        self.contacts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.contacts.lock()
     }
 
     /// Starts tracking when this controller becomes active. Earlier heartbeat times are unknown, so each unfenced

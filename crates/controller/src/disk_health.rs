@@ -3,10 +3,10 @@
 //! has been healthy for a while. This state is in memory only, and a new controller rebuilds it from heartbeats.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use env::collections::ColdSort;
+use env::sync::{Mutex, MutexGuard};
 use env::{Backoff, Instant};
 use metadata::failing_disks::may_hold;
 use metadata::{Broker, Image};
@@ -71,8 +71,7 @@ struct DemotionHistory {
 
 impl DiskHealth {
     fn brokers(&self) -> MutexGuard<'_, BTreeMap<BrokerId, BrokerDisks>> {
-        // Ignore lock poisoning: the next heartbeats overwrite the state.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Updates a broker's disks from a heartbeat, unless its broker epoch is stale.

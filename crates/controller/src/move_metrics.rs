@@ -2,9 +2,9 @@
 //! many moves have ended. A scrape reads the summary of the last round, and never waits for the controller.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use balancer::plan::{Cause, Reason};
+use env::sync::{Mutex, MutexGuard};
 use private_api::admin_messages::{Remaining, Status};
 
 #[derive(Debug, Default)]
@@ -22,8 +22,7 @@ pub struct MoveSummary {
 
 impl MoveMetrics {
     fn lock(&self) -> MutexGuard<'_, MoveSummary> {
-        // Ignore lock poisoning: the next round overwrites the summary.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub fn publish(&self, status: &Status) {

@@ -1,7 +1,8 @@
 //! Resolves references, and parses stored schemas when they are first needed.
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use env::sync::MutexGuard;
 use schemas::{Guid, REFERENCES_MAX, Referenced, Schema, SchemaId, TextStyle, Validation};
 
 use crate::content::{Reference, digest};
@@ -151,7 +152,7 @@ impl Registry {
     }
 
     fn cache(&self) -> MutexGuard<'_, SchemaCache> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cache.lock()
     }
 }
 

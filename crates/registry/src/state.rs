@@ -1,7 +1,8 @@
 //! The registry's state and its indexes. Only `replay` changes them.
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use env::sync::Mutex;
 use schemas::Guid;
 
 use crate::config::{Config, Mode};

@@ -2,11 +2,12 @@
 //! 1.3 key updates. An idle connection holds no buffers.
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
 
 use bytes::{Buf, BytesMut};
+use env::sync::Mutex;
 use env::tls::TlsFailure;
 use env::{Connection, File};
 use rustls::kernel::KernelConnection;
@@ -54,7 +55,7 @@ impl KeyUpdates {
         &self,
         next: impl FnOnce(&mut dyn KeySchedule) -> Result<ConnectionTrafficSecrets, rustls::Error>,
     ) -> io::Result<TrafficKeys> {
-        let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut keys = self.keys.lock();
         let source = keys.as_deref_mut().ok_or_else(|| invalid("TLS 1.2 does not support key updates"))?;
         TrafficKeys::new(self.version, 0, &next(source).map_err(io::Error::other)?)
     }

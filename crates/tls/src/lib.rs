@@ -31,8 +31,9 @@ mod support;
 extern crate self as tls; // The test module `support` refers to this crate as `tls`.
 
 use std::io;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
+use env::sync::RwLock;
 use env::tls::{
     Accepted, CertificateLifetime, CertificateRequest, IssuedCertificates, PublicKey, Reload, ReloadTrigger, Secret,
     TlsClient, TlsServer, TlsSettings, TlsStores,
@@ -97,11 +98,11 @@ impl<Config> Endpoint<Config> {
     }
 
     fn loaded(&self) -> Arc<LoadedConfig<Config>> {
-        self.loaded.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.loaded.read().clone()
     }
 
     fn reload(&self, new: LoadedConfig<Config>) -> Reload<'_> {
-        Box::new(move || *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(new))
+        Box::new(move || *self.loaded.write() = Arc::new(new))
     }
 }
 
