@@ -1,4 +1,9 @@
 //! The files that a schema may import without a reference, other than `google/protobuf/*`, which `prost-reflect` has.
+//!
+//! Compatibility requires the names, types and field numbers of the originals, which are restated here:
+//! - `google/type/*` is Google's, from <https://github.com/googleapis/googleapis>, under the Apache License 2.0.
+//! - `confluent/*` is Confluent's, and is published in `schemaregistry/confluent` of
+//!   <https://github.com/confluentinc/confluent-kafka-go>, under the Apache License 2.0.
 
 pub(super) const META: &str = "confluent/meta.proto";
 
