@@ -100,8 +100,8 @@ private_fields! {
     RESET_BY_RECOVERY = 0x0774_6cc0 in partition_record::PartitionRecord;
 }
 
-/// The name and the purpose of each query in the field [`QUERY`]. The crate `private-api` has their types. It does not
-/// import this crate, so a test compares the names.
+/// The name and the purpose of each query in the field [`QUERY`]. `private-api` and `search` have their types. They do
+/// not import this crate, so a test compares the names.
 pub const QUERIES: &[(&str, &str)] = &[
     ("call_registry", "Makes one request of the schema registry's REST API."),
     ("check-access", "Asks the authorizer for a decision, and for the ACL that makes it."),
