@@ -24,8 +24,38 @@ const LAYERS: &[&[&str]] = &[
     &["handlers"],
     &["metrics"],
     &["node", "cli"],
+    &["sim-cluster"],
     &["ottla", "sim"],
 ];
+
+/// These crates may use only each other, so that none depends on a feature above them, even through a third.
+const CORE: &[&str] = &[
+    "balancer",
+    "config-keys",
+    "connections",
+    "controller",
+    "coordinator",
+    "env",
+    "http-client",
+    "kerberos",
+    "legacy-metadata",
+    "metadata",
+    "network",
+    "node-config",
+    "oauth",
+    "planted-bugs",
+    "private-api",
+    "protocol",
+    "quorum",
+    "record",
+    "replication",
+    "security",
+    "storage",
+    "tier",
+];
+
+/// The most words of ARCHITECTURE.md, as `wc -w` counts them.
+const MAP_WORDS_MAX: usize = 2500;
 
 /// Crates in these layers are synchronous.
 const SYNCHRONOUS_LAYERS: std::ops::Range<usize> = 1..5;
@@ -101,6 +131,8 @@ pub fn run(root: &Path) -> Result<String, String> {
     config_test_coverage::check(root, &mut findings)?;
     console_files::check(root, &mut findings)?;
     doc_links::check(root, &mut findings)?;
+    let map = fs::read_to_string(root.join("ARCHITECTURE.md")).map_err(|error| format!("ARCHITECTURE.md: {error}"))?;
+    check_map(&map, &mut findings);
     let mut files = 0;
     for (name, layer) in &packages {
         let (src, mut code) = (root.join("crates").join(name).join("src"), BTreeMap::new());
@@ -146,6 +178,13 @@ fn check_layers(metadata: &serde_json::Value, findings: &mut String) -> Vec<(Str
             if !dependency["kind"].is_null() {
                 continue; // Tests and build scripts may use higher layers.
             }
+            if CORE.contains(&name) && layer_of(used).is_some() && !CORE.contains(&used) {
+                let _ = writeln!(
+                    findings,
+                    "crates/{name}/Cargo.toml: `{name}` is in the core, and may not use `{used}`; \
+                     move what it needs to a crate of the core"
+                );
+            }
             if let Some(below) = layer_of(used).filter(|below| *below >= layer) {
                 let _ = writeln!(
                     findings,
@@ -157,6 +196,16 @@ fn check_layers(metadata: &serde_json::Value, findings: &mut String) -> Vec<(Str
     }
     packages.sort();
     packages
+}
+
+fn check_map(map: &str, findings: &mut String) {
+    let words = map.split_whitespace().count();
+    if words > MAP_WORDS_MAX {
+        let _ = writeln!(
+            findings,
+            "ARCHITECTURE.md: has {words} words, and may have {MAP_WORDS_MAX}; move details to a crate's README.md"
+        );
+    }
 }
 
 fn is_unit_test(place: &Path) -> bool {
@@ -355,6 +404,31 @@ mod tests {
     #[test]
     fn a_test_in_a_comment_is_refused() {
         assert!(findings("server", 5, "//! X.\n/// ```\n/// assert!(true)\n/// ```\nfn f() {}\n").contains("not run"));
+    }
+
+    #[test]
+    fn the_core_may_not_use_a_feature_of_a_lower_layer() {
+        for (name, used, is_refused) in [
+            ("quorum", "schemas", true),
+            ("replication", "client", true),
+            ("quorum", "connections", false),
+            ("quorum", "bytes", false),
+            ("client", "schemas", false),
+        ] {
+            let metadata = serde_json::json!({ "packages": [{ "name": name, "dependencies": [{ "name": used }] }] });
+            let mut findings = String::new();
+            check_layers(&metadata, &mut findings);
+            assert_eq!(findings.contains("is in the core"), is_refused, "{name} uses {used}");
+        }
+    }
+
+    #[test]
+    fn the_map_has_a_limit_on_its_words() {
+        let mut findings = String::new();
+        check_map(&"word ".repeat(MAP_WORDS_MAX), &mut findings);
+        assert_eq!(findings, "");
+        check_map(&"word\n".repeat(MAP_WORDS_MAX + 1), &mut findings);
+        assert!(findings.contains("has 2501 words"), "{findings}");
     }
 
     #[test]
