@@ -16,6 +16,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::*;
 
+/// This only ends a test that hangs, so it is long enough for any machine.
+const HANG_TIMEOUT: Duration = Duration::from_secs(90);
+
 /// How the fake broker reacts to a request.
 enum Reaction {
     Respond(Vec<u8>),
@@ -102,7 +105,7 @@ fn well_behaved(request: RequestFrame<'_>, port: u16) -> Reaction {
 }
 
 fn options() -> ConnectionOptions {
-    ConnectionOptions { request_timeout: Duration::from_secs(5), ..Default::default() }
+    ConnectionOptions { request_timeout: HANG_TIMEOUT, ..Default::default() }
 }
 
 async fn open(
@@ -177,7 +180,7 @@ async fn each_request_in_flight_gets_its_own_response() {
     let mut pending = Vec::new();
     for _ in 0..100 {
         let request = ListGroupsRequest::default();
-        pending.push(connection.send(&request, 3, Duration::from_secs(5)).await.unwrap());
+        pending.push(connection.send(&request, 3, HANG_TIMEOUT).await.unwrap());
     }
     drop(pending.remove(50)); // Dropping one pending request must not affect the responses of the others.
     for (index, pending) in (0..).zip(pending) {
