@@ -10,24 +10,55 @@ use crate::{cargo_metadata, console_files, doc_links, import_cycles, planted_bug
 /// The layers, bottom up. A crate may use only crates of lower layers (ARCHITECTURE.md).
 const LAYERS: &[&[&str]] = &[
     &["env", "planted-bugs", "record", "schemas"],
-    &["balancer", "config-keys", "iceberg-format", "private-api", "kerberos", "protocol", "security", "tls"],
-    &["storage", "client", "registry"],
-    &["quorum", "oauth", "tier"],
-    &["metadata", "cloud-store"],
+    &["config-keys", "iceberg-format", "private-api", "kerberos", "protocol", "security", "tls"],
+    &["storage", "registry", "search", "balancer", "connections"],
+    &["quorum", "tier", "client", "http-client"],
+    &["metadata", "oauth", "cloud-store"],
     &["replication", "coordinator", "controller", "legacy-metadata", "node-config"],
-    &["network", "http-server", "table-writer", "takeover"],
-    &["broker-services", "console"],
-    &["data-plane", "rest-api"],
+    &["network", "http-server", "table-writer", "takeover", "cluster-bucket"],
+    &["broker-services", "gateway"],
+    &["data-plane", "rest-api", "console"],
     &["handlers"],
     &["metrics"],
     &["node", "cli"],
+    &["sim-cluster"],
     &["ottla", "sim"],
 ];
+
+/// These crates may use only each other, so that none depends on a feature above them, even through a third.
+const CORE: &[&str] = &[
+    "balancer",
+    "config-keys",
+    "connections",
+    "controller",
+    "coordinator",
+    "env",
+    "http-client",
+    "kerberos",
+    "legacy-metadata",
+    "metadata",
+    "network",
+    "node-config",
+    "oauth",
+    "planted-bugs",
+    "private-api",
+    "protocol",
+    "quorum",
+    "record",
+    "replication",
+    "security",
+    "storage",
+    "tier",
+];
+
+/// The most words of ARCHITECTURE.md, as `wc -w` counts them.
+const MAP_WORDS_MAX: usize = 2500;
 
 /// Crates in these layers are synchronous.
 const SYNCHRONOUS_LAYERS: std::ops::Range<usize> = 1..5;
 /// Crates in the synchronous layers that may be async anyway.
-const ASYNC_ALLOWED: &[&str] = &["client", "cloud-store", "kerberos", "oauth", "quorum", "tier", "tls"];
+const ASYNC_ALLOWED: &[&str] =
+    &["client", "cloud-store", "connections", "http-client", "kerberos", "oauth", "quorum", "tier", "tls"];
 
 /// Crates that may use the banned names, since they wrap the operating system.
 const MAY_NAME_ANYTHING: &[&str] = &["env", "kerberos", "tls"];
@@ -81,6 +112,12 @@ const BANNED: &[(&str, &str)] = &[
     ("{:p}", "a name or a number of ours: addresses differ from run to run"),
 ];
 
+/// The race search does not see these locks.
+const STD_LOCKS: &[&str] = &["std::sync::Mutex", "std::sync::RwLock"];
+/// The race search logs from within a lock, so the log's own lock must not be one of `env::sync`. Nor are those of the
+/// simulator, which has one thread for each seed.
+const MAY_HAVE_STD_LOCKS: &[&str] = &["crates/ottla/src/logging_rate_limiter.rs", "crates/sim", "crates/sim-cluster"];
+
 pub fn run(root: &Path) -> Result<String, String> {
     let mut findings = String::new();
     let metadata = cargo_metadata(root, &["--no-deps"])?;
@@ -90,6 +127,8 @@ pub fn run(root: &Path) -> Result<String, String> {
     }
     console_files::check(root, &mut findings)?;
     doc_links::check(root, &mut findings)?;
+    let map = fs::read_to_string(root.join("ARCHITECTURE.md")).map_err(|error| format!("ARCHITECTURE.md: {error}"))?;
+    check_map(&map, &mut findings);
     let mut files = 0;
     for (name, layer) in &packages {
         let (src, mut code) = (root.join("crates").join(name).join("src"), BTreeMap::new());
@@ -135,6 +174,13 @@ fn check_layers(metadata: &serde_json::Value, findings: &mut String) -> Vec<(Str
             if !dependency["kind"].is_null() {
                 continue; // Tests and build scripts may use higher layers.
             }
+            if CORE.contains(&name) && layer_of(used).is_some() && !CORE.contains(&used) {
+                let _ = writeln!(
+                    findings,
+                    "crates/{name}/Cargo.toml: `{name}` is in the core, and may not use `{used}`; \
+                     move what it needs to a crate of the core"
+                );
+            }
             if let Some(below) = layer_of(used).filter(|below| *below >= layer) {
                 let _ = writeln!(
                     findings,
@@ -146,6 +192,16 @@ fn check_layers(metadata: &serde_json::Value, findings: &mut String) -> Vec<(Str
     }
     packages.sort();
     packages
+}
+
+fn check_map(map: &str, findings: &mut String) {
+    let words = map.split_whitespace().count();
+    if words > MAP_WORDS_MAX {
+        let _ = writeln!(
+            findings,
+            "ARCHITECTURE.md: has {words} words, and may have {MAP_WORDS_MAX}; move details to a crate's README.md"
+        );
+    }
 }
 
 fn is_unit_test(place: &Path) -> bool {
@@ -169,6 +225,10 @@ fn check_file(place: &Path, package: &str, layer: usize, text: &str, findings: &
             let imported = imported_paths(&lines[index..]);
             for (what, instead) in BANNED.iter().filter(|(what, _)| names(line, what) || names(&imported, what)) {
                 find(what, instead);
+            }
+            let std_lock = STD_LOCKS.iter().find(|what| names(line, what) || names(&imported, what));
+            if let Some(what) = std_lock.filter(|_| !MAY_HAVE_STD_LOCKS.iter().any(|path| place.starts_with(path))) {
+                find(what, "`env::sync`, whose order the race search checks");
             }
         }
         // The sending half of a oneshot channel is no more async than a callback. Higher layers await the other half.
@@ -296,6 +356,7 @@ mod tests {
     fn a_banned_name_is_found_in_a_grouped_import() {
         for (import, what) in [
             ("use std::{fmt, fs};", "std::fs"),
+            ("use std::sync::{Arc, Mutex};", "std::sync::Mutex"),
             ("pub use std::collections::{BTreeMap, HashMap};", "collections::HashMap"),
             ("use std::{\n    io::{self, Read},\n    thread,\n};", "std::thread"),
         ] {
@@ -339,6 +400,31 @@ mod tests {
     #[test]
     fn a_test_in_a_comment_is_refused() {
         assert!(findings("server", 5, "//! X.\n/// ```\n/// assert!(true)\n/// ```\nfn f() {}\n").contains("not run"));
+    }
+
+    #[test]
+    fn the_core_may_not_use_a_feature_of_a_lower_layer() {
+        for (name, used, is_refused) in [
+            ("quorum", "schemas", true),
+            ("replication", "client", true),
+            ("quorum", "connections", false),
+            ("quorum", "bytes", false),
+            ("client", "schemas", false),
+        ] {
+            let metadata = serde_json::json!({ "packages": [{ "name": name, "dependencies": [{ "name": used }] }] });
+            let mut findings = String::new();
+            check_layers(&metadata, &mut findings);
+            assert_eq!(findings.contains("is in the core"), is_refused, "{name} uses {used}");
+        }
+    }
+
+    #[test]
+    fn the_map_has_a_limit_on_its_words() {
+        let mut findings = String::new();
+        check_map(&"word ".repeat(MAP_WORDS_MAX), &mut findings);
+        assert_eq!(findings, "");
+        check_map(&"word\n".repeat(MAP_WORDS_MAX + 1), &mut findings);
+        assert!(findings.contains("has 2501 words"), "{findings}");
     }
 
     #[test]

@@ -16,6 +16,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::*;
 
+/// This only ends a test that hangs, so it is long enough for any machine.
+const HANG_TIMEOUT: Duration = Duration::from_secs(90);
+
 /// How the fake broker reacts to a request.
 enum Reaction {
     Respond(Vec<u8>),
@@ -102,7 +105,7 @@ fn well_behaved(request: RequestFrame<'_>, port: u16) -> Reaction {
 }
 
 fn options() -> ConnectionOptions {
-    ConnectionOptions { request_timeout: Duration::from_secs(5), ..Default::default() }
+    ConnectionOptions { request_timeout: HANG_TIMEOUT, ..Default::default() }
 }
 
 async fn open(
@@ -177,7 +180,7 @@ async fn each_request_in_flight_gets_its_own_response() {
     let mut pending = Vec::new();
     for _ in 0..100 {
         let request = ListGroupsRequest::default();
-        pending.push(connection.send(&request, 3, Duration::from_secs(5)).await.unwrap());
+        pending.push(connection.send(&request, 3, HANG_TIMEOUT).await.unwrap());
     }
     drop(pending.remove(50)); // Dropping one pending request must not affect the responses of the others.
     for (index, pending) in (0..).zip(pending) {
@@ -279,26 +282,6 @@ async fn a_broker_that_is_not_where_the_cluster_says_is_explained() {
     let client = Client::new(env, vec![broker.address], options());
     let error = client.broker(7, Purpose::General).await.err().unwrap().to_string();
     assert!(error.starts_with("cannot connect to 127.0.0.1:1: ") && error.ends_with("advertised.listeners"), "{error}");
-}
-
-#[test]
-fn addresses_are_read_and_written() {
-    for (text, host, port) in [
-        ("localhost:9092", "localhost", 9092),
-        ("[::1]:1", "::1", 1),
-        ("PLAINTEXT://h:2", "h", 2),
-        ("1.2.3.4:65535", "1.2.3.4", 65535),
-    ] {
-        assert_eq!(text.parse(), Ok(Address::new(host, port)), "{text}");
-    }
-    for text in ["", "localhost", ":9092", "h:0", "h:65536", "::1:9092", "h:x"] {
-        assert!(text.parse::<Address>().is_err(), "{text}");
-    }
-    assert_eq!(
-        Address::parse_list("a:1, [::1]:2,").unwrap().iter().map(Address::to_string).collect::<Vec<_>>(),
-        ["a:1", "[::1]:2"]
-    );
-    assert!(Address::parse_list(" , ").is_err());
 }
 
 /// A network whose connections must be replaced after a second, and which refuses all connections after the third.

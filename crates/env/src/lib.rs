@@ -4,12 +4,14 @@
 #[cfg(not(unix))]
 compile_error!("Ottla needs Linux, or macOS for development. On Windows, use WSL 2 or the container image.");
 
+mod backoff;
 pub mod buffer;
 pub mod child_process;
 pub mod clock;
 pub mod collections;
 pub mod counters;
 pub mod disk;
+pub mod join;
 pub mod net;
 pub mod objects;
 mod os;
@@ -26,13 +28,14 @@ pub mod tls;
 
 use std::sync::Arc;
 
+pub use backoff::Backoff;
 pub use buffer::AlignedBuffer;
 pub use clock::{Clock, ClusterTime, Instant};
 pub use disk::{Disk, File, OpenOptions};
 pub use net::{Connection, ListenOptions, Listener, Net};
 pub use objects::{ObjectStores, Objects};
 pub use rng::Rng;
-pub use spawn::{Next, Spawn, Worker, WorkerHandle, one_shot_worker};
+pub use spawn::{Next, Spawn, Worker, WorkerHandle, one_shot_worker, run_blocking};
 pub use tls::{Tls, TlsClient, TlsServer};
 
 pub type BoxFuture<T> = std::pin::Pin<Box<dyn Future<Output = T> + Send>>;

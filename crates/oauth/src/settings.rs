@@ -5,11 +5,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use env::tls::{Secret, TlsSettings};
+use http_client::Proxies;
 use security::jaas::JaasConfig;
-use security::tls::{InvalidConfig, tls_settings};
-
-use crate::http;
-use crate::proxy::Proxies;
+use security::tls::InvalidConfig;
 
 /// How a node or a command obtains and refreshes its OAuth token, and which SASL extensions it sends with it.
 #[derive(Clone, Debug, PartialEq)]
@@ -31,7 +29,7 @@ impl TokenSource {
     pub fn redacted(&self) -> String {
         match self {
             Self::File(path) => path.display().to_string(),
-            Self::Provider(endpoint) => http::redacted(&endpoint.url),
+            Self::Provider(endpoint) => http_client::redacted(&endpoint.url),
         }
     }
 }
@@ -168,10 +166,7 @@ pub fn file_of_url(url: &str) -> Option<PathBuf> {
 
 /// Returns the TLS settings for the identity provider. As in Kafka, they come only from the JAAS options.
 pub fn provider_tls(login: Option<&JaasConfig>) -> Result<TlsSettings, InvalidConfig> {
-    tls_settings(&|key| match login.and_then(|login| login.option(key)) {
-        Some(value) => Some(value.reveal().to_owned()),
-        None => config_keys::broker_key(key).and_then(|key| key.default).map(str::to_owned),
-    })
+    http_client::tls_settings(&|key| Some(login?.option(key)?.reveal().to_owned()))
 }
 
 fn java_class(key: &'static str, class: &str, known: &str) -> InvalidConfig {
@@ -212,7 +207,7 @@ impl ConfigLookup<'_> {
     }
 
     fn endpoint(&self, url: String, grant: Grant) -> Result<Box<Endpoint>, InvalidConfig> {
-        let timeout = |key| if self.text(key).is_some() { self.ms(key) } else { Ok(http::DEFAULT_TIMEOUT) };
+        let timeout = |key| if self.text(key).is_some() { self.ms(key) } else { Ok(http_client::DEFAULT_TIMEOUT) };
         Ok(Box::new(Endpoint {
             url,
             tls: provider_tls(Some(self.login))?,

@@ -3,8 +3,10 @@
 
 /// The loggers that stand for other crates than the one of their own name.
 const CRATES: &[(&str, &[&str])] = &[
-    ("admin", &["console", "http_server", "rest_api"]),
-    ("node", &["kerberos", "legacy_metadata", "metrics", "node_config", "takeover"]),
+    ("admin", &["console", "gateway", "http_server", "rest_api"]),
+    ("client", &["connections"]),
+    ("node", &["cluster_bucket", "kerberos", "legacy_metadata", "metrics", "node_config", "takeover"]),
+    ("oauth", &["http_client"]),
     ("server", &["broker_services", "data_plane", "handlers", "network"]),
 ];
 

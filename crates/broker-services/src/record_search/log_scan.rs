@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use env::{Env, Instant};
-use private_api::search::{Scan, ScanRecords, Scanned, SchemaLookup, SharedBy};
 use protocol::ErrorCode;
 use record::{Decompressor, Offset, TopicId};
 use replication::Partition;
 use schemas::{Part, SchemaId};
+use search::{Scan, ScanRecords, Scanned, SchemaLookup, SharedBy};
 use storage::producer_state::AbortedTransaction;
 use storage::{FileSlice, Log, ReadError, Slice};
 
@@ -187,7 +187,7 @@ impl LogScan {
     }
 
     fn set_transactions(&self, scan: &mut Scan, aborted: &[AbortedTransaction]) {
-        let aborted = aborted.iter().map(|aborted| (aborted.producer_id.0, aborted.first_offset.0));
+        let aborted = aborted.iter().map(|aborted| (aborted.producer_id, aborted.first_offset));
         scan.set_transactions(self.last_stable_offset.0, aborted.collect());
     }
 

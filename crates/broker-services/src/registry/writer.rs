@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use balancer::admin_messages::{self, RegistryOperation, Response};
 use bytes::Bytes;
-use client::CallError;
+use connections::CallError;
 use env::Instant;
 use planted_bugs::planted;
+use private_api::admin_messages::{self, RegistryOperation, Response};
 use private_api::registry::{CallRegistry, RegistryResponse, WriteRegistry};
 use protocol::TaggedField;
 use protocol::alter_partition_reassignments_request::AlterPartitionReassignmentsRequest;
@@ -145,7 +145,7 @@ impl Writer {
             fail(ErrorCode::ForwardingFailed, &format!("The leader of the topic '{topic}' takes no write: {why}."))
         };
         let query = WriteRegistry { topic: topic.clone(), call: call.clone() };
-        let request = client::inspect::request(&query).map_err(|error| not_forwarded(&error.message))?;
+        let request = connections::queries::request(&query).map_err(|error| not_forwarded(&error.message))?;
         let deposed = async {
             context.until_changed(Some(leadership)).await;
             context.sleep(FORMER_LEADER_TIMEOUT).await;
@@ -154,7 +154,7 @@ impl Writer {
         let reason = tokio::select! { biased;
             sent = sent => match sent {
                 Ok(response) => {
-                    let result = client::inspect::result::<WriteRegistry>(leader.0, response);
+                    let result = connections::queries::result::<WriteRegistry>(leader.0, response);
                     return Ok(result.map_err(|error| not_forwarded(&error.message))??);
                 }
                 Err(error @ CallError::Connect { .. }) => {

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use env::Instant;
-use private_api::search::{Scan, ScanRecords, Scanned};
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::fetch_response::PartitionData;
 use protocol::{ErrorCode, Records};
-use record::{BatchError, Batches, Decompressor, TopicPartition};
+use record::{BatchError, Batches, Decompressor, Offset, ProducerId, TopicPartition};
+use search::{Scan, ScanRecords, Scanned};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::background::in_background;
@@ -139,7 +139,8 @@ fn begin(query: ScanRecords, fetched: &PartitionData, is_empty: bool) -> Result<
     let visible_end = if query.uncommitted { fetched.high_watermark } else { fetched.last_stable_offset };
     let mut scan = Scan::new(query).map_err(Error::invalid_argument)?;
     let aborted = fetched.aborted_transactions.iter().flatten();
-    scan.set_transactions(fetched.last_stable_offset, aborted.map(|it| (it.producer_id, it.first_offset)).collect());
+    let aborted = aborted.map(|it| (ProducerId(it.producer_id), Offset(it.first_offset)));
+    scan.set_transactions(fetched.last_stable_offset, aborted.collect());
     if is_empty {
         // Compaction has removed all records up to there.
         scan.advance_to(visible_end);

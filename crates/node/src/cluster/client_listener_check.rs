@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use broker_services::future_combinators::{BoxedFuture, join_all};
-use client::Address;
-use env::Env;
+use connections::Address;
+use env::{Backoff, Env};
 use metadata::{Broker, Endpoint, Image};
 use record::BrokerId;
 
@@ -13,8 +13,7 @@ const LISTENERS_MAX: usize = 8;
 const ESTABLISHED_MAX: usize = 3;
 /// The timeout of the DNS lookup and of the connection. The controller waits ten seconds before it names a broker.
 const TIMEOUT: Duration = Duration::from_secs(2);
-const BACKOFF_MIN: Duration = Duration::from_millis(250);
-const BACKOFF_MAX: Duration = Duration::from_secs(30);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(30));
 /// A failure is logged once, when the backoff has doubled to this.
 const WARNING_BACKOFF: Duration = Duration::from_secs(4);
 
@@ -58,15 +57,15 @@ impl ClientListenerCheck {
     /// The established brokers are tried only once, so that a later outage of theirs does not excuse a wrong address.
     async fn check(&self, endpoint: &Endpoint, established: &[Address]) {
         let attempts = established.iter().map(|address| -> BoxedFuture<'_, bool> {
-            Box::pin(async move { Box::pin(client::reach(&self.env, address, TIMEOUT)).await.is_ok() })
+            Box::pin(async move { Box::pin(connections::reach(&self.env, address, TIMEOUT)).await.is_ok() })
         });
         let outcomes: Vec<bool> = join_all(attempts.collect()).await;
         if outcomes.iter().filter(|is_reached| **is_reached).count() * 2 <= outcomes.len() {
             return;
         }
-        let (address, mut backoff) = (address_of(endpoint), BACKOFF_MIN);
+        let (address, mut backoff) = (address_of(endpoint), BACKOFF.first());
         loop {
-            let Err(error) = Box::pin(client::reach(&self.env, &address, TIMEOUT)).await else { return };
+            let Err(error) = Box::pin(connections::reach(&self.env, &address, TIMEOUT)).await else { return };
             if backoff == WARNING_BACKOFF {
                 tracing::warn!(
                     "this node reaches other brokers on the listener {}, but not the new broker {} ({error}); correct \
@@ -76,7 +75,7 @@ impl ClientListenerCheck {
                 );
             }
             self.env.clock.sleep_until(self.env.clock.now() + backoff).await;
-            backoff = (backoff * 2).min(BACKOFF_MAX);
+            backoff = BACKOFF.after(backoff);
         }
     }
 }

@@ -3,9 +3,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use client::{Address, ConnectionOptions, Session};
-use console::{AuthorizationCode, AuthorizationRequest, Backend, Credentials, Login, SignOnError};
+use client::Session;
+use connections::{Address, ConnectionOptions};
 use env::{BoxFuture, Connection, Env};
+use gateway::{AuthorizationCode, AuthorizationRequest, Backend, Credentials, Login, SignOnError};
 use handlers::broker_apis::impersonation::ClientIdentity;
 use network::audit_events::{Event, truncated};
 use network::authentication::Authenticator;

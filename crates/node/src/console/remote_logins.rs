@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Address, Connection, ConnectionOptions};
+use connections::{Address, Connection, ConnectionOptions};
 use env::sync::Mutex;
 use private_api::console_logins::{ConsoleLogin, FindConsoleLogin};
 use record::BrokerId;
@@ -49,7 +49,7 @@ impl RemoteLogins {
         loop {
             let connection = self.connection(broker, &address).await?;
             attempts_left -= 1;
-            match client::inspect::ask_on(&connection, broker, query, TIMEOUT).await {
+            match connections::queries::ask(&connection, broker, query, TIMEOUT).await {
                 // The broker may have closed an idle connection just now.
                 Err(_) if connection.is_closed() && attempts_left > 0 => {}
                 found => return found.map_err(|error| error.message),

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_services::logging_rate_limit::LogLimit;
-use client::Address;
+use connections::Address;
 use env::collections::ColdSort;
 use env::sync::Mutex;
-use env::{Clock, Env, Instant};
+use env::{Backoff, Clock, Env, Instant};
 use private_api::advertised_addresses::{AddressProbe, AddressState, EndpointType, ProbeAddresses, ReportAddresses};
 use quorum::kraft::ReplicaKey;
 use record::{BrokerId, Offset};
@@ -107,7 +107,7 @@ impl AddressCheck {
                 Some(Err(problem)) => {
                     let now = self.clock().now();
                     let since = *failing_since.get_or_insert(now);
-                    if now >= since + client::LASTING_AFTER && warnings.allow(now).is_some() {
+                    if now >= since + connections::LASTING_AFTER && warnings.allow(now).is_some() {
                         tracing::warn!("{problem}");
                     }
                     self.set(endpoint_type, AddressState::Unreachable(problem));
@@ -122,7 +122,7 @@ impl AddressCheck {
                 None => {
                     failing_since = None;
                     self.set(endpoint_type, AddressState::Accepted);
-                    let doubled = (backoff * 2).min(RECHECK_INTERVAL);
+                    let doubled = Backoff::new(RETRY_INTERVAL, RECHECK_INTERVAL).after(backoff);
                     std::mem::replace(&mut backoff, doubled)
                 }
             };

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use client::Connection;
+use connections::Connection;
 use planted_bugs::planted;
 use private_api::follower_starts::{FollowerStart, PARTITIONS_MAX, ReadFollowerStarts};
 use record::Offset;
@@ -113,7 +113,7 @@ impl Fetcher {
             (partition.topic_id().0, partition.name().partition, position.leader_epoch.0)
         };
         let query = ReadFollowerStarts { partitions: all.iter().map(named).collect() };
-        let starts = client::inspect::ask_on(&connection, self.leader.0, &query, TIMEOUT).await;
+        let starts = connections::queries::ask(&connection, self.leader.0, &query, TIMEOUT).await;
         *kept = starts.is_ok().then_some(connection);
         starts.map_err(|error| error.to_string())
     }
