@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
 from harness import canaries, tiers
-from harness.broker import STOP_SECONDS_MAX, Kafka, Ottla, new_cluster_id
+from harness.broker import KEYS, STOP_SECONDS_MAX, Kafka, Ottla, new_cluster_id
 from harness.cache import HERE, Cache, NotHere
 from harness.cluster import Cluster, MixedCluster
 from harness.control import Control
@@ -27,6 +27,7 @@ CORES = len(os.sched_getaffinity(0))
 # How many suites run at a time: those that keep a client and a broker busy, and beside them those that mostly wait.
 BUSY_MAX, WAITING_MAX = max(1, CORES // 2), CORES + 1
 NAMES = [suite.name for suite in SUITES]
+NO_LEAK = "nobody is told a secret"
 
 
 def arguments():
@@ -69,42 +70,57 @@ def make_broker(given, cache, home, suite):
     return make(home / "broker", suite.properties, port_for(suite))
 
 
-def run_suite(suite, given, cache, work):
+def checks_with_broker(suite, given, run):
     """Runs one suite against a fresh broker of its own."""
+    broker = run.broker = make_broker(given, run.cache, run.home, suite)
+    suite.furnish(broker, run.cache)
+    try:
+        broker.start()
+        control = Control(broker)
+        run.control = control.url
+        checks = suite.checks(run)
+        control.close()
+
+        checks += [Check(NO_LEAK, FAILED, leak) for leak in canaries.shown(broker)]
+        if broker.stop() is None:
+            checks.append(Check("broker stops on SIGTERM", FAILED, f"still running after {STOP_SECONDS_MAX} s"))
+        return checks
+    finally:
+        if broker.process and broker.process.poll() is None:
+            broker.kill()
+
+
+def checks_of(suite, given, cache, home):
+    shutil.rmtree(home, ignore_errors=True)
+    home.mkdir(parents=True)
+    excused = NotApplicable(HERE / "not_applicable.toml", given.broker, suite.name)
+    run = Run(given.broker, cache, home, excused, given.full, given.ottla_binary.resolve())
+
+    checks = checks_with_broker(suite, given, run) if suite.needs_broker else suite.checks(run)
+    checks = [excused.judge(check) for check in checks]
+    checks += [Check(NO_LEAK, FAILED, leak) for leak in canaries.told(run.broker, home)]
+
+    if not any(check.outcome == FAILED for check in checks):
+        for data in [home / "broker/data", *home.glob("broker/*/data")]:
+            shutil.rmtree(data, ignore_errors=True)
+    return checks
+
+
+def run_suite(suite, given, cache, work):
     started = time.monotonic()
     result = Result(suite.name)
-    home = work / suite.name
     try:
         suite.prepare(cache)
         if given.prepare:
             return result
-        print(f"{suite.name} ...\n", end="", flush=True)
-        shutil.rmtree(home, ignore_errors=True)
-        home.mkdir(parents=True)
-        excused = NotApplicable(HERE / "not_applicable.toml", given.broker, suite.name)
-        broker = make_broker(given, cache, home, suite)
-        suite.furnish(broker, cache)
-        try:
-            broker.start()
-            control = Control(broker)
-            checks = suite.checks(Run(broker, control.url, cache, home, excused, given.full, given.ottla_binary.resolve()))
-            control.close()
-            leaks = list(canaries.shown(broker))
-            if broker.stop() is None:
-                checks.append(Check("broker stops on SIGTERM", FAILED, f"still running after {STOP_SECONDS_MAX} s"))
-            leaks += canaries.told(broker, home)
-            checks += [Check("nobody is told a secret", FAILED, leak) for leak in leaks]
-        finally:
-            if broker.process and broker.process.poll() is None:
-                broker.kill()
-        result.checks = [excused.judge(check) for check in checks]
+        # Two runs of one suite would share its folder, so they take turns.
+        with cache.locked(f"suite-{given.broker}-{suite.name}"):
+            print(f"{suite.name} ...\n", end="", flush=True)
+            result.checks = checks_of(suite, given, cache, work / suite.name)
     except NotHere as missing:
         result.not_run = str(missing)
     except Exception as error:  # The run goes on: an exception here would hide the suites after this one.
         result.checks.append(Check("starts", FAILED, str(error)))
-    if not any(check.outcome == FAILED for check in result.checks):
-        for data in [home / "broker/data", *home.glob("broker/*/data")]:
-            shutil.rmtree(data, ignore_errors=True)
     result.seconds = time.monotonic() - started
     return result
 
@@ -132,6 +148,7 @@ def main():
                     print(f"  failed: {result.suite}/{check.name}: {check.reason}", flush=True)
             print(result.line(), flush=True)
     results = [ended.result() for ended in running]
+    shutil.rmtree(KEYS, ignore_errors=True)
 
     total = {outcome: sum(result.count(outcome) for result in results)
              for outcome in (PASSED, FAILED, NOT_APPLICABLE, NOT_RUN)}

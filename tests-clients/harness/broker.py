@@ -74,8 +74,10 @@ def port_is_free(port):
         return True
 
 
+# Each process makes keys and certificates of its own, so that none replaces those of a suite that another one runs.
+KEYS = Path(__file__).resolve().parents[2] / "target" / "tests-clients" / f"keys-{os.getpid()}"
 # Where the suite `logins` keeps the keys that sign tokens. Kafka reads only a key file that its JVM was told of.
-LOGIN_KEYS = Path(__file__).resolve().parents[2] / "target" / "cache" / "logins"
+LOGIN_KEYS = KEYS / "logins"
 # Where a suite may give tokens to brokers, and the keys that sign these tokens. Kafka asks only there, too.
 PROVIDER = f"https://localhost:{free_port()}"
 

@@ -85,13 +85,13 @@ def metrics(node):
 
 
 def told(broker, home: Path):
-    """Where a secret is in the files of the brokers and of their suite. The secret itself is not in the answer."""
+    """Where a secret is in the files of the brokers and of their suite. The secret itself is not in the answer. `broker` may be None."""
     remembered = home / REMEMBERED
     wanted = {name: beginning.encode() for name, beginning in BEGINNINGS.items()}
     for number, secret in enumerate(remembered.read_text().split() if remembered.exists() else [], 1):
         wanted[f"secret {number} of {REMEMBERED}"] = base64.b64decode(secret)
     written = list(home.glob("*.log"))
-    for node in broker.brokers:
+    for node in broker.brokers if broker else []:
         written += [node.data, *(path for path in node.home.iterdir() if path.suffix in (".json", ".log", ".txt"))]
     found = {(name, path.relative_to(home)): place for (name, path), place in places(written, wanted).items()}
     return [f"{name} is in {path}, line {line}, byte {byte}" for (name, path), (line, byte) in found.items()
@@ -100,6 +100,9 @@ def told(broker, home: Path):
 
 def places(paths, wanted):
     """The first line and byte of each secret in each file. `paths` are files and folders."""
+    # Without a path, grep would search the working directory.
+    if not paths:
+        return {}
     names = {form: name for name, secret in wanted.items() for form in forms(secret)}
     command = ["grep", "--recursive", "--text", "--only-matching", "--with-filename", "--null", "--line-number", "--byte-offset",
                "--fixed-strings", "--file=-", "--", *paths]

@@ -18,6 +18,7 @@ class Operations(OurProgram):
     version = "2.16.1"
     language = "Python, Rust"
     waits_mostly = True
+    needs_broker = False
     seconds_max = 900
 
     def __init__(self, kind, exercises, **attributes):
@@ -35,7 +36,7 @@ class Operations(OurProgram):
         return [run.cache.with_python(), self.program(), "--ottla-binary", run.ottla, "--home", run.home, *full]
 
     def checks(self, run):
-        if run.broker.name != "ottla":
+        if run.product != "ottla":
             return [Check(self.name, NOT_APPLICABLE, "it uses the commands and HTTP routes of Ottla")]
         return super().checks(run)
 

@@ -14,6 +14,7 @@ class Packages(OurProgram):
     client = "confluent-kafka"
     version = "2.16.1"
     language = "Python"
+    needs_broker = False
 
     def __init__(self, name, program, exercises, tools, seconds_max=300, needs_root=False):
         self.name, self.program, self.exercises = name, program, exercises
@@ -30,7 +31,7 @@ class Packages(OurProgram):
         return [run.cache.with_python(), HERE / "packages" / self.program, run.ottla, self.work]
 
     def checks(self, run):
-        if run.broker.name != "ottla":
+        if run.product != "ottla":
             return [Check(self.name, NOT_APPLICABLE, "it tests the packages of Ottla")]
         with tempfile.TemporaryDirectory(prefix="ottla-packages-") as self.work:
             return super().checks(run)

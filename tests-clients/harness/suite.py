@@ -13,31 +13,38 @@ from .results import FAILED, Check, NotApplicable
 
 @dataclass
 class Run:
-    """The surroundings of one suite: a broker of its own, and a folder for its files."""
+    """The surroundings of one suite: a folder for its files, and a broker of its own if it needs one."""
 
-    broker: Broker
-    control: str
+    # This is "kafka" or "ottla".
+    product: str
     cache: Cache
     home: Path
     excused: NotApplicable
     full: bool
     # The path of Ottla's binary, whose commands speak to any broker.
     ottla: Path
+    broker: Broker | None = None
+    control: str = ""
 
     def environment(self, **more):
-        return os.environ | {
-            "BOOTSTRAP": self.broker.bootstrap,
-            "BROKER": self.broker.name,
-            "BROKER_PID": str(self.broker.process.pid),
-            "CONTROL": self.control,
-            "CONTROLLER": getattr(self.broker, "controller", ""),
-            "DATA": str(self.broker.data),
+        variables = {
+            "BOOTSTRAP": "",
             "HOME_DIR": str(self.home),
-            "HTTP": self.broker.http,
             "NOT_RUN": ",".join(self.excused.left_out()),
             "PASSWORD": canaries.PASSWORD,
             "PYTHONPATH": str(HERE / "python"),
-        } | more
+        }
+        if self.broker:
+            variables |= {
+                "BOOTSTRAP": self.broker.bootstrap,
+                "BROKER": self.broker.name,
+                "BROKER_PID": str(self.broker.process.pid),
+                "CONTROL": self.control,
+                "CONTROLLER": getattr(self.broker, "controller", ""),
+                "DATA": str(self.broker.data),
+                "HTTP": self.broker.http,
+            }
+        return os.environ | variables | more
 
     def output(self, command, name="output", seconds_max=300, cwd=None, **environment):
         """Runs a program and keeps its output in `home/NAME.log`. Returns the output and the exit code."""
@@ -62,16 +69,18 @@ class Suite:
     seconds_max = 300
     # The suite mostly waits, so others may run at the same time, each on its own broker.
     waits_mostly = False
+    # This is false for a suite whose program starts its nodes itself, or needs none.
+    needs_broker = True
     # The suite gets three brokers, and each kill or restart hits the next of them.
     is_for_clusters = False
     # The product of each broker, where Ottla is tested beside Apache Kafka. The first broker is the controller.
     products = ()
 
     def prepare(self, cache: Cache):
-        """Fills the cache; raises NotHere when the machine lacks a runtime."""
+        """Fills the cache; raises NotHere when the machine lacks a runtime. Other processes may run the suite meanwhile."""
 
     def furnish(self, broker, cache: Cache):
-        """Puts files into the data directory before the first start."""
+        """Makes what the broker needs before its first start, such as keys or the files of its data directory."""
 
     def checks(self, run: Run):
         raise NotImplementedError

@@ -6,7 +6,7 @@ import shutil
 import threading
 
 from . import librdkafka, results
-from .broker import LOGIN_KEYS, PROVIDER, free_port, port_is_free, with_listeners
+from .broker import KEYS, LOGIN_KEYS, PROVIDER, free_port, port_is_free, with_listeners
 from .cache import HERE, LIBRDKAFKA, RDKAFKA, RSKAFKA, NotHere, runtime
 from .canaries import KEY_PASSWORD, NODE_PASSWORD, PASSWORD, TOKEN_KEY
 from .console import Console, ConsoleBehindNginx, SignOn
@@ -397,6 +397,7 @@ class Alerts(OurProgram):
     version = "2.42 (Debian)"
     language = "Go"
     exercises = "every shipped alert fires, and none for two healthy clusters beside a Kafka; the filters of the dashboard"
+    needs_broker = False
     waits_mostly = True
 
     def prepare(self, cache):
@@ -415,7 +416,6 @@ def limit_properties(name="PROPERTIES"):
 
 def make_login_certificates(lock=threading.Lock(), made=threading.Event()):
     """Makes the certificates once in a run, because suites that run side by side share them."""
-    runtime("openssl", "openssl")
     with lock:
         if not made.is_set():
             runpy.run_path(str(HERE / "logins" / "certificates.py"))["make_certificates"](LOGIN_KEYS)
@@ -553,6 +553,9 @@ class Hostile(Wire):
 
     def prepare(self, cache):
         super().prepare(cache)
+        runtime("openssl", "openssl")
+
+    def furnish(self, broker, cache):
         make_login_certificates()
 
     def command(self, run):
@@ -624,6 +627,9 @@ class FlightsSecured(FlightsOverCluster):
 
     def prepare(self, cache):
         super().prepare(cache)
+        runtime("openssl", "openssl")
+
+    def furnish(self, broker, cache):
         make_login_certificates()
 
     def command(self, run):
@@ -687,6 +693,8 @@ class Logins(OurProgram):
         cache.with_go_program("login")
         cache.with_jars("tools")
         runtime("openssl", "openssl")
+
+    def furnish(self, broker, cache):
         runpy.run_path(str(HERE / "logins" / "tokens.py"))["make_keys"](self.keys)
 
     def command(self, run):
@@ -706,7 +714,7 @@ class TokensBesideKafka(OurProgram):
                  "writes go on while tokens expire")
     is_for_clusters = True
     products = ("kafka", "ottla", "ottla")
-    keys = LOGIN_KEYS.parent / "provider"
+    keys = KEYS / "provider"
     waits_mostly = True
     client_id, client_secret, token_seconds = "node", NODE_PASSWORD, 12
 
@@ -745,6 +753,8 @@ class TokensBesideKafka(OurProgram):
     def prepare(self, cache):
         cache.with_python()
         runtime("openssl", "openssl")
+
+    def furnish(self, broker, cache):
         runpy.run_path(str(HERE / "logins" / "certificates.py"))["make_certificates"](self.keys)
         tokens = runpy.run_path(str(HERE / "logins" / "tokens.py"))
         tokens["make_keys"](self.keys)
@@ -769,7 +779,7 @@ class Tls(OurProgram):
 
     def __init__(self):
         self.encrypted, self.certified = (f"127.0.0.1:{free_port()}" for _ in range(2))
-        self.certificates = LOGIN_KEYS.parent / "tls"
+        self.certificates = KEYS / "tls"
         self.properties = with_listeners(ENCRYPTED=(self.encrypted, "SSL"), CERTIFIED=(self.certified, "SSL")) | {
             "ssl.keystore.type": "PEM",
             "ssl.keystore.location": str(self.certificates / "broker.pem"),
@@ -787,6 +797,8 @@ class Tls(OurProgram):
         cache.with_python()
         cache.with_go_program("login")
         runtime("openssl", "openssl")
+
+    def furnish(self, broker, cache):
         runpy.run_path(str(HERE / "logins" / "certificates.py"))["make_certificates"](self.certificates, KEY_PASSWORD)
 
     def command(self, run):
@@ -816,6 +828,7 @@ class Events(OurProgram):
     exercises = ("three hosts: one is killed, the controller, all; restarted in order, robbed of a disk or a record (on request also "
                  "stopped and cut off): what is acknowledged is there once, in order, and every reader is given it")
     seconds_max = 1800
+    needs_broker = False
     slice = "killed,order,disk,damaged"
 
     def prepare(self, cache):
@@ -825,9 +838,8 @@ class Events(OurProgram):
         runtime("unshare", "util-linux")
 
     def command(self, run):
-        """The program starts three brokers of its own. The harness's broker only tells it their product."""
         size = ["--rounds", "3"] if run.full else ["--rounds", "1", "--only", self.slice]
-        return [run.cache.with_python(), HERE / "events" / "events.py", "--broker", run.broker.name, "--home", run.home / "hosts",
+        return [run.cache.with_python(), HERE / "events" / "events.py", "--broker", run.product, "--home", run.home / "hosts",
                 "--ottla-binary", run.ottla, *size]
 
 
