@@ -11,6 +11,7 @@ import shutil
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor, as_completed
+from contextlib import closing
 from pathlib import Path
 
 from harness import canaries, tiers
@@ -21,6 +22,7 @@ from harness.control import Control
 from harness.results import FAILED, NOT_APPLICABLE, NOT_RUN, PASSED, Check, NotApplicable, Result
 from harness.suite import Run
 from harness.suites import SUITES, port_for
+from harness.teardown import Teardown
 
 ROOT = HERE.parent
 CORES = len(os.sched_getaffinity(0))
@@ -70,24 +72,22 @@ def make_broker(given, cache, home, suite):
     return make(home / "broker", suite.properties, port_for(suite))
 
 
-def checks_with_broker(suite, given, run):
+def checks_with_broker(suite, given, run, teardown):
     """Runs one suite against a fresh broker of its own."""
     broker = run.broker = make_broker(given, run.cache, run.home, suite)
+    for node in broker.brokers:
+        node.teardown = teardown
     suite.furnish(broker, run.cache)
-    try:
-        broker.start()
-        control = Control(broker)
+    broker.start()
+
+    with closing(Control(broker)) as control:
         run.control = control.url
         checks = suite.checks(run)
-        control.close()
 
-        checks += [Check(NO_LEAK, FAILED, leak) for leak in canaries.shown(broker)]
-        if broker.stop() is None:
-            checks.append(Check("broker stops on SIGTERM", FAILED, f"still running after {STOP_SECONDS_MAX} s"))
-        return checks
-    finally:
-        if broker.process and broker.process.poll() is None:
-            broker.kill()
+    checks += [Check(NO_LEAK, FAILED, leak) for leak in canaries.shown(broker)]
+    if broker.stop() is None:
+        checks.append(Check("broker stops on SIGTERM", FAILED, f"still running after {STOP_SECONDS_MAX} s"))
+    return checks
 
 
 def checks_of(suite, given, cache, home):
@@ -96,9 +96,18 @@ def checks_of(suite, given, cache, home):
     excused = NotApplicable(HERE / "not_applicable.toml", given.broker, suite.name)
     run = Run(given.broker, cache, home, excused, given.full, given.ottla_binary.resolve())
 
-    checks = checks_with_broker(suite, given, run) if suite.needs_broker else suite.checks(run)
-    checks = [excused.judge(check) for check in checks]
-    checks += [Check(NO_LEAK, FAILED, leak) for leak in canaries.told(run.broker, home)]
+    teardown = Teardown()
+    teardown.expect_errors(*suite.expected_errors)
+    teardown.slots.reserve(suite.slots(given.broker))
+    try:
+        checks = checks_with_broker(suite, given, run, teardown) if suite.needs_broker else suite.checks(run)
+        checks = [excused.judge(check) for check in checks]
+        checks += [Check(NO_LEAK, FAILED, leak) for leak in canaries.told(run.broker, home)]
+    except (OSError, RuntimeError) as error:  # The teardown may know why a broker has not started or responded.
+        checks = [Check("starts", FAILED, str(error))]
+    finally:
+        faults = teardown.finish()
+    checks += [Check("teardown", FAILED, fault) for fault in faults]
 
     if not any(check.outcome == FAILED for check in checks):
         for data in [home / "broker/data", *home.glob("broker/*/data")]:

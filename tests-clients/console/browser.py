@@ -163,8 +163,11 @@ def main(given):
         return run_tests(given, json.loads(given.attach.read_text()))
     home = Path(tempfile.mkdtemp(prefix="console-", dir=given.home)).resolve()
     cluster, code = SecuredCluster(given.ottla_binary.resolve(), home), 1
+    cluster.teardown.slots.reserve(cluster.first_slots)
     try:
         cluster.start_secured()
+        # One more slot is for the node of single_node.js.
+        cluster.teardown.slots.grow(cluster.first_slots + 1)
         traffic = Traffic(cluster, CACHE.with_node() / "vega-datasets/data")
         traffic.start()
         time.sleep(given.warm_up)
@@ -186,12 +189,17 @@ def main(given):
             signal.pause()
         code = run_tests(given, facts)
         expect(not traffic.errors, f"a client has failed: {traffic.errors}")
-        return code
     finally:
         cluster.close()
+        for directory in home.glob("single-*"):
+            cluster.teardown.adopt(directory)
+        for fault in cluster.teardown.finish():
+            print(f"not ok - teardown: {fault}")
+            code = 1
         # The logs of a failed run are kept only where they were asked for.
         if code == 0 or not given.home:
             shutil.rmtree(home)
+    return code
 
 
 if __name__ == "__main__":

@@ -142,7 +142,7 @@ def a_wrong_value_reaches_only_the_pod_that_is_replaced(cluster):
     writer = Writer(cluster, pods.bootstrap)
     pods.apply({"config": QUICK | {"num.partitions": "six"}})
     pods.delete(2)
-    expect(pods.create(2).process.wait(TIMEOUT_SECONDS) == 2 and "six" in pods.pods[2].log(), "the new pod has taken the wrong value")
+    expect(pods.create(2).exits_with(2) and "six" in pods.pods[2].log(), "the new pod has taken the wrong value")
     pods.pods[1].kill()
     pods.pods[1].start(pods.container["command"])
     pods.wait_for(1, "readinessProbe")
@@ -292,7 +292,7 @@ def one_pod_with_tls_alone_serves_and_does_not_wait_to_stop(cluster):
     secrets = {"certificate": certificate(cluster.home, "one-ottla.streams.svc.cluster.local", 1), "users": {"admin": "of-admin"}}
     pods = StatefulSet(cluster, "one", SINGLE | SECURED, secrets)
     pod = pods.create(0)
-    expect(pod.process.wait(TIMEOUT_SECONDS) == 2 and "has no key node" in pod.log(), f"an incomplete secret gives: {pod.log()}")
+    expect(pod.exits_with(2) and "has no key node" in pod.log(), f"an incomplete secret gives: {pod.log()}")
 
     pods.apply(SINGLE | {"tls": SECURED["tls"], "config": QUICK, "clusterId": EVERYTHING["clusterId"]})
     pods.start()
@@ -316,7 +316,7 @@ def the_store_and_the_backup_key_come_from_a_secret(cluster: Cluster) -> None:
     lines = pod.shell("cat /run/ottla/server.properties").splitlines()
     for line in ("ottla.tier.option.endpoint=http://127.0.0.1:9644", r"ottla.backup.key=0123456789\\abcdefghij\nnode.id=7 hidden-key"):
         expect(line in lines, f"server.properties lacks {line}")
-    expect("hidden-" not in pod.log(), "the log has a secret")
+    cluster.teardown.add_secrets("hidden-key")
 
 
 def the_values_may_have_variables_providers_mechanisms_and_any_user(cluster):

@@ -103,6 +103,7 @@ class Network:
         for file, content in (files or {}).items():
             (path / f".{file}").write_bytes(content.read_bytes() if isinstance(content, Path) else content.encode())
             (path / f".{file}").rename(path / file)
+            self.cluster.teardown.add_settings(f"{file}={(path / file).read_text(errors='replace')}")
         return path
 
     def volume(self, name):
@@ -121,6 +122,7 @@ class Container:
     def __init__(self, network, name, variables=None, mounts=None, ports=None, user=None, is_read_only=False):
         """`mounts` maps paths in the container to directories, and `ports` maps ports of localhost to the container's."""
         self.name, self.network, self.process = name, network, None
+        self.teardown = network.cluster.teardown
         number = next(numbers)
         self.address, self.root = f"10.78.{network.number}.{number}", network.home / f"root-{number}"
         self.log_path = network.cluster.home / f"{name}.log"
@@ -136,7 +138,7 @@ class Container:
         # This process keeps the network namespace while the container restarts.
         keeper = subprocess.Popen(["unshare", "--net", "sh", "-c", "echo; read -r _"], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         network.cluster.defer(keeper.kill)
-        network.cluster.defer(self.kill)
+        network.cluster.defer(self.end, before_kill=True)
         expect(keeper.stdout.readline(), f"the network namespace of {name} could not be made")
         enter = ["nsenter", "--target", str(keeper.pid), "--net"]
         ip(f"link add port{number} type veth peer name eth0 netns {keeper.pid}", f"link set port{number} master {network.bridge} up")
@@ -149,6 +151,7 @@ class Container:
         uid, gid = map(str, user or next(fields[2:4] for fields in users if fields[2] == settings["User"]))
         expect(uid != "0", "the container runs as root")
         variables = dict(text.split("=", 1) for text in settings["Env"]) | {"HOSTNAME": name} | NODE_VARIABLES | (variables or {})
+        self.teardown.add_settings(*(f"{key}={value}" for key, value in variables.items()))
         self.sandbox = [
             *enter, *(["--setuid", uid, "--setgid", gid] if is_real_root() else []),
             "bwrap", "--unshare-user", "--uid", uid, "--gid", gid, "--unshare-pid", "--as-pid-1", "--unshare-uts", "--hostname", name,
@@ -159,13 +162,21 @@ class Container:
         ]
 
     def start(self, command=None, keeps_stderr=True):
-        with open(self.log_path, "ab") as log:
-            # An engine lets the container's user open its own output again.
-            os.fchmod(log.fileno(), 0o666)
-            self.log_start = log.tell()
-            self.process = subprocess.Popen([*self.sandbox, *(command or image_settings()["Cmd"])], stdin=subprocess.DEVNULL,
-                                            stdout=log, stderr=log if keeps_stderr else subprocess.DEVNULL)
+        # An engine lets the container's user open its own output again.
+        self.log_path.touch()
+        self.log_path.chmod(0o666)
+        self.log_start = self.log_path.stat().st_size
+
+        errors_path = self.log_path if keeps_stderr else self.log_path.with_suffix(".stderr.log")
+        with open(errors_path, "ab") as errors:
+            self.process = self.teardown.start(self.name, [*self.sandbox, *(command or image_settings()["Cmd"])], self.log_path, stderr=errors)
+        self.teardown.watch(errors_path, self.name)
         return self
+
+    def exits_with(self, code):
+        """Declares that the container ends by itself, waits for that, and returns whether it has this exit code."""
+        self.process.expect_exit(code)
+        return self.process.wait(TIMEOUT_SECONDS) == code
 
     def attempt(self, *command):
         """Runs another process with the container's files, variables and network."""
@@ -208,12 +219,16 @@ class Container:
 
     def stop(self):
         self.send(signal.SIGTERM)
-        expect(self.process.wait(TIMEOUT_SECONDS) == 0, f"{self.name} has not stopped cleanly: {self.log()[-800:]}")
+        expect(self.exits_with(0), f"{self.name} has not stopped cleanly: {self.log()[-800:]}")
 
     def kill(self):
+        self.network.cluster.may_set_aside = True
+        self.end()
+
+    def end(self):
         if self.process and self.process.poll() is None:
             self.send(signal.SIGKILL)
-            self.process.wait(TIMEOUT_SECONDS)
+            self.exits_with(128 + signal.SIGKILL)
 
 
 def publish(port, target):

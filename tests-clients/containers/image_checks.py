@@ -144,7 +144,7 @@ def an_init_container_waits_for_the_broker(cluster):
     init.start(["sh", "-c", f"{topics} --create --topic orders --partitions 6"])
     init.wait_until(lambda: "waiting for a broker" in init.log(), "waits")
     node.start(["/__cacert_entrypoint.sh", *image_settings()["Cmd"]])
-    expect(init.process.wait(TIMEOUT_SECONDS) == 0, f"the init container has failed: {init.log()}")
+    expect(init.exits_with(0), f"the init container has failed: {init.log()}")
     expect(re.search(r"orders +6 ", node.shell("ottla topic list -b broker:19092")), "the topic lacks its partitions")
 
 
@@ -264,6 +264,7 @@ def the_plaintext_example_works_with_the_usual_health_checks(cluster):
 
 
 def the_ssl_example_works(cluster):
+    cluster.teardown.add_secrets("storepass")
     network = Network(cluster)
     secrets = network.directory("secrets", {"keystore.jks": STORES / "keytool.jks", "truststore.jks": STORES / "keytool-trust.jks",
                                             "store_creds": "storepass\n", "key_creds": "keypass\n"})

@@ -39,6 +39,7 @@ class StatefulSet:
         self.network, self.release, self.zones = Network(cluster), release, zones or {}
         self.pods, self.hooks = {}, {}
         self.secrets = {name: self.network.directory(name, files) for name, files in (secrets or {}).items()}
+        cluster.teardown.add_secrets(*(secrets or {}).get("users", {}).values())
         self.apply(values)
 
     def apply(self, values):

@@ -23,6 +23,7 @@ from hosts import HERE, Hosts, enter_own_network
 from harness.broker import Kafka, Ottla, new_cluster_id
 from harness.cache import Cache
 from harness.cluster import AWAY_SECONDS, BROKERS
+from harness.teardown import FORGOTTEN_LEADERSHIP, SET_ASIDE
 
 ROOT = HERE.parent.parent
 TOPIC, PARTITIONS = "letters", 6
@@ -85,6 +86,7 @@ def restart_each(hosts):
 
 
 def lose_disk(victim):
+    victim.teardown.expect_errors(FORGOTTEN_LEADERSHIP, node=victim.home.name)
     victim.kill()
     shutil.rmtree(victim.data)
     victim.start()
@@ -98,6 +100,7 @@ def spoil_disk(victim, hosts):
     admin = AdminClient({"bootstrap.servers": hosts.bootstrap})
     partitions = admin.list_topics(TOPIC, 30).topics[TOPIC].partitions
     preferred = next(number for number, one in partitions.items() if one.replicas[0] == hosts.brokers.index(victim))
+    victim.teardown.expect_errors("records on the disk are damaged", "records cannot be read", *SET_ASIDE, node=victim.home.name)
     victim.stop()  # Stopped, not killed: after a kill the journal would repair the record.
     segment = min(victim.data.glob(f"{TOPIC}-{preferred}.*/*.log"))
     with segment.open("r+b") as file:

@@ -132,9 +132,6 @@ def main():
     try:
         wrong = grow(cluster, classes, tools, given.home)
     finally:
-        for broker in cluster.brokers:
-            if broker.process and broker.process.poll() is None:
-                broker.kill()
         network.end()
     what = "one broker becomes three and dies, and nothing is lost"
     print(f"not ok - {what}: {'; '.join(wrong[:20])}" if wrong else f"ok - {what}")

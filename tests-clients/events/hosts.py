@@ -11,6 +11,7 @@ HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent))
 
 from harness.cluster import BROKERS, REPLICATED, Cluster  # noqa: E402
+from harness.teardown import Teardown  # noqa: E402
 
 NETWORK = "10.77.0"
 PORT, CONTROLLER_PORT, HTTP_PORT = 9092, 9093, 8080
@@ -65,6 +66,7 @@ class Network:
         ip("link", "add", "switch", "type", "bridge")
         ip("address", "add", f"{NETWORK}.254/24", "dev", "switch")
         ip("link", "set", "switch", "up")
+        self.teardown = Teardown()
         self.hosts = [Host(number) for number in range(BROKERS)]
 
     def broker(self, number, make, home, properties):
@@ -76,11 +78,13 @@ class Network:
             "listeners": f"{client},CONTROLLER://{host.address}:{CONTROLLER_PORT}"}, PORT)
         broker.host, broker.inside, broker.bootstrap = host.address, host.inside, f"{host.address}:{PORT}"
         broker.http = broker.http and f"{host.address}:{HTTP_PORT}"
+        broker.teardown = self.teardown
         return broker
 
     def end(self):
         for host in self.hosts:
             host.end()
+        self.teardown.check()
 
 
 class Hosts(Cluster):
@@ -96,5 +100,4 @@ class Hosts(Cluster):
         return self.network.hosts[self.brokers.index(broker)]
 
     def end(self):
-        self.kill()
         self.network.end()

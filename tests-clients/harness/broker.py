@@ -14,6 +14,9 @@ import tempfile
 import time
 from pathlib import Path
 
+from .node_slots import WEIGHTS
+from .teardown import SET_ASIDE, Teardown
+
 # As long as a start takes on a busy machine. A broker that has exited is noticed at once.
 READY_SECONDS_MAX = 180
 READY_LOOK_SECONDS = 0.05
@@ -116,6 +119,8 @@ class Broker:
         self.port = port or free_port()
         self.bootstrap = f"{self.host}:{self.port}"
         self.process = None
+        # A test with several brokers gives them all the same one before they start.
+        self.teardown = Teardown()
         self.brokers = [self]
         home.mkdir(parents=True)
         controller = free_port()
@@ -147,10 +152,8 @@ class Broker:
         self.wait_until_ready()
 
     def launch(self):
-        with open(self.home / "broker.log", "ab") as log:
-            self.process = subprocess.Popen(
-                [*self.inside, *self.command()], stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                env=os.environ | self.environment)
+        self.process = self.teardown.start(self.home.name, [*self.inside, *self.command()], self.home / "broker.log",
+                                           is_judged=self.name == "ottla", slots=WEIGHTS[self.name], env=os.environ | self.environment)
 
     def wait_until_ready(self):
         deadline = time.monotonic() + READY_SECONDS_MAX
@@ -175,6 +178,8 @@ class Broker:
 
     def kill(self):
         """SIGKILL: data that the process has written stays in the page cache, everything else is lost."""
+        # On a busy machine the ISR may have shrunk to this broker, which cannot know afterwards what was committed.
+        self.teardown.expect_errors(*SET_ASIDE)
         self.process.kill()
         self.process.wait()
 

@@ -15,6 +15,7 @@ class Packages(OurProgram):
     version = "2.16.1"
     language = "Python"
     needs_broker = False
+    own_nodes = 4
 
     def __init__(self, name, program, exercises, tools, seconds_max=300, needs_root=False):
         self.name, self.program, self.exercises = name, program, exercises

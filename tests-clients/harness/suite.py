@@ -2,13 +2,18 @@
 
 import os
 import subprocess
+import threading
 from dataclasses import dataclass
 from pathlib import Path
 
 from . import canaries, results
 from .broker import Broker
 from .cache import HERE, Cache
+from .cluster import BROKERS
+from .node_slots import WAITING_FILE, WEIGHTS
 from .results import FAILED, Check, NotApplicable
+
+WAITS_FOR_SLOTS = "waits-for-slots"
 
 
 @dataclass
@@ -33,6 +38,7 @@ class Run:
             "NOT_RUN": ",".join(self.excused.left_out()),
             "PASSWORD": canaries.PASSWORD,
             "PYTHONPATH": str(HERE / "python"),
+            WAITING_FILE: str(self.home / WAITS_FOR_SLOTS),
         }
         if self.broker:
             variables |= {
@@ -53,13 +59,25 @@ class Run:
             process = subprocess.Popen([str(part) for part in command], stdin=subprocess.DEVNULL, stdout=out,
                                        stderr=subprocess.STDOUT, cwd=cwd, env=self.environment(**environment),
                                        start_new_session=True)
-            try:
-                code = process.wait(seconds_max)
-            except subprocess.TimeoutExpired:
+            if self.ends_in_time(process, seconds_max):
+                code = process.returncode
+            else:
                 os.killpg(process.pid, 9)
                 process.wait()
                 code = f"killed after {seconds_max} s"
         return log.read_text(errors="replace"), code
+
+    def ends_in_time(self, process, seconds_max):
+        """The seconds in which the program only waits for slots do not count."""
+        # `wait` with a timeout would poll.
+        waiter = threading.Thread(target=process.wait, daemon=True)
+        waiter.start()
+        seconds = 0
+        while waiter.is_alive() and seconds < seconds_max:
+            waiter.join(1)
+            if not (self.home / WAITS_FOR_SLOTS).exists():
+                seconds += 1
+        return not waiter.is_alive()
 
 
 class Suite:
@@ -71,10 +89,20 @@ class Suite:
     waits_mostly = False
     # This is false for a suite whose program starts its nodes itself, or needs none.
     needs_broker = True
+    # How many nodes such a program runs at once, unless it reserves their slots itself, as `operations/nodes.py` does.
+    own_nodes = 0
+    # The harness's brokers may log the ERROR lines that contain one of these texts.
+    expected_errors = ()
     # The suite gets three brokers, and each kill or restart hits the next of them.
     is_for_clusters = False
     # The product of each broker, where Ottla is tested beside Apache Kafka. The first broker is the controller.
     products = ()
+
+    def slots(self, product):
+        if not self.needs_broker:
+            return self.own_nodes * WEIGHTS[product]
+        products = self.products or [product] * (BROKERS if self.is_for_clusters else 1)
+        return sum(WEIGHTS["kafka" if product == "kafka" else own] for own in products)
 
     def prepare(self, cache: Cache):
         """Fills the cache; raises NotHere when the machine lacks a runtime. Other processes may run the suite meanwhile."""

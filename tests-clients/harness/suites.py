@@ -88,6 +88,17 @@ class ConfluentKafkaOverCluster(ConfluentKafka):
         return [run.cache.with_python(), HERE / "python" / "cluster_checks.py"]
 
 
+class PlantedFaults(ConfluentKafka):
+    name = "teardown"
+    client, version, language = "both harnesses", "this checkout", "Python"
+    exercises = "a panic, an unexpected exit, an undeclared ERROR and a secret in a log each fail a test; the limit on nodes"
+    needs_broker = False
+    waits_mostly = True
+
+    def command(self, run):
+        return [run.cache.with_python(), HERE / "teardown" / "planted_faults.py", run.ottla, run.home]
+
+
 class KafkaPython(OurProgram):
     name = client = "kafka-python"
     properties = ONE_TASK_THREAD
@@ -829,6 +840,7 @@ class Events(OurProgram):
                  "stopped and cut off): what is acknowledged is there once, in order, and every reader is given it")
     seconds_max = 1800
     needs_broker = False
+    own_nodes = 3
     slice = "killed,order,disk,damaged"
 
     def prepare(self, cache):
@@ -863,7 +875,7 @@ class FlightsBesideKafka(FlightsSecured):
 
 
 SUITES = [suite() for suite in (Kcat, JavaClient, ShareGroups, ShareGroupsOverCluster, KafkaTools, ConfluentKafka, ConfluentKafkaOverCluster,
-                                RdkafkaOwn, RskafkaOwn,
+                                PlantedFaults, RdkafkaOwn, RskafkaOwn,
                                 KafkaPython, KafkaPythonOwn, Examples,
                                 KafkaJs, Platformatic, FranzGo, Sarama, Monitors, SchemaRegistry, Karapace, Connect,
                                 ConnectExactlyOnce, ConnectExactlyOnceOverCluster,

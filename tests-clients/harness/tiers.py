@@ -9,7 +9,7 @@ from .suite import Suite
 TIERS = ("test", "ci", "long")
 
 # These need only Python.
-TEST = {"confluent-kafka", "confluent-kafka-cluster"}
+TEST = {"confluent-kafka", "confluent-kafka-cluster", "teardown"}
 
 LONG = {
     # This starts Kafka seven times.

@@ -4,6 +4,7 @@ import base64
 import http.client
 import json
 import socket
+from contextlib import suppress
 from dataclasses import dataclass
 
 from confluent_kafka.admin import (
@@ -46,7 +47,9 @@ class Api:
         kind, secured = (http.client.HTTPSConnection, {"context": self.tls}) if self.tls else (http.client.HTTPConnection, {})
         connection = kind(self.node.host, self.port, timeout=TIMEOUT_SECONDS, source_address=self.source, **secured)
         path = path if path.startswith("/") else f"/api/v1/{path}"
-        connection.request(method, path, body, {"Connection": "close"} | self.headers | (headers or {}))
+        headers = {"Connection": "close"} | self.headers | (headers or {})
+        self.node.cluster.teardown.add_secrets(*credentials_in(headers))
+        connection.request(method, path, body, headers)
         return connection.getresponse()
 
     def request(self, method, path, body=None, headers=None):
@@ -80,6 +83,16 @@ class Api:
         return opened
 
 
+def credentials_in(headers):
+    """The cookie, the token or the password of a request."""
+    yield headers.get("Cookie", "").partition("=")[2]
+    scheme, _, credentials = headers.get("Authorization", "").partition(" ")
+    yield credentials
+    if scheme == "Basic":
+        with suppress(ValueError):
+            yield base64.b64decode(credentials).decode().partition(":")[2]
+
+
 def basic(user, password=None):
     return {"Authorization": "Basic " + base64.b64encode(f"{user}:{password or f'{user}-secret'}".encode()).decode()}
 
@@ -110,6 +123,7 @@ def start(node, keys=None, protocol=None):
 
 
 def set_password(cluster, user, password, mechanism=ScramMechanism.SCRAM_SHA_512):
+    cluster.teardown.add_secrets(password)
     admin = cluster.admin()
     change = UserScramCredentialUpsertion(user, ScramCredentialInfo(mechanism, 4096), password.encode())
     admin.alter_user_scram_credentials([change])[user].result(TIMEOUT_SECONDS)

@@ -59,6 +59,7 @@ def password_of(user, password):
 
 
 def providers_give_values_to_nodes_and_commands_but_not_to_clients(cluster):
+    cluster.teardown.add_secrets("s3cret")
     secrets = cluster.home / "secrets"
     secrets.mkdir()
     (secrets / "rack.id").write_text("zone-a\n")
@@ -95,16 +96,16 @@ def providers_give_values_to_nodes_and_commands_but_not_to_clients(cluster):
         expect(isinstance(error, KafkaException) and "at runtime" in str(error) and "s3cret" not in str(error), f"{key}: {error}")
     [described] = admin.describe_configs([ConfigResource("broker", "1")]).values()
     values = {key: entry.value for key, entry in described.result(TIMEOUT_SECONDS).items()}
-    expect(values["broker.rack"] == "zone-a" and "s3cret" not in f"{values}{node.log(all_starts=True)}", "a secret is shown")
+    expect(values["broker.rack"] == "zone-a" and "s3cret" not in str(values), "a secret is shown")
 
 
 def a_jaas_file_serves_clients_nodes_and_commands(cluster):
     jaas = cluster.home / "jaas.conf"
     jaas.write_text(f"""// Both listeners use the general section.
         KafkaServer {{
-            {PLAIN} required username="node" password="one" user_node="one" user_alice="two";
+            {PLAIN} required username="node" password="secret-1" user_node="secret-1" user_alice="secret-2";
         }};
-        KafkaClient {{ {PLAIN} required username="alice" password="two"; }};""")
+        KafkaClient {{ {PLAIN} required username="alice" password="secret-2"; }};""")
     options = {"KAFKA_OPTS": f"-Xmx1g -Djava.security.auth.login.config={jaas}"}
     cluster.keys = SASL | {"listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
                            "sasl.mechanism.controller.protocol": "PLAIN", "min.insync.replicas": 3}
@@ -112,16 +113,16 @@ def a_jaas_file_serves_clients_nodes_and_commands(cluster):
         node.wait_until_ready()
     create = ("topic", "create", "letters", "--if-not-exists")
     wait_until(lambda: command(cluster, SASL_CLIENT, create, options).returncode == 0, "the topic is created")
-    cluster.produce("letters", 3, config=password_of("alice", "two"))
-    fails(command(cluster, password_of("alice", "one"), variables=options), "Invalid username or password")
+    cluster.produce("letters", 3, config=password_of("alice", "secret-2"))
+    fails(command(cluster, password_of("alice", "secret-1"), variables=options), "Invalid username or password")
     jaas.unlink()
     fails(command(cluster, SASL_CLIENT, variables=options), f"{jaas} (variable KAFKA_OPTS) cannot be read")
 
 
 def a_variable_may_have_several_lines(cluster):
-    value = f'{PLAIN} required \\\n  user_alice="one" \\\n  user_bob="two";\n'
+    value = f'{PLAIN} required \\\n  user_alice="secret-1" \\\n  user_bob="secret-2";\n'
     single_node(cluster, SASL).start(environment={"KAFKA_LISTENER_NAME_PLAINTEXT_PLAIN_SASL_JAAS_CONFIG": value}).wait_until_ready()
-    succeeds(command(cluster, password_of("bob", "two")))
+    succeeds(command(cluster, password_of("bob", "secret-2")))
 
 
 def commands_read_librdkafkas_names_for_tls(cluster):
@@ -168,16 +169,16 @@ def kafkas_own_classes_are_accepted(cluster):
         "group.share.assignors": f"{group}.assignor.SimpleAssignor",
         "group.streams.assignors": f"{group}.streams.assignor.StickyTaskAssignor",
     }
-    users = {JAAS_KEY: f'{PLAIN} required user_alice="one" user_bob="two";', "super.users": "User:alice;User:ANONYMOUS"}
+    users = {JAAS_KEY: f'{PLAIN} required user_alice="secret-1" user_bob="secret-2";', "super.users": "User:alice;User:ANONYMOUS"}
     node = single_node(cluster, SASL | classes | only_assignors | users).start()
     node.wait_until_ready()
     expect(not [key for key in classes if key in node.log()] and "class" not in node.get()[1], node.log())
-    succeeds(command(cluster, password_of("alice", "one"), ("topic", "create", "letters")))
-    fails(command(cluster, password_of("bob", "two"), ("topic", "describe", "letters")), "TOPIC_AUTHORIZATION_FAILED")
+    succeeds(command(cluster, password_of("alice", "secret-1"), ("topic", "create", "letters")))
+    fails(command(cluster, password_of("bob", "secret-2"), ("topic", "describe", "letters")), "TOPIC_AUTHORIZATION_FAILED")
 
 
 def a_foreign_class_stops_a_new_node_and_is_an_error_on_an_existing_one(cluster):
-    node = single_node(cluster, SASL | {JAAS_KEY: f'{PLAIN} required user_alice="one";'})
+    node = single_node(cluster, SASL | {JAAS_KEY: f'{PLAIN} required user_alice="secret-1";'})
     keys = ["sasl.client.callback.handler.class", "sasl.login.callback.handler.class", "sasl.login.class",
             "sasl.oauthbearer.jwt.retriever.class", "sasl.oauthbearer.jwt.validator.class", "sasl.server.callback.handler.class",
             "security.providers", "ssl.engine.factory.class", "listener.name.controller.principal.builder.class",
@@ -189,12 +190,13 @@ def a_foreign_class_stops_a_new_node_and_is_an_error_on_an_existing_one(cluster)
     node.start().wait_until_ready()
     node.stop()
     expect_equal(node.start({"principal.builder.class": "com.example.Own"}).wait_for_exit(), 2, "the exit code")
+    node.expect_errors("This node runs without the class only because it has run before")
     node.keys = dict.fromkeys(keys, "com.example.Own")
     node.start().wait_until_ready()
     errors = [line for line in node.log().splitlines() if "ERROR" in line]
     for key in keys:
         expect(any(f" {key}=" in line for line in errors) and f" {key}=" in node.get()[1], f"{key}: {errors}, {node.get()}")
-    succeeds(command(cluster, password_of("alice", "one")))
+    succeeds(command(cluster, password_of("alice", "secret-1")))
 
 
 if __name__ == "__main__":

@@ -47,7 +47,6 @@ def a_stopped_broker_is_not_waited_for(cluster):
     stopped = cluster[cluster.active_controller() % 3 + 1]
     written = cluster.produce("letters", 100)
     expect_equal(stopped.stop(), 0, "the exit code")
-    expect("ERROR" not in stopped.log(), f"a clean stop has logged an error: {stopped.log()[-400:]}")
     admin = cluster.admin()
     admin.create_topics([NewTopic("meanwhile", 3, 3)])["meanwhile"].result(TIMEOUT_SECONDS)
     stopped.start().wait_until_ready(IN_SYNC)
@@ -126,6 +125,7 @@ def a_replaced_broker_is_not_ready(cluster):
     cluster.start_all({"broker.session.timeout.ms": 4000, "broker.heartbeat.interval.ms": 500})
     cluster[2].start().wait_until_ready()
     cluster[2].signal(signal.SIGSTOP)
+    cluster[2].expect_errors("another process has registered with this node's id")
     cluster[3].start({"node.id": 2}).wait_until_ready()
     cluster[2].signal(signal.SIGCONT)
     wait_for_readiness(cluster[2], 503, "has replaced this broker")

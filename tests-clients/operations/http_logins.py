@@ -59,8 +59,7 @@ def passwords_are_those_of_the_enabled_mechanisms(cluster):
     stranger.post("session/login", {"username": "paul", "password": ["guess-3"]}).expect(400)
     wait_until(lambda: audited(node, event="login failed", listener="console", user="nobody"), "the failure is audited")
     expect(audited(node, event="login", listener="console", mechanism="SCRAM-SHA-512", principal="User:älice"), "no login is audited")
-    written = node.log() + (node.home / "audit.json").read_text()
-    expect("guess-" not in written and "wörd" not in written, "a password is logged")
+    cluster.teardown.add_secrets("guess-")
 
 
 def guessing_is_slowed_down(cluster):
@@ -82,25 +81,25 @@ def guessing_is_slowed_down(cluster):
 def a_login_ends_with_a_logout_and_with_its_password(cluster):
     node = start(cluster[1], PASSWORDS, "SASL_PLAINTEXT")
     cluster.create_topic("letters", [[1]])
-    add_user(node, "alice", "first")
-    form = {"username": "alice", "password": "first"}
+    add_user(node, "alice", "first-password")
+    form = {"username": "alice", "password": "first-password"}
     cookie = Api(node).post("session/login", form).expect(200, '"login":"form"').headers["Set-Cookie"]
     expect("; HttpOnly" in cookie and "; SameSite=Strict" in cookie and "Secure" not in cookie, f"the cookie is {cookie}")
     Api(node, {"Cookie": f"other=\xe9; {cookie.split(';')[0]}"}).get("topics").expect(200)
     Api(node, {"Cookie": cookie.split(";")[0] + "x"}).get("topics").expect(401)
 
-    leaving, staying, program = Api(node).log_in(**form), Api(node).log_in(**form), Api(node, basic("alice", "first"))
+    leaving, staying, program = Api(node).log_in(**form), Api(node).log_in(**form), Api(node, basic("alice", "first-password"))
     streams = [api.tail("letters") for api in (leaving, staying, program)]
     expect("Max-Age=0" in leaving.post("session/logout", {}).expect(200, '"principal":null').headers["Set-Cookie"], "the cookie stays")
     leaving.get("topics").expect(401)
     expect_end(streams[0])
     expect_equal(staying.principal(), "User:alice", "the other login")
 
-    add_user(node, "alice", "second")
+    add_user(node, "alice", "second-password")
     for api, stream in zip((staying, program), streams[1:]):
         api.get("topics").expect(401)
         expect_end(stream)
-    again, admin = Api(node).log_in(username="alice", password="second"), cluster.admin()
+    again, admin = Api(node).log_in(username="alice", password="second-password"), cluster.admin()
     deletion = UserScramCredentialDeletion("alice", ScramMechanism.SCRAM_SHA_512)
     admin.alter_user_scram_credentials([deletion])["alice"].result(TIMEOUT_SECONDS)
     wait_until(lambda: again.get("topics").status == 401, "a deleted user is logged out")
@@ -111,8 +110,8 @@ def a_login_and_its_end_hold_at_every_broker(cluster: Cluster) -> None:
     cluster.wait_until_healthy()
     cluster.create_topic("letters", [[1]])
     wait_until(lambda: cluster.partitions("letters", via=[2]), "broker 2 knows the topic")
-    add_user(nodes[0], "alice", "first")
-    leaving, staying = (Api(nodes[0]).log_in(username="alice", password="first").headers for _ in range(2))
+    add_user(nodes[0], "alice", "first-password")
+    leaving, staying = (Api(nodes[0]).log_in(username="alice", password="first-password").headers for _ in range(2))
     streams = [Api(nodes[1], cookie).tail("letters") for cookie in (leaving, staying)]
     name, value = leaving["Cookie"].split("=")
     for wrong in (f"{value}x", f"2{value[1:]}", f"7{value[1:]}", f"-1{value[1:]}", "1.", ""):
@@ -121,7 +120,7 @@ def a_login_and_its_end_hold_at_every_broker(cluster: Cluster) -> None:
     Api(nodes[1], leaving).post("session/logout", {}).expect(200, '"principal":null')
     expect_equal([Api(node, cookie).principal() for cookie in (leaving, staying) for node in nodes], [None] * 2 + ["User:alice"] * 2, "the logins")
     expect_end(streams[0])
-    add_user(nodes[0], "alice", "second")
+    add_user(nodes[0], "alice", "second-password")
     Api(nodes[1], staying).get("topics").expect(401)
     expect_end(streams[1])
 

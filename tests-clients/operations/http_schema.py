@@ -47,7 +47,6 @@ def check(cluster, config, *options):
     print("".join(f"# {line}\n" for line in (done.stdout + done.stderr).splitlines()), end="")
     expect(done.returncode == 0, "schemathesis has found faults")
     node.expect_running()
-    expect("panicked" not in node.log(), "a handler has panicked")
 
 
 def all_routes_take_any_arguments(cluster):

@@ -50,9 +50,7 @@ def a_browser_logs_in_behind_nginx_beside_a_second_cluster(cluster: Cluster) -> 
     """kafbat/kafka-ui#1893, provectus/kafka-ui#4055 and #4127, grafana#17925, akhq#2013."""
     site = f"http://{cluster.host(9)}:{PORT}"
     provider = Provider(cluster, redirectUris=[f"{site}/prod/", f"{site}/staging/"], groups=300)
-    (cluster.home / "staging").mkdir()
-    staging = Cluster(cluster.binary, cluster.home / "staging")
-    cluster.defer(staging.close)
+    staging = cluster.another("staging")
     prod = [start_one(cluster, provider, ACLS, node_id) for node_id in (1, 2)]
     load_balancer({"prod": prod, "staging": [start_one(staging, provider)]})
     cluster.wait_until_healthy()
@@ -93,8 +91,7 @@ def a_code_is_worth_one_login_to_the_browser_that_has_asked_for_it(cluster: Clus
     api.post("session/oidc/finish", first).expect(401, "invalid_grant")
     wait_until(lambda: len(audited(node, event="login failed", listener="console", mechanism="OpenID Connect")) >= 2, "failures are audited")
     expect(audited(node, event="login", mechanism="OpenID Connect", principal=ALICE), "the login is not audited")
-    written = node.log() + (node.home / "audit.json").read_text()
-    expect(not any(secret in written for secret in (SECRET, first["code"], first["verifier"], "eyJ")), "a secret is logged")
+    cluster.teardown.add_secrets(first["code"], first["verifier"])
 
 
 def a_login_lasts_as_long_as_the_provider_gives_tokens(cluster: Cluster) -> None:
@@ -198,7 +195,7 @@ def each_mistake_is_named(cluster: Cluster) -> None:
         ({"ottla.console.trusted.proxies": "proxy.example.com"}, "IP addresses or CIDR ranges"),
     ]:
         node.start(provider.keys() | {"ottla.console.security.listener.name": None} | keys)
-        expect(node.wait_for_exit() != 0 and text in node.log() and SECRET not in node.log(), f"{keys} gives {node.log()}")
+        expect(node.wait_for_exit() != 0 and text in node.log(), f"{keys} gives {node.log()}")
 
 
 @needs("separate", "2-dirs")

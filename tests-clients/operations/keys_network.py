@@ -24,7 +24,7 @@ STORES = ROOT / "crates/tls/tests/stores"
 EXTRA_PORT, OTHER_PORT = 21094, 21095
 API_VERSIONS, SASL_HANDSHAKE, SASL_AUTHENTICATE, DESCRIBE_ACLS = 18, 17, 36, 29
 CLUSTER_AUTHORIZATION_FAILED = 31
-PLAIN_USERS = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="secret";'
+PLAIN_USERS = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="alice-secret";'
 
 
 def start_alone(cluster, keys=None):
@@ -119,15 +119,15 @@ def an_added_listener_is_protected_and_outlasts_a_restart(cluster):
         wait_until(lambda: is_open(node, EXTRA_PORT), "the listener is open")
         with connect(node, EXTRA_PORT) as anonymous, connect(node, EXTRA_PORT) as guesser, connect(node, EXTRA_PORT) as alice:
             expect_equal(describe_acls(anonymous), None, "the response without authentication")
-            expect(not authenticates(guesser, "wrong") and authenticates(alice, "secret"), "the passwords are not checked")
+            expect(not authenticates(guesser, "wrong") and authenticates(alice, "alice-secret"), "the passwords are not checked")
             expect_equal(describe_acls(alice), CLUSTER_AUTHORIZATION_FAILED, "the response without an ACL")
             expect(node.metric("kafka_server_socket_server_metrics_connection_count", 'listener="EXTRA"'), "the listener has no metrics")
         if restarts:
             node.stop()
             node.start().wait_until_ready()
-    expect_refused(node, {users: PLAIN_USERS.replace("secret", "new")}, "existing listener")
+    expect_refused(node, {users: PLAIN_USERS.replace("alice-secret", "new")}, "existing listener")
     expect_refused(node, listener_configs(node, EXTRA=("PLAINTEXT", EXTRA_PORT)), "Security protocol cannot be updated")
-    expect("secret" not in node.log(all_starts=True), "the log has the password")
+    cluster.teardown.add_settings(PLAIN_USERS)
 
 
 def an_added_tls_listener_keeps_asking_for_certificates(cluster):
@@ -186,6 +186,7 @@ def a_listener_that_is_not_advertised_is_moved_and_removed(cluster):
 
 def a_port_that_is_taken_is_reported_until_it_is_free(cluster):
     node, problem = start_alone(cluster), "cannot listen on EXTRA://"
+    node.expect_errors(problem)
     with socket.create_server((node.host, EXTRA_PORT)):
         alter(node, listener_configs(node, EXTRA=("PLAINTEXT", EXTRA_PORT), OTHER=("PLAINTEXT", OTHER_PORT))
               | {"listener.name.other.max.connections": "1"})

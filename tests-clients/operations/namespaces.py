@@ -56,6 +56,7 @@ def hosts(cluster, *names):
 class Host:
     def __init__(self, cluster, name, addresses, switch):
         self.name, self.home, self.process = name, cluster.home / name, None
+        self.teardown = cluster.teardown
         self.make_files(addresses)
         # Clients keep the machine's /var/lib, since Kafka's jars may be there.
         arguments = [self.home, cluster.binary, f"container-of-{name}", "" if name == "client" else "own /var/lib"]
@@ -102,8 +103,9 @@ class Host:
         return done.stdout + done.stderr
 
     def start(self, command):
-        with open(self.home / "node.log", "ab") as log:
-            self.process = subprocess.Popen(self.shell(command), stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        files = (path for path in self.file("/etc/ottla").rglob("*") if path.suffix in (".pem", ".properties"))
+        self.teardown.add_settings(*(path.read_text() for path in files))
+        self.process = self.teardown.start(self.name, self.shell(command), self.home / "node.log")
 
     def stop(self):
         self.process.terminate()
@@ -133,6 +135,5 @@ class Host:
             connection.close()
 
     def end(self):
-        for process in filter(None, (self.process, self.keeper)):
-            process.kill()
-            process.wait()
+        self.keeper.kill()
+        self.keeper.wait()

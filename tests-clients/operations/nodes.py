@@ -15,6 +15,8 @@ A test file has scenarios. Each is a function that gets a `Cluster` of its own, 
 `python FILE [--ottla-binary PATH] [--full] [--seed N] [WORD..]` runs the scenarios whose names contain one of the words, or all. The files of
 a scenario that has failed are kept.
 
+A scenario also fails if `harness/teardown.py` finds a fault. It declares errors with `expect_errors`, and an exit with `wait_for_exit`.
+
 Each cluster has a shape, as `shapes.py` describes. It follows from the scenario's name and the seed, which is 0, or random with `--full`.
 The variable OTTLA_SHAPE, such as `colocated,3-dirs`, forces its words on each scenario that can work with them. A failure prints the
 value that repeats its shape.
@@ -54,6 +56,8 @@ from shapes import Shape
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 
 from harness.broker import ANY_DISK, TASK_THREADS
+from harness.node_process import REFUSALS
+from harness.teardown import FORGOTTEN_LEADERSHIP, SET_ASIDE, STRAY_LOG, Teardown
 
 ROOT = Path(__file__).resolve().parents[2]
 # The ports are below the range from which the kernel chooses those of outgoing connections.
@@ -100,8 +104,12 @@ def wait_until(condition, what, seconds=TIMEOUT_SECONDS):
 class Node:
     """One node. A change of `keys`, `environment`, `binary` or `host` takes effect at its next start."""
 
+    # How much the node counts towards the limit of `harness/node_slots.py`.
+    slots = 1
+
     def __init__(self, cluster, node_id):
         self.cluster, self.id = cluster, node_id
+        self.name = f"node {node_id}{cluster.name_suffix}"
         self.host, self.http_port, self.console_port = cluster.host(node_id), HTTP_PORT, CONSOLE_PORT
         if cluster.shape.controllers == "colocated" and node_id in CONTROLLERS_APART:
             self.host = cluster.host(CONTROLLERS_APART.index(node_id) + 1)
@@ -162,11 +170,23 @@ class Node:
             self.cluster.may_set_aside = True
         self.write_config()
         variables = self.cluster.environment | self.environment
-        with self.cluster.lock, open(self._log_file, "ab") as log:
+
+        teardown = self.cluster.teardown
+        if not teardown.processes:
+            # The scenario may have chosen fewer nodes than its shape has.
+            teardown.slots.shrink(self.cluster.first_slots)
+        with self.cluster.lock:
             expect(not self.cluster.is_closed, "the test was interrupted")
-            self._log_start = log.tell()
-            self.process = subprocess.Popen(self.command(), env=variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self._log_start = self._log_file.stat().st_size if self._log_file.exists() else 0
+            self.process = teardown.start(self.name, self.command(), self._log_file, self.is_judged(), self.slots, env=variables)
         return self
+
+    def expect_errors(self, *texts):
+        """Allows the ERROR lines of this node that contain one of the texts."""
+        self.cluster.teardown.expect_errors(*texts, node=self.name)
+
+    def is_judged(self) -> bool:
+        return not self.is_old()
 
     def is_old(self) -> bool:
         return str(self.binary) == os.environ.get("OTTLA_OLD")
@@ -177,7 +197,7 @@ class Node:
     def stop(self, number=signal.SIGTERM):
         """Sends a signal that ends the process, and returns its exit code."""
         self.signal(number)
-        return self.wait_for_exit()
+        return self.exit_code()
 
     def signal(self, number):
         """Sends a signal. After SIGSTOP it waits, since on a busy machine other threads run on until one has taken the signal."""
@@ -190,6 +210,11 @@ class Node:
             os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def wait_for_exit(self, seconds=TIMEOUT_SECONDS):
+        """Declares that the node refuses to start or to go on, and returns its exit code."""
+        self.process.expect_exit(*REFUSALS)
+        return self.exit_code(seconds)
+
+    def exit_code(self, seconds=TIMEOUT_SECONDS):
         try:
             return self.process.wait(seconds)
         except subprocess.TimeoutExpired:
@@ -231,6 +256,7 @@ class Node:
         """Gives the stopped node empty disks."""
         expect(not self.is_running(), f"the disk of node {self.id} is replaced while it runs")
         self.cluster.may_set_aside = True
+        self.expect_errors(FORGOTTEN_LEADERSHIP)
         shutil.rmtree(self.data)
         for directory in self.log_dirs:
             directory.mkdir(parents=True)
@@ -279,6 +305,9 @@ class Cluster:
         # The variables of all nodes and commands.
         self.environment = {}
         self.nodes = {}
+        self.teardown = Teardown()
+        # This tells the nodes of a second cluster from those of the first.
+        self.name_suffix = ""
         # Whether a partition may have lost its whole ISR, or a disk its data. Whatever injects such a fault sets this.
         self.may_set_aside = False
         # The nodes that were stopped cleanly since all replicas were last known to be in sync. Two may have been a whole ISR.
@@ -291,6 +320,19 @@ class Cluster:
         if node_id not in self.nodes:
             self.nodes[node_id] = self.node_type(self, node_id)
         return self.nodes[node_id]
+
+    def another(self, name, cluster_type=None):
+        """A second cluster, with addresses of its own. It ends with this one, in the same teardown."""
+        (self.home / name).mkdir()
+        other = (cluster_type or Cluster)(self.binary, self.home / name)
+        other.teardown = self.teardown
+        other.name_suffix = f" of {name}"
+        self.defer(other.close)
+        return other
+
+    def expect_errors(self, *texts):
+        """Allows the ERROR lines of any node that contain one of the texts."""
+        self.teardown.expect_errors(*texts)
 
     def host(self, number):
         """The address with this number, from 1 to 253. A node has that of its id until it is given another."""
@@ -316,6 +358,10 @@ class Cluster:
         """The ids of the voters, and of the brokers that the cluster begins with."""
         return sorted({*self.voters, *self.brokers})
 
+    @property
+    def first_slots(self):
+        return len({*self.first_nodes, *self.nodes}) * self.node_type.slots
+
     def running(self):
         return [node for node in self.nodes.values() if node.is_running()]
 
@@ -337,13 +383,14 @@ class Cluster:
         """Stops these nodes at the same time, and returns their exit codes."""
         for node_id in ids:
             self[node_id].signal(by)
-        return [self[node_id].wait_for_exit() for node_id in ids]
+        return [self[node_id].exit_code() for node_id in ids]
 
     def kill(self, *ids):
         self.stop(*ids, by=signal.SIGKILL)
 
     def run_ottla(self, *words, seconds=TIMEOUT_SECONDS):
         """Runs a command as it is given. The result has `returncode`, `stdout` and `stderr`."""
+        self.teardown.add_settings(*words)
         return subprocess.run([self.binary, *map(str, words)], env=self.environment, stdin=subprocess.DEVNULL, capture_output=True,
                               text=True, timeout=seconds, check=False)
 
@@ -471,11 +518,14 @@ class Cluster:
                 return
             self.is_closed = True
             clean_up(before_kill=True)
-            for node in self.running():
-                node.process.kill()
-                node.process.wait()
+            self.teardown.kill_all()
             clean_up(before_kill=False)
             self._reservation.close()
+            self.expect_errors(*self.errors_of_faults())
+
+    def errors_of_faults(self):
+        """The errors that the injected faults excuse without a declaration."""
+        return (*SET_ASIDE, STRAY_LOG) if self.may_set_aside else ()
 
 
 def reserve_network():
@@ -488,6 +538,21 @@ def reserve_network():
         except OSError:
             reservation.close()
     raise Failed(f"port {RESERVATION_PORT} is not free on any loopback address that was tried")
+
+
+def failure_of(scenario, cluster):
+    """Runs a scenario and its teardown. Returns why it has failed, or an empty text."""
+    reasons = []
+    cluster.teardown.slots.reserve(cluster.first_slots)
+    try:
+        scenario(cluster)
+    except Exception as error:  # noqa: BLE001 - Whatever is raised fails this scenario, and the others go on.
+        print(traceback.format_exc(), end="", flush=True)
+        reasons.append(" ".join((str(error) if isinstance(error, Failed) else repr(error)).split()) or repr(error))
+    finally:
+        cluster.close()
+        reasons += cluster.teardown.finish()
+    return "; ".join(reasons)
 
 
 def run(*scenarios, side_by_side=3, cluster_type=Cluster, all_need=()):
@@ -517,15 +582,9 @@ def run(*scenarios, side_by_side=3, cluster_type=Cluster, all_need=()):
         cluster = cluster_type(given.ottla_binary.resolve(), home, given.full)
         cluster.take_shape(shape)
         clusters.append(cluster)
-        try:
-            scenario(cluster)
-        except Exception as error:  # noqa: BLE001 - Whatever is raised fails this scenario, and the others go on.
-            reason = " ".join((str(error) if isinstance(error, Failed) else repr(error)).split())
-            details = f"{shape_of(cluster)}see {home}; {cluster.last_problems()}"
-            print(f"{traceback.format_exc()}not ok - {name}: {reason} ({details})\n", end="", flush=True)
+        if reason := failure_of(scenario, cluster):
+            print(f"not ok - {name}: {reason} ({shape_of(cluster)}see {home}; {cluster.last_problems()})\n", end="", flush=True)
             return False
-        finally:
-            cluster.close()
         shutil.rmtree(home)
         print(f"ok - {name}\n# {shape_of(cluster)}{time.monotonic() - started:.0f} s\n", end="", flush=True)
         return True

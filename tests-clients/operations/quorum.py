@@ -6,6 +6,13 @@ import time
 
 from nodes import expect, expect_equal, run, wait_until
 
+# Each error about metadata that differs from the leader's names this remedy.
+REJOIN = "`ottla quorum rejoin --config FILE`"
+# A node logs these after the cause, when it leaves the quorum and stops.
+LOG_ENDED = ("the metadata log has ended", "the metadata log has failed")
+# Restored controllers have lost records that another node knows.
+ROLLED_BACK = (REJOIN, "refuses this node's fetches of the metadata log")
+
 
 def voters(cluster, via=None):
     info = json.loads(cluster.ottla("cluster", "info", "-o", "json", via=via).stdout or "{}")
@@ -57,8 +64,10 @@ def a_node_with_more_committed_metadata_than_the_leader_names_a_remedy_that_work
     written, _ = roll_back_behind_a_new_topic(cluster)
     cluster.start(1, 3)
     cluster.active_controller()
+    cluster.expect_errors(*ROLLED_BACK)
+    cluster[2].expect_errors(*LOG_ENDED)
     cluster.start(2)
-    wait_for_log(cluster[2], "`ottla quorum rejoin --config FILE`")
+    wait_for_log(cluster[2], REJOIN)
     expect(cluster[2].wait_for_exit() != 0, "node 2 goes on")
     expect("which is truncated" not in cluster[2].log(), "node 2 announces a truncation that it then refuses")
     succeed(cluster.run_ottla("quorum", "rejoin", "--config", cluster[2].config))
@@ -80,8 +89,12 @@ def a_running_broker_with_more_metadata_than_restored_controllers_names_the_reme
     cluster.kill(*cluster.voters)
     for node, copy in copies.items():
         cluster[node].restore_data(copy)
+    cluster.expect_errors(*ROLLED_BACK)
+    cluster[4].expect_errors(*LOG_ENDED)
     cluster.start(*cluster.voters)
-    wait_for_log(cluster[4], "`ottla quorum rejoin --config FILE`")
+    wait_for_log(cluster[4], REJOIN)
+    # The broker may have stopped by itself already.
+    cluster[4].process.expect_exit(1)
     cluster[4].stop()
     succeed(cluster.run_ottla("quorum", "rejoin", "--config", cluster[4].config))
     cluster.start(4)
@@ -114,6 +127,7 @@ def the_first_node_of_a_grown_cluster_founds_no_second_one(cluster):
     # While its peers are down it cannot know of them, but it stops as soon as they are back.
     cluster.kill(1, 2, 3)
     cluster[1].wipe_data()
+    cluster[1].expect_errors("has formed a cluster of its own", *LOG_ENDED)
     cluster[1].start({"controller.quorum.fetch.timeout.ms": 1000}).wait_until_ready()
     cluster.start(2, 3)
     expect(cluster[1].wait_for_exit() != 0, "the second cluster goes on")
@@ -186,6 +200,7 @@ def recovery_restores_a_cluster_that_has_lost_two_of_three_disks(cluster):
     cluster.kill(1, 2, 3, 4)
     expect("What may be lost" in succeed(cluster.run_ottla(*recover, "--dry-run")), "the dry run does not say what may be lost")
     expect("ottla partition elect --all --unclean" in succeed(cluster.run_ottla(*recover)), "the next steps are missing")
+    cluster[4].expect_errors(REJOIN, *LOG_ENDED)
     cluster.start(1, 2, 3, 4)
     expect(cluster[4].wait_for_exit() != 0 and "`ottla quorum rejoin" in cluster[4].log(), "broker 4 goes on with its old metadata")
     succeed(cluster.run_ottla("quorum", "rejoin", "--config", cluster[4].config))

@@ -200,10 +200,7 @@ def only_dev_opens_the_ports_by_default_and_it_survives_taken_ones(cluster: Clus
 
     def dev(name: str, *options: str) -> tuple[dict[str, Any], str]:
         command = [cluster.binary, "dev", "--ready-json", f"--override=log.dirs={cluster.home / name}", *options]
-        with open(cluster.home / f"{name}.log", "w") as log:
-            process = subprocess.Popen(command, env=cluster.environment, stdout=subprocess.PIPE, stderr=log)
-        cluster.defer(process.wait)
-        cluster.defer(process.kill)
+        process = cluster.teardown.start(name, command, cluster.home / f"{name}.log", env=cluster.environment, stdout=subprocess.PIPE)
         assert process.stdout
         return json.loads(process.stdout.readline()), (cluster.home / f"{name}.log").read_text()
 

@@ -126,6 +126,7 @@ class Server:
 
     def alter(self, listener, keys):
         """Sets keys of a listener, or deletes those that are None. Returns the broker's error, if there is one."""
+        self.cluster.teardown.add_settings(*(f"{key}={value}" for key, value in keys.items()))
         entries = [ConfigEntry(f"listener.name.{listener}.{key}", None if value is None else str(value),
                                incremental_operation=AlterConfigOpType.DELETE if value is None else AlterConfigOpType.SET)
                    for key, value in keys.items()]
@@ -141,15 +142,15 @@ def every_form_of_a_store_is_used_from_the_start(cluster):
     ca, other_ca = Ca(cluster, "ca"), Ca(cluster, "other")
     own, alice, stranger = ca.issue(), ca.issue("alice"), other_ca.issue("stranger")
     keystores = {
-        "pkcs12": {"ssl.keystore.type": "PKCS12", "ssl.keystore.location": own.as_pkcs12("secret"), "ssl.keystore.password": "secret"},
-        "encrypted": pem(own.with_encrypted_key("secret")) | {"ssl.key.password": "secret"},
+        "pkcs12": {"ssl.keystore.type": "PKCS12", "ssl.keystore.location": own.as_pkcs12("s3cret"), "ssl.keystore.password": "s3cret"},
+        "encrypted": pem(own.with_encrypted_key("s3cret")) | {"ssl.key.password": "s3cret"},
         "inline": {"ssl.keystore.type": "PEM", "ssl.keystore.key": one_line(own.key),
                    "ssl.keystore.certificate.chain": one_line(own.certificate)},
     }
     asks = pem(own.path) | {"ssl.client.auth": "required"}
     truststores = {
         "trustpem": asks | {"ssl.truststore.type": "PEM", "ssl.truststore.location": ca.path},
-        "trustpkcs12": asks | {"ssl.truststore.location": ca.as_pkcs12("secret"), "ssl.truststore.password": "secret"},
+        "trustpkcs12": asks | {"ssl.truststore.location": ca.as_pkcs12("s3cret"), "ssl.truststore.password": "s3cret"},
         "trustinline": asks | {"ssl.truststore.type": "PEM", "ssl.truststore.certificates": one_line(ca.path.read_text())},
     }
     unprotected = ca.issue()
@@ -198,9 +199,9 @@ def a_keystore_is_altered_at_runtime(cluster):
     })
     encrypted, pkcs12, inline = ca.issue(), ca.issue(), ca.issue()
     for listener, issued, keys in [
-        ("file", encrypted, {"ssl.keystore.location": encrypted.with_encrypted_key("one"), "ssl.key.password": "one"}),
-        ("file", pkcs12, {"ssl.keystore.type": "PKCS12", "ssl.keystore.location": pkcs12.as_pkcs12("two"),
-                          "ssl.keystore.password": "two", "ssl.key.password": None}),
+        ("file", encrypted, {"ssl.keystore.location": encrypted.with_encrypted_key("secret-1"), "ssl.key.password": "secret-1"}),
+        ("file", pkcs12, {"ssl.keystore.type": "PKCS12", "ssl.keystore.location": pkcs12.as_pkcs12("secret-2"),
+                          "ssl.keystore.password": "secret-2", "ssl.key.password": None}),
         ("inline", inline, {"ssl.keystore.key": inline.key, "ssl.keystore.certificate.chain": inline.certificate}),
     ]:
         expect_equal(server.alter(listener, keys), None, f"the error for {list(keys)}")
@@ -217,7 +218,7 @@ def a_truststore_is_altered_at_runtime(cluster):
         "inline": asks | {"ssl.truststore.certificates": one_line(old_ca.path.read_text())},
     })
     for listener, keys in [
-        ("file", {"ssl.truststore.type": "PKCS12", "ssl.truststore.location": new_ca.as_pkcs12("secret"), "ssl.truststore.password": "secret"}),
+        ("file", {"ssl.truststore.type": "PKCS12", "ssl.truststore.location": new_ca.as_pkcs12("s3cret"), "ssl.truststore.password": "s3cret"}),
         ("inline", {"ssl.truststore.certificates": new_ca.path.read_text()}),
     ]:
         expect(server.handshake(listener, old) and not server.handshake(listener, new), f"{listener} does not trust only the old CA")
@@ -255,6 +256,7 @@ def a_wrong_file_keeps_the_old_certificate_in_force_and_a_good_one_replaces_it(c
         wait_until(lambda why=why: why in server.node.get()[1], f"health says what is wrong with {listener}")
         expect(any("WARN" in line and why in line for line in server.node.log().splitlines()), f"no warning says: {why}")
         expect(server.shows(listener, first), f"{listener} has lost its certificate")
+    cluster.expect_errors("keeps its old keystore and truststore")
     expect_equal(server.alter("expired", {"max.connections": 100}), None, "the error of an unrelated change")
     wait_until(lambda: any("ERROR" in line and "has expired" in line for line in server.node.log().splitlines()), "the file is refused again")
     expect(server.shows("expired", first), "an unrelated change has loaded the expired certificate")
@@ -268,6 +270,7 @@ def a_wrong_file_keeps_the_old_certificate_in_force_and_a_good_one_replaces_it(c
 
 
 def certificates_that_expire_are_reported(cluster):
+    cluster.expect_errors("CN=over in the")
     ca = Ca(cluster, "ca")
     issued = {"good": ca.issue("good"), "soon": ca.issue("soon", days=(-355, 10)), "over": ca.issue("over", days=(-365, -3))}
     trusted = cluster.home / "trusted.pem"

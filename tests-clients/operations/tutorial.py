@@ -64,10 +64,15 @@ class Terminal:
 
     def __init__(self, reader, number, command):
         self.number, self.log, self.seen_chars = number, reader.cluster.home / f"terminal-{number}.log", 0
-        with open(self.log, "wb") as log:
-            self.process = subprocess.Popen(["bash", "-c", f"exec {command}"], stdout=log, stderr=log, **reader.surroundings)
-        reader.cluster.defer(self.process.wait)
-        reader.cluster.defer(self.process.kill)
+        self.log.unlink(missing_ok=True)
+        teardown = reader.cluster.teardown
+        teardown.add_settings(*(path.read_text() for path in reader.directory.glob("*.properties")))
+
+        brokers = re.search(r"--brokers (\d+)", command)
+        if brokers:
+            teardown.follow(reader.directory, "ottla-cluster/broker-*.log")
+        self.process = teardown.start(f"terminal {number}", ["bash", "-c", f"exec {command}"], self.log,
+                                      slots=int(brokers[1]) if brokers else 1, **reader.surroundings)
 
     def new_output(self):
         text = self.log.read_text()
@@ -127,6 +132,7 @@ class Reader:
             return
         if "PID" in commands:
             expect(self.pid, "no output has had a PID")
+            self.cluster.may_set_aside = True
             # On a busy machine the killed broker might be back before its absence is seen. So `ottla dev` is paused
             # until the page looks at its terminal again.
             self.terminals["1"].process.send_signal(signal.SIGSTOP)

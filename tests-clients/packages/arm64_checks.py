@@ -7,6 +7,7 @@ shows that only arm64 allows.
 import json
 import os
 import select
+import signal
 import subprocess
 from functools import cache
 from pathlib import Path
@@ -73,11 +74,8 @@ def each_architecture_recovers_what_the_other_has_written_before_it_was_killed()
         expect_records(bootstrap, "letters", written)
 
     for program in ([BINARY], under_qemu()):
-        with subprocess.Popen([*program, *arguments], stdout=subprocess.PIPE) as process:
-            try:
-                read_and_write(process)
-            finally:
-                process.kill()
+        with running([*program, *arguments], signal.SIGKILL, stdout=subprocess.PIPE) as process:
+            read_and_write(process)
     with running([BINARY, *arguments], stdout=subprocess.PIPE) as process:
         read_and_write(process)
 

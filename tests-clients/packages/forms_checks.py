@@ -10,9 +10,11 @@ from pathlib import Path
 import checks
 from installed import (
     BINARY,
+    NODE_LOG,
     ROOT,
     VARIABLES,
     WORK,
+    Teardown,
     as_service,
     built,
     dev,
@@ -57,8 +59,8 @@ def the_command_of_the_unit_serves_a_client_with_the_packaged_configuration():
     command = [f"{root}{word}" if word.startswith("/") else word for word in words]
     for setting in (f"log.dirs={root}/data", "listeners=PLAINTEXT://localhost:0", "ottla.http.listener=", "ottla.console.listener="):
         command += ["--override", setting]
-    with open(WORK / "service.log", "w") as log, as_service([*command, "--strict"], WORK / "notify", stderr=log):
-        serves_a_client(re.search(r"listening on PLAINTEXT://(\S+)", (WORK / "service.log").read_text())[1])
+    with as_service([*command, "--strict"], WORK / "notify"):
+        serves_a_client(re.search(r"listening on PLAINTEXT://(\S+)", NODE_LOG.read_text())[1])
 
 
 def the_fixtures_of_the_wheel_serve_a_client_in_a_new_environment():
@@ -67,23 +69,33 @@ def the_fixtures_of_the_wheel_serve_a_client_in_a_new_environment():
            "--constraint", ROOT / "tests-clients/python/requirements.txt", built("*.whl"), "pytest", "confluent-kafka")
     assert output(VENV / "bin/ottla", "--version") == output(BINARY, "--version")
     project, temporary = WORK / "project", WORK / "project-tmp"
-    project.mkdir()
+    (project / "logs").mkdir(parents=True)
     temporary.mkdir()
     shutil.copy(Path(__file__).with_name("fixture_examples.py"), project / "test_examples.py")
+    shutil.copy(Path(__file__).with_name("fixture_logs.py"), project / "conftest.py")
     # The environment is not activated, and has a variable with which no broker could start.
     variables = VARIABLES | {"TMPDIR": str(temporary), "KAFKA_NODE_ID": "none"}
     output(VENV / "bin/pytest", "--strict-markers", "-W", "error", cwd=project, env=variables)
     assert not list(temporary.glob("ottla-*"))
 
+    assert list(project.glob("logs/*/broker-3.log")), "the logs of the clusters were not kept"
+    with Teardown() as teardown:
+        for directory in project.glob("logs/*"):
+            teardown.adopt(directory)
+
 
 def the_cluster_of_a_killed_python_ends_and_removes_its_data():
+    teardown = Teardown()
     program = "import ottla, sys; cluster = ottla.Cluster(brokers=3); print(cluster.data, flush=True); sys.stdin.read()"
     with subprocess.Popen([VENV / "bin/python", "-c", program], cwd=WORK, env=VARIABLES, text=True,
                           stdin=subprocess.PIPE, stdout=subprocess.PIPE) as python:
         data = Path(python.stdout.readline().strip())
         assert (data / "broker-3").is_dir()
+        for number in (1, 2, 3):
+            teardown.watch(data / f"broker-{number}.log")
         python.kill()
     checks.eventually(lambda: not data.exists(), "the data is removed")
+    teardown.check()
 
 
 def wrong_input_is_refused_with_its_cause():

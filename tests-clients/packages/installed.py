@@ -8,17 +8,22 @@ import json
 import os
 import select
 import shlex
+import signal
 import socket
 import subprocess
 import sys
 from contextlib import contextmanager
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
 from checks import eventually, unique
 from confluent_kafka import Consumer, Producer
+from harness.teardown import Teardown
 
 ROOT = Path(__file__).resolve().parents[2]
 BINARY, WORK = (Path(argument) for argument in sys.argv[1:3])
+NODE_LOG = WORK / "node.log"
 SECONDS_MAX = 60
 # An installed program must depend neither on the harness nor on the checkout.
 VARIABLES = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "TMPDIR": str(WORK), "LC_ALL": "C.UTF-8", "KAFKA_OTTLA_TASK_THREADS": "4"}
@@ -51,16 +56,17 @@ def unpacked_tarball():
 
 
 @contextmanager
-def running(command, **options):
-    """Starts a broker, which must stop cleanly on SIGTERM at the end."""
-    process = subprocess.Popen([str(word) for word in command], **{"cwd": WORK, "env": VARIABLES} | options)
-    try:
-        yield process
-        process.terminate()
-        assert process.wait(SECONDS_MAX) == 0, f"exit code {process.returncode} after SIGTERM"
-    finally:
-        process.kill()
-        process.wait()
+def running(command, ends_by=signal.SIGTERM, **options):
+    """Starts a broker that logs to NODE_LOG. After SIGTERM at the end it must stop cleanly."""
+    NODE_LOG.unlink(missing_ok=True)
+    with Teardown() as teardown:
+        process = teardown.start("the broker", command, NODE_LOG, **{"cwd": WORK, "env": VARIABLES} | options)
+        try:
+            yield process
+            process.send_signal(ends_by)
+            assert process.wait(SECONDS_MAX) == 0 or ends_by == signal.SIGKILL, f"exit code {process.returncode} after SIGTERM"
+        finally:
+            print(NODE_LOG.read_text(), end="", file=sys.stderr)
 
 
 @contextmanager

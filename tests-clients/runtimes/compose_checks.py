@@ -17,6 +17,7 @@ def three_nodes_serve_the_host_and_new_containers_find_the_data(cluster: Cluster
     # On a busy machine a command may time out while a leader is elected. A repeated record does not change the first.
     produce = [cluster.binary, "produce", "letters", "-b", "localhost:19092"]
     wait_until(lambda: attempt(*produce, input="hello\n").returncode == 0, "the record is acknowledged")
+    cluster.may_set_aside = True
     project.compose("down", "--timeout=0")
     project.up()
     consume = [cluster.binary, "consume", "letters", "--offset=start", "--num=1", "-b", "localhost:39092"]

@@ -25,6 +25,7 @@ def wait_until_healthy(container: str) -> None:
 
 
 def one_node_serves_and_stops_cleanly_as_any_user_without_privileges(cluster: Cluster) -> None:
+    docker_engine.watch_containers(cluster)
     container = call("docker", "run", "--detach", "-p", "127.0.0.1:9092:9092", "-p", "127.0.0.1:9680:9680", "--read-only",
                      "--cap-drop=ALL", "--user=12345", IMAGE).strip()
     cluster.defer(lambda: call("docker", "rm", "--force", "--volumes", container))
@@ -76,6 +77,7 @@ def three_nodes_serve_while_one_is_killed_and_lose_nothing_in_a_restart_of_all(c
     project.up()
     writer = Writer(cluster, {"bootstrap.servers": "localhost:19092"})
     writer.wait_for_progress()
+    cluster.may_set_aside = True
     project.compose("kill", "ottla-2")
     writer.wait_for_progress()
     project.up()

@@ -1,6 +1,7 @@
 """The Helm chart on a kubelet, operated by the steps of docs/containers.md."""
 
 import json
+from pathlib import Path
 from typing import Any
 
 import kubernetes_node
@@ -24,7 +25,17 @@ class Release:
         self.helm = ["helm", "--namespace", namespace, f"--timeout={WAIT_SECONDS}s"]
         kubernetes_node.create({"apiVersion": "v1", "kind": "Namespace",
                                 "metadata": {"name": namespace, "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}})
+        # How often the scenario has killed the container of each pod.
+        self.kills: dict[int, int] = {}
+        cluster.teardown.follow(Path("/var/log/pods"), f"{namespace}_ottla-*/*/*.log")
         cluster.defer(self.remove)
+        cluster.defer(self.note_exits)
+
+    def note_exits(self) -> None:
+        for ordinal in self.pods():
+            status = self.container(ordinal)
+            if status.get("restartCount", 0) > self.kills.get(ordinal, 0):
+                self.cluster.teardown.note_unexpected_exit(f"pod {ordinal}", status["lastState"])
 
     def remove(self) -> None:
         for name, *command in (("pods", "describe", "pods,statefulsets"), ("nodes", "logs", PODS, "--prefix", "--tail=-1")):
@@ -47,6 +58,7 @@ class Release:
         self.kubectl("create", "secret", "generic", "users", "--from-literal=node=of-node", "--from-literal=admin=of-admin")
         self.client |= {"security.protocol": "SASL_SSL", "ssl.ca.location": str(files["ca.crt"]), "sasl.mechanism": "PLAIN",
                         "sasl.username": "admin", "sasl.password": "of-admin"}
+        self.cluster.teardown.add_secrets("of-node", "of-admin")
         self.install(SECURED)
 
     def upgrade_command(self, setting: str) -> list[object]:
@@ -109,6 +121,8 @@ def a_wrong_value_reaches_only_the_pod_that_is_replaced_and_is_rolled_back(clust
     wait_until(lambda: release.container(2).get("restartCount", 0) >= 2, "the new pod fails in a loop", WAIT_SECONDS)
     expect("num.partitions=six" in release.kubectl("logs", "ottla-2"), "the pod's log does not name the wrong value")
     writer.wait_for_progress()
+    release.kills[1] = 1
+    cluster.may_set_aside = True
     call("ctr", "--namespace=k8s.io", "tasks", "kill", "--signal=SIGKILL", release.container(1)["containerID"].rpartition("/")[2])
     wait_until(lambda: (status := release.container(1))["restartCount"] == 1 and status["ready"], "the old pod is back", WAIT_SECONDS)
     writer.wait_for_progress()
@@ -170,6 +184,7 @@ def the_quorum_of_secured_pods_is_recovered_after_two_volumes_are_lost(cluster: 
     expect_served(release.client)
     release.wait_until_healthy()
     cluster_id = describe(release.client).cluster_id
+    cluster.may_set_aside = True
     # A claim is removed once no pod uses it, and the new pod gets a new one.
     release.kubectl("delete", "pvc", "data-ottla-1", "data-ottla-2", "--wait=false")
     release.kubectl("delete", "pods", "ottla-1", "ottla-2", "--now")

@@ -14,9 +14,9 @@ CLIENT = {"bootstrap.servers": "localhost:9092"}
 
 
 class System:
-    """A new Debian system, in which the package is installed."""
+    """A new Debian system, in which the package is installed. `expected_exit` is a status as the journal has it."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, expected_exit: str | None = None) -> None:
         self.root = work() / cluster.home.name
         self.root.mkdir()
         call("tar", "--numeric-owner", "-xf", os.environ["DEBIAN_SYSTEM"], "-C", self.root)
@@ -28,8 +28,16 @@ class System:
         self.configuration = self.root / "etc/ottla/server.properties"
         self.boot()
         cluster.defer(self.shut_down)
-        cluster.defer(lambda: (cluster.home / "journal.log").write_text(self.shell("journalctl")))
+        cluster.defer(lambda: self.keep_journal(cluster, expected_exit))
         self.shell("dpkg --install /ottla.deb")
+
+    def keep_journal(self, cluster: Cluster, expected_exit: str | None) -> None:
+        journal = cluster.home / "journal.log"
+        journal.write_text(self.shell("journalctl"))
+        cluster.teardown.watch(journal)
+        for status in re.findall(r"ottla\.service: Main process exited, code=\w+, status=(\d+)", journal.read_text()):
+            if status != expected_exit:
+                cluster.teardown.note_unexpected_exit("the service", status)
 
     def boot(self) -> None:
         """Returns when multi-user.target is reached."""
@@ -58,7 +66,7 @@ class System:
 
 
 def the_service_survives_a_crash_and_a_reboot(cluster: Cluster) -> None:
-    system = System(cluster)
+    system = System(cluster, expected_exit="9")
     expect_equal([system.service("ActiveState"), system.service("UnitFileState")], ["inactive", "disabled"], "the service after the installation")
     system.shell("systemctl enable --now ottla && echo hello | ottla produce first")
     expect_equal(system.shell(f"stat --format=%U /proc/{system.service('MainPID')}"), "ottla\n", "the user of the node")
@@ -96,7 +104,7 @@ def an_upgrade_leaves_the_node_running_and_a_purge_leaves_its_data(cluster: Clus
 
 
 def a_wrong_configuration_is_an_error_in_the_journal_and_is_not_retried(cluster: Cluster) -> None:
-    system = System(cluster)
+    system = System(cluster, expected_exit="2")
     system.configure("num.partitions=six")
     expect(attempt(*system.inside, "systemctl start ottla").returncode != 0, "the service has started")
     expect_equal([system.service("SubState"), system.service("ExecMainStatus")], ["failed", "2"], "the state and the exit code")

@@ -20,6 +20,7 @@ WITHOUT_ZOOKEEPER = "ottla:8.0.0"
 
 
 def serves(cluster: Cluster, language: str, *command: str) -> None:
+    docker_engine.watch_containers(cluster)
     errors = cluster.home / "errors.log"
     with open(errors, "w") as log:
         program = subprocess.Popen(command, cwd=os.environ[f"TESTCONTAINERS_{language}"], env=os.environ | VARIABLES, text=True,

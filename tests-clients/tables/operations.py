@@ -11,6 +11,7 @@ import tiered
 from api import ottla
 from confluent_kafka import Producer
 from directories import directories_with, move
+from harness.teardown import FAILED_DIRECTORY
 from memory import MIB, ContainedNode
 from nodes import TIMEOUT_SECONDS, Cluster, expect, expect_equal, run, wait_until
 from shapes import needs
@@ -88,6 +89,7 @@ def a_log_directory_fails_under_a_writer(cluster: Cluster) -> None:
         move(node, topic, 0, directory)
         wait_until(lambda topic=topic: directories_with(node, topic, 0) == [directory], f"{topic}-0 is in {directory}")
     expect_equal([cluster.partitions(topic)[0][0] for topic in ("events", "transfers")], [1, 1], "the brokers of writer 0")
+    node.expect_errors(*FAILED_DIRECTORY)
     # The next segment cannot be created.
     directory.rename(node.home / "failed")
     wait_until(lambda: "the log directory is offline" in node.log(), "the directory is offline")

@@ -68,6 +68,7 @@ def a_restart_after_all_own_snapshots_have_expired(cluster: Cluster) -> None:
 
 def the_cluster_returns_to_a_state_before_the_table(cluster: Cluster) -> None:
     """A job that was restored from an older savepoint took new records for committed ones, and dropped them (Iceberg #10892)."""
+    cluster.expect_errors("does not own the bucket", "may lack records of partition 0 below offset 40")
     _, readers = start_on_a_directory(cluster)
     cluster.create_topic("letters", [[1]], RAW)
     kept = cluster.produce("letters", 20)
@@ -271,6 +272,7 @@ def compaction_removes_the_next_records_while_the_table_is_off(cluster: Cluster)
 
 def retention_removes_the_next_records_while_the_table_is_off(cluster: Cluster) -> None:
     """The writer was stuck, because its position was below the log start (Redpanda #27393)."""
+    cluster.expect_errors("lacks the offsets 20 to 39 of partition 0", "lacks the offsets 60 to 79 of partition 0")
     _, readers = start_on_a_directory(cluster)
     cluster.create_topic("letters", [[1]], RAW)
     values, gaps = cluster.produce("letters", 20), []

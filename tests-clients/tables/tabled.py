@@ -79,6 +79,7 @@ def wait_for_state(cluster: Cluster, topic: str, state: str, *words: str) -> Non
 
 def expect_stop(cluster: Cluster, topic: str, *words: str) -> None:
     """A flush, `table describe` and health must all name the cause and the command."""
+    cluster.expect_errors(words[-1])
     describe(cluster, topic)
     refused = attempt(cluster, "table", "flush", topic, "--wait", f"{TIMEOUT_SECONDS}s")
     expect(refused.returncode != 0 and all(word in refused.stderr for word in words), f"the flush of a stopped table gives {refused}")

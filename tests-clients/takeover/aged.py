@@ -24,10 +24,7 @@ class KafkaAlone:
     """The copy that is left alone. It works in a thread of its own."""
 
     def __init__(self, original: KafkaCluster, release: str, now_ms: int) -> None:
-        home = original.home / "left-alone"
-        home.mkdir()
-        cluster = KafkaCluster(original.binary, home)
-        original.defer(cluster.close)
+        cluster = original.another("left-alone", KafkaCluster)
         self.aged, self.thread = AgedCluster(cluster, release), ThreadPoolExecutor(1)
         self.aged.now_ms = now_ms
         self.workload = self.thread.submit(self.aged.start)

@@ -157,6 +157,7 @@ def message_of_format_1(offset):
 
 
 def an_old_message_format_is_named_and_no_restart_is_refused(cluster):
+    cluster.expect_errors("its leader has records in the message format v1")
     cluster.start_kafka("3.9", voters=[1])
     kafka, ottla = cluster[1], cluster[2]
     cluster.brokers.append(2)

@@ -28,6 +28,7 @@ import nodes
 from harness.broker import new_cluster_id
 from harness.cache import Cache
 from harness.kafka_releases import java_of
+from harness.node_slots import WEIGHTS
 from nodes import CONSOLE_PORT, HTTP_PORT, Failed, expect, expect_equal, wait_until
 
 __all__ = ["CACHE", "KAFKA", "OTTLA", "Failed", "KafkaCluster", "KafkaNode", "eventually", "expect", "expect_equal", "run", "wait_until"]
@@ -54,6 +55,8 @@ def eventually(check, *arguments):
 
 class KafkaNode(nodes.Node):
     """One node. `program` says whether Kafka or Ottla runs it, or ran it last."""
+
+    slots = WEIGHTS[KAFKA]
 
     def __init__(self, cluster, node_id):
         super().__init__(cluster, node_id)
@@ -112,6 +115,9 @@ class KafkaNode(nodes.Node):
             keys["controller.quorum.voters"] = ",".join(f"{i}@{cluster[i].controller_address}" for i in cluster.voters)
         keys |= cluster.keys | self.keys
         self.config.write_text("".join(f"{key}={value}\n" for key, value in keys.items() if value is not None))
+
+    def is_judged(self):
+        return self.program == OTTLA
 
     def command(self):
         if self.program == KAFKA:
@@ -187,6 +193,10 @@ class KafkaCluster(nodes.Cluster):
         self.voters, self.brokers = list(voters), list(brokers or voters)
         self.is_dynamic, self.directory_count = is_dynamic, directory_count
         self.keys |= keys or {}
+
+    def errors_of_faults(self):
+        """`may_set_aside` is true after any stop of Kafka, which exits with 143. A takeover must set nothing aside all the same."""
+        return ()
 
     def all_nodes(self):
         return [self[node_id] for node_id in sorted({*self.voters, *self.brokers})]

@@ -78,9 +78,7 @@ def topics_keep_their_names_and_groups_go_on_where_they_stopped(kafka):
         wait_until(holds, what, COPY_SECONDS_MAX)
 
     kafka.start_kafka("3.9", voters=[1])
-    (kafka.home / "ottla").mkdir()
-    ottla = Cluster(kafka.binary, kafka.home / "ottla")
-    kafka.defer(ottla.close)
+    ottla = kafka.another("ottla")
     ottla.start_all({"group.initial.rebalance.delay.ms": 0})
     kafka.create_topic(TOPIC, [[1] for _ in PARTITIONS], {"retention.ms": RETENTION_MS})
     # The aborted record and its marker are not copied, so the offsets of the two clusters differ.

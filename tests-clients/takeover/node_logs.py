@@ -1,13 +1,13 @@
-"""Finds what a node must not log during a takeover: faults, and Kafka's recovery of logs that were closed cleanly.
+"""Finds what Kafka must not log during a takeover: faults, and the recovery of logs that were closed cleanly.
 
-Every error of Ottla is a fault. An error of Kafka is one if it shows that Kafka cannot read or accept what another node has written or
+An error of Kafka is a fault if it shows that Kafka cannot read or accept what another node has written or
 sent, or that Kafka itself has failed. Its other errors occur in any rolling restart: leaders and coordinators change, requests are
 fenced or time out, and threads race with the shutdown. Those are only remarks.
 """
 
 import re
 
-from kafka_nodes import KAFKA, OTTLA, expect_equal
+from kafka_nodes import expect_equal
 
 
 def any_of(*patterns):
@@ -15,7 +15,7 @@ def any_of(*patterns):
 
 
 # An error of Kafka goes on to the next line with a time, and so includes its exception and the causes of that.
-ERROR = re.compile(r"^\S+ +(ERROR|FATAL) .*(\n(?!\d\d:\d\d:|\d{4}-\d\d-).+)*|^.*panicked.*", re.MULTILINE)
+ERROR = re.compile(r"^\S+ +(ERROR|FATAL) .*(\n(?!\d\d:\d\d:|\d{4}-\d\d-).+)*", re.MULTILINE)
 STACK_FRAME = re.compile(r"\n\s+(at |\.\.\. ).*")
 SHUTDOWN = "Terminating process due to signal"
 
@@ -65,8 +65,6 @@ FAILED_OPERATION = any_of(
 )
 # Unexpected state or input breaks Kafka's assumptions. So does its shutdown, which closes parts that other threads still use.
 BROKEN_ASSUMPTION = re.compile(r"\b(IllegalState|IllegalArgument|NullPointer|ClassCast|NoSuchElement|Arithmetic)Exception|(Match|Assertion)Error")
-# The errors about truncated records that may have been acknowledged: at the truncation, and at each later start.
-SET_ASIDE = ("were truncated and set aside", "are still set aside")
 # Kafka recovers its metadata log at every start.
 RECOVERY = re.compile(r"^(?!.*__cluster_metadata).*(Recovering unflushed segment|no clean shutdown file|[Cc]orrupt|[Rr]ebuilding index"
                       r"|Could not find offset index|Failed to load producer snapshot).*", re.MULTILINE)
@@ -80,15 +78,12 @@ def is_fault_of_kafka(error, is_shutting_down):
     return bool(FAILED_OPERATION.search(error) or (BROKEN_ASSUMPTION.search(error) and not is_shutting_down))
 
 
-def errors(program, log, expected=()):
-    """Returns the faults in a log, and its other errors. An error of Ottla is no fault if it contains a text of `expected`."""
+def errors(log):
+    """Returns the faults in a log, and its other errors."""
     faults, others, shutdown = [], [], log.find(SHUTDOWN)
     for found in ERROR.finditer(log):
         error = STACK_FRAME.sub("", found.group())
-        if program == KAFKA:
-            is_fault = is_fault_of_kafka(error, is_shutting_down=0 <= shutdown < found.start())
-        else:
-            is_fault = not any(text in error.partition("\n")[0] for text in expected)
+        is_fault = is_fault_of_kafka(error, is_shutting_down=0 <= shutdown < found.start())
         (faults if is_fault else others).append(" ".join(error.split()))
     return faults, others
 
@@ -124,8 +119,7 @@ def check_the_rules():
         f"{request}{package}.UnsupportedVersionException: {NOT_LOADED}",
         f"INFO  {SHUTDOWN} SIGTERM\n10:00:01,000 {request}java.lang.NullPointerException",
     )
-    of_ottla = ("ERROR the request has timed out", "thread 'main' panicked at main.rs")
-    for program, samples, counts in ((KAFKA, faults, [1, 0]), (KAFKA, others, [0, 1]), (OTTLA, of_ottla, [1, 0])):
+    for samples, counts in ((faults, [1, 0]), (others, [0, 1])):
         for sample in samples:
-            found = errors(program, f"10:00:00,000 {sample}\n")
+            found = errors(f"10:00:00,000 {sample}\n")
             expect_equal(list(map(len, found)), counts, f"the numbers of faults and of other errors in {sample!r}")

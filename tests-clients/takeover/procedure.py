@@ -8,6 +8,7 @@ from administration import Administration
 from applications import Applications
 from broker_client import BrokerClient
 from kafka_nodes import KAFKA, OTTLA, eventually, expect, expect_equal, wait_until
+from nodes import SET_ASIDE
 from replicas import expect_equal_replicas
 from security import ADMIN, Plaintext, write_properties
 
@@ -50,7 +51,8 @@ class Operator:
         self.command_config = write_properties(cluster.home / "admin.properties", self.security.java(ADMIN))
         # The nodes whose present process has followed a SIGKILL.
         self.recovering = set()
-        self.expected_errors, self.remarked_errors = (), set()
+        self.has_killed = False
+        self.remarked_errors = set()
         self.stalls = 0
 
     def remark(self, text):
@@ -129,14 +131,15 @@ class Operator:
                     yield f"{client.name} describes {place} as {partition}"
 
     def expect_clean_logs(self, *nodes):
-        for node in nodes:
-            faults, others = node_logs.errors(node.program, node.log(), self.expected_errors)
+        """Checks the logs of Kafka. The teardown checks those of Ottla."""
+        for node in (node for node in nodes if node.program == KAFKA):
+            faults, others = node_logs.errors(node.log())
             for error in others:
                 if (node.id, error) not in self.remarked_errors:
                     self.remarked_errors.add((node.id, error))
                     self.remark(f"{node.program} on node {node.id} has logged {abridged(error)}")
             expect(not faults, f"{node.program} on node {node.id} has logged {len(faults)} faults: {list(map(abridged, faults[:3]))}")
-            if node.program == KAFKA and node.id not in self.recovering:
+            if node.id not in self.recovering:
                 expect_equal(node_logs.recoveries(node)[:3], [], f"what Kafka has recovered on node {node.id}")
 
 
@@ -180,7 +183,7 @@ class Procedure(Operator):
 
     def give_back(self, disturb=None):
         def replace(node):
-            node.give_back(*(["--set-aside", node.home / "set-aside"] if self.expected_errors else []))
+            node.give_back(*(["--set-aside", node.home / "set-aside"] if self.has_killed else []))
             node.start_kafka()
 
         self.each_node(replace, disturb)
@@ -243,7 +246,8 @@ class Procedure(Operator):
     def kill_active_controller(self):
         """The applications must go on without it. Then it runs the same program again."""
         # The node that has just started may not be in every ISR yet, so some partitions have one replica for a moment, or none.
-        self.expected_errors = node_logs.SET_ASIDE
+        self.has_killed = True
+        self.cluster.expect_errors(*SET_ASIDE)
         node = self.active_controller()
         node.kill()
         self.expect_clean_logs(node)

@@ -5,7 +5,6 @@ import json
 import os
 import signal
 import socket
-import subprocess
 
 from kafka_nodes import expect, expect_equal, run, wait_until
 
@@ -36,11 +35,14 @@ def beside(node, command):
     node.signal(signal.SIGSTOP)
     try:
         before = checksums(node)
-        done = subprocess.run(command, env={}, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=240, check=False)
-        expect(done.returncode != 0 and checksums(node) == before, f"a second process has run: {(done.stdout + done.stderr)[-900:]}")
+        log = node.home / "second-process.log"
+        log.unlink(missing_ok=True)
+        second = node.cluster.teardown.start("the second process", command, log, is_judged=command[0] == node.binary, env={})
+        second.expect_exit(1)
+        expect(second.wait(240) != 0 and checksums(node) == before, f"a second process has run: {log.read_text()[-900:]}")
     finally:
         node.signal(signal.SIGCONT)
-    return done.stdout + done.stderr
+    return log.read_text()
 
 
 def command_on_other_ports(node, is_kafka):
@@ -80,7 +82,7 @@ def neither_program_touches_the_directories_of_the_other(cluster):
     node.overrides = usual | {"node.id": 2, "controller.quorum.voters": f"2@{node.controller_address}"}
     expect_refusal(node, node.start_ottla, "belongs to node 1")
     node.overrides = usual | {"listener.security.protocol.map": "CLIENTS:SSL,CONTROLLER:PLAINTEXT", "ssl.keystore.location": node.config,
-                              "ssl.keystore.password": "secret"}
+                              "ssl.keystore.password": "of-the-store"}
     expect_refusal(node, node.start_ottla, node.config.name)
     node.overrides = usual | {"log.dirs": node.data / "not-mounted"}
     expect_refusal(node, node.start_ottla, "empty-directory", "not-mounted")

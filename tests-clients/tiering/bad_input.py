@@ -91,6 +91,7 @@ def the_store_throttles(cluster: Cluster) -> None:
 
 
 def bytes_are_damaged_on_their_way(cluster: Cluster) -> None:
+    cluster.expect_errors("remote records cannot be read", "`owner` is damaged")
     _, proxy, remote = start(cluster)
     proxy.affects, proxy.fault = lambda _method, path: ".seg" in path, Fault.DAMAGE_RESPONSE
     reader = Reader(cluster, "letters")
@@ -112,6 +113,7 @@ def bytes_are_damaged_on_their_way(cluster: Cluster) -> None:
 
 
 def an_object_is_deleted(cluster: Cluster) -> None:
+    cluster.expect_errors("remote records cannot be read")
     store, _, first = start(cluster)
     before = store.keys()
     written = first + produce_remote(cluster, "letters", COUNT, COUNT)
@@ -134,8 +136,9 @@ def an_object_is_deleted(cluster: Cluster) -> None:
 
 
 def the_url_has_the_prefix_of_another_cluster(cluster: Cluster) -> None:
+    cluster.expect_errors("ottla.tier.url may be wrong")
     store, proxy, remote = start(cluster)
-    other = tiered.another_cluster(cluster, "other")
+    other = cluster.another("other")
     tiered.connect(other, store, "other")
     tiered.alone(other).start().wait_until_ready()
     other.create_topic("letters", [[1]], TIERED)
@@ -155,7 +158,7 @@ def the_url_has_the_prefix_of_another_cluster(cluster: Cluster) -> None:
 
 def a_copy_of_the_cluster_starts(cluster: Cluster) -> None:
     store, _, remote = start(cluster)
-    copy = tiered.another_cluster(cluster, "copy")
+    copy = cluster.another("copy")
     proxy = tiered.connect(copy, store)
     tiered.alone(copy).data.mkdir()
     copy[1].restore_data(cluster[1].copy_data())
@@ -165,6 +168,7 @@ def a_copy_of_the_cluster_starts(cluster: Cluster) -> None:
     for _ in range(2):
         wait_until(lambda token=store.get(owner): store.get(owner) != token, "the original has written another token")  # noqa: B008
 
+    copy[1].expect_errors("Another cluster with the same id")
     copy[1].start().wait_until_ready()
     wait_for_problem(copy, "does not own the bucket", "Another cluster with the same id")
     own = copy.produce("letters", 10)

@@ -273,6 +273,7 @@ def check_flights(cluster: Cluster, kind: type[Store]) -> None:
     step("a drill")
     restore(cluster, "--read-only", "--yes")
     start_and_check()
+    cluster.expect_errors("does not own the bucket")
     tiered.wait_for_problem(cluster, "does not own the bucket")
     ottla(cluster, "topic", "delete", "bookings", "--yes")
     ottla(cluster, "config", "set", "topic", "flights", "remote.copy.lag.ms=0", "remote.copy.lag.bytes=0", "retention.ms=1")

@@ -8,6 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import tiered  # isort: skip
 from api import attempt, ottla
+from harness.node_process import NodeProcess
+from harness.teardown import FAILED_DIRECTORY, NOT_OWNER
 from nodes import TIMEOUT_SECONDS, Cluster, expect, expect_equal, run, wait_until
 from shapes import needs
 from stores import Garage, Minio
@@ -100,6 +102,7 @@ def a_log_directory_fails(cluster: Cluster) -> None:
     node, cluster.may_set_aside = cluster[2], True
     directory = node.log_dirs[1]
     expect(any(directory.glob("events-*")), f"{directory} has none of the events")
+    node.expect_errors(*FAILED_DIRECTORY)
     # The next segment cannot be created.
     directory.rename(node.home / "failed")
     wait_until(lambda: "the log directory is offline" in node.log(), "the directory is offline")
@@ -114,12 +117,11 @@ def a_log_directory_fails(cluster: Cluster) -> None:
 
 
 def ottla_dev_has_a_directory_as_its_bucket(cluster: Cluster) -> None:
-    def start() -> subprocess.Popen[str]:
+    def start() -> NodeProcess:
         quick = ["--override=remote.log.manager.task.interval.ms=250", "--override=log.retention.check.interval.ms=500"]
-        with open(cluster.home / "dev.log", "ab") as log:
-            process = subprocess.Popen([cluster.binary, "dev", "--port=0", "--ready-json", "--stop-with-stdin", *quick], cwd=cluster.home,
-                                       env={}, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
-        cluster.defer(process.kill)
+        command = [cluster.binary, "dev", "--port=0", "--ready-json", "--stop-with-stdin", *quick]
+        process = cluster.teardown.start("ottla dev", command, cluster.home / "dev.log", cwd=cluster.home, env={}, stdin=subprocess.PIPE,
+                                         stdout=subprocess.PIPE, text=True)
         ready = json.loads(next(iter(process.stdout or [])))
         vars(cluster)["bootstrap"] = lambda _via=None: ready["bootstrap_servers"]
         return process
@@ -135,6 +137,7 @@ def ottla_dev_has_a_directory_as_its_bucket(cluster: Cluster) -> None:
         expect(any(written[-1] in path.read_bytes() for path in data.glob("bucket/**/*.seg")), "the directory lacks the last record")
         expect_equal(cluster.consume("letters"), written, "the records")
         cluster.wait_until_healthy()
+        process.expect_exit(0)
         process.communicate(timeout=TIMEOUT_SECONDS)
         expect_equal(process.returncode, 0, "the exit code")
 
@@ -156,6 +159,7 @@ def roll_back(cluster: Cluster, *topics: str) -> tuple[Minio, dict[str, list[byt
     produce_remote(cluster, "newer", 1)
     node.stop()
     node.restore_data(yesterday)
+    node.expect_errors(NOT_OWNER)
     return store, written
 
 
@@ -181,6 +185,7 @@ def an_old_disk_owns_the_bucket_only_after_a_claim(cluster: Cluster) -> None:
 
 
 def conflicts_are_resolved_for_the_log_and_for_the_bucket(cluster: Cluster) -> None:
+    cluster.expect_errors("the log does not fit the bucket")
     store, uploaded = roll_back(cluster, "log", "bucket")
     store.stop()
     cluster[1].start().wait_until_ready()

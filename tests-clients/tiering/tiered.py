@@ -52,14 +52,6 @@ def alone(cluster: Cluster) -> Node:
     return cluster[1]
 
 
-def another_cluster(cluster: Cluster, name: str) -> Cluster:
-    """It has addresses of its own, and ends with the first one."""
-    (cluster.home / name).mkdir()
-    other = Cluster(cluster.binary, cluster.home / name)
-    cluster.defer(other.close, before_kill=True)
-    return other
-
-
 def segments(node: Node, topic: str, partition: int = 0) -> dict[int, int]:
     """The size of each segment file, by its base offset."""
     while True:
@@ -153,14 +145,14 @@ def contents(store: Store, prefix: str = "") -> dict[str, bytes]:
 
 
 def expect_no_secrets(cluster: Cluster, store: Store | None = None, **more: bytes) -> None:
-    """Looks in the logs, in what the nodes show, and in the backups of the metadata."""
+    """Looks in what the nodes show, and in the backups of the metadata. The teardown looks in the logs."""
+    cluster.teardown.add_secrets(*(secret.decode() for secret in more.values()))
     shown = cluster.home / "shown"
     shown.mkdir(exist_ok=True)
     for node in cluster.running():
         texts = [json.dumps(status(cluster)), json.dumps(cluster.health()), node.get()[1], node.get("/metrics")[1],
                  ottla(cluster, "config", "get", "broker", node.id, "--all"), ottla(cluster, "export")]
         (shown / f"responses-{node.id}").write_text("\n".join(texts))
-        (shown / f"log-{node.id}").write_text(node.log(all_starts=True))
     for key in store.keys() if store else []:
         if store and "/metadata/" in key:
             (shown / f"backup-{Path(key).name}").write_bytes(store.get(key))

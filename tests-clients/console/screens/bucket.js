@@ -24,7 +24,7 @@ export default {
       'ottla.tier.lag.max.ms': 500,
       'ottla.tier.lease.ms': 1000,
       'remote.log.manager.task.interval.ms': 100,
-    });
+    }, ['Its object `owner` is missing']);
     ottla('topic create letters -p 1 -c remote.storage.enable=true');
     ottla('produce letters', 'a\nb\nc\n');
     const tab = await context.newTab(null, node.url);

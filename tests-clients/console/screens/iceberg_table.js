@@ -14,7 +14,8 @@ function ottla(line, input = '') {
 export default {
   async 'rows, failed records, the lines for readers and why a table has stopped are shown'(context) {
     const store = mkdtempSync(join(given.home, 'tables-'));
-    const node = await startNode(context, { 'ottla.tier.url': `file://${store}`, 'ottla.tier.lease.ms': 1000, 'offsets.topic.replication.factor': 1 });
+    const node = await startNode(context, { 'ottla.tier.url': `file://${store}`, 'ottla.tier.lease.ms': 1000, 'offsets.topic.replication.factor': 1 },
+      ['a table has stopped']);
     const create = 'topic create letters -p 1 -c ottla.table=schema';
     ottla(create);
     ottla('produce letters', 'has\nno\nschema\n');
