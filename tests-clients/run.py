@@ -14,6 +14,10 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 from contextlib import closing
 from pathlib import Path
 
+# The cache's packages are installed without bytecode, so each of the many programs would otherwise compile its imports again.
+sys.dont_write_bytecode = False
+os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+
 from harness import canaries, tiers
 from harness.broker import KEYS, STOP_SECONDS_MAX, Kafka, Ottla, new_cluster_id
 from harness.cache import HERE, Cache, NotHere

@@ -3,7 +3,7 @@
 import socket
 import struct
 
-ANSWER_SECONDS_MAX = 5
+ANSWER_SECONDS_MAX = 60
 METADATA, DESCRIBE_CONFIGS = 3, 32
 TOPIC, BROKER = 2, 4
 

@@ -14,13 +14,14 @@ import tempfile
 import time
 from pathlib import Path
 
+from .build_options import QUICK_JAVA
 from .node_slots import WEIGHTS
 from .teardown import SET_ASIDE, Teardown
 
 # As long as a start takes on a busy machine. A broker that has exited is noticed at once.
 READY_SECONDS_MAX = 180
 READY_LOOK_SECONDS = 0.05
-STOP_SECONDS_MAX = 45
+STOP_SECONDS_MAX = 90
 # Servers run many tasks at once. On a machine with two cores a node would by default run one.
 TASK_THREADS = "4"
 # Health, warnings, moves and retention must not depend on how full this machine's disk is.
@@ -227,7 +228,7 @@ class Kafka(Broker):
     # Enough memory for tests, with the clients on the same machine.
     SMALL_JVM = ("-Xmx512m", "-Xms256m", "-XX:+UseSerialGC")
     # Without its second compiler Kafka is ready after 5 s of processor time, not 9. Not for measurements.
-    QUICK_JVM = (*SMALL_JVM, "-XX:TieredStopAtLevel=1")
+    QUICK_JVM = (*SMALL_JVM, *QUICK_JAVA)
     # The options of Kafka's own start scripts (bin/kafka-server-start.sh and bin/kafka-run-class.sh).
     DEFAULT_JVM = ("-Xmx1G", "-Xms1G", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20",
                    "-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent")

@@ -16,6 +16,8 @@ import tarfile
 from contextlib import contextmanager
 from pathlib import Path
 
+from .build_options import GO_VARIABLES, PIP_INSTALL, QUICK_JAVAC, maven_variables
+
 HERE = Path(__file__).resolve().parent.parent
 STEP_SECONDS_MAX = 1200
 RSKAFKA = "0.6.0"
@@ -24,6 +26,8 @@ RDKAFKA = "0.39.0"
 LIBRDKAFKA_PACKAGE = "node-rdkafka@3.6.1"
 LIBRDKAFKA_SHA256 = "148f7e7b65c510314c70762d8f1be052c8fe1fdf03a128e6c78083a729a57a30"
 LIBRDKAFKA = "2.12.0"
+# These programs are older than the check by `go vet`. The list only gets shorter.
+UNVETTED_GO = {"franz", "login", "monitors", "sarama", "transactions"}
 
 
 class NotHere(Exception):
@@ -62,7 +66,7 @@ class Cache:
             shutil.rmtree(folder, ignore_errors=True)
             # Two runs of Maven at a time may damage its repository. The Rust tests take the same lock.
             with self.locked("maven"):
-                run([maven, "-q", "-B", "-f", pom, "dependency:copy-dependencies", f"-DoutputDirectory={folder}"])
+                run([maven, "-q", "-B", "-f", pom, "dependency:copy-dependencies", f"-DoutputDirectory={folder}"], env=maven_variables())
         self.once(f"kafka-{what}", [pom], make)
         return folder
 
@@ -75,7 +79,7 @@ class Cache:
 
         def make():
             shutil.rmtree(classes, ignore_errors=True)
-            run([javac, "-Xlint:all", "-Werror", "-cp", f"{jars}/*", "-d", classes, *sources])
+            run([javac, *QUICK_JAVAC, "-proc:none", "-Xlint:all", "-Werror", "-cp", f"{jars}/*", "-d", classes, *sources])
         self.once("java-programs", sources, make)
         return f"{classes}:{jars}/*"
 
@@ -103,7 +107,7 @@ class Cache:
         def make():
             shutil.rmtree(classes, ignore_errors=True)
             # -path: some jars have manifests that name other jars by names which do not exist here.
-            run([javac, "-Xlint:all,-path,-classfile,-processing", "-Werror", "-cp", f"{jars}/*", "-d", classes, *sources])
+            run([javac, *QUICK_JAVAC, "-proc:none", "-Xlint:all,-path,-classfile,-processing", "-Werror", "-cp", f"{jars}/*", "-d", classes, *sources])
         self.once(f"{what}-program", sources, make)
         return f"{classes}:{jars}/*"
 
@@ -115,9 +119,22 @@ class Cache:
         def make():
             shutil.rmtree(self.python, ignore_errors=True)
             run([python, "-m", "venv", self.python])
-            run([self.python / "bin/pip", "install", "-q", "--disable-pip-version-check", "-r", requirements])
+            run([self.python / "bin/pip", *PIP_INSTALL, "-r", requirements])
         self.once("python", [requirements], make)
         return self.python / "bin/python"
+
+    def with_environment(self, name, *pinned):
+        """Another virtual environment, with these packages and with those of these files. Returns its Python."""
+        pip = [self.with_python(), "-m", "pip"]
+        home = self.root / name
+
+        def make():
+            shutil.rmtree(home, ignore_errors=True)
+            # Installing a pip of its own would take seconds.
+            run([runtime("python3", "python3-venv"), "-m", "venv", "--without-pip", home])
+            run([*pip, "--python", home / "bin/python", *PIP_INSTALL, *(f"-r{it}" if isinstance(it, Path) else it for it in pinned)])
+        self.once(name, pinned, make)
+        return home / "bin/python"
 
     def go_on_in_python(self):
         """Starts this program again in the Python that has the clients, if this Python lacks them."""
@@ -181,9 +198,11 @@ class Cache:
         program = self.go / name
 
         def make():
-            # GOTOOLCHAIN=local: a module that wants another Go is an error, not a download.
-            run([go, "build", "-o", program, f"./{name}"], cwd=source,
-                env=os.environ | {"GOTOOLCHAIN": "local", "GOFLAGS": "-mod=readonly"})
+            # Builds that run at once would each compile the packages that they share.
+            with self.locked("go"):
+                run([go, "build", "-o", program, f"./{name}"], cwd=source, env=os.environ | GO_VARIABLES)
+            if name not in UNVETTED_GO:
+                run([go, "vet", f"./{name}"], cwd=source, env=os.environ | GO_VARIABLES)
         self.once(f"go-{name}", files, make)
         return program
 

@@ -26,7 +26,7 @@ KEPT_IN_METADATA = "the password of a key"
 METADATA_FOLDERS = {"__cluster_metadata-0", "metadata"}
 # In the folder of the suite's files: the secrets that were told to `remember`, in base64, one a line.
 REMEMBERED = "secrets.txt"
-METRICS_SECONDS_MAX = 10
+METRICS_SECONDS_MAX = 60
 
 # In all suites: the password of every user, that of every node, and the key by which brokers make passwords of delegation tokens.
 PASSWORD, NODE_PASSWORD, TOKEN_KEY = (MARK + secrets.token_hex(8) for _ in range(3))

@@ -57,14 +57,7 @@ class Orchestrated(Containers):
         super().prepare(cache)
         runtime("openssl", "openssl")
         with_conda_forge(cache, "chart-tools", HELM, "shellcheck=0.11.0")
-        validator = cache.root / "kubernetes-validate"
-
-        def install():
-            shutil.rmtree(validator, ignore_errors=True)
-            run([runtime("python3", "python3-venv"), "-m", "venv", validator])
-            run([validator / "bin/pip", "install", "-q", "--disable-pip-version-check", VALIDATOR])
-
-        cache.once(validator.name, [VALIDATOR], install)
+        cache.with_environment("kubernetes-validate", VALIDATOR)
 
     def variables(self, cache):
         return [f"CONTAINER_TOOLS={cache.root / 'chart-tools/bin'}", f"VALIDATOR={cache.root / 'kubernetes-validate'}"]

@@ -46,7 +46,6 @@ class ConnectExactlyOnceOverCluster(ConnectExactlyOnce):
     name = "connect-exactly-once-cluster"
     is_for_clusters = True
     exercises = "the same on three brokers, each of which is killed in turn"
-    seconds_max = 600
     kills = 3
 
 
@@ -95,7 +94,6 @@ class Flink(OurProgram):
     # With fewer partitions a killed broker has less to recover.
     properties = {"transaction.state.log.num.partitions": "4"}
     program = "FlinkExactlyOnce"
-    seconds_max = 600
 
     def class_path(self, cache):
         return cache.with_flink_program()

@@ -5,6 +5,7 @@ import re
 import shutil
 import subprocess
 
+from .build_options import GO_VARIABLES
 from .cache import HERE, runtime
 from .results import FAILED, PASSED, Check
 from .suite import Suite
@@ -32,17 +33,19 @@ class Examples(Suite):
         commands = dict(re.findall(r"^\|.*\(\.\./examples/(.+?)\).*\| `([^`]+)` \|$", page, re.MULTILINE))
         printed = [line.split(" ", 1) for line in page.split("```")[1].strip().splitlines()]
         directory = self.directory_with_clients(run)
-        variables = run.environment(PATH=f"{run.cache.with_python().parent}:{os.environ['PATH']}", GOTOOLCHAIN="local",
-                                    KAFKA_BOOTSTRAP_SERVERS=run.broker.bootstrap, JDK_JAVA_OPTIONS="-XX:TieredStopAtLevel=1")
+        variables = run.environment(PATH=f"{run.cache.with_python().parent}:{os.environ['PATH']}",
+                                    KAFKA_BOOTSTRAP_SERVERS=run.broker.bootstrap, **GO_VARIABLES)
 
         def output(*words):
-            return subprocess.run(words, cwd=directory, env=variables, capture_output=True, text=True, timeout=120, check=True).stdout
+            return subprocess.run(words, cwd=directory, env=variables, capture_output=True, text=True, timeout=self.seconds_max, check=True).stdout
 
         def problem(program, runs_before):
             if program.name not in commands:
                 return "docs/examples.md does not say how to run it"
             (directory / program.name).write_text(program.read_text().replace("localhost:9092", run.broker.bootstrap))
             try:
+                if program.suffix == ".go":
+                    output("go", "vet", program.name)
                 found = output("sh", "-c", f"exec {commands[program.name]}").splitlines()
             except subprocess.SubprocessError as error:
                 return f"{error} {(error.stderr or '')[-500:]}"

@@ -13,7 +13,6 @@ class Handover(OurProgram):
     products = ("kafka", "ottla")
     exercises = ("a broker of Ottla beside one of Apache Kafka, whose controller decides for both: it gets every coordinator of groups, "
                  "transactions, share groups and streams groups, is killed, and Kafka's broker takes over, while programs of each kind go on")
-    seconds_max = 1200
     properties = Streams.properties | {
         # Kafka's controller replaces a killed broker only after its session, so sessions are short.
         "broker.heartbeat.interval.ms": "500",

@@ -18,7 +18,6 @@ class NewLevels(OurProgram):
     language = "Java"
     exercises = ("a data directory of Ottla's first release: `kafka-features.sh upgrade` raises its levels, then it serves transactions, "
                  "share groups and streams groups")
-    seconds_max = 900
     # The data directory was written with these properties.
     properties = Streams.properties | {"log.dirs": "{data}/one,{data}/two", "node.id": "1"}
 

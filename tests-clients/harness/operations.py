@@ -19,7 +19,6 @@ class Operations(OurProgram):
     language = "Python, Rust"
     waits_mostly = True
     needs_broker = False
-    seconds_max = 900
 
     def __init__(self, kind, exercises, **attributes):
         self.kind, self.name, self.exercises = kind, f"operations-{kind}", exercises
@@ -107,14 +106,7 @@ class Schemathesis(Operations):
 
     def prepare(self, cache):
         super().prepare(cache)
-        home = cache.root / "schemathesis"
-
-        def install():
-            shutil.rmtree(home, ignore_errors=True)
-            run([runtime("python3", "python3-venv"), "-m", "venv", home])
-            run([home / "bin/pip", "install", "-q", "--disable-pip-version-check", f"schemathesis=={self.version}"])
-
-        cache.once(home.name, [self.version], install)
+        cache.with_environment("schemathesis", f"schemathesis=={self.version}")
 
     def command(self, run):
         return ["env", f"SCHEMATHESIS={run.cache.root / 'schemathesis/bin/schemathesis'}", *super().command(run)]

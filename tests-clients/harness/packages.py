@@ -5,7 +5,7 @@ import tempfile
 
 from .cache import HERE, NotHere, runtime
 from .results import NOT_APPLICABLE, Check
-from .suite import OurProgram
+from .suite import SECONDS_MAX, OurProgram
 
 
 class Packages(OurProgram):
@@ -17,7 +17,7 @@ class Packages(OurProgram):
     needs_broker = False
     own_nodes = 4
 
-    def __init__(self, name, program, exercises, tools, seconds_max=300, needs_root=False):
+    def __init__(self, name, program, exercises, tools, seconds_max=SECONDS_MAX, needs_root=False):
         self.name, self.program, self.exercises = name, program, exercises
         self.tools, self.seconds_max, self.needs_root = tools, seconds_max, needs_root
 
@@ -49,7 +49,7 @@ PACKAGE_SUITES = [
              "scripts", MICROMAMBA),
     Packages("packages-debian", "debian_checks.py", "lintian; the .deb is installed, upgraded and purged in a new Debian system",
              PACKAGING | {"ip": "iproute2", "lintian": "lintian", "mmdebstrap": "mmdebstrap", "unshare": "util-linux"},
-             seconds_max=900, needs_root=True),
+             needs_root=True),
     Packages("packages-portable", "portable_checks.py", "the portable release binary is built, and runs on glibc 2.17",
              PACKAGING | MICROMAMBA, seconds_max=3600),
     Packages("packages-arm64", "arm64_checks.py", "the portable binary for arm64 is cross-compiled, and runs under qemu on glibc 2.17",

@@ -4,6 +4,7 @@ import os
 import shutil
 from pathlib import Path
 
+from .build_options import GO_VARIABLES, PIP_INSTALL
 from .cache import HERE, Cache, run, runtime
 from .operations import NamespaceOperations, Operations
 from .results import NOT_APPLICABLE, Check
@@ -18,7 +19,7 @@ def with_serializers(cache: Cache) -> None:
 
     def make() -> None:
         shutil.rmtree(packages, ignore_errors=True)
-        run([python, "-m", "pip", "install", "-q", "--disable-pip-version-check", "--no-deps", "--target", packages, "-r", requirements])
+        run([python, "-m", "pip", *PIP_INSTALL, "--no-deps", "--target", packages, "-r", requirements])
 
     cache.once(packages.name, [requirements], make)
 
@@ -27,8 +28,13 @@ def with_go_serializers(cache: Cache) -> Path:
     """They are a module of their own, so that no other suite fetches their dependencies."""
     go, source, program = runtime("go", "golang-go"), DIRECTORY / "go", cache.go / "registry"
     runtime("cc", "build-essential")
-    variables = os.environ | {"GOTOOLCHAIN": "local", "GOFLAGS": "-mod=readonly"}
-    cache.once("go-registry", sorted(source.iterdir()), lambda: run([go, "build", "-o", program, "."], cwd=source, env=variables))
+    variables = os.environ | GO_VARIABLES | {"CGO_ENABLED": "1"}
+
+    def make() -> None:
+        run([go, "build", "-o", program, "."], cwd=source, env=variables)
+        run([go, "vet", "."], cwd=source, env=variables)
+
+    cache.once("go-registry", sorted(source.iterdir()), make)
     return program
 
 

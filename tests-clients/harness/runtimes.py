@@ -8,6 +8,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
+from .build_options import GO_VARIABLES, PIP_INSTALL
 from .cache import HERE, Cache, NotHere, run, runtime
 from .containers import HELM, with_conda_forge
 from .operations import Operations
@@ -100,18 +101,18 @@ class Testcontainers(Runtime):
                 shutil.rmtree(home, ignore_errors=True)
                 shutil.copytree(source, home)
                 for command in commands:
-                    run(command, cwd=home, env=os.environ | {"GOTOOLCHAIN": "local"})
+                    run(command, cwd=home, env=os.environ | GO_VARIABLES)
 
             cache.once(home.name, sorted(path for path in source.rglob("*") if path.is_file()), make)
             return home
 
         jars = cache.with_jars("testcontainers")
         homes = {
-            "GO": built("go", [runtime("go", "golang-go"), "build", "-buildvcs=false", "-o", "module"]),
+            "GO": built("go", [runtime("go", "golang-go"), "build", "-o", "module"], ["go", "vet"]),
             "JAVA": built("java", [runtime("javac", "default-jdk-headless"), "-cp", f"{jars}/*", "Start.java"], ["ln", "-s", str(jars), "jars"]),
             "NODE": built("node", [runtime("npm", "npm"), "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--silent"]),
             "PYTHON": built("python", [runtime("python3", "python3-venv"), "-m", "venv", "venv"],
-                            ["venv/bin/pip", "install", "-q", "--disable-pip-version-check", "-r", "requirements.txt"]),
+                            ["venv/bin/pip", *PIP_INSTALL, "-r", "requirements.txt"]),
             "RUST": built("rust", ["cargo", "build", "--locked", "--target-dir", "target"]),
         }
         return [f"TESTCONTAINERS_{language}={home}" for language, home in homes.items()]
@@ -139,7 +140,7 @@ class Systemd(Runtime):
 
 
 RUNTIME_SUITES = [
-    Compose("compose", "the compose file under a Docker engine: new containers find the data", seconds_max=600, waits_mostly=True),
+    Compose("compose", "the compose file under a Docker engine: new containers find the data", waits_mostly=True),
     Docker("docker", "the image under a Docker engine: the volumes of public compose files, an init container, a killed node, the image index"),
     Testcontainers("testcontainers", "the modules for Java (three classes), Go, Python, Node.js and Rust start the image"),
     Kubernetes("kubernetes", "the chart on a kubelet: good and bad upgrades under a producer, zones, the documented steps, OpenShift's rules"),

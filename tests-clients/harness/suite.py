@@ -8,11 +8,14 @@ from pathlib import Path
 
 from . import canaries, results
 from .broker import Broker
+from .build_options import QUICK_JAVA
 from .cache import HERE, Cache
 from .cluster import BROKERS
 from .node_slots import WAITING_FILE, WEIGHTS
 from .results import FAILED, Check, NotApplicable
 
+# Only a program that hangs takes this long, also on a busy machine.
+SECONDS_MAX = 1200
 WAITS_FOR_SLOTS = "waits-for-slots"
 
 
@@ -35,6 +38,7 @@ class Run:
         variables = {
             "BOOTSTRAP": "",
             "HOME_DIR": str(self.home),
+            "JAVA_TOOL_OPTIONS": " ".join([*QUICK_JAVA, os.environ.get("JAVA_TOOL_OPTIONS", "")]),
             "NOT_RUN": ",".join(self.excused.left_out()),
             "PASSWORD": canaries.PASSWORD,
             "PYTHONPATH": str(HERE / "python"),
@@ -52,7 +56,7 @@ class Run:
             }
         return os.environ | variables | more
 
-    def output(self, command, name="output", seconds_max=300, cwd=None, **environment):
+    def output(self, command, name="output", seconds_max=SECONDS_MAX, cwd=None, **environment):
         """Runs a program and keeps its output in `home/NAME.log`. Returns the output and the exit code."""
         log = self.home / f"{name}.log"
         with open(log, "wb") as out:
@@ -84,7 +88,7 @@ class Suite:
     name = client = version = language = exercises = None
     properties = {}
     port = None
-    seconds_max = 300
+    seconds_max = SECONDS_MAX
     # The suite mostly waits, so others may run at the same time, each on its own broker.
     waits_mostly = False
     # This is false for a suite whose program starts its nodes itself, or needs none.

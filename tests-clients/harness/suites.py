@@ -1,6 +1,7 @@
 """The list of suites: what each needs, how it is started, how its report is read. `suite.py` has their base class."""
 
 import json
+import os
 import runpy
 import shutil
 import threading
@@ -56,7 +57,6 @@ class KafkaTools(OurProgram):
     language = "Java"
     exercises = ("topics, console producer and consumer, consumer groups with reset-offsets, get-offsets, "
                  "delete-records, configs, dump-log of the broker's own segment file")
-    seconds_max = 400
 
     def prepare(self, cache):
         cache.with_jars("tools")
@@ -120,7 +120,6 @@ class KafkaPythonOwn(Suite):
     language = "Python"
     exercises = "its own integration tests, from its source distribution"
     properties = {"group.min.session.timeout.ms": "1000"}
-    seconds_max = 600
 
     def prepare(self, cache):
         cache.with_kafka_python_tests()
@@ -210,7 +209,6 @@ class JavaClient(OurProgram):
     language = "Java"
     exercises = (BEHAVIOUR + "; static members, cooperative-sticky, group.protocol=consumer; admin of topics, configs, records, "
                  "offsets, groups")
-    seconds_max = 400
     waits_mostly = True  # A killed member is given up after 45 s.
 
     def prepare(self, cache):
@@ -278,7 +276,6 @@ class CrateTests(Suite):
     """The own tests of a client in Rust, from its published crate."""
 
     exercises = "its own tests, from the published crate"
-    seconds_max = 600
 
     def programs(self, cache):
         raise NotImplementedError
@@ -368,19 +365,24 @@ class OttlaCommands(Suite):
     language = "Rust"
     exercises = ("`ottla topic`, `produce`, `consume`, `group`, `transaction`, `config`, `acl`, `user`, `quota`, "
                  "`plan`, `apply`, `export` and `cluster`, which speak to any Kafka")
-    seconds_max = 900  # The tests may have to be compiled first.
     # Access control entries need an authorizer; this one refuses nobody.
     properties = {"allow.everyone.if.no.acl.found": "true",
                   "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
 
     def prepare(self, cache):
-        runtime("cargo", "cargo")
+        if "OTTLA_COMMAND_TESTS" not in os.environ:
+            runtime("cargo", "cargo")
 
     def checks(self, run):
+        """The variable OTTLA_COMMAND_TESTS may name the compiled tests, so that the suite need not wait for cargo's lock."""
         # This is the build of `cargo xtask test`. With another profile or fewer packages, everything would be built once more.
-        text, code = run.output(["cargo", "test", "-q", "--profile", "ci", "--workspace", "--test", "commands", "--", "--format", "pretty",
-                                 "--skip", "simulated::"],
-                                seconds_max=self.seconds_max, cwd=HERE.parent, OTTLA_TEST_BOOTSTRAP=run.broker.bootstrap)
+        program = ["cargo", "test", "-q", "--profile", "ci", "--workspace", "--test", "commands", "--"]
+        if compiled := os.environ.get("OTTLA_COMMAND_TESTS"):
+            program = [os.path.abspath(compiled)]
+
+        crate = HERE.parent / "crates/cli"
+        text, code = run.output([*program, "--format", "pretty", "--skip", "simulated::"], seconds_max=self.seconds_max, cwd=crate,
+                                CARGO_MANIFEST_DIR=str(crate), OTTLA_TEST_BOOTSTRAP=run.broker.bootstrap)
         checks = results.of_cargo_test("commands", text)
         if not checks or (code != 0 and all(check.outcome != FAILED for check in checks)):
             checks.append(Check("runs to its end", FAILED, f"exit {code}, see {run.home}"))
@@ -439,7 +441,6 @@ class Wire(OurProgram):
     version = "Kafka's schemas 4.4.0"
     language = "Python (sockets)"
     exercises = "every served API at every version, and what no client would send: each answer as Apache Kafka gave it"
-    seconds_max = 500
     waits_mostly = True
     program = "wire_checks.py"
 
@@ -824,7 +825,6 @@ class TransactionsOverCluster(JavaClient):
     exercises = ("four producers move money between accounts, each transfer one transaction, on three brokers that are killed "
                  "in turn: a reader finds each transfer whole, once and in order")
     is_for_clusters = True
-    seconds_max = 600
     seconds, seconds_of_full = 25, 400
 
     def command(self, run):

@@ -1,10 +1,9 @@
 """The suites of `tables/`, in which DuckDB, PyIceberg and Spark read topics as Iceberg tables."""
 
-import shutil
 from collections.abc import Callable
 from pathlib import Path
 
-from .cache import HERE, Cache, run, runtime
+from .cache import HERE, Cache
 from .object_stores import with_azurite, with_minio
 from .operations import NamespaceOperations
 from .registry import with_serializers
@@ -14,31 +13,18 @@ DIRECTORY = HERE / "tables"
 PYSPARK = "pyspark==4.1.4"
 
 
-def with_environment(cache: Cache, name: str, *pinned: Path | str) -> Path:
-    """A virtual environment with these packages, and with those of these files. Returns its Python."""
-    home = cache.root / name
-
-    def make() -> None:
-        shutil.rmtree(home, ignore_errors=True)
-        run([runtime("python3", "python3-venv"), "-m", "venv", home])
-        run([home / "bin/pip", "install", "-q", "--disable-pip-version-check", *(f"-r{it}" if isinstance(it, Path) else it for it in pinned)])
-
-    cache.once(name, pinned, make)
-    return home / "bin/python"
-
-
 def with_readers(cache: Cache) -> Path:
-    return with_environment(cache, "table-readers", DIRECTORY / "requirements.txt")
+    return cache.with_environment("table-readers", DIRECTORY / "requirements.txt")
 
 
 def with_azure_readers(cache: Cache) -> Path:
-    return with_environment(cache, "table-readers-azure", DIRECTORY / "requirements.txt", DIRECTORY / "requirements-azure.txt")
+    return cache.with_environment("table-readers-azure", DIRECTORY / "requirements.txt", DIRECTORY / "requirements-azure.txt")
 
 
 def with_spark(cache: Cache) -> Path:
     cache.with_jars("iceberg")
     cache.with_jars("iceberg-aws")
-    return with_environment(cache, "table-spark", PYSPARK)
+    return cache.with_environment("table-spark", PYSPARK)
 
 
 def with_catalog(cache: Cache) -> str:

@@ -64,6 +64,8 @@ ROOT = Path(__file__).resolve().parents[2]
 CLIENT_PORT, CONTROLLER_PORT, HTTP_PORT, CONSOLE_PORT, RESERVATION_PORT = 21092, 21093, 21644, 21680, 21000
 # How long a test waits for something that must happen. It is generous, because the machine may be busy.
 TIMEOUT_SECONDS = 90
+# One request or command may take this long, so that a wait has time to repeat it.
+RESPONSE_SECONDS = 30
 POLL_SECONDS = 0.2
 # These set the task threads and ANY_DISK for a node whose file and command line a test must leave as they are.
 NODE_VARIABLES = {
@@ -267,7 +269,7 @@ class Node:
 
     def get(self, path="/health/ready"):
         """The status and the body of an HTTP response. The status is 0 if there is no response."""
-        connection = http.client.HTTPConnection(self.host, self.http_port, timeout=10)
+        connection = http.client.HTTPConnection(self.host, self.http_port, timeout=RESPONSE_SECONDS)
         try:
             connection.request("GET", path)
             response = connection.getresponse()
@@ -394,7 +396,7 @@ class Cluster:
         return subprocess.run([self.binary, *map(str, words)], env=self.environment, stdin=subprocess.DEVNULL, capture_output=True,
                               text=True, timeout=seconds, check=False)
 
-    def ottla(self, *words, via=None, seconds=10):
+    def ottla(self, *words, via=None, seconds=RESPONSE_SECONDS):
         """Runs a command that connects to the cluster."""
         return self.run_ottla(*words, "-b", self.bootstrap(via), "--timeout", f"{seconds}s", seconds=seconds + TIMEOUT_SECONDS)
 

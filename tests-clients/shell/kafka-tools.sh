@@ -4,18 +4,20 @@
 source "$(dirname "$0")/checks.sh"
 jars=$1
 tools=org.apache.kafka.tools
-log4j=$(cd "$(dirname "$0")/../java" && pwd)/log4j2.properties
 
-# Half of a call's time goes into loading classes, so the first call of each tool leaves them in an archive beside the jars.
-archives=$jars/archives
-mkdir -p "$archives"
+# A JVM would print the harness's options if it took them from the variable. Log4j's simple logger prints errors too, and starts sooner.
+read -ra options <<<"${JAVA_TOOL_OPTIONS:-}"
+unset JAVA_TOOL_OPTIONS
+options+=(-XX:CompileThresholdScaling=8 -Dlog4j2.loggerContextFactory=org.apache.logging.log4j.simple.SimpleLoggerContextFactory)
+
+# The first call leaves its classes in an archive beside the jars. All tools share it, because writing one takes as long as three calls.
+archive=$jars/classes.jsa
 
 java_tool() { # CLASS ARGUMENT..
-  local archive=$archives/$1.jsa code=0
+  local code=0
   local shared=(-XX:SharedArchiveFile="$archive")
   [[ -f $archive ]] || shared=(-XX:ArchiveClassesAtExit="$archive.$BASHPID")
-  timeout 80 java -Xmx256m -Xlog:disable -XX:+UseSerialGC -XX:TieredStopAtLevel=1 "${shared[@]}" \
-    "-Dlog4j2.configurationFile=$log4j" -cp "$jars/*" "$@" || code=$?
+  timeout 80 java -Xmx256m -Xlog:disable "${options[@]}" "${shared[@]}" -cp "$jars/*" "$@" || code=$?
   [[ ! -f $archive.$BASHPID ]] || mv "$archive.$BASHPID" "$archive"
   return $code
 }
