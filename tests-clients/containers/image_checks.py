@@ -10,7 +10,7 @@ from pathlib import Path
 from clients import describe, expect_kept, expect_served, get
 from engine import Container, Network, enter_namespaces, image_settings, work
 from kdc import Kdc, jaas
-from nodes import ROOT, TIMEOUT_SECONDS, Cluster, expect, expect_equal, run
+from nodes import ROOT, Cluster, expect, expect_equal, run
 
 # isort: split
 from harness.cache import Cache

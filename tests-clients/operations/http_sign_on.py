@@ -23,7 +23,7 @@ from nodes import (
     wait_until,
 )
 from oauth import audited
-from openid_provider import CACHE, PAGE, SECRET, Provider, query_of
+from openid_provider import CACHE, PAGE, Provider, query_of
 from shapes import needs
 
 ALICE = "User:alice@example.com"

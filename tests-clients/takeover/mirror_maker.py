@@ -11,7 +11,7 @@ from kafka_nodes import CACHE, expect, expect_equal, run, wait_until
 # isort: split
 from harness.broker import Kafka
 from harness.cache import HERE
-from nodes import TIMEOUT_SECONDS, Cluster
+from nodes import TIMEOUT_SECONDS
 
 TOPIC, PARTITIONS = "letters", range(2)
 RETENTION_MS = "86400000"
