@@ -31,23 +31,17 @@ class Connect(OurProgram):
 
 class ConnectExactlyOnce(Connect):
     name = "connect-exactly-once"
-    exercises = ("an exactly-once source that numbers its records, while broker and worker are killed: who reads committed records is "
+    exercises = ("an exactly-once source that numbers its records, while three brokers in turn and the worker are killed: who reads committed records is "
                  "given each one once, in order")
     program = "connect_exactly_once.py"
     properties = {"transaction.abort.timed.out.transaction.cleanup.interval.ms": "1000"}
     waits_mostly = True
-    kills = 1
+    is_for_clusters = True
+    seconds_max = 600
+    kills = 3
 
     def command(self, run):
         return ["env", f"KILLS={self.kills}", *super().command(run)]
-
-
-class ConnectExactlyOnceOverCluster(ConnectExactlyOnce):
-    name = "connect-exactly-once-cluster"
-    is_for_clusters = True
-    exercises = "the same on three brokers, each of which is killed in turn"
-    seconds_max = 600
-    kills = 3
 
 
 class Streams(OurProgram):

@@ -11,7 +11,7 @@ from .cache import HERE, LIBRDKAFKA, RDKAFKA, RSKAFKA, NotHere, runtime
 from .canaries import KEY_PASSWORD, NODE_PASSWORD, PASSWORD, TOKEN_KEY
 from .console import Console, ConsoleBehindNginx, SignOn
 from .containers import CONTAINER_SUITES
-from .engines import Connect, ConnectExactlyOnce, ConnectExactlyOnceOverCluster, Flink, Spark, Streams, StreamsOverCluster
+from .engines import Connect, ConnectExactlyOnce, Flink, Spark, Streams, StreamsOverCluster
 from .examples import Examples
 from .handover import Handover, HandoverToKafka
 from .kafka_tiering import QUICK_TIERING, plugin_properties
@@ -589,20 +589,12 @@ class Flights(OurProgram):
                 "--java", run.cache.with_java_programs(), "--node-modules", run.cache.with_node(), *size]
 
 
-class FlightsOverCluster(Flights):
-    name = "flights-cluster"
-    is_for_clusters = True
-    exercises = "the same on three brokers, each of which is killed in turn, the active controller too"
-
-    def command(self, run):
-        return [*super().command(run), "--replicas", "3"]
-
-
-class FlightsSecured(FlightsOverCluster):
+class FlightsSecured(Flights):
     """Only the harness uses the plain listener. Brokers and controllers connect to each other by TLS and a login, as clients do."""
 
     name = "flights-secured"
-    exercises = "the same over TLS and with passwords, between the brokers too"
+    is_for_clusters = True
+    exercises = "the same on three brokers, each of which is killed in turn, over TLS and with passwords, between the brokers too"
     keys = LOGIN_KEYS
     properties = {
         "listeners.further": "SECURED",
@@ -628,7 +620,8 @@ class FlightsSecured(FlightsOverCluster):
 
     def command(self, run):
         secured = {"authority": str(self.keys / "authority.pem"), "user": "alice", "password": PASSWORD}
-        return ["env", f"BOOTSTRAP={','.join(run.broker.further.places)}", f"SECURED={json.dumps(secured)}", *super().command(run)]
+        return ["env", f"BOOTSTRAP={','.join(run.broker.further.places)}", f"SECURED={json.dumps(secured)}", *super().command(run),
+                "--replicas", "3"]
 
 
 class Transactions(OurProgram):
@@ -854,14 +847,14 @@ SUITES = [suite() for suite in (Kcat, JavaClient, ShareGroups, ShareGroupsOverCl
                                 RdkafkaOwn, RskafkaOwn,
                                 KafkaPython, KafkaPythonOwn, Examples,
                                 KafkaJs, Platformatic, FranzGo, Sarama, Monitors, SchemaRegistry, Karapace, Connect,
-                                ConnectExactlyOnce, ConnectExactlyOnceOverCluster,
+                                ConnectExactlyOnce,
                                 RollingRestart,
                                 Streams, StreamsOverCluster, Flink, Spark,
                                 OttlaCommands, Console, Prometheus, Alerts, Transactions, Logins, TokensBesideKafka, Tls,
                                 LibrdkafkaOwn, WireLimits, WireAccess, Wire, WireSequences, WireMembers, WireTransactions, WireShareStates,
                                 WireShares, WireStreams,
                                 WireDirs, WireRestarts, WireTiering, WireGenerated, Churn, Hostile, Flights,
-                                FlightsOverCluster, FlightsSecured, FlightsBesideKafka, TransactionsOverCluster, Events, Growth,
+                                FlightsSecured, FlightsBesideKafka, TransactionsOverCluster, Events, Growth,
                                 FollowerReads, FollowerReadsKilled, FollowerReadsBesideKafka, FollowerReadsFromKafka,
                                 NewLevels, NewLevelsOfFormatted, Handover, HandoverToKafka)]
 SUITES += CONTAINER_SUITES

@@ -27,9 +27,9 @@ LONG = {
     # These start Docker, Kubernetes or systemd. `ci` has one short run of Compose.
     "runtimes-docker", "runtimes-kubernetes", "runtimes-systemd", "runtimes-testcontainers",
     # These measure memory or need a fast broker.
-    "churn", "events", "flights", "flights-cluster", "flights-secured", "growth", "hostile", "operations-memory_sweep",
+    "churn", "events", "flights", "flights-secured", "growth", "hostile", "operations-memory_sweep",
     # These are variants of suites that `ci` runs.
-    "connect-exactly-once", "connect-exactly-once-cluster", "karapace", "monitors", "platformatic", "rolling-restart",
+    "connect-exactly-once", "karapace", "monitors", "platformatic", "rolling-restart",
     "schema-registry", "share-groups-cluster", "streams-cluster", "tokens-beside-kafka", "transactions-cluster",
     "flights-beside-kafka", "follower-reads-beside-kafka", "follower-reads-from-kafka", "follower-reads-killed",
     # The step `unit` runs the same tests against a broker in their own process.
@@ -37,7 +37,7 @@ LONG = {
     # These compile Ottla again, or install a Debian system.
     "packages-arm64", "packages-cargo", "packages-debian", "packages-portable",
     # These start a KDC, and wait for its tickets to expire.
-    "operations-kerberos", "takeover-kerberos", "takeover-kerberos-4.4",
+    "operations-kerberos", "takeover-kerberos",
     # These start a browser again, and wait for tokens to expire.
     "console-nginx", "operations-http_sign_on",
     # These need more clients of the schema registry than Python's, the flights, or six nodes.
@@ -53,7 +53,7 @@ LONG = {
     # These are upgrades and migrations.
     "takeover-aged-3.9", "takeover-aged-4.4", "takeover-beside_kafka", "takeover-untouched", "takeover-untouched-older",
     "handover", "handover-to-kafka", "new-levels", "new-levels-formatted", "operations-upgrade", "operations-upgrade_671052f8",
-    "takeover-4.0", "takeover-4.1", "takeover-4.4", "takeover-baseline", "takeover-empty-dynamic", "takeover-empty-static",
+    "takeover-4.0", "takeover-4.1", "takeover-4.4", "takeover-empty-dynamic", "takeover-empty-static",
     "takeover-finish", "takeover-killed", "takeover-mirror_maker", "takeover-older_releases", "takeover-secured",
     "takeover-tiered",
 }

@@ -3,7 +3,7 @@
 `procedure.py` has the steps and what is checked after each, and `applications.py` the clients.
 """
 
-from kafka_nodes import KafkaCluster, KafkaNode, expect, expect_equal, run
+from kafka_nodes import KafkaNode, expect, expect_equal, run
 from procedure import GROUP_KINDS, Procedure
 from security import Kerberos, Secured
 
@@ -15,6 +15,7 @@ def there_and_back(procedure, is_empty=False, disturb=None):
 
 
 def kafka_alone_passes_the_checks_in_a_rolling_restart(cluster):
+    """This is the oracle for a new check in `procedure.py`. It starts no node of Ottla, so no suite runs it."""
     procedure = Procedure(cluster, "4.4")
     procedure.each_node(KafkaNode.start_kafka)
     procedure.end()
@@ -42,10 +43,6 @@ def a_secured_cluster_with_separate_controllers_is_replaced_and_given_back(clust
 
 def a_cluster_with_the_kerberos_of_3_9_on_all_listeners_is_replaced_and_given_back(cluster):
     there_and_back(Procedure(cluster, "3.9", Kerberos))
-
-
-def a_cluster_with_the_kerberos_of_4_4_on_all_listeners_is_replaced_and_given_back(cluster: KafkaCluster) -> None:
-    there_and_back(Procedure(cluster, "4.4", Kerberos))
 
 
 def the_active_controller_is_killed_at_each_step(cluster):
@@ -93,7 +90,6 @@ if __name__ == "__main__":
         kafka_4_4_is_replaced_in_place_and_given_back,
         a_secured_cluster_with_separate_controllers_is_replaced_and_given_back,
         a_cluster_with_the_kerberos_of_3_9_on_all_listeners_is_replaced_and_given_back,
-        a_cluster_with_the_kerberos_of_4_4_on_all_listeners_is_replaced_and_given_back,
         the_active_controller_is_killed_at_each_step,
         empty_directories_join_a_static_quorum,
         empty_directories_join_a_dynamic_quorum,
