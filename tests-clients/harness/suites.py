@@ -860,9 +860,9 @@ SUITES = [suite() for suite in (Kcat, JavaClient, ShareGroups, ShareGroupsOverCl
 SUITES += CONTAINER_SUITES
 SUITES += [
     Operations("clocks", "retention, health and metrics while the clock of one node is ahead or behind"),
-    RawOperations("keys_groups", "the effect of each configuration key of groups and offsets"),
-    RawOperations("keys_share_groups", "the effect of each configuration key of deliveries, dead letters and the share coordinator"),
-    RawOperations("keys_transactions", "the effect of each configuration key of transactions, producers and internal topics"),
+    RawOperations("keys_groups", "the effect of each configuration key of groups and offsets, other than timers"),
+    RawOperations("keys_share_groups", "the effect of each configuration key of deliveries, dead letters and the share coordinator, other than timers"),
+    RawOperations("keys_transactions", "the effect of each configuration key of transactions and internal topics, other than timers"),
     Operations("top", "the live view of `ottla top` on a terminal"),
     Operations("commands", "`cluster info` and `topic describe` while replicas lag; `group seek` with a share group"),
     RawOperations("controllers", "requests of tools to a controller, with ACLs; automatic topics with controllers that run apart"),

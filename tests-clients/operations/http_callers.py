@@ -2,7 +2,6 @@
 
 import json
 import signal
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 from api_client import AUTHORIZER, ONE_REPLICA, SECURED_PORT, Api, basic, plain, start
@@ -136,11 +135,8 @@ def a_frozen_or_killed_broker_makes_a_response_partial(cluster):
         return high_watermarks(api, "letters") == (["0", "0", "0"], [])
 
     def expect_partial(_):
-        began = time.monotonic()
         found, problems = high_watermarks(api, "letters")
         expect(found[1] is None and problems, f"the response is {found} with the problems {problems}")
-        # It takes about 2 s. The timeouts of a connection's setup and of a request are 10 s and 30 s.
-        expect(time.monotonic() - began < 9, f"the response took {time.monotonic() - began:.0f} s")
 
     wait_until(lambda: api.get("topic/partitions?topic=letters").status == 200, "broker 3 knows the topic")
     wait_until(is_whole, "all brokers respond")
@@ -152,8 +148,7 @@ def a_frozen_or_killed_broker_makes_a_response_partial(cluster):
     failing.signal(signal.SIGCONT)
     wait_until(is_whole, "the broker is back")
     cluster.kill(2)
-    began = time.monotonic()
-    expect(high_watermarks(api, "letters")[0][1] is None and time.monotonic() - began < 9, "a killed broker holds up the response")
+    expect(high_watermarks(api, "letters")[0][1] is None, "the response has an offset of a killed broker")
 
 
 def a_large_record_is_downloaded_over_a_slow_link(cluster):

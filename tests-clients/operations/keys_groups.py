@@ -2,19 +2,13 @@
 
 import struct
 
-from clocks import ShiftedClock
-from nodes import expect, expect_equal, run, wait_until
-from raw_client import BROKER, GROUP, GROUPS, Member, Stopwatch, side_by_side, start
+from nodes import expect, expect_equal, run
+from raw_client import GROUP, GROUPS, Member, start
 
 OFFSET_METADATA_TOO_LARGE, INVALID_SESSION_TIMEOUT, UNSUPPORTED_VERSION, INVALID_CONFIG = 12, 26, 35, 40
 MEMBER_ID_REQUIRED, GROUP_MAX_SIZE_REACHED, UNSUPPORTED_ASSIGNOR = 79, 81, 112
 MISSING_CLIENT_TAGS = 6
 NO_DELAYS = {"group.initial.rebalance.delay.ms": 0, "group.streams.initial.rebalance.delay.ms": 0}
-# These bounds allow sessions of a few seconds.
-SHORT_SESSIONS = {f"group.{kind}.{name}": 100 for kind in ("consumer", "share", "streams")
-                  for name in ("min.session.timeout.ms", "min.heartbeat.interval.ms", "heartbeat.interval.ms")}
-# The default session timeout is 45 s.
-SESSION_SECONDS_MAX = 35
 
 
 def start_groups(cluster, keys):
@@ -62,65 +56,6 @@ def members_are_told_the_heartbeat_interval(cluster):
     expect_heartbeat_intervals(cluster, configs)
 
 
-def expect_session_timeouts(cluster, keys):
-    def expect_timeout(kind, ms):
-        member, stopwatch = Member(cluster[1], kind, kind), Stopwatch()
-        member.join()
-        stopwatch.expect_after(ms, lambda: listed(member.client, kind)["groupState"] == "Empty",
-                               f"the silent member of a {kind} group is removed", SESSION_SECONDS_MAX)
-
-    side_by_side(expect_timeout, by_kind(keys))
-
-
-def silent_members_are_removed_after_the_session_timeout(cluster):
-    keys = {"group.consumer.session.timeout.ms": 1000, "group.share.session.timeout.ms": 1500, "group.streams.session.timeout.ms": 2000}
-    client = start_groups(cluster, SHORT_SESSIONS | keys)
-    expect_session_timeouts(cluster, keys)
-    configs = {"consumer.session.timeout.ms": 3500, "share.session.timeout.ms": 3000, "streams.session.timeout.ms": 2500}
-    alter_groups(client, configs)
-    expect_session_timeouts(cluster, configs)
-
-
-def assignment_intervals(ms):
-    return {"group.consumer.assignment.interval.ms": ms, "group.share.assignment.interval.ms": ms + 500,
-            "group.streams.assignment.interval.ms": ms + 1000}
-
-
-def expect_assignment_intervals(cluster, keys):
-    """The first member gets an assignment at once. The epoch of the second one rises with the next assignment."""
-    def expect_interval(kind, ms):
-        first, second, stopwatch = Member(cluster[1], kind, kind, 1), Member(cluster[1], kind, kind, 2), Stopwatch()
-        first.join()
-        stopwatch.expect_after(ms, lambda: second.heartbeat()["memberEpoch"] > first.epoch, f"a {kind} group is assigned again")
-
-    side_by_side(expect_interval, by_kind(keys))
-
-
-def assignments_keep_the_configured_interval(cluster):
-    start_groups(cluster, assignment_intervals(2000))
-    expect_assignment_intervals(cluster, assignment_intervals(2000))
-
-
-def assignments_keep_the_interval_that_is_set_for_all_brokers(cluster):
-    start_groups(cluster, {}).alter(BROKER, "", assignment_intervals(2000))
-    expect_assignment_intervals(cluster, assignment_intervals(2000))
-
-
-def assignments_keep_the_interval_that_is_set_for_one_broker(cluster):
-    client = start_groups(cluster, {})
-    client.alter(BROKER, "", assignment_intervals(0))
-    client.alter(BROKER, "1", assignment_intervals(2000))
-    expect_assignment_intervals(cluster, assignment_intervals(2000))
-
-
-def assignments_keep_the_interval_of_their_group(cluster):
-    client = start_groups(cluster, {})
-    client.alter(BROKER, "1", assignment_intervals(0))
-    configs = {"consumer.assignment.interval.ms": 2000, "share.assignment.interval.ms": 2500, "streams.assignment.interval.ms": 3000}
-    alter_groups(client, configs)
-    expect_assignment_intervals(cluster, configs)
-
-
 def group_configs_are_accepted_only_within_the_bounds(cluster):
     bounds = {
         "consumer.assignment.interval.ms": {"group.consumer.min.assignment.interval.ms": 11, "group.consumer.max.assignment.interval.ms": 2001},
@@ -159,21 +94,6 @@ def classic_members_choose_a_session_timeout_within_the_bounds(cluster):
     client = start_groups(cluster, {"group.min.session.timeout.ms": 2000, "group.max.session.timeout.ms": 9000})
     errors = [join_classic(client, "classic", 4, ms)["errorCode"] for ms in (1999, 2000, 9000, 9001)]
     expect_equal(errors, [INVALID_SESSION_TIMEOUT, MEMBER_ID_REQUIRED, MEMBER_ID_REQUIRED, INVALID_SESSION_TIMEOUT], "the errors")
-
-
-def new_groups_wait_for_the_initial_rebalance_delay(cluster):
-    client = start_groups(cluster, {"group.initial.rebalance.delay.ms": 5000, "group.streams.initial.rebalance.delay.ms": 4000})
-    client.alter(GROUP, "patient", {"streams.initial.rebalance.delay.ms": 5000})
-
-    def expect_delay(group, ms):
-        member, stopwatch = Member(cluster[1], "streams", group), Stopwatch()
-        if group == "classic":
-            expect_equal(join_classic(member.client, group)["generationId"], 1, "the generation")
-            stopwatch.expect_at_least(ms, "the classic group has its first generation")
-        else:
-            stopwatch.expect_after(ms, lambda: member.heartbeat()["activeTasks"], f"the member of {group} has a task")
-
-    side_by_side(expect_delay, [("classic", 5000), ("streams", 4000), ("patient", 5000)])
 
 
 def only_the_listed_protocols_are_served(cluster):
@@ -237,42 +157,8 @@ def the_metadata_of_an_offset_is_limited(cluster):
     expect_equal([client.commit_offset("group", "x" * size) for size in (17, 18)], [0, OFFSET_METADATA_TOO_LARGE], "the errors")
 
 
-def has_offset(client, group):
-    response = client.ask("OffsetFetch", 7, {"groupId": group, "topics": None})
-    expect_equal(response["errorCode"], 0, "the error of OffsetFetch")
-    return bool(response["topics"])
-
-
-def expired_offsets_are_removed_at_the_check_interval(cluster):
-    client = start(cluster, {"offsets.retention.check.interval.ms": 3000})
-    stopwatch = Stopwatch()
-    client.wait_for_coordinator(GROUPS)
-    expect_equal(client.commit_offset("group", retention_ms=1), 0, "the error of the commit")
-    stopwatch.expect_after(3000, lambda: not has_offset(client, "group"), "the expired offset is removed")
-
-
-def offsets_expire_after_the_retention(cluster):
-    clock = ShiftedClock(cluster[1])
-    client = start_groups(cluster, {"offsets.retention.minutes": 60, "offsets.retention.check.interval.ms": 100})
-    errors = [client.commit_offset("kept"), client.commit_offset("witness", retention_ms=57 * 60_000)]
-    expect_equal(errors, [0, 0], "the errors of the commits")
-    clock.shift(57 * 60)
-    wait_until(lambda: not has_offset(client, "witness"), "the broker has looked for expired offsets")
-    expect(has_offset(client, "kept"), "the offset has expired after 57 of 60 minutes")
-    clock.shift(60 * 60)
-    wait_until(lambda: not has_offset(client, "kept"), "the offset has expired")
-
-
 if __name__ == "__main__":
     run(
-        silent_members_are_removed_after_the_session_timeout,
-        new_groups_wait_for_the_initial_rebalance_delay,
-        assignments_keep_the_configured_interval,
-        assignments_keep_the_interval_that_is_set_for_all_brokers,
-        assignments_keep_the_interval_that_is_set_for_one_broker,
-        assignments_keep_the_interval_of_their_group,
-        expired_offsets_are_removed_at_the_check_interval,
-        offsets_expire_after_the_retention,
         groups_change_their_protocol_as_the_migration_policy_allows,
         only_the_listed_protocols_are_served,
         only_the_listed_assignors_are_used,

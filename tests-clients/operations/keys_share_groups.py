@@ -1,19 +1,14 @@
 """The configuration keys of share groups act on deliveries and dead letters, and those of the share coordinator on its log."""
 
-import signal
-
 from nodes import expect, expect_equal, run, wait_until
 from raw_client import (
     BROKER,
     GROUP,
     GROUPS,
-    PATIENT_WITH_FOLLOWERS,
     SHARE_STATES,
     TOPIC,
     TRANSACTIONS,
     Member,
-    Stopwatch,
-    side_by_side,
     start,
 )
 
@@ -22,12 +17,12 @@ RELEASE, REJECT, RENEW = 2, 3, 4
 RECORD_LIMIT = 1
 STATE_TOPIC = "__share_group_state"
 ALLOWS_DEAD_LETTERS = {"errors.deadletterqueue.group.enable": "true"}
-# The defaults of the lock duration and of the retry interval are 30 s.
-SECONDS_MAX = 25
+# No lock expires during a test.
+LONG_LOCKS = {"group.share.record.lock.duration.ms": 600_000, "group.share.max.record.lock.duration.ms": 600_000}
 
 
 def start_shares(cluster, keys, records=1):
-    client = start(cluster, {"group.share.assignment.interval.ms": 0} | keys)
+    client = start(cluster, {"group.share.assignment.interval.ms": 0} | LONG_LOCKS | keys)
     client.wait_for_coordinator(GROUPS)
     client.wait_for_coordinator(SHARE_STATES)
     expect_equal(client.produce("letters", records), 0, "the error of Produce")
@@ -60,7 +55,7 @@ class ShareConsumer(Member):
         return [offset for one in ranges for offset in range(one["firstOffset"], one["lastOffset"] + 1)]
 
     def acquire(self, records_max=1):
-        return wait_until(lambda: self.try_to_acquire(records_max), f"{self.group} gets records", SECONDS_MAX)
+        return wait_until(lambda: self.try_to_acquire(records_max), f"{self.group} gets records")
 
     def acknowledge(self, offset, how):
         batches = [{"firstOffset": offset, "lastOffset": offset, "acknowledgeTypes": [how]}]
@@ -86,18 +81,6 @@ def no_more_records_are_locked_than_the_limit_allows(cluster):
     start_shares(cluster, {"group.share.partition.max.record.locks": 120}, records=300)
     for group, configs, limit in (("plain", {}, 120), ("own", {"share.partition.max.record.locks": 170}, 170)):
         expect_equal(len(ShareConsumer(cluster[1], group, configs).acquire(300)), limit, f"the records that {group} has locked")
-
-
-def a_record_comes_again_after_the_lock_duration(cluster):
-    start_shares(cluster, {"group.share.record.lock.duration.ms": 2000, "group.share.min.record.lock.duration.ms": 1000})
-
-    def expect_duration(group, configs, ms):
-        consumer, stopwatch = ShareConsumer(cluster[1], group, configs), Stopwatch()
-        expect_equal([consumer.acquire(), consumer.acquire()], [[0], [0]], f"the deliveries to {group}")
-        stopwatch.expect_at_least(ms, f"{group} has got the record again")
-        expect_equal(consumer.fetch()["acquisitionLockTimeoutMs"], ms, f"the lock duration that {group} is told")
-
-    side_by_side(expect_duration, [("plain", {}, 2000), ("own", {"share.record.lock.duration.ms": 3000}, 3000)])
 
 
 def a_group_may_forbid_the_renewal_of_locks(cluster):
@@ -180,23 +163,6 @@ def dead_letter_topics_are_created_if_that_is_enabled(cluster):
     expect(has_dead_letter(client, "dlq.one"), "the topic was not created although that is enabled for this broker")
 
 
-def an_initialization_without_a_response_is_repeated(cluster):
-    # The share coordinator waits for its frozen follower for longer than the test takes.
-    client = start(cluster, PATIENT_WITH_FOLLOWERS | {"group.share.initialize.retry.interval.ms": 3000,
-                                                      "share.coordinator.write.timeout.ms": 120_000}, brokers=2)
-    client.create_topic("__consumer_offsets", [1])
-    client.create_topic(STATE_TOPIC, [1, 2])
-    client.wait_for_coordinator(GROUPS)
-    client.wait_for_coordinator(SHARE_STATES)
-    cluster[2].signal(signal.SIGSTOP)
-    member, stopwatch = Member(cluster[1], "share", "group"), Stopwatch()
-    member.join()
-    # The group coordinator writes a record with each attempt.
-    written = client.log_end("__consumer_offsets")
-    stopwatch.expect_after(3000, lambda: member.heartbeat() and client.log_end("__consumer_offsets") > written,
-                           "the initialization is repeated", SECONDS_MAX)
-
-
 def a_snapshot_follows_the_configured_number_of_updates(cluster):
     client = start_shares(cluster, {"share.coordinator.snapshot.update.records.per.snapshot": 3})
     errors = [client.share_state(api, "group") for api in ["InitializeShareGroupState"] + ["WriteShareGroupState"] * 8]
@@ -205,28 +171,11 @@ def a_snapshot_follows_the_configured_number_of_updates(cluster):
     expect_equal([message.key()[1] for message in client.messages(STATE_TOPIC)], [0, 1, 1, 1, 0, 1, 1, 1, 0], "the kinds of records")
 
 
-def a_quiet_state_gets_a_snapshot_after_the_interval(cluster):
-    client, stopwatch = start_shares(cluster, {"share.coordinator.cold.partition.snapshot.interval.ms": 2000}), Stopwatch()
-    expect_equal(client.share_state("InitializeShareGroupState", "group"), 0, "the error")
-    stopwatch.expect_after(2000, lambda: client.log_end(STATE_TOPIC) == 2, "the state is written again")
-
-
-def the_state_topic_is_pruned_at_the_interval(cluster):
-    client, stopwatch = start(cluster, {"share.coordinator.state.topic.prune.interval.ms": 3000}), Stopwatch()
-    client.wait_for_coordinator(SHARE_STATES)
-    expect_equal([client.share_state("InitializeShareGroupState", "group") for _ in range(2)], [0, 0], "the errors")
-    stopwatch.expect_after(3000, lambda: client.log_start(STATE_TOPIC) == 1, "the older snapshot is deleted")
-
-
 if __name__ == "__main__":
     run(
-        a_record_comes_again_after_the_lock_duration,
         dead_letter_topics_need_the_prefix,
         dead_letter_topics_are_created_if_that_is_enabled,
         dead_letters_go_to_the_topic_of_the_group_if_it_allows_them,
-        an_initialization_without_a_response_is_repeated,
-        a_quiet_state_gets_a_snapshot_after_the_interval,
-        the_state_topic_is_pruned_at_the_interval,
         a_snapshot_follows_the_configured_number_of_updates,
         a_record_is_delivered_as_often_as_the_limit_allows,
         no_more_records_are_locked_than_the_limit_allows,

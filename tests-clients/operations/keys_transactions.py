@@ -1,20 +1,9 @@
-"""The configuration keys of transactions and producers act, and so do those of the three coordinators' topics."""
-
-import signal
+"""The configuration keys of transactions act, and so do those of the three coordinators' topics."""
 
 from nodes import expect, expect_equal, run, wait_until
-from raw_client import (
-    GROUPS,
-    PATIENT_WITH_FOLLOWERS,
-    SHARE_STATES,
-    TRANSACTIONS,
-    Client,
-    Stopwatch,
-    side_by_side,
-    start,
-)
+from raw_client import GROUPS, SHARE_STATES, TRANSACTIONS, Client, start
 
-COORDINATOR_NOT_AVAILABLE, INVALID_TRANSACTION_TIMEOUT, CONCURRENT_TRANSACTIONS, TRANSACTIONAL_ID_NOT_FOUND = 15, 50, 51, 105
+COORDINATOR_NOT_AVAILABLE, INVALID_TRANSACTION_TIMEOUT = 15, 50
 TOPICS = {GROUPS: "__consumer_offsets", TRANSACTIONS: "__transaction_state", SHARE_STATES: "__share_group_state"}
 
 
@@ -23,89 +12,6 @@ def the_timeout_of_transactions_is_limited(cluster):
     client.wait_for_coordinator(TRANSACTIONS)
     client.new_producer("longest", 12_345)
     expect_equal(client.init_producer("too long", 12_346)["errorCode"], INVALID_TRANSACTION_TIMEOUT, "the error")
-
-
-def late_transactions_are_aborted_at_the_check_interval(cluster):
-    client, stopwatch = start(cluster, {"transaction.abort.timed.out.transaction.cleanup.interval.ms": 11_000}), Stopwatch()
-    client.wait_for_coordinator(TRANSACTIONS)
-    expect_equal(client.produce("letters", 1, client.new_producer("late", 1000), "late"), 0, "the error of Produce")
-    stopwatch.expect_after(11_000, lambda: client.transaction("late")["transactionState"] != "Ongoing", "the transaction is aborted")
-
-
-def expect_id_to_expire(client, ms):
-    stopwatch = Stopwatch()
-    client.wait_for_coordinator(TRANSACTIONS)
-    client.new_producer("idle")
-    stopwatch.expect_after(ms, lambda: client.transaction("idle")["errorCode"] == TRANSACTIONAL_ID_NOT_FOUND, "the id is removed")
-
-
-def an_unused_transactional_id_expires(cluster):
-    keys = {"transactional.id.expiration.ms": 3000, "transaction.remove.expired.transaction.cleanup.interval.ms": 100}
-    expect_id_to_expire(start(cluster, keys), 3000)
-
-
-def expired_transactional_ids_are_removed_at_the_check_interval(cluster):
-    keys = {"transactional.id.expiration.ms": 1, "transaction.remove.expired.transaction.cleanup.interval.ms": 3000}
-    expect_id_to_expire(start(cluster, keys), 3000)
-
-
-def expect_producer_to_expire(client, stopwatch, ms):
-    def is_forgotten():
-        response = client.ask("DescribeProducers", 0, {"topics": [{"name": "letters", "partitionIndexes": [0]}]})
-        return not response["topics"][0]["partitions"][0]["activeProducers"]
-
-    expect_equal(client.produce("letters", 1, client.new_producer()), 0, "the error of Produce")
-    stopwatch.expect_after(ms, is_forgotten, "the producer is forgotten")
-
-
-def an_idle_producer_expires(cluster):
-    client = start(cluster, {"producer.id.expiration.ms": 3000, "producer.id.expiration.check.interval.ms": 100})
-    expect_producer_to_expire(client, Stopwatch(), 3000)
-
-
-def expired_producers_are_removed_at_the_check_interval(cluster):
-    stopwatch = Stopwatch()
-    client = start(cluster, {"producer.id.expiration.ms": 1, "producer.id.expiration.check.interval.ms": 4000})
-    expect_producer_to_expire(client, stopwatch, 4000)
-
-
-def a_broker_retries_adding_a_partition_while_the_previous_transaction_ends(cluster):
-    client = start(cluster, {"add.partitions.to.txn.retry.backoff.ms": 200, "add.partitions.to.txn.retry.backoff.max.ms": 2000}, brokers=3)
-    client.create_topic(TOPICS[TRANSACTIONS], [1])
-    client.create_topic("next", [2])
-    client.create_topic("previous", [3])
-    client.wait_for_coordinator(TRANSACTIONS)
-    producer = client.new_producer("id")
-    expect_equal(Client(cluster[3]).produce("previous", 1, producer, "id"), 0, "the error of Produce")
-    # The previous transaction cannot end without its marker on node 3.
-    cluster.kill(3)
-    producer = client.end_transaction("id", producer, commits=True)
-
-    def attempts():
-        return cluster[1].metric("kafka_network_requestmetrics_requests_total", 'request="AddPartitionsToTxn"')
-
-    before, stopwatch = attempts(), Stopwatch()
-    expect_equal(Client(cluster[2]).produce("next", 1, producer, "id"), CONCURRENT_TRANSACTIONS, "the error of Produce")
-    stopwatch.expect_at_least(2000, "the broker has given up")
-    # Nine attempts come within 255 ms, while the backoff doubles, and then one in 200 ms. The default would allow about 100.
-    count = attempts() - before
-    expect(2 <= count <= 20, f"the broker has made {count} attempts")
-
-
-def coordinators_wait_for_their_followers_until_the_timeout(cluster):
-    keys = {"offsets.commit.timeout.ms": 6000, "share.coordinator.write.timeout.ms": 7000}
-    client = start(cluster, PATIENT_WITH_FOLLOWERS | keys, brokers=2)
-    for kind in (GROUPS, SHARE_STATES):
-        client.create_topic(TOPICS[kind], [1, 2])
-        client.wait_for_coordinator(kind)
-    cluster[2].signal(signal.SIGSTOP)
-
-    def expect_timeout(kind, ms):
-        own, stopwatch = Client(cluster[1]), Stopwatch()
-        expect_equal(write(own, kind, "key"), COORDINATOR_NOT_AVAILABLE, f"the error of a write to {TOPICS[kind]}")
-        stopwatch.expect_at_least(ms, f"the write to {TOPICS[kind]} has timed out")
-
-    side_by_side(expect_timeout, [(GROUPS, 6000), (SHARE_STATES, 7000)])
 
 
 def write(client, kind, key):
@@ -164,13 +70,6 @@ def internal_topics_roll_their_segments_at_the_configured_size(cluster):
 
 if __name__ == "__main__":
     run(
-        late_transactions_are_aborted_at_the_check_interval,
-        coordinators_wait_for_their_followers_until_the_timeout,
-        a_broker_retries_adding_a_partition_while_the_previous_transaction_ends,
-        expired_producers_are_removed_at_the_check_interval,
-        an_idle_producer_expires,
-        an_unused_transactional_id_expires,
-        expired_transactional_ids_are_removed_at_the_check_interval,
         internal_topics_need_their_min_isr,
         internal_topics_have_their_partitions_and_replicas,
         internal_topics_roll_their_segments_at_the_configured_size,

@@ -1,16 +1,14 @@
-"""Raw requests to the coordinators of one node, and measurements of time, for the tests of their configuration keys.
+"""Raw requests to the coordinators of one node, for the tests of their configuration keys.
 
-A busy machine makes everything late and nothing early. So a test of a time demands that at least the configured time has passed, and
-that the event comes well before the key's default would let it. Where the default is short, the configured time is longer.
+The keys of timers are tested in simulated time, in `crates/node/tests/timers`.
 """
 
 import sys
 import time
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
-from nodes import ROOT, TIMEOUT_SECONDS, expect, expect_equal, wait_until
+from nodes import ROOT, TIMEOUT_SECONDS, expect_equal, wait_until
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "wire"))
 
@@ -37,12 +35,10 @@ ONE_REPLICA = {
     "transaction.state.log.num.partitions": 1,
     "transaction.state.log.replication.factor": 1,
 }
-# With these keys a frozen follower stays in the ISR for two minutes.
-PATIENT_WITH_FOLLOWERS = {"broker.session.timeout.ms": 120_000, "ottla.replica.stall.timeout.ms": 0, "replica.lag.time.max.ms": 120_000}
+# With these keys a frozen follower stays in the ISR for an hour.
+PATIENT_WITH_FOLLOWERS = {"broker.session.timeout.ms": 3_600_000, "ottla.replica.stall.timeout.ms": 0, "replica.lag.time.max.ms": 3_600_000}
 # By default a coordinator fails a write that is not committed within 5 s, and raw requests are not retried.
 PATIENT_WITH_WRITES = {"offsets.commit.timeout.ms": 60_000, "share.coordinator.write.timeout.ms": 60_000}
-# Brokers round times to milliseconds, and take some of them from the wall clock.
-TOLERANCE_MS = 20
 
 
 def start(cluster, keys, brokers=1):
@@ -54,29 +50,6 @@ def start(cluster, keys, brokers=1):
     client = Client(cluster[1])
     client.create_topic("letters", [1])
     return client
-
-
-def side_by_side(test, cases):
-    """Calls `test` with each tuple of arguments, all at the same time."""
-    with ThreadPoolExecutor(len(cases)) as pool:
-        list(pool.map(lambda case: test(*case), cases))
-
-
-class Stopwatch:
-    """Must be made before the request that starts the broker's timer."""
-
-    def __init__(self):
-        self.started = time.monotonic()
-
-    def expect_at_least(self, ms, what):
-        elapsed_ms = (time.monotonic() - self.started) * 1000
-        expect(elapsed_ms >= ms - TOLERANCE_MS, f"{what} after {elapsed_ms:.0f} ms, and not after {ms} ms")
-
-    def expect_after(self, ms, condition, what, seconds_max=TIMEOUT_SECONDS):
-        """Waits for the condition, which must not come true before `ms` have passed."""
-        result = wait_until(condition, what, seconds_max)
-        self.expect_at_least(ms, what)
-        return result
 
 
 class Client:
@@ -109,13 +82,10 @@ class Client:
     def metadata(self, topic):
         return self.ask("Metadata", 12, {"topics": [{"name": topic}], "allowAutoTopicCreation": False})["topics"][0]
 
-    def log_end(self, topic, timestamp=-1):
+    def log_end(self, topic):
         """The high watermark of partition 0, or -1 if this node does not serve it."""
-        wanted = {"name": topic, "partitions": [{"timestamp": timestamp}]}
+        wanted = {"name": topic, "partitions": [{"timestamp": -1}]}
         return self.ask("ListOffsets", 7, {"replicaId": -1, "topics": [wanted]})["topics"][0]["partitions"][0]["offset"]
-
-    def log_start(self, topic):
-        return self.log_end(topic, timestamp=-2)
 
     def produce(self, topic, count=1, producer=(-1, -1, -1), transactional_id=None):
         """Sends one batch and returns the error. `producer` is the id, the epoch and the first sequence."""
@@ -151,10 +121,10 @@ class Client:
         self.find_coordinator(kind)
         wait_until(lambda: probes[kind]() not in COORDINATOR_NOT_READY, "the coordinator has loaded")
 
-    def commit_offset(self, group, metadata="", retention_ms=-1):
+    def commit_offset(self, group, metadata=""):
         """Commits offset 1 of `letters`, and returns the error."""
         topic = {"name": "letters", "partitions": [{"committedOffset": 1, "committedMetadata": metadata}]}
-        response = self.ask("OffsetCommit", 4, {"groupId": group, "retentionTimeMs": retention_ms, "topics": [topic]})
+        response = self.ask("OffsetCommit", 4, {"groupId": group, "retentionTimeMs": -1, "topics": [topic]})
         return response["topics"][0]["partitions"][0]["errorCode"]
 
     def init_producer(self, transactional_id=None, timeout_ms=600_000):

@@ -32,3 +32,4 @@ mod static_quorum;
 mod stray_logs;
 mod tables;
 mod tiering;
+mod timers;
