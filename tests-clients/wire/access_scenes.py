@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 
 from batches import batch, record
-from connection import Closed, Connection
+from connection import Closed, Connection, attempts
 from scenes import NO_ID, SOME_ID, coordinator_ready, create, fetch, join, list_offsets, produce
 
 # As Kafka writes SOME_ID.
@@ -54,7 +54,7 @@ def put(scene, entries):
 
 
 def until(holds):
-    for _ in range(500):
+    for _ in attempts():
         if holds():
             return
         time.sleep(0.02)
@@ -79,7 +79,7 @@ def prepared(scene):
     with scene.connect() as connection:
         connection.ask("OffsetCommit", 8, {"groupId": GROUP, "generationIdOrMemberEpoch": -1, "topics": [
             {"name": name, "partitions": [{"partitionIndex": 0, "committedOffset": 1, "committedMetadata": ""}]} for name in (TOPIC, OTHER)]})
-        for _ in range(200):
+        for _ in attempts():
             if connection.ask("InitProducerId", 4, {"transactionalId": PRODUCER, "transactionTimeoutMs": 60_000,
                                                     "producerId": -1, "producerEpoch": -1})["errorCode"] == 0:
                 break
@@ -185,7 +185,7 @@ def requests(topic_id):
         "SyncGroup": (5, member | {"protocolType": "consumer", "protocolName": "range"}),
         "DescribeGroups": (6, {"groups": [GROUP], "includeAuthorizedOperations": True}),
         "ListGroups": (5, {}),
-        "DeleteRecords": (2, {"timeoutMs": 1000, "topics": [{"name": TOPIC, "partitions": [{"partitionIndex": 0, "offset": 0}]}]}),
+        "DeleteRecords": (2, {"timeoutMs": 60_000, "topics": [{"name": TOPIC, "partitions": [{"partitionIndex": 0, "offset": 0}]}]}),
         "InitProducerId": (4, {"transactionalId": PRODUCER, "transactionTimeoutMs": 0, "producerId": -1, "producerEpoch": -1}),
         "OffsetForLeaderEpoch": (4, {"replicaId": -2, "topics": [
             {"topic": TOPIC, "partitions": [{"partition": 0, "currentLeaderEpoch": -1, "leaderEpoch": 0}]}]}),
@@ -226,19 +226,19 @@ def requests(topic_id):
         "DescribeShareGroupOffsets": (0, {"groups": [{"groupId": GROUP, "topics": [{"topicName": TOPIC, "partitions": [0]}]}]}),
         "AlterShareGroupOffsets": (0, {"groupId": GROUP, "topics": [{"topicName": TOPIC, "partitions": [part | {"startOffset": 0}]}]}),
         "DeleteShareGroupOffsets": (0, {"groupId": GROUP, "topics": [{"topicName": TOPIC}]}),
-        "CreateTopics": (7, {"validateOnly": True, "timeoutMs": 9000, "topics": [
+        "CreateTopics": (7, {"validateOnly": True, "timeoutMs": 60_000, "topics": [
             {"name": TOPIC, "numPartitions": 1, "replicationFactor": 1, "assignments": [], "configs": []}]}),
-        "DeleteTopics": (6, {"timeoutMs": 9000, "topics": [{"name": None, "topicId": SOME_ID}, {"name": never}]}),
+        "DeleteTopics": (6, {"timeoutMs": 60_000, "topics": [{"name": None, "topicId": SOME_ID}, {"name": never}]}),
         "CreateAcls": (3, {"creations": [entry("Cluster", "Read", "*", "no-cluster")]}),
         "DeleteAcls": (3, {"filters": [EVERYTHING | {"principalFilter": "User:nobody"}]}),
-        "CreatePartitions": (3, {"validateOnly": True, "timeoutMs": 9000, "topics": [{"name": TOPIC, "count": 1}]}),
-        "ElectLeaders": (2, {"electionType": 0, "timeoutMs": 9000, "topicPartitions": [{"topic": never, "partitions": [0]}]}),
-        "AlterPartitionReassignments": (1, {"timeoutMs": 9000, "topics": [
+        "CreatePartitions": (3, {"validateOnly": True, "timeoutMs": 60_000, "topics": [{"name": TOPIC, "count": 1}]}),
+        "ElectLeaders": (2, {"electionType": 0, "timeoutMs": 60_000, "topicPartitions": [{"topic": never, "partitions": [0]}]}),
+        "AlterPartitionReassignments": (1, {"timeoutMs": 60_000, "topics": [
             {"name": never, "partitions": [{"partitionIndex": 0, "replicas": [0]}]}]}),
-        "ListPartitionReassignments": (0, {"timeoutMs": 9000}),
+        "ListPartitionReassignments": (0, {"timeoutMs": 60_000}),
         "AlterClientQuotas": (1, {"validateOnly": True, "entries": [{"entity": [{"entityType": "user", "entityName": "x"}], "ops": []}]}),
         "AlterUserScramCredentials": (0, {"deletions": [{"name": "nobody", "mechanism": 1}], "upsertions": []}),
-        "UpdateFeatures": (1, {"timeoutMs": 9000, "validateOnly": True, "featureUpdates": []}),
+        "UpdateFeatures": (1, {"timeoutMs": 60_000, "validateOnly": True, "featureUpdates": []}),
         "UnregisterBroker": (0, {"brokerId": 9}),
         "UnregisterController": (0, {"controllerId": 9}),
         "DescribeQuorum": (2, {"topics": [{"topicName": "__cluster_metadata", "partitions": [{"partitionIndex": 0}]}]}),
@@ -351,7 +351,7 @@ def single_requests(scene):
     """Requests with special cases: resources that do not exist, none named, or several at once."""
     topic_id = prepared(scene)
     missing, more = "missing", "127.0.8"
-    create_tp = lambda name, **other: {"timeoutMs": 9000, "topics": [
+    create_tp = lambda name, **other: {"timeoutMs": 60_000, "topics": [
         {"name": name, "numPartitions": 1, "replicationFactor": 1, "assignments": [], "configs": []}]} | other
     init = {"transactionalId": None, "transactionTimeoutMs": 0, "producerId": -1, "producerEpoch": -1}
     transactional = batch([record(0)], producer=(5, 0, 0), attributes=16)
@@ -379,13 +379,13 @@ def single_requests(scene):
         ("create, config untold", [topic("Create", name="xa", pattern=PREFIXED)], "CreateTopics", 7, create_tp("xa1")),
         ("create, config told", [topic("Create", name="xb"), topic("DescribeConfigs", name="xb")], "CreateTopics", 7, create_tp("xb")),
         ("create by the right to the cluster", [cluster("Create")], "CreateTopics", 7, create_tp("xc")),
-        ("create twice", [], "CreateTopics", 7, {"timeoutMs": 9000, "topics": create_tp("xd")["topics"] * 2}),
-        ("delete what may only be seen", [topic("Describe")], "DeleteTopics", 6, {"timeoutMs": 9000, "topics": [{"name": TOPIC}]}),
+        ("create twice", [], "CreateTopics", 7, {"timeoutMs": 60_000, "topics": create_tp("xd")["topics"] * 2}),
+        ("delete what may only be seen", [topic("Describe")], "DeleteTopics", 6, {"timeoutMs": 60_000, "topics": [{"name": TOPIC}]}),
         ("delete by id what may be seen", [topic("Describe")], "DeleteTopics", 6,
-         {"timeoutMs": 9000, "topics": [{"name": None, "topicId": topic_id}]}),
-        ("delete by id what may not be seen", [], "DeleteTopics", 6, {"timeoutMs": 9000, "topics": [{"name": None, "topicId": topic_id}]}),
-        ("delete what is missing", [topic("Delete", name="gone")], "DeleteTopics", 6, {"timeoutMs": 9000, "topics": [{"name": "gone"}]}),
-        ("delete what is missing without a right", [], "DeleteTopics", 6, {"timeoutMs": 9000, "topics": [{"name": "gone"}]}),
+         {"timeoutMs": 60_000, "topics": [{"name": None, "topicId": topic_id}]}),
+        ("delete by id what may not be seen", [], "DeleteTopics", 6, {"timeoutMs": 60_000, "topics": [{"name": None, "topicId": topic_id}]}),
+        ("delete what is missing", [topic("Delete", name="gone")], "DeleteTopics", 6, {"timeoutMs": 60_000, "topics": [{"name": "gone"}]}),
+        ("delete what is missing without a right", [], "DeleteTopics", 6, {"timeoutMs": 60_000, "topics": [{"name": "gone"}]}),
         ("an id for a producer, some topic", [topic("Write", name="q", pattern=PREFIXED)], "InitProducerId", 4, init),
         ("an id for a producer, no topic", [topic("Write", name="q", pattern=PREFIXED), topic("Write", name="*", permission=DENY)],
          "InitProducerId", 4, init),
@@ -514,7 +514,7 @@ def passed_on(scene):
                 entry("Topic", "Create", "*", "for-a", principal="User:a")])
 
     def ask(label, name, source=broker, api="CreateTopics", body=None, **who):
-        body = body or {"timeoutMs": 9000, "validateOnly": True, "topics": [
+        body = body or {"timeoutMs": 60_000, "validateOnly": True, "topics": [
             {"name": name, "numPartitions": 1, "replicationFactor": 1, "assignments": [], "configs": []}]}
         with Connection(os.environ["CONTROLLER"], scene.schemas, source=source) as connection:
             asked = envelope(connection, api, 12 if api == "Metadata" else 7, body, **who)

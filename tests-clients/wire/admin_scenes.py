@@ -8,7 +8,7 @@ import os
 import time
 
 from batches import batch, record
-from connection import Closed
+from connection import attempts
 from scenes import SOME_ID, NO_ID, create, produce
 
 EXACT, DEFAULT, ANY = 0, 1, 2
@@ -22,7 +22,7 @@ def own_directory(scene):
 
 def until(scene, api, version, body, is_so):
     """Asks until `is_so`, since Kafka's broker learns of its controller's decisions a moment later."""
-    for _ in range(200):
+    for _ in attempts():
         with scene.connect() as connection:
             if is_so(connection.ask(api, version, body)):
                 return
@@ -232,9 +232,7 @@ def client_quotas(scene):
 
 
 def throttling(scene):
-    """The answer tells a client over its quota the throttle time, and the connection is silent for that time. Times are not noted."""
-    create(scene, "slow")
-
+    """A client over its quota of request time is told a throttle time. Quotas of rates are tested in `crates/node/tests/timers`."""
     def alter(client, **ops):
         with scene.connect() as connection:
             answer = connection.ask("AlterClientQuotas", 1, {"entries": [{"entity": entity(client_id=client), "ops": [
@@ -245,49 +243,6 @@ def throttling(scene):
             lambda answer: bool(answer["entries"]) == (None not in ops.values()))
         time.sleep(0.3)  # A quota can be described a moment before it counts.
 
-    def throttle_of(label, connection, api, version, body):
-        begun = time.monotonic()
-        answer = connection.ask(api, version, body)
-        assert time.monotonic() - begun < 1.5, "the answer itself is late"
-        throttle = answer["throttleTimeMs"]
-        # The client is 30 kB above the 50 kB of a window of ten seconds, at 5 kB a second. That gives about two seconds.
-        scene.note(label, "not throttled" if not throttle else "for about two seconds" if 1000 <= throttle <= 2500 else throttle)
-        return answer
-
-    def silence(label, connection):
-        begun = time.monotonic()
-        answer = connection.ask("Metadata", 9, {"topics": []})
-        scene.note(label, {"silent": time.monotonic() - begun > 0.5, "throttled itself": answer["throttleTimeMs"] > 0})
-
-    big = batch([record(value=bytes(30_000))])
-    fetch = {"maxWaitMs": 100, "minBytes": 1, "maxBytes": 1 << 20, "sessionEpoch": -1, "topics": [
-        {"topic": "slow", "partitions": [{"partition": 0, "fetchOffset": 0, "partitionMaxBytes": 1000}]}]}
-    for client in ("slow", "free"):
-        if client == "slow":
-            alter(client, producer_byte_rate=5000.0, consumer_byte_rate=5000.0)
-        with scene.connect() as connection:
-            connection.client_id = client
-            for nth in ("first", "second"):
-                throttle_of(f"{client}, {nth} produce", connection, "Produce", 9, produce("slow", big))
-            silence(f"{client}, after produces", connection)
-        with scene.connect() as connection:
-            connection.client_id = client
-            for nth in ("first", "second"):
-                answer = throttle_of(f"{client}, {nth} fetch", connection, "Fetch", 12, fetch)
-                partition = [part for topic in answer["responses"] for part in topic["partitions"]]
-                scene.note(f"{client}, {nth} fetch has", sum(len(part["records"] or b"") for part in partition))
-            silence(f"{client}, after fetches", connection)
-    with scene.connect() as connection:  # A quota counts for the client on all its connections.
-        connection.client_id = "slow"
-        scene.note("another connection of it", connection.ask("Produce", 9, produce("slow", batch()))["throttleTimeMs"] > 0)
-    with scene.connect() as connection:
-        connection.client_id = "slow"
-        connection.send(connection.frame("Produce", 9, produce("slow", big, acks=0)))
-        silence("without acks", connection)
-    alter("slow", producer_byte_rate=None, consumer_byte_rate=None)
-    with scene.connect() as connection:
-        connection.client_id = "slow"
-        throttle_of("without a quota again", connection, "Produce", 9, produce("slow", big))
     alter("busy", request_percentage=0.0001)
     with scene.connect() as connection:
         connection.client_id = "busy"
@@ -298,44 +253,6 @@ def throttling(scene):
         scene.note("too busy a client", {"throttled": any(answer["throttleTimeMs"] > 0 for answer in answers),
                                          "for a second at most": all(answer["throttleTimeMs"] <= 1000 for answer in answers)})
     alter("busy", request_percentage=None)
-
-
-def connection_rate(scene):
-    """If many connections come at once from an address with a quota, some are closed before any request is answered."""
-    with scene.connect() as steady:
-        def alter(value):
-            answer = steady.ask("AlterClientQuotas", 1, {"entries": [{"entity": entity(ip="127.0.0.1"), "ops": [
-                {"key": "connection_creation_rate", "value": value or 0.0, "remove": value is None}]}]})
-            assert answer["entries"][0]["errorCode"] == 0, answer
-            time.sleep(0.5)
-
-        def is_served(connection):
-            try:
-                connection.ask("Metadata", 9, {"topics": []})
-                return True
-            except Closed:
-                return False
-        alter(2.0)
-        many = [scene.connect() for _ in range(40)]
-        for connection in many:
-            connection.send(connection.frame("Metadata", 9, {"topics": []}))
-        served = [is_answered(connection) for connection in many]
-        scene.note("of many connections", {"the first is served": served[0], "all are": all(served),
-                                           "as many as ten seconds allow, about": 15 <= sum(served) <= 25})
-        scene.note("one that is there already", is_served(steady))
-        for connection in many:
-            connection.socket.close()
-        alter(None)
-        with scene.connect() as connection:
-            scene.note("without a quota again", is_served(connection))
-
-
-def is_answered(connection):
-    try:
-        connection.answer("Metadata", 9)
-        return True
-    except Closed:
-        return False
 
 
 def mutations(scene):
@@ -357,8 +274,8 @@ def mutations(scene):
             scene.note(label, answer)
 
     topic = lambda name, partitions: {"name": name, "numPartitions": partitions, "replicationFactor": 1}
-    made = lambda *topics: {"timeoutMs": 10_000, "topics": list(topics)}
-    alter(1.0)
+    made = lambda *topics: {"timeoutMs": 60_000, "topics": list(topics)}
+    alter(0.01)  # At this rate the bucket stays empty for most of an hour.
     ask("within the burst", "CreateTopics", 6, made(topic("made-1", 30)))
     ask("validated only", "CreateTopics", 6, made(topic("made-2", 1)) | {"validateOnly": True})
     ask("over it", "CreateTopics", 6, made(topic("made-2", 1), topic("a/b", 1), topic("made-1", 1)))
@@ -366,8 +283,8 @@ def mutations(scene):
     grown = [{"name": "made-1", "count": 31, "assignments": None}, {"name": "never-was", "count": 2, "assignments": None}]
     ask("partitions over it", "CreatePartitions", 3, made(*grown))
     ask("partitions over it, by an old client", "CreatePartitions", 2, made(*grown))
-    ask("deletion over it", "DeleteTopics", 5, {"timeoutMs": 10_000, "topicNames": ["made-1", "never-was"]})
-    ask("deletion over it, by an old client", "DeleteTopics", 4, {"timeoutMs": 10_000, "topicNames": ["made-1"]})
+    ask("deletion over it", "DeleteTopics", 5, {"timeoutMs": 60_000, "topicNames": ["made-1", "never-was"]})
+    ask("deletion over it, by an old client", "DeleteTopics", 4, {"timeoutMs": 60_000, "topicNames": ["made-1"]})
     alter(None)  # Kafka still refuses changes after this, until its sensor expires.
 
 
@@ -377,7 +294,7 @@ def elect_leaders(scene):
     create(scene, "elects", 2)
 
     def ask(label, *topics, version=2, kind=0, **more):
-        body = {"timeoutMs": 10_000, "topicPartitions": [{"topic": name, "partitions": parts} for name, parts in topics]}
+        body = {"timeoutMs": 60_000, "topicPartitions": [{"topic": name, "partitions": parts} for name, parts in topics]}
         scene.ask(label, "ElectLeaders", version, body | ({"electionType": kind} if version else {}) | more)
     for version in range(3):
         ask(f"preferred, v{version}", ("elects", [0, 1]), version=version)
@@ -394,7 +311,7 @@ def elect_leaders(scene):
             ask(f"within {timeout} ms, v{version}", ("elects", [0, 1]), ("never-was", [0]), version=version, timeoutMs=timeout)
             ask(f"nothing within {timeout} ms, v{version}", version=version, timeoutMs=timeout)
     for label, kind in (("of all", 0), ("of all, unclean", 1)):
-        answer = scene.connect().ask("ElectLeaders", 2, {"electionType": kind, "timeoutMs": 10_000, "topicPartitions": None})
+        answer = scene.connect().ask("ElectLeaders", 2, {"electionType": kind, "timeoutMs": 60_000, "topicPartitions": None})
         answer["replicaElectionResults"] = [each for each in answer["replicaElectionResults"] if each["topic"] == "elects"]
         scene.note(label, answer)
 
@@ -403,7 +320,7 @@ def reassignments(scene):
     create(scene, "reassigned", 2)
 
     def alter(label, *topics, version=1, **more):
-        scene.ask(label, "AlterPartitionReassignments", version, {"timeoutMs": 10_000, "topics": [
+        scene.ask(label, "AlterPartitionReassignments", version, {"timeoutMs": 60_000, "topics": [
             {"name": name, "partitions": [{"partitionIndex": index, "replicas": replicas} for index, replicas in partitions]}
             for name, partitions in topics]} | more)
     for version in (0, 1):
@@ -429,7 +346,7 @@ def reassignments(scene):
         alter(f"nothing within {timeout} ms", timeoutMs=timeout)
 
     def listed(label, topics):
-        scene.ask(label, "ListPartitionReassignments", 0, {"timeoutMs": 10_000, "topics": topics})
+        scene.ask(label, "ListPartitionReassignments", 0, {"timeoutMs": 60_000, "topics": topics})
     listed("list all", None)
     listed("list none", [])
     listed("list one", [{"name": "reassigned", "partitionIndexes": [0]}])
@@ -464,7 +381,7 @@ def quorum(scene):
 
 
 def features(scene):
-    def update(label, *updates, version=2, validate=False, timeout=10_000):
+    def update(label, *updates, version=2, validate=False, timeout=60_000):
         body = {"timeoutMs": timeout, "featureUpdates": [
             {"feature": name, "maxVersionLevel": level}
             | ({"upgradeType": how} if version else {"allowDowngrade": how != 1}) for name, level, how in updates]}
@@ -491,7 +408,7 @@ def features(scene):
     update("lower, safe, over a change of records", ("metadata.version", 7, safe), validate=True)
     update("one right, one unknown", ("metadata.version", 33, upgrade), ("no.such", 1, upgrade))
     update("a name that is empty", ("", 1, upgrade))
-    scene.ask("the same twice", "UpdateFeatures", 2, {"timeoutMs": 10_000, "featureUpdates": [
+    scene.ask("the same twice", "UpdateFeatures", 2, {"timeoutMs": 60_000, "featureUpdates": [
         {"feature": "metadata.version", "maxVersionLevel": 33, "upgradeType": 1}] * 2})
 
 
@@ -757,7 +674,7 @@ def transactions(scene):
     ask = lambda label, version=0, **body: scene.ask(label, "ListTransactions", version, {
         "stateFilters": [], "producerIdFilters": []} | body)
     for version in range(3):
-        for _ in range(200):
+        for _ in attempts():
             with scene.connect() as connection:
                 if connection.ask("ListTransactions", version, {})["errorCode"] != 14:
                     break
@@ -774,5 +691,5 @@ def transactions(scene):
         scene.ask(f"describe {ids}", "DescribeTransactions", 0, {"transactionalIds": ids})
 
 
-SCENES = [log_dirs, alter_replica_log_dirs, describe_producers, client_quotas, throttling, connection_rate, mutations, elect_leaders, reassignments, quorum,
+SCENES = [log_dirs, alter_replica_log_dirs, describe_producers, client_quotas, throttling, mutations, elect_leaders, reassignments, quorum,
           features, config_resources, broker_loggers, scram, acls, delegation_tokens, sasl, transactions]

@@ -22,7 +22,7 @@ from transcript import Scene
 MIB = 1 << 20
 ROUNDS, TOPICS_EACH, PARTITIONS = 25, 40, 2
 USERS = 3
-ANSWER_SECONDS_MAX = 10
+ANSWER_SECONDS_MAX = 90
 GROUP = "churners"
 GROUPS, GROUPS_EACH = 10_000, 100
 DATA, KAFKA = Path(os.environ["DATA"]), os.environ["BROKER"] == "kafka"

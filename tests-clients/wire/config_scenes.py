@@ -293,7 +293,7 @@ def as_given(scene):
                         ("leader.replication.throttled.replicas", " 0:0 "), ("compression.type", " gzip "), ("max.message.bytes", "+5")):
         for only in (True, False):
             with scene.connect() as connection:
-                answer = connection.ask("CreateTopics", 7, {"timeoutMs": 10_000, "validateOnly": only, "topics": [
+                answer = connection.ask("CreateTopics", 7, {"timeoutMs": 60_000, "validateOnly": only, "topics": [
                     {"name": f"given-{name}", "numPartitions": 1, "replicationFactor": 1, "configs": [{"name": name, "value": value}]}]})["topics"][0]
             scene.note(f"{name}={value!r}{', only validated' if only else ''}", {"errorCode": answer["errorCode"], "configs": [
                 config for config in answer["configs"] if config["name"] == name]})
@@ -313,7 +313,7 @@ def segments_of_tests(scene):
 
     def create_with(label, value, version=4, name="tested", validate=True):
         with scene.connect() as connection:
-            answer = connection.ask("CreateTopics", version, {"timeoutMs": 10_000, "validateOnly": validate, "topics": [
+            answer = connection.ask("CreateTopics", version, {"timeoutMs": 60_000, "validateOnly": validate, "topics": [
                 {"name": name, "numPartitions": 1, "replicationFactor": 1, "configs": of(value)}]})
         for topic in answer["topics"]:
             topic["configs"] = [config for config in topic.get("configs") or [] if "segment.bytes" in config["name"]]
@@ -359,7 +359,7 @@ def orders(scene):
                     {"name": each, "configOperation": how, "value": "1"} for each in names]}]})
             scene.ask(f"{kind} anew to {label}", "AlterConfigs", 2, {"resources": [{"resourceType": kind, "resourceName": name, "configs": [
                 {"name": each, "value": "1"} for each in names]}]})
-        scene.ask(f"created with {label}", "CreateTopics", 4, {"timeoutMs": 10_000, "topics": [{"name": "orders-never", "numPartitions": 1, "replicationFactor": 1, "configs": [
+        scene.ask(f"created with {label}", "CreateTopics", 4, {"timeoutMs": 60_000, "topics": [{"name": "orders-never", "numPartitions": 1, "replicationFactor": 1, "configs": [
             {"name": each, "value": "1"} for each in names]}]})
     of_brokers = [("group.max.size", "delete.topic.enable", "fetch.max.bytes"), ("num.partitions", "node.id"),
                   ("broker.rack", "fetch.max.bytes", "group.max.size", "offsets.topic.num.partitions"),

@@ -5,11 +5,22 @@
 
 import socket
 import struct
+import time
+from contextlib import suppress
 
 import coverage
 from schema import unsigned_varint
 
 API_VERSIONS = 18
+# How long a scene waits for something that must happen. Only a hang takes so long.
+TIMEOUT_SECONDS = 90
+
+
+def attempts():
+    """Yields until the timeout is over, for a loop that polls."""
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while time.monotonic() < deadline:
+        yield
 
 
 class Closed(Exception):
@@ -17,7 +28,7 @@ class Closed(Exception):
 
 
 class Connection:
-    def __init__(self, address, schemas, client_id="wire", timeout=40, source=None):
+    def __init__(self, address, schemas, client_id="wire", timeout=TIMEOUT_SECONDS, source=None):
         """`source` is the client's address that the broker sees."""
         host, port = address.rsplit(":", 1)
         self.schemas, self.client_id = schemas, client_id
@@ -82,7 +93,15 @@ class Connection:
             left -= len(part)
         return b"".join(parts)
 
-    def fate(self, within_seconds=3):
+    def hang_up(self):
+        """Closes the connection, and returns once the broker has closed its end too."""
+        with self.socket, suppress(OSError):
+            self.socket.settimeout(TIMEOUT_SECONDS)
+            self.socket.shutdown(socket.SHUT_WR)
+            while self.socket.recv(1 << 16):
+                pass
+
+    def fate(self, within_seconds=TIMEOUT_SECONDS):
         """What happens on the connection in this time: `closed`, `answered` or `silent`."""
         self.socket.settimeout(within_seconds)
         try:

@@ -5,6 +5,7 @@ import time
 
 import coverage
 from admin_scenes import until
+from connection import attempts
 from scenes import coordinator_ready, create
 
 MEMBER = "AAAAAAAAAAAAAAAAAAAAAQ"
@@ -14,7 +15,7 @@ LOADS = {14, 15, 16}
 def consumer_groups(scene):
     create(scene, "cgroup", 2)
     with scene.connect() as connection:
-        for _ in range(300):  # Kafka makes the offsets topic first.
+        for _ in attempts():  # Kafka makes the offsets topic first.
             answer = connection.ask("ConsumerGroupDescribe", 0, {"groupIds": ["cg-0"]})
             found = connection.ask("FindCoordinator", 4, {"keyType": 0, "coordinatorKeys": ["cg-0"]})
             if found["coordinators"][0]["errorCode"] == 0 and answer["groups"][0]["errorCode"] not in LOADS:
@@ -25,7 +26,7 @@ def consumer_groups(scene):
         group = f"cg-{version}"
 
         def beat(label, **more):
-            body = {"groupId": group, "memberId": MEMBER, "memberEpoch": 0, "rebalanceTimeoutMs": 5000,
+            body = {"groupId": group, "memberId": MEMBER, "memberEpoch": 0, "rebalanceTimeoutMs": 120_000,
                     "subscribedTopicNames": ["cgroup"], "topicPartitions": []} | more
             return scene.ask(f"v{version} {label}", "ConsumerGroupHeartbeat", version, body)
 
@@ -75,7 +76,7 @@ class ClassicMember:
         self.id, self.generation = "", -1
 
     def body(self, *owned):
-        return {"groupId": self.group, "sessionTimeoutMs": 30_000, "rebalanceTimeoutMs": 10_000, "memberId": self.id, "groupInstanceId": self.instance,
+        return {"groupId": self.group, "sessionTimeoutMs": 120_000, "rebalanceTimeoutMs": 120_000, "memberId": self.id, "groupInstanceId": self.instance,
                 "protocolType": "consumer", "protocols": [{"name": "range", "metadata": subscription(self.topic, *owned)}]}
 
     def took(self, answer):
@@ -142,7 +143,7 @@ def groups_that_change_their_protocol(scene):
             scene.note(f"{moment}: listed", [group for group in listed if group["groupId"] == "changes"])
 
     look("classic")
-    joins = {"rebalanceTimeoutMs": 10_000, "subscribedTopicNames": ["changing"], "topicPartitions": [], "serverAssignor": "range"}
+    joins = {"rebalanceTimeoutMs": 120_000, "subscribedTopicNames": ["changing"], "topicPartitions": [], "serverAssignor": "range"}
     epoch = beat("c joins with the consumer protocol", 0, **joins)["memberEpoch"]
     look("taken along")
     for member in (a, b):
@@ -178,7 +179,7 @@ def groups_that_stay_classic(scene):
 
     def taken_along(label, group):
         scene.ask(label, "ConsumerGroupHeartbeat", 1, {
-            "groupId": group, "memberId": MEMBER, "memberEpoch": 0, "rebalanceTimeoutMs": 10_000, "subscribedTopicNames": ["staying"], "topicPartitions": []})
+            "groupId": group, "memberId": MEMBER, "memberEpoch": 0, "rebalanceTimeoutMs": 120_000, "subscribedTopicNames": ["staying"], "topicPartitions": []})
 
     for label, content in (("an assignor with data of its own", assignment("staying", 0, user_data=b"mine")), ("no assignment at all", b"what?")):
         member = ClassicMember(scene, f"stays, {label}", "a", "staying")
@@ -186,7 +187,7 @@ def groups_that_stay_classic(scene):
         member.sync(f"{label}: synced", all={member.id: content})
         taken_along(label, member.group)
     with scene.connect() as connection:
-        other = {"groupId": "stays, connect", "sessionTimeoutMs": 30_000, "rebalanceTimeoutMs": 10_000, "memberId": "", "protocolType": "connect",
+        other = {"groupId": "stays, connect", "sessionTimeoutMs": 120_000, "rebalanceTimeoutMs": 120_000, "memberId": "", "protocolType": "connect",
                  "protocols": [{"name": "compatible", "metadata": b"\0\1"}]}
         connection.ask("JoinGroup", 3, other)
     taken_along("members that are no consumers", "stays, connect")

@@ -98,7 +98,7 @@ def odd_epochs(scene):
         {"topic": "epochs", "partitions": [{"partition": 0, "currentLeaderEpoch": -1, "leaderEpoch": epoch}]}]})
     for epoch in (-2**31, -2, -1, 0, 1):
         ask(f"epoch {epoch}", epoch)
-    scene.ask("trimmed", "DeleteRecords", 2, {"timeoutMs": 1000, "topics": [
+    scene.ask("trimmed", "DeleteRecords", 2, {"timeoutMs": 60_000, "topics": [
         {"name": "epochs", "partitions": [{"partitionIndex": 0, "offset": 2}]}]})
     for epoch in (-2, -1, 0):
         ask(f"epoch {epoch} of a trimmed one", epoch)

@@ -6,8 +6,9 @@ Played by the suite `wire-dirs`; `limits.py` has the configuration. The director
 import os
 import time
 
-from admin_scenes import BROKER
+from admin_scenes import BROKER, until
 from batches import batch, record
+from connection import attempts
 from scenes import create, fetch, list_offsets, produce
 
 
@@ -41,7 +42,7 @@ def holds(scene, *topics):
 
 def all_held(scene, topic, partitions):
     """How many partitions of the topic each directory has, once all of them are made."""
-    for _ in range(200):
+    for _ in attempts():
         found = holds(scene, topic)
         if sum(found.values()) >= partitions:
             break
@@ -49,12 +50,12 @@ def all_held(scene, topic, partitions):
     return found
 
 
-def place(scene, topic, partition=0):
-    """The directory of a partition, once no move is on."""
-    for _ in range(200):
+def place(scene, topic, partition=0, awaited=None):
+    """The directory of a partition, once no move is on. A move to `awaited` may not have begun yet."""
+    for _ in attempts():
         here = [(name, part) for name, each in described(scene, topic).items() for part in each["partitions"]
                 if part["partition"] == f"{topic}-{partition}"]
-        if len(here) == 1 and not here[0][1]["is future"]:
+        if len(here) == 1 and not here[0][1]["is future"] and awaited in (None, here[0][0]):
             return here[0][0]
         time.sleep(0.05)
     raise AssertionError(f"{topic}-{partition} is in {here}")
@@ -75,10 +76,13 @@ def cordon(scene, *names):
         {"name": "cordoned.log.dirs", "configOperation": 0 if names else 1, "value": value if names else None}]}]})
     assert answer["responses"][0]["errorCode"] == 0, answer
     time.sleep(3)  # Kafka's broker tells its controller only with the next heartbeat.
+    is_all = names in (("*",), ("a", "b"))
+    probe = {"timeoutMs": 60_000, "validateOnly": True, "topics": [{"name": "probe", "numPartitions": 1, "replicationFactor": 1}]}
+    until(scene, "CreateTopics", 7, probe, lambda found: bool(found["topics"][0]["errorCode"]) == is_all)
 
 
 def make(scene, label, name, partitions=1, **more):
-    answer = ask(scene, "CreateTopics", 7, {"timeoutMs": 5000, "topics": [
+    answer = ask(scene, "CreateTopics", 7, {"timeoutMs": 60_000, "topics": [
         {"name": name, "numPartitions": partitions, "replicationFactor": 1} | more]})["topics"][0]
     scene.note(label, {key: answer[key] for key in ("errorCode", "errorMessage", "numPartitions", "replicationFactor")})
 
@@ -107,8 +111,7 @@ def moved(scene):
     for version in (1, 2):
         there = other(place(scene, "walks"))
         move(scene, f"to the other, v{version}", known[there], ("walks", [0]), version=version)
-        time.sleep(1)
-        scene.note("it is there", place(scene, "walks") == there)
+        scene.note("it is there", place(scene, "walks", awaited=there) == there)
         scene.ask("written after it", "Produce", 9, produce("walks", batch()))
         scene.ask("its end", "ListOffsets", 7, list_offsets("walks", -1))
         scene.ask("its begin", "ListOffsets", 7, list_offsets("walks", -2))
@@ -122,15 +125,18 @@ def moved(scene):
     move(scene, "both", known["b"], ("walks", [0, 1]))
     move(scene, "and back at once", known["a"], ("walks", [0, 1]))
     time.sleep(1)
-    scene.note("both are back", [place(scene, "walks", partition) for partition in (0, 1)])
+    scene.note("both are back", [place(scene, "walks", partition, "a") for partition in (0, 1)])
     scene.ask("both named for two places", "AlterReplicaLogDirs", 2, {"dirs": [
         {"path": known["a"], "topics": [{"name": "walks", "partitions": [0]}]},
         {"path": known["b"], "topics": [{"name": "walks", "partitions": [0]}]}]})
     time.sleep(1)
-    scene.note("the last counts", place(scene, "walks"))
+    scene.note("the last counts", place(scene, "walks", awaited="b"))
     move(scene, "gone while it moves", known["a"], ("walks", [0]))
-    scene.ask("deleted", "DeleteTopics", 6, {"topics": [{"name": "walks"}], "timeoutMs": 5000})
-    time.sleep(2)
+    scene.ask("deleted", "DeleteTopics", 6, {"topics": [{"name": "walks"}], "timeoutMs": 60_000})
+    for _ in attempts():
+        if not any(holds(scene, "walks").values()):
+            break
+        time.sleep(0.05)
     scene.note("nothing is left", holds(scene, "walks"))
     create(scene, "walks", 2)
     scene.note("made anew", sum(all_held(scene, "walks", 2).values()))
@@ -158,7 +164,7 @@ def cordoned(scene):
     scene.note("as of old", described(scene, version=4))
     make(scene, "made", "beside", 4)
     scene.note("all in the other", all_held(scene, "beside", 4))
-    scene.ask("added", "CreatePartitions", 3, {"timeoutMs": 5000, "topics": [{"name": "beside", "count": 6, "assignments": None}]})
+    scene.ask("added", "CreatePartitions", 3, {"timeoutMs": 60_000, "topics": [{"name": "beside", "count": 6, "assignments": None}]})
     scene.note("they, too", all_held(scene, "beside", 6))
     scene.note("what was there stays", holds(scene, "before")["b"] > 0)
     for partition in range(12):
@@ -170,8 +176,7 @@ def cordoned(scene):
     for label, path in (("to where it is, in the cordoned one", known["b"]), ("away from it", known["a"])):
         answer = ask(scene, "AlterReplicaLogDirs", 2, {"dirs": [{"path": path, "topics": [{"name": "before", "partitions": [away]}]}]})
         scene.note(label, answer["results"][0]["partitions"][0]["errorCode"])
-    time.sleep(1)
-    scene.note("where that is", place(scene, "before", away))
+    scene.note("where that is", place(scene, "before", away, "a"))
     move(scene, "named for one to come", known["b"], ("beside-too", [0]))
     create(scene, "beside-too")
     scene.note("and where that comes", place(scene, "beside-too"))
@@ -183,12 +188,12 @@ def cordoned(scene):
         make(scene, f"{label}: made", f"nowhere-{len(names)}")
         make(scene, f"{label}: made with two replicas", "nowhere", replicationFactor=2)
         make(scene, f"{label}: made by hand", f"by-hand-{len(names)}", -1, replicationFactor=-1, assignments=[{"partitionIndex": 0, "brokerIds": [0]}])
-        scene.ask(f"{label}: added", "CreatePartitions", 3, {"timeoutMs": 5000, "topics": [{"name": "beside", "count": 6 + len(names), "assignments": None}]})
-        scene.ask(f"{label}: added by hand", "CreatePartitions", 3, {"timeoutMs": 5000, "topics": [
+        scene.ask(f"{label}: added", "CreatePartitions", 3, {"timeoutMs": 60_000, "topics": [{"name": "beside", "count": 6 + len(names), "assignments": None}]})
+        scene.ask(f"{label}: added by hand", "CreatePartitions", 3, {"timeoutMs": 60_000, "topics": [
             {"name": "before", "count": before + 1, "assignments": [{"brokerIds": [0]}]}]})
         before += 1
         scene.ask(f"{label}: used", "Metadata", 9, {"topics": [{"name": f"unmade-{len(names)}"}], "allowAutoTopicCreation": True})
-        scene.ask(f"{label}: reassigned", "AlterPartitionReassignments", 0, {"timeoutMs": 5000, "topics": [
+        scene.ask(f"{label}: reassigned", "AlterPartitionReassignments", 0, {"timeoutMs": 60_000, "topics": [
             {"name": "before", "partitions": [{"partitionIndex": 0, "replicas": [0]}]}]})
         scene.ask(f"{label}: written", "Produce", 9, produce("before", batch()))
     cordon(scene)

@@ -10,13 +10,14 @@ import time
 import uuid
 
 from batches import SOME_TIME, batch, record
+from connection import attempts
 from scenes import NO_ID, SOME_ID, coordinator_ready, create, produce
 from schema import NUMBERS
 
 TOPICS = ["gen-a", "gen-a", "gen-b", "never-was", "a/b", ""]
 GROUPS = ["gen-group", "gen-group", "never-was", ""]
 PARTITIONS = [0, 0, 0, 1, 1, 9, -1, 2**31 - 1]
-TIMEOUTS = [10_000]
+TIMEOUTS = [60_000]
 EPOCHS = [-1, -1, -1, 0, 7, -5]
 # These requests have only one element. Kafka would name the first of several errors in the order of a hash map.
 ALONE = {"UpdateFeatures", "AlterClientQuotas"}
@@ -197,7 +198,7 @@ def made(scene):
 
 def until_producer_ids(connection):
     """Waits until Kafka's broker has got a block of ids from its controller."""
-    for _ in range(200):
+    for _ in attempts():
         if connection.ask("InitProducerId", 4, {"transactionalId": None, "transactionTimeoutMs": 60_000})["errorCode"] == 0:
             return
         time.sleep(0.05)

@@ -11,6 +11,7 @@ import time
 
 import coverage
 import moving
+from connection import attempts
 from scenes import coordinator_ready, create
 from share_scenes import LOADS
 
@@ -65,7 +66,7 @@ class Members(moving.Sequence):
 
     def ask(self, what, api, version, body):
         with self.scene.connect() as connection:
-            for _ in range(500):
+            for _ in attempts():
                 answer = connection.ask(api, version, body)
                 if not LOADS & coverage.codes(answer):
                     break

@@ -11,6 +11,7 @@ import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
+from connection import attempts
 from share_scenes import LOADS
 from transcript import Scene
 
@@ -33,7 +34,7 @@ def restart():
 def until_loaded(scene, groups):
     """Waits by DescribeGroups until coordinators have loaded. Heartbeats succeed even while they load."""
     with scene.connect() as connection:
-        for _ in range(2000):
+        for _ in attempts():
             described = connection.ask("DescribeGroups", 6, {"groups": groups})["groups"]
             if not any(group["errorCode"] in LOADS for group in described):
                 return

@@ -3,11 +3,12 @@
 These scenes come last on the broker of the others, and ask only about things that they made themselves.
 """
 
+import os
 import time
 
 
 from batches import SOME_TIME, batch, record
-from connection import Closed, Connection
+from connection import Closed, attempts
 from scenes import NO_ID, SOME_ID, coordinator_ready, create, fetch, join, list_offsets, produce
 
 
@@ -68,12 +69,12 @@ def rare_errors(scene):
     scene.ask("without a key, to be compacted", "Produce", 9, produce("errs-compacted", batch([record(), record(1, key=None)])))
     scene.ask("with a key, to be compacted", "Produce", 9, produce("errs-compacted", batch()))
     for offset in (1, -1, 9):
-        scene.ask(f"delete records of what is compacted, {offset}", "DeleteRecords", 2, {"timeoutMs": 5_000, "topics": [
+        scene.ask(f"delete records of what is compacted, {offset}", "DeleteRecords", 2, {"timeoutMs": 60_000, "topics": [
             {"name": "errs-compacted", "partitions": [{"partitionIndex": 0, "offset": offset}]}]})
     for policy in ("", "compact,delete"):
         name = create(scene, f"errs-policy-{len(policy)}", cleanup_policy=policy)
         scene.ask("written", "Produce", 9, produce(name, batch()))
-        scene.ask(f"delete records under the policy '{policy}'", "DeleteRecords", 2, {"timeoutMs": 5_000, "topics": [
+        scene.ask(f"delete records under the policy '{policy}'", "DeleteRecords", 2, {"timeoutMs": 60_000, "topics": [
             {"name": name, "partitions": [{"partitionIndex": 0, "offset": 1}]}]})
     # A fetch session that began with names of topics cannot go on with ids.
     with scene.connect() as connection:
@@ -88,14 +89,14 @@ def rare_errors(scene):
             scene.ask(f"end of an epoch of {topic}-{index} v{version}", "OffsetForLeaderEpoch", version, {"topics": [
                 {"topic": topic, "partitions": [{"partition": index, "leaderEpoch": 0, "currentLeaderEpoch": -1}]}]}
                 | ({"replicaId": -1} if version > 2 else {}))
-    scene.ask("delete records of an internal topic", "DeleteRecords", 2, {"timeoutMs": 5_000, "topics": [
+    scene.ask("delete records of an internal topic", "DeleteRecords", 2, {"timeoutMs": 60_000, "topics": [
         {"name": "__consumer_offsets", "partitions": [{"partitionIndex": 0, "offset": 0}]}]})
     scene.ask("produce to an internal topic", "Produce", 9, produce("__consumer_offsets", batch()))
-    scene.ask("too many partitions", "CreateTopics", 5, {"timeoutMs": 10_000, "topics": [
+    scene.ask("too many partitions", "CreateTopics", 5, {"timeoutMs": 60_000, "topics": [
         {"name": "errs-many", "numPartitions": 10_001, "replicationFactor": 1}, {"name": "a/b", "numPartitions": 1, "replicationFactor": 1}]})
-    scene.ask("too many partitions more", "CreatePartitions", 3, {"timeoutMs": 10_000, "topics": [
+    scene.ask("too many partitions more", "CreatePartitions", 3, {"timeoutMs": 60_000, "topics": [
         {"name": "errs", "count": 10_002, "assignments": None}]})
-    scene.ask("an internal topic", "CreateTopics", 5, {"timeoutMs": 10_000, "topics": [
+    scene.ask("an internal topic", "CreateTopics", 5, {"timeoutMs": 60_000, "topics": [
         {"name": "__cluster_metadata", "numPartitions": 1, "replicationFactor": 1}]})
     scene.ask("in no time", "CreateTopics", 5, {"timeoutMs": -1, "validateOnly": True, "topics": []})
 
@@ -121,7 +122,7 @@ def rare_group_errors(scene):
     with scene.connect() as another:  # The second member waits until the first one joins again.
         second = another.ask("JoinGroup", 9, join("between"))["memberId"]
         another.send(another.frame("JoinGroup", 9, join("between", second)))
-        for _ in range(200):
+        for _ in attempts():
             with scene.connect() as connection:
                 if connection.ask("DescribeGroups", 5, {"groups": ["between"]})["groups"][0]["groupState"] != "Stable":
                     break
@@ -174,7 +175,7 @@ def odd_group_requests(scene):
         with scene.connect() as one, scene.connect() as two:
             member = one.ask("JoinGroup", 5, join(group, protocols=one_prefers, groupInstanceId="one"))["memberId"]
             two.send(two.frame("JoinGroup", 5, join(group, protocols=one_prefers[::-1], groupInstanceId="two")))
-            for _ in range(200):
+            for _ in attempts():
                 with scene.connect() as connection:
                     if connection.ask("DescribeGroups", 5, {"groups": [group]})["groups"][0]["groupState"] == "PreparingRebalance":
                         break
@@ -191,7 +192,7 @@ def pipelined(scene):
              ("Produce", 9, produce("piped", batch(), acks=1)), ("Produce", 9, produce("piped", batch(), partition=1)),
              ("Fetch", 12, fetch("piped", 0)), ("ListOffsets", 5, list_offsets("piped", -1)),
              ("Produce", 9, produce("piped", batch(), partition=7)), ("Produce", 9, produce("never-was", batch())),
-             ("CreateTopics", 4, {"timeoutMs": 10_000, "topics": [{"name": "a/b", "numPartitions": 1, "replicationFactor": 1}]}),
+             ("CreateTopics", 4, {"timeoutMs": 60_000, "topics": [{"name": "a/b", "numPartitions": 1, "replicationFactor": 1}]}),
              ("Heartbeat", 4, {"groupId": "never-was", "generationId": 1, "memberId": "nobody"}),
              ("Produce", 9, produce("piped", batch())), ("ListOffsets", 5, list_offsets("piped", -1))]
 
@@ -226,12 +227,12 @@ def twice_and_nothing(scene):
     coordinator_ready(scene)
     create(scene, "twice-a")
     create(scene, "twice-b")
-    scene.ask("produce of the same topic twice", "Produce", 9, {"acks": -1, "timeoutMs": 10_000, "topicData": [
+    scene.ask("produce of the same topic twice", "Produce", 9, {"acks": -1, "timeoutMs": 60_000, "topicData": [
         {"name": "twice-a", "partitionData": [{"index": 0, "records": batch()}]}] * 2})
-    scene.ask("produce of the same partition twice", "Produce", 9, {"acks": -1, "timeoutMs": 10_000, "topicData": [
+    scene.ask("produce of the same partition twice", "Produce", 9, {"acks": -1, "timeoutMs": 60_000, "topicData": [
         {"name": "twice-a", "partitionData": [{"index": 0, "records": batch()}] * 2}]})
     for name in ("twice-a", "never-was"):
-        scene.ask(f"produce of an unknown partition of {name} twice", "Produce", 9, {"acks": -1, "timeoutMs": 10_000, "topicData": [
+        scene.ask(f"produce of an unknown partition of {name} twice", "Produce", 9, {"acks": -1, "timeoutMs": 60_000, "topicData": [
             {"name": name, "partitionData": [{"index": 7, "records": batch()}] * 2}]})
     scene.ask("written", "Produce", 9, produce("twice-b", batch()))
     scene.ask("fetch of the same topic twice", "Fetch", 12, {"maxWaitMs": 100, "minBytes": 0, "maxBytes": 1 << 20, "sessionEpoch": -1, "topics": [
@@ -249,9 +250,9 @@ def twice_and_nothing(scene):
     scene.ask("coordinators twice", "FindCoordinator", 4, {"keyType": 0, "coordinatorKeys": ["x", "x"]})
     scene.ask("list offsets of nothing", "ListOffsets", 7, {"replicaId": -1, "topics": []})
     scene.ask("list offsets of no partition", "ListOffsets", 7, {"replicaId": -1, "topics": [{"name": "twice-a", "partitions": []}]})
-    scene.ask("delete records of nothing", "DeleteRecords", 2, {"timeoutMs": 1000, "topics": []})
-    scene.ask("delete records of no partition", "DeleteRecords", 2, {"timeoutMs": 1000, "topics": [{"name": "twice-a", "partitions": []}]})
-    scene.ask("delete records of the same twice", "DeleteRecords", 2, {"timeoutMs": 1000, "topics": [
+    scene.ask("delete records of nothing", "DeleteRecords", 2, {"timeoutMs": 60_000, "topics": []})
+    scene.ask("delete records of no partition", "DeleteRecords", 2, {"timeoutMs": 60_000, "topics": [{"name": "twice-a", "partitions": []}]})
+    scene.ask("delete records of the same twice", "DeleteRecords", 2, {"timeoutMs": 60_000, "topics": [
         {"name": "twice-a", "partitions": [{"partitionIndex": 0, "offset": 0}] * 2}]})
     scene.ask("ends of epochs of nothing", "OffsetForLeaderEpoch", 4, {"replicaId": -1, "topics": []})
     scene.ask("describe configs of nothing", "DescribeConfigs", 4, {"resources": []})
@@ -259,7 +260,7 @@ def twice_and_nothing(scene):
         {"resourceType": 2, "resourceName": "twice-a", "configurationKeys": ["retention.ms"]}] * 2})
     scene.ask("alter configs of nothing", "AlterConfigs", 2, {"resources": []})
     scene.ask("alter incrementally nothing", "IncrementalAlterConfigs", 1, {"resources": []})
-    scene.ask("create partitions of nothing", "CreatePartitions", 3, {"timeoutMs": 1000, "topics": []})
+    scene.ask("create partitions of nothing", "CreatePartitions", 3, {"timeoutMs": 60_000, "topics": []})
     scene.ask("parts of nothing", "DescribeTopicPartitions", 0, {"topics": [{"name": "twice-a"}, {"name": "twice-a"}]})
     for name in ("twice-a", "never-was"):
         scene.ask(f"delete offsets of no partition of {name}", "OffsetDelete", 0, {"groupId": "twice", "topics": [{"name": name, "partitions": []}]})
@@ -279,11 +280,11 @@ def below_the_start(scene):
             records = [record(i, i) for i in range(3)]
             scene.ask("written", "Produce", 9, produce(topic, batch(records, first_time=SOME_TIME + at, max_time=SOME_TIME + at + 2)))
         for start in (1, 4, 7):
-            scene.ask(f"{topic} from {start}", "DeleteRecords", 2, {"timeoutMs": 5_000, "topics": [
+            scene.ask(f"{topic} from {start}", "DeleteRecords", 2, {"timeoutMs": 60_000, "topics": [
                 {"name": topic, "partitions": [{"partitionIndex": 0, "offset": start}]}]})
             for label, timestamp in (("the youngest", -3), ("by time 11", SOME_TIME + 11), ("by time 101", SOME_TIME + 101)):
                 scene.ask(f"{topic} from {start}, {label}", "ListOffsets", 7, list_offsets(topic, timestamp))
-    scene.ask("below-one from 9", "DeleteRecords", 2, {"timeoutMs": 5_000, "topics": [
+    scene.ask("below-one from 9", "DeleteRecords", 2, {"timeoutMs": 60_000, "topics": [
         {"name": "below-one", "partitions": [{"partitionIndex": 0, "offset": 9}]}]})
     scene.ask("nothing is left, the youngest", "ListOffsets", 7, list_offsets("below-one", -3))
 
@@ -350,7 +351,7 @@ def gone_in_a_session(scene):
     def ask(label, version, *wanted):
         return fetch_in_session(scene, label, version, {"topicId": id}, *wanted)
     sessions = {version: ask("begun", version, 0, 0, 0, 1, 2) for version in (13, 17)}
-    scene.ask("deleted", "DeleteTopics", 6, {"topics": [{"name": "gone-in-session", "topicId": NO_ID}], "timeoutMs": 5_000})
+    scene.ask("deleted", "DeleteTopics", 6, {"topics": [{"name": "gone-in-session", "topicId": NO_ID}], "timeoutMs": 60_000})
     for version, session in sessions.items():
         ask("it is gone", version, session, 1)
         ask("another fetch of it", version, 0, 0, 0)
@@ -363,24 +364,25 @@ def gone_in_a_session(scene):
 def asked_again(scene):
     """A member that joins again before it has an answer, and one that names a protocol twice."""
     coordinator_ready(scene)
-    patient = lambda: Connection(scene.address, scene.schemas, timeout=2)
 
     def told(label, connection, api, version):
+        if os.environ["BROKER"] == "kafka" and "second" not in label:  # Kafka never responds to these.
+            connection.socket.settimeout(2)
         try:
             scene.note(label, f"error {connection.answer(api, version)['errorCode']}")
         except TimeoutError:
             scene.note(label, "no answer")
 
     def until_preparing(group):
-        for _ in range(200):
+        for _ in attempts():
             with scene.connect() as connection:
                 if connection.ask("DescribeGroups", 5, {"groups": [group]})["groups"][0]["groupState"] == "PreparingRebalance":
                     return
             time.sleep(0.05)
-    with patient() as connection:
+    with scene.connect() as connection:
         connection.send(connection.frame("JoinGroup", 3, join("named-twice", protocols=(("range", b"a"), ("range", b"b")))))
         told("a protocol twice", connection, "JoinGroup", 3)
-    with scene.connect() as one, patient() as two, patient() as three:
+    with scene.connect() as one, scene.connect() as two, scene.connect() as three:
         leader = one.ask("JoinGroup", 3, join("again"))["memberId"]
         two.send(two.frame("JoinGroup", 5, join("again", groupInstanceId="two")))
         until_preparing("again")
@@ -390,13 +392,14 @@ def asked_again(scene):
         for each in (two, three):
             each.send(each.frame("SyncGroup", 3, known))
             time.sleep(0.3)
+            one.ask("DescribeGroups", 5, {"groups": ["again"]})  # A stalled broker must not find both requests at once.
         told("the first sync", two, "SyncGroup", 3)
         one.ask("SyncGroup", 3, known | {"memberId": leader, "assignments": [{"memberId": member, "assignment": b"mine"}]})
         told("the second sync", three, "SyncGroup", 3)
-    with scene.connect() as one, patient() as two, patient() as three:
+    with scene.connect() as one, scene.connect() as two, scene.connect() as three:
         for each in (two, three):
             each.send(each.frame("JoinGroup", 5, join("again", member, protocols=(("range", b"new"),), groupInstanceId="two")))
-            time.sleep(0.3)
+            until_preparing("again")
         told("the first join", two, "JoinGroup", 5)
         one.ask("JoinGroup", 3, join("again", leader))
         told("the second join", three, "JoinGroup", 5)
@@ -431,7 +434,7 @@ def share_coordinators(scene):
     """Comes last, since it makes Kafka create a topic that other scenes would see."""
     for version in (5, 6):
         for key in ("", "g", "g:t:0", "g:AAAAAAAAAAAAAAAAAAAAEg:x", ":AAAAAAAAAAAAAAAAAAAAEg:0", "g:AAAAAAAAAAAAAAAAAAAAEg:0"):
-            for _ in range(100):  # The partitions of the topic need a moment.
+            for _ in attempts():  # The partitions of the topic need a moment.
                 with scene.connect() as connection:
                     answer = connection.ask("FindCoordinator", version, {"keyType": 2, "coordinatorKeys": [key]})
                 if answer["coordinators"][0]["errorCode"] != 15:

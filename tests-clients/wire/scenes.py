@@ -10,7 +10,7 @@ import uuid
 import batches as b
 import coverage
 from batches import batch, patched, record
-from connection import API_VERSIONS
+from connection import API_VERSIONS, attempts
 from transcript import OWN_CONFIGS
 
 BAD_NAMES = ["", ".", "..", "a/b", "a\0b", "a b", "x" * 249, "x" * 250, "ünder", "a\nb", "__consumer_offsets_", "ok.name"]
@@ -21,7 +21,7 @@ SOME_ID = uuid.UUID(int=0x1234)
 def create(scene, name, partitions=1, **configs):
     """Makes a topic without a line in the transcript."""
     with scene.connect() as connection:
-        answer = connection.ask("CreateTopics", 4, {"timeoutMs": 10_000, "topics": [
+        answer = connection.ask("CreateTopics", 4, {"timeoutMs": 60_000, "topics": [
             {"name": name, "numPartitions": partitions, "replicationFactor": 1,
              "configs": [{"name": key.replace("_", "."), "value": value} for key, value in configs.items()]}]})
         assert answer["topics"][0]["errorCode"] == 0, answer
@@ -31,7 +31,7 @@ def create(scene, name, partitions=1, **configs):
 
 
 def until_led(connection, name, partition):
-    for _ in range(200):
+    for _ in attempts():
         answer = connection.ask("ListOffsets", 1, list_offsets(name, -1, partition))
         if answer["topics"][0]["partitions"][0]["errorCode"] == 0:
             return
@@ -42,7 +42,7 @@ def until_led(connection, name, partition):
 def coordinator_ready(scene):
     """Waits for all group coordinators, which load independently. The first request makes their topic."""
     with scene.connect() as connection:
-        for _ in range(200):
+        for _ in attempts():
             heartbeat = {"groupId": "ready", "generationId": 1, "memberId": "nobody"}
             if (connection.ask("FindCoordinator", 2, {"key": "ready"})["errorCode"] == 0
                     and connection.ask("Heartbeat", 4, heartbeat)["errorCode"] == 25
@@ -55,7 +55,7 @@ def coordinator_ready(scene):
 
 
 def produce(topic, records, partition=0, acks=-1, **more):
-    return {"acks": acks, "timeoutMs": 10_000,
+    return {"acks": acks, "timeoutMs": 60_000,
             "topicData": [{"name": topic, "partitionData": [{"index": partition, "records": records}]}]} | more
 
 
@@ -146,7 +146,7 @@ def api_versions(scene):
 def topic_names(scene):
     for name in BAD_NAMES:
         label = name if len(name) < 100 else f"{len(name)} characters"
-        scene.ask(f"create {label!r}", "CreateTopics", 4, {"timeoutMs": 10_000, "topics": [
+        scene.ask(f"create {label!r}", "CreateTopics", 4, {"timeoutMs": 60_000, "topics": [
             {"name": name, "numPartitions": 1, "replicationFactor": 1}]})
     for name in BAD_NAMES[:6]:
         for version, created in ((1, True), (12, True), (12, False)):
@@ -156,15 +156,15 @@ def topic_names(scene):
         scene.ask(f"produce {name!r}", "Produce", 9, produce(name, batch()))
         scene.ask(f"fetch {name!r}", "Fetch", 12, fetch(name, 0))
         scene.ask(f"offsets {name!r}", "ListOffsets", 5, list_offsets(name, -1))
-        scene.ask(f"delete {name!r}", "DeleteTopics", 4, {"topicNames": [name], "timeoutMs": 10_000})
+        scene.ask(f"delete {name!r}", "DeleteTopics", 4, {"topicNames": [name], "timeoutMs": 60_000})
     create(scene, "names.one")
-    scene.ask("collides", "CreateTopics", 4, {"timeoutMs": 10_000, "topics": [
+    scene.ask("collides", "CreateTopics", 4, {"timeoutMs": 60_000, "topics": [
         {"name": "names_one", "numPartitions": 1, "replicationFactor": 1}]})
 
 
 def create_topics(scene):
     def ask(label, version=4, validate=False, **topic):
-        scene.ask(label, "CreateTopics", version, {"timeoutMs": 10_000, "validateOnly": validate, "topics": [
+        scene.ask(label, "CreateTopics", version, {"timeoutMs": 60_000, "validateOnly": validate, "topics": [
             {"name": "creates", "numPartitions": 1, "replicationFactor": 1} | topic]})
     ask("no partitions", numPartitions=0)
     ask("-2 partitions", numPartitions=-2)
@@ -185,28 +185,28 @@ def create_topics(scene):
     ask("created")
     ask("again")
     ask("again, only validated", validate=True)
-    scene.ask("twice in one request", "CreateTopics", 4, {"timeoutMs": 10_000, "topics": [
+    scene.ask("twice in one request", "CreateTopics", 4, {"timeoutMs": 60_000, "topics": [
         {"name": "creates-2", "numPartitions": 1, "replicationFactor": 1},
         {"name": "creates-2", "numPartitions": 2, "replicationFactor": 1},
         {"name": "creates-3", "numPartitions": 1, "replicationFactor": 1}]})
     for version in range(2, 8):
         ask(f"v{version}", version, name=f"creates-v{version}", numPartitions=2)
     ask("defaults", 5, name="creates-defaults", numPartitions=-1, replicationFactor=-1)
-    scene.ask("none", "CreateTopics", 5, {"timeoutMs": 10_000, "topics": []})
+    scene.ask("none", "CreateTopics", 5, {"timeoutMs": 60_000, "topics": []})
 
 
 def delete_topics(scene):
     for version in range(1, 6):
         name = create(scene, f"deletes-v{version}")
-        scene.ask(f"v{version}", "DeleteTopics", version, {"topicNames": [name, "never-was"], "timeoutMs": 10_000})
+        scene.ask(f"v{version}", "DeleteTopics", version, {"topicNames": [name, "never-was"], "timeoutMs": 60_000})
     name = create(scene, "deletes-v6")
-    scene.ask("v6 by name", "DeleteTopics", 6, {"topics": [{"name": name}, {"name": "never-was"}], "timeoutMs": 10_000})
-    scene.ask("v6 by unknown id", "DeleteTopics", 6, {"topics": [{"name": None, "topicId": SOME_ID}], "timeoutMs": 10_000})
-    scene.ask("v6 by no id", "DeleteTopics", 6, {"topics": [{"name": None, "topicId": NO_ID}], "timeoutMs": 10_000})
-    scene.ask("v6 by both", "DeleteTopics", 6, {"topics": [{"name": "a", "topicId": SOME_ID}], "timeoutMs": 10_000})
-    scene.ask("none", "DeleteTopics", 4, {"topicNames": [], "timeoutMs": 10_000})
+    scene.ask("v6 by name", "DeleteTopics", 6, {"topics": [{"name": name}, {"name": "never-was"}], "timeoutMs": 60_000})
+    scene.ask("v6 by unknown id", "DeleteTopics", 6, {"topics": [{"name": None, "topicId": SOME_ID}], "timeoutMs": 60_000})
+    scene.ask("v6 by no id", "DeleteTopics", 6, {"topics": [{"name": None, "topicId": NO_ID}], "timeoutMs": 60_000})
+    scene.ask("v6 by both", "DeleteTopics", 6, {"topics": [{"name": "a", "topicId": SOME_ID}], "timeoutMs": 60_000})
+    scene.ask("none", "DeleteTopics", 4, {"topicNames": [], "timeoutMs": 60_000})
     name = create(scene, "deletes-twice")
-    scene.ask("twice", "DeleteTopics", 4, {"topicNames": [name, name], "timeoutMs": 10_000})
+    scene.ask("twice", "DeleteTopics", 4, {"topicNames": [name, name], "timeoutMs": 60_000})
 
 
 def create_partitions(scene):
@@ -214,7 +214,7 @@ def create_partitions(scene):
 
     def ask(label, count, version=1, name="grows", **more):
         validate = more.pop("validateOnly", False)
-        scene.ask(label, "CreatePartitions", version, {"timeoutMs": 10_000, "validateOnly": validate, "topics": [
+        scene.ask(label, "CreatePartitions", version, {"timeoutMs": 60_000, "validateOnly": validate, "topics": [
             {"name": name, "count": count, "assignments": None} | more]})
     ask("fewer", 1)
     ask("as many", 2)
@@ -226,7 +226,7 @@ def create_partitions(scene):
     ask("only validated", 3, validateOnly=True)
     for version in range(4):
         ask(f"v{version}", 3 + version, version)
-    scene.ask("twice", "CreatePartitions", 1, {"timeoutMs": 10_000, "topics": [
+    scene.ask("twice", "CreatePartitions", 1, {"timeoutMs": 60_000, "topics": [
         {"name": "grows", "count": 8, "assignments": None}, {"name": "grows", "count": 9, "assignments": None}]})
 
 
@@ -286,14 +286,14 @@ def produce_versions(scene):
         scene.ask(f"v{version} unknown partition", "Produce", version, produce("pv", batch(), partition=7))
     with scene.connect() as connection:
         topic_id = connection.ask("Metadata", 12, {"topics": [{"name": "pv"}]})["topics"][0]["topicId"]
-    by_id = lambda id, **more: {"acks": -1, "timeoutMs": 10_000, "topicData": [
+    by_id = lambda id, **more: {"acks": -1, "timeoutMs": 60_000, "topicData": [
         {"topicId": id, "partitionData": [{"index": 0, "records": batch()} | more]}]}
     scene.ask("v13", "Produce", 13, by_id(topic_id))
     scene.ask("v13 unknown id", "Produce", 13, by_id(SOME_ID))
     scene.ask("v13 no id", "Produce", 13, by_id(NO_ID))
     scene.ask("v13 unknown partition", "Produce", 13, by_id(topic_id, index=9))
-    scene.ask("nothing", "Produce", 9, {"acks": -1, "timeoutMs": 10_000, "topicData": []})
-    scene.ask("no partition", "Produce", 9, {"acks": -1, "timeoutMs": 10_000, "topicData": [{"name": "pv", "partitionData": []}]})
+    scene.ask("nothing", "Produce", 9, {"acks": -1, "timeoutMs": 60_000, "topicData": []})
+    scene.ask("no partition", "Produce", 9, {"acks": -1, "timeoutMs": 60_000, "topicData": [{"name": "pv", "partitionData": []}]})
 
 
 def produce_acks(scene):
@@ -309,7 +309,7 @@ def produce_acks(scene):
     with scene.connect() as connection:
         connection.send(connection.frame("Produce", 9, produce("pa", batch(), acks=0)))
         # Ottla's high watermark moves only once the record is on the disk, so ask again until it has.
-        for _ in range(2000):
+        for _ in attempts():
             end = connection.ask("ListOffsets", 5, list_offsets("pa", -1))["topics"][0]["partitions"][0]
             if end["offset"] == 3:
                 break
@@ -441,7 +441,7 @@ def producer_state(scene):
 
 
 def init_producer_id(scene):
-    for _ in range(100):  # Kafka's broker gets a block of ids from its controller first.
+    for _ in attempts():  # Kafka's broker gets a block of ids from its controller first.
         answer = scene.connect().ask("InitProducerId", 0, {"transactionalId": None, "transactionTimeoutMs": 60_000})
         if answer["errorCode"] == 0:
             break
@@ -585,7 +585,7 @@ def delete_records(scene):
         scene.ask("written", "Produce", 9, produce("dels", batch([record(i) for i in range(4)])))
 
     def ask(label, offset, partition=0, topic="dels", version=2):
-        scene.ask(label, "DeleteRecords", version, {"timeoutMs": 5_000, "topics": [
+        scene.ask(label, "DeleteRecords", version, {"timeoutMs": 60_000, "topics": [
             {"name": topic, "partitions": [{"partitionIndex": partition, "offset": offset}]}]})
     ask("beyond the end", 13)
     ask("-2", -2)
@@ -606,7 +606,7 @@ def delete_records(scene):
 # ---- groups
 
 def join(group="g", member="", protocols=(("range", b"\0"),), **more):
-    return {"groupId": group, "sessionTimeoutMs": 10_000, "rebalanceTimeoutMs": 5_000, "memberId": member,
+    return {"groupId": group, "sessionTimeoutMs": 120_000, "rebalanceTimeoutMs": 120_000, "memberId": member,
             "protocolType": "consumer", "protocols": [{"name": name, "metadata": meta} for name, meta in protocols]} | more
 
 
@@ -829,7 +829,7 @@ def configs(scene):
     scene.ask("alter to a wrong value", "AlterConfigs", 2, {"resources": [topic | {"configs": [{"name": "retention.ms", "value": "x"}]}]})
     scene.ask("alter to null", "AlterConfigs", 2, {"resources": [topic | {"configs": [{"name": "retention.ms", "value": None}]}]})
     scene.ask("alter drops the others", "AlterConfigs", 2, {"resources": [topic | {"configs": [{"name": "segment.ms", "value": "9999999"}]}]})
-    for _ in range(100):  # A broker of Kafka learns of the change a moment later.
+    for _ in attempts():  # A broker of Kafka learns of the change a moment later.
         now = scene.connect().ask("DescribeConfigs", 4, {"resources": [topic | {"configurationKeys": ["segment.ms"]}]})
         if now["results"][0]["configs"][0]["value"] == "9999999":
             break

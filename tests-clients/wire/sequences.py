@@ -10,6 +10,7 @@ import time
 
 from admin_scenes import until
 from batches import batch, record
+from connection import attempts
 from scenes import coordinator_ready, list_offsets, until_led
 
 SEEDS = 12
@@ -52,7 +53,7 @@ class Sequence:
     def settled(self, topic):
         """Waits until the broker knows the topic. Kafka's broker learns of its controller's decisions a moment later."""
         with self.scene.connect() as connection:
-            for _ in range(100):
+            for _ in attempts():
                 answer = connection.ask("Metadata", 9, {"topics": [{"name": topic}], "allowAutoTopicCreation": False})["topics"][0]
                 if answer["errorCode"] in (3, 17):
                     time.sleep(0.2)
@@ -68,7 +69,7 @@ class Sequence:
     def create(self):
         topic = self.topic()
         configs = self.random.choice(CONFIGS)
-        self.ask(f"create {topic} {' '.join(f'{name}={value}' for name, value in configs.items())}", "CreateTopics", 4, {"timeoutMs": 5000, "validateOnly": self.pick(False, False, False, True), "topics": [
+        self.ask(f"create {topic} {' '.join(f'{name}={value}' for name, value in configs.items())}", "CreateTopics", 4, {"timeoutMs": 60_000, "validateOnly": self.pick(False, False, False, True), "topics": [
             {"name": topic, "numPartitions": self.pick(1, 2, 3, -1, 0), "replicationFactor": self.pick(1, 1, -1, 2),
              "configs": [{"name": name, "value": value} for name, value in configs.items()]}]})
         time.sleep(0.1)
@@ -76,12 +77,12 @@ class Sequence:
 
     def delete(self):
         topic = self.topic()
-        self.ask(f"delete {topic}", "DeleteTopics", 6, {"topics": [{"name": topic}], "timeoutMs": 5000})
+        self.ask(f"delete {topic}", "DeleteTopics", 6, {"topics": [{"name": topic}], "timeoutMs": 60_000})
         time.sleep(0.3)
 
     def grow(self):
         topic = self.topic()
-        self.ask(f"grow {topic}", "CreatePartitions", self.pick(1, 3), {"timeoutMs": 5000, "topics": [
+        self.ask(f"grow {topic}", "CreatePartitions", self.pick(1, 3), {"timeoutMs": 60_000, "topics": [
             {"name": topic, "count": self.pick(1, 2, 3, 4), "assignments": self.pick(None, None, [{"brokerIds": [0]}], [{"brokerIds": [9]}])}]})
         time.sleep(0.2)
         self.settled(topic)
@@ -101,14 +102,14 @@ class Sequence:
         self.ask("parts", "DescribeTopicPartitions", 0, {"topics": [{"name": name} for name in self.topics], "responsePartitionLimit": self.pick(1, 3, 2000)})
 
     def elect(self):
-        self.ask("elect", "ElectLeaders", 2, {"electionType": self.pick(0, 1), "timeoutMs": 5000, "topicPartitions": [
+        self.ask("elect", "ElectLeaders", 2, {"electionType": self.pick(0, 1), "timeoutMs": 60_000, "topicPartitions": [
             {"topic": self.topic(), "partitions": [self.partition()]}]})
 
     # ---- records
 
     def init(self):
         with self.scene.connect() as connection:
-            for _ in range(100):
+            for _ in attempts():
                 answer = connection.ask("InitProducerId", 4, {"transactionalId": None, "transactionTimeoutMs": 60_000})
                 if answer["errorCode"] == 0:
                     self.producers.append([answer["producerId"], 0, {}])
@@ -127,7 +128,7 @@ class Sequence:
             known[2][topic, partition] = sequence + count
         now = int(time.time() * 1000)
         when = self.pick(now, now, now - 3_600_000)
-        answer = self.ask(f"{what} {count} to {topic}-{partition}", "Produce", self.pick(3, 8, 9, 12), {"acks": self.pick(-1, -1, 1), "timeoutMs": 5000, "topicData": [
+        answer = self.ask(f"{what} {count} to {topic}-{partition}", "Produce", self.pick(3, 8, 9, 12), {"acks": self.pick(-1, -1, 1), "timeoutMs": 60_000, "topicData": [
             {"name": topic, "partitionData": [{"index": partition, "records": batch(records, producer=producer or (-1, -1, -1), first_time=when)}]}]})
         if answer and (written := answer["responses"][0]["partitionResponses"][0])["errorCode"] == 0:
             self.until_committed(topic, partition, written["baseOffset"])
@@ -135,7 +136,7 @@ class Sequence:
     def until_committed(self, topic: str, partition: int, offset: int) -> None:
         """Waits for the high watermark, which may move only after the response to a Produce with acks=1."""
         with self.scene.connect() as connection:
-            for _ in range(2000):
+            for _ in attempts():
                 if connection.ask("ListOffsets", 5, list_offsets(topic, -1, partition))["topics"][0]["partitions"][0]["offset"] > offset:
                     return
                 time.sleep(0.005)
@@ -162,7 +163,7 @@ class Sequence:
             {"partition": self.partition(), "currentLeaderEpoch": self.pick(-1, 0, 3), "leaderEpoch": self.pick(-1, 0, 1)}]}]})
 
     def trim(self):
-        self.ask("delete records", "DeleteRecords", 2, {"timeoutMs": 5000, "topics": [{"name": self.topic(), "partitions": [
+        self.ask("delete records", "DeleteRecords", 2, {"timeoutMs": 60_000, "topics": [{"name": self.topic(), "partitions": [
             {"partitionIndex": self.partition(), "offset": self.pick(-1, 0, 1, 2, 100, -5)}]}]})
 
     def describe_producers(self):
@@ -185,7 +186,7 @@ class Sequence:
     def join(self):
         group, version = self.group(), self.pick(2, 3, 5, 9)
         member = self.member(group)
-        body = {"groupId": group, "sessionTimeoutMs": self.pick(10_000, 10_000, 10_000, 1), "rebalanceTimeoutMs": 300, "memberId": member,
+        body = {"groupId": group, "sessionTimeoutMs": self.pick(120_000, 120_000, 120_000, 1), "rebalanceTimeoutMs": 300, "memberId": member,
                 "protocolType": self.pick("consumer", "consumer", "consumer", "connect"),
                 "protocols": [{"name": self.pick("range", "range", "other"), "metadata": b"\0\0\0\0\0\0\0\0\0\0"}]}
         answer = self.ask(f"join {group} as {'one of it' if member in self.members[group] else member or 'new'}", "JoinGroup", version, body)

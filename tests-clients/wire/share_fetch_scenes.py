@@ -4,6 +4,7 @@ import time
 import uuid
 
 from batches import batch, record
+from connection import attempts
 from scenes import create, produce
 
 GROUP = 32
@@ -15,13 +16,13 @@ SOME_ID = uuid.UUID(int=0x1234)
 def joined(connection, group, topic, partitions=1):
     """Makes a group with a member that is assigned all partitions of the topic, from the log's beginning on."""
     feature = {"feature": "share.version", "maxVersionLevel": 2, "upgradeType": 1}
-    connection.ask("UpdateFeatures", 1, {"timeoutMs": 10_000, "featureUpdates": [feature]})
+    connection.ask("UpdateFeatures", 1, {"timeoutMs": 60_000, "featureUpdates": [feature]})
     answer = connection.ask("IncrementalAlterConfigs", 1, {"validateOnly": False, "resources": [
         {"resourceType": GROUP, "resourceName": group,
          "configs": [{"name": "share.auto.offset.reset", "configOperation": 0, "value": "earliest"}]}]})
     assert answer["responses"][0]["errorCode"] == 0, answer
     member = {"groupId": group, "memberId": A, "memberEpoch": 0, "subscribedTopicNames": [topic]}
-    for _ in range(300):
+    for _ in attempts():
         connection.ask("FindCoordinator", 4, {"keyType": 0, "coordinatorKeys": [group]})  # This makes the topic of the coordinator.
         answer = connection.ask("ShareGroupHeartbeat", 1, member)
         assignment = answer["assignment"]
@@ -50,7 +51,7 @@ class Member:
         topics = [{"topicId": self.topic_id, "partitions": [
             {"partitionIndex": index, "acknowledgementBatches": batches(acks.get(index, ()))}
             for index in sorted({*partitions, *acks})]}]
-        body = {"groupId": self.group, "memberId": self.name, "shareSessionEpoch": epoch, "maxWaitMs": 3000, "minBytes": 1,
+        body = {"groupId": self.group, "memberId": self.name, "shareSessionEpoch": epoch, "maxWaitMs": 20_000, "minBytes": 1,
                 "maxBytes": 1 << 20, "maxRecords": 500, "batchSize": 500, "forgottenTopicsData": [],
                 "topics": topics if partitions or acks else []} | more
         return self.note(label, "ShareFetch", body)
@@ -102,7 +103,7 @@ def share_fetches(scene):
             a.acknowledge("accepts", 2, {0: [(0, 4, [ACCEPT])]})
             a.acknowledge("accepts again", 3, {0: [(0, 4, [ACCEPT])]})
             a.acknowledge("one by one", 4, {0: [(5, 9, [ACCEPT, REJECT, GAP, RELEASE, ACCEPT])]})
-            a.fetch("what was released", 5, (), maxWaitMs=500)
+            a.fetch("what was released", 5, ())
             a.acknowledge("reversed", 6, {0: [(12, 11, [ACCEPT])]})
             a.acknowledge("out of order", 7, {0: [(14, 15, [ACCEPT]), (10, 11, [ACCEPT])]})
             a.acknowledge("as many kinds as do not fit", 8, {0: [(10, 15, [ACCEPT, ACCEPT])]})

@@ -5,6 +5,7 @@ import time
 
 import coverage
 from batches import batch, record
+from connection import attempts
 from scenes import SOME_ID, coordinator_ready, create, produce
 
 # The error codes of a coordinator that is being made or loads.
@@ -23,7 +24,7 @@ def until_coordinated(scene, group, topic_id, partitions):
         for partition in partitions:
             key = {"keyType": 2, "coordinatorKeys": [f"{group}:{topic_id_text(topic_id)}:{partition}"]}
             summary = {"groupId": group, "topics": [{"topicId": topic_id, "partitions": [{"partition": partition}]}]}
-            for _ in range(300):
+            for _ in attempts():
                 found = connection.ask("FindCoordinator", 6, key)["coordinators"][0]["errorCode"]
                 answer = connection.ask("ReadShareGroupStateSummary", 1, summary)
                 if found == 0 and answer["results"][0]["partitions"][0]["errorCode"] not in LOADS:
@@ -125,8 +126,8 @@ def share_groups(scene):
     coordinator_ready(scene)
     with scene.connect() as connection:
         serve = {"feature": "share.version", "maxVersionLevel": 1, "upgradeType": 1}
-        connection.ask("UpdateFeatures", 1, {"timeoutMs": 10_000, "featureUpdates": [serve]})
-        for _ in range(300):
+        connection.ask("UpdateFeatures", 1, {"timeoutMs": 60_000, "featureUpdates": [serve]})
+        for _ in attempts():
             described = connection.ask("ShareGroupDescribe", 1, {"groupIds": [group]})["groups"][0]
             if described["errorCode"] not in LOADS | {UNSUPPORTED_VERSION}:
                 break
@@ -174,7 +175,7 @@ def share_groups(scene):
     beat("joins")
     with scene.connect() as connection:  # The member gets its partitions once they have a state.
         member = {"groupId": group, "memberId": MEMBER, "memberEpoch": 0, "subscribedTopicNames": ["sgroup"]}
-        for _ in range(600):
+        for _ in attempts():
             answer = connection.ask("ShareGroupHeartbeat", 1, member)
             if answer["assignment"]["topicPartitions"]:
                 break
@@ -194,12 +195,12 @@ def share_groups(scene):
     for label, filters in {"its type": {"typesFilter": ["share"]}, "its type and state": {"typesFilter": ["Share"], "statesFilter": ["Stable"]},
                            "another state": {"typesFilter": ["share"], "statesFilter": ["Empty"]}}.items():
         scene.ask(f"listed by {label}", "ListGroups", 5, filters)
-    classic = {"groupId": group, "memberId": "", "protocolType": "consumer", "sessionTimeoutMs": 10_000, "rebalanceTimeoutMs": 10_000,
+    classic = {"groupId": group, "memberId": "", "protocolType": "consumer", "sessionTimeoutMs": 120_000, "rebalanceTimeoutMs": 120_000,
                "protocols": [{"name": "range", "metadata": b""}]}
     scene.ask("joined as a classic group", "JoinGroup", 5, classic)
     commit = {"groupId": group, "topics": [{"name": "sgroup", "partitions": [{"partitionIndex": 0, "committedOffset": 1}]}]}
     scene.ask("offsets committed", "OffsetCommit", 8, commit | {"generationIdOrMemberEpoch": -1})
-    consumer = {"groupId": group, "memberId": MEMBER, "memberEpoch": 0, "rebalanceTimeoutMs": 5000,
+    consumer = {"groupId": group, "memberId": MEMBER, "memberEpoch": 0, "rebalanceTimeoutMs": 120_000,
                 "subscribedTopicNames": ["sgroup"], "topicPartitions": []}
     scene.ask("joined as a consumer group", "ConsumerGroupHeartbeat", 1, consumer)
     offsets("offsets of a beginning")

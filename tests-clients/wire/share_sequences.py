@@ -12,6 +12,7 @@ from pathlib import Path
 
 import moving
 from batches import batch, record
+from connection import attempts
 from scenes import coordinator_ready, create, produce, until_led
 from share_fetch_scenes import ACCEPT, GAP, GROUP, REJECT, RELEASE, RENEW, batches
 from share_scenes import LOADS, id_of, until_coordinated
@@ -29,7 +30,7 @@ RELEASES_LATE = os.environ.get("BROKER") != "ottla"
 # The steps, such as `2.5`, in which Kafka gave records. Such a fetch ends as soon as it has records, so it can wait for a slow disk.
 KAFKA_LINES = [] if IS_RECORDED else Path(__file__).with_name("kafka-4.4.0-shares.txt").read_text().splitlines()
 STEPS_WITH_RECORDS = {line.split()[0] for line in KAFKA_LINES if '"acquiredRecords"' in line}
-RECORDS_WAIT_MS = 15_000
+RECORDS_WAIT_MS = 60_000
 
 
 class Member:
@@ -110,7 +111,7 @@ class ShareGroups(moving.Sequence):
         if not topics:
             return
         with self.scene.connect() as connection:
-            for _ in range(1000):
+            for _ in attempts():
                 [group] = connection.ask("DescribeShareGroupOffsets", 1, {"groups": [{"groupId": self.group, "topics": None}]})["groups"]
                 if topics <= {topic["topicName"] for topic in group["topics"]}:
                     self.initialized |= topics
@@ -268,7 +269,7 @@ def is_over(state, offset, deliveries):
 
 
 def settled(connection, api, version, body):
-    for _ in range(500):
+    for _ in attempts():
         answer = connection.ask(api, version, body)
         if answer.get("errorCode") not in LOADS:
             break

@@ -7,6 +7,7 @@ Played by the suite `wire-share-states`, whose coordinator writes a whole state 
 import time
 
 import moving
+from connection import attempts
 from scenes import SOME_ID, create
 from share_scenes import LOADS, id_of, until_coordinated
 
@@ -32,7 +33,7 @@ class ShareStates(moving.Sequence):
         topic = SOME_ID if self.is_one_in(30) else self.topic_id
         body = {"groupId": self.group, "topics": [{"topicId": topic, "partitions": [{"partition": index} | partition]}]}
         with self.scene.connect() as connection:
-            for _ in range(500):
+            for _ in attempts():
                 answer = connection.ask(api, version, body)
                 [result] = answer["results"][0]["partitions"]
                 if result["errorCode"] not in LOADS:

@@ -4,6 +4,7 @@ import time
 
 import coverage
 from admin_scenes import until
+from connection import attempts
 from scenes import create, until_led
 
 LOADS = {14, 15, 16}
@@ -40,7 +41,7 @@ class Application:
     def beat(self, label, member="AAAAAAAAAAAAAAAAAAAAAQ", epoch=0, owns=None, **more):
         """`owns` has active tasks by subtopology. With None the heartbeat has no tasks."""
         tasks = owns and [{"subtopologyId": name, "partitions": partitions} for name, partitions in owns.items()]
-        joins = {"rebalanceTimeoutMs": 5000, "topology": self.topology, "processId": f"process of {member}",
+        joins = {"rebalanceTimeoutMs": 120_000, "topology": self.topology, "processId": f"process of {member}",
                  "clientTags": [], "activeTasks": [], "standbyTasks": [], "warmupTasks": []}
         says = {"activeTasks": tasks or [], "standbyTasks": [], "warmupTasks": []}
         body = {"groupId": self.group, "memberId": member, "memberEpoch": epoch}
@@ -54,7 +55,7 @@ class Application:
 
 def ready(scene, group):
     with scene.connect() as connection:
-        for _ in range(300):  # Kafka makes the offsets topic first.
+        for _ in attempts():  # Kafka makes the offsets topic first.
             answer = connection.ask("StreamsGroupDescribe", 0, {"groupIds": [group]})
             found = connection.ask("FindCoordinator", 4, {"keyType": 0, "coordinatorKeys": [group]})
             if found["coordinators"][0]["errorCode"] == 0 and answer["groups"][0]["errorCode"] not in LOADS:
@@ -124,10 +125,10 @@ def streams_groups(scene):
         beat("another topology of the same epoch", member=other, topology={"epoch": 3, "subtopologies": subtopologies[:1]})
         beat("a newer application", member=other, topology={"epoch": 4, "subtopologies": subtopologies})
         scene.ask(f"v{version} a consumer of the old protocol", "JoinGroup", 5, {
-            "groupId": group.group, "sessionTimeoutMs": 10_000, "rebalanceTimeoutMs": 10_000, "memberId": "",
+            "groupId": group.group, "sessionTimeoutMs": 120_000, "rebalanceTimeoutMs": 120_000, "memberId": "",
             "protocolType": "consumer", "protocols": [{"name": "range", "metadata": b""}]})
         scene.ask(f"v{version} a consumer", "ConsumerGroupHeartbeat", 0, {
-            "groupId": group.group, "memberId": "m", "memberEpoch": 0, "rebalanceTimeoutMs": 5000,
+            "groupId": group.group, "memberId": "m", "memberEpoch": 0, "rebalanceTimeoutMs": 120_000,
             "subscribedTopicNames": [source], "topicPartitions": []})
         scene.ask(f"v{version} deleted with a member", "DeleteGroups", 2, {"groupsNames": [group.group]})
         beat("wants all to end", epoch=epoch, shutdownApplication=True)

@@ -35,7 +35,7 @@ class Client:
         self.scene.note(label, answer)
 
     def close(self):
-        self.connection.socket.close()
+        self.connection.hang_up()
 
 
 def subscribe(scene, name, **configs):

@@ -35,7 +35,7 @@ def ask(scene: Scene, api: str, version: int, body: dict[str, Any]) -> Any:
 
 def creation(name: str, configs: Configs) -> dict[str, Any]:
     entries = [{"name": key, "value": value} for key, value in configs.items()]
-    return {"timeoutMs": 10_000, "topics": [{"name": name, "numPartitions": 1, "replicationFactor": 1, "configs": entries}]}
+    return {"timeoutMs": 60_000, "topics": [{"name": name, "numPartitions": 1, "replicationFactor": 1, "configs": entries}]}
 
 
 def create(scene: Scene, name: str, configs: Configs) -> str:
@@ -97,7 +97,7 @@ def read(scene: Scene, label: str, topic: str, start: int, **more: int) -> None:
 
 
 def delete_records(scene: Scene, topic: str, below: int) -> None:
-    request = {"timeoutMs": 10_000, "topics": [{"name": topic, "partitions": [{"partitionIndex": 0, "offset": below}]}]}
+    request = {"timeoutMs": 60_000, "topics": [{"name": topic, "partitions": [{"partitionIndex": 0, "offset": below}]}]}
     scene.ask(f"delete below {below}", "DeleteRecords", 2, request)
 
 
@@ -252,7 +252,7 @@ def a_follower_of_a_tiered_topic(scene: Scene) -> None:
     }
     with Connection(os.environ["CONTROLLER"], scene.schemas) as controller:
         assert (response := controller.ask("BrokerRegistration", 4, registration))["errorCode"] == 0, response
-    move = {"timeoutMs": 10_000, "topics": [{"name": topic, "partitions": [{"partitionIndex": 0, "replicas": [0, 1]}]}]}
+    move = {"timeoutMs": 60_000, "topics": [{"name": topic, "partitions": [{"partitionIndex": 0, "replicas": [0, 1]}]}]}
     scene.ask("a second replica", "AlterPartitionReassignments", 0, move)
     deadline = time.monotonic() + WAIT_SECONDS_MAX
     while ask(scene, "Fetch", 12, fetch(topic, 6, replicaId=1))["responses"][0]["partitions"][0]["errorCode"]:

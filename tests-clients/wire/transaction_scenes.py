@@ -8,6 +8,7 @@ import time
 
 import coverage
 from batches import batch, record
+from connection import attempts
 from scenes import create, produce
 
 TRANSACTIONAL = 0x10
@@ -26,7 +27,7 @@ class Producer:
     def settled(self, label, api, version, body, error=lambda answer: answer["errorCode"]):
         """Asks until the answer has another error than those of RETRIED, and notes that answer."""
         with self.scene.connect() as connection:
-            for _ in range(300):
+            for _ in attempts():
                 answer = connection.ask(api, version, body)
                 if error(answer) not in RETRIED:
                     break

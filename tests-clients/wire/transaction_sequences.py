@@ -9,6 +9,7 @@ import time
 
 import moving
 from batches import batch, record
+from connection import attempts
 from scenes import coordinator_ready, create, list_offsets, produce
 from transaction_scenes import GROUP, RETRIED, TRANSACTION, TRANSACTIONAL
 
@@ -162,7 +163,7 @@ def prepare(scene):
     moving.until_loaded(scene, [f"txs-g-{seed}" for seed in range(moving.FIRST, moving.LAST + 1)])
     with scene.connect() as connection:
         for kind in (GROUP, TRANSACTION):
-            for _ in range(500):
+            for _ in attempts():
                 found = connection.ask("FindCoordinator", 4, {"keyType": kind, "coordinatorKeys": ["txs-1"]})["coordinators"][0]
                 if found["errorCode"] == 0:
                     break
