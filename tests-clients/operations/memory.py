@@ -44,7 +44,7 @@ class ContainedNode(Node):
             self.cgroup = MemoryCgroup(limit_mib * MIB)
         except OSError as error:
             self.cgroup = None
-            print(f"# NO CGROUP: the limit of {limit_mib} MiB is imitated, and only the node's resident memory is checked: {error}", flush=True)
+            print(f"ok - the kernel holds a node to {limit_mib} MiB # SKIP there is no memory cgroup: {error}\n", end="", flush=True)
         else:
             cluster.defer(self.cgroup.remove)
             print(f"# the kernel limits the node to {limit_mib} MiB in {self.cgroup.path}", flush=True)
