@@ -13,7 +13,7 @@ export const ODD = '<img src=x onerror=alert(1)>/..\u202e\u0007"';
 export const ODD_SHOWN = String.raw`<img src=x onerror=alert(1)>/..\u202e\u0007"`;
 
 /** How long a test waits for something that must happen. It is generous, because the machine may be busy. */
-const TIMEOUT_MS = 30_000;
+const TIMEOUT_MS = 90_000;
 const WIDE = { width: 1360, height: 860 };
 const NARROW = { width: 400, height: 800 };
 const AXE = readFileSync(require.resolve('axe-core/axe.min.js'), 'utf8');

@@ -16,7 +16,7 @@ import java.util.concurrent.TimeoutException;
 /** Runs named checks and prints a line for each, as {@code ../python/checks.py} does. Knows no client. */
 final class Checks {
     static final String BOOTSTRAP = System.getenv("BOOTSTRAP");
-    static final int CHECK_SECONDS_MAX = Integer.parseInt(System.getenv().getOrDefault("CHECK_SECONDS_MAX", "240"));
+    static final int CHECK_SECONDS_MAX = Integer.parseInt(System.getenv().getOrDefault("CHECK_SECONDS_MAX", "720"));
     static final int EVENTUALLY_SECONDS_MAX = CHECK_SECONDS_MAX / 8;
     private static final String RUN = Long.toString(ProcessHandle.current().pid(), 36);
 

@@ -62,22 +62,22 @@ final class ConsumerProtocol {
         String topic = Checks.unique("consumer-protocol");
         String group = Checks.unique("consumer-protocol");
         try (Admin admin = Admin.create(Map.of("bootstrap.servers", Checks.BOOTSTRAP))) {
-            admin.createTopics(List.of(new NewTopic(topic, PARTITIONS, (short) 1))).all().get(30, TimeUnit.SECONDS);
+            admin.createTopics(List.of(new NewTopic(topic, PARTITIONS, (short) 1))).all().get(120, TimeUnit.SECONDS);
             List<String> consumed = Collections.synchronizedList(new ArrayList<>());
             Process killed = start(group, topic, consumed);
             List<GroupMember> members = List.of(new GroupMember(topic, inGroup(group)), new GroupMember(topic, inGroup(group)));
             try {
-                within(60, "the group is there", () -> exists(admin, group));
-                within(60, "three members share the partitions", () -> shares(admin, group, 3, PARTITIONS));
+                within(120, "the group is there", () -> exists(admin, group));
+                within(120, "three members share the partitions", () -> shares(admin, group, 3, PARTITIONS));
                 produce(topic, PARTITIONS);
-                within(30, "all is consumed", () -> all(consumed, members).size() >= PARTITIONS * EACH);
+                within(120, "all is consumed", () -> all(consumed, members).size() >= PARTITIONS * EACH);
 
                 killed.destroyForcibly().waitFor();
-                admin.createPartitions(Map.of(topic, NewPartitions.increaseTo(MORE_PARTITIONS))).all().get(30, TimeUnit.SECONDS);
+                admin.createPartitions(Map.of(topic, NewPartitions.increaseTo(MORE_PARTITIONS))).all().get(120, TimeUnit.SECONDS);
                 produce(topic, MORE_PARTITIONS);
-                within(100, "two members share all partitions", () -> shares(admin, group, 2, MORE_PARTITIONS));
+                within(180, "two members share all partitions", () -> shares(admin, group, 2, MORE_PARTITIONS));
                 int count = (PARTITIONS + MORE_PARTITIONS) * EACH;
-                within(30, "all is consumed again", () -> all(consumed, members).size() >= count);
+                within(120, "all is consumed again", () -> all(consumed, members).size() >= count);
                 List<String> found = all(consumed, members);
                 Checks.same(found.size(), count, "records consumed");
                 Checks.same(new TreeSet<>(found).size(), count, "records consumed, each counted once");
@@ -90,8 +90,8 @@ final class ConsumerProtocol {
                     member.leave();
                 }
             }
-            within(30, "the group is empty", () -> describe(admin, group).groupState() == GroupState.EMPTY);
-            admin.deleteConsumerGroups(List.of(group)).all().get(30, TimeUnit.SECONDS);
+            within(120, "the group is empty", () -> describe(admin, group).groupState() == GroupState.EMPTY);
+            admin.deleteConsumerGroups(List.of(group)).all().get(120, TimeUnit.SECONDS);
         }
     }
 
@@ -111,7 +111,7 @@ final class ConsumerProtocol {
         try (var producer = new KafkaProducer<>(config, new ByteArraySerializer(), new ByteArraySerializer())) {
             for (int partition = 0; partition < partitions; partition++) {
                 for (int number = 0; number < EACH; number++) {
-                    producer.send(new ProducerRecord<>(topic, partition, null, new byte[10])).get(30, TimeUnit.SECONDS);
+                    producer.send(new ProducerRecord<>(topic, partition, null, new byte[10])).get(120, TimeUnit.SECONDS);
                 }
             }
         }
@@ -124,7 +124,7 @@ final class ConsumerProtocol {
     }
 
     private static ConsumerGroupDescription describe(Admin admin, String group) throws Exception {
-        return admin.describeConsumerGroups(List.of(group)).describedGroups().get(group).get(30, TimeUnit.SECONDS);
+        return admin.describeConsumerGroups(List.of(group)).describedGroups().get(group).get(120, TimeUnit.SECONDS);
     }
 
     /** Whether the group is stable with this number of members, and each has as many partitions. No two may have the same one. */
@@ -149,7 +149,7 @@ final class ConsumerProtocol {
 
     /** Whether the group exists. */
     private static boolean exists(Admin admin, String group) throws Exception {
-        return admin.listGroups().all().get(30, TimeUnit.SECONDS).stream().anyMatch(found -> found.groupId().equals(group));
+        return admin.listGroups().all().get(120, TimeUnit.SECONDS).stream().anyMatch(found -> found.groupId().equals(group));
     }
 
     private static void within(int seconds, String what, Callable<Boolean> condition) throws Exception {

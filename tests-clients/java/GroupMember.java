@@ -51,7 +51,7 @@ final class GroupMember implements ConsumerRebalanceListener {
         } catch (RuntimeException failure) {
             error = failure;
         } finally {
-            consumer.close(CloseOptions.timeout(Duration.ofSeconds(20)).withGroupMembershipOperation(leave));
+            consumer.close(CloseOptions.timeout(Duration.ofSeconds(90)).withGroupMembershipOperation(leave));
         }
     }
 
@@ -89,12 +89,12 @@ final class GroupMember implements ConsumerRebalanceListener {
     void commit() throws Exception {
         CompletableFuture<Void> done = new CompletableFuture<>();
         commitAsked.set(done);
-        done.get(30, TimeUnit.SECONDS);
+        done.get(90, TimeUnit.SECONDS);
     }
 
     void leave() throws InterruptedException {
         leaving = true;
-        thread.join(30_000);
+        thread.join(120_000);
         Checks.expect(!thread.isAlive(), "a member does not leave within 30 s");
     }
 

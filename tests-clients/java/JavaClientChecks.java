@@ -211,7 +211,7 @@ public final class JavaClientChecks {
         try (KafkaConsumer<byte[], byte[]> consumer = consumer(Map.of())) {
             consumer.assign(starts.keySet().stream().map(partition -> part(topic, partition)).toList());
             starts.forEach((partition, offset) -> consumer.seek(part(topic, partition), offset));
-            long deadline = System.currentTimeMillis() + 10_000;
+            long deadline = System.currentTimeMillis() + 90_000;
             while (records.size() < count && System.currentTimeMillis() < deadline) {
                 consumer.poll(Duration.ofMillis(200)).forEach(records::add);
             }
@@ -361,7 +361,7 @@ public final class JavaClientChecks {
     // ---- groups
 
     private static Map<String, Object> inGroup(String group, String assignor) {
-        return Map.of("group.id", group, "session.timeout.ms", 10_000, "heartbeat.interval.ms", 500,
+        return Map.of("group.id", group, "session.timeout.ms", 45_000, "heartbeat.interval.ms", 500,
             "partition.assignment.strategy", "org.apache.kafka.clients.consumer." + assignor + "Assignor");
     }
 
@@ -423,6 +423,8 @@ public final class JavaClientChecks {
     private static Map<String, Object> asInstance(String group, String instance) {
         Map<String, Object> config = new HashMap<>(inGroup(group, "Range"));
         config.put("group.instance.id", instance);
+        // No session ends while a member is away.
+        config.put("session.timeout.ms", 600_000);
         return config;
     }
 

@@ -74,7 +74,7 @@ public final class SchemaRegistryStore {
         }
 
         private long send(String key, String value) throws Exception {
-            RecordMetadata written = producer.send(new ProducerRecord<>(TOPIC, 0, bytes(key), bytes(value))).get(10, TimeUnit.SECONDS);
+            RecordMetadata written = producer.send(new ProducerRecord<>(TOPIC, 0, bytes(key), bytes(value))).get(90, TimeUnit.SECONDS);
             return written.offset();
         }
 
@@ -107,14 +107,14 @@ public final class SchemaRegistryStore {
 
     private static void createOrVerify() throws Exception {
         try (Admin admin = Admin.create(Map.of("bootstrap.servers", Checks.BOOTSTRAP))) {
-            if (admin.listTopics().names().get(10, TimeUnit.SECONDS).contains(TOPIC)) {
+            if (admin.listTopics().names().get(90, TimeUnit.SECONDS).contains(TOPIC)) {
                 verify(admin, TOPIC);
                 return;
             }
-            int nodes = admin.describeCluster().nodes().get(10, TimeUnit.SECONDS).size();
+            int nodes = admin.describeCluster().nodes().get(90, TimeUnit.SECONDS).size();
             NewTopic wanted = new NewTopic(TOPIC, 1, (short) Math.min(nodes, 3)).configs(Map.of("cleanup.policy", "compact"));
             try {
-                admin.createTopics(List.of(wanted)).all().get(10, TimeUnit.SECONDS);
+                admin.createTopics(List.of(wanted)).all().get(90, TimeUnit.SECONDS);
             } catch (ExecutionException error) {
                 Checks.expect(error.getCause() instanceof TopicExistsException, "not made: " + error);
                 verify(admin, TOPIC);
@@ -123,14 +123,14 @@ public final class SchemaRegistryStore {
     }
 
     private static void verify(Admin admin, String topic) throws Exception {
-        TopicDescription found = admin.describeTopics(List.of(topic)).allTopicNames().get(10, TimeUnit.SECONDS).get(topic);
+        TopicDescription found = admin.describeTopics(List.of(topic)).allTopicNames().get(90, TimeUnit.SECONDS).get(topic);
         Checks.same(found.partitions().size(), 1, "partitions");
         Checks.same(policy(admin, topic), "compact", "policy");
     }
 
     private static String policy(Admin admin, String topic) throws Exception {
         ConfigResource resource = new ConfigResource(ConfigResource.Type.TOPIC, topic);
-        return admin.describeConfigs(List.of(resource)).all().get(10, TimeUnit.SECONDS).get(resource).get("cleanup.policy").value();
+        return admin.describeConfigs(List.of(resource)).all().get(90, TimeUnit.SECONDS).get(resource).get("cleanup.policy").value();
     }
 
     private static void madeAndVerified() throws Exception {
@@ -181,7 +181,7 @@ public final class SchemaRegistryStore {
     private static void wrongPolicy() throws Exception {
         String other = Checks.unique("_schemas-deleted");
         try (Admin admin = Admin.create(Map.of("bootstrap.servers", Checks.BOOTSTRAP))) {
-            admin.createTopics(List.of(new NewTopic(other, 1, (short) 1))).all().get(10, TimeUnit.SECONDS);
+            admin.createTopics(List.of(new NewTopic(other, 1, (short) 1))).all().get(90, TimeUnit.SECONDS);
             Checks.same(policy(admin, other), "delete", "policy");
         }
     }

@@ -52,7 +52,7 @@ public final class ShareGroup {
 
     /** The delivery counts with which each record has come. */
     private final Map<String, Set<Integer>> deliveries = new TreeMap<>();
-    private final Map<String, Long> doneAt = new TreeMap<>();
+    private final Map<String, Integer> acceptedDelivery = new TreeMap<>();
     private final List<String> wrong = new ArrayList<>();
     private boolean brokersDie;
     private volatile boolean allHaveDied;
@@ -246,7 +246,7 @@ public final class ShareGroup {
                 Checks.expect(wrong.isEmpty(), wrong.size() + " wrong: " + wrong.stream().limit(3).toList());
                 Checks.same(deliveries.size(), count, "records delivered");
                 // A process that was killed between the broker's answer and its own output has not printed the record.
-                int unsaid = count - doneAt.size();
+                int unsaid = count - acceptedDelivery.size();
                 Checks.expect(unsaid <= DEATHS * MEMBERS_EACH * 100, unsaid + " records were never acknowledged");
             }
         } finally {
@@ -255,7 +255,7 @@ public final class ShareGroup {
     }
 
     private synchronized int done() {
-        return doneAt.size();
+        return acceptedDelivery.size();
     }
 
     private synchronized void wrong(String what) {
@@ -287,10 +287,9 @@ public final class ShareGroup {
             return; // The process was killed in the middle of this line.
         }
         String place = words[1];
-        long now = System.nanoTime();
-        heardAt = now;
+        heardAt = System.nanoTime();
         if (words[0].equals("done")) {
-            if (doneAt.putIfAbsent(place, now) != null) {
+            if (acceptedDelivery.putIfAbsent(place, lastCounts.getOrDefault(place, Integer.MAX_VALUE)) != null) {
                 wrong.add(place + " was accepted twice");
             }
             return;
@@ -299,9 +298,9 @@ public final class ShareGroup {
         boolean isRepeated = !deliveries.computeIfAbsent(place, unused -> new TreeSet<>()).add(count);
         int before = lastCounts.getOrDefault(place, 0);
         lastCounts.put(place, count);
-        // The output of two processes comes in any order, so only a much later delivery is wrong. With dying brokers a member may
+        // The output of two processes comes in any order, so the counts tell which came later. With dying brokers a member may
         // still hold records of a dead leader, but it cannot accept them any more.
-        if (!brokersDie && doneAt.containsKey(place) && now - doneAt.get(place) > TimeUnit.SECONDS.toNanos(2)) {
+        if (!brokersDie && acceptedDelivery.containsKey(place) && count > acceptedDelivery.get(place)) {
             wrong.add(place + " came back after it was accepted, delivery " + count);
         }
         if (!brokersDie && isRepeated) {

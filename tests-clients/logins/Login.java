@@ -57,7 +57,7 @@ public final class Login {
         common.putAll(Map.of("group.id", value, "auto.offset.reset", "earliest"));
         try (KafkaConsumer<String, String> consumer = new KafkaConsumer<>(common, new StringDeserializer(), new StringDeserializer())) {
             consumer.subscribe(List.of(given.get("topic")));
-            for (int polls = 0; polls < 20; polls++) {
+            for (int polls = 0; polls < 180; polls++) {
                 for (ConsumerRecord<String, String> record : consumer.poll(Duration.ofMillis(500))) {
                     if (value.equals(record.value())) {
                         return "ok";

@@ -31,7 +31,7 @@ for case in json.loads(sys.argv[-1]):
             raise KafkaException(errors[0])
         consumer = Consumer(common | {"group.id": case["name"], "auto.offset.reset": "earliest"})
         consumer.subscribe([case["topic"]])
-        while (record := consumer.poll(10)) is not None and record.value() != value:
+        while (record := consumer.poll(90)) is not None and record.value() != value:
             pass
         consumer.close()
         print(case["name"], "ok" if record else "the record did not come back", flush=True)

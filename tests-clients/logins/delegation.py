@@ -10,7 +10,7 @@ from pathlib import Path
 from harness.canaries import remember
 
 LOGIN = "org.apache.kafka.common.security.{module} required username=\"{user}\" password=\"{password}\"{more};"
-TOOL_SECONDS_MAX = 60
+TOOL_SECONDS_MAX = 180
 
 
 def properties(mechanism, **login):

@@ -23,7 +23,9 @@ class Token(AbstractTokenProvider):
 for case in json.loads(sys.argv[-1]):
     mechanism, authority, certificate = case.get("mechanism"), case.get("authority"), case.get("certificate")
     protocol = ("SASL_" if mechanism else "") + ("SSL" if authority else "PLAINTEXT")
-    common = {"bootstrap_servers": case["bootstrap"], "security_protocol": protocol, "bootstrap_timeout_ms": 3000}
+    # This client reports a refusal only once its timeout is over.
+    timeout_ms = 90_000 if case["name"].endswith(("right", "with", "without")) else 3000
+    common = {"bootstrap_servers": case["bootstrap"], "security_protocol": protocol, "bootstrap_timeout_ms": timeout_ms}
     if mechanism:
         common |= {"sasl_mechanism": mechanism, "sasl_plain_username": case["user"], "sasl_plain_password": case["password"]}
     if authority:
@@ -32,10 +34,10 @@ for case in json.loads(sys.argv[-1]):
         common["sasl_oauth_token_provider"] = Token(case["password"])
     try:
         value = case["name"].encode()
-        producer = KafkaProducer(**common, max_block_ms=5000)
-        producer.send(case["topic"], value).get(10)
+        producer = KafkaProducer(**common, max_block_ms=timeout_ms + 2000)
+        producer.send(case["topic"], value).get(90)
         producer.close(5)
-        consumer = KafkaConsumer(case["topic"], **common, group_id=case["name"], auto_offset_reset="earliest", consumer_timeout_ms=10_000)
+        consumer = KafkaConsumer(case["topic"], **common, group_id=case["name"], auto_offset_reset="earliest", consumer_timeout_ms=90_000)
         found = any(record.value == value for record in consumer)
         consumer.close()
         print(case["name"], "ok" if found else "the record did not come back", flush=True)

@@ -24,6 +24,8 @@ async function logIn(given) {
     sasl: sasl(given),
     ssl: ssl(given),
     logLevel: logLevel.NOTHING,
+    connectionTimeout: 90_000,
+    authenticationTimeout: 90_000,
     retry: { retries: 1 },
   })
   const producer = kafka.producer()
@@ -34,7 +36,7 @@ async function logIn(given) {
   await consumer.connect()
   await consumer.subscribe({ topic, fromBeginning: true })
   await new Promise((resolve, reject) => {
-    setTimeout(() => reject(new Error('the record did not come back')), 10_000).unref()
+    setTimeout(() => reject(new Error('the record did not come back')), 90_000).unref()
     consumer.run({ eachMessage: async ({ message }) => message.value.toString() === name && resolve() }).catch(reject)
   })
   await consumer.disconnect()

@@ -25,7 +25,7 @@ SCRAM = {"SCRAM-SHA-256": ScramMechanism.SCRAM_SHA_256, "SCRAM-SHA-512": ScramMe
 # The suite configures the user of PLAIN. This program makes the users of SCRAM.
 USERS = {"PLAIN": "alice", "SCRAM-SHA-256": "bob", "SCRAM-SHA-512": "bob"}
 PASSWORD = os.environ["PASSWORD"]
-SECONDS_MAX = 150
+SECONDS_MAX = 300
 LOG4J = HERE.parent / "java" / "log4j2.properties"
 
 

@@ -14,7 +14,7 @@ from tokens import token  # noqa: E402
 
 ILLEGAL_SASL_STATE, UNSUPPORTED_SASL_MECHANISM, DELEGATION_TOKEN_NOT_FOUND = 34, 33, 62
 AT_ONCE = -1
-SECONDS_MAX = 10
+SECONDS_MAX = 90
 
 
 def until(ask, is_right):

@@ -4,14 +4,14 @@
 const assert = require('assert')
 const crypto = require('crypto')
 
-const CHECK_SECONDS_MAX = 120
+const CHECK_SECONDS_MAX = 400
 const RUN = crypto.randomBytes(3).toString('hex')
 
 /** A name for a topic or group that no other run uses. */
 const unique = name => `${name}-${RUN}`
 const sleep = ms => new Promise(resolve => setTimeout(resolve, ms))
 
-async function eventually(condition, what, secondsMax = 30) {
+async function eventually(condition, what, secondsMax = 90) {
   const deadline = Date.now() + secondsMax * 1000
   while (!(await condition())) {
     assert.ok(Date.now() < deadline, `not within ${secondsMax} s: ${what}`)

@@ -15,6 +15,7 @@ const KIB = 1024
 const SOME_TIME = 1_700_000_000_000
 
 const kafka = new Kafka({
+  connectionTimeout: 90_000,
   brokers: [process.env.BOOTSTRAP],
   clientId: 'checks',
   logLevel: logLevel.NOTHING,

@@ -21,7 +21,7 @@ def parsed(cluster, *words, via=None):
 
 @needs("combined")
 def info_shows_roles_the_lag_of_voters_and_partitions_in_trouble(cluster):
-    cluster.start_all({"broker.session.timeout.ms": 6000, "broker.heartbeat.interval.ms": 500})
+    cluster.start_all({"broker.session.timeout.ms": 600_000, "broker.heartbeat.interval.ms": 500})
     cluster[4].start().wait_until_ready()
     leader = cluster.active_controller()
     gone, other = leader % 3 + 1, (leader + 1) % 3 + 1

@@ -145,7 +145,8 @@ def commands_read_librdkafkas_names_for_tls(cluster):
                        files | dict.fromkeys(("ssl.certificate.location", "ssl.key.location"), STORES / "client.pem")):
         expect("warning" not in succeeds(command(cluster, properties)).stderr, f"a key of {list(properties)} is not read")
     briefly = ("cluster", "info", "--timeout", "5s")
-    fails(command(cluster, files | {"ssl.endpoint.identification.algorithm": "https"}, briefly), "certificate")
+    verifying = files | {"ssl.endpoint.identification.algorithm": "https"}
+    wait_until(lambda: (done := command(cluster, verifying, briefly)).returncode and "certificate" in done.stderr, "the certificate is refused")
     unread = {"ssl.crl.location": "crl.pem", "sasl.password": "s3cret", "config.providers.a.class": "A", "acks": "all"}
     warned = succeeds(command(cluster, files | unread, ("cluster", "health"))).stderr
     expect_equal(warned.count(": config.providers.a.class, sasl.password, ssl.crl.location\n"), 1, f"the warnings in {warned}")

@@ -50,7 +50,7 @@ def the_last_leader_comes_back_first_from_a_snapshot(cluster):
     time.sleep(2 * WAIT_SECONDS)
     partitions = wait_until(lambda: cluster.partitions("letters", [6]), "broker 6 describes the topic")
     expect_equal([leader for leader, _ in partitions], [-1], "the leader")
-    expect("older copy of this log directory" in cluster[1].log(), "the controller does not name the rollback")
+    wait_until(lambda: "older copy of this log directory" in cluster[1].log(), "the controller names the rollback")
     cluster.start(4, 5)
     wait_for_isr(cluster, BROKERS, BROKERS)
     expect_equal(cluster.consume("letters", via=BROKERS), written, "the records")

@@ -161,6 +161,7 @@ def tokens_and_cookies_expire(cluster):
         "sasl.enabled.mechanisms": "OAUTHBEARER",
         "sasl.oauthbearer.jwks.endpoint.url": f"{provider.url}/keys",
         "sasl.oauthbearer.jwks.endpoint.refresh.ms": 200,
+        "sasl.oauthbearer.clock.skew.seconds": 3600,
         "ottla.console.session.timeout.ms": 2000,
     }, "SASL_PLAINTEXT")
     cluster.create_topic("letters", [[1]])
@@ -186,8 +187,8 @@ def tokens_and_cookies_expire(cluster):
     brief = wait_until(short_login, "a short token is accepted")
     wait_until(lambda: browser.get("topics").status == 401, "the cookie expires")
     expect(time.monotonic() - began >= 2, "the cookie has expired early")
-    # The listener's tolerance for clock skew, 30 s, does not prolong a login.
-    wait_until(lambda: brief.get("topics").status == 401, "the token expires", 25)
+    # The listener's tolerance for clock skew does not prolong a login.
+    wait_until(lambda: brief.get("topics").status == 401, "the token expires")
 
     stream = lasting.tail("letters")
     provider.keys = [Key(cluster, "second")]

@@ -122,7 +122,7 @@ class Host:
     def get(self, path):
         with open(f"/proc/{self.keeper.pid}/ns/net") as network:
             expect(ctypes.CDLL(None).setns(network.fileno(), 0) == 0, f"the network of {self.name} cannot be entered")
-        connection = http.client.HTTPConnection("127.0.0.1", 9644, timeout=10)
+        connection = http.client.HTTPConnection("127.0.0.1", 9644, timeout=90)
         try:
             connection.request("GET", path)
             response = connection.getresponse()

@@ -167,8 +167,8 @@ def a_controller_with_a_new_disk_and_address_names_the_commands_that_make_it_vot
     for wrong in (cluster[3].address, cluster[2].controller_address):
         refused = cluster.ottla("cluster", "voter", "add", 3, wrong)
         expect(f"{wrong} is the " in refused.stderr, f"the address {wrong} was not refused for voter 3: {refused.stderr}")
-    succeed(cluster.ottla(*remove.split(), seconds=30))
-    succeed(cluster.ottla(*add.split(), seconds=30))
+    succeed(cluster.ottla(*remove.split(), seconds=90))
+    succeed(cluster.ottla(*add.split(), seconds=90))
     cluster.wait_until_healthy()
 
 

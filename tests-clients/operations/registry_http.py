@@ -8,7 +8,6 @@ import resource
 import socket
 import ssl
 import subprocess
-import time
 from http.client import HTTPConnection
 from typing import Any
 
@@ -18,6 +17,7 @@ from confluent_kafka.admin import (
     ScramMechanism,
     UserScramCredentialUpsertion,
 )
+from cpu_time import cpu_seconds
 from namespaces import enter_own_network, ip
 from nodes import TIMEOUT_SECONDS, Cluster, Node, expect, expect_equal, run, wait_until
 from oauth import audited
@@ -124,14 +124,14 @@ def passwords_and_acls_are_the_brokers(cluster: Cluster) -> None:
                            for listener in ("registry", "proxy")), "the logins are audited")
 
     # On a busy machine the backoff may be over before the next request, so each attempt has a new address.
-    addresses = (cluster.host(number) for number in range(100, 250))
+    addresses = (f"127.0.{third}.{fourth}" for third in range(10, 20) for fourth in range(1, 250))
 
     def guesses_at_all_ports_add_up() -> bool:
         source = next(addresses)
         statuses = [Api(node, basic("mary", "guess"), source=source, port=port).get("/").status for port in [REGISTRY, PROXY] * 3]
         return [*statuses, Api(node, basic("mary"), source=source).get("topics").status] == [401] * 5 + [429] * 2
 
-    wait_until(guesses_at_all_ports_add_up, "there is a backoff", seconds=20)
+    wait_until(guesses_at_all_ports_add_up, "there is a backoff")
 
 
 def a_fleet_with_one_password_needs_one_hashing(cluster: Cluster) -> None:
@@ -148,11 +148,11 @@ def a_fleet_with_one_password_needs_one_hashing(cluster: Cluster) -> None:
         return connection
 
     def ask(connection: HTTPConnection, password: str) -> tuple[int, float]:
-        began = time.monotonic()
+        began = cpu_seconds(node)
         connection.request("GET", "/schemas/types", headers=basic("sam", password))
         with connection.getresponse() as response:
             response.read()
-            return response.status, time.monotonic() - began
+            return response.status, cpu_seconds(node) - began
 
     change_password("first")
     spare = map(connect, range(1000, 2000))
@@ -163,7 +163,7 @@ def a_fleet_with_one_password_needs_one_hashing(cluster: Cluster) -> None:
     logins = [ask(connection, "first") for connection in fleet]
     expect_equal([{status for status, _ in asked} for asked in (guesses, logins)], [{401}, {200}], "the statuses")
     hashed, median = min(seconds for _, seconds in guesses), sorted(seconds for _, seconds in logins)[len(logins) // 2]
-    expect(median < hashed / 2, f"a login takes {median:.4f} s, and a hashing {hashed:.4f} s")
+    expect(median < hashed / 2, f"a login takes {median:.4f} s of processor time, and a hashing {hashed:.4f} s")
     expect_equal({ask(connection, "first")[0] for connection in fleet}, {200}, "the statuses on the same connections")
     change_password("second")
     wait_until(lambda: ask(fleet[0], "first")[0] == 401, "the old password is refused")

@@ -84,6 +84,6 @@ def lowered(frame, versions_max):
 def advertised_versions(address):
     """The highest version of each API that a broker advertises."""
     request = struct.pack(">hhihx", API_VERSIONS, 3, 1, -1) + b"\x02a\x021\x00"
-    with socket.create_connection(address, timeout=30) as connection:
+    with socket.create_connection(address, timeout=90) as connection:
         connection.sendall(struct.pack(">i", len(request)) + request)
         return {key: high for key, _, high in versions_in(read_frame(connection))}

@@ -24,7 +24,7 @@ def start_with_clients(cluster, keys):
 
 
 def command(cluster, *words, via=None):
-    done = cluster.ottla(*words, via=via, seconds=30)
+    done = cluster.ottla(*words, via=via, seconds=90)
     expect(done.returncode == 0, f"`ottla {' '.join(map(str, words))}` exited with {done.returncode}: {done.stderr}")
     return done.stdout
 
@@ -37,7 +37,7 @@ def wait_for_even_shares(cluster, brokers):
     """Waits until these brokers have all replicas and leaderships in about equal shares, and all ISRs are full."""
     def is_even():
         admin = cluster.admin(brokers)
-        partitions = [it for topic in admin.list_topics(timeout=30).topics.values() for it in topic.partitions.values()]
+        partitions = [it for topic in admin.list_topics(timeout=90).topics.values() for it in topic.partitions.values()]
         replicas = Counter(broker for it in partitions for broker in it.replicas)
         return (all(len(it.replicas) == len(it.isrs) == 3 for it in partitions) and sorted(replicas) == brokers
                 and min(replicas.values()) >= 0.7 * replicas.total() / len(brokers)

@@ -84,12 +84,12 @@ class Member:
     def commit(self):
         self.committed.clear()
         self.commit_asked.set()
-        assert self.committed.wait(30), f"no commit within 30 s: {self.error}"
+        assert self.committed.wait(90), f"no commit within 90 s: {self.error}"
 
     def leave(self):
         self.leaving.set()
-        self.thread.join(30)
-        assert not self.thread.is_alive(), "a member does not leave within 30 s"
+        self.thread.join(90)
+        assert not self.thread.is_alive(), "a member does not leave within 90 s"
 
 
 class Behaviour:

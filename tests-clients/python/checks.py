@@ -13,7 +13,7 @@ import uuid
 from fnmatch import fnmatchcase
 
 BOOTSTRAP = os.environ["BOOTSTRAP"]
-CHECK_SECONDS_MAX = 120
+CHECK_SECONDS_MAX = 400
 SLOW_SECONDS = 5
 RUN = uuid.uuid4().hex[:6]
 
@@ -27,7 +27,7 @@ def kill_and_restart_broker():
     urllib.request.urlopen(os.environ["CONTROL"] + "/kill-and-restart", data=b"", timeout=120).read()
 
 
-def eventually(condition, what, seconds_max=30, between=lambda: time.sleep(0.1)):
+def eventually(condition, what, seconds_max=90, between=lambda: time.sleep(0.1)):
     """Waits until `condition()` is true, and returns its value."""
     deadline = time.monotonic() + seconds_max
     while not (found := condition()):

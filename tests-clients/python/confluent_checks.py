@@ -21,16 +21,16 @@ class ConfluentKafka:
                                          "allow.auto.create.topics": False})
 
     def create_topic(self, name, partitions, **configs):
-        self.admin.create_topics([NewTopic(name, partitions, 1, config=configs)])[name].result(30)
+        self.admin.create_topics([NewTopic(name, partitions, 1, config=configs)])[name].result(90)
 
     def delete_topic(self, name):
-        self.admin.delete_topics([name])[name].result(30)
+        self.admin.delete_topics([name])[name].result(90)
 
     def add_partitions(self, name, total):
-        self.admin.create_partitions([NewPartitions(name, total)])[name].result(30)
+        self.admin.create_partitions([NewPartitions(name, total)])[name].result(90)
 
     def partition_count(self, name):
-        described = self.reader.list_topics(name, timeout=10).topics[name]
+        described = self.reader.list_topics(name, timeout=90).topics[name]
         if described.error:
             raise KafkaException(described.error)
         return len(described.partitions)
@@ -73,10 +73,10 @@ class ConfluentKafka:
     def offset(self, topic, partition, spec):
         asked = TopicPartition(topic, partition)
         # The time is short, since librdkafka sometimes waits for a new topic until it is over, and succeeds with the next request.
-        return self.admin.list_offsets({asked: spec}, request_timeout=5)[asked].result(30).offset
+        return self.admin.list_offsets({asked: spec}, request_timeout=90)[asked].result(90).offset
 
     def at_time(self, topic, partition, timestamp):
-        found = self.reader.offsets_for_times([TopicPartition(topic, partition, timestamp)], timeout=10)[0]
+        found = self.reader.offsets_for_times([TopicPartition(topic, partition, timestamp)], timeout=90)[0]
         if found.error:
             raise KafkaException(found.error)
         return None if found.offset == NO_OFFSET else found.offset
@@ -86,35 +86,35 @@ class ConfluentKafka:
 
     def committed(self, group, topic, partition):
         consumer = Consumer(COMMON | {"group.id": group})
-        found = consumer.committed([TopicPartition(topic, partition)], timeout=30)[0]
+        found = consumer.committed([TopicPartition(topic, partition)], timeout=90)[0]
         consumer.close()
         return found.offset
 
     def delete_records(self, topic, partition, before):
         asked = TopicPartition(topic, partition, before)
-        return self.admin.delete_records([asked])[asked].result(30).low_watermark
+        return self.admin.delete_records([asked])[asked].result(90).low_watermark
 
     def topic_config(self, topic, key):
         resource = ConfigResource(ResourceType.TOPIC, topic)
-        return self.admin.describe_configs([resource])[resource].result(30)[key].value
+        return self.admin.describe_configs([resource])[resource].result(90)[key].value
 
     def set_topic_config(self, topic, key, value):
         entry = ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET)
         resource = ConfigResource(ResourceType.TOPIC, topic, incremental_configs=[entry])
-        self.admin.incremental_alter_configs([resource])[resource].result(30)
+        self.admin.incremental_alter_configs([resource])[resource].result(90)
 
     def groups(self):
-        return {group.group_id for group in self.admin.list_consumer_groups().result(30).valid}
+        return {group.group_id for group in self.admin.list_consumer_groups().result(90).valid}
 
     def delete_group(self, name):
-        self.admin.delete_consumer_groups([name])[name].result(30)
+        self.admin.delete_consumer_groups([name])[name].result(90)
 
 
 class GroupConsumer:
     def __init__(self, group, topic):
         self.consumer = Consumer(COMMON | {
             "group.id": group, "auto.offset.reset": "earliest", "enable.auto.commit": False,
-            "session.timeout.ms": 10_000, "heartbeat.interval.ms": 500})
+            "session.timeout.ms": 45_000, "heartbeat.interval.ms": 500})
         self.consumer.subscribe([topic])
 
     def poll(self):

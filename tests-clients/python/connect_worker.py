@@ -7,7 +7,7 @@ import urllib.request
 
 from checks import BOOTSTRAP, eventually, unique
 
-START_SECONDS_MAX = 90
+START_SECONDS_MAX = 300
 
 
 class Worker:
@@ -58,7 +58,7 @@ class Worker:
     def ask(self, method, path, body=None):
         request = urllib.request.Request(self.rest + path, json.dumps(body).encode() if body is not None else None,
                                          {"Content-Type": "application/json"}, method=method)
-        with urllib.request.urlopen(request, timeout=30) as answer:
+        with urllib.request.urlopen(request, timeout=90) as answer:
             text = answer.read()
         return json.loads(text) if text else {}
 

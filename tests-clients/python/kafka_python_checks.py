@@ -59,8 +59,8 @@ class KafkaPython:
             self.reader.seek(parts[p], offset)
         records = []
         while len(records) < count:
-            batch = take(self.reader, 10_000)
-            assert batch, f"only {len(records)} of {count} records within 10 s"
+            batch = take(self.reader, 90_000)
+            assert batch, f"only {len(records)} of {count} records within 90 s"
             records += batch
         assert not take(self.reader, 500), f"more than {count} records"
         self.reader.unsubscribe()

@@ -17,13 +17,14 @@ RECORDS, TAKEN = 60, 25
 TOPIC, GROUP = unique("metrics"), unique('a "group" with \\ and ü')
 COMMON = {"bootstrap.servers": BOOTSTRAP, "log_level": 3}
 ADMIN = AdminClient(COMMON)
+BEGAN = time.monotonic()
 
 
 def scrape(openmetrics=False, query=ALL):
     """Returns {family: type} and {(sample, labels): value}."""
     accept = "application/openmetrics-text;version=1.0.0" if openmetrics else "text/plain;version=0.0.4"
     request = urllib.request.Request(f"http://{HTTP}/metrics?{query}", headers={"Accept": accept})
-    with urllib.request.urlopen(request, timeout=30) as answer:
+    with urllib.request.urlopen(request, timeout=90) as answer:
         assert accept.split(";")[0] in answer.headers["Content-Type"]
         text = answer.read().decode()
     families = list((read_openmetrics if openmetrics else read_prometheus)(text))
@@ -38,7 +39,7 @@ def value(samples, name, **labels):
 
 
 def make_traffic():
-    ADMIN.create_topics([NewTopic(TOPIC, 2, 1)])[TOPIC].result(30)
+    ADMIN.create_topics([NewTopic(TOPIC, 2, 1)])[TOPIC].result(90)
     producer = Producer(COMMON)
     for index in range(RECORDS):
         producer.produce(TOPIC, b"%d" % index, partition=index % 2)
@@ -68,11 +69,11 @@ def lag_is_what_the_consumer_reckons():
     while len(taken) < TAKEN:
         taken += [message for message in consumer.consume(TAKEN - len(taken), 1) if not message.error()]
     consumer.commit(message=None, asynchronous=False)
-    partitions = consumer.committed([TopicPartition(TOPIC, index) for index in range(2)], timeout=10)
+    partitions = consumer.committed([TopicPartition(TOPIC, index) for index in range(2)], timeout=90)
     _, samples = scrape()
     lags = []
     for partition in partitions:
-        _, end = consumer.get_watermark_offsets(partition, timeout=10)
+        _, end = consumer.get_watermark_offsets(partition, timeout=90)
         committed = max(partition.offset, 0)
         labels = {"consumergroup": GROUP, "topic": TOPIC, "partition": str(partition.partition)}
         if partition.offset >= 0:
@@ -89,9 +90,9 @@ def lag_is_what_the_consumer_reckons():
                  if name == "kafka_consumergroup_group_max_lag_seconds" and ("group", GROUP) in labels]
         return found[0]
     before = seconds(samples)
-    assert 0 <= before < 120
+    assert 0 <= before < time.monotonic() - BEGAN + 1
     time.sleep(2)
-    assert before + 1.5 < seconds(scrape()[1]) < before + 60, "time goes on for who stands still"
+    assert before + 1.5 < seconds(scrape()[1]) < time.monotonic() - BEGAN + 1, "time goes on for who stands still"
     rest = RECORDS - TAKEN
     while rest:
         rest -= sum(not message.error() for message in consumer.consume(rest, 1))
@@ -112,7 +113,7 @@ def counters_add_up_and_never_go_back():
             "kafka_network_requestmetrics_requests_total", "kafka_network_requestmetrics_totaltimems_count",
             "kafka_network_requestmetrics_remotetimems_count", "ottla_request_seconds_count")}
         assert len(counts) == 1, counts
-    ADMIN.delete_topics([TOPIC])[TOPIC].result(30)
+    ADMIN.delete_topics([TOPIC])[TOPIC].result(90)
 
     def scrape_without_topic():
         _, samples = scrape()

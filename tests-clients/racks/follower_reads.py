@@ -25,7 +25,7 @@ PARTITIONS = (0, 1)
 LEVELS = ("read_committed", "read_uncommitted")
 RECORDS_PER_WRITE = 20
 # This is long enough for a busy machine, and far below the five minutes or more for which clients keep a follower.
-TIMEOUT_SECONDS = 60
+TIMEOUT_SECONDS = 120
 COMMON = {"bootstrap.servers": BOOTSTRAP, "log_level": 2, "topic.metadata.refresh.interval.ms": 1000}
 
 

@@ -29,7 +29,7 @@ class Registry:
 
     def call(self, method: str, target: str, body: object = None, headers: dict[str, str] | None = None) -> tuple[int, Any]:
         """Returns the status and the JSON of the response. The status is 0 if there is none. Bytes are sent as they are."""
-        connection = http.client.HTTPConnection(self.host, self.port, timeout=30)
+        connection = http.client.HTTPConnection(self.host, self.port, timeout=90)
         content = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
         try:
             connection.request(method, target, content, {"Content-Type": "application/vnd.schemaregistry.v1+json"} | (headers or {}))

@@ -4,7 +4,6 @@ import base64
 import json
 import select
 import socket
-import time
 from decimal import Decimal
 
 from api import (
@@ -18,10 +17,11 @@ from api import (
     start_alone,
     submission,
 )
+from cpu_time import cpu_seconds
 from nodes import Cluster, expect, expect_equal, run
 
-# A refusal takes milliseconds. This leaves room for a debug build on a busy machine.
-REFUSAL_SECONDS_MAX = 5
+# A refusal may take this many times the processor time of registering the largest schema.
+REFUSAL_COST_MAX = 10
 EXTENSIONS = {"AVRO": "avsc", "JSON": "json", "PROTOBUF": "proto"}
 PROTO3 = 'syntax = "proto3";\n'
 
@@ -50,10 +50,11 @@ def harmful_schemas_are_refused_quickly_and_nothing_is_fetched(cluster: Cluster)
         (42201, "AVRO", compact(avro_record("R", {"name": "a", "type": url}))),
         *((42201, kind, text) for kind in EXTENSIONS for text in ("{", "\0")),
     ]
+    costs = {}
     for code, kind, text in cases:
-        began = time.monotonic()
+        began = cpu_seconds(cluster[1])
         registry.refuses(code, "POST", "/subjects/bad/versions", submission(text, kind))
-        expect(time.monotonic() - began < REFUSAL_SECONDS_MAX, f"the refusal of {text[:60]} took {time.monotonic() - began:.1f} s")
+        costs[kind, text[:60]] = cpu_seconds(cluster[1]) - began
         file = cluster.home / f"bad.{EXTENSIONS[kind]}"
         file.write_text(text)
         done = attempt(cluster, "schema", "register", "bad", file)
@@ -69,7 +70,11 @@ def harmful_schemas_are_refused_quickly_and_nothing_is_fetched(cluster: Cluster)
     # Whether an unknown draft is refused or not, it must not be fetched (confluentinc/schema-registry#4514).
     expect(registry.call("POST", "/subjects/draft/versions", submission({"$schema": url}, "JSON"))[0] in (200, 422), "an unknown draft fails")
     expect(not select.select([listener], [], [], 0)[0], "the broker or the command has connected to a URL in a schema")
+
+    began = cpu_seconds(cluster[1])
     registry.register("largest", avro_record("R") | {"doc": '"' * 500_000})
+    seconds_max = REFUSAL_COST_MAX * (cpu_seconds(cluster[1]) - began)
+    expect_equal({case: cost for case, cost in costs.items() if cost > seconds_max}, {}, f"the refusals above {seconds_max:.2f} s of processor time")
 
 
 def files_are_read_as_editors_save_them(cluster: Cluster) -> None:

@@ -7,7 +7,7 @@ run_id=$$
 failed=0
 work="$HOME_DIR/files"
 mkdir -p "$work"
-check_seconds_max=90
+check_seconds_max=400
 
 # A name for a topic or group that no other run uses.
 unique() { echo "$1-$run_id"; }

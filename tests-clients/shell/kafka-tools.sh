@@ -14,7 +14,7 @@ java_tool() { # CLASS ARGUMENT..
   local archive=$archives/$1.jsa code=0
   local shared=(-XX:SharedArchiveFile="$archive")
   [[ -f $archive ]] || shared=(-XX:ArchiveClassesAtExit="$archive.$BASHPID")
-  timeout 80 java -Xmx256m -Xlog:disable -XX:+UseSerialGC -XX:TieredStopAtLevel=1 "${shared[@]}" \
+  timeout 240 java -Xmx256m -Xlog:disable -XX:+UseSerialGC -XX:TieredStopAtLevel=1 "${shared[@]}" \
     "-Dlog4j2.configurationFile=$log4j" -cp "$jars/*" "$@" || code=$?
   [[ ! -f $archive.$BASHPID ]] || mv "$archive.$BASHPID" "$archive"
   return $code
@@ -98,7 +98,7 @@ consumer_groups_describe_and_reset() {
   kafka-consumer-groups --group "$group" --topic "$topic:1" --reset-offsets --to-offset 5 --execute
   found=$(kafka-consumer-groups --describe --group "$group" 2>/dev/null)
   same "offsets" "0 5 0" "$(awk -v topic="$topic" '$2 == topic {print $3, $4}' <<<"$found" | sort | cut -d' ' -f2 | paste -sd' ')"
-  same "the group reads again" 495 "$(kafka-console-consumer --topic "$topic" --group "$group" --max-messages 495 --timeout-ms 20000 | wc -l)"
+  same "the group reads again" 495 "$(kafka-console-consumer --topic "$topic" --group "$group" --max-messages 495 --timeout-ms 90000 | wc -l)"
   kafka-consumer-groups --group "$group" --topic "$topic:0" --delete-offsets
   has "deleted" "was successful" "$(kafka-consumer-groups --group "$group" --delete)"
   has "gone" "Group $group not found" "$(kafka-consumer-groups --describe --group "$group" 2>&1 || true)"
@@ -111,7 +111,7 @@ group_with_a_member() {
     >"$work/busy" 2>"$work/busy.said" &
   member=$!
   stable() { [[ $(kafka-consumer-groups --describe --group "$busy" --state 2>&1) == *Stable* ]]; }
-  eventually 40 stable
+  eventually 120 stable
   found=$(kafka-consumer-groups --describe --group "$busy" --members --verbose)
   has "assignor" "range" "$(kafka-consumer-groups --describe --group "$busy" --state)"
   has "assignment" "$topic:0,1,2" "$found"
@@ -158,7 +158,7 @@ performance_and_dump_log() {
     kafka-dump-log --print-data-log --files "$files" >"$work/dump" 2>&1
     (($(grep -c '^| offset: ' "$work/dump") == 20000))
   }
-  eventually 30 all_dumped
+  eventually 120 all_dumped
   (($(tr ',' '\n' <<<"$files" | wc -l) >= 3)) || { echo "not rolled: $files"; return 1; }
   same "valid" 0 "$(grep -c 'isvalid: false' "$work/dump")"
 }
@@ -174,9 +174,9 @@ offsets_topic_is_readable() {
     grep -q "$committed" "$work/formatted"
   }
   kafka-console-consumer --topic "$topic" --from-beginning --max-messages 100 --group "$committed" >/dev/null
-  eventually 40 offsets_topic OffsetsMessageFormatter
+  eventually 120 offsets_topic OffsetsMessageFormatter
   has "commit" "\"group\":\"$committed\",\"topic\":\"$topic\"" "$(grep "$committed" "$work/formatted")"
-  eventually 40 offsets_topic GroupMetadataMessageFormatter
+  eventually 120 offsets_topic GroupMetadataMessageFormatter
   has "generation" "\"protocol\":\"range\"" "$(grep "$committed" "$work/formatted")"
 }
 
@@ -189,7 +189,7 @@ transaction_of_a_producer_that_died() {
     --transactional-id "$id" --transaction-duration-ms 300000 --bootstrap-server "$BOOTSTRAP" >"$work/open" 2>&1 &
   producer=$!
   ongoing() { [[ $(kafka-transactions describe --transactional-id "$id" 2>&1) == *"$open-0"* ]]; }
-  eventually 40 ongoing
+  eventually 120 ongoing
   pkill -P $producer # The JVM is a child of the function's shell.
   wait $producer || true
   has "list" "$id" "$(kafka-transactions list | grep Ongoing)"

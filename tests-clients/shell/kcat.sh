@@ -2,7 +2,7 @@
 # The usual commands of kcat 1.7.1 (librdkafka 2.0.2 of 2023). The broker makes topics by itself, with four partitions.
 source "$(dirname "$0")/checks.sh"
 
-k() { timeout 40 kcat -b "$BOOTSTRAP" -X log_level=3 "$@"; }
+k() { timeout 120 kcat -b "$BOOTSTRAP" -X log_level=3 "$@"; }
 lines() { seq -f "$1 %g" "$2"; }
 # Prints the records of partition $2 of topic $1 in the format $3.
 partition() { k -C -q -e -o beginning -t "$1" -p "$2" -f "$3"; }
@@ -30,7 +30,7 @@ produce_and_consume() { # ACKS CODEC
   k -P -t "$topic" -p 1 -X acks="$1" -z "$2" -l "$work/sent"
   # With acks=0 kcat may end before the records have arrived.
   all_arrived() { [[ $(k -Q -t "$topic:1:-1") == "$topic [1] offset 2000" ]]; }
-  eventually 10 all_arrived
+  eventually 120 all_arrived
   partition "$topic" 1 '%s\n' >"$work/read"
   cmp "$work/sent" "$work/read"
   same "offsets" "$(seq 0 1999)" "$(partition "$topic" 1 '%o\n')"
@@ -98,7 +98,7 @@ tail_waits_for_what_comes() {
   echo before | k -P -t "$topic" -p 0
   k -C -u -c 2 -t "$topic" -p 0 -o end >"$work/tailed" 2>"$work/tail.said" &
   reader=$!
-  eventually 30 grep -qs "Reached end of topic" "$work/tail.said"
+  eventually 120 grep -qs "Reached end of topic" "$work/tail.said"
   printf 'one\ntwo\n' | k -P -t "$topic" -p 0
   wait $reader
   same "tail" "$(printf 'one\ntwo')" "$(cat "$work/tailed")"
@@ -112,7 +112,7 @@ balanced_group_commits_and_goes_on() {
   k -G "$group" -q -e -X auto.offset.reset=earliest "$topic" | sort >"$work/read"
   for p in 0 1 2 3; do lines "p$p" 25; done | sort | cmp - "$work/read"
   kill_and_restart_broker
-  eventually 20 k -L -t "$topic" >/dev/null
+  eventually 120 k -L -t "$topic" >/dev/null
   lines more 10 | k -P -t "$topic" -p 3
   same "after the commit" "$(lines more 10)" "$(k -G "$group" -q -e -X auto.offset.reset=earliest "$topic")"
 }
@@ -130,10 +130,10 @@ two_members_share() {
     [[ $(grep assigned: "$work/one.said" | tail -n 1 | grep -o "$topic \[" | wc -l) == 2 &&
        $(grep assigned: "$work/two.said" | tail -n 1 | grep -o "$topic \[" | wc -l) == 2 ]]
   }
-  eventually 30 both_have_two
+  eventually 120 both_have_two
   for p in 0 1 2 3; do lines "new$p" 5 | k -P -t "$topic" -p $p; done
   twenty_arrived() { (($(cat "$work/one" "$work/two" | grep -c new) >= 20)); }
-  eventually 20 twenty_arrived
+  eventually 120 twenty_arrived
   kill $one $two
   wait $one $two || true
   same "read by both" "$(for p in 0 1 2 3; do lines "$p new$p" 5; done | sort)" \

@@ -2,7 +2,6 @@
 # Kafka's own tool raises the feature levels of a running cluster from those of an older release, and then the new features are used.
 # $1 is the folder of the tools' jars, $2 the class path of the Java programs, $3 that of the application of Kafka Streams.
 source "$(dirname "$0")/checks.sh"
-check_seconds_max=240
 log4j=$(cd "$(dirname "$0")/../java" && pwd)/log4j2.properties
 tools=$1 programs=$2 streams=$3
 new_levels=(group.version=1 share.version=2 streams.version=1 transaction.version=2)

@@ -72,7 +72,7 @@ def row_count(cluster: Cluster) -> int:
 def write_flights(cluster: Cluster) -> list[Row]:
     """Returns what was committed. Each broker is killed once, right after a commit, while another transaction is open."""
     registry, flights = registry_of(cluster[1]), read_flights(COUNT_FULL if cluster.full else COUNT)
-    cluster.start_all({"broker.session.timeout.ms": 3000})
+    cluster.start_all({"broker.session.timeout.ms": 3000, "broker.heartbeat.interval.ms": 500})
     cluster.create_topic("flights", REPLICAS)
     wait_until(lambda: registry.call("GET", "/subjects")[0] == 200, "the registry responds")
     own = {"queue.buffering.max.messages": 0, "transaction.timeout.ms": 600_000, "compression.type": "lz4"}

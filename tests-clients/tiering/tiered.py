@@ -105,7 +105,7 @@ def status(cluster: Cluster) -> dict[str, Any]:
 def wait_until_uploaded(cluster: Cluster, *topics: str) -> None:
     """Waits until the bucket has all records of these topics."""
     admin = cluster.admin()
-    count = sum(len(it.partitions) for name, it in admin.list_topics(timeout=30).topics.items() if name in topics)
+    count = sum(len(it.partitions) for name, it in admin.list_topics(timeout=90).topics.items() if name in topics)
 
     def is_uploaded() -> bool:
         leaders = [it for it in status(cluster)["partitions"] if it["topic"] in topics and it["is_leader"]]

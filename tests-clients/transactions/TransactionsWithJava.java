@@ -23,7 +23,7 @@ import org.apache.kafka.common.serialization.StringSerializer;
 /** Carries out the orders of {@code orders.py} by Kafka's Java client, with its default settings. */
 public final class TransactionsWithJava {
     private static final String BOOTSTRAP = System.getenv("BOOTSTRAP");
-    private static final long PATIENCE_MS = 40_000;
+    private static final long PATIENCE_MS = 90_000;
     private static final long QUIET_MS = 500;
     private static final int PARTITIONS = 3;
 

@@ -19,7 +19,7 @@ message. Records are written as `PARTITION:OFFSET:VALUE`, offsets as `PARTITION:
 import sys
 
 # How long a transaction may take to time out on a busy machine.
-PATIENCE_SECONDS = 40
+PATIENCE_SECONDS = 90
 QUIET_SECONDS = 0.5
 PARTITIONS = 3
 

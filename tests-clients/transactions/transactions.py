@@ -7,6 +7,7 @@ import argparse
 import os
 import subprocess
 import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
 from itertools import zip_longest
 from pathlib import Path
@@ -25,9 +26,9 @@ from orders import PARTITIONS
 # partition may be left in the middle.
 TAKEN_MAX = 25
 INPUT_RECORDS = 90
-SHORT_TIMEOUT_MS = 4_000
+SHORT_TIMEOUTS_MS = (4_000, 16_000, 64_000)
 # After this time a client is killed, and its checks fail.
-ORDER_SECONDS_MAX = 60
+ORDER_SECONDS_MAX = 180
 # The error of each client for a fenced producer. librdkafka and kafka-python speak the older protocol, in which a transaction
 # that has timed out is fenced.
 FENCED = {"java": "ProducerFencedException", "confluent-kafka": "_FENCED", "franz-go": "PRODUCER_FENCED",
@@ -91,14 +92,14 @@ class Scenarios:
 
     def topic(self, name):
         topic = self.name(name)
-        self.admin.create_topics([NewTopic(topic, PARTITIONS, 1)])[topic].result(30)
+        self.admin.create_topics([NewTopic(topic, PARTITIONS, 1)])[topic].result(90)
         return topic
 
     def input(self, name, count):
         topic, producer = self.topic(name), Producer({"bootstrap.servers": BOOTSTRAP})
         for i in range(count):
             producer.produce(topic, f"record {i}", partition=i % PARTITIONS)
-        assert producer.flush(30) == 0, "the input is not written within 30 s"
+        assert producer.flush(90) == 0, "the input is not written within 90 s"
         return topic
 
     def take(self, worker, next_offsets):
@@ -151,12 +152,27 @@ class Scenarios:
         self.reader.reads("committed", topic, [(0, "of the second")])
         self.reader.reads("uncommitted", topic, [(0, "of the first"), (0, "of the second")])
 
+    def begin_short_transaction(self):
+        """Returns its topic and its id. If it times out before it has its record, one with a longer timeout follows."""
+        for timeout_ms in SHORT_TIMEOUTS_MS:
+            topic = self.topic(f"slow-{timeout_ms}")
+            transactional_id = self.name(f"slow-{timeout_ms}")
+            self.writer.producer("slow", transactional_id, timeout_ms)
+
+            expires_at = time.monotonic() + timeout_ms / 1000
+            try:
+                self.writer.begin("slow")
+                self.writer.send("slow", topic, 0, "too slow")
+                self.writer.flush("slow")
+            except RuntimeError:
+                if time.monotonic() < expires_at:
+                    raise
+            if time.monotonic() < expires_at:
+                return topic, transactional_id
+        raise AssertionError("no transaction has got its record before its timeout")
+
     def too_slow(self):
-        topic, transactional_id = self.topic("slow"), self.name("slow")
-        self.writer.producer("slow", transactional_id, SHORT_TIMEOUT_MS)
-        self.writer.begin("slow")
-        self.writer.send("slow", topic, 0, "too slow")
-        self.writer.flush("slow")
+        topic, transactional_id = self.begin_short_transaction()
         self.writer.producer("quick", self.name("quick"), 0)
         self.writer.begin("quick")
         self.writer.send("quick", topic, 0, "quick")

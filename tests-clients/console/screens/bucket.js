@@ -8,7 +8,7 @@ import { eventually, given, until } from '../tab.js';
 
 function ottla(line, input = '') {
   const env = { KAFKA_BOOTSTRAP_SERVERS: `${given.spareHost}:21092` };
-  return execFileSync(given.binary, line.split(' '), { env, input, stdio: 'pipe', timeout: 30_000 });
+  return execFileSync(given.binary, line.split(' '), { env, input, stdio: 'pipe', timeout: 90_000 });
 }
 
 export default {

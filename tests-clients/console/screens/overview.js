@@ -47,7 +47,7 @@ export default {
 
     const script = `ottla() { "$OTTLA" "$@"; }; ${create} && ${produce} && ${consume} -n 1`;
     const env = { OTTLA: given.binary, KAFKA_BOOTSTRAP_SERVERS: `${given.spareHost}:21092` };
-    assert.match(execFileSync('/bin/sh', ['-c', script], { env, encoding: 'utf8', stdio: 'pipe', timeout: 30_000 }), /hello/);
+    assert.match(execFileSync('/bin/sh', ['-c', script], { env, encoding: 'utf8', stdio: 'pipe', timeout: 90_000 }), /hello/);
     await tab.open('overview');
     await tab.see('Busiest topics');
   },

@@ -23,7 +23,7 @@ export default {
     await tab.check('takeover');
 
     const env = { KAFKA_BOOTSTRAP_SERVERS: `${given.spareHost}:21092` };
-    execFileSync(given.binary, [...command.split(' ').slice(1), '--yes'], { env, stdio: 'pipe', timeout: 30_000 });
+    execFileSync(given.binary, [...command.split(' ').slice(1), '--yes'], { env, stdio: 'pipe', timeout: 90_000 });
     await tab.open('topics');
     await tab.open('overview');
     await panel.waitFor({ state: 'detached' });

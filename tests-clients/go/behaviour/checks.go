@@ -13,7 +13,7 @@ import (
 // Bootstrap is the address of the broker under test.
 var Bootstrap = os.Getenv("BOOTSTRAP")
 
-const checkSecondsMax = 120
+const checkSecondsMax = 400
 
 type check struct {
 	name string
@@ -46,9 +46,9 @@ func expectCode(client Client, err error, code int16) {
 }
 
 func eventually(what string, condition func() bool) {
-	deadline := time.Now().Add(30 * time.Second)
+	deadline := time.Now().Add(90 * time.Second)
 	for !condition() {
-		expect(time.Now().Before(deadline), "not within 30 s: %s", what)
+		expect(time.Now().Before(deadline), "not within 90 s: %s", what)
 		time.Sleep(50 * time.Millisecond)
 	}
 }

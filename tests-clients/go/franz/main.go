@@ -52,7 +52,7 @@ func (f franz) ErrorCode(err error) int16 {
 }
 
 func (f franz) CreateTopic(name string, partitions int32, configs map[string]string) error {
-	ctx, cancel := within(30)
+	ctx, cancel := within(90)
 	defer cancel()
 	values := map[string]*string{}
 	for key, value := range configs {
@@ -63,21 +63,21 @@ func (f franz) CreateTopic(name string, partitions int32, configs map[string]str
 }
 
 func (f franz) DeleteTopic(name string) error {
-	ctx, cancel := within(30)
+	ctx, cancel := within(90)
 	defer cancel()
 	_, err := f.admin.DeleteTopic(ctx, name)
 	return err
 }
 
 func (f franz) AddPartitions(name string, total int32) error {
-	ctx, cancel := within(30)
+	ctx, cancel := within(90)
 	defer cancel()
 	answer, err := f.admin.UpdatePartitions(ctx, int(total), name)
 	return errors.Join(err, answer.Error())
 }
 
 func (f franz) PartitionCount(name string) (int, error) {
-	ctx, cancel := within(30)
+	ctx, cancel := within(90)
 	defer cancel()
 	topics, err := f.admin.ListTopics(ctx, name)
 	if err != nil {
@@ -87,7 +87,7 @@ func (f franz) PartitionCount(name string) (int, error) {
 }
 
 func (f franz) TopicConfig(topic, key string) (string, error) {
-	ctx, cancel := within(30)
+	ctx, cancel := within(90)
 	defer cancel()
 	answer, err := f.admin.DescribeTopicConfigs(ctx, topic)
 	if err != nil {
@@ -106,7 +106,7 @@ func (f franz) TopicConfig(topic, key string) (string, error) {
 }
 
 func (f franz) SetTopicConfig(topic, key, value string) error {
-	ctx, cancel := within(30)
+	ctx, cancel := within(90)
 	defer cancel()
 	answer, err := f.admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: key, Value: &value}}, topic)
 	if err != nil {
@@ -170,7 +170,7 @@ func (f franz) Read(topic string, starts map[int32]int64, count int) ([]Record, 
 	var records []Record
 	for {
 		// Once all records are there, wait a while longer: no further one may come.
-		seconds := 10
+		seconds := 90
 		if len(records) >= count {
 			seconds = 1
 		}
@@ -195,7 +195,7 @@ func (f franz) Read(topic string, starts map[int32]int64, count int) ([]Record, 
 }
 
 func offsetOf(list func(context.Context, ...string) (kadm.ListedOffsets, error), topic string, partition int32) (int64, error) {
-	ctx, cancel := within(30)
+	ctx, cancel := within(90)
 	defer cancel()
 	answer, err := list(ctx, topic)
 	if err != nil {
@@ -218,7 +218,7 @@ func (f franz) Latest(topic string, partition int32) (int64, error) {
 
 // AtTime asks kadm, which answers with the end of the partition and the timestamp -1 if all records are older.
 func (f franz) AtTime(topic string, partition int32, ms int64) (int64, error) {
-	ctx, cancel := within(30)
+	ctx, cancel := within(90)
 	defer cancel()
 	answer, err := f.admin.ListOffsetsAfterMilli(ctx, ms, topic)
 	if err != nil {
@@ -232,7 +232,7 @@ func (f franz) AtTime(topic string, partition int32, ms int64) (int64, error) {
 }
 
 func (f franz) DeleteRecords(topic string, partition int32, before int64) error {
-	ctx, cancel := within(30)
+	ctx, cancel := within(90)
 	defer cancel()
 	offsets := kadm.Offsets{}
 	offsets.AddOffset(topic, partition, before, -1)
@@ -241,7 +241,7 @@ func (f franz) DeleteRecords(topic string, partition int32, before int64) error 
 }
 
 func (f franz) Committed(group, topic string, partition int32) (int64, error) {
-	ctx, cancel := within(30)
+	ctx, cancel := within(90)
 	defer cancel()
 	answer, err := f.admin.FetchOffsetsForTopics(ctx, group, topic)
 	if err != nil {
@@ -252,14 +252,14 @@ func (f franz) Committed(group, topic string, partition int32) (int64, error) {
 }
 
 func (f franz) Groups() ([]string, error) {
-	ctx, cancel := within(30)
+	ctx, cancel := within(90)
 	defer cancel()
 	answer, err := f.admin.ListGroups(ctx)
 	return answer.Groups(), err
 }
 
 func (f franz) DeleteGroup(name string) error {
-	ctx, cancel := within(30)
+	ctx, cancel := within(90)
 	defer cancel()
 	_, err := f.admin.DeleteGroup(ctx, name)
 	return err
@@ -279,7 +279,7 @@ func (f franz) Join(group, topic string) (Member, error) {
 	}
 	m.client = connect(
 		kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
-		kgo.DisableAutoCommit(), kgo.SessionTimeout(10*time.Second), kgo.HeartbeatInterval(500*time.Millisecond),
+		kgo.DisableAutoCommit(), kgo.SessionTimeout(45*time.Second), kgo.HeartbeatInterval(500*time.Millisecond),
 		kgo.OnPartitionsAssigned(assign(true)), kgo.OnPartitionsRevoked(assign(false)), kgo.OnPartitionsLost(assign(false)),
 	)
 	go func() {
@@ -296,7 +296,7 @@ func (f franz) Join(group, topic string) (Member, error) {
 }
 
 func (m *member) Commit() error {
-	ctx, cancel := within(30)
+	ctx, cancel := within(90)
 	defer cancel()
 	return m.client.CommitUncommittedOffsets(ctx)
 }

@@ -62,7 +62,7 @@ func (l login) mechanism() sasl.Mechanism {
 }
 
 func (l login) run() error {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 90*time.Second)
 	defer cancel()
 	options, err := l.security()
 	if err != nil {

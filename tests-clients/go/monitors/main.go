@@ -195,12 +195,12 @@ func endToEnd() {
 	defer producer.Close()
 	defer consumer.Close()
 	Eventually("a record of the probe comes back", func() bool {
-		Must(producer.ProduceSync(within(10), &kgo.Record{Partition: 0, Value: []byte("probe")}).FirstErr())
+		Must(producer.ProduceSync(within(90), &kgo.Record{Partition: 0, Value: []byte("probe")}).FirstErr())
 		fetches := consumer.PollFetches(within(2))
 		if fetches.NumRecords() == 0 {
 			return false
 		}
-		Must(consumer.CommitRecords(within(10), fetches.Records()...))
+		Must(consumer.CommitRecords(within(90), fetches.Records()...))
 		return true
 	})
 	committed := Need(admin.FetchOffsets(within(30), name))

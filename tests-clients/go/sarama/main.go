@@ -201,7 +201,7 @@ func (c client) Read(topic string, starts map[int32]int64, count int) ([]Record,
 	var records []Record
 	for {
 		// Once all records are there, wait a while longer: no further one may come.
-		patience := 10 * time.Second
+		patience := 90 * time.Second
 		if len(records) >= count {
 			patience = 500 * time.Millisecond
 		}
@@ -276,7 +276,7 @@ func (c client) Join(group, topic string) (Member, error) {
 	config := config()
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
 	config.Consumer.Offsets.AutoCommit.Enable = false
-	config.Consumer.Group.Session.Timeout = 10 * time.Second
+	config.Consumer.Group.Session.Timeout = 45 * time.Second
 	config.Consumer.Group.Heartbeat.Interval = 500 * time.Millisecond
 	config.Consumer.Group.Rebalance.GroupStrategies = []sarama.BalanceStrategy{sarama.NewBalanceStrategySticky()}
 	joined, err := sarama.NewConsumerGroup([]string{Bootstrap}, group, config)

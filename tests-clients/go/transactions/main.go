@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	patience   = 40 * time.Second
+	patience   = 90 * time.Second
 	quiet      = 500 * time.Millisecond
 	partitions = 3
 )
