@@ -148,7 +148,7 @@ def take(consumer, seconds_max):
 def first_of(consumer, seconds_max):
     """Waits long, but only for the first message."""
     first = consumer.poll(seconds_max)
-    return [first, *consumer.consume(500, 0.1)] if first else []
+    return [first, *consumer.consume(500, 0.1)] if first is not None else []
 
 
 run(Behaviour(ConfluentKafka()).all())
