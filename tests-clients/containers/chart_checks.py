@@ -21,7 +21,16 @@ from confluent_kafka.admin import (
     UserScramCredentialUpsertion,
 )
 from engine import call, enter_namespaces
-from nodes import ROOT, TIMEOUT_SECONDS, Cluster, expect, expect_equal, run, wait_until
+from nodes import (
+    REPLACED_DISK,
+    ROOT,
+    TIMEOUT_SECONDS,
+    Cluster,
+    expect,
+    expect_equal,
+    run,
+    wait_until,
+)
 from stateful_set import StatefulSet, by_kind, helm, parse, render
 
 SECURED = {"tls": {"secretName": "certificate"}, "sasl": {"secretName": "users"}}
@@ -163,6 +172,7 @@ def the_quorum_is_recovered_in_pods_that_run_no_node(cluster):
     pods.pods[3].shell("ottla topic create letters --replicas 4 && echo hello | ottla produce letters")
     for pod in pods.pods.values():
         pod.kill()
+    cluster.expect_errors(*REPLACED_DISK)
     for ordinal in (1, 2):
         shutil.rmtree(pods.network.volume(f"data-{pods.name}-{ordinal}"))
 

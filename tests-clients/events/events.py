@@ -23,7 +23,7 @@ from hosts import HERE, Hosts, enter_own_network
 from harness.broker import Kafka, Ottla, new_cluster_id
 from harness.cache import Cache
 from harness.cluster import AWAY_SECONDS, BROKERS
-from harness.teardown import FORGOTTEN_LEADERSHIP, SET_ASIDE
+from harness.teardown import REPLACED_DISK, SET_ASIDE
 
 ROOT = HERE.parent.parent
 TOPIC, PARTITIONS = "letters", 6
@@ -86,7 +86,7 @@ def restart_each(hosts):
 
 
 def lose_disk(victim):
-    victim.teardown.expect_errors(FORGOTTEN_LEADERSHIP, node=victim.home.name)
+    victim.teardown.expect_errors(*REPLACED_DISK, node=victim.home.name)
     victim.kill()
     shutil.rmtree(victim.data)
     victim.start()

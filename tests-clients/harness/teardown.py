@@ -31,12 +31,12 @@ QUOTED_ERRORS_MAX = 3
 # These are the errors that several scenarios declare.
 SET_ASIDE = ("were truncated and set aside", "are still set aside")
 STRAY_LOG = "a stray log is kept and not served"
-# The active controller logs this if it is back with an empty or older disk before another one is elected.
-FORGOTTEN_LEADERSHIP = "another node says that this node leads the metadata quorum"
+# A node with an empty or older disk logs these if it is back before other leaders are elected.
+REPLACED_DISK = ("another node says that this node leads the metadata quorum", "their log directory is not in log.dirs any more")
 NOT_OWNER = "This cluster does not own the bucket"
 # Whatever uses a log directory at the moment of its failure reports that too.
 FAILED_DIRECTORY = ("the log directory goes offline", "the log directory is offline", "could not be closed cleanly", "No such file or directory",
-                    "Log(Offline)")
+                    "Log(Offline)", "their log directory is not in log.dirs any more")
 
 
 @dataclass

@@ -7,6 +7,8 @@ from tutorial import follow_page
 
 def the_guides_work_word_for_word(cluster: Cluster) -> None:
     """The pages take turns, because both need the ports of `ottla dev`."""
+    # The drill restores a copy of the cluster.
+    cluster.expect_errors("Another cluster with the same id has written to it")
     for page, last_command in (("tiered-storage.md", "ottla consume"), ("tables.md", "ottla table describe")):
         reader = follow_page(cluster, page)
         expect(last_command in reader.last_command and not reader.terminals, f"{page} has not been followed to its end")

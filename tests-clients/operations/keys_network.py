@@ -131,6 +131,8 @@ def an_added_listener_is_protected_and_outlasts_a_restart(cluster):
 
 
 def an_added_tls_listener_keeps_asking_for_certificates(cluster):
+    cluster.expect_errors("the listener EXTRA cannot be opened")
+
     def is_served(certificate):
         context = ssl.create_default_context(cafile=STORES / "authority.pem")
         if certificate:

@@ -129,6 +129,7 @@ def has_dead_letter(client, topic, configs=None):
 
 
 def dead_letters_go_to_the_topic_of_the_group_if_it_allows_them(cluster):
+    cluster.expect_errors("there is no topic for them: it lacks errors.deadletter")
     client = start_shares(cluster, {})
     client.create_topic("dlq.closed", [1])
     expect(not has_dead_letter(client, "dlq.closed"), "a topic that does not allow dead letters has got one")
@@ -142,6 +143,7 @@ def dead_letters_go_to_the_topic_of_the_group_if_it_allows_them(cluster):
 
 
 def dead_letter_topics_need_the_prefix(cluster):
+    cluster.expect_errors("there is no topic for them: its name is internal or lacks")
     key = "errors.deadletterqueue.topic.name.prefix"
     client = start_shares(cluster, {key: "static."})
     for broker, old, new in ((None, "dlq.", "static."), ("", "static.", "all."), ("1", "all.", "one.")):
@@ -154,6 +156,7 @@ def dead_letter_topics_need_the_prefix(cluster):
 
 
 def dead_letter_topics_are_created_if_that_is_enabled(cluster):
+    cluster.expect_errors("there is no topic for them: it does not exist")
     key = "errors.deadletterqueue.auto.create.topics.enable"
     client = start_shares(cluster, {key: "true"})
     expect(has_dead_letter(client, "dlq.static"), "the topic was not created")

@@ -57,7 +57,7 @@ sys.path.append(str(Path(__file__).resolve().parents[1]))
 
 from harness.broker import ANY_DISK, TASK_THREADS
 from harness.node_process import REFUSALS
-from harness.teardown import FORGOTTEN_LEADERSHIP, SET_ASIDE, STRAY_LOG, Teardown
+from harness.teardown import REPLACED_DISK, SET_ASIDE, STRAY_LOG, Teardown
 
 ROOT = Path(__file__).resolve().parents[2]
 # The ports are below the range from which the kernel chooses those of outgoing connections.
@@ -258,7 +258,7 @@ class Node:
         """Gives the stopped node empty disks."""
         expect(not self.is_running(), f"the disk of node {self.id} is replaced while it runs")
         self.cluster.may_set_aside = True
-        self.expect_errors(FORGOTTEN_LEADERSHIP)
+        self.expect_errors(*REPLACED_DISK)
         shutil.rmtree(self.data)
         for directory in self.log_dirs:
             directory.mkdir(parents=True)

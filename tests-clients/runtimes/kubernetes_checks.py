@@ -8,7 +8,7 @@ import kubernetes_node
 import openshift_rules
 from chart_checks import QUICK, SECURED, certificate
 from clients import Writer, describe, expect_kept, expect_served
-from nodes import Cluster, expect, expect_equal, run, wait_until
+from nodes import REPLACED_DISK, Cluster, expect, expect_equal, run, wait_until
 from sandbox import HOST_NAME, attempt, built, call
 
 WAIT_SECONDS = 300
@@ -185,6 +185,7 @@ def the_quorum_of_secured_pods_is_recovered_after_two_volumes_are_lost(cluster: 
     release.wait_until_healthy()
     cluster_id = describe(release.client).cluster_id
     cluster.may_set_aside = True
+    cluster.expect_errors(*REPLACED_DISK)
     # A claim is removed once no pod uses it, and the new pod gets a new one.
     release.kubectl("delete", "pvc", "data-ottla-1", "data-ottla-2", "--wait=false")
     release.kubectl("delete", "pods", "ottla-1", "ottla-2", "--now")

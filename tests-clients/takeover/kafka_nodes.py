@@ -169,6 +169,7 @@ class KafkaNode(nodes.Node):
     def wipe_data(self):
         """Gives the stopped node empty disks, on which Ottla may begin."""
         expect(not self.is_running(), f"the disks of node {self.id} are replaced while it runs")
+        self.expect_errors(*nodes.REPLACED_DISK)
         for directory in self.directories:
             if directory.exists():
                 shutil.rmtree(directory)
