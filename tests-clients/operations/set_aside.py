@@ -67,7 +67,7 @@ def acknowledged_records_are_set_aside_and_shown_until_they_are_removed(cluster)
 
 def an_ordinary_failover_raises_no_alarm(cluster):
     # The follower must stay in the ISR while it is paused, however busy the machine is.
-    cluster.keys["broker.session.timeout.ms"] = 600_000
+    cluster.keys["broker.session.timeout.ms"] = 30000
     start(cluster)
     committed = cluster.produce(TOPIC, 100)
     cluster[3].signal(signal.SIGSTOP)
