@@ -3,8 +3,8 @@
 
     bench/instructions.py [--binary FILE] [--only NAME,..] [--top N] [--write]
 
-Wall times are noisy, these counts are not. The broker runs under `valgrind --tool=callgrind`, once with some requests and once
-with more, and the difference is divided by the additional requests. `ours` counts functions of this repository's crates, with
+Wall times are noisy, these counts are not. The broker runs under `valgrind --tool=callgrind`, and its clocks stand still, so that
+no timer is counted. Some requests warm it up, and the following ones are counted. `ours` counts functions of this repository's crates, with
 everything inlined into them. `all` counts everything but the kernel: the standard library, tokio, memcpy, malloc too.
 
 bench/instructions.toml has the agreed figures. A figure well above them is a failure, and so is one more allocation. `--write`
@@ -23,24 +23,20 @@ import tomllib
 from functools import partial
 from pathlib import Path
 
+from instruction_counter import CountedNode
 from programs import RELEASE, ROOT
 from raw_requests import create_single_replica_topic
 from single_requests import fetch, produce
 
-sys.path.insert(0, str(ROOT / "tests-clients"))
-from harness.broker import Ottla  # noqa: E402
-
 AGREED = Path(__file__).with_suffix(".toml")
 # The greatest figure that passes, given the agreed one. `all` varies with the moment, such as a wake-up whose thread is awake, and
-# with the memcpy that the processor gets. Timers and growing queues add fractions of an allocation.
+# with the memcpy that the processor gets. Growing queues add fractions of an allocation.
 TOLERANCE = {
     "ours": lambda agreed: agreed * 1.03,
     "all": lambda agreed: agreed * 1.06,
     "allocations": lambda agreed: agreed + 0.5,
 }
 ATTEMPTS = 3  # Noise only adds, so the least figure is judged. `--write` takes the greatest.
-# Idle task threads spin before they park, so with several of them `all` would depend on the load of the machine.
-ONE_TASK_THREAD = {"ottla.task.threads": "1"}
 SETTLE_SECONDS = 1.5  # After a second the tails of logs are in their segments, from which all reads come then.
 
 # Writes are measured in memory, where nothing waits for a disk and the code is the same. Reads ask what is in the page cache,
@@ -48,12 +44,12 @@ SETTLE_SECONDS = 1.5  # After a second the tails of logs are in their segments, 
 MEMORY, DISK = Path("/dev/shm"), ROOT / "target"
 SMALL = partial(produce, topic="small", records=1, record_bytes=100)
 LARGE = partial(produce, topic="large", records=64, record_bytes=1000)
-# By name: the place of the data, a load that comes first, the load, and the requests of the shorter and of the longer run.
+# By name: the place of the data, a load that comes first, the load, and the requests that warm up and that are counted.
 LOADS = {
-    "produce of one 100-byte record": (MEMORY, None, SMALL, 200, 1200),
-    "produce of 64 records of 1000 bytes": (MEMORY, None, LARGE, 100, 500),
-    "fetch of one small batch": (DISK, partial(SMALL, requests=200), partial(fetch, topic="small", bytes_max=1), 400, 1600),
-    "fetch of 1 MiB": (DISK, partial(LARGE, requests=80), partial(fetch, topic="large", bytes_max=1 << 20), 100, 600),
+    "produce of one 100-byte record": (MEMORY, None, SMALL, 200, 1000),
+    "produce of 64 records of 1000 bytes": (MEMORY, None, LARGE, 100, 400),
+    "fetch of one small batch": (DISK, partial(SMALL, requests=200), partial(fetch, topic="small", bytes_max=1), 400, 1200),
+    "fetch of 1 MiB": (DISK, partial(LARGE, requests=80), partial(fetch, topic="large", bytes_max=1 << 20), 100, 500),
 }
 
 
@@ -85,10 +81,8 @@ class Profile:
                     self.functions[function] += int(line.split()[1])
                 is_call = False
 
-    def per_request(self, less, requests):
-        """The cost of a request, if this profile has `requests` more than `less`."""
-        pairs = (self.functions, less.functions), (self.allocations, less.allocations)
-        return tuple({name: (mine[name] - theirs[name]) / requests for name in mine} for mine, theirs in pairs)
+    def per_request(self, requests):
+        return tuple({name: count / requests for name, count in counts.items()} for counts in (self.functions, self.allocations))
 
 
 def by_crate(functions):
@@ -99,40 +93,31 @@ def by_crate(functions):
     return crates
 
 
-class Callgrind(Ottla):
-    """The broker under valgrind, on two cores, since the number of its threads depends on the cores."""
-
-    def command(self):
-        cores = ",".join(map(str, sorted(os.sched_getaffinity(0))[:2]))
-        return ["taskset", "--cpu-list", cores, "valgrind", "--quiet", "--tool=callgrind",
-                f"--callgrind-out-file={self.home}/callgrind.out", *super().command()]
-
-
-def profile(binary, place, before, load, requests):
-    """Starts a broker, sends the load with this number of requests, stops the broker, and returns the profile."""
+def profile(binary, place, before, load, warm_up, requests):
+    """Starts a broker, warms it up with the load, and returns the profile of this number of further requests."""
     home = Path(tempfile.mkdtemp(prefix="instructions-", dir=place if place.is_dir() else DISK))
     try:
-        broker = Callgrind(binary, home / "broker", ONE_TASK_THREAD)
+        broker = CountedNode(binary, home / "broker", {})
         broker.start()
         try:
             create_single_replica_topic(broker, load.keywords["topic"])
             if before:
                 before(broker)
                 time.sleep(SETTLE_SECONDS)
+
+            broker.stop_clocks()
+            load(broker, warm_up)
+            broker.begin_count()
             load(broker, requests)
+            return Profile(broker.end_count())
         finally:
-            ended = broker.stop()
-        # Under valgrind a stop may take too long, which gives the code 1. The counts are complete all the same.
-        if ended not in (0, 1):
-            raise RuntimeError(f"the broker ended with {ended}: {broker.last_words()}")
-        return Profile((broker.home / "callgrind.out").read_text(errors="replace"))
+            broker.kill()
     finally:
         shutil.rmtree(home, ignore_errors=True)
 
 
-def measure(binary, *load, few, many):
-    less, more = (profile(binary, *load, requests) for requests in (few, many))
-    functions, allocations = more.per_request(less, many - few)
+def measure(binary, place, before, load, warm_up, requests):
+    functions, allocations = profile(binary, place, before, load, warm_up, requests).per_request(requests)
     crates = by_crate(functions)
     ours = {path.name.replace("-", "_") for path in (ROOT / "crates").iterdir()}
     figures = {
@@ -155,7 +140,7 @@ def main():
     parser.add_argument("--top", type=int, default=0)
     parser.add_argument("--write", action="store_true")
     arguments = parser.parse_args()
-    for tool in ("valgrind", "taskset"):
+    for tool in ("valgrind", "cc"):
         if shutil.which(tool) is None:
             print(f"not run: instruction counts, because {tool} is missing")
             return 1 if os.environ.get("OTTLA_TEST_COMPLETE") else 0
@@ -167,14 +152,16 @@ def main():
     if not chosen:
         parser.error(f"no such hot path; there are: {', '.join(LOADS)}")
     DISK.mkdir(exist_ok=True)
-    for name, (*load, few, many) in chosen.items():
+    # The number of the broker's threads depends on its cores.
+    os.sched_setaffinity(0, sorted(os.sched_getaffinity(0))[:2])
+    for name, load in chosen.items():
         old = agreed.get(name)
-        figures, details = measure(arguments.binary, *load, few=few, many=many)
+        figures, details = measure(arguments.binary, *load)
         judged = max if arguments.write else min
         for _ in range(ATTEMPTS - 1):
             if not arguments.write and (old is None or is_within(figures, old)):
                 break
-            again, _ = measure(arguments.binary, *load, few=few, many=many)
+            again, _ = measure(arguments.binary, *load)
             figures = {figure: judged(figures[figure], again[figure]) for figure in figures}
         found = (f"{old[figure] if old else '-'} -> {figures[figure]}" for figure in TOLERANCE)
         verdict = "" if old and is_within(figures, old) or arguments.write else "   TOO MUCH" if old else "   NOT AGREED ON"
