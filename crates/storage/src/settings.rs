@@ -87,6 +87,8 @@ impl Default for Settings {
 
 /// The size of a journal file is a multiple of this.
 const BLOCK: u64 = env::buffer::BLOCK as u64;
+/// Every journal file stays open, so smaller files must not mean more of them.
+const JOURNAL_FILES_MAX: u64 = 32;
 /// On a volume smaller than this, the journal and the free space reserve are scaled down.
 const VOLUME_BYTES: u64 = 4 << 30;
 
@@ -101,14 +103,41 @@ impl Settings {
         if bytes == 0 || bytes >= VOLUME_BYTES {
             return self;
         }
+
         let journal_file_bytes = (bytes / 64).clamp(1 << 20, self.journal_file_bytes) / BLOCK * BLOCK;
         let journal_bytes_max = (bytes / 4).clamp(8 * journal_file_bytes, self.journal_bytes_max);
         Self {
-            journal_file_bytes,
             journal_bytes_max,
             checkpoint_bytes: self.checkpoint_bytes.min(journal_bytes_max / 5),
-            commit_bytes_max: self.commit_bytes_max.min(journal_file_bytes as usize / 2),
             free_bytes_min: self.free_bytes_min.min(bytes / 32),
+            ..self.with_journal_files_of(journal_file_bytes)
+        }
+    }
+
+    /// Keeps the size of the journal files that a directory was formatted with, whatever its volume or the configuration
+    /// has become since. Recovery takes a file that is smaller than a checkpoint says for truncated.
+    pub(crate) fn for_existing_journal(self, file_bytes: u64) -> Self {
+        let is_plausible = (BLOCK..=Self::default().journal_file_bytes).contains(&file_bytes);
+        if file_bytes == self.journal_file_bytes || !is_plausible {
+            return self;
+        }
+
+        // The journal needs a second file to go on in while the first is checkpointed.
+        let journal_bytes_max = self.journal_bytes_max.max(2 * file_bytes);
+        Self { journal_bytes_max, ..self }.with_journal_files_of(file_bytes)
+    }
+
+    /// Sets the size of the journal files, and with it the limits of a group commit and of the whole journal.
+    pub fn with_journal_files_of(self, bytes: u64) -> Self {
+        let journal_file_bytes = bytes / BLOCK * BLOCK;
+        assert!(journal_file_bytes > 0, "a journal file has at least one block");
+
+        let journal_bytes_max = self.journal_bytes_max.min(JOURNAL_FILES_MAX * journal_file_bytes);
+        Self {
+            journal_file_bytes,
+            journal_bytes_max,
+            checkpoint_bytes: self.checkpoint_bytes.min(journal_bytes_max / 4),
+            commit_bytes_max: self.commit_bytes_max.min(journal_file_bytes as usize / 2),
             ..self
         }
     }
