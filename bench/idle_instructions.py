@@ -117,9 +117,12 @@ def count(binary: Path, home: Path) -> tuple[float, float]:
         own = shared | {"process.roles": "broker", "listeners": "PLAINTEXT://{bootstrap}"}
         counted = Counted(binary, home / "counted", own | {"node.id": str(BROKERS[0])})
         peer = StoppableNode(binary, home / "peer", own | {"node.id": str(BROKERS[1])})
+
+        teardown = cleanup.enter_context(controller.teardown)
+        teardown.slots.reserve(3)
         for node in (controller, counted, peer):
+            node.teardown = teardown
             node.launch()
-            cleanup.callback(node.kill)
         for node in (counted, peer):
             node.wait_until_ready()
         pair = Pair(controller, counted, peer)

@@ -98,8 +98,9 @@ def profile(binary, place, before, load, warm_up, requests):
     home = Path(tempfile.mkdtemp(prefix="instructions-", dir=place if place.is_dir() else DISK))
     try:
         broker = CountedNode(binary, home / "broker", {})
-        broker.start()
-        try:
+        with broker.teardown:
+            broker.teardown.slots.reserve(1)
+            broker.start()
             create_single_replica_topic(broker, load.keywords["topic"])
             if before:
                 before(broker)
@@ -110,8 +111,6 @@ def profile(binary, place, before, load, warm_up, requests):
             broker.begin_count()
             load(broker, requests)
             return Profile(broker.end_count())
-        finally:
-            broker.kill()
     finally:
         shutil.rmtree(home, ignore_errors=True)
 

@@ -121,7 +121,7 @@ class Broker:
         self.bootstrap = f"{self.host}:{self.port}"
         self.process = None
         # A test with several brokers gives them all the same one before they start.
-        self.teardown = Teardown()
+        self.teardown: Teardown = Teardown()
         self.brokers = [self]
         home.mkdir(parents=True)
         controller = free_port()

@@ -136,7 +136,7 @@ def an_object_is_deleted(cluster: Cluster) -> None:
 
 
 def the_url_has_the_prefix_of_another_cluster(cluster: Cluster) -> None:
-    cluster.expect_errors("ottla.tier.url may be wrong")
+    cluster.expect_errors("ottla.tier.url may be wrong", "are neither in the bucket nor on this disk")
     store, proxy, remote = start(cluster)
     other = cluster.another("other")
     tiered.connect(other, store, "other")
@@ -168,7 +168,7 @@ def a_copy_of_the_cluster_starts(cluster: Cluster) -> None:
     for _ in range(2):
         wait_until(lambda token=store.get(owner): store.get(owner) != token, "the original has written another token")  # noqa: B008
 
-    copy[1].expect_errors("Another cluster with the same id")
+    copy[1].expect_errors("Another cluster with the same id", "the log does not fit the bucket")
     copy[1].start().wait_until_ready()
     wait_for_problem(copy, "does not own the bucket", "Another cluster with the same id")
     own = copy.produce("letters", 10)
