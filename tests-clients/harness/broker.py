@@ -14,10 +14,14 @@ import tempfile
 import time
 from pathlib import Path
 
+from .build_options import QUICK_JAVA
+from .node_slots import WEIGHTS
+from .teardown import SET_ASIDE, Teardown
+
 # As long as a start takes on a busy machine. A broker that has exited is noticed at once.
 READY_SECONDS_MAX = 180
 READY_LOOK_SECONDS = 0.05
-STOP_SECONDS_MAX = 45
+STOP_SECONDS_MAX = 90
 # Servers run many tasks at once. On a machine with two cores a node would by default run one.
 TASK_THREADS = "4"
 # Health, warnings, moves and retention must not depend on how full this machine's disk is.
@@ -74,8 +78,10 @@ def port_is_free(port):
         return True
 
 
+# Each process makes keys and certificates of its own, so that none replaces those of a suite that another one runs.
+KEYS = Path(__file__).resolve().parents[2] / "target" / "tests-clients" / f"keys-{os.getpid()}"
 # Where the suite `logins` keeps the keys that sign tokens. Kafka reads only a key file that its JVM was told of.
-LOGIN_KEYS = Path(__file__).resolve().parents[2] / "target" / "cache" / "logins"
+LOGIN_KEYS = KEYS / "logins"
 # Where a suite may give tokens to brokers, and the keys that sign these tokens. Kafka asks only there, too.
 PROVIDER = f"https://localhost:{free_port()}"
 
@@ -114,6 +120,8 @@ class Broker:
         self.port = port or free_port()
         self.bootstrap = f"{self.host}:{self.port}"
         self.process = None
+        # A test with several brokers gives them all the same one before they start.
+        self.teardown: Teardown = Teardown()
         self.brokers = [self]
         home.mkdir(parents=True)
         controller = free_port()
@@ -145,10 +153,8 @@ class Broker:
         self.wait_until_ready()
 
     def launch(self):
-        with open(self.home / "broker.log", "ab") as log:
-            self.process = subprocess.Popen(
-                [*self.inside, *self.command()], stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                env=os.environ | self.environment)
+        self.process = self.teardown.start(self.home.name, [*self.inside, *self.command()], self.home / "broker.log",
+                                           is_judged=self.name == "ottla", slots=WEIGHTS[self.name], env=os.environ | self.environment)
 
     def wait_until_ready(self):
         deadline = time.monotonic() + READY_SECONDS_MAX
@@ -173,6 +179,8 @@ class Broker:
 
     def kill(self):
         """SIGKILL: data that the process has written stays in the page cache, everything else is lost."""
+        # On a busy machine the ISR may have shrunk to this broker, which cannot know afterwards what was committed.
+        self.teardown.expect_errors(*SET_ASIDE)
         self.process.kill()
         self.process.wait()
 
@@ -220,7 +228,7 @@ class Kafka(Broker):
     # Enough memory for tests, with the clients on the same machine.
     SMALL_JVM = ("-Xmx512m", "-Xms256m", "-XX:+UseSerialGC")
     # Without its second compiler Kafka is ready after 5 s of processor time, not 9. Not for measurements.
-    QUICK_JVM = (*SMALL_JVM, "-XX:TieredStopAtLevel=1")
+    QUICK_JVM = (*SMALL_JVM, *QUICK_JAVA)
     # The options of Kafka's own start scripts (bin/kafka-server-start.sh and bin/kafka-run-class.sh).
     DEFAULT_JVM = ("-Xmx1G", "-Xms1G", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20",
                    "-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent")

@@ -18,7 +18,7 @@ class Operations(OurProgram):
     version = "2.16.1"
     language = "Python, Rust"
     waits_mostly = True
-    seconds_max = 900
+    needs_broker = False
 
     def __init__(self, kind, exercises, **attributes):
         self.kind, self.name, self.exercises = kind, f"operations-{kind}", exercises
@@ -35,7 +35,7 @@ class Operations(OurProgram):
         return [run.cache.with_python(), self.program(), "--ottla-binary", run.ottla, "--home", run.home, *full]
 
     def checks(self, run):
-        if run.broker.name != "ottla":
+        if run.product != "ottla":
             return [Check(self.name, NOT_APPLICABLE, "it uses the commands and HTTP routes of Ottla")]
         return super().checks(run)
 
@@ -106,14 +106,7 @@ class Schemathesis(Operations):
 
     def prepare(self, cache):
         super().prepare(cache)
-        home = cache.root / "schemathesis"
-
-        def install():
-            shutil.rmtree(home, ignore_errors=True)
-            run([runtime("python3", "python3-venv"), "-m", "venv", home])
-            run([home / "bin/pip", "install", "-q", "--disable-pip-version-check", f"schemathesis=={self.version}"])
-
-        cache.once(home.name, [self.version], install)
+        cache.with_environment("schemathesis", f"schemathesis=={self.version}")
 
     def command(self, run):
         return ["env", f"SCHEMATHESIS={run.cache.root / 'schemathesis/bin/schemathesis'}", *super().command(run)]

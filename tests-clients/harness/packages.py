@@ -5,7 +5,7 @@ import tempfile
 
 from .cache import HERE, NotHere, runtime
 from .results import NOT_APPLICABLE, Check
-from .suite import OurProgram
+from .suite import SECONDS_MAX, OurProgram
 
 
 class Packages(OurProgram):
@@ -14,8 +14,10 @@ class Packages(OurProgram):
     client = "confluent-kafka"
     version = "2.16.1"
     language = "Python"
+    needs_broker = False
+    own_nodes = 4
 
-    def __init__(self, name, program, exercises, tools, seconds_max=300, needs_root=False):
+    def __init__(self, name, program, exercises, tools, seconds_max=SECONDS_MAX, needs_root=False):
         self.name, self.program, self.exercises = name, program, exercises
         self.tools, self.seconds_max, self.needs_root = tools, seconds_max, needs_root
 
@@ -30,7 +32,7 @@ class Packages(OurProgram):
         return [run.cache.with_python(), HERE / "packages" / self.program, run.ottla, self.work]
 
     def checks(self, run):
-        if run.broker.name != "ottla":
+        if run.product != "ottla":
             return [Check(self.name, NOT_APPLICABLE, "it tests the packages of Ottla")]
         with tempfile.TemporaryDirectory(prefix="ottla-packages-") as self.work:
             return super().checks(run)
@@ -47,7 +49,7 @@ PACKAGE_SUITES = [
              "scripts", MICROMAMBA),
     Packages("packages-debian", "debian_checks.py", "lintian; the .deb is installed, upgraded and purged in a new Debian system",
              PACKAGING | {"ip": "iproute2", "lintian": "lintian", "mmdebstrap": "mmdebstrap", "unshare": "util-linux"},
-             seconds_max=900, needs_root=True),
+             needs_root=True),
     Packages("packages-portable", "portable_checks.py", "the portable release binary is built, and runs on glibc 2.17",
              PACKAGING | MICROMAMBA, seconds_max=3600),
     Packages("packages-arm64", "arm64_checks.py", "the portable binary for arm64 is cross-compiled, and runs under qemu on glibc 2.17",

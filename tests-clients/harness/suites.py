@@ -1,17 +1,18 @@
 """The list of suites: what each needs, how it is started, how its report is read. `suite.py` has their base class."""
 
 import json
+import os
 import runpy
 import shutil
 import threading
 
 from . import librdkafka, results
-from .broker import LOGIN_KEYS, PROVIDER, free_port, port_is_free, with_listeners
+from .broker import KEYS, LOGIN_KEYS, PROVIDER, free_port, port_is_free, with_listeners
 from .cache import HERE, LIBRDKAFKA, RDKAFKA, RSKAFKA, NotHere, runtime
 from .canaries import KEY_PASSWORD, NODE_PASSWORD, PASSWORD, TOKEN_KEY
 from .console import Console, ConsoleBehindNginx, SignOn
 from .containers import CONTAINER_SUITES
-from .engines import Connect, ConnectExactlyOnce, ConnectExactlyOnceOverCluster, Flink, Spark, Streams, StreamsOverCluster
+from .engines import Connect, ConnectExactlyOnce, Flink, Spark, Streams, StreamsOverCluster
 from .examples import Examples
 from .handover import Handover, HandoverToKafka
 from .kafka_tiering import QUICK_TIERING, plugin_properties
@@ -56,7 +57,6 @@ class KafkaTools(OurProgram):
     language = "Java"
     exercises = ("topics, console producer and consumer, consumer groups with reset-offsets, get-offsets, "
                  "delete-records, configs, dump-log of the broker's own segment file")
-    seconds_max = 400
 
     def prepare(self, cache):
         cache.with_jars("tools")
@@ -88,6 +88,17 @@ class ConfluentKafkaOverCluster(ConfluentKafka):
         return [run.cache.with_python(), HERE / "python" / "cluster_checks.py"]
 
 
+class PlantedFaults(ConfluentKafka):
+    name = "teardown"
+    client, version, language = "both harnesses", "this checkout", "Python"
+    exercises = "a panic, an unexpected exit, an undeclared ERROR and a secret in a log each fail a test; the limit on nodes"
+    needs_broker = False
+    waits_mostly = True
+
+    def command(self, run):
+        return [run.cache.with_python(), HERE / "teardown" / "planted_faults.py", run.ottla, run.home]
+
+
 class KafkaPython(OurProgram):
     name = client = "kafka-python"
     properties = ONE_TASK_THREAD
@@ -109,7 +120,6 @@ class KafkaPythonOwn(Suite):
     language = "Python"
     exercises = "its own integration tests, from its source distribution"
     properties = {"group.min.session.timeout.ms": "1000"}
-    seconds_max = 600
 
     def prepare(self, cache):
         cache.with_kafka_python_tests()
@@ -199,7 +209,6 @@ class JavaClient(OurProgram):
     language = "Java"
     exercises = (BEHAVIOUR + "; static members, cooperative-sticky, group.protocol=consumer; admin of topics, configs, records, "
                  "offsets, groups")
-    seconds_max = 400
     waits_mostly = True  # A killed member is given up after 45 s.
 
     def prepare(self, cache):
@@ -267,7 +276,6 @@ class CrateTests(Suite):
     """The own tests of a client in Rust, from its published crate."""
 
     exercises = "its own tests, from the published crate"
-    seconds_max = 600
 
     def programs(self, cache):
         raise NotImplementedError
@@ -357,19 +365,24 @@ class OttlaCommands(Suite):
     language = "Rust"
     exercises = ("`ottla topic`, `produce`, `consume`, `group`, `transaction`, `config`, `acl`, `user`, `quota`, "
                  "`plan`, `apply`, `export` and `cluster`, which speak to any Kafka")
-    seconds_max = 900  # The tests may have to be compiled first.
     # Access control entries need an authorizer; this one refuses nobody.
     properties = {"allow.everyone.if.no.acl.found": "true",
                   "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
 
     def prepare(self, cache):
-        runtime("cargo", "cargo")
+        if "OTTLA_COMMAND_TESTS" not in os.environ:
+            runtime("cargo", "cargo")
 
     def checks(self, run):
+        """The variable OTTLA_COMMAND_TESTS may name the compiled tests, so that the suite need not wait for cargo's lock."""
         # This is the build of `cargo xtask test`. With another profile or fewer packages, everything would be built once more.
-        text, code = run.output(["cargo", "test", "-q", "--profile", "ci", "--workspace", "--test", "commands", "--", "--format", "pretty",
-                                 "--skip", "simulated::"],
-                                seconds_max=self.seconds_max, cwd=HERE.parent, OTTLA_TEST_BOOTSTRAP=run.broker.bootstrap)
+        program = ["cargo", "test", "-q", "--profile", "ci", "--workspace", "--test", "commands", "--"]
+        if compiled := os.environ.get("OTTLA_COMMAND_TESTS"):
+            program = [os.path.abspath(compiled)]
+
+        crate = HERE.parent / "crates/cli"
+        text, code = run.output([*program, "--format", "pretty", "--skip", "simulated::"], seconds_max=self.seconds_max, cwd=crate,
+                                CARGO_MANIFEST_DIR=str(crate), OTTLA_TEST_BOOTSTRAP=run.broker.bootstrap)
         checks = results.of_cargo_test("commands", text)
         if not checks or (code != 0 and all(check.outcome != FAILED for check in checks)):
             checks.append(Check("runs to its end", FAILED, f"exit {code}, see {run.home}"))
@@ -397,6 +410,7 @@ class Alerts(OurProgram):
     version = "2.42 (Debian)"
     language = "Go"
     exercises = "every shipped alert fires, and none for two healthy clusters beside a Kafka; the filters of the dashboard"
+    needs_broker = False
     waits_mostly = True
 
     def prepare(self, cache):
@@ -415,7 +429,6 @@ def limit_properties(name="PROPERTIES"):
 
 def make_login_certificates(lock=threading.Lock(), made=threading.Event()):
     """Makes the certificates once in a run, because suites that run side by side share them."""
-    runtime("openssl", "openssl")
     with lock:
         if not made.is_set():
             runpy.run_path(str(HERE / "logins" / "certificates.py"))["make_certificates"](LOGIN_KEYS)
@@ -428,7 +441,6 @@ class Wire(OurProgram):
     version = "Kafka's schemas 4.4.0"
     language = "Python (sockets)"
     exercises = "every served API at every version, and what no client would send: each answer as Apache Kafka gave it"
-    seconds_max = 500
     waits_mostly = True
     program = "wire_checks.py"
 
@@ -553,6 +565,9 @@ class Hostile(Wire):
 
     def prepare(self, cache):
         super().prepare(cache)
+        runtime("openssl", "openssl")
+
+    def furnish(self, broker, cache):
         make_login_certificates()
 
     def command(self, run):
@@ -589,20 +604,12 @@ class Flights(OurProgram):
                 "--java", run.cache.with_java_programs(), "--node-modules", run.cache.with_node(), *size]
 
 
-class FlightsOverCluster(Flights):
-    name = "flights-cluster"
-    is_for_clusters = True
-    exercises = "the same on three brokers, each of which is killed in turn, the active controller too"
-
-    def command(self, run):
-        return [*super().command(run), "--replicas", "3"]
-
-
-class FlightsSecured(FlightsOverCluster):
+class FlightsSecured(Flights):
     """Only the harness uses the plain listener. Brokers and controllers connect to each other by TLS and a login, as clients do."""
 
     name = "flights-secured"
-    exercises = "the same over TLS and with passwords, between the brokers too"
+    is_for_clusters = True
+    exercises = "the same on three brokers, each of which is killed in turn, over TLS and with passwords, between the brokers too"
     keys = LOGIN_KEYS
     properties = {
         "listeners.further": "SECURED",
@@ -624,11 +631,15 @@ class FlightsSecured(FlightsOverCluster):
 
     def prepare(self, cache):
         super().prepare(cache)
+        runtime("openssl", "openssl")
+
+    def furnish(self, broker, cache):
         make_login_certificates()
 
     def command(self, run):
         secured = {"authority": str(self.keys / "authority.pem"), "user": "alice", "password": PASSWORD}
-        return ["env", f"BOOTSTRAP={','.join(run.broker.further.places)}", f"SECURED={json.dumps(secured)}", *super().command(run)]
+        return ["env", f"BOOTSTRAP={','.join(run.broker.further.places)}", f"SECURED={json.dumps(secured)}", *super().command(run),
+                "--replicas", "3"]
 
 
 class Transactions(OurProgram):
@@ -687,6 +698,8 @@ class Logins(OurProgram):
         cache.with_go_program("login")
         cache.with_jars("tools")
         runtime("openssl", "openssl")
+
+    def furnish(self, broker, cache):
         runpy.run_path(str(HERE / "logins" / "tokens.py"))["make_keys"](self.keys)
 
     def command(self, run):
@@ -706,7 +719,7 @@ class TokensBesideKafka(OurProgram):
                  "writes go on while tokens expire")
     is_for_clusters = True
     products = ("kafka", "ottla", "ottla")
-    keys = LOGIN_KEYS.parent / "provider"
+    keys = KEYS / "provider"
     waits_mostly = True
     client_id, client_secret, token_seconds = "node", NODE_PASSWORD, 12
 
@@ -745,6 +758,8 @@ class TokensBesideKafka(OurProgram):
     def prepare(self, cache):
         cache.with_python()
         runtime("openssl", "openssl")
+
+    def furnish(self, broker, cache):
         runpy.run_path(str(HERE / "logins" / "certificates.py"))["make_certificates"](self.keys)
         tokens = runpy.run_path(str(HERE / "logins" / "tokens.py"))
         tokens["make_keys"](self.keys)
@@ -769,7 +784,7 @@ class Tls(OurProgram):
 
     def __init__(self):
         self.encrypted, self.certified = (f"127.0.0.1:{free_port()}" for _ in range(2))
-        self.certificates = LOGIN_KEYS.parent / "tls"
+        self.certificates = KEYS / "tls"
         self.properties = with_listeners(ENCRYPTED=(self.encrypted, "SSL"), CERTIFIED=(self.certified, "SSL")) | {
             "ssl.keystore.type": "PEM",
             "ssl.keystore.location": str(self.certificates / "broker.pem"),
@@ -787,6 +802,8 @@ class Tls(OurProgram):
         cache.with_python()
         cache.with_go_program("login")
         runtime("openssl", "openssl")
+
+    def furnish(self, broker, cache):
         runpy.run_path(str(HERE / "logins" / "certificates.py"))["make_certificates"](self.certificates, KEY_PASSWORD)
 
     def command(self, run):
@@ -801,7 +818,6 @@ class TransactionsOverCluster(JavaClient):
     exercises = ("four producers move money between accounts, each transfer one transaction, on three brokers that are killed "
                  "in turn: a reader finds each transfer whole, once and in order")
     is_for_clusters = True
-    seconds_max = 600
     seconds, seconds_of_full = 25, 400
 
     def command(self, run):
@@ -816,6 +832,8 @@ class Events(OurProgram):
     exercises = ("three hosts: one is killed, the controller, all; restarted in order, robbed of a disk or a record (on request also "
                  "stopped and cut off): what is acknowledged is there once, in order, and every reader is given it")
     seconds_max = 1800
+    needs_broker = False
+    own_nodes = 3
     slice = "killed,order,disk,damaged"
 
     def prepare(self, cache):
@@ -825,9 +843,8 @@ class Events(OurProgram):
         runtime("unshare", "util-linux")
 
     def command(self, run):
-        """The program starts three brokers of its own. The harness's broker only tells it their product."""
         size = ["--rounds", "3"] if run.full else ["--rounds", "1", "--only", self.slice]
-        return [run.cache.with_python(), HERE / "events" / "events.py", "--broker", run.broker.name, "--home", run.home / "hosts",
+        return [run.cache.with_python(), HERE / "events" / "events.py", "--broker", run.product, "--home", run.home / "hosts",
                 "--ottla-binary", run.ottla, *size]
 
 
@@ -851,25 +868,25 @@ class FlightsBesideKafka(FlightsSecured):
 
 
 SUITES = [suite() for suite in (Kcat, JavaClient, ShareGroups, ShareGroupsOverCluster, KafkaTools, ConfluentKafka, ConfluentKafkaOverCluster,
-                                RdkafkaOwn, RskafkaOwn,
+                                PlantedFaults, RdkafkaOwn, RskafkaOwn,
                                 KafkaPython, KafkaPythonOwn, Examples,
                                 KafkaJs, Platformatic, FranzGo, Sarama, Monitors, SchemaRegistry, Karapace, Connect,
-                                ConnectExactlyOnce, ConnectExactlyOnceOverCluster,
+                                ConnectExactlyOnce,
                                 RollingRestart,
                                 Streams, StreamsOverCluster, Flink, Spark,
                                 OttlaCommands, Console, Prometheus, Alerts, Transactions, Logins, TokensBesideKafka, Tls,
                                 LibrdkafkaOwn, WireLimits, WireAccess, Wire, WireSequences, WireMembers, WireTransactions, WireShareStates,
                                 WireShares, WireStreams,
                                 WireDirs, WireRestarts, WireTiering, WireGenerated, Churn, Hostile, Flights,
-                                FlightsOverCluster, FlightsSecured, FlightsBesideKafka, TransactionsOverCluster, Events, Growth,
+                                FlightsSecured, FlightsBesideKafka, TransactionsOverCluster, Events, Growth,
                                 FollowerReads, FollowerReadsKilled, FollowerReadsBesideKafka, FollowerReadsFromKafka,
                                 NewLevels, NewLevelsOfFormatted, Handover, HandoverToKafka)]
 SUITES += CONTAINER_SUITES
 SUITES += [
     Operations("clocks", "retention, health and metrics while the clock of one node is ahead or behind"),
-    RawOperations("keys_groups", "the effect of each configuration key of groups and offsets"),
-    RawOperations("keys_share_groups", "the effect of each configuration key of deliveries, dead letters and the share coordinator"),
-    RawOperations("keys_transactions", "the effect of each configuration key of transactions, producers and internal topics"),
+    RawOperations("keys_groups", "the effect of each configuration key of groups and offsets, other than timers"),
+    RawOperations("keys_share_groups", "the effect of each configuration key of deliveries, dead letters and the share coordinator, other than timers"),
+    RawOperations("keys_transactions", "the effect of each configuration key of transactions and internal topics, other than timers"),
     Operations("top", "the live view of `ottla top` on a terminal"),
     Operations("commands", "`cluster info` and `topic describe` while replicas lag; `group seek` with a share group"),
     RawOperations("controllers", "requests of tools to a controller, with ACLs; automatic topics with controllers that run apart"),

@@ -28,6 +28,7 @@ import nodes
 from harness.broker import new_cluster_id
 from harness.cache import Cache
 from harness.kafka_releases import java_of
+from harness.node_slots import WEIGHTS
 from nodes import CONSOLE_PORT, HTTP_PORT, Failed, expect, expect_equal, wait_until
 
 __all__ = ["CACHE", "KAFKA", "OTTLA", "Failed", "KafkaCluster", "KafkaNode", "eventually", "expect", "expect_equal", "run", "wait_until"]
@@ -54,6 +55,8 @@ def eventually(check, *arguments):
 
 class KafkaNode(nodes.Node):
     """One node. `program` says whether Kafka or Ottla runs it, or ran it last."""
+
+    slots = WEIGHTS[KAFKA]
 
     def __init__(self, cluster, node_id):
         super().__init__(cluster, node_id)
@@ -113,6 +116,9 @@ class KafkaNode(nodes.Node):
         keys |= cluster.keys | self.keys
         self.config.write_text("".join(f"{key}={value}\n" for key, value in keys.items() if value is not None))
 
+    def is_judged(self):
+        return self.program == OTTLA
+
     def command(self):
         if self.program == KAFKA:
             return [*self.cluster.java, "kafka.Kafka", self.config, *self.kafka_arguments]
@@ -163,6 +169,7 @@ class KafkaNode(nodes.Node):
     def wipe_data(self):
         """Gives the stopped node empty disks, on which Ottla may begin."""
         expect(not self.is_running(), f"the disks of node {self.id} are replaced while it runs")
+        self.expect_errors(*nodes.REPLACED_DISK)
         for directory in self.directories:
             if directory.exists():
                 shutil.rmtree(directory)
@@ -187,6 +194,10 @@ class KafkaCluster(nodes.Cluster):
         self.voters, self.brokers = list(voters), list(brokers or voters)
         self.is_dynamic, self.directory_count = is_dynamic, directory_count
         self.keys |= keys or {}
+
+    def errors_of_faults(self):
+        """`may_set_aside` is true after any stop of Kafka, which exits with 143. A takeover must set nothing aside all the same."""
+        return ()
 
     def all_nodes(self):
         return [self[node_id] for node_id in sorted({*self.voters, *self.brokers})]

@@ -11,7 +11,7 @@ from kafka_nodes import CACHE, expect, expect_equal, run, wait_until
 # isort: split
 from harness.broker import Kafka
 from harness.cache import HERE
-from nodes import TIMEOUT_SECONDS, Cluster
+from nodes import TIMEOUT_SECONDS
 
 TOPIC, PARTITIONS = "letters", range(2)
 RETENTION_MS = "86400000"
@@ -78,9 +78,7 @@ def topics_keep_their_names_and_groups_go_on_where_they_stopped(kafka):
         wait_until(holds, what, COPY_SECONDS_MAX)
 
     kafka.start_kafka("3.9", voters=[1])
-    (kafka.home / "ottla").mkdir()
-    ottla = Cluster(kafka.binary, kafka.home / "ottla")
-    kafka.defer(ottla.close)
+    ottla = kafka.another("ottla")
     ottla.start_all({"group.initial.rebalance.delay.ms": 0})
     kafka.create_topic(TOPIC, [[1] for _ in PARTITIONS], {"retention.ms": RETENTION_MS})
     # The aborted record and its marker are not copied, so the offsets of the two clusters differ.

@@ -33,3 +33,4 @@ mod static_quorum;
 mod stray_logs;
 mod tables;
 mod tiering;
+mod timers;

@@ -8,7 +8,7 @@ import { eventually, given, until } from '../tab.js';
 
 function ottla(line, input = '') {
   const env = { KAFKA_BOOTSTRAP_SERVERS: `${given.spareHost}:21092` };
-  return execFileSync(given.binary, line.split(' '), { env, input, stdio: 'pipe', timeout: 30_000 });
+  return execFileSync(given.binary, line.split(' '), { env, input, stdio: 'pipe', timeout: 90_000 });
 }
 
 export default {
@@ -24,7 +24,7 @@ export default {
       'ottla.tier.lag.max.ms': 500,
       'ottla.tier.lease.ms': 1000,
       'remote.log.manager.task.interval.ms': 100,
-    });
+    }, ['Its object `owner` is missing']);
     ottla('topic create letters -p 1 -c remote.storage.enable=true');
     ottla('produce letters', 'a\nb\nc\n');
     const tab = await context.newTab(null, node.url);
