@@ -5,5 +5,6 @@ pub mod cluster;
 pub mod invariant_checks;
 pub mod operator;
 pub mod planted_bugs;
+pub mod process;
 pub mod shape;
 pub mod single_broker;

@@ -10,12 +10,13 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use env::sim::{Report, Settings, simulate};
+use env::sim::{Report, Settings};
 use env::{Disk, Next, Worker};
 use sim::planted_bugs::{self, Bug};
 use sim::single_broker::aggregated_seed_results::Progress;
 use sim::single_broker::run_statistics::Summary;
 use sim::single_broker::{Plan, world_settings};
+use sim_cluster::simulate;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
@@ -47,7 +48,7 @@ fn check_minimums(plan: Plan, summary: Summary, report: Report) -> Outcome {
 
 /// Keeps the message of a panic instead of printing it.
 pub fn capture_panic_messages() {
-    std::panic::set_hook(Box::new(|panic| PANIC_MESSAGE.with(|said| *said.borrow_mut() = panic.to_string())));
+    sim_cluster::set_panic_hook(Box::new(|panic| PANIC_MESSAGE.with(|said| *said.borrow_mut() = panic.to_string())));
 }
 
 fn command(plan: Plan) -> String {

@@ -4,8 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use env::sim::SeededRng;
-
-use crate::single_broker::broker::DATA;
+use sim_cluster::DATA;
 
 /// The first log directory also has the metadata log.
 const LOG_DIRS: [&str; 3] = [DATA, "/disk-2", "/disk-3"];
@@ -83,12 +82,6 @@ impl Shape {
         let others = [self.has_racks.then_some("racks"), self.has_mixed_configs.then_some("mixed-configs")];
         [controllers, log_dirs].into_iter().chain(others).flatten().collect()
     }
-}
-
-/// Adds lines `KEY=VALUE` to a configuration, in place of those with the same keys.
-pub fn override_keys(keys: &mut Vec<String>, overrides: Vec<String>) {
-    keys.retain(|line| !overrides.iter().any(|other| other.split('=').next() == line.split('=').next()));
-    keys.extend(overrides);
 }
 
 impl fmt::Display for Shape {

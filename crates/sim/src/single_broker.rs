@@ -19,6 +19,7 @@ use std::time::Duration;
 use env::sim::{Disk, Host, SeededRng, World, simulate};
 use env::{Env, Instant};
 use protocol::Uuid;
+use sim_cluster::{BROKER_PORT, DATA, fault_errors};
 use storage::{CompactionSettings, RareState, RareStateCounts, Settings};
 
 use self::faults::{FAULTS, Fault, LOG_DIR_FAULTS};
@@ -29,11 +30,10 @@ use crate::clients::leader_cache::LeaderCache;
 use crate::clients::offset_committer::{self, GROUPS, OffsetCommitter};
 use crate::clients::producer::{self, ProducerPlan};
 use crate::clients::shared_client_state::{ClientContext, Phase};
-use crate::cluster::{Broker, NodeIdentity};
 use crate::invariant_checks::broker_restart_history::BrokerHistory;
 use crate::invariant_checks::record_invariants::{Deletion, Guarantee, MARK_PREFIX, RecordChecker, RecordCounts};
 use crate::planted_bugs::Bug;
-use crate::single_broker::broker::{BrokerSetup, DATA, MORE};
+use crate::single_broker::broker::{Broker, BrokerSetup, MORE};
 use crate::single_broker::file_operation_counts::DiskObserver;
 use crate::single_broker::run_statistics::Summary;
 
@@ -102,6 +102,11 @@ pub fn world_settings(seed: u64) -> env::sim::Settings {
 }
 
 pub async fn run(world: World, plan: Plan) -> Summary {
+    // Every seed has each of these faults.
+    fault_errors::FAILED_DIRECTORY.expect();
+    fault_errors::FAILED_METADATA_LOG.expect();
+    fault_errors::FULL_DISK.expect();
+
     let mut chance = SeededRng::new(plan.seed ^ 0x0077_1a51_b00c_0001);
     let machine = world.host("broker");
     let observer = DiskObserver::default();
@@ -109,13 +114,13 @@ pub async fn run(world: World, plan: Plan) -> Summary {
     machine.disk().watch_marks(MARK_PREFIX);
     machine.disk().set_cold_probability(*chance.pick(&[0.0, 0.02, 0.3]));
     let checker = RecordChecker::new(BrokerHistory::new(1, 1, None), RELAXED_WINDOW);
-    let seat = NodeIdentity::alone(&machine);
-    let shared = ClientContext::new(world.env(), seat.addresses.clone(), checker);
+    let address = SocketAddr::new(machine.ip(), BROKER_PORT);
+    let shared = ClientContext::new(world.env(), [address].into(), checker);
     let log_dirs = if chance.happens(TWO_DIRECTORIES_PROBABILITY) { &[DATA, MORE][..] } else { &[DATA] };
     let setup = BrokerSetup { settings: settings(&mut chance), log_dirs, bug: plan.bug, may_be_refused: false };
-    let process = setup.start(&machine, &seat);
+    let process = setup.start(&machine);
     shared.checker().broker_history.booted(0, machine.disk());
-    let broker = Broker { seat, machine, process };
+    let broker = Broker { machine, process };
     let summary = Summary::default();
     let (lost_power, may_be_moving) = (false, BTreeSet::new());
     let mut run =
@@ -428,10 +433,10 @@ async fn verify_disk(
     extent: Extent,
 ) {
     let machine = world.host_with_disk("judge", image);
-    let seat = NodeIdentity::alone(&machine);
-    let _process = setup.start(&machine, &seat);
+    let address = SocketAddr::new(machine.ip(), BROKER_PORT);
+    let _process = setup.start(&machine);
     let copy = CheckerCopy::new(&world, checker, now);
-    verify_broker(&world.env(), seat.addresses[0], &copy, extent).await;
+    verify_broker(&world.env(), address, &copy, extent).await;
 }
 
 /// Verifies the logs of all existing topics, and the committed offsets of all groups.

@@ -42,3 +42,8 @@ fn a_seed_with_the_schema_registry_gives_the_same_trace() {
 fn a_seed_with_moves_gives_the_same_trace() {
     assert_repeats("balancing-seed", &["--scenario", "pinned-partitions"]);
 }
+
+#[test]
+fn a_seed_with_tiering_and_tables_gives_the_same_trace() {
+    assert_repeats("tiering-seed", &["--tables", "--incidents", "1"]);
+}

@@ -6,8 +6,9 @@ use std::time::Duration;
 use env::sim::disk::{Call, Fault};
 use env::sim::{Disk, Host};
 use record::BrokerId;
+use sim_cluster::fault_errors;
 
-use super::Cluster;
+use super::CheckedCluster;
 use crate::invariant_checks::record_invariants::MARK_PREFIX;
 
 /// A controlled shutdown may take this long before the broker is killed.
@@ -15,12 +16,13 @@ const STOP_MAX: Duration = Duration::from_secs(30);
 
 /// Makes every change of this directory fail until the host's next process starts.
 pub fn fail_directory(disk: &Disk, directory: &str) {
+    fault_errors::FAILED_DIRECTORY.expect();
     for call in [Call::CreateDir, Call::CreateFile, Call::SyncData, Call::SyncDir, Call::Write] {
         disk.inject(Fault::input_output(call).on_path(directory).times(u64::MAX));
     }
 }
 
-impl Cluster {
+impl CheckedCluster {
     /// Kills the processes of these brokers. Their page caches survive.
     pub fn kill(&mut self, brokers: impl IntoIterator<Item = BrokerId>) {
         self.go_down(brokers, Host::kill, false);
@@ -51,7 +53,6 @@ impl Cluster {
         let nodes: Vec<BrokerId> = nodes.into_iter().flat_map(|node| self.on_machine_of(node)).collect();
         for node in nodes {
             if !self.machine(node).is_up() {
-                self.machine(node).boot();
                 self.begin(node);
             }
         }
@@ -59,14 +60,15 @@ impl Cluster {
 
     /// Whether the node has started, and is neither down nor paused.
     pub fn is_serving(&self, node: BrokerId) -> bool {
-        self.machine(node).is_up() && !self.machine(node).is_paused() && self.of(node).process.has_started()
+        self.machine(node).is_up() && !self.machine(node).is_paused() && self.processes[&node].has_started()
     }
 
-    /// Makes a log directory of a running broker fail, until [`Cluster::repair_directories`] or another restart.
+    /// Makes a log directory of a running broker fail, until [`CheckedCluster::repair_directories`] or another restart.
     pub fn fail_directory(&mut self, broker: BrokerId, directory: &str) {
         fail_directory(&self.machine(broker).disk(), directory);
         self.impaired.insert(broker);
-        self.shared.checker().broker_history.log_dir_failed(self.of(broker).seat.place(), self.shared.now());
+        let place = self.place_of(broker).expect("the node is a broker");
+        self.shared.checker().broker_history.log_dir_failed(place, self.shared.now());
     }
 
     /// Restarts a broker if it has a failed log directory.
@@ -79,7 +81,7 @@ impl Cluster {
 
     /// Shuts a broker down cleanly, and kills it if that takes too long, for example in a network partition.
     pub async fn stop(&mut self, broker: BrokerId) {
-        let process = self.of(broker).process.clone();
+        let process = self.processes[&broker].clone();
         let patience = self.world.sleep(STOP_MAX);
         tokio::select! {
             biased;
@@ -103,29 +105,26 @@ impl Cluster {
         self.shared.checker().wall_jumps(by_ms);
     }
 
-    /// All pairs of a host on the machine of `one` and a host on another machine, that of `other`. Network faults separate
-    /// only nodes, never clients.
-    fn routes(&self, one: BrokerId, other: BrokerId) -> Vec<(&Host, &Host)> {
-        let hosts = |node| self.on_machine_of(node).into_iter().map(|node| self.machine(node));
-        let pairs = hosts(one).flat_map(|from| hosts(other).map(move |to| (from, to)));
-        pairs.filter(|(from, to)| from.ip() != to.ip()).collect()
-    }
-
+    /// Network faults separate only nodes, never clients.
     pub fn isolate(&self, node: BrokerId) {
         self.all_nodes().into_iter().for_each(|other| self.part(node, other));
     }
 
     pub fn part(&self, one: BrokerId, other: BrokerId) {
-        self.routes(one, other).into_iter().for_each(|(one, other)| self.world.partition(one, other));
+        self.cluster.disconnect(one.0, other.0);
     }
 
     /// Drops all traffic from `from` to `to`, but not in the other direction.
     pub fn cut(&self, from: BrokerId, to: BrokerId) {
-        self.routes(from, to).into_iter().for_each(|(from, to)| self.world.partition_one_way(from, to));
+        for (from, to) in self.cluster.routes(from.0, to.0) {
+            self.world.partition_one_way(from, to);
+        }
     }
 
     pub fn slow_down(&self, one: BrokerId, other: BrokerId, by: Range<Duration>) {
-        self.routes(one, other).into_iter().for_each(|(one, other)| self.world.slow_down(one, other, by.clone()));
+        for (one, other) in self.cluster.routes(one.0, other.0) {
+            self.world.slow_down(one, other, by.clone());
+        }
     }
 
     /// Breaks all connections of a broker, those of clients too.
@@ -138,12 +137,14 @@ impl Cluster {
     }
 
     pub fn stall_disk(&self, broker: BrokerId, span: Duration) {
+        fault_errors::STUCK_DISK.expect();
         self.machine(broker).stall_disk(span);
     }
 
     /// Replaces the disk of a broker, whose host must be down.
     pub fn replace_disk(&self, broker: BrokerId, disk: Disk) {
-        let place = self.of(broker).seat.place();
+        fault_errors::LOST_LOGS.expect();
+        let place = self.place_of(broker).expect("the node is a broker");
         self.machine(broker).thaw_disk();
         self.machine(broker).replace_disk(disk);
         self.machine(broker).disk().watch_marks(MARK_PREFIX);

@@ -1,53 +1,28 @@
-//! Configures and starts the nodes of a simulated cluster, as its shape says, and inspects their
-//! metadata and replicas for the invariant checks.
+//! Inspects the metadata and the replicas of a simulated cluster's nodes, for the invariant checks.
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use controller::ControllerHandle;
-use env::sim::{Host, SeededRng};
+use env::sim::Host;
 use metadata::Image;
-
-use node::{ControllerOnlyNode, Node, Tuning};
-use node_config::{Config, Profile, Sources};
+use node::Node;
 use record::{BrokerId, Offset, TopicId};
 use replication::{Partition, Replicas};
-use storage::{Log, Settings};
+use storage::Log;
 
-use crate::clients::admin::REPLICAS_MAX;
-use crate::clients::transactions::INTERNAL_PARTITIONS;
-use crate::clients::{registry, streams_groups};
-use crate::cluster::{MIN_IN_SYNC, NodeIdentity, PORT, Process, id_of};
+use crate::cluster::MIN_IN_SYNC;
 use crate::invariant_checks::partition_snapshots::{
     BatchKind, BatchSummary, PartitionMetadata, PartitionSnapshot, Replica, TopicIdPartition,
 };
-use crate::shape::{Controllers, Shape, override_keys};
-use crate::single_broker::broker::{DATA, RESOURCES};
-
-/// The port of the controller listener.
-const CONTROLLER_PORT: u16 = 9093;
-/// Separate controllers have ids above this one.
-const BROKER_ID_MAX: i32 = 1000;
 
 /// The nodes of one cluster. Clones share their state.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct Nodes {
-    settings: Settings,
-    /// The number of KRaft voters. Unless the shape has separate controllers, they are the first brokers.
-    controllers: usize,
-    shape: Shape,
-    /// The seed from which each node's own keys are drawn.
-    seed: u64,
-    /// The randomly chosen timeouts of all nodes, as `KEY=VALUE`.
-    times: Arc<[String]>,
-    has_history: bool,
     state: Arc<Mutex<NodesState>>,
 }
 
 #[derive(Default)]
 struct NodesState {
-    /// Each node's parsed configuration, cached because parsing takes longer than many simulated startups.
-    configs: BTreeMap<BrokerId, Arc<Config>>,
     /// The metadata handle of each node's last process. Its image stays readable after the process has ended.
     followers: BTreeMap<BrokerId, ControllerHandle>,
     /// The replicas of each broker's last process.
@@ -59,65 +34,6 @@ struct NodesState {
 }
 
 impl Nodes {
-    pub fn new(controllers: usize, has_short_timeouts: bool, chance: &mut SeededRng) -> Self {
-        let settings = crate::single_broker::settings(chance);
-        let choices = if has_short_timeouts { 1 } else { 3 };
-        let session_ms = *chance.pick(&[600, 2_000, 9_000][..choices]);
-        let times = [
-            ("broker.session.timeout.ms", session_ms),
-            ("broker.heartbeat.interval.ms", session_ms / 4),
-            ("replica.lag.time.max.ms", *chance.pick(&[500, 2_000, 30_000][..choices.max(2)])),
-            ("replica.fetch.wait.max.ms", *chance.pick(&[20, 500])),
-            ("group.share.record.lock.duration.ms", *chance.pick(&[1_000, 3_000])),
-        ];
-        let times = times.iter().map(|(key, ms)| format!("{key}={ms}")).collect();
-        Self { settings, controllers, shape: Shape::PLAIN, seed: 0, times, has_history: false, state: Arc::default() }
-    }
-
-    pub fn with_shape(self, shape: Shape, seed: u64) -> Self {
-        Self { shape, seed, ..self }
-    }
-
-    pub fn shape(&self) -> Shape {
-        self.shape
-    }
-
-    /// Gives each broker a rack of its own, and lets consumers read from followers.
-    pub fn with_racks(mut self) -> Self {
-        let selector = format!("replica.selector.class={}", node_config::RACK_AWARE_SELECTOR);
-        self.times = self.times.iter().cloned().chain([selector, "broker.rack={rack}".to_owned()]).collect();
-        self
-    }
-
-    pub fn with_registry(mut self) -> Self {
-        let (key, value) = registry::LISTENER;
-        self.times = self.times.iter().cloned().chain([format!("{key}={value}")]).collect();
-        self
-    }
-
-    /// Runs the samplers of traffic and lag, so that they meet the faults too.
-    pub fn with_history(self) -> Self {
-        Self { has_history: true, ..self }
-    }
-
-    /// Leaves `replica.lag.time.max.ms` at its default, so that the stall timeout comes first.
-    pub fn with_default_lag_time(mut self) -> Self {
-        self.times = self.times.iter().filter(|key| !key.starts_with("replica.lag.time.max.ms=")).cloned().collect();
-        self
-    }
-
-    /// Lets idle brokers rest for longer, since their timers would take most of the time of a large simulation.
-    pub fn with_rare_checks(mut self) -> Self {
-        let Settings { retention_check, producer_expiration_check, compaction, .. } = Settings::default();
-        self.settings = Settings { retention_check, producer_expiration_check, compaction, ..self.settings };
-        self.times = self.times.iter().filter(|key| !key.starts_with("replica.fetch.wait.max.ms=")).cloned().collect();
-        self
-    }
-
-    pub fn rack_of(broker: BrokerId) -> String {
-        format!("rack-{broker}")
-    }
-
     fn state(&self) -> MutexGuard<'_, NodesState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -130,125 +46,26 @@ impl Nodes {
         state.newest.clone()
     }
 
-    pub fn voters(&self) -> Vec<BrokerId> {
-        let are_separate = matches!(self.shape.controllers, Some(Controllers::Separate | Controllers::Colocated));
-        let before_first = if are_separate { BROKER_ID_MAX } else { 0 };
-        (0..self.controllers).map(|place| BrokerId(before_first + id_of(place).0)).collect()
-    }
-
     /// The running voter that has load reports, which only the active controller keeps.
-    pub fn active_controller(&self) -> Option<BrokerId> {
+    pub fn active_controller(&self, voters: &[BrokerId]) -> Option<BrokerId> {
         let state = self.state();
         let is_up = |voter: &BrokerId| state.replicas.get(voter).is_some_and(|(machine, _)| machine.is_up());
-        self.voters().into_iter().filter(is_up).find(|voter| {
+        voters.iter().copied().filter(is_up).find(|voter| {
             let loads = state.followers[voter].loads();
             state.followers.keys().any(|broker| loads.of(*broker).is_some())
         })
     }
 
-    fn config(&self, seat: &NodeIdentity, voters: &[(BrokerId, IpAddr)]) -> Arc<Config> {
-        self.state().configs.entry(seat.id).or_insert_with(|| Arc::new(config(self, seat, voters))).clone()
-    }
-}
-
-fn config(nodes: &Nodes, seat: &NodeIdentity, voters: &[(BrokerId, IpAddr)]) -> Config {
-    let (mut roles, mut listeners, mut log_dirs) = (Vec::new(), Vec::new(), DATA.to_owned());
-    if let Some(own) = seat.addresses.get(seat.place()) {
-        roles.push("broker");
-        listeners.push(format!("PLAINTEXT://{}", SocketAddr::new(own.ip(), PORT)));
-        log_dirs = nodes.shape.log_dirs().join(",");
-    }
-    if let Some((_, ip)) = voters.iter().find(|(voter, _)| *voter == seat.id) {
-        roles.push("controller");
-        listeners.push(format!("CONTROLLER://{}", SocketAddr::new(*ip, CONTROLLER_PORT)));
-    }
-    let voters: Vec<String> =
-        voters.iter().map(|(voter, ip)| format!("{voter}@{}", SocketAddr::new(*ip, CONTROLLER_PORT))).collect();
-    let replicas = seat.addresses.len().min(REPLICAS_MAX);
-    let keys = [
-        ("node.id", seat.id.to_string()),
-        ("process.roles", roles.join(",")),
-        ("controller.quorum.voters", voters.join(",")),
-        ("controller.listener.names", "CONTROLLER".to_owned()),
-        ("listener.security.protocol.map", "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT".to_owned()),
-        ("listeners", listeners.join(",")),
-        ("log.dirs", log_dirs),
-        ("offsets.topic.num.partitions", INTERNAL_PARTITIONS.to_string()),
-        ("offsets.topic.replication.factor", replicas.to_string()),
-        ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "1000".to_owned()),
-        ("transaction.state.log.min.isr", MIN_IN_SYNC.min(replicas).to_string()),
-        ("transaction.state.log.num.partitions", INTERNAL_PARTITIONS.to_string()),
-        ("transaction.state.log.replication.factor", replicas.to_string()),
-        ("group.share.heartbeat.interval.ms", "500".to_owned()),
-        ("group.share.min.heartbeat.interval.ms", "1".to_owned()),
-        ("group.share.min.record.lock.duration.ms", "1000".to_owned()),
-        ("group.share.min.session.timeout.ms", "1".to_owned()),
-        ("group.share.session.timeout.ms", "3000".to_owned()),
-        ("group.streams.heartbeat.interval.ms", "500".to_owned()),
-        ("group.streams.initial.rebalance.delay.ms", "300".to_owned()),
-        ("group.streams.min.heartbeat.interval.ms", "1".to_owned()),
-        ("group.streams.min.session.timeout.ms", "1".to_owned()),
-        ("group.streams.session.timeout.ms", streams_groups::SESSION.as_millis().to_string()),
-        ("ottla.http.listener", String::new()),
-        ("share.coordinator.snapshot.update.records.per.snapshot", "20".to_owned()),
-        ("share.coordinator.state.topic.min.isr", MIN_IN_SYNC.min(replicas).to_string()),
-        ("share.coordinator.state.topic.num.partitions", INTERNAL_PARTITIONS.to_string()),
-        ("share.coordinator.state.topic.prune.interval.ms", "1000".to_owned()),
-        ("share.coordinator.state.topic.replication.factor", replicas.to_string()),
-    ];
-    let keys = keys.iter().map(|(key, value)| format!("{key}={value}"));
-    let mut overrides: Vec<String> =
-        keys.chain(nodes.times.iter().map(|key| key.replace("{rack}", &Nodes::rack_of(seat.id)))).collect();
-    override_keys(&mut overrides, nodes.shape.own_keys(nodes.seed, seat.id.0));
-    let sources = Sources {
-        profile: Profile::Server,
-        file: None,
-        variables: &[],
-        overrides: &overrides,
-        strict: true,
-        ephemeral: false,
-    };
-    Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"))
-}
-
-impl Nodes {
-    pub fn start(&self, machine: &Host, seat: &NodeIdentity, voters: &[(BrokerId, IpAddr)]) -> Process {
-        let process = Process::default();
-        let (env, machine, nodes, ours) = (machine.env(), machine.clone(), self.clone(), process.clone());
-        let (config, id) = (self.config(seat, voters), seat.id);
+    /// Forgets the replicas of a node's last process. The result must be called once the next process has started.
+    pub fn observer(&self, id: BrokerId, machine: Host) -> impl FnOnce(&Node) + Send + use<> {
         self.state().replicas.remove(&id);
         self.state().logs.retain(|(broker, _), _| *broker != id);
-        env.clone().spawn.task(
-            "node",
-            Box::pin(async move {
-                if !config.cluster.is_broker {
-                    let node = ControllerOnlyNode::start(env, &config, RESOURCES).await;
-                    let node = node.unwrap_or_else(|error| panic!("controller {id} does not start: {error}"));
-                    ours.set_started(true);
-                    ours.is_to_stop().await;
-                    node.stop().await;
-                    return ours.has_stopped();
-                }
-                let tuning = Tuning {
-                    storage: Some(nodes.settings.clone()),
-                    without_history: !nodes.has_history,
-                    ..Tuning::default()
-                };
-                let node = match Node::start_tuned(env, &config, RESOURCES, tuning).await {
-                    Ok(node) => node,
-                    // The power failed during startup. The simulator takes the host down as soon as this task yields.
-                    Err(_) if machine.disk().is_off() => return,
-                    Err(error) => panic!("broker {id} does not start: {error}"),
-                };
-                nodes.state().followers.insert(id, node.broker().controller.clone());
-                nodes.state().replicas.insert(id, (machine, Arc::downgrade(&node.broker().replicas)));
-                ours.set_started(true);
-                ours.is_to_stop().await;
-                node.stop().await;
-                ours.has_stopped();
-            }),
-        );
-        process
+
+        let nodes = self.clone();
+        move |node| {
+            nodes.state().followers.insert(id, node.broker().controller.clone());
+            nodes.state().replicas.insert(id, (machine, Arc::downgrade(&node.broker().replicas)));
+        }
     }
 
     /// The leader epoch in which this broker leads or follows the partition, if that is known.

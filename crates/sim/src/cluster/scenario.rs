@@ -28,8 +28,8 @@ use crate::clients::share_groups::{self, ShareGroups};
 use crate::clients::shared_client_state::Phase;
 use crate::clients::streams_groups::{self, StreamsGroups};
 use crate::clients::transactions::{self, Transactions};
-use crate::cluster::nodes::Nodes;
-use crate::cluster::{Cluster, MIN_IN_SYNC};
+use crate::cluster::settings::rack_of;
+use crate::cluster::{CheckedCluster, MIN_IN_SYNC};
 use crate::invariant_checks::partition_snapshots::TopicIdPartition;
 use crate::invariant_checks::periodic_invariant_checker::InvariantMonitor;
 use crate::invariant_checks::record_invariants::{Guarantee, RecordCounts};
@@ -54,6 +54,14 @@ impl ClusterPlan {
             self.shape.controllers = self.shape.controllers.and(Some(Controllers::Combined));
         }
         self
+    }
+
+    pub(super) fn is_large(&self) -> bool {
+        self.brokers > SMALL_BROKERS_MAX
+    }
+
+    pub(super) fn has_racks(&self) -> bool {
+        self.shape.has_racks || self.shape.is_plain() && self.seed.is_multiple_of(3) && !self.failovers
     }
 }
 
@@ -101,10 +109,11 @@ const OPERATOR_AFTER: Duration = Duration::from_secs(20);
 const REGISTRY_CLIENT_PAUSE_MAX: Duration = Duration::from_millis(200);
 
 struct ClusterRun {
-    cluster: Cluster,
+    cluster: CheckedCluster,
     failovers: bool,
     /// Whether each broker has a rack of its own, and consumers read from followers.
     has_racks: bool,
+    shape: Shape,
     /// The nodes that faults may hit. If the cluster has only one controller, that node is not among them.
     targets: Vec<BrokerId>,
     /// The voters, whose disks are not replaced: a voter with a new disk would have to be added to the quorum again.
@@ -135,21 +144,12 @@ pub fn world_settings(seed: u64) -> env::sim::Settings {
 
 pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
     let mut chance = SeededRng::new(plan.seed ^ 0x0057_0a51_b00c_0002);
-    let is_large = plan.brokers > SMALL_BROKERS_MAX;
+    let is_large = plan.is_large();
     assert!(!(is_large && plan.failovers), "--failovers takes at most {SMALL_BROKERS_MAX} brokers");
-    let are_controllers_apart = matches!(plan.shape.controllers, Some(Controllers::Separate | Controllers::Colocated));
-    let has_quorum =
-        is_large || are_controllers_apart || plan.brokers >= 3 && plan.seed.is_multiple_of(2) && !plan.failovers;
-    let controllers = if has_quorum { 3 } else { 1 };
-    let nodes = Nodes::new(controllers, plan.failovers, &mut SeededRng::new(plan.seed ^ 0x5eed_0004));
-    let nodes = nodes.with_shape(plan.shape, plan.seed);
-    let has_racks = plan.shape.has_racks || plan.shape.is_plain() && plan.seed.is_multiple_of(3) && !plan.failovers;
-    let nodes = if has_racks { nodes.with_racks() } else { nodes };
-    let nodes = if plan.extra_clients.transactions { nodes.with_history() } else { nodes };
-    let nodes = if plan.extra_clients.idle_partitions { nodes.with_default_lag_time() } else { nodes };
-    let nodes = if plan.extra_clients.registry { nodes.with_registry() } else { nodes };
-    let nodes = if is_large { nodes.with_rare_checks() } else { nodes };
-    let cluster = Cluster::start(&world, plan.brokers + usize::from(plan.failovers), nodes.clone());
+    let cluster = plan.cluster(&world);
+    let voters: Vec<BrokerId> = cluster.voter_ids().map(BrokerId).collect();
+    let cluster = CheckedCluster::start(cluster);
+    let nodes = cluster.nodes.clone();
     let watch = InvariantMonitor::new(&cluster.shared, nodes.clone());
     ConnectionPool::new(world.env(), cluster.shared.addresses.clone()).formed().await;
     let mut admin = Admin::new(world.env(), cluster.shared.clone(), chance.fork());
@@ -183,13 +183,13 @@ pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
     }
     let interval = if is_large { LARGE_INSPECTION_INTERVAL } else { INSPECTION_INTERVAL };
     world.env().spawn.task("watch", Box::pin(watch.clone().run(interval)));
-    let targets = cluster.all_nodes().into_iter().skip(usize::from(controllers == 1)).collect();
-    let (voters, done, ends) = (nodes.voters(), ClusterSummary::default(), Vec::new());
+    let targets = cluster.all_nodes().into_iter().skip(usize::from(voters.len() == 1)).collect();
     let mut storm = ClusterRun {
         last_wiped: None,
         cluster,
         failovers: plan.failovers,
-        has_racks,
+        has_racks: plan.has_racks(),
+        shape: plan.shape,
         targets,
         voters,
         chance,
@@ -198,8 +198,8 @@ pub async fn run(world: World, plan: ClusterPlan) -> ClusterSummary {
         share_groups,
         streams_groups,
         transactions,
-        done,
-        ends,
+        done: ClusterSummary::default(),
+        ends: Vec::new(),
     };
     storm.load();
     for number in 0..plan.strikes {
@@ -273,7 +273,7 @@ impl ClusterRun {
             .filter(|_| !self.failovers)
         {
             let (chance, leaders) = (self.chance.fork(), leaders.clone());
-            let rack = self.has_racks.then(|| Nodes::rack_of(self.cluster.ids()[broker]));
+            let rack = self.has_racks.then(|| rack_of(self.cluster.ids()[broker]));
             let consumer = Consumer { env: env.clone(), shared: shared.clone(), chance, leaders, broker, rack };
             env.spawn.task("consumer", Box::pin(consumer.run()));
         }

@@ -1,4 +1,4 @@
-//! The hosts of a simulated cluster with their configuration files, and what an administrator can do to them.
+//! What an administrator can do to the hosts of a simulated cluster, to their disks and to their configuration files.
 mod node_configuration;
 
 use std::collections::BTreeMap;
@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use controller::ControllerHandle;
+use env::Env;
 use env::sim::{Disk, Host, SeededRng, World};
 use metadata::Image;
-use node_config::Config;
-use storage::CompactionSettings;
+use sim_cluster::{BROKER_PORT, Cluster, DATA, fault_errors};
 use tier::simulated_store::SimulatedStore;
 
 pub use self::node_configuration::{Hardware, Volume};
@@ -20,10 +20,8 @@ use super::move_monitor::{MoveMonitor, describe_partition};
 use super::service_manager::{LaunchConfig, Service};
 use super::write_history::MARK_PREFIX;
 use super::{EventLog, Failure};
-use crate::cluster::PORT;
 use crate::cluster::faults::fail_directory;
 use crate::shape::{Controllers, Shape};
-use crate::single_broker::broker::DATA;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Layout {
@@ -64,139 +62,80 @@ pub struct Hosts {
     event_log: EventLog,
     pub layout: Layout,
     pub shape: Shape,
-    storage: storage::Settings,
     pub monitor: MoveMonitor,
     state: Arc<Mutex<HostsState>>,
 }
 
 struct HostsState {
+    cluster: Cluster,
     hosts: BTreeMap<i32, NodeHost>,
-    /// Whether the configuration files list all controllers.
-    lists_all: bool,
-    snapshot_after_bytes: u64,
-    /// The lines that all configuration files have beyond the usual ones.
-    keys: Vec<String>,
     /// A broker with outdated metadata, at which clients do not bootstrap.
     shunned: Option<i32>,
-    /// The object store, and the word with which the names of these nodes begin there.
-    store: Option<(SimulatedStore, &'static str)>,
     chance: SeededRng,
 }
 
+#[derive(Default)]
 struct NodeHost {
-    machine: Host,
     hardware: Hardware,
     service: Service,
-    /// The parsed configuration file, cached because parsing takes longer than many simulated startups.
-    config: Option<Arc<Config>>,
     /// The lines that only this node's configuration file has, in place of the usual ones with the same keys.
     own_keys: Vec<String>,
     backup: Option<Disk>,
     clock_error_ms: i64,
 }
 
-const BROKERS: [i32; 3] = [1, 2, 3];
-const SEPARATE_CONTROLLERS: [i32; 3] = [101, 102, 103];
 const FREE_BYTES: u64 = 1 << 40;
 const SLOW_SYNC: Duration = Duration::from_millis(700);
 
-impl NodeHost {
-    fn new(world: &World, node: i32) -> Self {
-        Self::on(world.host(&format!("node-{node}")))
-    }
-
-    fn beside(world: &World, node: i32, other: &Self) -> Self {
-        Self::on(world.host_beside(&format!("node-{node}"), &other.machine))
-    }
-
-    fn on(machine: Host) -> Self {
-        machine.disk().watch_marks(MARK_PREFIX);
-        let (hardware, service, own_keys) = Default::default();
-        Self { machine, hardware, service, config: None, own_keys, backup: None, clock_error_ms: 0 }
-    }
-}
-
 impl Hosts {
     pub fn new(world: &World, layout: Layout, shape: Shape, event_log: &EventLog, chance: &mut SeededRng) -> Self {
-        let mut hosts: BTreeMap<i32, NodeHost> = BTreeMap::new();
-        for node in BROKERS {
-            let host = match layout {
-                Layout::Crowded if node == 2 => NodeHost::beside(world, node, &hosts[&1]),
-                _ => NodeHost::new(world, node),
-            };
-            hosts.insert(node, host);
-        }
-        for (node, broker) in SEPARATE_CONTROLLERS.into_iter().zip(BROKERS) {
-            let host = match layout {
-                Layout::Combined | Layout::Grown => continue,
-                Layout::Separate => NodeHost::new(world, node),
-                Layout::Crowded if node == 103 => NodeHost::new(world, node),
-                Layout::Crowded => NodeHost::beside(world, node, &hosts[&1]),
-                Layout::Colocated => NodeHost::beside(world, node, &hosts[&broker]),
-            };
-            hosts.insert(node, host);
-        }
-        let state = HostsState {
-            hosts,
-            lists_all: layout != Layout::Grown,
-            snapshot_after_bytes: *chance.pick(&[4 << 10, 20 << 20]),
-            keys: Vec::new(),
-            shunned: None,
-            store: None,
-            chance: chance.fork(),
-        };
-        let storage = storage::Settings {
-            journal_file_bytes: 128 << 10,
-            journal_bytes_max: 4 << 20,
-            checkpoint_bytes: 256 << 10,
-            commit_bytes_max: 64 << 10,
-            memory_bytes_max: 8 << 20,
-            syncers: 0,
-            free_bytes_min: 1 << 20,
-            retention_check: Duration::from_secs(2),
-            compaction: CompactionSettings {
-                backoff: Duration::from_secs(3),
-                key_bytes_max: 16 << 10,
-                ..CompactionSettings::default()
-            },
-            ..storage::Settings::default()
-        };
+        fault_errors::OUTAGE.expect();
+        let cluster = node_configuration::cluster(world, layout, chance);
+        cluster.machines.values().for_each(|machine| machine.disk().watch_marks(MARK_PREFIX));
+        let hosts = cluster.machines.keys().map(|node| (*node, NodeHost::default())).collect();
+
+        let state = HostsState { cluster, hosts, shunned: None, chance: chance.fork() };
         let (monitor, state) = (MoveMonitor::new(world, event_log), Arc::new(Mutex::new(state)));
-        Self { world: world.clone(), event_log: event_log.clone(), layout, shape, storage, monitor, state }
+        Self { world: world.clone(), event_log: event_log.clone(), layout, shape, monitor, state }
     }
 
     /// Makes stopped hosts with the same nodes and configuration, at other addresses and with empty disks.
     pub fn second_cluster(&self, chance: &mut SeededRng) -> Self {
+        expect_lost_disks();
         let second = Self::new(&self.world, self.layout, self.shape, &self.event_log, chance);
         self.brokers().into_iter().for_each(|broker| second.install(broker, Hardware::default()));
-        second.state().keys.clone_from(&self.state().keys);
+        second.state().cluster.keys.clone_from(&self.state().cluster.keys);
         second.correct_files();
         second
     }
 
     /// Gives each node this object store from its next start on. The store knows node 1 as `{cluster}-1`.
     pub fn use_store(&self, store: &SimulatedStore, cluster: &'static str) {
-        self.state().store = Some((store.clone(), cluster));
+        fault_errors::FAULTY_STORE.expect();
+        let store = store.clone();
+        let with_store = move |env, node| Env { stores: Some(store.stores_for(format!("{cluster}-{node}"))), ..env };
+        self.state().cluster.wrap_env = Arc::new(with_store);
     }
 
     /// Adds a line to all configuration files, which takes effect at each node's next start.
     pub fn configure(&self, key: &str, value: impl std::fmt::Display) {
-        let mut state = self.state();
-        state.keys.push(format!("{key}={value}"));
-        state.hosts.values_mut().for_each(|host| host.config = None);
+        self.state().cluster.keys.push(format!("{key}={value}"));
     }
 
     /// Changes the configuration file of one node, which takes effect at its next start.
     pub fn configure_node(&self, node: i32, keys: Vec<String>) {
-        self.with(node, |host| (host.own_keys, host.config) = (keys, None));
+        self.with(node, |host| host.own_keys = keys);
     }
 
     /// Gives a broker this hardware. A broker that does not exist yet gets a host, and is not started.
     pub fn install(&self, broker: i32, hardware: Hardware) {
         let mut state = self.state();
-        let host = state.hosts.entry(broker).or_insert_with(|| NodeHost::new(&self.world, broker));
-        hardware.install(&host.machine);
-        (host.hardware, host.config) = (hardware, None);
+        if !state.hosts.contains_key(&broker) {
+            state.cluster.add_machine(broker);
+            state.cluster.machines[&broker].disk().watch_marks(MARK_PREFIX);
+        }
+        hardware.install(&state.cluster.machines[&broker]);
+        state.hosts.entry(broker).or_default().hardware = hardware;
     }
 
     fn state(&self) -> MutexGuard<'_, HostsState> {
@@ -208,7 +147,7 @@ impl Hosts {
     }
 
     pub fn machine(&self, node: i32) -> Host {
-        self.with(node, |host| host.machine.clone())
+        self.state().cluster.machines[&node].clone()
     }
 
     fn service(&self, node: i32) -> Service {
@@ -220,16 +159,16 @@ impl Hosts {
     }
 
     pub fn brokers(&self) -> Vec<i32> {
-        self.all().into_iter().filter(|node| !SEPARATE_CONTROLLERS.contains(node)).collect()
+        self.state().cluster.broker_ids()
     }
 
     pub fn voters(&self) -> Vec<i32> {
-        if self.layout.has_separate_controllers() { SEPARATE_CONTROLLERS } else { BROKERS }.to_vec()
+        self.state().cluster.voter_ids().collect()
     }
 
     /// The nodes that share the machine of this one, itself included.
     pub fn on_machine_of(&self, node: i32) -> Vec<i32> {
-        self.all().into_iter().filter(|other| self.machine(*other).ip() == self.machine(node).ip()).collect()
+        self.state().cluster.on_machine_of(node)
     }
 
     /// The nodes on which `ottla quorum rejoin` was run, as a log had advised, since the last call.
@@ -273,13 +212,7 @@ impl Hosts {
     }
 
     pub fn address(&self, broker: i32) -> SocketAddr {
-        self.listener(broker, PORT)
-    }
-
-    /// The address of a node's listener. Nodes of one role that may share a machine have different ports.
-    fn listener(&self, node: i32, usual_port: u16) -> SocketAddr {
-        let shift = if self.layout == Layout::Crowded { 10 * node as u16 } else { 0 };
-        SocketAddr::new(self.machine(node).ip(), usual_port + shift)
+        self.state().cluster.address(broker, BROKER_PORT)
     }
 
     pub fn disk(&self, node: i32) -> Disk {
@@ -287,7 +220,8 @@ impl Hosts {
     }
 
     pub fn start(&self, node: i32) {
-        self.with(node, |host| host.hardware.install(&host.machine));
+        let machine = self.machine(node);
+        self.with(node, |host| host.hardware.install(&machine));
         self.service(node).start(&self.world, &self.event_log, self.launch(node));
     }
 
@@ -302,17 +236,22 @@ impl Hosts {
     }
 
     pub fn launch(&self, node: i32) -> LaunchConfig {
-        let (storage, monitor) = (self.storage.clone(), self.monitor.clone());
-        let stores = self.state().store.as_ref().map(|(store, cluster)| store.stores_for(format!("{cluster}-{node}")));
-        LaunchConfig { machine: self.machine(node), config: self.config(node), storage, monitor, stores }
+        let HostsState { cluster, hosts, .. } = &mut *self.state();
+        let host = &hosts[&node];
+        let mut keys = if cluster.is_broker(node) { host.hardware.keys(node, self.shape) } else { Vec::new() };
+        keys.extend_from_slice(&host.own_keys);
+        cluster.node_keys.insert(node, keys);
+
+        LaunchConfig { node: cluster.launch(node), monitor: self.monitor.clone() }
     }
 
     /// Writes the controllers' current addresses into all configuration files, which take effect at each node's next
     /// start.
     pub fn correct_files(&self) {
-        let mut state = self.state();
-        state.lists_all = true;
-        state.hosts.values_mut().for_each(|host| host.config = None);
+        if self.layout == Layout::Grown {
+            let cluster = &mut self.state().cluster;
+            cluster.bootstrap_controllers = cluster.voter_ids().collect();
+        }
     }
 
     /// The node's disk without the unsynced writes that a power loss has happened to keep, since those may be torn.
@@ -359,6 +298,7 @@ impl Hosts {
     }
 
     pub fn replace_disk(&self, node: i32, disk: Disk) {
+        expect_lost_disks();
         let machine = self.machine(node);
         machine.kill();
         machine.replace_disk(disk);
@@ -366,6 +306,15 @@ impl Hosts {
     }
 
     pub fn break_disk(&self, node: i32, fault: DiskFault) {
+        match fault {
+            DiskFault::Frozen | DiskFault::FrozenDirectory(_) | DiskFault::Slow => fault_errors::STUCK_DISK.expect(),
+            DiskFault::Full => {
+                fault_errors::FULL_DISK.expect();
+                fault_errors::FAILED_METADATA_LOG.expect();
+            }
+            DiskFault::FailedDirectory(_) => fault_errors::FAILED_DIRECTORY.expect(),
+        }
+
         let machine = self.machine(node);
         match fault {
             DiskFault::Frozen => machine.freeze_disk(),
@@ -398,7 +347,7 @@ impl Hosts {
         for ((node, machine), disk) in nodes.iter().zip(machines).zip(disks) {
             machine.kill();
             machine.replace_disk(disk);
-            self.with(*node, |host| host.machine = machine);
+            self.state().cluster.machines.insert(*node, machine);
         }
         // Until all have moved, two nodes may seem to share a machine, and so a clock.
         for (node, error_ms) in nodes.iter().zip(errors_ms) {
@@ -451,6 +400,12 @@ impl Hosts {
         }
         text
     }
+}
+
+fn expect_lost_disks() {
+    fault_errors::LOST_LOGS.expect();
+    fault_errors::LOST_METADATA.expect();
+    fault_errors::LOST_TABLE_SOURCE.expect();
 }
 
 /// Reads `meta.properties` of the metadata log directory, whose directory id identifies a voter.

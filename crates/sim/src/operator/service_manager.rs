@@ -4,17 +4,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use controller::ControllerHandle;
-use env::sim::{Disk, Host, World};
-use env::{Env, ObjectStores};
+use env::sim::{Disk, World};
 use node::cluster_restore::{RestoreOptions, RestorePlan};
-use node::{ControllerOnlyNode, Node, STOP_MAX, StartError, Tuning, quorum_recovery};
-use node_config::Config;
+use node::{STOP_MAX, StartError, quorum_recovery};
+use sim_cluster::{Launch, RunningNode};
 use tokio::sync::{Notify, oneshot};
 
 use super::EventLog;
 use super::incident_fault_selection::StopMethod;
 use super::move_monitor::MoveMonitor;
-use crate::single_broker::broker::RESOURCES;
 
 const RESTART_BACKOFF: Duration = Duration::from_secs(3);
 /// The service manager kills a process this long after SIGTERM.
@@ -45,37 +43,29 @@ pub struct ServiceState {
     stop: Option<StopMethod>,
 }
 
-/// The host, configuration and storage settings with which a node is started.
+/// How a node is started, and the monitor that watches it.
 #[derive(Clone)]
 pub struct LaunchConfig {
-    pub machine: Host,
-    pub config: Arc<Config>,
-    pub storage: storage::Settings,
+    pub node: Launch,
     pub monitor: MoveMonitor,
-    pub stores: Option<Arc<dyn ObjectStores>>,
 }
 
 impl LaunchConfig {
     /// Runs `ottla quorum rejoin`. The node must be stopped.
     pub async fn rejoin(&self) -> Result<(), StartError> {
-        quorum_recovery::rejoin(&self.new_process(), &self.config).await.map(drop)
+        quorum_recovery::rejoin(&self.node.new_process(), &self.node.config).await.map(drop)
     }
 
     /// Runs `ottla quorum recover`. The node must be stopped.
     pub async fn recover(&self) -> Result<(), StartError> {
-        quorum_recovery::recover(&self.new_process(), &self.config, None, false).await.map(drop)
+        quorum_recovery::recover(&self.node.new_process(), &self.node.config, None, false).await.map(drop)
     }
 
     /// Runs `ottla cluster restore`. The node must be stopped.
     pub async fn restore(&self, options: RestoreOptions) -> Result<(), StartError> {
-        let env = self.new_process();
-        let plan = Box::pin(RestorePlan::make(&env, &self.config, &options)).await?;
-        Box::pin(plan.run(&env, &self.config)).await
-    }
-
-    fn new_process(&self) -> Env {
-        self.machine.kill();
-        Env { stores: self.stores.clone(), ..self.machine.boot() }
+        let env = self.node.new_process();
+        let plan = Box::pin(RestorePlan::make(&env, &self.node.config, &options)).await?;
+        Box::pin(plan.run(&env, &self.node.config)).await
     }
 }
 
@@ -107,22 +97,25 @@ impl Service {
     }
 
     async fn supervise(self, world: World, event_log: EventLog, launch: LaunchConfig) {
-        let machine = &launch.machine;
+        let machine = &launch.node.machine;
+        let node_id = launch.node.config.node_id;
         loop {
-            let (env, lines_before) = (launch.new_process(), event_log.len());
-            let (sigterm, (report, mut ended)) = (Arc::new(Notify::new()), oneshot::channel());
-            let process = Box::pin(self.clone().serve(env.clone(), launch.clone(), sigterm.clone()));
-            env.spawn.task("node", Box::pin(async move { drop(report.send(process.await)) }));
+            let lines_before = event_log.len();
+            let sigterm = Arc::new(Notify::new());
+            machine.kill();
+            let mut ended = self.clone().spawn(launch.clone(), sigterm.clone());
+
             let stop = tokio::select! { biased;
                 stop = self.until_stop_requested() => Some(stop),
                 error = &mut ended => {
                     let error = error.ok().and_then(Result::err).expect("only an error ends a node without a signal");
-                    event_log.note(&world, "a node exits by itself", &format!("node {}: {error}", launch.config.node_id));
+                    event_log.note(&world, "a node exits by itself", &format!("node {node_id}: {error}"));
+                    sim_cluster::note_exit(node_id, &error);
                     self.state().last_error = Some(error);
                     None
                 }
             };
-            launch.monitor.note_stop(launch.config.node_id);
+            launch.monitor.note_stop(node_id);
             let had_started = std::mem::take(&mut self.state().has_started);
             if stop == Some(StopMethod::Sigterm) && had_started {
                 sigterm.notify_one();
@@ -137,11 +130,11 @@ impl Service {
                 machine.power_loss();
             } else {
                 // The host stays up without the process, and refuses connections.
-                launch.new_process();
+                launch.node.new_process();
             }
             if stop.is_none() && event_log.mentions("`ottla quorum rejoin", lines_before) {
                 let outcome = launch.rejoin().await.map_or_else(|error| error.0, |()| "done".to_owned());
-                let details = format!("node {}: {outcome}", launch.config.node_id);
+                let details = format!("node {node_id}: {outcome}");
                 event_log.note(&world, "command: quorum rejoin, as a log has advised", &details);
                 self.state().has_rejoined = true;
             }
@@ -153,39 +146,44 @@ impl Service {
         self.state().is_active = false;
     }
 
-    async fn serve(self, env: Env, launch: LaunchConfig, sigterm: Arc<Notify>) -> Result<(), String> {
-        let LaunchConfig { machine, config, storage, monitor, .. } = launch;
-        if !config.cluster.is_broker {
-            let node = ControllerOnlyNode::start(env.clone(), &config, RESOURCES).await.map_err(|error| error.0)?;
-            self.has_started(node.cluster_id(), None);
-            tokio::select! { biased;
-                () = sigterm.notified() => {}
-                () = node.failed() => return Err("the metadata log has failed".to_owned()),
-            }
-            return stop_in_time(&env, node.stop()).await;
+    /// Starts a process, and returns the receiver of its exit status.
+    fn spawn(self, launch: LaunchConfig, sigterm: Arc<Notify>) -> oneshot::Receiver<Result<(), String>> {
+        let (report, ended) = oneshot::channel();
+        launch.node.clone().spawn(|started| async move {
+            let status = match started {
+                Ok(node) => self.serve(node, &launch, &sigterm).await,
+                Err(error) => Err(error.0),
+            };
+            drop(report.send(status));
+        });
+        ended
+    }
+
+    async fn serve(&self, node: RunningNode, launch: &LaunchConfig, sigterm: &Notify) -> Result<(), String> {
+        let machine = &launch.node.machine;
+        if let Some(broker) = node.as_broker() {
+            launch.monitor.watch(broker, machine.clone());
         }
-        let tuning = Tuning { storage: Some(storage), without_history: true, ..Tuning::default() };
-        let node = Node::start_tuned(env.clone(), &config, RESOURCES, tuning).await.map_err(|error| error.0)?;
-        monitor.watch(&node, machine);
-        self.has_started(&node.broker().cluster_id, Some(node.broker().controller.clone()));
+        self.has_started(node.cluster_id(), node.as_broker().map(|node| node.broker().controller.clone()));
+
         tokio::select! { biased;
             () = sigterm.notified() => {}
             reason = node.failed() => return Err(reason),
         }
-        node.leave().await;
-        stop_in_time(&env, node.stop()).await
+
+        if let Some(broker) = node.as_broker() {
+            broker.leave().await;
+        }
+        let clock = machine.env().clock;
+        tokio::select! { biased;
+            () = node.stop() => Ok(()),
+            () = clock.sleep_until(clock.now() + STOP_MAX) => Err("stopping took too long".to_owned()),
+        }
     }
 
     fn has_started(&self, cluster_id: &str, metadata: Option<ControllerHandle>) {
         let mut state = self.state();
         state.cluster_ids.push(cluster_id.to_owned());
         (state.has_started, state.metadata, state.last_error) = (true, metadata, None);
-    }
-}
-
-async fn stop_in_time(env: &Env, stop: impl Future<Output = ()>) -> Result<(), String> {
-    tokio::select! { biased;
-        () = stop => Ok(()),
-        () = env.clock.sleep_until(env.clock.now() + STOP_MAX) => Err("stopping took too long".to_owned()),
     }
 }

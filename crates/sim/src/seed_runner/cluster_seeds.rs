@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use clap::Args;
 use coordinator::Mutant;
-use env::sim::{Report, simulate};
+use env::sim::Report;
 use sim::clients::{share_groups, streams_groups, transactions};
 use sim::cluster::scenario::{self, ClusterPlan, ClusterSummary, ExtraClients};
 use sim::planted_bugs::ClusterBug;
+use sim_cluster::simulate;
 
 use crate::ShapeOption;
 use crate::seed_runner::{capture_panic_messages, caught, on_all_cores, show};

@@ -10,6 +10,7 @@ use sim::operator::balancing::{self, Scenario};
 use sim::operator::tiering::{self, MessageCounts};
 use sim::operator::{self, EventLog, Failure, Incidents};
 use sim::planted_bugs::ClusterBug;
+use sim_cluster::Teardown;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::prelude::*;
 
@@ -86,8 +87,11 @@ fn outcome(Plan { mode, seed, bug }: Plan, settings: Settings, log: bool) -> (Ev
         }
         Mode::Tiering(plan, shape) => tiering::run(world, seed, shape.of_seed(seed), plan, event_log.clone()),
     };
-    let result = match caught(|| simulate(settings, |world| -> BoxFuture<_> { run(world) })) {
-        Ok((result, report)) => result.map(|()| report),
+    let teardown = Teardown::begin();
+    let result = match caught(|| teardown.watch(|| simulate(settings, |world| -> BoxFuture<_> { run(world) }))) {
+        Ok((result, report)) => {
+            result.and(teardown.check().map_err(|why| Failure::new("teardown", why))).map(|()| report)
+        }
         Err(message) => Err(Failure::new("panic", message)),
     };
     (event_log, result)

@@ -1,16 +1,16 @@
 //! Configures and starts the broker of the single-broker simulation.
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use env::sim::Host;
-use node::{Node, Resources, Tuning};
+use node::{Resources, Tuning};
 use node_config::Config;
+use sim_cluster::{BROKER_PORT, DATA, Launch};
 use storage::Settings;
 
-use crate::cluster::{NodeIdentity, PORT, Process};
+use crate::cluster::id_of;
 use crate::planted_bugs::Bug;
+use crate::process::Process;
 
-/// The first log directory, which also has the metadata log.
-pub const DATA: &str = "/data";
 /// The second log directory, in runs that have two.
 pub const MORE: &str = "/more";
 /// The memory and file descriptor limits that the node is given.
@@ -18,13 +18,20 @@ pub const RESOURCES: Resources = Resources { memory_bytes: 256 << 20, open_files
 
 /// The parsed configuration, cached because parsing takes longer than many simulated startups.
 static CONFIG: LazyLock<Config> = LazyLock::new(|| {
-    let mut config = Config::for_tests(DATA, PORT);
+    let mut config = Config::for_tests(DATA, BROKER_PORT);
     config.offsets.topic_partitions = 2;
     for listener in &mut config.listeners {
         listener.host = None;
     }
     config
 });
+
+/// The broker with its machine, whether it is running or not.
+pub struct Broker {
+    pub machine: Host,
+    /// The broker's current process, or its last one.
+    pub process: Process,
+}
 
 #[derive(Clone)]
 pub struct BrokerSetup {
@@ -36,37 +43,18 @@ pub struct BrokerSetup {
 }
 
 impl BrokerSetup {
-    pub fn start(&self, machine: &Host, seat: &NodeIdentity) -> Process {
-        let process = Process::default();
-        let (env, machine, setup, ours) = (machine.env(), machine.clone(), self.clone(), process.clone());
-        let id = seat.id;
-        env.clone().spawn.task(
-            "node",
-            Box::pin(async move {
-                let mut config = CONFIG.clone();
-                config.node_id = id.0;
-                config.log_dirs = setup.log_dirs.iter().map(Into::into).collect();
-                for advertised in &mut config.advertised {
-                    advertised.host = Some(machine.ip().to_string());
-                }
-                let node = match Node::start_tuned(env, &config, RESOURCES, setup.tuning()).await {
-                    Ok(node) => node,
-                    // The power failed during startup. The simulator takes the host down as soon as this task yields.
-                    Err(_) if machine.disk().is_off() => return,
-                    Err(error) if setup.may_be_refused => {
-                        tracing::debug!(%error, "the broker refuses to start, which is allowed here");
-                        ours.set_started(false);
-                        return;
-                    }
-                    Err(error) => panic!("the broker does not start: {error}"),
-                };
-                ours.set_started(true);
-                ours.is_to_stop().await;
-                node.stop().await;
-                ours.has_stopped();
-            }),
-        );
-        process
+    pub fn start(&self, machine: &Host) -> Process {
+        let mut config = CONFIG.clone();
+        config.node_id = id_of(0).0;
+        config.log_dirs = self.log_dirs.iter().map(Into::into).collect();
+        for advertised in &mut config.advertised {
+            advertised.host = Some(machine.ip().to_string());
+        }
+
+        let setup = self.clone();
+        let tuning = Arc::new(move || setup.tuning());
+        let launch = Launch { resources: RESOURCES, tuning, ..Launch::new(machine, &config) };
+        Process::spawn(&launch, self.may_be_refused, |_| {})
     }
 
     fn tuning(&self) -> Tuning {

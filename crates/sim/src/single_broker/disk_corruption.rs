@@ -11,6 +11,7 @@ use env::Disk as _;
 use env::sim::disk::SECTOR;
 use env::sim::{Disk, Host};
 use protocol::{ErrorCode, Uuid};
+use sim_cluster::{BROKER_PORT, fault_errors};
 use storage::RareStateCounts;
 use storage::offline_inspection::{self, Finding, Remedy};
 
@@ -18,8 +19,8 @@ use super::log_dir_failures::partitions_of;
 use super::{CheckerCopy, SingleBrokerRun, connect};
 use crate::clients::connection::{BrokerConnection, ConnectionError};
 use crate::clients::consumer::{CheckerAccess, EARLIEST, fetch, list_offset, show};
-use crate::cluster::{PORT, Process};
 use crate::invariant_checks::record_invariants::Deletion;
+use crate::process::Process;
 use crate::single_broker::broker::BrokerSetup;
 
 /// Path fragments that select the file to corrupt. Segments and the journal are listed more often, as they fill most of
@@ -39,8 +40,10 @@ impl SingleBrokerRun {
         let mut setup = BrokerSetup { may_be_refused: true, ..self.setup.clone() };
         // This corruption is intended, so keep the rare states that its recovery reaches out of the run's counts.
         setup.settings.reached = RareStateCounts::default();
-        let process = setup.start(&machine, &self.broker.seat);
+        let process = setup.start(&machine);
         assert!(process.starts().await, "the broker does not start on an intact disk");
+        fault_errors::CORRUPTION.expect();
+        fault_errors::LOST_LOGS.expect();
         let is_misdirected = self.chance.happens(MISDIRECTED_PROBABILITY);
         let mut struck = if is_misdirected { self.misdirect(&machine.disk()) } else { None };
         self.stop(&process).await;
@@ -55,11 +58,11 @@ impl SingleBrokerRun {
         self.world.note(&struck);
         self.summary.corrupted += 1;
         machine.boot();
-        let process = setup.start(&machine, &self.broker.seat);
+        let process = setup.start(&machine);
         if process.starts().await {
             if !struck.contains(MAY_REFUSE) {
                 for directory in self.setup.log_dirs {
-                    let address = SocketAddr::new(machine.ip(), PORT);
+                    let address = SocketAddr::new(machine.ip(), BROKER_PORT);
                     let there = partitions_of(&self.world.env(), address, directory).await;
                     assert!(there.is_ok(), "{directory} is offline for {struck}");
                 }
@@ -167,7 +170,7 @@ impl SingleBrokerRun {
             there.flat_map(|(id, topic)| (0..topic.partitions.len()).map(move |index| (*id, index))).collect()
         };
         let copy = CheckerCopy::new(&self.world, checker, now);
-        let address = SocketAddr::new(machine.ip(), PORT);
+        let address = SocketAddr::new(machine.ip(), BROKER_PORT);
         let mut wire = connect(&self.world.env(), address).await.expect("a broker that serves");
         let mut is_all_there = true;
         for place in partitions {

@@ -266,7 +266,7 @@ impl SingleBrokerRun {
     }
 
     pub(super) fn start(&mut self) {
-        self.broker.process = self.setup.start(&self.broker.machine, &self.broker.seat);
+        self.broker.process = self.setup.start(&self.broker.machine);
         self.shared.checker().broker_history.booted(0, self.broker.machine.disk());
     }
 
@@ -277,7 +277,7 @@ impl SingleBrokerRun {
         let fault = disk::Fault::input_output(Call::Read).on_path(part);
         self.broker.machine.disk().inject(fault.after(self.chance.in_range(0..6)));
         let setup = BrokerSetup { may_be_refused: true, ..self.setup.clone() };
-        self.broker.process = setup.start(&self.broker.machine, &self.broker.seat);
+        self.broker.process = setup.start(&self.broker.machine);
         self.shared.checker().broker_history.booted(0, self.broker.machine.disk());
         let starts = self.broker.process.starts().await;
         if starts && !self.is_directory_offline().await {

@@ -9,12 +9,13 @@ use std::time::Duration;
 use env::sim::disk::{self, Call};
 use env::{Disk as _, Env};
 use protocol::{ErrorCode, Uuid};
+use sim_cluster::DATA;
 
 use super::{SingleBrokerRun, connect};
 use crate::clients::admin::{ADMIN_ACTIONS, AdminAction};
 use crate::clients::consumer::{Extent, LATEST, list_offset, verify};
 use crate::clients::log_dirs;
-use crate::single_broker::broker::{DATA, MORE};
+use crate::single_broker::broker::MORE;
 
 const MORE_PART: &str = "/more/";
 /// The path to which a log directory is renamed to make it disappear.

@@ -6,12 +6,13 @@ use protocol::ErrorCode;
 use protocol::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
+use sim_cluster::DATA;
 
 use super::faults::Fault;
 use super::{SingleBrokerRun, connect};
 use crate::clients::log_dirs::{self, LogDirContent};
 use crate::invariant_checks::record_invariants::Deletion;
-use crate::single_broker::broker::{DATA, MORE};
+use crate::single_broker::broker::MORE;
 
 const ALTER_REPLICA_LOG_DIRS_VERSION: i16 = 2;
 /// The maximum number of moves that are requested before one fault.

@@ -48,7 +48,7 @@ impl ClusterRun {
         };
         let brokers = self.targets.iter().copied().filter(|broker| !self.voters.contains(broker));
         AcceptedConnections {
-            active_controller: self.cluster.nodes.active_controller().map_or(0, count),
+            active_controller: self.cluster.nodes.active_controller(&self.voters).map_or(0, count),
             broker_max: brokers.map(count).max().unwrap_or(0),
         }
     }

@@ -126,7 +126,9 @@ impl ClusterRun {
                 self.cluster.kill(all.iter().copied());
                 self.boots_later(all);
             }
-            ClusterFault::KillOfController if let Some(controller) = self.cluster.nodes.active_controller() => {
+            ClusterFault::KillOfController
+                if let Some(controller) = self.cluster.nodes.active_controller(&self.voters) =>
+            {
                 one = controller;
                 self.cluster.kill([one]);
                 self.boots_later([one]);

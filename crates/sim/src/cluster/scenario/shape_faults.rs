@@ -6,6 +6,7 @@ use protocol::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
 use record::BrokerId;
+use sim_cluster::fault_errors;
 
 use super::ClusterRun;
 use super::random_faults::{ClusterFault, FaultEnd};
@@ -24,7 +25,7 @@ const INCREMENTAL_ALTER_CONFIGS_VERSION: i16 = 1;
 impl ClusterRun {
     pub(super) fn shape_fault(&mut self) -> Option<ClusterFault> {
         use ClusterFault::{ConfigChange, DirectoryFailure, DirectoryMove, DirectoryStall};
-        let shape = self.cluster.nodes.shape();
+        let shape = self.shape;
         if shape.is_plain() || self.is_large() || !self.chance.happens(SHARE) {
             return None;
         }
@@ -35,8 +36,7 @@ impl ClusterRun {
     /// Returns whether the fault was possible.
     pub(super) async fn strike_shape(&mut self, fault: ClusterFault, node: BrokerId) -> bool {
         let Some(place) = self.cluster.place_of(node).filter(|_| self.cluster.is_serving(node)) else { return false };
-        let (env, address, log_dirs) =
-            (self.env(), self.cluster.shared.addresses[place], self.cluster.nodes.shape().log_dirs());
+        let (env, address, log_dirs) = (self.env(), self.cluster.shared.addresses[place], self.shape.log_dirs());
         let timeout = self.cluster.world.sleep(REQUEST_TIMEOUT);
         match fault {
             // The first directory has the metadata log, without which a broker stops.
@@ -45,6 +45,7 @@ impl ClusterRun {
                 self.ends_later(FaultEnd::RepairDirectories(node));
             }
             ClusterFault::DirectoryStall => {
+                fault_errors::STUCK_DISK.expect();
                 self.cluster.machine(node).freeze_directory(log_dirs[self.chance.index(log_dirs.len())]);
                 self.ends_later(FaultEnd::Thaw(node));
             }
@@ -98,7 +99,7 @@ impl ClusterRun {
     /// Waits until no broker copies a replica between its log directories any more.
     pub(super) async fn until_directory_moves_end(&mut self) {
         let (began, env) = (self.now(), self.env());
-        for address in self.cluster.shared.addresses.iter().filter(|_| self.cluster.nodes.shape().log_dir_count > 1) {
+        for address in self.cluster.shared.addresses.iter().filter(|_| self.shape.log_dir_count > 1) {
             while let Err(why) = log_dirs::at_rest(&env, *address).await {
                 self.wait(began, &format!("the broker at {address} {why}")).await;
             }

@@ -1,13 +1,15 @@
-//! The hardware and the configuration file of each simulated node.
+//! The machines, the hardware and the settings of the nodes that an operator runs.
 use std::sync::Arc;
+use std::time::Duration;
 
-use env::sim::Host;
-use node_config::{Config, Profile, Sources};
+use env::sim::{Host, SeededRng, World};
+use node::Tuning;
+use sim_cluster::{Cluster, DATA, fault_errors};
+use storage::CompactionSettings;
 
-use super::{Hosts, Layout};
-use crate::cluster::PORT;
-use crate::shape::override_keys;
-use crate::single_broker::broker::DATA;
+use super::Layout;
+use crate::shape::Shape;
+use crate::single_broker::broker::RESOURCES;
 
 /// The machine of a broker. By default it has no limits, and the rack and log directories of the cluster's shape.
 #[derive(Clone, Debug, Default)]
@@ -28,26 +30,25 @@ pub struct Volume {
     pub foreign_bytes: u64,
 }
 
-const CONTROLLER_PORT: u16 = 9093;
-
-/// The configuration of all nodes. No seed lasts a day, so only a wrong clock can make anything expire.
-const KEYS: [&str; 17] = [
-    "controller.listener.names=CONTROLLER",
+const FIRST_SEPARATE_CONTROLLER: i32 = 101;
+const KEYS: &[&str] = &[
     "default.replication.factor=3",
     "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
-    "log.cleaner.delete.retention.ms=86400000",
-    "log.retention.hours=24",
     "min.insync.replicas=2",
-    "offsets.retention.check.interval.ms=2000",
-    "offsets.retention.minutes=1440",
     "offsets.topic.num.partitions=1",
     "offsets.topic.replication.factor=3",
-    "ottla.http.listener=",
-    "transaction.abort.timed.out.transaction.cleanup.interval.ms=2000",
-    "transaction.remove.expired.transaction.cleanup.interval.ms=2000",
     "transaction.state.log.min.isr=2",
     "transaction.state.log.num.partitions=1",
     "transaction.state.log.replication.factor=3",
+];
+/// No seed with these timers lasts a day, so only a wrong clock can make anything expire.
+const TIMERS: [&str; 7] = [
+    "log.cleaner.delete.retention.ms=86400000",
+    "log.retention.hours=24",
+    "offsets.retention.check.interval.ms=2000",
+    "offsets.retention.minutes=1440",
+    "transaction.abort.timed.out.transaction.cleanup.interval.ms=2000",
+    "transaction.remove.expired.transaction.cleanup.interval.ms=2000",
     "transactional.id.expiration.ms=86400000",
 ];
 
@@ -57,63 +58,69 @@ impl Hardware {
         machine.limit_disk(self.disk_bytes_per_second);
         machine.limit_network(self.network_bytes_per_second);
         for volume in &self.volumes {
+            fault_errors::FULL_DISK.expect();
             machine.disk().mount(volume.path, volume.total_bytes, volume.foreign_bytes);
         }
     }
 
-    fn keys(&self, log_dirs: &[&str]) -> Vec<String> {
+    pub(super) fn keys(&self, broker: i32, shape: Shape) -> Vec<String> {
         let paths: Vec<&str> = self.volumes.iter().map(|volume| volume.path).collect();
         let mut keys = match paths.is_empty() {
-            true => vec![format!("log.dirs={}", log_dirs.join(","))],
+            true => vec![format!("log.dirs={}", shape.log_dirs().join(","))],
             false => vec![format!("log.dirs={}", paths.join(",")), format!("metadata.log.dir={DATA}")],
         };
         keys.extend(self.rack.iter().map(|rack| format!("broker.rack={rack}")));
+        // A shape has two racks, so that some brokers share one.
+        keys.extend(shape.has_racks.then(|| format!("broker.rack=rack-{}", broker % 2)));
         keys
     }
 }
 
-impl Hosts {
-    pub(super) fn config(&self, node: i32) -> Arc<Config> {
-        if let Some(config) = self.with(node, |host| host.config.clone()) {
-            return config;
+/// Makes the machines of a layout. Only `base_keys` and `tuning` have timers and limits that differ from the defaults.
+pub(super) fn cluster(world: &World, layout: Layout, chance: &mut SeededRng) -> Cluster {
+    let mut cluster = Cluster::new(world, 1, 3);
+    cluster.first_separate_controller = layout.has_separate_controllers().then_some(FIRST_SEPARATE_CONTROLLER);
+    cluster.has_distinct_ports = layout == Layout::Crowded;
+    for node in (2..=3).chain(cluster.voter_ids()) {
+        match (layout, node) {
+            (Layout::Crowded, 2 | 101 | 102) => cluster.add_beside(node, 1),
+            (Layout::Colocated, FIRST_SEPARATE_CONTROLLER..) => {
+                cluster.add_beside(node, node - FIRST_SEPARATE_CONTROLLER + 1)
+            }
+            _ => cluster.add_machine(node),
         }
-        let at = |node: i32, port: u16| self.listener(node, port);
-        let broker = self.brokers().contains(&node).then(|| ("broker", format!("PLAINTEXT://{}", at(node, PORT))));
-        let is_voter = self.voters().contains(&node);
-        let controller = is_voter.then(|| ("controller", format!("CONTROLLER://{}", at(node, CONTROLLER_PORT))));
-        let (roles, listeners): (Vec<&str>, Vec<String>) = broker.into_iter().chain(controller).unzip();
-        let mut keys: Vec<String> = KEYS.map(str::to_owned).into();
-        keys.extend([
-            format!("node.id={node}"),
-            format!("process.roles={}", roles.join(",")),
-            format!("listeners={}", listeners.join(",")),
-            format!("metadata.log.max.record.bytes.between.snapshots={}", self.state().snapshot_after_bytes),
-        ]);
-        let is_broker = roles.contains(&"broker");
-        let log_dirs = if is_broker { self.shape.log_dirs() } else { &[DATA] };
-        keys.extend(self.with(node, |host| host.hardware.keys(log_dirs)));
-        // Two racks, so that some brokers share one.
-        keys.extend((is_broker && self.shape.has_racks).then(|| format!("broker.rack=rack-{}", node % 2)));
-        keys.extend(self.state().keys.iter().cloned());
-        override_keys(&mut keys, self.with(node, |host| host.own_keys.clone()));
-        let listed = if self.state().lists_all { self.voters() } else { vec![1] };
-        let list = |entry: &dyn Fn(i32) -> String| listed.iter().map(|id| entry(*id)).collect::<Vec<_>>().join(",");
-        if self.layout == Layout::Grown {
-            let servers = list(&|id| at(id, CONTROLLER_PORT).to_string());
-            keys.push(format!("controller.quorum.bootstrap.servers={servers}"));
-            keys.push("controller.quorum.auto.join.enable=true".to_owned());
-        } else {
-            keys.push(format!("controller.quorum.voters={}", list(&|id| format!("{id}@{}", at(id, CONTROLLER_PORT)))));
-        }
-        let sources = Sources {
-            profile: Profile::Server,
-            file: None,
-            variables: &[],
-            overrides: &keys,
-            strict: false,
-            ephemeral: false,
-        };
-        let config = Arc::new(Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}")));
-        self.with(node, |host| host.config.insert(config).clone())
     }
+
+    cluster.add_keys(KEYS);
+    if layout == Layout::Grown {
+        cluster.bootstrap_controllers = vec![1];
+        cluster.add_keys(&["controller.quorum.auto.join.enable=true"]);
+    }
+
+    let snapshot_after_bytes = *chance.pick(&[4 << 10, 20 << 20]);
+    cluster.base_keys = TIMERS.map(str::to_owned).into();
+    cluster.base_keys.push(format!("metadata.log.max.record.bytes.between.snapshots={snapshot_after_bytes}"));
+    cluster.resources = RESOURCES;
+    cluster.tuning = Arc::new(tuning);
+    cluster
+}
+
+fn tuning() -> Tuning {
+    let storage = storage::Settings {
+        journal_file_bytes: 128 << 10,
+        journal_bytes_max: 4 << 20,
+        checkpoint_bytes: 256 << 10,
+        commit_bytes_max: 64 << 10,
+        memory_bytes_max: 8 << 20,
+        syncers: 0,
+        free_bytes_min: 1 << 20,
+        retention_check: Duration::from_secs(2),
+        compaction: CompactionSettings {
+            backoff: Duration::from_secs(3),
+            key_bytes_max: 16 << 10,
+            ..CompactionSettings::default()
+        },
+        ..storage::Settings::default()
+    };
+    Tuning { storage: Some(storage), without_history: true, ..Tuning::default() }
 }
