@@ -17,6 +17,8 @@ use tracing::subscriber::Interest;
 use tracing::{Dispatch, Event, Level, Metadata, Subscriber, dispatcher, span};
 
 const FINDINGS_MAX: usize = 20;
+/// A step in which the power fails runs to its end. A real node would no longer log the error of that disk call.
+const POWER_IS_OFF: &str = "the power of the simulated disk is off";
 
 /// Whether any run of this process has had a secret. Until then the levels below ERROR stay off, and cost nothing.
 static HAS_SECRETS: AtomicBool = AtomicBool::new(false);
@@ -106,7 +108,7 @@ impl Teardown {
             std::mem::forget(Dispatch::new(LogReader { state: Arc::default(), outer: Dispatch::none() }));
         });
 
-        let state = Arc::<Mutex<State>>::default();
+        let state = Arc::new(Mutex::new(State { expected_errors: [POWER_IS_OFF].into(), ..State::default() }));
         let reader = LogReader { state: state.clone(), outer: dispatcher::get_default(Dispatch::clone) };
         Self { state, log: Dispatch::new(reader) }
     }
