@@ -1,9 +1,8 @@
 //! Tests the restore of a single node from a bucket in a directory. Another `log.dirs` stands for a new disk.
 use std::time::Duration;
 
-use node::Node;
 use node::cluster_restore::{RestoreOptions, RestorePlan};
-use node_config::{Config, Profile, Sources};
+use node_config::{Config, Profile};
 use protocol::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
 use protocol::end_txn_request::EndTxnRequest;
 use protocol::find_coordinator_request::FindCoordinatorRequest;
@@ -12,6 +11,7 @@ use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPa
 use protocol::offset_fetch_request::OffsetFetchRequest;
 use protocol::{Message, Request};
 use record::{BatchBuilder, Compression, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use sim_cluster::RunningNode;
 
 use crate::broker_host::{BrokerHost, scenario};
 use crate::test_client::TestConnection;
@@ -34,19 +34,17 @@ fn config(directory: &str, more: &[&str]) -> Config {
     ];
     let mut overrides: Vec<String> = keys.iter().chain(more).map(|key| (*key).to_owned()).collect();
     overrides.push(format!("log.dirs={directory}"));
-    let (profile, overrides) = (Profile::Dev, &overrides[..]);
-    let sources = Sources { profile, file: None, variables: &[], overrides, strict: true, ephemeral: false };
-    Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"))
+    sim_cluster::load_config(Profile::Dev, &overrides)
 }
 
-async fn start(home: &BrokerHost, directory: &str) -> (Node, TestConnection) {
+async fn start(home: &BrokerHost, directory: &str) -> (RunningNode, TestConnection) {
     let node = Box::pin(home.start_with(&config(directory, &[]))).await.expect("it starts");
     home.sleep(Duration::from_secs(15)).await;
     (node, home.connect().await)
 }
 
 /// Lets the node upload everything, and then kills it.
-async fn lose(home: &BrokerHost, node: Node) {
+async fn lose(home: &BrokerHost, node: RunningNode) {
     home.sleep(Duration::from_secs(90)).await;
     home.killed(node).await;
     home.machine.boot();
@@ -178,6 +176,7 @@ fn a_transaction_whose_marker_is_lost_ends_as_it_had() {
 #[test]
 fn a_drill_leaves_the_bucket_alone_and_bad_input_is_refused() {
     scenario(|home| async move {
+        sim_cluster::expect_errors(&["does not own the bucket"]);
         let (new, default) = (config("/new", &[]), RestoreOptions::default);
         let refused = restore(&home, &new, default()).await.map(drop).unwrap_err();
         assert!(refused.contains("The directory /bucket does not exist"), "{refused}");

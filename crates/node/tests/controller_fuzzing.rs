@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use broker_services::required_acl_permissions::{OF_CONTROLLERS, UNFORWARDED};
-use node_config::{Config, Profile, Sources};
+use node_config::{Config, Profile};
 use protocol::api_versions_request::ApiVersionsRequest;
 use protocol::{ApiKey, MessageKind};
 
@@ -50,15 +50,7 @@ fn config(home: &BrokerHost) -> Config {
         "log.dirs=/data".to_owned(),
         "ottla.http.listener=".to_owned(),
     ];
-    let sources = Sources {
-        profile: Profile::Server,
-        file: None,
-        variables: &[],
-        overrides: &overrides,
-        strict: true,
-        ephemeral: false,
-    };
-    Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"))
+    sim_cluster::load_config(Profile::Server, &overrides)
 }
 
 async fn connect(home: &BrokerHost) -> TestConnection {
@@ -92,6 +84,7 @@ fn frame(api: ApiKey, version: i16, body: &[u8]) -> Vec<u8> {
 #[test]
 fn a_controller_survives_any_request() {
     broker_host::scenario(|home| async move {
+        sim_cluster::expect_errors(&["another process has this node's id"]);
         let node = home.start_with(&config(&home)).await.expect("the node starts");
         let mut apis: Vec<ApiKey> = OF_CONTROLLERS.iter().chain(UNFORWARDED).map(|right| right.api).collect();
         apis.dedup();

@@ -20,6 +20,7 @@ const SERVED_MAX: Duration = Duration::from_secs(15);
 #[test]
 fn groups_are_served_once_their_log_can_be_read_again() {
     broker_host::scenario(|home| async move {
+        sim_cluster::expect_errors(&["the groups of this partition cannot be loaded"]);
         let config = Config::for_tests_at("/data", "0.0.0.0", 9092);
         let node = home.start_with(&config).await.expect("the node starts");
         let mut wire = home.connect().await;

@@ -5,13 +5,13 @@
 use std::time::Duration;
 
 use env::sim::disk::{Call, Fault};
-use node::Node;
 use node_config::Config;
 use protocol::ErrorCode;
 use protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
 use protocol::produce_request::ProduceRequest;
 use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use sim_cluster::RunningNode;
 
 use crate::broker_host::{BrokerHost, scenario};
 use crate::test_client::TestConnection;
@@ -24,12 +24,12 @@ const SETTLED: Duration = Duration::from_secs(5);
 const ACKS_ALL: i16 = -1;
 
 impl BrokerHost {
-    async fn start_node(&self) -> Node {
+    async fn start_node(&self) -> RunningNode {
         self.start_with(&Config::for_tests_at("/data", "0.0.0.0", 9092)).await.expect("it starts")
     }
 
     /// Starts a broker, and creates one topic with `durability=flush` and one with `durability=relaxed`.
-    async fn start_with_topics(&self) -> (Node, TestConnection) {
+    async fn start_with_topics(&self) -> (RunningNode, TestConnection) {
         let node = self.start_node().await;
         let mut wire = self.connect().await;
         for name in [FLUSH, RELAXED] {
@@ -38,7 +38,7 @@ impl BrokerHost {
         (node, wire)
     }
 
-    async fn again(&self) -> (Node, TestConnection) {
+    async fn again(&self) -> (RunningNode, TestConnection) {
         let node = self.start_node().await;
         (node, self.connect().await)
     }
@@ -189,7 +189,7 @@ fn an_idempotent_producer_s_repeated_batch_is_in_the_log_once_also_after_a_power
 }
 
 /// Returns the node's only log directory.
-fn directory(node: &Node) -> &storage::LogDir {
+fn directory(node: &RunningNode) -> &storage::LogDir {
     node.directories().opened().next().expect("it was opened")
 }
 
@@ -205,6 +205,7 @@ fn segment(home: &BrokerHost, topic: &str) -> String {
 #[test]
 fn bit_rot_is_never_served_and_everything_around_it_is() {
     scenario(|home| async move {
+        sim_cluster::expect_errors(&["records on the disk are damaged"]);
         let (node, mut wire) = home.start_with_topics().await;
         produce_all(&mut wire, FLUSH, 0..20).await;
         home.settle().await;
@@ -234,6 +235,7 @@ fn bit_rot_is_never_served_and_everything_around_it_is() {
 #[test]
 fn a_write_that_landed_in_another_file_is_missed_here_and_known_there_and_never_served() {
     scenario(|home| async move {
+        sim_cluster::expect_errors(&["records on the disk are damaged"]);
         let (node, mut wire) = home.start_with_topics().await;
         let value = |topic: &str, number: i64| format!("{topic} {number} {}", "x".repeat(1000));
         for number in 0..20 {
@@ -308,6 +310,8 @@ fn a_sync_that_fails_also_for_want_of_space_takes_the_directory_offline_and_ackn
 
 fn a_sync_fails(fault: Fault) {
     scenario(|home| async move {
+        sim_cluster::expect_errors(&["the log directory goes offline"]);
+        sim_cluster::expect_exits(&["every log directory has failed"]);
         let (node, mut wire) = home.start_with_topics().await;
         produce_all(&mut wire, FLUSH, 0..5).await;
         home.machine.disk().inject(fault);

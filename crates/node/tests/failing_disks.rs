@@ -7,16 +7,14 @@ use std::time::Duration;
 
 use env::sim::disk::{Call, Fault};
 use env::sim::{Host, Settings, World};
-use node::{Node, Resources};
-use node_config::{Config, Profile, Sources};
 use protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
 use record::BrokerId;
+use sim_cluster::{BROKER_PORT, Cluster};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::test_client::TestConnection;
 use crate::test_client::records::{batch_of, produce_request};
 
-const RESOURCES: Resources = Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
 const TOPIC: &str = "letters";
 const ABOUT_THREE_SECONDS: Duration = Duration::from_millis(3200);
 
@@ -24,71 +22,48 @@ fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// The cluster under test. Node `i` is at index `i` of `machines` and of `nodes`.
-struct Cluster {
+struct Scenario {
     world: World,
     client: Host,
-    machines: Vec<Host>,
-    nodes: Vec<Node>,
-    /// The index of the node into which the fault is injected.
-    victim: usize,
+    nodes: Cluster,
+    /// The node into which the fault is injected.
+    victim: i32,
     /// The values that were acknowledged, by partition.
     written: Vec<Vec<String>>,
 }
 
 /// Runs `test` twice: once with the fault on the active controller, and once with it on another node.
-fn with_cluster<F: Future<Output = ()> + Send + 'static>(keys: &'static [&'static str], test: fn(Cluster) -> F) {
+fn with_cluster<F: Future<Output = ()> + Send + 'static>(keys: &'static [&'static str], test: fn(Scenario) -> F) {
     for after_controller in [0, 1] {
-        env::sim::simulate(Settings::seed(22), |world: World| async move {
-            test(Box::pin(Cluster::start(world, keys, after_controller)).await).await;
+        sim_cluster::simulate(Settings::seed(22), |world: World| async move {
+            test(Box::pin(Scenario::start(world, keys, after_controller)).await).await;
         });
     }
 }
 
-impl Cluster {
-    async fn start(world: World, keys: &[&str], after_controller: usize) -> Cluster {
-        let machines: Vec<Host> = (0..3).map(|id| world.host(&format!("node-{id}"))).collect();
-        let voters: Vec<String> = (0..3).map(|id| format!("{id}@{}:9093", machines[id].ip())).collect();
-        let start = async |id: usize| {
-            let ip = machines[id].ip();
-            let own = [
-                format!("node.id={id}"),
-                format!("listeners=PLAINTEXT://{ip}:9092,CONTROLLER://{ip}:9093"),
-                format!("controller.quorum.voters={}", voters.join(",")),
-            ];
-            let common = [
-                "process.roles=broker,controller",
-                "controller.listener.names=CONTROLLER",
-                "log.dirs=/data",
-                "min.insync.replicas=2",
-                "ottla.http.listener=",
-            ];
-            let overrides: Vec<String> = common.iter().chain(keys).map(|key| (*key).to_owned()).chain(own).collect();
-            let sources = Sources {
-                profile: Profile::Dev,
-                file: None,
-                variables: &[],
-                overrides: &overrides,
-                strict: true,
-                ephemeral: false,
-            };
-            let config = Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"));
-            Node::start(machines[id].env(), &config, RESOURCES).await.expect("it starts")
-        };
-        let nodes: Vec<Node> = <[Node; 3]>::from(tokio::join!(biased; start(0), start(1), start(2))).into();
-        let controller = nodes[0].broker().quorum.role().leader_id.expect("a controller has unfenced the brokers");
-        let victim = (controller.0 as usize + after_controller) % 3;
-        Cluster { client: world.host("client"), world, machines, nodes, victim, written: Vec::new() }
+impl Scenario {
+    async fn start(world: World, keys: &[&str], after_controller: i32) -> Self {
+        let mut nodes = Cluster::new(&world, 3, 3);
+        nodes.add_keys(&["min.insync.replicas=2"]);
+        nodes.add_keys(keys);
+        nodes.start(1..=3).await.expect("the nodes start");
+
+        let controller = nodes.running[&1].broker().quorum.role().leader_id.expect("the brokers are unfenced");
+        let victim = (controller.0 - 1 + after_controller) % 3 + 1;
+        Self { client: world.host("client"), world, nodes, victim, written: Vec::new() }
     }
 
-    /// The index of the node that comes `places` after the faulty one, wrapping around.
-    fn node(&self, places: usize) -> usize {
-        (self.victim + places) % 3
+    /// The node that comes `places` after the faulty one, wrapping around.
+    fn node(&self, places: i32) -> i32 {
+        (self.victim - 1 + places) % 3 + 1
     }
 
-    async fn connect(&self, node: usize) -> TestConnection {
-        let address = SocketAddr::new(self.machines[node].ip(), 9092);
-        TestConnection::new(self.client.env().net.connect(address).await.expect("it listens"))
+    fn faulty_machine(&self) -> &Host {
+        &self.nodes.machines[&self.victim]
+    }
+
+    async fn connect(&self, node: i32) -> TestConnection {
+        TestConnection::open(&self.client, self.nodes.address(node, BROKER_PORT)).await
     }
 
     async fn create(&self, topic: CreatableTopic) {
@@ -99,10 +74,10 @@ impl Cluster {
     }
 
     /// Creates the topic with one partition for each of `leaders`, which are positions relative to the faulty node.
-    async fn create_led_by(&mut self, leaders: &[usize]) {
-        let assignment = |(index, leader): (usize, &usize)| CreatableReplicaAssignment {
+    async fn create_led_by(&mut self, leaders: &[i32]) {
+        let assignment = |(index, leader): (usize, &i32)| CreatableReplicaAssignment {
             partition_index: index as i32,
-            broker_ids: (0..3).map(|replica| self.node(leader + replica) as i32).collect(),
+            broker_ids: (0..3).map(|replica| self.node(leader + replica)).collect(),
             ..Default::default()
         };
         let assignments = leaders.iter().enumerate().map(assignment).collect();
@@ -121,14 +96,14 @@ impl Cluster {
 
     /// The partitions of a topic, from the metadata of a healthy node.
     fn partitions(&self, topic: &str) -> Vec<metadata::Partition> {
-        let image = self.nodes[self.node(1)].broker().image();
+        let image = self.nodes.running[&self.node(1)].broker().image();
         let topic = image.topics.by_name(topic).expect("it was created");
         topic.partitions.iter().map(|(_, partition)| (**partition).clone()).collect()
     }
 
     /// The number of ISRs that contain the faulty node. It can lead only those partitions.
     fn isrs_with_victim(&self) -> usize {
-        let victim = BrokerId(self.victim as i32);
+        let victim = BrokerId(self.victim);
         self.partitions(TOPIC).iter().filter(|partition| partition.isr.contains(&victim)).count()
     }
 
@@ -141,7 +116,7 @@ impl Cluster {
                 let value = self.written[index].len().to_string();
                 let request = produce_request(TOPIC, index as i32, batch_of(&value));
                 loop {
-                    let leader = self.partitions(TOPIC)[index].leader.expect("a leader").0 as usize;
+                    let leader = self.partitions(TOPIC)[index].leader.expect("a leader").0;
                     if self.connect(leader).await.produce(&request).await.is_ok() {
                         break;
                     }
@@ -157,8 +132,8 @@ impl Cluster {
     }
 
     /// Delays each disk write and fsync of a node by up to 400 ms, for the duration `span`.
-    fn slow_down(&self, node: usize, span: Duration) {
-        let (world, machine, until) = (self.world.clone(), self.machines[node].clone(), self.world.now() + span);
+    fn slow_down(&self, node: i32, span: Duration) {
+        let (world, machine, until) = (self.world.clone(), self.nodes.machines[&node].clone(), self.world.now() + span);
         let stall = async move {
             while world.now() < until {
                 machine.stall_disk(Duration::from_millis(400));
@@ -174,7 +149,7 @@ impl Cluster {
         assert!(slowest < seconds(1), "a round has taken {slowest:?} during the return");
         assert_eq!(self.isrs_with_victim(), self.written.len());
         for (index, partition) in self.partitions(TOPIC).iter().enumerate() {
-            let mut wire = self.connect(partition.leader.expect("a leader").0 as usize).await;
+            let mut wire = self.connect(partition.leader.expect("a leader").0).await;
             let mut values: Vec<String> = Vec::new();
             while let read = wire.fetch(TOPIC, index as i32, values.len() as i64).await.expect("records")
                 && !read.is_empty()
@@ -188,21 +163,28 @@ impl Cluster {
 
     /// Makes the next `times` reads of the faulty node's log fail, and lets a consumer run into that once.
     async fn fail_reads(&self, times: u64) -> Arc<Path> {
+        sim_cluster::expect_errors(&["records cannot be read", "a segment cannot be read"]);
         let directory = self.log_directory();
         let fault = Fault::input_output(Call::Read).on_path(&format!("{}/", directory.display())).on_path(".log");
-        self.machines[self.victim].disk().inject(fault.times(times));
+        self.faulty_machine().disk().inject(fault.times(times));
         self.connect(self.victim).await.fetch(TOPIC, 0, 0).await.expect_err("the disk fails");
         directory
     }
 
     /// The directory of the faulty node's log, which has another name after the replica is copied again.
     fn log_directory(&self) -> Arc<Path> {
-        self.nodes[self.victim].broker().replicas.partition(TOPIC, 0).expect("it is a replica").log().directory()
+        self.nodes.running[&self.victim]
+            .broker()
+            .replicas
+            .partition(TOPIC, 0)
+            .expect("it is a replica")
+            .log()
+            .directory()
     }
 
     /// Writes for a minute, and returns whether the faulty node's `/health/ready` has named failing reads meanwhile.
     async fn are_failing_reads_reported(&mut self) -> bool {
-        let (address, mut health) = (SocketAddr::new(self.machines[self.victim].ip(), 9644), String::new());
+        let (address, mut health) = (SocketAddr::new(self.faulty_machine().ip(), 9644), String::new());
         for _ in 0..20 {
             self.write_for(seconds(3)).await;
             let mut http = self.client.env().net.connect(address).await.expect("it listens");
@@ -222,14 +204,14 @@ impl Cluster {
 fn a_stuck_disk_costs_three_seconds_and_gets_no_new_leaderships() {
     with_cluster(&[], |mut cluster| async move {
         cluster.create_led_by(&[0, 1, 2]).await;
-        cluster.machines[cluster.victim].stall_disk(seconds(40));
+        cluster.faulty_machine().stall_disk(seconds(40));
         let slowest = cluster.write_for(seconds(30)).await;
         assert!(slowest < ABOUT_THREE_SECONDS, "a round has taken {slowest:?}");
         assert_eq!(cluster.isrs_with_victim(), 0);
 
         let name = "new".to_owned();
         cluster.create(CreatableTopic { name, num_partitions: 6, replication_factor: 2, ..Default::default() }).await;
-        let victim = BrokerId(cluster.victim as i32);
+        let victim = BrokerId(cluster.victim);
         assert!(cluster.partitions("new").iter().all(|partition| !partition.replicas.contains(&victim)));
         cluster.expect_return().await;
     });
@@ -239,7 +221,7 @@ fn a_stuck_disk_costs_three_seconds_and_gets_no_new_leaderships() {
 fn a_full_disk_costs_three_seconds() {
     with_cluster(&[], |mut cluster| async move {
         cluster.create_led_by(&[0, 1, 2]).await;
-        let disk = cluster.machines[cluster.victim].disk();
+        let disk = cluster.faulty_machine().disk();
         disk.set_free_bytes(0);
         let slowest = cluster.write_for(seconds(20)).await;
         assert!(slowest < ABOUT_THREE_SECONDS, "a round has taken {slowest:?}");
@@ -293,14 +275,14 @@ fn a_read_error_that_passes_costs_no_replica() {
 fn a_frozen_follower_costs_three_seconds_however_many_partitions_it_follows() {
     with_cluster(&[], |mut cluster| async move {
         cluster.create_led_by(&[1; 5]).await;
-        let controller = cluster.nodes[0].broker().quorum.role().leader_id;
+        let controller = cluster.nodes.running[&1].broker().quorum.role().leader_id;
         // The controllers may need a second round to elect a successor.
-        let election = if controller == Some(BrokerId(cluster.victim as i32)) { seconds(2) } else { Duration::ZERO };
-        cluster.machines[cluster.victim].pause();
+        let election = if controller == Some(BrokerId(cluster.victim)) { seconds(2) } else { Duration::ZERO };
+        cluster.faulty_machine().pause();
         let slowest = cluster.write_for(seconds(6)).await;
         assert!(slowest < ABOUT_THREE_SECONDS + election, "a round has taken {slowest:?}");
         assert_eq!(cluster.isrs_with_victim(), 0);
-        cluster.machines[cluster.victim].resume();
+        cluster.faulty_machine().resume();
         cluster.expect_return().await;
     });
 }
@@ -311,12 +293,12 @@ fn nobody_resigns_if_all_disks_stall_or_are_slow() {
         cluster.create_led_by(&[0, 1, 2]).await;
         let epochs = cluster.partition_epochs();
         for stall_ms in [2300, 2800, 7000] {
-            for (node, machine) in cluster.machines.iter().enumerate() {
+            for (node, machine) in cluster.nodes.machines.values().enumerate() {
                 machine.stall_disk(Duration::from_millis(stall_ms + 100 * node as u64));
             }
             cluster.write_for(seconds(12)).await;
         }
-        (0..3).for_each(|node| cluster.slow_down(node, seconds(30)));
+        (1..=3).for_each(|node| cluster.slow_down(node, seconds(30)));
         cluster.write_for(seconds(50)).await;
         assert_eq!(cluster.partition_epochs(), epochs);
     });
@@ -327,7 +309,7 @@ fn a_timeout_of_zero_leaves_only_the_rules_of_kafka() {
     with_cluster(&["ottla.replica.stall.timeout.ms=0"], |mut cluster| async move {
         cluster.create_led_by(&[1, 0]).await;
         let epochs = cluster.partition_epochs();
-        cluster.machines[cluster.victim].stall_disk(seconds(20));
+        cluster.faulty_machine().stall_disk(seconds(20));
         assert!(cluster.write_for(seconds(1)).await > seconds(19));
         assert_eq!(cluster.partition_epochs(), epochs);
     });

@@ -8,8 +8,8 @@ use env::Disk as _;
 use env::disk::{create_dir_all, read_file, remove_dir_all, replace_file};
 use env::sim::Disk;
 use metadata::{Image, Resource, Topic};
-use node::Node;
 use node_config::Config;
+use sim_cluster::RunningNode;
 
 use crate::broker_host::{BrokerHost, scenario, scenario_with_seed};
 use crate::test_client::records::{batch_of, produce_request};
@@ -18,7 +18,7 @@ const KEPT: &str = "flights";
 const REMOVED: &str = "gone";
 const META: [&str; 2] = ["/a/meta.properties", "/b/meta.properties"];
 
-async fn try_start(home: &BrokerHost) -> Result<Node, node::StartError> {
+async fn try_start(home: &BrokerHost) -> Result<RunningNode, node::StartError> {
     let mut config = Config::for_tests_at("/a", "0.0.0.0", 9092);
     config.log_dirs = ["/a", "/b"].map(Into::into).to_vec();
     home.start_with(&config).await
@@ -143,7 +143,7 @@ fn files_below(disk: &Disk, directory: &str) -> Vec<(String, Vec<u8>)> {
 }
 
 /// Asserts that the broker has all metadata from the old log, and serves its topics.
-async fn check_whole(home: &BrokerHost, node: &Node, what: &str) {
+async fn check_whole(home: &BrokerHost, node: &RunningNode, what: &str) {
     let image = node.broker().image();
     let names: Vec<&str> = image.topics.iter().map(|topic| &*topic.name).collect();
     assert_eq!(names, [KEPT], "{what}");

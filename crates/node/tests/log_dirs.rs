@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use env::sim::disk::{Call, Fault};
-use node::{Node, StartError};
+use node::StartError;
 use node_config::Config;
 use protocol::ErrorCode;
 use protocol::alter_replica_log_dirs_request::{
@@ -22,6 +22,7 @@ use protocol::offset_for_leader_epoch_request::{
 };
 use protocol::produce_request::ProduceRequest;
 use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use sim_cluster::RunningNode;
 
 use crate::broker_host::{BrokerHost, scenario, scenario_with_seed};
 use crate::test_client::TestConnection;
@@ -30,13 +31,13 @@ use crate::test_client::records::{batch_of, code, produce_request};
 const TOPIC: &str = "flights";
 
 impl BrokerHost {
-    async fn try_start(&self, log_dirs: &[&str]) -> Result<Node, StartError> {
+    async fn try_start(&self, log_dirs: &[&str]) -> Result<RunningNode, StartError> {
         let mut config = Config::for_tests_at("/a", "0.0.0.0", 9092);
         config.log_dirs = log_dirs.iter().map(Into::into).collect();
         self.start_with(&config).await
     }
 
-    async fn start(&self) -> (Node, TestConnection) {
+    async fn start(&self) -> (RunningNode, TestConnection) {
         let node = self.try_start(&["/a", "/b"]).await.expect("it starts");
         (node, self.connect().await)
     }
@@ -187,7 +188,7 @@ fn topic(name: &str) -> CreateTopicsRequest {
 }
 
 /// Starts a broker with a topic of four partitions, two in each directory, and one record in each partition.
-async fn spread(home: &BrokerHost) -> (Node, TestConnection, Vec<i32>, Vec<i32>) {
+async fn spread(home: &BrokerHost) -> (RunningNode, TestConnection, Vec<i32>, Vec<i32>) {
     let (node, mut wire) = home.start().await;
     wire.create(TOPIC, 4, &[]).await;
     for index in 0..4 {
@@ -230,6 +231,7 @@ async fn assert_offline(wire: &mut TestConnection, offline: &[i32], serving: &[i
 #[test]
 fn a_directory_that_fails_takes_its_own_partitions_with_it_and_no_others() {
     scenario(|home| async move {
+        sim_cluster::expect_errors(&["the log directory goes offline"]);
         let (node, mut wire, here, there) = spread(&home).await;
         home.machine.disk().inject(Fault::input_output(Call::SyncData).on_path("/b/lane/"));
         assert_eq!(produce(&mut wire, there[0], "lost").await, Err(ErrorCode::KafkaStorageError));
@@ -278,6 +280,7 @@ fn a_directory_that_fails_takes_its_own_partitions_with_it_and_no_others() {
 #[test]
 fn a_directory_that_cannot_be_opened_is_offline_and_its_partitions_are_not_recreated_elsewhere() {
     scenario(|home| async move {
+        sim_cluster::expect_errors(&["the log directory is offline"]);
         let (node, wire, here, there) = spread(&home).await;
         drop(wire);
         node.stop().await;
@@ -312,6 +315,7 @@ fn a_directory_that_cannot_be_opened_is_offline_and_its_partitions_are_not_recre
 fn a_partition_with_an_unreported_directory_is_not_recreated_while_a_directory_is_offline() {
     for seed in 0..20 {
         scenario_with_seed(seed, move |home| async move {
+            sim_cluster::expect_errors(&["the log directory is offline"]);
             let (node, mut wire) = home.start().await;
             wire.create(TOPIC, 4, &[]).await;
             // In some runs, the directory assignments have not yet reached the controller.
@@ -346,6 +350,8 @@ fn a_partition_with_an_unreported_directory_is_not_recreated_while_a_directory_i
 fn the_node_cannot_go_on_without_the_directory_of_the_metadata_log_nor_without_any() {
     for (first, second) in [("/a/metadata/", None), ("/b/lane/", Some("/a/lane/"))] {
         scenario(move |home| async move {
+            sim_cluster::fault_errors::FAILED_DIRECTORY.expect();
+            sim_cluster::fault_errors::FAILED_METADATA_LOG.expect();
             let (node, mut wire, here, there) = spread(&home).await;
             home.machine.disk().inject(Fault::input_output(Call::SyncData).on_path(first));
             let index = if second.is_some() { there[0] } else { here[0] };
@@ -404,7 +410,7 @@ fn logs_without_their_metadata_are_not_taken_for_strays() {
 }
 
 /// Starts a broker with a topic of one partition, which is in the first directory.
-async fn one_in_a(home: &BrokerHost, configs: &[(&str, &str)]) -> (Node, TestConnection) {
+async fn one_in_a(home: &BrokerHost, configs: &[(&str, &str)]) -> (RunningNode, TestConnection) {
     let (node, mut wire) = home.start().await;
     move_to(&mut wire, "/a", TOPIC, 0).await;
     wire.create(TOPIC, 1, configs).await;
@@ -519,7 +525,7 @@ fn a_moved_replica_remembers_what_a_producer_wrote_though_the_records_are_gone()
             assert_eq!(delete_records(&mut wire, 0, 4).await, ErrorCode::None);
             assert_eq!(move_to(&mut wire, "/b", TOPIC, 0).await, ErrorCode::None);
             moved(&home, &mut wire, 0, "/b").await;
-            let ends = async |node: Node| match has_power_losses {
+            let ends = async |node: RunningNode| match has_power_losses {
                 true => home.without_power(node).await,
                 false => node.stop().await,
             };
@@ -764,6 +770,7 @@ fn a_move_of_a_compacted_topic_goes_on_after_power_losses_that_follow_each_other
 #[test]
 fn a_move_ends_when_the_present_directory_is_named_or_the_other_one_fails() {
     scenario(|home| async move {
+        sim_cluster::expect_errors(&["the log directory goes offline", "the replica stays in its log directory"]);
         let (node, mut wire) = one_in_a(&home, &[]).await;
         // These records make the move take long enough to be interrupted.
         for offset in 0..10 {

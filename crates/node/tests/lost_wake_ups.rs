@@ -5,8 +5,8 @@ use std::task::Wake;
 use std::time::Duration;
 
 use env::{BoxFuture, Env, Spawn, Worker, WorkerHandle};
-use node::{Node, Resources};
 use node_config::Config;
+use sim_cluster::Launch;
 
 use crate::broker_host;
 use crate::test_client::records::{batch_of, produce_request};
@@ -47,11 +47,11 @@ impl Wake for LossyWaker {
 #[test]
 fn an_append_whose_wake_up_is_lost_is_committed_within_seconds() {
     broker_host::scenario(|home| async move {
-        let (real, loses) = (home.machine.env(), Arc::<AtomicBool>::default());
-        let env = Env { spawn: Arc::new(LossySpawn { real: real.spawn.clone(), loses: loses.clone() }), ..real };
-        let resources = Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
-        let node =
-            Node::start(env, &Config::for_tests_at("/data", "0.0.0.0", 9092), resources).await.expect("it starts");
+        let loses = Arc::<AtomicBool>::default();
+        let spawn = Arc::new(LossySpawn { real: home.machine.env().spawn, loses: loses.clone() });
+        let mut launch = Launch::new(&home.machine, &Config::for_tests_at("/data", "0.0.0.0", 9092));
+        launch.wrap_env = Arc::new(move |env, _| Env { spawn: spawn.clone(), ..env });
+        let node = launch.start().await.expect("it starts");
         let mut wire = home.connect().await;
         wire.create("topic", 1, &[]).await;
         home.sleep(Duration::from_secs(5)).await;

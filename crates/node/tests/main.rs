@@ -31,4 +31,5 @@ mod slow_disk;
 mod static_quorum;
 mod stray_logs;
 mod tables;
+mod teardown;
 mod tiering;

@@ -44,8 +44,8 @@ const BYTES_PER_ROUND_MAX: isize = 1400;
 fn the_live_heap_levels_off() {
     let rounds = std::env::var("OTTLA_CHURN_ROUNDS").map_or(150, |text| text.parse().expect("a number"));
     let heaps = with_cluster(move |mut cluster| async move {
-        cluster.keys = KEYS.to_vec();
-        cluster.start(&NODES).await;
+        cluster.add_keys(KEYS);
+        cluster.start(NODES).await.unwrap();
         prepare(&cluster).await;
         let mut heaps = Vec::new();
         for phase in 0..4 {

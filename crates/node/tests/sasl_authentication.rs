@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use env::ListenOptions;
 use env::sim::Host;
-use node::{ControllerOnlyNode, Resources};
-use node_config::{Config, Profile, Sources};
+use node_config::{Config, Profile};
 use protocol::alter_user_scram_credentials_request::{AlterUserScramCredentialsRequest, ScramCredentialUpsertion};
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::incremental_alter_configs_request::{
@@ -20,6 +19,7 @@ use protocol::sasl_authenticate_response::SaslAuthenticateResponse;
 use protocol::sasl_handshake_request::SaslHandshakeRequest;
 use protocol::{ApiKey, ErrorCode, Message};
 use security::sasl::ScramHash;
+use sim_cluster::Launch;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::broker_host::{self, BrokerHost};
@@ -49,20 +49,13 @@ pub fn config(own: &[&str]) -> Config {
 fn load(lines: &[&str]) -> Config {
     let lines = lines.iter().chain(&["log.dirs=/data", "ottla.http.listener="]);
     let overrides: Vec<String> = lines.map(|line| (*line).to_owned()).collect();
-    let sources = Sources {
-        profile: Profile::Dev,
-        file: None,
-        variables: &[],
-        overrides: &overrides,
-        strict: true,
-        ephemeral: false,
-    };
-    Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"))
+    sim_cluster::load_config(Profile::Dev, &overrides)
 }
 
 pub async fn connect_unauthenticated(home: &BrokerHost, at: &Host) -> TestConnection {
-    let address = SocketAddr::new(at.ip(), GUARDED_PORT);
-    TestConnection::new(home.client.env().net.connect(address).await.expect("it listens"))
+    // Every password that a client of these tests sends has this ending.
+    sim_cluster::add_secret("-secret");
+    TestConnection::open(&home.client, SocketAddr::new(at.ip(), GUARDED_PORT)).await
 }
 
 async fn begin_authentication(home: &BrokerHost, at: &Host) -> TestConnection {
@@ -280,9 +273,7 @@ fn a_broker_only_node_authenticates_to_its_controller_by_scram() {
             ]
             .concat(),
         );
-        let resources = Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
-        let controller =
-            ControllerOnlyNode::start(machine.env(), &of_controller, resources).await.expect("the node starts");
+        let controller = Launch::new(&machine, &of_controller).start().await.expect("the node starts");
         let mut alice = begin_authentication(&home, &machine).await;
         alice.send(&password("a-secret")).await;
         assert_eq!(judged(&mut alice).await, 0);

@@ -5,7 +5,6 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use env::sim::Host;
 use metadata::ScramCredentials;
-use node::{Node, Resources};
 use protocol::ErrorCode;
 use protocol::alter_configs_request::{self, AlterConfigsRequest};
 use protocol::alter_user_scram_credentials_request::{AlterUserScramCredentialsRequest, ScramCredentialUpsertion};
@@ -13,6 +12,7 @@ use protocol::describe_configs_request::{DescribeConfigsRequest, DescribeConfigs
 use protocol::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
 };
+use sim_cluster::Launch;
 
 use crate::broker_host::{self, BrokerHost};
 use crate::sasl_authentication::{authenticate, config, connect_unauthenticated, handshake};
@@ -63,8 +63,7 @@ fn an_unknown_user_has_the_same_salt_on_every_broker_and_after_a_restart() {
         add_user(&home, "alice", b"0a2zq0x7k3m5c1v8b4n6l2j0h", 4096).await;
 
         let other = home.world.host("other");
-        let resources = Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
-        let second = Node::start(other.env(), &of_node(2, &other, "broker", ""), resources).await.expect("it joins");
+        let second = Launch::new(&other, &of_node(2, &other, "broker", "")).start().await.expect("it joins");
         assert_eq!(challenge(&home, &other, 512, "eve", "").await, decoy);
         second.stop().await;
         first.stop().await;

@@ -62,7 +62,7 @@ fn read_all(log_dirs: &'static [&'static str], answer_max: Duration) -> Vec<usiz
         node.stop().await;
         fetches
     };
-    env::sim::simulate(settings, scenario).0
+    sim_cluster::simulate(settings, scenario).0
 }
 
 async fn write(wire: &mut TestConnection) {

@@ -8,10 +8,10 @@ use std::time::Duration;
 use env::disk::{create_dir_all, remove_dir_all};
 use env::sim::disk::{Call, Fault};
 use env::{Disk as _, OpenOptions};
-use node::Node;
 use node_config::Config;
 use protocol::ErrorCode;
 use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
+use sim_cluster::RunningNode;
 
 use crate::broker_host::{BrokerHost, scenario};
 use crate::test_client::TestConnection;
@@ -22,12 +22,12 @@ const PARTITIONS: i32 = 4;
 const LOG_DIRS: [&str; 2] = ["/a", "/b"];
 const METADATA: &str = "/a/metadata";
 
-async fn start(home: &BrokerHost) -> (Node, TestConnection) {
+async fn start(home: &BrokerHost) -> (RunningNode, TestConnection) {
     start_with_snapshots_after(home, 20 << 20).await
 }
 
 /// Starts a broker that takes a metadata snapshot after every `bytes` bytes of metadata records.
-async fn start_with_snapshots_after(home: &BrokerHost, bytes: u64) -> (Node, TestConnection) {
+async fn start_with_snapshots_after(home: &BrokerHost, bytes: u64) -> (RunningNode, TestConnection) {
     let mut config = Config::for_tests_at("/a", "0.0.0.0", 9092);
     config.cluster.quorum.snapshot_after_bytes = bytes;
     config.log_dirs = LOG_DIRS.iter().map(Into::into).collect();
@@ -52,7 +52,7 @@ async fn fetch(wire: &mut TestConnection, index: i32) -> Result<Vec<String>, Err
     Ok(read.into_iter().map(|(_, value)| value).collect())
 }
 
-fn strays(node: &Node) -> usize {
+fn strays(node: &RunningNode) -> usize {
     node.directories().opened().map(storage::LogDir::strays_count).sum()
 }
 
@@ -99,6 +99,7 @@ fn dropped(home: &BrokerHost, directory: &str) {
 #[test]
 fn an_older_metadata_log_costs_no_record() {
     scenario(|home| async move {
+        sim_cluster::expect_errors(&["a stray log is kept"]);
         let (node, mut wire) = start(&home).await;
         wire.create("before", 1, &[]).await;
         drop(wire);
@@ -178,6 +179,7 @@ fn a_snapshot_of_the_metadata_forgets_no_deletion() {
 /// Deletes a topic while one of two directories is offline. After `meanwhile`, the next start must delete its logs.
 fn deleted_while_away(snapshot_after_bytes: u64, meanwhile: fn(&BrokerHost)) {
     scenario(move |home| async move {
+        sim_cluster::expect_errors(&["the log directory is offline"]);
         let (node, mut wire) = start_with_snapshots_after(&home, snapshot_after_bytes).await;
         wire.create(TOPIC, PARTITIONS, &[]).await;
         for index in 0..PARTITIONS {

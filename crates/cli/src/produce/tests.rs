@@ -13,11 +13,11 @@ use env::net::{Connection, Receive};
 use env::sim::{Host, Settings, World};
 use env::sync::Mutex;
 use env::{Env, Instant, ListenOptions, Listener};
-use node::Node;
 use node_config::Config;
 use protocol::produce_request::ProduceRequest;
 use protocol::produce_response::{PartitionProduceResponse, ProduceResponse, TopicProduceResponse};
 use protocol::{ApiKey, ErrorCode, Message, RequestFrame, encode_response};
+use sim_cluster::{Launch, RunningNode};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::standard_streams::Console;
@@ -28,7 +28,6 @@ const PARTITIONS: i32 = 2;
 const RECORDS: u64 = 100;
 /// The producer's batch size, which is also the topic's `max.message.bytes`.
 const BATCH_BYTES: usize = 200;
-const RESOURCES: node::Resources = node::Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
 
 /// The fault that the proxy injects, once per test.
 #[derive(Clone, Copy)]
@@ -71,7 +70,7 @@ fn without_sequences_nothing_follows_a_batch_before_it_is_acknowledged() {
 }
 
 fn run_with_fault(is_idempotent: bool, fault: Fault) {
-    env::sim::simulate(Settings::seed(3), move |world: World| async move {
+    sim_cluster::simulate(Settings::seed(3), move |world: World| async move {
         let (broker, proxy, client) = (world.host("broker"), world.host("proxy"), world.host("client"));
         let node = start(&broker, &proxy).await;
         let fault = Arc::new(Mutex::new(Some(fault)));
@@ -93,11 +92,11 @@ fn run_with_fault(is_idempotent: bool, fault: Fault) {
 }
 
 /// Starts a broker that advertises the proxy's address.
-async fn start(machine: &Host, proxy: &Host) -> Node {
+async fn start(machine: &Host, proxy: &Host) -> RunningNode {
     let mut config = Config::for_tests_at("/data", "0.0.0.0", PORT);
     config.listeners.iter_mut().for_each(|listener| listener.host = None);
     config.advertised.iter_mut().for_each(|advertised| advertised.host = Some(proxy.ip().to_string()));
-    Node::start(machine.env(), &config, RESOURCES).await.expect("the broker starts")
+    Launch::new(machine, &config).start().await.expect("the broker starts")
 }
 
 /// Produces many small batches, with as many in flight as the producer allows.

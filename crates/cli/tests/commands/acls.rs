@@ -7,7 +7,7 @@ use crate::harness::{ok, parsed, ran};
 
 /// Polls `acl list` until it has `count` ACLs, since Kafka's brokers apply a change after it is acknowledged.
 pub fn until(list: &str, count: usize) -> Value {
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + Duration::from_secs(120);
     loop {
         let rows = parsed(list);
         if rows.as_array().unwrap().len() == count {

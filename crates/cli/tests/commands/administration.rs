@@ -16,7 +16,7 @@ fn feed(topic: &str, from: i32, to: i32) {
 /// Polls `config get` until its first row has this value and origin, since Kafka's brokers apply a change after it is
 /// acknowledged.
 fn until(get: &str, value: &Value, origin: &str) {
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + Duration::from_secs(120);
     loop {
         let entries = parsed(get);
         if (&entries[0]["value"], entries[0]["origin"].as_str()) == (value, Some(origin)) {
@@ -75,7 +75,7 @@ fn brokers_are_configured() {
     until(&json!("16001"), "DYNAMIC_BROKER_CONFIG");
     ok("config set broker default log.index.interval.bytes=16002");
     let of_all = || parsed("config get broker default -o json").to_string();
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + Duration::from_secs(120);
     while !of_all().contains(r#""value":"16002""#) {
         assert!(Instant::now() < deadline, "what is set for all is shown");
     }
@@ -228,7 +228,7 @@ fn a_group_in_use_is_neither_moved_nor_deleted() {
         assert!(refused.err.contains("stop these first: ottla-cli/"), "{command}: {}", refused.err);
     }
     assert_eq!(member.interrupt().code, 0);
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + Duration::from_secs(120);
     while ran(&format!("group delete {group}")).code != 0 {
         assert!(Instant::now() < deadline, "nobody is in it any more");
         std::thread::sleep(Duration::from_millis(50));

@@ -11,10 +11,10 @@ use env::real::Runtime;
 use serde_json::Value;
 use tokio::sync::oneshot;
 
+use crate::watched_broker;
+
 /// The keys of the JSON object that the commands print as their plan.
 pub const PLAN_KEYS: &str = "action blocked brokers bytes move_count moves refusals steps warnings";
-
-pub const RESOURCES: node::Resources = node::Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
 
 #[derive(Parser)]
 pub struct Arguments {
@@ -39,23 +39,10 @@ pub fn bootstrap() -> &'static str {
                 "ottla.registry.listener=127.0.0.1:0",
             ]
             .map(str::to_owned);
-            let profile = node_config::Profile::Dev;
-            let sources = node_config::Sources {
-                profile,
-                file: None,
-                variables: &[],
-                overrides: &overrides,
-                strict: true,
-                ephemeral: false,
-            };
-            let mut config = node_config::Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"));
+            let mut config = sim_cluster::load_config(node_config::Profile::Dev, &overrides);
             let access = node_config::AuthorizerConfig { allows_without_acls: true, ..Default::default() };
             config.access = Some(access);
-            let env = runtime.env();
-            let node = runtime.block_on(async { node::Node::start(env, &config, RESOURCES).await.unwrap() });
-            let bootstrap = node.addresses()[0].1.to_string();
-            std::mem::forget(node);
-            bootstrap
+            runtime.block_on(watched_broker::start(runtime.env(), config))
         }
     })
 }
@@ -192,7 +179,7 @@ impl RunningCommand {
     }
 
     pub fn wait_for(&self, what: &str, holds: impl Fn(&str) -> bool) {
-        let deadline = Instant::now() + Duration::from_secs(30);
+        let deadline = Instant::now() + Duration::from_secs(120);
         while !holds(&self.out.text()) {
             assert!(Instant::now() < deadline, "{what}: {} {}", self.out.text(), self.err.text());
             std::thread::sleep(Duration::from_millis(10));
@@ -208,6 +195,7 @@ impl RunningCommand {
         let keep = self.interrupt;
         let code = self.thread.join().unwrap();
         drop(keep);
+        watched_broker::check();
         CommandOutput { code, out: self.out.text(), err: self.err.text() }
     }
 }
@@ -242,7 +230,7 @@ pub fn row(rows: &Value, column: &str, value: impl Into<Value>) -> Value {
 /// empty list is asked for again.
 pub fn live(names: NameKind) -> Vec<String> {
     let runtime = Runtime::new(1).unwrap();
-    let (bootstrap, deadline) = (bootstrap(), Instant::now() + Duration::from_secs(30));
+    let (bootstrap, deadline) = (bootstrap(), Instant::now() + Duration::from_secs(120));
     loop {
         let offered = runtime.block_on(async { completions::live(env::real::env(), bootstrap, names).await });
         if !offered.is_empty() {

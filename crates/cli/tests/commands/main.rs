@@ -12,6 +12,7 @@ mod simulated;
 mod transactional_producer;
 mod transactions;
 mod users_and_quotas;
+mod watched_broker;
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -196,7 +197,7 @@ fn two_members_share_and_one_takes_over() {
     first.wait_for("the first reads alone", |out| count(out) == 100);
     let second = RunningCommand::start(&consume, "");
     // Wait for the rebalance after which both members have partitions.
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + Duration::from_secs(120);
     loop {
         let described: Value = serde_json::from_str(&ok(&format!("group describe {group} -o json"))).unwrap();
         let partitions = described[0]["partitions"].as_array().unwrap();

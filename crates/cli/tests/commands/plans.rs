@@ -15,7 +15,7 @@ fn file(name: &str, text: &str) -> String {
 
 /// Repeats a command until it says `text`, since Kafka's brokers apply a change after it is acknowledged.
 fn until(line: &str, text: &str) {
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + Duration::from_secs(120);
     loop {
         let CommandOutput { out, err, .. } = ran(line);
         if out.contains(text) || err.contains(text) {

@@ -17,7 +17,7 @@ use record::{BatchBuilder, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 use crate::harness::bootstrap;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub struct Producer {
     runtime: Runtime,

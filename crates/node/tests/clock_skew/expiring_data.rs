@@ -40,7 +40,7 @@ pub enum Kind {
 impl Cluster {
     /// Starts all nodes and creates the topics, with one retention topic per round, as segments expire in order.
     pub async fn begin(&mut self) {
-        self.start(&NODES).await;
+        self.start(NODES).await.unwrap();
         let stamped = ("message.timestamp.type", "LogAppendTime");
         let compacted =
             [stamped, ("cleanup.policy", "compact"), ("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];

@@ -44,10 +44,10 @@ impl Cluster {
 
     /// Fails over from the node with the wrong clock, then back with its clock fixed, and checks that nothing is lost.
     async fn expect_no_loss_after_repair(&mut self, wrong: i32, skew_ms: i64) {
-        self.kill(&[wrong]).await;
+        self.kill(wrong).await;
         assert_eq!(self.lost(&[1, 2]).await, NOTHING, "after the others have taken over from node {wrong}");
         self.shift_clock(wrong, -skew_ms);
-        self.start(&[wrong]).await;
+        self.start([wrong]).await.unwrap();
         self.until_all_lead().await;
         assert_eq!(self.lost(&[1, 2]).await, NOTHING, "after node {wrong} has come back with the right time");
         assert!(self.is_compacted(1).await && self.is_compacted(2).await, "compaction has run");
@@ -63,9 +63,9 @@ fn one_wrong_clock(skew_ms: i64, onset: Onset) {
             match onset {
                 Onset::WhileRunning => cluster.shift_clock(wrong, skew_ms),
                 Onset::BeforeAllStart => {
-                    cluster.kill(&NODES).await;
+                    cluster.kill_all(&NODES).await;
                     cluster.shift_clock(wrong, skew_ms);
-                    cluster.start(&NODES).await;
+                    cluster.start(NODES).await.unwrap();
                     cluster.until_all_lead().await;
                 }
             }
@@ -105,17 +105,17 @@ fn two_nodes_that_cannot_tell_whose_clock_is_wrong_delete_nothing() {
         with_cluster(move |mut cluster| async move {
             cluster.begin().await;
             cluster.write(1).await;
-            cluster.kill(&[3]).await;
+            cluster.kill(3).await;
             cluster.let_expire().await;
-            cluster.kill(&[1, 2]).await;
+            cluster.kill_all(&[1, 2]).await;
             cluster.shift_clock(2, skew_ms);
-            cluster.start(&[1, 2]).await;
+            cluster.start([1, 2]).await.unwrap();
             cluster.write(2).await;
             for id in [1, 2] {
                 assert!(matches!(cluster.cluster_time(id), ClusterTime::Disputed { .. }));
             }
             assert_eq!(cluster.lost(&[1, 2]).await, NOTHING, "during the dispute");
-            cluster.start(&[3]).await;
+            cluster.start([3]).await.unwrap();
             cluster.until_all_lead().await;
             assert_eq!(cluster.lost(&[1, 2]).await, NOTHING, "after a third clock has ended the dispute");
             cluster.expect_no_loss_after_repair(2, skew_ms).await;
@@ -129,14 +129,14 @@ fn the_only_controller_deletes_nothing_while_it_is_alone_with_a_clock_that_is_ah
         cluster.voters = 1;
         cluster.begin().await;
         cluster.write(1).await;
-        cluster.kill(&[2, 3]).await;
+        cluster.kill_all(&[2, 3]).await;
         cluster.let_expire().await;
-        cluster.kill(&[1]).await;
+        cluster.kill(1).await;
         cluster.shift_clock(1, MONTH_MS);
-        cluster.start(&[1]).await;
+        cluster.start([1]).await.unwrap();
         assert_eq!(cluster.lost(&[1]).await, NOTHING, "while it is alone");
         assert!(matches!(cluster.cluster_time(1), ClusterTime::Unknown { .. }));
-        cluster.start(&[2, 3]).await;
+        cluster.start([2, 3]).await.unwrap();
         cluster.until_all_lead().await;
         cluster.write(2).await;
         assert_eq!(cluster.lost(&[1, 2]).await, NOTHING, "after the brokers have come back");
@@ -168,7 +168,7 @@ fn everything_expires_once_a_majority_of_the_clocks_has_moved_on() {
 #[test]
 fn producers_expire_at_their_own_interval_and_not_at_that_of_retention() {
     with_cluster(|mut cluster| async move {
-        cluster.keys = vec!["producer.id.expiration.ms=3000", "log.retention.check.interval.ms=300000"];
+        cluster.add_keys(&["producer.id.expiration.ms=3000", "log.retention.check.interval.ms=300000"]);
         cluster.begin().await;
         cluster.write(1).await;
         assert_eq!(cluster.lost(&[1]).await, [Kind::Producers].into());
@@ -181,16 +181,16 @@ fn a_shorter_expiry_is_held_back_until_most_files_have_it() {
         cluster.begin().await;
         cluster.write(1).await;
         cluster.world.sleep(std::time::Duration::from_secs(60)).await;
-        cluster.keys = vec![
+        cluster.add_keys(&[
             "offsets.retention.minutes=1",
             "producer.id.expiration.ms=3000",
             "transactional.id.expiration.ms=3000",
-        ];
+        ]);
         let expired = [Kind::Offsets, Kind::Producers, Kind::TransactionalIds];
         // Node 1 comes first, since it describes the producers of all partitions.
         for (restarted, lost, notices) in [(1, NOTHING, 3), (2, expired.into(), 0)] {
-            cluster.kill(&[restarted]).await;
-            cluster.start(&[restarted]).await;
+            cluster.kill(restarted).await;
+            cluster.start([restarted]).await.unwrap();
             // A broker that differs gets its leaderships back only on request.
             cluster.let_expire().await;
             let election = ElectLeadersRequest { topic_partitions: None, timeout_ms: 10_000, ..Default::default() };

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::{BoxFuture, Clock, ClusterTime, Instant};
+use env::{BoxFuture, Clock, ClusterTime, Env, Instant};
 
 use super::cluster::{Cluster, with_cluster};
 use super::{MONTH_MS, NOTHING};
 
 /// The clock of a simulated host, as a container on the machine `machine_id` would have it.
-pub struct ContainerClock {
-    pub host: Arc<dyn Clock>,
-    pub machine_id: u128,
+struct ContainerClock {
+    host: Arc<dyn Clock>,
+    machine_id: u128,
 }
 
 impl Clock for ContainerClock {
@@ -40,14 +40,20 @@ const MOST_ON_THE_FIRST: Machines = &[&[1, 4, 5], &[2], &[3]];
 const ALL_ON_ONE: Machines = &[&[1, 2, 3, 4]];
 
 impl Cluster {
+    /// Lets the nodes of each machine report the same machine id, as its containers would.
+    fn report_machine_ids(&mut self, machines: Machines) {
+        self.wrap_env = Arc::new(move |env, id| {
+            let index = machines.iter().position(|nodes| nodes.contains(&id)).expect("each node has a machine");
+            Env { clock: Arc::new(ContainerClock { host: env.clock, machine_id: 1 + index as u128 }), ..env }
+        });
+    }
+
     async fn start_machines(&mut self, machines: Machines, have_ids: bool) {
-        for (machine_id, nodes) in (1..).zip(machines) {
-            for id in *nodes {
-                self.machines.entry(*id).or_insert_with(|| self.world.host(&format!("node-{id}")));
-                self.machine_ids.extend(have_ids.then_some((*id, machine_id)));
-            }
+        machines.concat().into_iter().for_each(|id| self.add_machine(id));
+        if have_ids {
+            self.report_machine_ids(machines);
         }
-        self.start(&machines.concat()).await;
+        self.start(machines.concat()).await.unwrap();
         self.world.sleep(Duration::from_secs(5)).await;
     }
 
@@ -63,7 +69,7 @@ impl Cluster {
 fn is_first_machine_followed(machines: Machines, have_ids: bool, down: &'static [i32]) -> bool {
     with_cluster(move |mut cluster| async move {
         cluster.start_machines(machines, have_ids).await;
-        cluster.kill(down).await;
+        cluster.kill_all(down).await;
         cluster.is_jump_followed(machines[0]).await
     })
 }
@@ -89,14 +95,14 @@ fn a_cluster_on_one_machine_follows_its_clock() {
 #[test]
 fn a_machine_that_starts_with_a_wrong_clock_deletes_nothing_and_names_the_absent_nodes() {
     with_cluster(|mut cluster| async move {
-        cluster.machine_ids = [(1, 7), (2, 7), (3, 8)].into();
+        cluster.report_machine_ids(&[&[1, 2], &[3]]);
         cluster.begin().await;
         cluster.write(1).await;
-        cluster.kill(&[3]).await;
+        cluster.kill(3).await;
         cluster.let_expire().await;
-        cluster.kill(&[1, 2]).await;
+        cluster.kill_all(&[1, 2]).await;
         [1, 2].into_iter().for_each(|id| cluster.shift_clock(id, MONTH_MS));
-        cluster.start(&[1, 2]).await;
+        cluster.start([1, 2]).await.unwrap();
         cluster.let_expire().await;
         for id in [1, 2] {
             assert!(matches!(cluster.cluster_time(id), ClusterTime::Unknown { .. }));

@@ -1,6 +1,6 @@
 //! Tests the effect of the configs of log directories.
 use env::sim::disk::{Call, Fault};
-use node_config::{Config, Profile, Sources};
+use node_config::Profile;
 
 use super::*;
 use crate::broker_host::scenario;
@@ -19,9 +19,7 @@ fn the_old_key_names_the_log_directory_if_the_new_one_is_not_set() {
     scenario(|home| async move {
         let overrides =
             &["log.dir=/old", "listeners=PLAINTEXT://0.0.0.0:9092", "ottla.http.listener="].map(str::to_owned);
-        let sources =
-            Sources { profile: Profile::Server, file: None, variables: &[], overrides, strict: true, ephemeral: false };
-        let config = Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"));
+        let config = sim_cluster::load_config(Profile::Server, overrides);
         let node = home.start_with(&config).await.expect("the node starts");
         let mut wire = home.connect().await;
         wire.create(TOPIC, 1, &[]).await;
@@ -58,7 +56,9 @@ fn a_broker_that_cannot_report_a_failed_directory_in_time_stops() {
         ..Keys::default()
     };
     keys.cause(|mut cluster| async move {
-        cluster.kill(&[1]).await;
+        sim_cluster::expect_errors(&["the log directory goes offline"]);
+        sim_cluster::expect_exits(&["could not be reported"]);
+        cluster.kill(1).await;
         let node = &cluster.running[&2];
         cluster.machines[&2].disk().inject(Fault::input_output(Call::SyncData).on_path("/b/"));
         node.directories().opened().for_each(storage::LogDir::checkpoint);

@@ -92,14 +92,15 @@ impl Keys {
 
     async fn prepare(self, mut cluster: Cluster, setting: Setting) -> Cluster {
         let mut topic_keys = self.topic_base.to_vec();
-        (cluster.voters, cluster.keys) = (1, self.broker_base.to_vec());
+        cluster.voters = 1;
+        cluster.add_keys(self.broker_base);
         match setting {
             Setting::AtCreation(key) => topic_keys.push(key),
-            Setting::AtStart(key) => cluster.keys.push(key),
+            Setting::AtStart(key) => cluster.add_keys(&[key]),
             _ => {}
         }
-        let (nodes, replicas): (&[i32], &[i32]) = if self.is_replicated { (&[1, 2, 3], &[2, 3]) } else { (&[1], &[1]) };
-        cluster.start(nodes).await;
+        let (nodes, replicas): (i32, &[i32]) = if self.is_replicated { (3, &[2, 3]) } else { (1, &[1]) };
+        cluster.start(1..=nodes).await.unwrap();
         create(&cluster, TOPIC, replicas, &topic_keys).await;
         if let Setting::Altered(resource, key) | Setting::AlteredAndDeleted(resource, key) = &setting {
             alter(&cluster, resource, split(key).0, Some(split(key).1)).await;

@@ -93,6 +93,8 @@ fn a_lower_zstd_level_compresses_less() {
 fn a_relaxed_topic_acknowledges_before_the_sync() {
     let keys = Keys { topic: &["durability=relaxed"], broker: &["log.durability=relaxed"], ..Keys::default() };
     keys.cause(|cluster| async move {
+        sim_cluster::expect_errors(&["the log directory goes offline"]);
+        sim_cluster::expect_exits(&["every log directory has failed"]);
         write(&cluster, &[0], 10).await;
         sleep(&cluster, 1).await;
         cluster.machines[&1].disk().inject(Fault::input_output(Call::SyncData).on_path("/data/lane/"));

@@ -20,7 +20,7 @@ async fn partitions(cluster: &Cluster, topic: &str) -> Vec<MetadataResponseParti
 
 /// Kills a broker, and waits until its session has expired.
 async fn lose(cluster: &mut Cluster, id: i32) {
-    cluster.kill(&[id]).await;
+    cluster.kill(id).await;
     sleep(cluster, 12).await;
 }
 
@@ -70,7 +70,7 @@ fn a_replica_that_lacks_acknowledged_records_is_elected() {
         lose(&mut cluster, 3).await;
         write(&cluster, &[0], 10).await;
         lose(&mut cluster, 2).await;
-        cluster.start(&[3]).await;
+        cluster.start([3]).await.unwrap();
         sleep(&cluster, 20).await;
         partitions(&cluster, TOPIC).await[0].leader_id == 3
     });
@@ -123,7 +123,7 @@ fn a_broker_of_kafka_is_elected_uncleanly_at_the_interval() {
         ..Keys::default()
     };
     keys.cause(|mut cluster| async move {
-        cluster.start(&[2]).await;
+        cluster.start([2]).await.unwrap();
         add_broker_of_kafka(&cluster).await;
         create(&cluster, "mixed", &[2, 3], &[]).await;
         sleep(&cluster, 3).await;

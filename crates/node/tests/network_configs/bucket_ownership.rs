@@ -63,6 +63,7 @@ fn an_outage_of_the_store_ends_the_permit_and_adds_no_tokens() {
 #[test]
 fn a_cluster_whose_object_is_gone_writes_nothing_until_it_claims_the_bucket() {
     with_nodes(2, KEYS, |cluster| async move {
+        sim_cluster::expect_errors(&["does not own the bucket"]);
         cluster.until(|it| all_own(it, 1)).await;
         cluster.world.sleep(seconds(3.0)).await;
         let owner = cluster.store.keys().into_iter().find(|key| key.ends_with("/owner")).unwrap();
@@ -110,6 +111,7 @@ fn deleted_topics_and_old_backups_go_after_the_delay_and_strays_stay() {
 #[test]
 fn a_claim_without_the_object_passes_the_generations_of_all_backups() {
     with_nodes(1, KEYS, |cluster| async move {
+        sim_cluster::expect_errors(&["does not own the bucket"]);
         cluster.until(|it| all_own(it, 1)).await;
         let bucket = cluster.running[&1].broker().replicas.tier().unwrap().bucket.clone();
         let id = metadata::tier::Token { generation: 5, offset: 1, random: 1 };

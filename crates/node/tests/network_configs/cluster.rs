@@ -1,14 +1,11 @@
-//! A simulated cluster of up to three nodes with the configs of one test, and a test client.
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
+//! What most tests add to the simulated cluster: a test client, a bucket, and a view of the nodes' requests and workers.
+use std::ops::{Deref, DerefMut};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use env::sim::{Host, Settings, World};
 use metadata::Image;
-use node::{Node, Resources, StartError};
-use node_config::{Config, Profile, Sources};
 use protocol::MetadataRecord;
 use protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
 use protocol::describe_quorum_request::{self, DescribeQuorumRequest};
@@ -18,32 +15,24 @@ use protocol::incremental_alter_configs_request::{
 };
 use protocol::metadata_request::MetadataRequest;
 use protocol::metadata_response::MetadataResponse;
+use sim_cluster::Wait;
+pub use sim_cluster::{BROKER_PORT, CONTROLLER_PORT};
 use tier::simulated_store::SimulatedStore;
-use tokio::sync::oneshot;
 
 use super::held_workers::HeldWorkers;
 use super::request_recorder::Recorder;
 use super::seconds;
 use crate::test_client::TestConnection;
 
-pub const BROKER_PORT: u16 = 9092;
-pub const CONTROLLER_PORT: u16 = 9093;
 pub const TOPIC: &str = "letters";
-pub const RESOURCES: Resources = Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
 
 pub struct Cluster {
-    pub world: World,
-    /// The nodes with ids up to this one are voters, and the others are broker-only.
-    pub voters: i32,
-    /// The configs of the nodes that start from now on. `{ip}` is replaced by a node's address.
-    pub keys: Vec<String>,
-    pub running: BTreeMap<i32, Node>,
+    nodes: sim_cluster::Cluster,
     pub recorder: Recorder,
     pub workers: HeldWorkers,
     /// The object store of the nodes that have an `ottla.tier.url`.
     pub store: SimulatedStore,
     pub client: Host,
-    pub machines: BTreeMap<i32, Host>,
 }
 
 /// Starts the nodes with the ids up to `nodes`, and runs `test` once they are serving. Node 1 is the only voter.
@@ -75,33 +64,47 @@ pub fn with_nodes_in<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
 ) -> T {
     let keys = keys.iter().map(|key| (*key).to_owned()).collect();
     let scenario = |world: World| async move {
-        let machines = (1..=3).map(|id| (id, world.host(&format!("node-{id}")))).collect();
-        let (client, running, recorder) = (world.host("client"), BTreeMap::new(), Recorder::default());
-        let (workers, store) = (HeldWorkers::default(), SimulatedStore::new(1));
-        store.set_clock(client.env().clock);
-        let mut cluster = Cluster { world, voters: 1, keys, running, recorder, workers, store, client, machines };
+        let mut cluster = Cluster::new(&world);
+        cluster.keys = keys;
         cluster.start(1..=nodes).await.expect("the nodes start");
         test(cluster).await
     };
-    env::sim::simulate(settings, scenario).0
+    sim_cluster::simulate(settings, scenario).0
+}
+
+impl Deref for Cluster {
+    type Target = sim_cluster::Cluster;
+
+    fn deref(&self) -> &Self::Target {
+        &self.nodes
+    }
+}
+
+impl DerefMut for Cluster {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.nodes
+    }
 }
 
 impl Cluster {
-    /// Starts these nodes concurrently, and waits until they are serving.
-    pub async fn start(&mut self, ids: impl IntoIterator<Item = i32>) -> Result<(), StartError> {
-        let mut starting = Vec::new();
-        for id in ids {
-            let machine = &self.machines[&id];
-            let env = self.recorder.around(if machine.is_up() { machine.env() } else { machine.boot() }, id);
-            let env = env::Env { stores: Some(self.store.stores_for(id)), ..self.workers.around(env, id) };
-            let (config, (started, node), spawn) = (self.config(id), oneshot::channel(), env.spawn.clone());
-            spawn.task("node", Box::pin(async move { drop(started.send(Node::start(env, &config, RESOURCES).await)) }));
-            starting.push((id, node));
-        }
-        for (id, node) in starting {
-            self.running.insert(id, node.await.expect("its host is up")?);
-        }
-        Ok(())
+    fn new(world: &World) -> Self {
+        let mut cluster = Self {
+            nodes: sim_cluster::Cluster::new(world, 3, 1),
+            recorder: Recorder::default(),
+            workers: HeldWorkers::default(),
+            store: SimulatedStore::new(1),
+            client: world.host("client"),
+        };
+        cluster.store.set_clock(cluster.client.env().clock);
+
+        let recorder = cluster.recorder.clone();
+        let workers = cluster.workers.clone();
+        let store = cluster.store.clone();
+        cluster.wrap_env = Arc::new(move |env, id| env::Env {
+            stores: Some(store.stores_for(id)),
+            ..workers.around(recorder.around(env, id), id)
+        });
+        cluster
     }
 
     /// Chooses the feature levels of a new cluster on one of its controllers, as Kafka's format tool does.
@@ -120,48 +123,18 @@ impl Cluster {
         }
     }
 
-    pub async fn kill(&mut self, id: i32) {
-        self.machines[&id].kill();
-        self.machines[&id].down().await;
-        self.running.remove(&id);
-    }
-
-    /// Kills a node whose host stays up, and so refuses connections.
-    pub async fn kill_process(&mut self, id: i32) {
-        self.kill(id).await;
-        self.machines[&id].boot();
-    }
-
     /// Lets other files take this share of a node's disk.
     pub fn fill_disk(&self, id: i32, percent: u64) {
         self.machines[&id].disk().mount("/", 100 << 30, percent << 30);
     }
 
-    /// Drops all packets between two nodes.
-    pub fn disconnect(&self, one: i32, other: i32) {
-        self.world.partition(&self.machines[&one], &self.machines[&other]);
-    }
-
-    /// Ends a node without a word to its peers, whose connections stay open.
-    pub async fn cut_power(&mut self, id: i32) {
-        self.machines[&id].power_loss();
-        self.machines[&id].down().await;
-        self.running.remove(&id);
-    }
-
-    /// Stops a node cleanly. Its host stays up.
-    pub async fn stop(&mut self, id: i32) {
-        Box::pin(self.running.remove(&id).expect("it runs").stop()).await;
-    }
-
     /// Waits until the condition holds, for two minutes at most, and returns how long that took.
     pub async fn until(&self, holds: impl Fn(&Cluster) -> bool) -> Duration {
-        let began = self.world.now();
+        let wait = Wait::begin(&self.world, seconds(0.05), seconds(120.0));
         while !holds(self) {
-            assert!(self.world.now().since(began) < seconds(120.0), "the condition never held");
-            self.world.sleep(seconds(0.05)).await;
+            wait.pause(|| "the condition holds".to_owned()).await;
         }
-        self.world.now().since(began)
+        wait.elapsed()
     }
 
     /// The current metadata image of node 1.
@@ -196,8 +169,7 @@ impl Cluster {
     }
 
     pub async fn connect_to_controller(&self, id: i32) -> TestConnection {
-        let address = SocketAddr::new(self.machines[&id].ip(), CONTROLLER_PORT);
-        TestConnection::new(self.client.env().net.connect(address).await.expect("it listens"))
+        TestConnection::open(&self.client, self.address(id, CONTROLLER_PORT)).await
     }
 
     pub async fn connect(&self, id: i32) -> TestConnection {
@@ -205,8 +177,7 @@ impl Cluster {
     }
 
     pub async fn connect_from(&self, client: &Host, id: i32) -> TestConnection {
-        let address = SocketAddr::new(self.machines[&id].ip(), BROKER_PORT);
-        TestConnection::new(client.env().net.connect(address).await.expect("it listens"))
+        TestConnection::open(client, self.address(id, BROKER_PORT)).await
     }
 
     /// Creates [`TOPIC`] with one partition on these brokers, and lets them begin to replicate it.
@@ -237,39 +208,6 @@ impl Cluster {
         let response = &response.expect("a response").responses[0];
         assert_eq!(response.error_code, 0, "{:?}", response.error_message);
         self.world.sleep(seconds(0.5)).await;
-    }
-
-    pub fn config(&self, id: i32) -> Config {
-        let voters: Vec<String> =
-            (1..=self.voters).map(|id| format!("{id}@{}:{CONTROLLER_PORT}", self.machines[&id].ip())).collect();
-        let (roles, of_controllers) = match id <= self.voters {
-            true => ("broker,controller", format!(",CONTROLLER://{{ip}}:{CONTROLLER_PORT}")),
-            false => ("broker", String::new()),
-        };
-        let id_key = if self.keys.iter().any(|key| key.starts_with("broker.id=")) { "broker.id" } else { "node.id" };
-        let usual = [
-            format!("{id_key}={id}"),
-            format!("process.roles={roles}"),
-            format!("listeners=PLAINTEXT://{{ip}}:{BROKER_PORT}"),
-            format!("controller.quorum.voters={}", voters.join(",")),
-            "controller.listener.names=CONTROLLER".to_owned(),
-            "log.dirs=/data".to_owned(),
-            "ottla.http.listener=".to_owned(),
-        ];
-        let complete = |key: &String| {
-            let more = if key.starts_with("listeners=") { &*of_controllers } else { "" };
-            format!("{key}{more}").replace("{ip}", &self.machines[&id].ip().to_string())
-        };
-        let overrides: Vec<String> = usual.iter().chain(&self.keys).map(complete).collect();
-        let sources = Sources {
-            profile: Profile::Server,
-            file: None,
-            variables: &[],
-            overrides: &overrides,
-            strict: true,
-            ephemeral: false,
-        };
-        Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"))
     }
 }
 

@@ -142,6 +142,7 @@ fn a_candidate_waits_for_votes_between_once_and_twice_the_election_timeout() {
 fn the_second_successor_of_a_leader_waits_half_the_election_backoff() {
     let keys = ["controller.quorum.election.backoff.max.ms=8000", "controller.quorum.fetch.timeout.ms=20000"];
     with_nodes(0, &keys, |mut cluster| async move {
+        sim_cluster::expect_exits(&["the metadata log has failed"]);
         let (leader, _) = cluster.start_quorum().await;
         cluster.lose(&[ApiKey::Vote]);
         cluster.running[&leader].broker().controller.close().await;

@@ -136,6 +136,7 @@ fn a_replica_that_has_missed_a_tombstone_and_a_marker_is_copied_again() {
 #[test]
 fn a_leader_knows_what_its_source_had_removed_and_the_only_other_copy_is_set_aside() {
     with_nodes(3, &COMPACTED, |mut cluster| async move {
+        sim_cluster::expect_errors(&["set aside"]);
         cluster.create(&[2, 3]).await;
         cluster.outdate_broker_3().await;
         cluster.reassign(1, &[2, 3, 1]).await;

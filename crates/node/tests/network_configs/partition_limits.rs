@@ -119,7 +119,8 @@ fn the_node_with_the_lowest_limit_bounds_the_partitions_of_the_cluster() {
         cluster.keys.clear();
         cluster.start_with(3, "ottla.cluster.partitions.max=6").await;
         // The next controller knows the limit before any heartbeat, even if that node is the one that is down.
-        cluster.kill(cluster.active_controller().await).await;
+        let controller = cluster.active_controller().await;
+        cluster.kill(controller).await;
         let text = "needs 3 more partition(s), but the cluster has 4, and node 3 can hold the metadata of at most 6 \
                     (ottla.cluster.partitions.max).";
         assert_refused(&cluster.try_topic(topic("b", 3, 1)).await, text);

@@ -126,7 +126,7 @@ fn followers_fetch_from_the_inter_broker_listener() {
         "sasl.enabled.mechanisms=PLAIN",
         "sasl.mechanism.inter.broker.protocol=PLAIN",
         "listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule \
-         required username=\"broker\" password=\"secret\" user_broker=\"secret\";",
+         required username=\"broker\" password=\"b-secret\" user_broker=\"b-secret\";",
     ];
     for keys in [&by_name[..], &by_protocol] {
         with_nodes(2, keys, |cluster| async move {

@@ -242,7 +242,7 @@ fn partition(cluster: &Cluster, index: i32) -> metadata::Partition {
 #[test]
 fn a_directory_whose_read_does_not_return_loses_its_leaderships_and_is_healed() {
     with_three_replicas(|mut cluster| async move {
-        cluster.machines.insert(4, cluster.world.host("node-4"));
+        cluster.add_machine(4);
         cluster.start([4]).await.unwrap();
         block_reader(&cluster).await;
         assert_seconds(cluster.until(|cluster| partition(cluster, STUCK).leader != Some(BrokerId(2))).await, 1.9..3.5);
@@ -430,6 +430,7 @@ fn a_disk_whose_commits_outlast_the_stall_timeout_still_acknowledges_records() {
 fn a_broker_starts_without_a_directory_that_is_stuck_for_a_minute() {
     for worker in ["probe", "open"] {
         with_two_directories(move |mut cluster| async move {
+            sim_cluster::expect_errors(&["its disk has not responded"]);
             cluster.kill(2).await;
             cluster.world.sleep(seconds(15.0)).await;
             cluster.workers.hold(2, worker, 1);
@@ -463,6 +464,7 @@ async fn start_within(cluster: &mut Cluster, node: i32, seconds_max: f64) -> Opt
 #[test]
 fn a_start_reads_no_directory_that_it_has_found_stuck() {
     with_two_directories(|mut cluster| async move {
+        sim_cluster::expect_errors(&["its disk has not responded"]);
         cluster.kill_process(2).await;
         cluster.workers.hold(2, "probe", 1);
         // A simulated read cannot block the starting task, but it would use up this fault.
@@ -498,6 +500,7 @@ fn a_replica_stays_in_service_if_the_target_of_its_move_fails_in_the_last_round_
     // The controller hears of the failure before or after it has recorded the move.
     for delay in [0.0, 1.5] {
         with_two_directories(move |cluster| async move {
+            sim_cluster::expect_errors(&["the log directory goes offline", "the replica stays in its log directory"]);
             cluster.workers.hold(1, "committer", 0);
             assert_eq!(request_move(&cluster, 2, GOOD, "/b").await, ErrorCode::None);
             // Appends wait only during the last round trip.

@@ -79,6 +79,7 @@ fn retention_waits_for_a_table_for_as_long_again_but_not_on_a_full_disk() {
     {
         let keys = "log.retention.check.interval.ms=1000 ottla.balance.disk.percent.max=80";
         with_bucket(1, keys, move |cluster| async move {
+            sim_cluster::expect_errors(&["which were deleted before it had them"]);
             cluster.create(TOPIC, &[1], &format!("{PROMPT} retention.ms=60000")).await;
             cluster.write(TOPIC, 1).await;
             cluster.until_it_is(1, rows).await;

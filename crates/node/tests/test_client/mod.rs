@@ -3,37 +3,34 @@ pub mod records;
 
 use std::net::SocketAddr;
 
+use env::Connection;
 use env::sim::{Host, Settings, World};
-use env::{Connection, Env};
-use node::{Node, Resources};
 use node_config::Config;
 use protocol::{ApiKey, Message, Request};
+use sim_cluster::Launch;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-
-const RESOURCES: Resources = Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
 
 /// Runs `test` against a broker that has just started.
 pub fn with_broker<F: Future<Output = ()> + Send + 'static>(test: impl FnOnce(World, Broker) -> F + Send + 'static) {
-    env::sim::simulate(Settings::seed(1), |world: World| async move {
+    sim_cluster::simulate(Settings::seed(1), |world: World| async move {
         let machine = world.host("broker");
         let config = Config::for_tests_at("/data", "0.0.0.0", 9092);
-        let node = Node::start(machine.env(), &config, RESOURCES).await.expect("the node starts");
+        let node = Launch::new(&machine, &config).start().await.expect("the node starts");
         let address = SocketAddr::new(machine.ip(), 9092);
-        let broker = Broker { client: world.host("client").env(), address, _machine: machine };
+        let broker = Broker { client: world.host("client"), address };
         test(world, broker).await;
         node.stop().await;
     });
 }
 
 pub struct Broker {
-    client: Env,
+    client: Host,
     address: SocketAddr,
-    _machine: Host,
 }
 
 impl Broker {
     pub async fn connect(&self) -> TestConnection {
-        TestConnection { connection: self.client.net.connect(self.address).await.expect("it listens") }
+        TestConnection::open(&self.client, self.address).await
     }
 }
 
@@ -44,6 +41,10 @@ pub struct TestConnection {
 impl TestConnection {
     pub fn new(connection: Connection) -> TestConnection {
         TestConnection { connection }
+    }
+
+    pub async fn open(client: &Host, address: SocketAddr) -> TestConnection {
+        Self::new(client.env().net.connect(address).await.expect("it listens"))
     }
 
     /// Sends a request, and returns the decoded response, or `None` if the broker has closed the connection.

@@ -12,9 +12,9 @@ use crate::network_configs::cluster::BROKER_PORT;
 /// Starts the command on the host of node 2, which does not run.
 fn start_copy(cluster: &mut BucketCluster, bytes_per_second_max: u64) -> oneshot::Receiver<CopyReport> {
     cluster.keys.push("ottla.tier.url=s3://logs/target".to_owned());
-    let (machine, config, (sender, report)) = (&cluster.machines[&2], cluster.config(2), oneshot::channel());
-    let env = if machine.is_up() { machine.env() } else { machine.boot() };
-    let env = env::Env { stores: Some(cluster.store.stores_for(2)), ..env };
+    let config = cluster.config(2);
+    let env = cluster.launch(2).env();
+    let (sender, report) = oneshot::channel();
     let (source, spawn) = (Address::new(cluster.machines[&1].ip().to_string(), BROKER_PORT), env.spawn.clone());
     let command = async move {
         let connect = || Client::new(env.clone(), vec![source.clone()], ConnectionOptions::default());

@@ -25,6 +25,7 @@ use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPa
 use protocol::produce_request::ProduceRequest;
 use protocol::{ErrorCode, Message, Request};
 use record::{BatchBuilder, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use sim_cluster::{Wait, fault_errors};
 use storage::Log;
 use tier::Tier;
 use tier::format::{Head, PartitionKey};
@@ -147,17 +148,19 @@ impl BucketCluster {
         expected: T,
         observe: impl Fn(&Self) -> T + Send + 'a,
     ) -> impl Future<Output = std::time::Duration> + Send + 'a {
-        let (began, caller) = (self.world.now(), std::panic::Location::caller());
+        let wait = Wait::begin(&self.world, seconds(0.1), seconds(300.0));
         async move {
-            while observe(self) != expected {
-                if self.world.now().since(began) > seconds(300.0) {
+            while let observed = observe(self)
+                && observed != expected
+            {
+                let condition = || {
                     let tiering = self.running.values().filter_map(|node| node.broker().tiering.as_ref());
                     let problems: Vec<_> = tiering.flat_map(|tiering| tiering.problems()).collect();
-                    panic!("{caller}: {:?} did not become {expected:?}; {problems:?}", observe(self));
-                }
-                self.sleep(0.1).await;
+                    format!("{observed:?} becomes {expected:?}; {problems:?}")
+                };
+                wait.pause(condition).await;
             }
-            self.world.now().since(began)
+            wait.elapsed()
         }
     }
 
@@ -167,6 +170,7 @@ impl BucketCluster {
 
     /// Kills a node, and gives it an empty disk.
     pub async fn lose_disk(&mut self, id: i32) {
+        fault_errors::LOST_LOGS.expect();
         self.kill(id).await;
         self.machines[&id].replace_disk(Disk::new(id as u64));
     }

@@ -8,7 +8,6 @@ use protocol::delete_topics_request::DeleteTopicsRequest;
 use protocol::fetch_request::FetchRequest;
 
 use super::fixture::*;
-use crate::network_configs::cluster::RESOURCES;
 
 #[test]
 fn only_a_cluster_with_a_store_and_the_switch_takes_tiered_topics() {
@@ -44,9 +43,9 @@ fn the_store_is_opened_with_its_options_and_the_permission_for_instance_credenti
         ("", "[] false"),
         ("ottla.tier.option.region=north ottla.tier.instance.credentials=true", "[region=north] true"),
     ] {
-        with_bucket(0, keys, move |cluster| async move {
-            let env = Env { stores: Some(Arc::new(RefusingStores)), ..cluster.machines[&1].env() };
-            let refusal = Box::pin(node::Node::start(env, &cluster.config(1), RESOURCES)).await.err().unwrap();
+        with_bucket(0, keys, move |mut cluster| async move {
+            cluster.wrap_env = Arc::new(|env, _| Env { stores: Some(Arc::new(RefusingStores)), ..env });
+            let refusal = cluster.start([1]).await.unwrap_err();
             assert!(refusal.0.contains(expected), "{}", refusal.0);
         });
     }

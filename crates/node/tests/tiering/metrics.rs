@@ -29,6 +29,7 @@ async fn of_topic(cluster: &BucketCluster, id: i32, name: &str, topic: &str) -> 
 #[test]
 fn remote_reads_count_for_their_topic_and_stay_in_the_total_when_it_is_deleted() {
     with_bucket(1, KEYS, |cluster| async move {
+        sim_cluster::expect_errors(&["remote records cannot be read"]);
         cluster.create_remote(&[1]).await;
         cluster.create("other", &[1], REMOTE).await;
         cluster.assert_reads(1, 9..10).await;

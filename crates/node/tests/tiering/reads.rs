@@ -274,6 +274,7 @@ fn list_offsets_knows_both_tiers() {
 #[test]
 fn a_lost_object_is_an_error_for_its_records_only_and_does_not_move_the_start() {
     with_bucket(1, "", |cluster| async move {
+        sim_cluster::expect_errors(&["remote records cannot be read"]);
         cluster.create(TOPIC, &[1], REMOTE).await;
         cluster.write(TOPIC, 1).await;
         cluster.write_objects(3).await;

@@ -103,6 +103,7 @@ async fn damage_second_segment(cluster: &mut BucketCluster) {
 #[test]
 fn damaged_local_records_are_read_from_the_bucket_and_their_segment_is_dropped() {
     with_bucket(2, "", |mut cluster| async move {
+        sim_cluster::expect_errors(&["records on the disk are damaged"]);
         cluster.create(TOPIC, &[2], TIERED).await;
         cluster.write(TOPIC, 10).await;
         cluster.until_it_is(9, BucketCluster::tiered_end).await;
@@ -116,6 +117,7 @@ fn damaged_local_records_are_read_from_the_bucket_and_their_segment_is_dropped()
 #[test]
 fn damage_in_the_only_replica_does_not_stop_its_uploads() {
     with_bucket(2, "", |mut cluster| async move {
+        sim_cluster::expect_errors(&["records on the disk are damaged", "remote records cannot be read"]);
         cluster.create(TOPIC, &[2], REMOTE).await;
         cluster.store.set_down(true);
         cluster.write(TOPIC, 10).await;

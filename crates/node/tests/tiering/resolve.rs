@@ -92,6 +92,7 @@ impl Source for OtherHistory {
 fn the_bucket_is_kept_on_one_replica_and_no_follower_returns_with_the_losing_records() {
     for is_follower_stopped in [false, true] {
         with_bucket(3, "", move |mut cluster| async move {
+            sim_cluster::expect_errors(&["the log does not fit the bucket", "set aside"]);
             cluster.create(TOPIC, &[2, 3], &format!("{TIERED} remote.log.copy.disable=true")).await;
             for _ in 0..7 {
                 let mut batch = BatchBuilder::default();

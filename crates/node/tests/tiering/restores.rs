@@ -8,9 +8,8 @@ use protocol::offset_fetch_request::OffsetFetchRequest;
 use super::fixture::*;
 
 pub async fn restore(cluster: &BucketCluster, id: i32, options: RestoreOptions) -> RestorePlan {
-    let (machine, config) = (&cluster.machines[&id], cluster.config(id));
-    let env = if machine.is_up() { machine.env() } else { machine.boot() };
-    let env = env::Env { stores: Some(cluster.store.stores_for(id)), ..env };
+    let config = cluster.config(id);
+    let env = cluster.launch(id).env();
     let plan = Box::pin(RestorePlan::make(&env, &config, &options)).await.unwrap();
     Box::pin(plan.run(&env, &config)).await.unwrap();
     plan
@@ -93,6 +92,7 @@ async fn start_second_cluster(cluster: &mut BucketCluster, is_read_only: bool) {
 #[test]
 fn a_drill_reads_the_bucket_and_changes_nothing_while_the_original_goes_on() {
     with_bucket(1, "ottla.tier.delete.delay.ms=0", |mut cluster| async move {
+        sim_cluster::expect_errors(&["does not own the bucket", "the log does not fit the bucket"]);
         start_second_cluster(&mut cluster, true).await;
         cluster.write_objects(2).await;
         cluster.assert_reads(2, 0..9).await;
@@ -110,6 +110,7 @@ fn a_drill_reads_the_bucket_and_changes_nothing_while_the_original_goes_on() {
 #[test]
 fn a_restore_stops_the_uploads_and_the_local_deletion_of_a_surviving_cluster() {
     with_bucket(1, "", |mut cluster| async move {
+        sim_cluster::expect_errors(&["does not own the bucket"]);
         start_second_cluster(&mut cluster, false).await;
         cluster.write(TOPIC, 6).await;
         cluster.sleep(120.0).await;

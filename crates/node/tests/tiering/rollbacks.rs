@@ -52,6 +52,7 @@ fn producer_ids_continue_above_those_of_a_clock_that_was_ahead_before_the_disks_
     const AHEAD_MS: i64 = 1000 * 86_400_000;
     for is_restore in [false, true] {
         with_bucket(1, "", move |mut cluster| async move {
+            sim_cluster::expect_errors(&["does not own the bucket"]);
             let init = InitProducerIdRequest { transactional_id: None, ..Default::default() };
             cluster.create(TOPIC, &[1], TIERED).await;
             let snapshot = cluster.machines[&1].disk().durable_image();

@@ -1,4 +1,4 @@
-//! A simulated cluster of four brokers, of which 1 to 3 are voters, for the commands that need several brokers, slow
+//! Runs commands against a simulated cluster of four brokers, of which 1 to 3 are voters, if they need several brokers, slow
 //! moves or restarts. Its time is simulated, so a wait of minutes costs little.
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -11,12 +11,11 @@ use clap::Parser;
 use cli::Console;
 use env::sim::{Host, Settings, World};
 use env::{BoxFuture, Env};
-use node::Node;
-use node_config::{Config, Profile, Sources};
 use serde_json::Value;
-use tokio::sync::oneshot;
+use sim_cluster::Wait;
+use tokio::sync::{Mutex, oneshot};
 
-use crate::harness::{CapturedOutput, CommandOutput, RESOURCES, row};
+use crate::harness::{CapturedOutput, CommandOutput, row};
 
 /// A test fails if a command or a wait takes this long in simulated time.
 const TIME_MAX: Duration = Duration::from_secs(900);
@@ -44,8 +43,8 @@ pub struct Cluster {
     pub bootstrap: Cell<i32>,
     /// Further configs for the nodes that start from now on.
     pub overrides: RefCell<Vec<String>>,
-    racks: &'static [&'static str],
-    nodes: RefCell<BTreeMap<i32, Node>>,
+    /// Nodes are started and killed while a command runs.
+    nodes: Mutex<sim_cluster::Cluster>,
 }
 
 /// What the user of a command does and sees while it runs.
@@ -64,18 +63,19 @@ impl User {
 
 /// Starts the brokers up to `count`, in the given racks if there are any, and runs the test.
 pub fn with_brokers(count: i32, racks: &'static [&'static str], test: impl AsyncFnOnce(Cluster) + Send + 'static) {
-    env::sim::simulate(Settings::seed(1), move |world| {
+    sim_cluster::simulate(Settings::seed(1), move |world| {
         TEST.set(Some(Box::pin(async move {
-            let hosts = (1..=4).map(|id| (id, world.host(&format!("node-{id}")))).collect();
-            let (env, bootstrap) = (world.env(), Cell::new(1));
+            let mut nodes = sim_cluster::Cluster::new(&world, 4, 3);
+            nodes.base_keys = ["ottla.balance.after.ms=-1", "replica.fetch.max.bytes=32768"].map(str::to_owned).into();
+            nodes.node_keys.extend((1..).zip(racks.iter().map(|rack| vec![format!("broker.rack={rack}")])));
+
             let cluster = Cluster {
-                world,
-                hosts,
-                env,
-                bootstrap,
+                hosts: nodes.machines.clone(),
+                env: world.env(),
+                bootstrap: Cell::new(1),
                 overrides: RefCell::default(),
-                racks,
-                nodes: RefCell::default(),
+                nodes: Mutex::new(nodes),
+                world,
             };
             cluster.start(1..=count).await;
             test(cluster).await;
@@ -92,26 +92,16 @@ pub fn with_brokers(count: i32, racks: &'static [&'static str], test: impl Async
 impl Cluster {
     /// Starts these nodes concurrently, and waits until they serve.
     pub async fn start(&self, ids: impl IntoIterator<Item = i32>) {
-        let mut starting = Vec::new();
-        for id in ids {
-            let host = &self.hosts[&id];
-            let env = if host.is_up() { host.env() } else { host.boot() };
-            let (config, (started, node), spawn) = (self.config(id), oneshot::channel(), env.spawn.clone());
-            spawn.task("node", Box::pin(async move { drop(started.send(Node::start(env, &config, RESOURCES).await)) }));
-            starting.push((id, node));
-        }
-        for (id, node) in starting {
-            let node = node.await.expect("its host is up").unwrap_or_else(|error| panic!("{error}"));
-            self.nodes.borrow_mut().insert(id, node);
-        }
+        let mut nodes = self.nodes.lock().await;
+        nodes.keys.clone_from(&self.overrides.borrow());
+        nodes.start(ids).await.expect("the nodes start");
+
         // The controller accepts no operation before each broker has reported its load.
         self.sleep(3).await;
     }
 
     pub async fn kill(&self, id: i32) {
-        self.hosts[&id].kill();
-        self.hosts[&id].down().await;
-        self.nodes.borrow_mut().remove(&id);
+        self.nodes.lock().await.kill(id).await;
     }
 
     pub async fn sleep(&self, seconds: u64) {
@@ -119,10 +109,9 @@ impl Cluster {
     }
 
     pub async fn until(&self, what: &str, holds: impl AsyncFn() -> bool) {
-        let began = self.world.now();
+        let wait = Wait::begin(&self.world, Duration::from_secs(1), TIME_MAX);
         while !holds().await {
-            assert!(self.world.now().since(began) < TIME_MAX, "{what}");
-            self.sleep(1).await;
+            wait.pause(|| what.to_owned()).await;
         }
     }
 
@@ -190,38 +179,9 @@ impl Cluster {
     /// Lets each broker copy 20 kB a second for the replicas of this topic that are not in sync.
     pub async fn throttle(&self, topic: &str) {
         self.expect(&format!("config set topic {topic} follower.replication.throttled.replicas=*"), 0, "").await;
-        let ids: Vec<i32> = self.nodes.borrow().keys().copied().collect();
+        let ids: Vec<i32> = self.nodes.lock().await.running.keys().copied().collect();
         for id in ids {
             self.expect(&format!("config set broker {id} follower.replication.throttled.rate=20000"), 0, "").await;
         }
-    }
-
-    fn config(&self, id: i32) -> Config {
-        let voters: Vec<String> = (1..=3).map(|id| format!("{id}@{}:9093", self.hosts[&id].ip())).collect();
-        let ip = self.hosts[&id].ip();
-        let (roles, listener) =
-            if id <= 3 { ("broker,controller", format!(",CONTROLLER://{ip}:9093")) } else { ("broker", String::new()) };
-        let mut overrides = vec![
-            format!("node.id={id}"),
-            format!("process.roles={roles}"),
-            format!("listeners=PLAINTEXT://{ip}:9092{listener}"),
-            format!("controller.quorum.voters={}", voters.join(",")),
-            "controller.listener.names=CONTROLLER".to_owned(),
-            "log.dirs=/data".to_owned(),
-            "ottla.http.listener=".to_owned(),
-            "ottla.balance.after.ms=-1".to_owned(),
-            "replica.fetch.max.bytes=32768".to_owned(),
-        ];
-        overrides.extend(self.racks.get(id as usize - 1).map(|rack| format!("broker.rack={rack}")));
-        overrides.extend(self.overrides.borrow().iter().cloned());
-        let sources = Sources {
-            profile: Profile::Server,
-            file: None,
-            variables: &[],
-            overrides: &overrides,
-            strict: true,
-            ephemeral: false,
-        };
-        Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"))
     }
 }

@@ -97,6 +97,7 @@ fn a_broker_that_refuses_to_tell_its_notices_is_a_problem() {
 #[test]
 fn damaged_records_make_the_cluster_unhealthy() {
     with_brokers(3, &[], async |cluster| {
+        sim_cluster::expect_errors(&["records on the disk are damaged"]);
         cluster.fill("orders", "-p 1 -r 1", 48).await;
         let id = cluster.replicas("orders").await[0][0].as_i64().unwrap() as i32;
         // After a restart the records are in their segment, and not in memory.

@@ -17,9 +17,9 @@ impl Cluster {
     async fn start_with_client_port(&self, id: i32, port: u16) {
         let ip = self.hosts[&id].ip();
         let controller = if id <= 3 { format!(",CONTROLLER://{ip}:9093") } else { String::new() };
-        let listeners = |port: u16| format!("PLAINTEXT://{ip}:9092,CLIENT://{ip}:{port}{controller}");
+        let listeners = |port: u16| format!("PLAINTEXT://{ip}:9092,CLIENT://{ip}:{port}");
         let bound = format!("listeners={}", listeners(CLIENT_PORT));
-        let advertised = format!("advertised.listeners={}", listeners(port));
+        let advertised = format!("advertised.listeners={}{controller}", listeners(port));
         let protocols = "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CLIENT:PLAINTEXT,CONTROLLER:PLAINTEXT";
         self.start_with([id], &[bound.as_str(), advertised.as_str(), protocols]).await;
     }
