@@ -32,5 +32,6 @@ mod slow_disk;
 mod static_quorum;
 mod stray_logs;
 mod tables;
+mod teardown;
 mod tiering;
 mod timers;
