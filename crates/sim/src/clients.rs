@@ -4,6 +4,7 @@ pub mod batches;
 pub mod connection;
 pub mod connection_pool;
 pub mod consumer;
+pub mod consumer_groups;
 pub mod leader_cache;
 pub mod log_dirs;
 pub mod offset_committer;

@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 /// No simulated request allows a larger response, so one would be a broker bug.
 const FRAME_BYTES_MAX: usize = 64 << 20;
 /// A request times out after this long, since the broker may have lost power.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub struct BrokerConnection {
     env: Env,
@@ -24,6 +24,8 @@ pub struct BrokerConnection {
     next_correlation: i32,
     /// The correlation ids of the unanswered requests, oldest first.
     expected: VecDeque<i32>,
+    pub client_id: &'static str,
+    pub response_timeout: Duration,
 }
 
 /// An error after which the client must close the connection.
@@ -40,7 +42,7 @@ impl fmt::Display for ConnectionError {
         match self {
             ConnectionError::WrongBroker => write!(formatter, "the request must go to another broker"),
             ConnectionError::Io(error) => error.fmt(formatter),
-            ConnectionError::Timeout => write!(formatter, "no response in {REQUEST_TIMEOUT:?}"),
+            ConnectionError::Timeout => write!(formatter, "the request has timed out"),
         }
     }
 }
@@ -53,8 +55,15 @@ impl From<io::Error> for ConnectionError {
 
 impl BrokerConnection {
     pub async fn connect(env: &Env, address: SocketAddr) -> Result<Self, ConnectionError> {
-        let connection = with_timeout(env, env.net.connect(address)).await??;
-        Ok(Self { env: env.clone(), connection, next_correlation: 0, expected: VecDeque::new() })
+        let connection = with_timeout(env, REQUEST_TIMEOUT, env.net.connect(address)).await??;
+        Ok(Self {
+            env: env.clone(),
+            connection,
+            next_correlation: 0,
+            expected: VecDeque::new(),
+            client_id: "sim",
+            response_timeout: REQUEST_TIMEOUT,
+        })
     }
 
     pub fn in_flight(&self) -> usize {
@@ -64,8 +73,9 @@ impl BrokerConnection {
     pub async fn send<R: Request>(&mut self, request: &R, version: i16) -> Result<(), ConnectionError> {
         let correlation = self.next_correlation;
         self.next_correlation += 1;
-        let frame = encode_request(request, version, correlation, Some("sim")).expect("a request of this version");
-        with_timeout(&self.env, self.connection.sender.write_all(&frame)).await??;
+        let frame =
+            encode_request(request, version, correlation, Some(self.client_id)).expect("a request of this version");
+        with_timeout(&self.env, REQUEST_TIMEOUT, self.connection.sender.write_all(&frame)).await??;
         self.expected.push_back(correlation);
         Ok(())
     }
@@ -79,7 +89,8 @@ impl BrokerConnection {
     /// Receives the next response and returns its undecoded body.
     pub async fn receive_body<R: Request>(&mut self, version: i16) -> Result<Bytes, ConnectionError> {
         let expected = self.expected.pop_front().expect("a request is in flight");
-        let frame: Bytes = with_timeout(&self.env, read_frame(&mut self.connection)).await??.into();
+        let frame: Bytes =
+            with_timeout(&self.env, self.response_timeout, read_frame(&mut self.connection)).await??.into();
         let (correlation, body) = decode_response_header(R::KEY, version, &frame).expect("a response header");
         assert_eq!(correlation, expected, "responses come in the order of their requests");
         Ok(frame.slice_ref(body))
@@ -99,8 +110,8 @@ async fn read_frame(connection: &mut Connection) -> io::Result<Vec<u8>> {
     if frame.len() < length { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(frame) }
 }
 
-async fn with_timeout<T>(env: &Env, future: impl Future<Output = T>) -> Result<T, ConnectionError> {
-    let ends = env.clock.now() + REQUEST_TIMEOUT;
+async fn with_timeout<T>(env: &Env, timeout: Duration, future: impl Future<Output = T>) -> Result<T, ConnectionError> {
+    let ends = env.clock.now() + timeout;
     let mut future = pin!(future);
     let mut limit = None; // The timer is created lazily, since most operations complete at once.
     poll_fn(|context| {

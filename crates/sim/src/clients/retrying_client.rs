@@ -9,7 +9,7 @@ use protocol::fetch_response::PartitionData;
 use protocol::find_coordinator_request::FindCoordinatorRequest;
 use protocol::{ErrorCode, Request, Uuid};
 
-use crate::clients::connection::ConnectionError;
+use crate::clients::connection::{ConnectionError, REQUEST_TIMEOUT};
 use crate::clients::connection_pool::ConnectionPool;
 use crate::clients::consumer::FETCH_VERSION;
 use crate::clients::shared_client_state::{ClientContext, Phase};
@@ -53,12 +53,24 @@ pub struct RetryingClient {
     pub lost: u64,
     /// The number of attempts that were repeated. The broker may have acted on each of them.
     pub retries: u64,
+    /// How long each attempt waits for its response. Lookups keep the usual timeout.
+    pub response_timeout: Duration,
 }
 
 impl RetryingClient {
     pub fn new(env: Env, shared: ClientContext, chance: SeededRng, topic: Uuid) -> Self {
         let reach = ConnectionPool::new(env.clone(), shared.addresses.clone());
-        Self { env, shared, reach, chance, topic, known: BTreeMap::new(), lost: 0, retries: 0 }
+        Self {
+            env,
+            shared,
+            reach,
+            chance,
+            topic,
+            known: BTreeMap::new(),
+            lost: 0,
+            retries: 0,
+            response_timeout: REQUEST_TIMEOUT,
+        }
     }
 
     pub fn now(&self) -> Instant {
@@ -129,7 +141,9 @@ impl RetryingClient {
                 return Err(error);
             }
         };
+        wire.response_timeout = self.response_timeout;
         let response = wire.call(request, version).await;
+        wire.response_timeout = REQUEST_TIMEOUT;
         if response.is_err() {
             self.known.remove(whom);
             self.reach.lost(broker);

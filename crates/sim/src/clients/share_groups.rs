@@ -33,7 +33,7 @@ use crate::cluster::nodes::Nodes;
 use crate::invariant_checks::group_epochs::GroupEpochs;
 use crate::invariant_checks::partition_snapshots::TopicIdPartition;
 
-const TOPIC: &str = "parcels";
+pub const TOPIC: &str = "parcels";
 const PARTITIONS: usize = 3;
 const GROUPS: [&str; 2] = ["couriers", "customs"];
 const MEMBERS: usize = 3;
@@ -157,9 +157,14 @@ impl ShareGroups {
 
     /// Checks the deliveries of each record, and that the share groups still have no records left to process.
     pub async fn verify(&mut self, env: &Env) {
+        self.verify_within(env, DONE_MAX).await;
+    }
+
+    /// Does the same with a limit that suits the brokers' timeouts.
+    pub async fn verify_within(&mut self, env: &Env, limit: Duration) {
         let mut calls = self.calls(env);
         let context = self.context.clone();
-        in_time(env, DONE_MAX, "a share group has unfinished records again", async {
+        in_time(env, limit, "a share group has unfinished records again", async {
             context.are_done(&mut calls).await?;
             for partition in 0..PARTITIONS {
                 let log = context.log(&mut calls, partition).await?;

@@ -1,6 +1,6 @@
 //! The streams group workload: members run tasks, revoke them, commit offsets and crash. In the end every task must run
 //! on exactly one member.
-mod checker;
+pub(super) mod checker;
 mod member;
 
 use std::collections::BTreeSet;
@@ -95,9 +95,14 @@ impl StreamsGroups {
 
     /// Waits until every task runs, and checks the committed offsets.
     pub async fn verify(&mut self, env: &Env) {
+        self.verify_within(env, RUNNING_MAX).await;
+    }
+
+    /// Does the same with a limit that suits the brokers' timeouts.
+    pub async fn verify_within(&mut self, env: &Env, limit: Duration) {
         let mut calls = self.calls(env);
         let context = self.context.clone();
-        in_time(env, RUNNING_MAX, "some task of a streams group does not run", async {
+        in_time(env, limit, "some task of a streams group does not run", async {
             let tasks = (0..PARTITIONS as i32).map(|partition| (SUBTOPOLOGY.to_owned(), partition));
             let tasks: BTreeSet<Task> = tasks.collect();
             while context.checker().running(context.shared.now()) != tasks {

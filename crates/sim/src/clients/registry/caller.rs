@@ -241,7 +241,9 @@ impl Caller {
             for broker in (self.clients.brokers)() {
                 let target = format!("/schemas?deleted=true&subjectPrefix={subject}");
                 let Response { body, during } = self.call(broker, "GET", target, Value::Null).await?;
-                let Some(Value::Array(bodies)) = body else { panic!("{broker} lists no schemas: {body:?}") };
+                let Some(Value::Array(mut bodies)) = body else { panic!("{broker} lists no schemas: {body:?}") };
+                // The prefix also matches the subject of a table's topic, which these clients do not write.
+                bodies.retain(|body| body["subject"] != format!("{subject}-value"));
                 let all: Vec<(Entry, bool)> =
                     bodies.iter().map(|body| (entry_in(body, subject, &during), body["deleted"] == true)).collect();
                 let listed: Vec<_> = all.iter().map(|(it, deleted)| (it.version, it.id, it.schema, *deleted)).collect();

@@ -1,5 +1,5 @@
 //! Tracks the tasks and committed offsets of a streams group. No task may run on two members or be assigned twice in
-//! one epoch, and committed offsets must persist.
+//! one epoch, and committed offsets must persist. Classic and consumer groups use it too, with partitions as tasks.
 use std::collections::{BTreeMap, BTreeSet};
 
 use env::Instant;
@@ -73,6 +73,11 @@ impl TaskChecker {
             let owner = self.given.entry((epoch, task.clone())).or_insert_with(|| member.to_owned());
             assert_eq!(owner, member, "two members were given {task:?} in epoch {epoch}");
         }
+    }
+
+    /// The highest epoch in which the task was assigned, or 0.
+    pub fn last_epoch_of(&self, task: &Task) -> i32 {
+        self.given.keys().rev().find(|(_, given)| given == task).map_or(0, |(epoch, _)| *epoch)
     }
 
     pub fn stops(&mut self, member: &str) {
