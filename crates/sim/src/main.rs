@@ -4,11 +4,12 @@ mod seed_runner;
 
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::error::ErrorKind;
+use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
 use coordinator::Mutant;
 use sim::operator::balancing::Scenario;
 use sim::operator::tiering::{self, Fault};
-use sim::operator::{Incidents, ScriptedIncident};
+use sim::operator::{Incidents, ScriptedIncident, features};
 use sim::planted_bugs::{self, Bug, ClusterBug};
 use sim::shape::Shape;
 use sim::single_broker::Plan;
@@ -157,6 +158,27 @@ enum Command {
         #[command(flatten)]
         options: TieringOptions,
     },
+    /// Runs many seeds of a cluster in which each seed switches on a subset of all features.
+    Features {
+        #[arg(long, default_value_t = 16)]
+        count: u64,
+        #[arg(long, default_value_t = 1)]
+        from: u64,
+        #[command(flatten)]
+        options: FeatureOptions,
+    },
+    /// Runs one seed of such a cluster, and prints its features, faults and commands.
+    FeaturesSeed {
+        seed: u64,
+        /// Prints every event.
+        #[arg(long)]
+        trace: bool,
+        /// Prints what the nodes log, and the errors that the clients get.
+        #[arg(long)]
+        log: bool,
+        #[command(flatten)]
+        options: FeatureOptions,
+    },
     /// Plants each bug in turn and counts the seeds that find it.
     Bugs {
         #[arg(long, default_value_t = 10)]
@@ -213,6 +235,26 @@ impl TieringOptions {
             tiering::Plan::new(self.incidents, &self.only, &self.without).with_tables(self.tables),
             self.shape,
         )
+    }
+}
+
+#[derive(Args)]
+struct FeatureOptions {
+    #[command(flatten)]
+    features: features::Options,
+    #[arg(long, value_parser = parse_cluster_bug)]
+    bug: Option<ClusterBug>,
+    #[command(flatten)]
+    shape: ShapeOption,
+}
+
+impl FeatureOptions {
+    /// Ends the process if the faults exclude each other, which does not depend on the seed.
+    fn mode(&self) -> Mode {
+        if let Err(why) = self.features.plan(0) {
+            Arguments::command().error(ErrorKind::ArgumentConflict, why).exit();
+        }
+        Mode::Features(self.features.clone(), self.shape)
     }
 }
 
@@ -283,6 +325,12 @@ fn main() {
             maintenance_seeds::many(from..from + count, &[options.mode()], options.bug)
         }
         Command::TieringSeed { seed, trace, log, options } => {
+            maintenance_seeds::one(maintenance_seeds::Plan { mode: options.mode(), seed, bug: options.bug }, trace, log)
+        }
+        Command::Features { count, from, options } => {
+            maintenance_seeds::many(from..from + count, &[options.mode()], options.bug)
+        }
+        Command::FeaturesSeed { seed, trace, log, options } => {
             maintenance_seeds::one(maintenance_seeds::Plan { mode: options.mode(), seed, bug: options.bug }, trace, log)
         }
         Command::Bugs { count, from } => seed_runner::bugs(from..from + count, acknowledged),

@@ -7,11 +7,12 @@
 //!    names the command that elects one.
 //! 3. In the end all in-sync replicas have the same committed records.
 //!
-//! The scenarios of [`balancing`] and [`tiering`] use the same hosts and clients.
+//! The scenarios of [`balancing`], [`features`] and [`tiering`] use the same hosts and clients.
 pub mod balancing;
 mod cli_commands;
 mod client;
 mod event_log;
+pub mod features;
 mod hosts;
 mod incident_fault_selection;
 mod move_monitor;

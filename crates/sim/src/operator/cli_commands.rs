@@ -53,7 +53,7 @@ pub async fn run(world: &World, hosts: &Hosts, line: &str) -> Result<String, Str
     let console = Console::new(Box::new(io::empty()), stdout, stderr, Box::pin(std::future::pending()));
     let process = Process(STARTED.replace(STARTED.get() + 1));
     RUNNING.with_borrow_mut(|running| {
-        running.insert(process.0, Box::pin(cli::run(arguments.command, world.env(), console)))
+        running.insert(process.0, Box::pin(cli::run(arguments.command, hosts.secure(&world.env()), console)))
     });
     let poll = |context: &mut Context<'_>| {
         RUNNING.with_borrow_mut(|running| running.get_mut(&process.0).expect("it runs").as_mut().poll(context))

@@ -64,7 +64,7 @@ impl Client {
         }
         let mut wire = match wire {
             Some(wire) => wire,
-            None => BrokerConnection::connect(&self.env, self.hosts.address(broker))
+            None => BrokerConnection::connect(&self.hosts.client_env(), self.hosts.address(broker))
                 .await
                 .or(Err(ErrorCode::NetworkException))?,
         };

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use client::SecuritySettings;
 use controller::ControllerHandle;
 use env::Env;
 use env::sim::{Disk, Host, SeededRng, World};
@@ -71,6 +72,7 @@ struct HostsState {
     hosts: BTreeMap<i32, NodeHost>,
     /// A broker with outdated metadata, at which clients do not bootstrap.
     shunned: Option<i32>,
+    client_security: SecuritySettings,
     chance: SeededRng,
 }
 
@@ -94,7 +96,13 @@ impl Hosts {
         cluster.machines.values().for_each(|machine| machine.disk().watch_marks(MARK_PREFIX));
         let hosts = cluster.machines.keys().map(|node| (*node, NodeHost::default())).collect();
 
-        let state = HostsState { cluster, hosts, shunned: None, chance: chance.fork() };
+        let state = HostsState {
+            cluster,
+            hosts,
+            shunned: None,
+            client_security: SecuritySettings::default(),
+            chance: chance.fork(),
+        };
         let (monitor, state) = (MoveMonitor::new(world, event_log), Arc::new(Mutex::new(state)));
         Self { world: world.clone(), event_log: event_log.clone(), layout, shape, monitor, state }
     }
@@ -115,6 +123,26 @@ impl Hosts {
         let store = store.clone();
         let with_store = move |env, node| Env { stores: Some(store.stores_for(format!("{cluster}-{node}"))), ..env };
         self.state().cluster.wrap_env = Arc::new(with_store);
+    }
+
+    /// Gives the nodes the default of every timer and limit that [`Hosts::configure`] does not set.
+    pub fn use_defaults(&self) {
+        let mut state = self.state();
+        state.cluster.base_keys.clear();
+        state.cluster.tuning = Arc::new(node::Tuning::default);
+    }
+
+    pub fn set_client_security(&self, security: SecuritySettings) {
+        self.state().client_security = security;
+    }
+
+    /// The environment of a client, whose connections authenticate if the cluster needs that.
+    pub fn client_env(&self) -> Env {
+        self.secure(&self.world.env())
+    }
+
+    pub fn secure(&self, env: &Env) -> Env {
+        self.state().client_security.clone().secure(env)
     }
 
     /// Adds a line to all configuration files, which takes effect at each node's next start.

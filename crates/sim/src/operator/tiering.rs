@@ -11,20 +11,20 @@
 //! In the end retention has removed what has expired, and no garbage remains. A further kind of client with a check of
 //! its own implements `Workload` in a file of its own, and gets a line in `workloads::all`.
 mod bucket_checks;
-mod consumer;
-mod disasters;
-mod group_offsets;
+pub(super) mod consumer;
+pub(super) mod disasters;
+pub(super) mod group_offsets;
 mod incidents;
 mod log_checks;
-mod log_model;
+pub(super) mod log_model;
 mod message_counts;
 mod plan;
-mod producer;
-mod record_deletion;
-mod table_files;
-mod tables;
-mod user;
-mod workloads;
+pub(super) mod producer;
+pub(super) mod record_deletion;
+pub(super) mod table_files;
+pub(super) mod tables;
+pub(super) mod user;
+pub(super) mod workloads;
 
 use std::time::Duration;
 
@@ -41,20 +41,20 @@ pub use self::plan::{Fault, Plan};
 use self::tables::Tables;
 use self::user::{EARLIEST, LATEST, User};
 use self::workloads::Workloads;
-use super::hosts::Layout;
+use super::hosts::{Hosts, Layout};
 use super::write_history::{ARCHIVE, BUSY, COMPACTED, IDLE, PartitionName, SPECIAL, TRANSACTIONAL};
 use super::{EventLog, Failure, HEALTHY_MAX, Operator, within};
 use crate::shape::Shape;
 
 /// A partition with a short retention, from which records are also deleted on request.
-const EXPIRING: PartitionName = PartitionName(ARCHIVE, 0);
+pub(super) const EXPIRING: PartitionName = PartitionName(ARCHIVE, 0);
 /// A partition whose topic is switched off and on, and deleted.
-const SWITCHED: PartitionName = PartitionName(SPECIAL, 0);
+pub(super) const SWITCHED: PartitionName = PartitionName(SPECIAL, 0);
 /// The tiered partitions that never delete a record.
 const PERMANENT: [PartitionName; 4] = [BUSY[0], BUSY[1], IDLE, TRANSACTIONAL];
-const PLACES: [PartitionName; 7] = [BUSY[0], BUSY[1], IDLE, TRANSACTIONAL, COMPACTED, EXPIRING, SWITCHED];
+pub(super) const PLACES: [PartitionName; 7] = [BUSY[0], BUSY[1], IDLE, TRANSACTIONAL, COMPACTED, EXPIRING, SWITCHED];
 
-const LOCAL_RETENTION: &str = "local.retention.ms=2000";
+pub(super) const LOCAL_RETENTION: &str = "local.retention.ms=2000";
 const LEASE: Duration = Duration::from_secs(3);
 /// A copy of the cluster must have started while the token in the bucket is still the one that it knows, and
 /// a zombie's permit must outlast a failover.
@@ -62,14 +62,16 @@ const LONG_LEASE: Duration = Duration::from_secs(20);
 /// The store's clock is advanced at most this often until all garbage must be gone, since a sweep may make more.
 const SWEEP_ROUNDS_MAX: usize = 4;
 
-struct Scenario {
-    operator: Operator,
+pub(super) struct Scenario {
+    pub operator: Operator,
     /// The operator's own client.
-    user: User,
-    bucket: Bucket,
-    workloads: Workloads,
+    pub user: User,
+    pub bucket: Bucket,
+    pub workloads: Workloads,
     plan: Plan,
-    lease: Duration,
+    pub lease: Duration,
+    /// Whether the topics are tiered, and their records leave the disks within seconds.
+    pub has_short_tier_timers: bool,
 }
 
 /// Runs one seed, and writes what happens into `event_log`.
@@ -78,27 +80,44 @@ pub fn run(world: World, seed: u64, shape: Shape, plan: Plan, event_log: EventLo
         let mut chance = SeededRng::new(seed ^ 0x5eed_0008);
         let (layout, incidents) = (Layout::random(shape, &mut chance), plan.incidents(seed));
         shape.words().into_iter().for_each(|word| event_log.note(&world, format!("shape: {word}"), ""));
-        let mut operator = Operator::new(world.clone(), layout, shape, chance, event_log.clone());
-        let (hosts, model) = (operator.hosts.clone(), LogModel::default());
+        let operator = Operator::new(world, layout, shape, chance, event_log);
         let needs_long_lease = incidents.iter().any(|fault| matches!(fault, Fault::CopiedCluster | Fault::Zombie));
         HEAD_ITEMS_LIMIT.set(*SeededRng::new(seed ^ 0x5eed_000a).pick(&[4, 4, 8, HEAD_ITEMS_MAX]));
-        let mut scenario = Scenario {
-            user: User::new(&world, &hosts, &model, &event_log, operator.chance.fork()),
-            bucket: Bucket::new(&world, operator.chance.next_u64()),
-            workloads: Workloads::default(),
-            lease: if needs_long_lease { LONG_LEASE } else { LEASE },
-            operator,
-            plan,
-        };
-        let result = tokio::select! { biased;
-            failure = model.violated() => Err(Failure::new(failure.kind, format!("{}\n{}", failure.details, hosts.describe()))),
-            result = hosts.monitor.guard(Box::pin(scenario.run(seed, &incidents))) => result,
-        };
-        hosts.check_cluster_ids().and(result)
+
+        let mut scenario = Scenario::new(operator, plan, needs_long_lease);
+        let hosts = scenario.operator.hosts.clone();
+        let model = scenario.user.model.clone();
+        guard(&hosts, &model, Box::pin(scenario.run(seed, &incidents))).await
     })
 }
 
+/// Runs a scenario until it ends, or until the model or the move monitor has found a violation.
+pub(super) async fn guard(
+    hosts: &Hosts,
+    model: &LogModel,
+    scenario: impl Future<Output = Result<(), Failure>>,
+) -> Result<(), Failure> {
+    let result = tokio::select! { biased;
+        failure = model.violated() => Err(Failure::new(failure.kind, format!("{}\n{}", failure.details, hosts.describe()))),
+        result = hosts.monitor.guard(scenario) => result,
+    };
+    hosts.check_cluster_ids().and(result)
+}
+
 impl Scenario {
+    pub fn new(mut operator: Operator, plan: Plan, needs_long_lease: bool) -> Self {
+        let Operator { world, hosts, event_log, chance, .. } = &mut operator;
+        Self {
+            user: User::new(world, hosts, &LogModel::default(), event_log, chance.fork()),
+            bucket: Bucket::new(world, chance.next_u64()),
+            workloads: Workloads::default(),
+            lease: if needs_long_lease { LONG_LEASE } else { LEASE },
+            has_short_tier_timers: true,
+            operator,
+            plan,
+        }
+    }
+
     async fn run(&mut self, seed: u64, incidents: &[Fault]) -> Result<(), Failure> {
         Box::pin(self.start(seed)).await?;
         for &fault in incidents {
@@ -123,16 +142,25 @@ impl Scenario {
         Box::pin(self.check_at_rest()).await
     }
 
-    async fn start(&mut self, seed: u64) -> Result<(), Failure> {
-        let Self { operator, user, bucket, .. } = self;
-        let hosts = operator.hosts.clone();
-        hosts.use_store(&bucket.store, "node");
-        hosts.configure("ottla.tier.url", "s3://bucket");
+    pub fn configure_store(&self) {
+        self.operator.hosts.use_store(&self.bucket.store, "node");
+        self.operator.hosts.configure("ottla.tier.url", "s3://bucket");
+    }
+
+    pub fn shorten_tier_timers(&mut self) {
+        let Operator { hosts, chance, .. } = &mut self.operator;
         hosts.configure("ottla.tier.lease.ms", self.lease.as_millis());
-        hosts.configure("ottla.tier.lag.max.ms", operator.chance.pick(&[1_500, 4_000]));
+        hosts.configure("ottla.tier.lag.max.ms", chance.pick(&[1_500, 4_000]));
         hosts.configure("ottla.tier.delete.delay.ms", 8_000);
         hosts.configure("remote.log.manager.task.interval.ms", 500);
-        hosts.configure("follower.fetch.last.tiered.offset.enable", operator.chance.happens(0.8));
+        hosts.configure("follower.fetch.last.tiered.offset.enable", chance.happens(0.8));
+    }
+
+    async fn start(&mut self, seed: u64) -> Result<(), Failure> {
+        self.configure_store();
+        self.shorten_tier_timers();
+        let Self { operator, user, bucket, .. } = self;
+        let hosts = operator.hosts.clone();
         if self.plan.has_tables {
             Tables::prepare(&hosts, bucket);
         }
@@ -149,21 +177,32 @@ impl Scenario {
                 .map_err(|why| operator.failure("no start", &why))?;
         }
         operator.until_healthy().await?;
-        self.until_new_tokens(1).await?;
-        self.bucket.track(&hosts.image());
-        self.operator.world.env().spawn.task("bucket checks", Box::pin(self.bucket.clone().watch(self.user.another())));
+        self.watch_bucket().await?;
         let tables = if self.plan.has_tables { Some(Box::pin(self.register_schemas()).await?) } else { None };
         self.workloads.start(&mut self.user, tables.as_ref());
+        self.until_records_are_remote().await
+    }
+
+    /// Waits until the cluster owns the bucket, and from then on checks each new head. The topics must exist.
+    pub async fn watch_bucket(&mut self) -> Result<(), Failure> {
+        self.until_new_tokens(1).await?;
+        self.bucket.track(&self.operator.hosts.image());
+        self.operator.world.env().spawn.task("bucket checks", Box::pin(self.bucket.clone().watch(self.user.another())));
+        Ok(())
+    }
+
+    pub async fn until_records_are_remote(&self) -> Result<(), Failure> {
+        let replicas = self.replicas(IDLE)?;
         let is_remote = |it: &Operator| {
             let local_start =
                 |broker| it.hosts.monitor.log(record::BrokerId(broker), IDLE).map(|it| it.ends().log_start);
-            it.hosts.brokers().into_iter().all(|broker| local_start(broker).is_some_and(|start| start.0 > 0))
+            replicas.iter().all(|broker| local_start(*broker).is_some_and(|start| start.0 > 0))
         };
         self.operator.until("no record leaves the disks", HEALTHY_MAX, is_remote).await
     }
 
     /// Lets the clients work for a while. The store's errors last until the end of the incident.
-    async fn run_with_store_errors(&mut self) {
+    pub async fn run_with_store_errors(&mut self) {
         let probability = *self.operator.chance.pick(&[0.0, 0.01, 0.05]);
         if probability > 0.0 && self.plan.allows(Fault::StoreErrors) {
             self.operator.note("fault: the store has errors", format!("each with a probability of {probability}"));
@@ -175,7 +214,7 @@ impl Scenario {
                 ..Faults::transient(probability)
             });
             // With tables, several jumps in a row would age the files that wait for their commit.
-            if !self.plan.has_tables && self.operator.chance.happens(0.5) {
+            if self.has_short_tier_timers && !self.plan.has_tables && self.operator.chance.happens(0.5) {
                 self.operator.note("fault: sweeps are due while the store has errors", "");
                 self.bucket.skip_to_sweep(self.lease);
             }
@@ -184,7 +223,7 @@ impl Scenario {
     }
 
     /// Waits until the owner has replaced its token this often. The second token was committed after this call.
-    async fn until_new_tokens(&self, count: usize) -> Result<(), Failure> {
+    pub async fn until_new_tokens(&self, count: usize) -> Result<(), Failure> {
         for _ in 0..count {
             let before = self.bucket.owner();
             self.operator.until("no new token", HEALTHY_MAX, |_| self.bucket.owner() != before).await?;
@@ -193,17 +232,24 @@ impl Scenario {
     }
 
     /// Lets each client end its write or transaction, and then holds it.
-    async fn pause_clients(&mut self) -> Result<(), Failure> {
+    pub async fn pause_clients(&mut self) -> Result<(), Failure> {
         self.workloads.pause().await.map_err(|why| self.operator.failure("a client does not finish", &why))
     }
 
     /// The clients must be paused.
-    async fn check_logs(&mut self) -> Result<(), Failure> {
-        let Self { operator, user, workloads, .. } = self;
+    pub async fn check_records(&mut self) -> Result<(), Failure> {
+        let Self { operator, user, .. } = self;
         for place in PLACES {
             within!(operator, HEALTHY_MAX, user.check_log(place).await)
                 .map_err(|why| operator.failure("a log is not complete", &format!("{place}: {why}")))?;
         }
+        Ok(())
+    }
+
+    /// The clients must be paused.
+    async fn check_logs(&mut self) -> Result<(), Failure> {
+        self.check_records().await?;
+        let Self { operator, workloads, .. } = self;
         within!(operator, HEALTHY_MAX, workloads.check().await)
             .map_err(|why| operator.failure("a client's check fails", &why))?;
         operator.compare_replicas()
@@ -225,7 +271,7 @@ impl Scenario {
         Ok(())
     }
 
-    async fn check_uploaded(&mut self, place: PartitionName, resolves_conflicts: bool) -> Result<(), String> {
+    pub async fn check_uploaded(&mut self, place: PartitionName, resolves_conflicts: bool) -> Result<(), String> {
         if self.user.tier_status(place).await?.state == TierState::Conflict {
             if resolves_conflicts {
                 let query = ResolveTierConflict { topic: place.0.to_owned(), partition: place.1, keep: Keep::Log };
@@ -262,7 +308,7 @@ impl Scenario {
     }
 
     /// Fails a seed that has not reached the state that it is meant to test.
-    fn require_count(&self, what: &str, before: u64) -> Result<(), Failure> {
+    pub fn require_count(&self, what: &str, before: u64) -> Result<(), Failure> {
         if self.count(what) > before { Ok(()) } else { Err(self.operator.failure("a rare state is not reached", what)) }
     }
 }

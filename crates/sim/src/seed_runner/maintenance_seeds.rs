@@ -8,7 +8,7 @@ use env::sim::{Report, Settings, simulate};
 use sim::cluster::scenario::world_settings;
 use sim::operator::balancing::{self, Scenario};
 use sim::operator::tiering::{self, MessageCounts};
-use sim::operator::{self, EventLog, Failure, Incidents};
+use sim::operator::{self, EventLog, Failure, Incidents, features};
 use sim::planted_bugs::ClusterBug;
 use sim_cluster::Teardown;
 use tracing_subscriber::filter::LevelFilter;
@@ -20,37 +20,39 @@ use crate::seed_runner::{capture_panic_messages, caught, log_layer, on_all_cores
 const FAILURES_SHOWN_MAX: usize = 10;
 
 /// One seed of one of the simulations with an operator.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub struct Plan {
     pub mode: Mode,
     pub seed: u64,
     pub bug: Option<ClusterBug>,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub enum Mode {
     Incidents { incidents: Incidents, registry: bool, shape: ShapeOption },
     Balancing(Scenario, ShapeOption),
+    Features(features::Options, ShapeOption),
     Tiering(tiering::Plan, ShapeOption),
 }
 
 impl Plan {
-    fn world_settings(self) -> Settings {
+    fn world_settings(&self) -> Settings {
         match self.mode {
             Mode::Incidents { .. } | Mode::Tiering(..) => world_settings(self.seed),
             Mode::Balancing(scenario, _) => scenario.world_settings(self.seed),
+            Mode::Features(ref options, _) => features_plan(options, self.seed).world_settings(self.seed),
         }
     }
 
-    fn name(self) -> String {
+    fn name(&self) -> String {
         match self.mode {
-            Mode::Incidents { .. } | Mode::Tiering(..) => self.seed.to_string(),
+            Mode::Incidents { .. } | Mode::Features(..) | Mode::Tiering(..) => self.seed.to_string(),
             Mode::Balancing(scenario, _) => format!("{} of {scenario}", self.seed),
         }
     }
 
-    fn command(self) -> String {
-        let Plan { mode, seed, bug } = self;
+    fn command(&self) -> String {
+        let Plan { mode, seed, bug } = self.clone();
         let arguments = match mode {
             Mode::Incidents { incidents, registry, shape } => {
                 let option = match incidents {
@@ -64,6 +66,9 @@ impl Plan {
             Mode::Balancing(scenario, shape) => {
                 format!("balancing-seed {seed} --scenario {scenario} --shape {}", shape.of_seed(seed))
             }
+            Mode::Features(options, shape) => {
+                format!("features-seed {seed} {} --shape {}", features_plan(&options, seed), shape.of_seed(seed))
+            }
             Mode::Tiering(plan, shape) => format!("tiering-seed {seed} {plan} --shape {}", shape.of_seed(seed)),
         };
         let option = bug.map(|bug| format!(" --bug {}", bug.name())).unwrap_or_default();
@@ -71,12 +76,16 @@ impl Plan {
     }
 }
 
+fn features_plan(options: &features::Options, seed: u64) -> features::Plan {
+    options.plan(seed).expect("the command line has checked the options")
+}
+
 fn outcome(Plan { mode, seed, bug }: Plan, settings: Settings, log: bool) -> (EventLog, Result<Report, Failure>) {
     ClusterBug::plant(bug);
     let event_log = EventLog::default();
     let errors = event_log.clone().with_filter(LevelFilter::ERROR);
-    let counts =
-        matches!(mode, Mode::Tiering(..)).then(|| MessageCounts(event_log.clone()).with_filter(LevelFilter::INFO));
+    let counts = matches!(mode, Mode::Features(..) | Mode::Tiering(..))
+        .then(|| MessageCounts(event_log.clone()).with_filter(LevelFilter::INFO));
     let _log = tracing_subscriber::registry().with(log.then(log_layer)).with(errors).with(counts).set_default();
     let run = |world| match mode {
         Mode::Incidents { incidents, registry, shape } => {
@@ -84,6 +93,9 @@ fn outcome(Plan { mode, seed, bug }: Plan, settings: Settings, log: bool) -> (Ev
         }
         Mode::Balancing(scenario, shape) => {
             balancing::run(world, scenario, seed, shape.of_seed(seed), event_log.clone())
+        }
+        Mode::Features(options, shape) => {
+            features::run(world, seed, shape.of_seed(seed), features_plan(&options, seed), event_log.clone())
         }
         Mode::Tiering(plan, shape) => tiering::run(world, seed, shape.of_seed(seed), plan, event_log.clone()),
     };
@@ -101,7 +113,7 @@ pub fn one(plan: Plan, trace: bool, log: bool) -> bool {
     let mut settings = plan.world_settings();
     show(&mut settings, trace, log);
     capture_panic_messages();
-    let (event_log, result) = outcome(plan, settings, log);
+    let (event_log, result) = outcome(plan.clone(), settings, log);
     event_log.lines().iter().for_each(|line| println!("{line}"));
     match &result {
         Ok(report) => println!("seed {} passed: {report:?}", plan.name()),
@@ -115,8 +127,8 @@ pub fn many(seeds: Range<u64>, modes: &[Mode], bug: Option<ClusterBug>) -> bool 
     let env = env::real::Runtime::new(1).expect("threads").env();
     let began = env.clock.now();
     let outcomes = on_all_cores(
-        seeds.flat_map(|seed| modes.iter().map(move |&mode| Plan { mode, seed, bug })).collect(),
-        |plan| outcome(*plan, plan.world_settings(), false),
+        seeds.flat_map(|seed| modes.iter().map(move |mode| Plan { mode: mode.clone(), seed, bug })).collect(),
+        |plan| outcome(plan.clone(), plan.world_settings(), false),
         |plan, (_, result)| plan.bug.is_some() && result.is_err(),
     );
     let took = env.clock.now() - began;

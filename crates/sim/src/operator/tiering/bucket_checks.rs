@@ -27,6 +27,7 @@ const PROMPT_WRITE_MS_MAX: i64 = 100;
 #[derive(Clone)]
 pub struct Bucket {
     pub store: SimulatedStore,
+    pub watch_interval: Duration,
     machine: Host,
     state: Arc<Mutex<BucketState>>,
 }
@@ -45,7 +46,7 @@ impl Bucket {
     pub fn new(world: &World, seed: u64) -> Self {
         let (store, machine) = (SimulatedStore::new(seed), world.host("store"));
         store.set_clock(machine.env().clock);
-        Self { store, machine, state: Arc::default() }
+        Self { store, watch_interval: WATCH_INTERVAL, machine, state: Arc::default() }
     }
 
     fn state(&self) -> MutexGuard<'_, BucketState> {
@@ -118,6 +119,18 @@ impl Bucket {
         self.store.lose(&path).then_some(path)
     }
 
+    pub fn lose_first_object(&self, place: PartitionName) -> Option<String> {
+        let (key, head) = self.head(place).ok()??;
+        let path = self.path(&key.object(&head.entries.first()?.id));
+        self.state().lost.insert(path.clone());
+        self.store.lose(&path).then_some(path)
+    }
+
+    pub fn lose_head(&self, place: PartitionName) {
+        let key = self.state().partitions[&place];
+        assert!(self.store.lose(&self.path(&key.head())), "{place} has no head");
+    }
+
     /// The segments and pages that these entries name, in order and each with its bytes. The error has the entry whose
     /// object is missing or invalid.
     fn objects(&self, key: PartitionKey, entries: &[Entry]) -> Result<Vec<(Entry, Bytes)>, Entry> {
@@ -136,7 +149,7 @@ impl Bucket {
     pub async fn watch(self, user: User) {
         let (mut heads, mut local_starts) = (BTreeMap::<PartitionKey, Head>::new(), BTreeMap::new());
         loop {
-            user.world.sleep(WATCH_INTERVAL).await;
+            user.world.sleep(self.watch_interval).await;
             for place in PLACES {
                 match self.head(place) {
                     Ok(Some((key, head))) => {

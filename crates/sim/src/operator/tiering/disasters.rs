@@ -213,7 +213,11 @@ impl Scenario {
 }
 
 /// Runs `ottla cluster restore` on one controller, and starts all nodes. Their disks must be empty.
-async fn restore_cluster(operator: &Operator, hosts: &Hosts, is_read_only: bool) -> Result<(), Failure> {
+pub(in crate::operator) async fn restore_cluster(
+    operator: &Operator,
+    hosts: &Hosts,
+    is_read_only: bool,
+) -> Result<(), Failure> {
     let (node, option) = (hosts.voters()[0], if is_read_only { " --read-only" } else { "" });
     operator.note(format!("command: cluster restore{option}"), format!("node {node}"));
     hosts.correct_files();

@@ -20,7 +20,7 @@ const ZOMBIE_DELAYS: [&[&str]; 4] = [&["/", ".parquet"], &["/", ".avro"], &["/he
 
 impl Scenario {
     /// The caller ends the store's faults, and waits for a healthy cluster.
-    pub(super) async fn run_incident(&mut self, fault: Fault) -> Result<(), Failure> {
+    pub async fn run_incident(&mut self, fault: Fault) -> Result<(), Failure> {
         let may_have_outage = matches!(fault, Fault::Crash | Fault::Move | Fault::ReplacedDisk);
         // Failover and healing must not wait for the store.
         if may_have_outage && self.operator.chance.happens(0.3) && self.plan.allows(Fault::StoreOutage) {
@@ -63,7 +63,7 @@ impl Scenario {
     }
 
     /// The leader of a random partition.
-    pub(super) fn leader(&mut self) -> i32 {
+    pub fn leader(&mut self) -> i32 {
         let place = *self.operator.chance.pick(&PLACES);
         self.leader_of(place)
     }
@@ -72,12 +72,12 @@ impl Scenario {
         self.user.partition(place).ok().and_then(|partition| partition.leader).map_or(1, |leader| leader.0)
     }
 
-    fn replicas(&self, place: PartitionName) -> Result<Vec<i32>, Failure> {
+    pub fn replicas(&self, place: PartitionName) -> Result<Vec<i32>, Failure> {
         let partition = self.user.partition(place).map_err(|why| self.operator.failure("not healthy again", &why))?;
         Ok(partition.replicas.iter().map(|broker| broker.0).collect())
     }
 
-    pub(super) async fn stop_all(&mut self, how: StopMethod) {
+    pub async fn stop_all(&mut self, how: StopMethod) {
         let hosts = &self.operator.hosts;
         self.operator.note(format!("stop of all nodes: {how:?}"), "");
         hosts.all().into_iter().for_each(|node| hosts.stop(node, how));
@@ -86,11 +86,11 @@ impl Scenario {
         }
     }
 
-    pub(super) fn start_all(&self) {
+    pub fn start_all(&self) {
         self.operator.hosts.all().into_iter().for_each(|node| self.operator.restart(node));
     }
 
-    async fn assign(&mut self, assignments: &[(PartitionName, Vec<i32>)]) -> Result<(), Failure> {
+    pub async fn assign(&mut self, assignments: &[(PartitionName, Vec<i32>)]) -> Result<(), Failure> {
         let Self { operator, user, .. } = self;
         within!(operator, HEALTHY_MAX, {
             let mut result = Ok(());
@@ -103,7 +103,7 @@ impl Scenario {
     }
 
     /// Makes a broker the leader of all its partitions, and lets the clients use it for a while.
-    pub(super) async fn lead_with(&mut self, broker: i32) -> Result<(), Failure> {
+    pub async fn lead_with(&mut self, broker: i32) -> Result<(), Failure> {
         self.operator.note("command: move the leaders", format!("to node {broker}"));
         let mut assignments = Vec::new();
         for place in PLACES {
@@ -116,7 +116,7 @@ impl Scenario {
         Ok(())
     }
 
-    async fn configure(&mut self, place: PartitionName, configs: &str) -> Result<(), Failure> {
+    pub async fn configure(&mut self, place: PartitionName, configs: &str) -> Result<(), Failure> {
         let Self { operator, user, .. } = self;
         operator.note("command: config set", format!("{} {configs}", place.0));
         within!(operator, HEALTHY_MAX, user.configure_topic(place.0, configs).await)
@@ -225,7 +225,7 @@ impl Scenario {
         self.operator.restart(node);
         self.operator.until_healthy().await?;
         self.lead_with(node).await?;
-        if disk == ReturnDisk::Empty && self.replicas(IDLE)?.contains(&node) {
+        if self.has_short_tier_timers && disk == ReturnDisk::Empty && self.replicas(IDLE)?.contains(&node) {
             self.require_count(FOLLOWER_STARTS, starts_before)?;
         }
         Ok(())
@@ -249,7 +249,7 @@ impl Scenario {
         }
         self.assign(&assignments).await?;
         for (place, replicas) in assignments.into_iter().filter(|_| hosts.shape.log_dir_count > 1) {
-            let (env, to) = (self.operator.world.env(), *self.operator.chance.pick(hosts.shape.log_dirs()));
+            let (env, to) = (hosts.client_env(), *self.operator.chance.pick(hosts.shape.log_dirs()));
             let result = move_replica(&env, hosts.address(replicas[0]), (place.0, place.1), to).await;
             self.operator.note("command: move between log directories", format!("{place} to {to}: {result:?}"));
         }

@@ -49,6 +49,8 @@ struct Known {
     /// Whether each transaction has committed, and what has shown that first.
     outcomes: BTreeMap<u64, (bool, &'static str)>,
     last_id: u64,
+    /// The retention of the partition that expires, unless it is [`RETENTION_MS`].
+    retention_ms: Option<i64>,
     producer_ids: BTreeSet<i64>,
 }
 
@@ -75,7 +77,12 @@ impl LogModel {
     }
 
     pub fn fail(&self, kind: &'static str, place: PartitionName, offset: i64, why: &str) {
-        let failure = Failure::new(kind, format!("{place} at offset {offset}: {why}"));
+        self.report(kind, format!("{place} at offset {offset}: {why}"));
+    }
+
+    /// Ends the simulation with this violation, unless an earlier one has.
+    pub fn report(&self, kind: &'static str, details: String) {
+        let failure = Failure::new(kind, details);
         self.violation.0.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(failure);
         self.violation.1.notify_one();
     }
@@ -162,10 +169,15 @@ impl LogModel {
         self.with(place, |log| log.deletable_end = log.deletable_end.max(end));
     }
 
+    pub fn set_retention_ms(&self, retention_ms: i64) {
+        self.known().retention_ms = Some(retention_ms);
+    }
+
     pub fn may_be_deleted(&self, place: PartitionName, offset: i64, now_ms: i64) -> bool {
+        let retention_ms = self.known().retention_ms.unwrap_or(RETENTION_MS);
         self.with(place, |log| {
             let record = log.entries.get(&offset).and_then(|(entry, _)| entry.record());
-            let has_expired = record.is_none_or(|it| it.timestamp_ms + RETENTION_MS <= now_ms + CLOCK_ERROR_MS_MAX);
+            let has_expired = record.is_none_or(|it| it.timestamp_ms + retention_ms <= now_ms + CLOCK_ERROR_MS_MAX);
             offset < log.deletable_end || place == EXPIRING && has_expired
         })
     }

@@ -1,5 +1,5 @@
-//! An idempotent or transactional producer of one partition. It sends each batch until that is acknowledged, and now and
-//! then once more, as if the response had been lost.
+//! A plain, idempotent or transactional producer of one partition. It sends each batch until that is acknowledged, and
+//! now and then once more, as if the response had been lost.
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -19,9 +19,12 @@ use crate::operator::write_history::{COMPACTED, IDLE, PartitionName, TRANSACTION
 const TRANSACTION_TIMEOUT_MS: i32 = 60_000;
 /// The idle partition then gets only duplicates, so a new replica learns of its producer only from the tiered state.
 const IDLE_BATCHES: u64 = 3;
+/// A producer that has had no new batch for this long begins again, since a partition forgets it after a day.
+const IDLE_MS_MAX: i64 = 23 * 3_600_000;
 
 pub struct Producer {
     place: PartitionName,
+    is_idempotent: bool,
     session: Option<Session>,
     /// How many records were built. The keys of a compacted partition grow with it.
     records: u64,
@@ -30,7 +33,9 @@ pub struct Producer {
 }
 
 /// One producer id, which a transactional producer uses for one transaction.
+#[derive(Default)]
 struct Session {
+    /// A plain producer has the id -1.
     id: i64,
     epoch: i16,
     sequence: i32,
@@ -38,6 +43,7 @@ struct Session {
     commits: bool,
     batches_left: u64,
     last_batch: Option<Bytes>,
+    last_batch_ms: Option<i64>,
     last_offset: i64,
     is_acknowledged: bool,
 }
@@ -65,17 +71,24 @@ impl Workload for Producer {
 
 impl Producer {
     pub fn new(place: PartitionName) -> Self {
-        Self { place, session: None, records: 0, schema_ids: Vec::new() }
+        Self { place, is_idempotent: true, session: None, records: 0, schema_ids: Vec::new() }
     }
 
     pub fn with_schemas(self, schema_ids: &[i32]) -> Self {
         Self { schema_ids: schema_ids.to_vec(), ..self }
     }
 
+    pub fn without_idempotence(self) -> Self {
+        assert!(forgets_producers(self.place), "the model allows no duplicates in {}", self.place);
+        Self { is_idempotent: false, ..self }
+    }
+
     async fn advance(&mut self, user: &mut User) -> Result<(), ErrorCode> {
         let place = self.place;
+        let now_ms = user.client.wall_ms();
+        self.session.take_if(|session| session.last_batch_ms.is_some_and(|last_ms| now_ms - last_ms > IDLE_MS_MAX));
         let Some(session) = &mut self.session else {
-            self.session = Some(Session::begin(user, place).await?);
+            self.session = Some(if self.is_idempotent { Session::begin(user, place).await? } else { Session::plain() });
             return Ok(());
         };
         let ends = session.transaction.filter(|_| session.is_acknowledged && session.batches_left == 0);
@@ -114,6 +127,10 @@ impl Producer {
 }
 
 impl Session {
+    fn plain() -> Self {
+        Self { id: -1, batches_left: u64::MAX, is_acknowledged: true, ..Self::default() }
+    }
+
     async fn begin(user: &mut User, place: PartitionName) -> Result<Self, ErrorCode> {
         let transaction = (place == TRANSACTIONAL).then(|| user.model.next_id());
         let request = InitProducerIdRequest {
@@ -136,6 +153,7 @@ impl Session {
                 _ => u64::MAX,
             },
             last_batch: None,
+            last_batch_ms: None,
             last_offset: 0,
             is_acknowledged: true,
         })
@@ -143,8 +161,10 @@ impl Session {
 
     fn build_batch(&mut self, user: &mut User, place: PartitionName, records: &mut u64, schema_ids: &[i32]) {
         let (id, epoch, sequence) = (ProducerId(self.id), ProducerEpoch(self.epoch), Sequence(self.sequence));
-        let mut batch =
-            BatchBuilder::new(Compression::None).with_producer(id, epoch, sequence, self.transaction.is_some());
+        let mut batch = BatchBuilder::new(Compression::None);
+        if self.id >= 0 {
+            batch = batch.with_producer(id, epoch, sequence, self.transaction.is_some());
+        }
         for _ in 0..user.chance.in_range(1..4) {
             // Most keys are new, and a deleted one is old. So the log grows, and a lost tombstone stays visible.
             let is_tombstone = place == COMPACTED && user.chance.happens(0.2);
@@ -168,6 +188,7 @@ impl Session {
             (self.sequence, *records) = (self.sequence + 1, *records + 1);
         }
         (self.last_batch, self.is_acknowledged) = (Some(batch.build().into()), false);
+        self.last_batch_ms = Some(user.client.wall_ms());
         self.batches_left -= 1;
     }
 
@@ -186,7 +207,14 @@ impl Session {
             response.responses[0].partition_responses[0].error_code
         });
         self.last_offset = sent.await?.responses[0].partition_responses[0].base_offset;
-        user.event_log.count(if self.is_acknowledged { "duplicates sent" } else { "batches acknowledged" }, 1);
+        let what = match place {
+            _ if self.is_acknowledged => "duplicates sent",
+            _ if self.id < 0 => "batches acknowledged without a producer id",
+            COMPACTED => "batches acknowledged by a compacted partition",
+            TRANSACTIONAL => "batches acknowledged in transactions",
+            _ => "batches acknowledged",
+        };
+        user.event_log.count(what, 1);
         self.is_acknowledged = true;
         for (offset, (_, entry)) in (self.last_offset..).zip(entries_of(&BatchView::parse(&batch).expect("our batch")))
         {

@@ -34,6 +34,8 @@ const UNREADABLE: &str = "a table is unreadable";
 pub struct Tables {
     store: SimulatedStore,
     schema_ids: Vec<i32>,
+    /// Whether the tables commit at the default interval instead of every second.
+    pub has_default_timers: bool,
 }
 
 impl Tables {
@@ -50,15 +52,23 @@ impl Tables {
     pub fn workloads(&self) -> [Box<dyn Workload>; 2] {
         TOPICS.map(|topic| {
             let (files, rows) = (TableFiles::new(&self.store, topic), BTreeMap::new());
-            let user =
-                TableUser { topic, files, read_url: None, rows, has_restarted: false, off_steps: 0, lost_ids_end: 0 };
+            let user = TableUser {
+                topic,
+                has_default_timers: self.has_default_timers,
+                files,
+                read_url: None,
+                rows,
+                has_restarted: false,
+                off_steps: 0,
+                lost_ids_end: 0,
+            };
             Box::new(user) as Box<dyn Workload>
         })
     }
 }
 
 impl Scenario {
-    pub(super) async fn register_schemas(&mut self) -> Result<Tables, Failure> {
+    pub async fn register_schemas(&mut self) -> Result<Tables, Failure> {
         let Self { operator, user, bucket, .. } = self;
         let (mut fields, mut schema_ids) = (vec![json!({"name": "id", "type": "long"})], Vec::new());
         for index in 0..SCHEMA_COUNT {
@@ -67,7 +77,7 @@ impl Scenario {
             schema_ids.push(id.map_err(|why| operator.failure("no start", &why))?);
             fields.push(json!({"name": format!("field_{index}"), "type": "int", "default": 0}));
         }
-        Ok(Tables { store: bucket.store.clone(), schema_ids })
+        Ok(Tables { store: bucket.store.clone(), schema_ids, has_default_timers: false })
     }
 
     /// The tables must have all records, since a jump would also age the files that wait for their commit.
@@ -132,6 +142,7 @@ pub fn avro_value(schema_ids: &[i32], record_id: u64) -> Vec<u8> {
 
 struct TableUser {
     topic: &'static str,
+    has_default_timers: bool,
     files: TableFiles,
     /// The metadata file that was read last, and its rows by their record ids.
     read_url: Option<String>,
@@ -193,6 +204,7 @@ impl TableUser {
         let mode = if self.topic == DECODED { "schema" } else { "raw" };
         let configs = match writers {
             0 => "ottla.table=off".to_owned(),
+            _ if self.has_default_timers => format!("ottla.table={mode} ottla.table.writers={writers}"),
             _ => format!("ottla.table={mode} ottla.table.commit.ms=1000 ottla.table.writers={writers}"),
         };
         user.configure_topic(self.topic, &configs).await

@@ -73,24 +73,28 @@ struct Worker {
 
 impl Workloads {
     pub fn start(&mut self, user: &mut User, tables: Option<&Tables>) {
-        for workload in all(tables) {
-            let (world, worker) = (user.world.clone(), Arc::new(Mutex::new(Worker { user: user.another(), workload })));
-            self.running.push(worker.clone());
-            let task = async move {
-                loop {
-                    let pause_ms = {
-                        let mut worker = worker.lock().await;
-                        let Worker { user, workload } = &mut *worker;
-                        if let Err(why) = workload.step(user).await {
-                            tracing::debug!("CLIENT: {why}");
-                        }
-                        user.chance.in_range(workload.pause_ms())
-                    };
-                    world.sleep(Duration::from_millis(pause_ms)).await;
-                }
-            };
-            user.world.env().spawn.task("workload", Box::pin(task));
-        }
+        all(tables).into_iter().for_each(|workload| self.add(user, workload));
+    }
+
+    /// Starts one client, with a user of its own.
+    pub fn add(&mut self, user: &mut User, workload: Box<dyn Workload>) {
+        let world = user.world.clone();
+        let worker = Arc::new(Mutex::new(Worker { user: user.another(), workload }));
+        self.running.push(worker.clone());
+        let task = async move {
+            loop {
+                let pause_ms = {
+                    let mut worker = worker.lock().await;
+                    let Worker { user, workload } = &mut *worker;
+                    if let Err(why) = workload.step(user).await {
+                        tracing::debug!("CLIENT: {why}");
+                    }
+                    user.chance.in_range(workload.pause_ms())
+                };
+                world.sleep(Duration::from_millis(pause_ms)).await;
+            }
+        };
+        user.world.env().spawn.task("workload", Box::pin(task));
     }
 
     pub async fn pause(&mut self) -> Result<(), String> {

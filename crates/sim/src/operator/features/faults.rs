@@ -1,0 +1,178 @@
+//! The table of all faults: whether seeds draw each, which features and timers it needs, and the function that injects
+//! it. A fault that Ottla does not survive is `Open`, and only `--faults` injects it. Its fix changes that to `Drawn`.
+use clap::ValueEnum;
+
+use super::plan::{Feature, Plan, Timers};
+use super::{Run, Step, access_control, quotas};
+use crate::operator::{Failure, tiering};
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
+pub enum Fault {
+    /// One node or all of them are killed, or lose power.
+    Crash,
+    /// A leader's machine is cut off from the other nodes.
+    Partition,
+    /// A broker returns with an empty disk or an old copy, and becomes the leader.
+    ReplacedDisk,
+    /// The clock of one machine is wrong.
+    WrongClock,
+    /// Each node is stopped and started in turn.
+    RollingRestart,
+    /// A leader's process is paused.
+    Pause,
+    /// A leader's disk is frozen, full or slow.
+    FaultyDisk,
+    /// A leader's disk is full to the last byte, and its broker is killed and must start on it.
+    StartOnFullDisk,
+    /// A broker stays away for longer than healing waits.
+    LongAbsence,
+    /// Replicas move to another broker, and between log directories.
+    Move,
+    /// The store hangs or refuses while leaders move.
+    StoreOutage,
+    /// The store hangs for so long that health must report the unreadable records.
+    LongStoreOutage,
+    /// The store loses or damages about half of its responses.
+    LostResponses,
+    /// The store loses an object whose records are still local.
+    LostObject,
+    /// Tiered storage is switched off and on for a topic.
+    SwitchOff,
+    /// A tiered topic is deleted, and created again.
+    DeletedTopic,
+    /// A replaced leader's delayed requests reach the store.
+    Zombie,
+
+    /// Open: the directory of an idle partition is deleted on each stopped broker in turn.
+    DeletedDirectories,
+    /// Open: the directory of a partition that is written to is deleted on one stopped broker.
+    DeletedBusyDirectory,
+    /// Open: the oldest segment is deleted on one stopped follower.
+    DeletedSegment,
+    /// Open: each replica has a flipped bit in another segment.
+    DamagedSegments,
+    /// Open: a broker gets a new disk, tiering is switched off while all records are local, and that broker leads.
+    SwitchOffAfterNewDisk,
+    /// Open: the store loses an old object whose records are still local, and all replicas move.
+    MoveAfterLostObject,
+    /// Open: all disks are lost, and the cluster is restored from a bucket that lacks one head.
+    RestoreWithoutHead,
+    /// Open: a table's topic gets records with timestamps that are 30 days old.
+    Backfill,
+    /// Open: a table's topic has a small `retention.bytes`.
+    SmallRetention,
+    /// Open: a table's topic is deleted right after a write.
+    DeletedTableTopic,
+
+    /// Self-test: records are deleted without the checks' knowledge, which must fail the seed.
+    UnannouncedTrim,
+    /// Self-test: the ACL that denies a principal is removed, which must fail the seed.
+    RemovedAcl,
+    /// Self-test: the quota is removed, which must fail the seed.
+    RemovedQuota,
+}
+
+#[derive(Eq, PartialEq)]
+enum Status {
+    Drawn,
+    Open,
+    /// The fault shows that a check can fail.
+    SelfTest,
+}
+
+enum Need {
+    With(Feature),
+    Without(Feature),
+    /// All other features are off, since their checks excuse no loss.
+    Only(Feature),
+    DefaultTimers,
+    ShortTimers,
+}
+
+struct Row(Status, &'static [Need], fn(&mut Run) -> Step<'_>);
+
+impl Fault {
+    #[rustfmt::skip]
+    fn row(self) -> Row {
+        use Feature::{Acls, Moves, PlainRecords, Quotas, Tables, Tiering};
+        use Need::{DefaultTimers, Only, ShortTimers, With, Without};
+        use Status::{Drawn, Open, SelfTest};
+        const LOCAL: &[Need] = &[Without(Tiering), ShortTimers];
+        const REMOTE: &[Need] = &[With(Tiering), ShortTimers];
+        const NEW_TABLE: &[Need] = &[With(Tables), DefaultTimers];
+
+        match self {
+            Self::Crash => Row(Drawn, &[], |run| run.inject(tiering::Fault::Crash)),
+            Self::Partition => Row(Drawn, &[], |run| run.inject(tiering::Fault::Partition)),
+            Self::ReplacedDisk => Row(Drawn, &[], |run| run.inject(tiering::Fault::ReplacedDisk)),
+            Self::WrongClock => Row(Drawn, &[], |run| run.inject(tiering::Fault::WrongClock)),
+            Self::RollingRestart => Row(Drawn, &[], |run| Box::pin(run.restart_in_turn())),
+            Self::Pause => Row(Drawn, &[], |run| Box::pin(run.pause_leader())),
+            Self::FaultyDisk => Row(Drawn, &[], |run| Box::pin(run.break_disk())),
+            Self::StartOnFullDisk => Row(Drawn, &[], |run| Box::pin(run.start_on_full_disk())),
+            Self::LongAbsence => Row(Drawn, &[DefaultTimers], |run| Box::pin(run.keep_broker_away())),
+            Self::Move => Row(Drawn, &[With(Moves)], |run| run.inject(tiering::Fault::Move)),
+            Self::StoreOutage => Row(Drawn, &[With(Tiering)], |run| run.inject(tiering::Fault::StoreOutage)),
+            Self::LongStoreOutage => Row(Drawn, &[With(Tiering)], |run| Box::pin(run.keep_store_down())),
+            Self::LostResponses => Row(Drawn, &[With(Tiering)], |run| run.inject(tiering::Fault::LostResponses)),
+            Self::LostObject => Row(Drawn, REMOTE, |run| run.inject(tiering::Fault::LostObject)),
+            Self::SwitchOff => Row(Drawn, &[With(Tiering), With(PlainRecords), ShortTimers], |run| run.inject(tiering::Fault::SwitchOff)),
+            Self::DeletedTopic => Row(Drawn, REMOTE, |run| run.inject(tiering::Fault::DeletedTopic)),
+            Self::Zombie => Row(Drawn, REMOTE, |run| run.inject(tiering::Fault::Zombie)),
+
+            Self::DeletedDirectories => Row(Open, LOCAL, |run| Box::pin(run.delete_idle_directories())),
+            Self::DeletedBusyDirectory => Row(Open, LOCAL, |run| Box::pin(run.delete_busy_directory())),
+            Self::DeletedSegment => Row(Open, LOCAL, |run| Box::pin(run.delete_segment())),
+            Self::DamagedSegments => Row(Open, LOCAL, |run| Box::pin(run.damage_segments())),
+            Self::SwitchOffAfterNewDisk => Row(Open, &[With(Tiering), Without(PlainRecords), ShortTimers], |run| Box::pin(run.switch_off_after_new_disk())),
+            Self::MoveAfterLostObject => Row(Open, &[With(Tiering), With(Moves), Without(PlainRecords), ShortTimers], |run| Box::pin(run.move_after_lost_object())),
+            Self::RestoreWithoutHead => Row(Open, &[Only(Tiering), ShortTimers], |run| Box::pin(run.restore_without_head())),
+            Self::Backfill => Row(Open, NEW_TABLE, |run| Box::pin(run.backfill_table())),
+            Self::SmallRetention => Row(Open, NEW_TABLE, |run| Box::pin(run.exceed_retention_of_table())),
+            Self::DeletedTableTopic => Row(Open, NEW_TABLE, |run| Box::pin(run.delete_topic_of_table())),
+
+            Self::UnannouncedTrim => Row(SelfTest, &[], |run| Box::pin(run.run_at_rest("ottla topic trim idle --to end --yes"))),
+            Self::RemovedAcl => Row(SelfTest, &[With(Acls)], |run| Box::pin(run.run_at_rest(access_control::REMOVE_DENIAL))),
+            Self::RemovedQuota => Row(SelfTest, &[With(Quotas)], |run| Box::pin(run.run_at_rest(quotas::REMOVE_QUOTA))),
+        }
+    }
+
+    pub(super) fn is_drawn(self) -> bool {
+        self.row().0 == Status::Drawn
+    }
+
+    /// Gives the plan the features and timers that this fault needs.
+    pub(super) fn adapt(self, plan: &mut Plan) {
+        for need in self.row().1 {
+            match need {
+                Need::With(feature) => _ = plan.features.insert(*feature),
+                Need::Without(feature) => _ = plan.features.remove(feature),
+                Need::Only(feature) => plan.features = [Feature::IdempotentRecords, *feature].into(),
+                Need::DefaultTimers => plan.timers = Timers::Default,
+                Need::ShortTimers => plan.timers = Timers::Short,
+            }
+        }
+    }
+
+    pub(super) fn fits(self, plan: &Plan) -> bool {
+        let mut adapted = plan.clone();
+        self.adapt(&mut adapted);
+        adapted == *plan
+    }
+
+    pub(super) fn inject(self, run: &mut Run) -> Step<'_> {
+        (self.row().2)(run)
+    }
+}
+
+impl Run {
+    fn inject(&mut self, fault: tiering::Fault) -> Step<'_> {
+        Box::pin(self.scenario.run_incident(fault))
+    }
+
+    async fn run_at_rest(&mut self, line: &str) -> Result<(), Failure> {
+        self.scenario.pause_clients().await?;
+        self.command(line).await?;
+        self.until_brokers_have_metadata().await
+    }
+}
