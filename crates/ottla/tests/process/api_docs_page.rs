@@ -7,7 +7,7 @@ use std::path::Path;
 use protocol::ApiKey;
 use protocol::api_versions_request::ApiVersionsRequest;
 
-use crate::broker::{Broker, Signal, TestDir, free_port, member, server};
+use crate::harness::{Broker, Signal, TestDir, free_port, member, server};
 use crate::raw_client::RawClient;
 
 const TABLE_HEAD: &str = "| Key | API | Broker listeners | Controller listeners |\n|---|---|---|---|\n";

@@ -1,5 +1,5 @@
 //! One broker becomes a cluster of three, and keeps its data.
-use crate::broker::{Broker, ExitResult, Signal, TestDir, client, free_port, member, produce, run, server, until};
+use crate::harness::{Broker, ExitResult, Signal, TestDir, client, free_port, member, produce, run, server, until};
 
 /// Starts a combined broker and controller that bootstraps from the controller port `first`.
 fn start(home: &TestDir, id: u8, controller: u16, first: u16) -> Broker {

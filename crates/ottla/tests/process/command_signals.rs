@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, kill_process};
 
-use crate::broker::{Broker, Signal, TestDir, ended, ottla, produce};
+use crate::harness::{Broker, Signal, TestDir, ended, ottla, produce};
 
 /// A deadline far below the connection timeout of a command.
 const SOON: Duration = Duration::from_secs(10);

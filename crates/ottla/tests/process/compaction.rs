@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use protocol::Records;
 use record::{BatchBuilder, Batches, Compression, Timestamp};
 
-use crate::broker::{Broker, QUIET, TIMEOUT, TestDir};
+use crate::harness::{Broker, QUIET, TIMEOUT, TestDir};
 use crate::raw_client::{RawClient, fetch, produce};
 
 const KEYS: usize = 500;

@@ -2,7 +2,7 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::broker::{Broker, TestDir, ottla, run, until};
+use crate::harness::{Broker, TestDir, ottla, run, until};
 
 /// Returns the completions that bash offers after these words.
 #[track_caller]

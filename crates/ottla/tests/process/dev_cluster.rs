@@ -3,7 +3,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, kill_process};
 
-use crate::broker::{
+use crate::harness::{
     ExitResult, OutputCapture, Signal, TIMEOUT, TestDir, client, ended, has_stopped, ottla, produce, run,
 };
 

@@ -7,7 +7,7 @@ use std::process::{Child, Stdio};
 
 use serde_json::Value;
 
-use crate::broker::{OutputCapture, TestDir, address_after, client, ended, has_stopped, http, ottla, produce, run};
+use crate::harness::{OutputCapture, TestDir, address_after, client, ended, has_stopped, http, ottla, produce, run};
 
 /// A process that has printed its line. It stops when this is dropped, because its stdin closes then.
 struct Dev {

@@ -7,7 +7,7 @@ use env::net::{ListenOptions, Listener};
 use env::real::Runtime;
 use serde_json::Value;
 
-use crate::broker::{
+use crate::harness::{
     Broker, ExitResult, Signal, TestDir, address_after, client, free_port, member, run, server, until,
 };
 

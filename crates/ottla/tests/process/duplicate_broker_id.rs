@@ -3,7 +3,7 @@ use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProdu
 use protocol::{ErrorCode, Records};
 use record::{BatchBuilder, Compression, Timestamp};
 
-use crate::broker::{Broker, Signal, TestDir, client, free_port, run, server, until};
+use crate::harness::{Broker, Signal, TestDir, client, free_port, run, server, until};
 use crate::raw_client::RawClient;
 
 const PARTITIONS: i32 = 2;

@@ -2,7 +2,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use crate::broker::{Broker, QUIET, Signal, TestDir, address_after, http, http_accepting, ottla};
+use crate::harness::{Broker, QUIET, Signal, TestDir, address_after, http, http_accepting, ottla};
 
 #[test]
 fn a_client_of_another_protocol_is_logged_once_with_that_protocol() {

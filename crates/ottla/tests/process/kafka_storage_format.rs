@@ -9,7 +9,7 @@ use protocol::feature_level_record::FeatureLevelRecord;
 use protocol::metadata_request::MetadataRequest;
 use record::{BatchBuilder, Timestamp};
 
-use crate::broker::{Broker, QUIET, Signal, TestDir, ottla, run};
+use crate::harness::{Broker, QUIET, Signal, TestDir, ottla, run};
 use crate::raw_client::{RawClient, produce};
 
 /// A Kafka release, the feature levels, and the names of the SCRAM users.

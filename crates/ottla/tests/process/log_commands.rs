@@ -2,7 +2,7 @@
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use crate::broker::{Broker, ExitResult, QUIET, Signal, TestDir, client, ottla, run};
+use crate::harness::{Broker, ExitResult, QUIET, Signal, TestDir, client, ottla, run};
 use crate::raw_client::{RawClient, produce};
 
 fn log(home: &TestDir, arguments: &[&str]) -> ExitResult {

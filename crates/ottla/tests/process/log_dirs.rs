@@ -7,7 +7,7 @@ use protocol::alter_replica_log_dirs_request::{
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::describe_log_dirs_request::DescribeLogDirsRequest;
 
-use crate::broker::{Broker, Signal, TIMEOUT, TestDir, address_after, http, until};
+use crate::harness::{Broker, Signal, TIMEOUT, TestDir, address_after, http, until};
 use crate::raw_client::{RawClient, produce};
 
 const KAFKA_STORAGE_ERROR: i16 = 56;

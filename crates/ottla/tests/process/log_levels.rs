@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use crate::broker::{Broker, QUIET, Signal, TestDir, client, ottla, run};
+use crate::harness::{Broker, QUIET, Signal, TestDir, client, ottla, run};
 
 #[test]
 fn the_logger_server_sets_the_level_of_the_network_crate() {

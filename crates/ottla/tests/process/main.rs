@@ -1,7 +1,6 @@
 //! Tests of the whole process: startup and its errors, shutdown, and the data afterwards. Each test runs the built
 //! binary with ports and directories of its own.
 mod api_docs_page;
-mod broker;
 mod cluster_expansion;
 mod command_signals;
 mod commands_page;
@@ -13,6 +12,7 @@ mod doctor;
 mod duplicate_broker_id;
 mod earlier_releases;
 mod foreign_protocols_and_variables;
+mod harness;
 mod kafka_storage_format;
 mod log_commands;
 mod log_dirs;

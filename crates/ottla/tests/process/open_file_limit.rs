@@ -6,7 +6,7 @@ use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::produce_request::PartitionProduceData;
 use record::Batches;
 
-use crate::broker::{Broker, QUIET, Signal, TestDir, ottla};
+use crate::harness::{Broker, QUIET, Signal, TestDir, ottla};
 use crate::raw_client::{RawClient, TOPIC, fetch, produce};
 
 const DESCRIPTORS: usize = 200;
@@ -53,7 +53,7 @@ fn start(home: &TestDir) -> Broker {
         .current_dir(home.path())
         .env_clear()
         .env("TMPDIR", home.path())
-        .envs(crate::broker::NODE_VARIABLES);
+        .envs(crate::harness::NODE_VARIABLES);
     limited.stdin(std::process::Stdio::null());
     limited.stdout(std::process::Stdio::piped()).stderr(std::process::Stdio::piped());
     Broker::spawn(limited)

@@ -1,5 +1,5 @@
 //! A controller and a broker as processes of their own.
-use crate::broker::{
+use crate::harness::{
     Broker, OutputCapture, Signal, TIMEOUT, TestDir, address_after, client, ended, free_port, has_stopped, http,
     produce, run, server,
 };

@@ -9,7 +9,7 @@ use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProdu
 use protocol::{Message, Records, Request};
 use record::{BatchBuilder, Batches, Compression, Timestamp};
 
-use crate::broker::TIMEOUT;
+use crate::harness::TIMEOUT;
 
 pub const TOPIC: &str = "letters";
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, kill_process};
 
-use crate::broker::{Broker, Signal, TIMEOUT, TestDir, address_after, client, free_port, http, ottla, run, until};
+use crate::harness::{Broker, Signal, TIMEOUT, TestDir, address_after, client, free_port, http, ottla, run, until};
 
 const MIB: u64 = 1 << 20;
 
@@ -27,7 +27,7 @@ fn among_mounts(home: &TestDir, script: &str, arguments: &[&str]) -> Option<Comm
     command.args(["-ec", script]).arg(plain.get_program()).args(plain.get_args()).current_dir(home.path());
     command
         .env("TMPDIR", home.path())
-        .envs(crate::broker::NODE_VARIABLES)
+        .envs(crate::harness::NODE_VARIABLES)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
@@ -56,7 +56,7 @@ fn a_volume_of_100_mib_takes_a_fifth_of_it_and_more() {
     run(client(&home, broker.address, &fill)).with_code(0);
     // Wait until the broker has written its buffered records to their segments, and has checked the free disk space.
     std::thread::sleep(Duration::from_secs(2));
-    crate::broker::produce(&home, broker.address, "hello\n");
+    crate::harness::produce(&home, broker.address, "hello\n");
     broker.stop(Signal::TERM);
 }
 
@@ -75,7 +75,7 @@ fn a_start_on_a_full_disk_serves_what_is_there_and_deletes_make_room() {
     let Some(command) = among_mounts(&home, script, &[SERVER, &[&listeners]].concat()) else { return };
     let broker = Broker::spawn(command);
     run(client(&home, broker.address, &["bench", "produce", "large", "-n", "300", "-s", "100000"])).with_code(0);
-    crate::broker::produce(&home, broker.address, "kept\n");
+    crate::harness::produce(&home, broker.address, "kept\n");
     run(client(&home, broker.address, &["topic", "create", "many", "-p", "300"])).with_code(0);
     std::thread::sleep(Duration::from_secs(2));
     let first = std::fs::read_to_string(home.join("first")).unwrap().trim().parse().unwrap();
@@ -89,7 +89,7 @@ fn a_start_on_a_full_disk_serves_what_is_there_and_deletes_make_room() {
         let mut again = client(&home, broker.address, &["produce", "letters", "--timeout", "2s"]);
         let mut again = again.stdin(Stdio::piped()).spawn().unwrap();
         again.stdin.take().unwrap().write_all(b"again\n").unwrap();
-        crate::broker::ended(again).status.success()
+        crate::harness::ended(again).status.success()
     });
     broker.stop(Signal::TERM);
 }
@@ -110,7 +110,7 @@ fn a_volume_without_free_inodes_is_named_as_such_until_files_are_removed() {
     assert_eq!(refusal.map(|error| error.kind()), Some(std::io::ErrorKind::StorageFull));
 
     // The journal takes the record, but the new partition cannot get its files.
-    crate::broker::produce(&home, broker.address, "kept\n");
+    crate::harness::produce(&home, broker.address, "kept\n");
     let message = "the disk of volume/data has no free inodes: remove other files from it";
     broker.err.wait_for(&format!("writes wait or are refused: {message}"));
     until("the health names the inodes", || {

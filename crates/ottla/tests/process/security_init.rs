@@ -1,7 +1,7 @@
 //! `ottla security init`: a broker with the generated files accepts only TLS clients that have the generated password.
 use std::os::unix::fs::PermissionsExt;
 
-use crate::broker::{Broker, OutputCapture, TestDir, client, free_port, ottla, run, server};
+use crate::harness::{Broker, OutputCapture, TestDir, client, free_port, ottla, run, server};
 
 #[test]
 fn following_the_output_of_security_init_gives_a_secured_broker() {

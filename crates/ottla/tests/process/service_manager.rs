@@ -4,7 +4,7 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-use crate::broker::{Broker, Signal, TIMEOUT, TestDir, ottla, run, server};
+use crate::harness::{Broker, Signal, TIMEOUT, TestDir, ottla, run, server};
 
 fn start(home: &TestDir, socket: &str) -> Broker {
     let mut command = ottla(home, &["dev", "--port", "0"]);

@@ -7,7 +7,7 @@ use protocol::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use protocol::metadata_request::MetadataRequest;
 use protocol::produce_request::ProduceRequest;
 
-use crate::broker::{Broker, QUIET, STOP_MAX, Signal, TestDir};
+use crate::harness::{Broker, QUIET, STOP_MAX, Signal, TestDir};
 use crate::raw_client::{RawClient, TOPIC, fetch, produce};
 
 /// The greatest number of requests in flight on a connection.
@@ -47,7 +47,7 @@ impl Producer {
                 }
             }
         });
-        begun.recv_timeout(crate::broker::TIMEOUT).expect("the first acknowledgements");
+        begun.recv_timeout(crate::harness::TIMEOUT).expect("the first acknowledgements");
         Producer { thread }
     }
 
@@ -243,7 +243,7 @@ fn a_second_signal_ends_at_once_and_loses_nothing() {
 fn a_signal_during_the_start_ends_it() {
     let home = TestDir::new("early");
     for delay_ms in [0, 5, 10, 20, 40, 80] {
-        let mut command = crate::broker::ottla(&home, QUIET);
+        let mut command = crate::harness::ottla(&home, QUIET);
         let mut child = command.spawn().unwrap();
         std::thread::sleep(Duration::from_millis(delay_ms));
         let began = Instant::now();

@@ -3,7 +3,7 @@ use std::io::Write;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::process::Command;
 
-use crate::broker::{
+use crate::harness::{
     Broker, OutputCapture, QUIET, Signal, TestDir, address_after, ended, free_port, has_ipv6, http, ottla, run,
 };
 use crate::raw_client::{RawClient, produce};
@@ -44,7 +44,7 @@ fn ottla_alone_serves_both_loopbacks_and_its_banner_can_be_typed() {
 fn typed(home: &TestDir, line: &str) -> Command {
     let mut shell = Command::new("sh");
     shell.args(["-c", line]).current_dir(home.path()).stdin(std::process::Stdio::null());
-    shell.envs(crate::broker::NODE_VARIABLES);
+    shell.envs(crate::harness::NODE_VARIABLES);
     shell.stdout(std::process::Stdio::piped()).stderr(std::process::Stdio::piped());
     shell
 }
@@ -149,7 +149,7 @@ fn a_broker_outlives_whoever_read_its_log() {
     command.stderr(write);
     let mut child = command.spawn().unwrap();
     drop(command);
-    let listened = crate::broker::OutputCapture::to_line(read, "listening on");
+    let listened = crate::harness::OutputCapture::to_line(read, "listening on");
     let address = address_after(&listened, "listening on PLAINTEXT://");
     // The broker's stderr is closed now. Each invalid request frame makes it try to log a line.
     for _ in 0..3 {

@@ -2,7 +2,7 @@
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::PermissionsExt;
 
-use crate::broker::{Broker, ExitResult, QUIET, Signal, TestDir, ottla, run};
+use crate::harness::{Broker, ExitResult, QUIET, Signal, TestDir, ottla, run};
 use crate::raw_client::{RawClient, produce};
 
 /// Runs a startup that must fail with exit code 1 because of a directory or a port, and returns its last line.

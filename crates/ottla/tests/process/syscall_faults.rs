@@ -1,7 +1,7 @@
 //! Uses strace to inject the system call results of other kernels, file systems and sandboxes.
 use std::process::{Command, Stdio};
 
-use crate::broker::{Broker, QUIET, Signal, TestDir, client, ottla, run};
+use crate::harness::{Broker, QUIET, Signal, TestDir, client, ottla, run};
 
 /// Produces, consumes from the segments, restarts and consumes again, while strace injects these faults.
 #[track_caller]
@@ -22,7 +22,7 @@ fn lives_with(name: &str, injected: &[&str]) {
         command.arg(plain.get_program()).args(plain.get_args()).current_dir(home.path());
         command
             .env("TMPDIR", home.path())
-            .envs(crate::broker::NODE_VARIABLES)
+            .envs(crate::harness::NODE_VARIABLES)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());

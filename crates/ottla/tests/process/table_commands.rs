@@ -1,7 +1,7 @@
 //! `ottla table`, the REST catalog and the metrics of tables, on a node whose store is a directory.
 use serde_json::{Value, json};
 
-use crate::broker::{Broker, ExitResult, Signal, TestDir, address_after, client, http, produce, run, until};
+use crate::harness::{Broker, ExitResult, Signal, TestDir, address_after, client, http, produce, run, until};
 
 const PLAN: &str = "topics:
   - name: letters

@@ -1,5 +1,5 @@
 //! `ottla.task.threads` sets how many threads run the tasks of a node.
-use crate::broker::{Broker, QUIET, Signal, TestDir, produce, until};
+use crate::harness::{Broker, QUIET, Signal, TestDir, produce, until};
 
 #[test]
 fn a_node_runs_as_many_task_threads_as_configured() {

@@ -1,7 +1,7 @@
 //! `ottla tier`, and what other commands and the metrics show of tiered storage, on a node whose store is a directory.
 use serde_json::Value;
 
-use crate::broker::{Broker, ExitResult, Signal, TestDir, address_after, client, http, produce, run, until};
+use crate::harness::{Broker, ExitResult, Signal, TestDir, address_after, client, http, produce, run, until};
 
 const CREATE: &str = "topic create letters -p 1 -c remote.storage.enable=true -c local.retention.ms=1s";
 

@@ -3,7 +3,9 @@ use std::io::Write;
 use std::process::Stdio;
 
 use super::{kept, tar_archive};
-use crate::broker::{Broker, ExitResult, Signal, TestDir, client, ended, free_port, member, ottla, run, server, until};
+use crate::harness::{
+    Broker, ExitResult, Signal, TestDir, client, ended, free_port, member, ottla, run, server, until,
+};
 
 /// The commits from which the releases were built.
 const RELEASES: [&str; 1] = ["211da003"];

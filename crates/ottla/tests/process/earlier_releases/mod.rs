@@ -10,7 +10,7 @@ mod workload;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::broker::{Broker, QUIET, Signal, TestDir, ottla, run};
+use crate::harness::{Broker, QUIET, Signal, TestDir, ottla, run};
 use crate::raw_client::RawClient;
 use workload::{GROUPS, HOUR, Producer, YEAR_2100};
 

@@ -17,7 +17,7 @@ use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPa
 use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use record::{BatchBuilder, Compression, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
-use crate::broker::TIMEOUT;
+use crate::harness::TIMEOUT;
 use crate::raw_client::RawClient;
 
 pub const GROUPS: [&str; 2] = ["readers", "others"];

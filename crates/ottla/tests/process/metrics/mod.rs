@@ -18,7 +18,7 @@ use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProdu
 use protocol::{ErrorCode, Records};
 use record::{BatchBuilder, Compression, Timestamp};
 
-use crate::broker::{Broker, Signal, TestDir, address_after, http, http_accepting, ottla, run, until};
+use crate::harness::{Broker, Signal, TestDir, address_after, http, http_accepting, ottla, run, until};
 use crate::raw_client::{RawClient, fetch};
 use exposition::{Scraped, read};
 
@@ -57,7 +57,7 @@ impl MonitoredBroker {
 
     /// Creates a tiered topic with a table, without which a broker lacks some metrics of both.
     fn add_table(&self, home: &TestDir) {
-        let ottla = |arguments: &[&str]| run(crate::broker::client(home, self.broker.address, arguments)).with_code(0);
+        let ottla = |arguments: &[&str]| run(crate::harness::client(home, self.broker.address, arguments)).with_code(0);
         ottla(&["topic", "create", "exported", "-p", "1", "-c", "ottla.table=raw", "-c", "remote.storage.enable=true"]);
         assert_eq!(
             produce(&mut RawClient::connect(self.broker.address), "exported", batch(&[now_ms()])),
@@ -462,7 +462,7 @@ fn each_log_directory_speaks_for_itself() {
 #[test]
 fn a_listener_of_two_sockets_has_each_series_once() {
     let home = TestDir::new("two-sockets");
-    let listeners = format!("listeners=PLAINTEXT://localhost:{}", crate::broker::free_port());
+    let listeners = format!("listeners=PLAINTEXT://localhost:{}", crate::harness::free_port());
     let watched = MonitoredBroker::start(&home, &[&listeners]);
     let (_, text) = http(watched.http, "/metrics");
     let series: Vec<&str> = text

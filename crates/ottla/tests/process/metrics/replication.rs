@@ -4,7 +4,7 @@ use protocol::alter_partition_reassignments_request::{
 };
 
 use super::MonitoredBroker;
-use crate::broker::{Broker, Signal, TestDir, address_after, client, free_port, member, produce, run, server, until};
+use crate::harness::{Broker, Signal, TestDir, address_after, client, free_port, member, produce, run, server, until};
 use crate::raw_client::RawClient;
 
 /// A metric that only a follower has.

@@ -15,7 +15,7 @@ use env::sim::SeededRng;
 
 use self::nodes::{NODES, Nodes};
 use self::workload::Workload;
-use crate::broker::Signal;
+use crate::harness::Signal;
 
 const SECONDS_BY_DEFAULT: u64 = 20;
 /// On a slow machine the run takes longer, until each kind of disruption has happened.

@@ -9,7 +9,7 @@ use rustix::process::{Pid, kill_process};
 use sim::clients::streams_groups::SESSION;
 use sim::clients::transactions::INTERNAL_PARTITIONS;
 
-use crate::broker::{Signal, TIMEOUT, TestDir, free_port, server};
+use crate::harness::{Signal, TIMEOUT, TestDir, free_port, server};
 
 pub const NODES: usize = 3;
 /// The task threads of each node, and at one in how many locks and wake-ups it pauses.
