@@ -1,5 +1,7 @@
 //! One broker becomes a cluster of three, and keeps its data.
-use crate::harness::{Broker, ExitResult, Signal, TestDir, client, free_port, member, produce, run, server, until};
+use crate::harness::{
+    Broker, ExitResult, Signal, TestDir, client, free_port, member, produce, reserve_nodes, run, server, until,
+};
 
 /// Starts a combined broker and controller that bootstraps from the controller port `first`.
 fn start(home: &TestDir, id: u8, controller: u16, first: u16) -> Broker {
@@ -13,6 +15,7 @@ fn ask(home: &TestDir, broker: &Broker, arguments: &[&str]) -> ExitResult {
 
 #[test]
 fn one_broker_becomes_three_and_may_die_then() {
+    reserve_nodes(3);
     let home = TestDir::new("growth");
     let alone = ["server", "--override", "log.dirs=data-1", "--override", "listeners=PLAINTEXT://127.0.0.1:0"];
     let broker = Broker::start_with(&home, &[&alone[..], &["--override", "ottla.http.listener="]].concat());

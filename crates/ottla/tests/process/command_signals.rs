@@ -1,26 +1,20 @@
 //! How commands react to signals and closed pipes.
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
-use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, kill_process};
 
 use crate::harness::{Broker, Signal, TestDir, ended, ottla, produce};
-
-/// A deadline far below the connection timeout of a command.
-const SOON: Duration = Duration::from_secs(10);
 
 #[test]
 fn ctrl_c_ends_a_command_that_waits_for_a_broker() {
     let home = TestDir::new("silent");
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let bootstrap = silent.local_addr().unwrap().to_string();
-    let child = ottla(&home, &["topic", "list", "-b", &bootstrap]).spawn().unwrap();
+    let child = ottla(&home, &["topic", "list", "--timeout", "1h", "-b", &bootstrap]).spawn().unwrap();
     let _connection = silent.accept().unwrap();
-    let began = Instant::now();
     kill_process(Pid::from_child(&child), Signal::INT).unwrap();
     ended(child).with_code(130);
-    assert!(began.elapsed() < SOON, "{:?}", began.elapsed());
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use protocol::Records;
 use record::{BatchBuilder, Batches, Compression, Timestamp};
 
-use crate::harness::{Broker, QUIET, TIMEOUT, TestDir};
+use crate::harness::{Broker, NodeSettings, QUIET, TIMEOUT, TestDir};
 use crate::raw_client::{RawClient, fetch, produce};
 
 const KEYS: usize = 500;
@@ -57,7 +57,7 @@ fn read(wire: &mut RawClient) -> (usize, BTreeMap<String, usize>) {
 
 #[test]
 fn a_compacted_topic_keeps_the_newest_of_every_key_while_it_runs_and_after_a_kill() {
-    let home = TestDir::new("compaction");
+    let home = TestDir::with_settings("compaction", NodeSettings::DefaultFiles);
     let arguments = [QUIET, &COMPACTING].concat();
     let broker = Broker::start_with(&home, &arguments);
     let mut wire = RawClient::connect(broker.address);

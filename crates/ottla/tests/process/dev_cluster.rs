@@ -3,9 +3,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, kill_process};
 
-use crate::harness::{
-    ExitResult, OutputCapture, Signal, TIMEOUT, TestDir, client, ended, has_stopped, ottla, produce, run,
-};
+use crate::harness::{ExitResult, NodeProcess, Signal, TIMEOUT, TestDir, client, has_stopped, ottla, produce, run};
 
 /// Chooses a port below the ephemeral range. Each test process gets ports of its own.
 fn first_port() -> u16 {
@@ -43,9 +41,10 @@ fn a_cluster_loses_a_broker_and_nothing_else() {
     let settings =
         ["--override", "broker.session.timeout.ms=600000", "--override", "controller.quorum.fetch.timeout.ms=600000"];
     let mut command = ottla(&home, &["dev", "--brokers", "3", "--port", &port.to_string()]);
-    let mut supervise = command.args(settings).env_remove("KAFKA_OTTLA_BALANCE_DISK_PERCENT_MAX").spawn().unwrap();
-    let said = OutputCapture::to(supervise.stderr.take().unwrap());
-    let greeting = said.wait_for("topic describe letters");
+    command.args(settings).env_remove("KAFKA_OTTLA_BALANCE_DISK_PERCENT_MAX");
+    let mut supervisor = NodeProcess::spawn(command);
+    let greeting = supervisor.err.wait_for("topic describe letters");
+    supervisor.add_broker_logs(&home.join("ottla-cluster"), 3);
     let cluster = Cluster { home, bootstrap };
     // The brokers share one disk, so its use must hold up no move.
     let configs = cluster.run(&["config", "get", "broker", "1"]).with_code(0).out;
@@ -53,11 +52,12 @@ fn a_cluster_loses_a_broker_and_nothing_else() {
     assert_eq!(limit.and_then(|rest| rest.split_whitespace().next()), Some("100"), "{configs}");
     cluster.run(&["topic", "create", "letters", "-p", "6"]).with_code(0);
     cluster.produce("before\n");
+    supervisor.allow_error("Broker 1 was killed");
     kill_process(first(&greeting), Signal::KILL).unwrap();
     // The killed broker was also the active controller. The client waits until a new controller has elected new
     // leaders.
     cluster.produce("while it is away\n");
-    said.wait_for("Broker 1 starts again");
+    supervisor.err.wait_for("Broker 1 starts again");
     let in_sync = "1,2,3";
     let deadline = Instant::now() + TIMEOUT;
     loop {
@@ -78,8 +78,8 @@ fn a_cluster_loses_a_broker_and_nothing_else() {
     let mut lines: Vec<&str> = read.lines().collect();
     lines.sort_unstable();
     assert_eq!(lines, ["afterwards", "before", "while it is away"]);
-    kill_process(Pid::from_child(&supervise), Signal::TERM).unwrap();
-    ended(supervise).with_code(0);
+    supervisor.signal(Signal::TERM);
+    supervisor.ended().with_code(0);
     for number in 1..=3 {
         let log = std::fs::read_to_string(cluster.home.join(&format!("ottla-cluster/broker-{number}.log"))).unwrap();
         assert!(has_stopped(&log), "{log}");

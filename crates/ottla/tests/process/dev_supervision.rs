@@ -3,37 +3,39 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 
 use serde_json::Value;
 
-use crate::harness::{OutputCapture, TestDir, address_after, client, ended, has_stopped, http, ottla, produce, run};
+use crate::harness::{NodeProcess, TestDir, address_after, client, has_stopped, http, ottla, produce, run};
 
-/// A process that has printed its line. It stops when this is dropped, because its stdin closes then.
+/// A process that has printed its line.
 struct Dev {
-    process: Child,
-    out: OutputCapture,
-    err: OutputCapture,
+    process: NodeProcess,
     ready: Value,
 }
 
 impl Dev {
     fn start(home: &TestDir, arguments: &[&str]) -> Dev {
         let mut command = ottla(home, &["dev", "--ready-json", "--stop-with-stdin"]);
-        let mut process = command.args(arguments).stdin(Stdio::piped()).spawn().unwrap();
-        let out = OutputCapture::to(process.stdout.take().unwrap());
-        let err = OutputCapture::to(process.stderr.take().unwrap());
-        err.wait_for("Ottla is ready");
-        let ready = serde_json::from_str(&out.wait_for("\n")).unwrap();
-        Dev { process, out, err, ready }
+        command.args(arguments).stdin(Stdio::piped());
+        let mut process = NodeProcess::spawn(command);
+        process.err.wait_for("Ottla is ready");
+
+        let ready: Value = serde_json::from_str(&process.out.wait_for("\n")).unwrap();
+        let brokers = ready["brokers"].as_array().unwrap().len();
+        if brokers > 1 {
+            process.add_broker_logs(Path::new(text(&ready["data"])), brokers);
+        }
+        Dev { process, ready }
     }
 
     /// Closes stdin, and returns the log.
     fn stop(mut self) -> String {
         drop(self.process.stdin.take());
-        ended(self.process).with_code(0);
-        assert_eq!(self.out.text().lines().count(), 1, "stdout has nothing but the line");
-        self.err.text()
+        let ended = self.process.ended().with_code(0);
+        assert_eq!(ended.out.lines().count(), 1, "stdout has nothing but the line");
+        ended.err
     }
 }
 
@@ -61,7 +63,7 @@ fn serves_on_free_ports_until_stdin_closes(count: usize) {
         assert_eq!(http(host(&broker["proxy"]), "/topics").0, 200);
         ports.extend(["http", "console", "registry", "proxy"].map(|key| host(&broker[key]).port()));
         assert_eq!(broker["id"], index + 1);
-        assert_eq!(broker["pid"] == dev.process.id(), count == 1);
+        assert_eq!(broker["pid"] == dev.process.pid(), count == 1);
     }
     assert_eq!(ports.len(), 5 * count, "{ready}");
     assert!(ports.is_disjoint(&[8081, 8082, 9092, 9644, 9680].into()), "{ready}");

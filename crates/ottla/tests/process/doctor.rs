@@ -8,7 +8,7 @@ use env::real::Runtime;
 use serde_json::Value;
 
 use crate::harness::{
-    Broker, ExitResult, Signal, TestDir, address_after, client, free_port, member, run, server, until,
+    Broker, ExitResult, Signal, TestDir, address_after, client, free_port, member, reserve_nodes, run, server, until,
 };
 
 const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tls/tests/stores");
@@ -148,6 +148,7 @@ fn each_fault_of_tls_and_sasl_is_named() {
          user_alice=\"right-secret\";",
     ];
     let broker = start(&home, "SASL", &settings);
+    broker.allow_error("the certificate CN=gone");
     let (sasl, mutual) = (broker.address, listener_of(&broker, "MUTUAL"));
     let tls = "security.protocol=SSL ssl.ca.location=STORES/authority.pem";
     let trusting = |ca: &str| format!("{tls} ssl.ca.location=STORES/{ca}.pem");
@@ -183,6 +184,7 @@ fn each_fault_of_tls_and_sasl_is_named() {
 
 #[test]
 fn an_advertised_address_that_leads_nowhere_or_to_another_cluster_is_named() {
+    reserve_nodes(2);
     let (home, other_home) = (TestDir::new("doctor-advertised"), TestDir::new("doctor-other"));
     let other = start(&other_home, "PLAINTEXT", &["listeners=PLAINTEXT://127.0.0.1:0"]);
     let runtime = Runtime::new(1).unwrap();
@@ -225,6 +227,7 @@ fn relay_as_older_broker(mut client: TcpStream, target: SocketAddr) -> std::io::
 
 #[test]
 fn an_advertised_address_that_leads_to_another_broker_is_named() {
+    reserve_nodes(2);
     let (home, controller, port) = (TestDir::new("doctor-two"), free_port(), free_port());
     let target = SocketAddr::from(([127, 0, 0, 1], port));
     let older = mock(move |client| drop(relay_as_older_broker(client, target)));

@@ -3,7 +3,7 @@ use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProdu
 use protocol::{ErrorCode, Records};
 use record::{BatchBuilder, Compression, Timestamp};
 
-use crate::harness::{Broker, Signal, TestDir, client, free_port, run, server, until};
+use crate::harness::{Broker, Signal, TestDir, client, free_port, reserve_nodes, run, server, until};
 use crate::raw_client::RawClient;
 
 const PARTITIONS: i32 = 2;
@@ -42,6 +42,7 @@ fn produce(broker: &Broker) -> Vec<ErrorCode> {
 
 #[test]
 fn a_broker_whose_id_was_taken_accepts_no_records() {
+    reserve_nodes(3);
     let home = TestDir::new("one-id-twice");
     let port = free_port();
     let first = start(&home, 1, "data-1", "broker,controller", &format!(",CONTROLLER://127.0.0.1:{port}"), port);
@@ -51,7 +52,9 @@ fn a_broker_whose_id_was_taken_accepts_no_records() {
     until("it leads one of the two partitions", || led(produce(&old)) == 1);
 
     old.signal(Signal::STOP);
-    let _new = start(&home, 2, "data-of-another", "broker", "", port);
+    let new = start(&home, 2, "data-of-another", "broker", "", port);
+    new.allow_error("their log directory is not in log.dirs");
+    old.allow_error("another process has registered");
     old.signal(Signal::CONT);
     old.err.wait_for("another process has registered with this node's id");
     let codes = produce(&old);

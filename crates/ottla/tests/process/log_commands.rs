@@ -88,6 +88,7 @@ fn a_consumer_ends_at_damage_with_the_place_and_how_to_go_on() {
     let file = std::fs::File::options().write(true).open(segment(&home)).unwrap();
     file.write_all_at(b"?", 100).unwrap();
     let broker = Broker::start(&home);
+    broker.allow_error("records on the disk are damaged");
     let consume = |offset| run(client(&home, broker.address, &["consume", "letters", "--offset", offset]));
     let ended = consume("start:end").with_code(1);
     assert_eq!(ended.out, "letter 0\n", "what comes before is read");
@@ -140,6 +141,7 @@ fn logs_that_the_next_start_will_not_serve_are_named_before_it() {
     // The broker reports the stray log at startup too. With a file `drop-strays`, `log verify` predicts that it will be
     // deleted.
     let broker = Broker::start(&home);
+    broker.allow_error("a stray log is kept");
     assert!(broker.stop(Signal::TERM).err.contains("a stray log is kept"));
     std::fs::write(home.data().join("drop-strays"), "").unwrap();
     assert!(verified().contains("the next start deletes it, as drop-strays asks"), "{}", verified());

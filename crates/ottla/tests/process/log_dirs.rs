@@ -7,7 +7,7 @@ use protocol::alter_replica_log_dirs_request::{
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::describe_log_dirs_request::DescribeLogDirsRequest;
 
-use crate::harness::{Broker, Signal, TIMEOUT, TestDir, address_after, http, until};
+use crate::harness::{Broker, NodeSettings, Signal, TIMEOUT, TestDir, address_after, http, until};
 use crate::raw_client::{RawClient, produce};
 
 const KAFKA_STORAGE_ERROR: i16 = 56;
@@ -52,7 +52,7 @@ fn remove(directory: &std::path::Path) {
 
 #[test]
 fn the_broker_goes_on_without_a_directory_that_is_taken_away_and_starts_without_one_that_is_not_there() {
-    let home = TestDir::new("log-dirs");
+    let home = TestDir::with_settings("log-dirs", NodeSettings::DefaultFiles);
     let broker = Broker::start_with(&home, ARGUMENTS);
     let mut wire = RawClient::connect(broker.address);
     for topic in ["first", "second"] {
@@ -66,6 +66,7 @@ fn the_broker_goes_on_without_a_directory_that_is_taken_away_and_starts_without_
     std::fs::rename(home.join("two"), home.join("away")).unwrap();
     std::fs::write(home.join("two"), "not a directory").unwrap();
     let broker = Broker::start_with(&home, ARGUMENTS);
+    broker.allow_error("the log directory is offline");
     broker.err.wait_for("the log directory is offline");
     let at = address_after(&broker.err.wait_for("/health/ready"), "metrics on http://");
     let mut wire = RawClient::connect(broker.address);
@@ -82,6 +83,7 @@ fn the_broker_goes_on_without_a_directory_that_is_taken_away_and_starts_without_
     let mut wire = RawClient::connect(broker.address);
     assert_eq!((produce_to(&mut wire, "first"), produce_to(&mut wire, "second")), (0, 0), "it is back");
 
+    broker.allow_error("directory=two");
     remove(&home.join("two"));
     let began = Instant::now();
     while produce_to(&mut wire, "second") != KAFKA_STORAGE_ERROR {
@@ -114,13 +116,17 @@ fn a_directory_is_described_without_its_trailing_slash_and_is_found_by_that_path
 
 #[test]
 fn the_broker_ends_when_its_last_directory_does() {
-    let home = TestDir::new("last-dir");
+    let home = TestDir::with_settings("last-dir", NodeSettings::DefaultFiles);
     let broker = Broker::start_with(
         &home,
         &["--override", "listeners=PLAINTEXT://127.0.0.1:0", "--override", "ottla.http.listener="],
     );
     let mut wire = RawClient::connect(broker.address);
     wire.create_topic();
+    broker.allow_error("ottla-data");
+    broker.allow_error("the metadata log has");
+    broker.allow_error("left the metadata quorum");
+    broker.allow_error("the broker stops");
     remove(&home.data());
     // The produce may succeed, since the removed journal file is still open, or fail if the broker has noticed the
     // removal.
@@ -142,6 +148,7 @@ fn a_directory_that_is_taken_out_of_the_configuration_is_missed() {
     let without: Vec<&str> =
         ARGUMENTS.iter().map(|word| if *word == "log.dirs=one,two" { "log.dirs=one" } else { word }).collect();
     let broker = Broker::start_with(&home, &without);
+    broker.allow_error("their log directory is not in log.dirs");
     let said = broker.err.wait_for("their log directory is not in log.dirs any more");
     let health = address_after(&broker.err.wait_for("/health/ready"), "metrics on http://");
     assert!(said.contains("partitions=1"), "{said}");

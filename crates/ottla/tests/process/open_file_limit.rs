@@ -1,12 +1,10 @@
 //! A process with a low limit on open files. The test writes more partitions than that, kills the process, and reads them.
-use std::process::Command;
-
 use protocol::Records;
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::produce_request::PartitionProduceData;
 use record::Batches;
 
-use crate::harness::{Broker, QUIET, Signal, TestDir, ottla};
+use crate::harness::{Broker, NodeSettings, QUIET, Signal, TestDir, ottla, wrapped};
 use crate::raw_client::{RawClient, TOPIC, fetch, produce};
 
 const DESCRIPTORS: usize = 200;
@@ -16,7 +14,7 @@ const SETTLED: std::time::Duration = std::time::Duration::from_millis(1500);
 
 #[test]
 fn more_partitions_than_descriptors_are_written_and_read() {
-    let home = TestDir::new("descriptors");
+    let home = TestDir::with_settings("descriptors", NodeSettings::DefaultFiles);
     let broker = start(&home);
     let mut wire = RawClient::connect(broker.address);
     let topic = CreatableTopic {
@@ -45,18 +43,8 @@ fn more_partitions_than_descriptors_are_written_and_read() {
 }
 
 fn start(home: &TestDir) -> Broker {
-    let plain = ottla(home, QUIET);
-    let mut limited = Command::new("sh");
-    limited.args(["-c", &format!("ulimit -n {DESCRIPTORS}; exec \"$0\" \"$@\"")]).arg(plain.get_program());
-    limited
-        .args(plain.get_args())
-        .current_dir(home.path())
-        .env_clear()
-        .env("TMPDIR", home.path())
-        .envs(crate::harness::NODE_VARIABLES);
-    limited.stdin(std::process::Stdio::null());
-    limited.stdout(std::process::Stdio::piped()).stderr(std::process::Stdio::piped());
-    Broker::spawn(limited)
+    let script = format!(r#"ulimit -n {DESCRIPTORS}; exec "$0" "$@""#);
+    Broker::spawn(wrapped(&["sh", "-c", &script], &ottla(home, QUIET)))
 }
 
 fn write_all(wire: &mut RawClient) {

@@ -1,7 +1,6 @@
 //! A controller and a broker as processes of their own.
 use crate::harness::{
-    Broker, OutputCapture, Signal, TIMEOUT, TestDir, address_after, client, ended, free_port, has_stopped, http,
-    produce, run, server,
+    Broker, NodeProcess, Signal, TestDir, address_after, client, free_port, http, produce, reserve_nodes, run, server,
 };
 
 /// Builds the command of a node with the keys that brokers and controllers both need.
@@ -20,11 +19,11 @@ fn node(home: &TestDir, id: u8, role: &str, listener: &str, controller: u16) -> 
 
 #[test]
 fn a_controller_without_a_broker_serves_one_beside_it() {
+    reserve_nodes(2);
     let (home, port) = (TestDir::new("roles"), free_port());
     let listener = format!("CONTROLLER://127.0.0.1:{port}");
-    let mut controller = node(&home, 1, "controller", &listener, port).spawn().unwrap();
-    let said = OutputCapture::to(controller.stderr.take().unwrap());
-    let health = address_after(&said.wait_for("health on"), "metrics on http://");
+    let controller = NodeProcess::spawn(node(&home, 1, "controller", &listener, port));
+    let health = address_after(&controller.err.wait_for("health on"), "metrics on http://");
     let (status, body) = http(health, "/health/ready");
     assert!(status == 200 && body.starts_with("ready"), "{status} {body}");
     assert!(http(health, "/metrics").1.contains("kafka_controller_kafkacontroller_activecontrollercount 1"));
@@ -36,10 +35,7 @@ fn a_controller_without_a_broker_serves_one_beside_it() {
     let info = run(ask(&["cluster", "info", "-o", "json"])).with_code(0).out;
     assert!(info.contains("\"voters\":[1]") && info.contains("\"observers\":[2]"), "{info}");
     broker.stop(Signal::TERM);
-    rustix::process::kill_process(rustix::process::Pid::from_child(&controller), Signal::TERM).unwrap();
-    let began = std::time::Instant::now();
-    ended(controller).with_code(0);
-    assert!(began.elapsed() < TIMEOUT && has_stopped(&said.text()));
+    controller.stop(Signal::TERM);
 }
 
 #[test]

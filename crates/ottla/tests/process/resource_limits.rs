@@ -1,37 +1,20 @@
 //! Runs brokers on small and full volumes, and under small cgroup memory limits. A mount namespace imitates both.
-use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, kill_process};
 
-use crate::harness::{Broker, Signal, TIMEOUT, TestDir, address_after, client, free_port, http, ottla, run, until};
+use crate::harness::{
+    Broker, NodeSettings, Signal, TIMEOUT, TestDir, address_after, anonymous_memory_bytes, client, free_port, http,
+    in_mount_namespace, memory_limit_script, ottla, run, run_with_input, until,
+};
 
 const MIB: u64 = 1 << 20;
 
-/// A command that runs `script` in a mount namespace, with `ottla` and these arguments as `"$0" "$@"`. `None` if this machine has
-/// no mount namespaces; the test then says that it was not run.
+/// A command that runs `script` in a mount namespace, with `ottla` and these arguments as `"$0" "$@"`.
 fn among_mounts(home: &TestDir, script: &str, arguments: &[&str]) -> Option<Command> {
-    let unshare = |program: &str| {
-        let mut command = Command::new("unshare");
-        command.args(["--map-root-user", "--mount", program]);
-        command
-    };
-    if !unshare("true").status().is_ok_and(|status| status.success()) {
-        println!("not run: no mount namespaces here (unshare)");
-        return None;
-    }
-    let plain = ottla(home, arguments);
-    let mut command = unshare("sh");
-    command.args(["-ec", script]).arg(plain.get_program()).args(plain.get_args()).current_dir(home.path());
-    command
-        .env("TMPDIR", home.path())
-        .envs(crate::harness::NODE_VARIABLES)
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
-    Some(command)
+    in_mount_namespace(script, &ottla(home, arguments))
 }
 
 const SERVER: &[&str] = &[
@@ -46,7 +29,7 @@ const SERVER: &[&str] = &[
 
 #[test]
 fn a_volume_of_100_mib_takes_a_fifth_of_it_and_more() {
-    let home = TestDir::new("small-volume");
+    let home = TestDir::with_settings("small-volume", NodeSettings::DefaultFiles);
     std::fs::create_dir(home.join("volume")).unwrap();
     let script = r#"mount -t tmpfs -o size=100m tmpfs volume; exec "$0" "$@""#;
     let arguments = [SERVER, &["listeners=PLAINTEXT://127.0.0.1:0"]].concat();
@@ -62,7 +45,7 @@ fn a_volume_of_100_mib_takes_a_fifth_of_it_and_more() {
 
 #[test]
 fn a_start_on_a_full_disk_serves_what_is_there_and_deletes_make_room() {
-    let home = TestDir::new("full-disk");
+    let home = TestDir::with_settings("full-disk", NodeSettings::DefaultFiles);
     std::fs::create_dir(home.join("volume")).unwrap();
     // While no broker runs, the script fills the volume to the last byte.
     let script = r#"
@@ -86,17 +69,15 @@ fn a_start_on_a_full_disk_serves_what_is_there_and_deletes_make_room() {
     until("it serves what it has", || read().out == "kept\n");
     run(client(&home, broker.address, &["topic", "delete", "large", "--yes"])).with_code(0);
     until("the room of what was deleted is used again", || {
-        let mut again = client(&home, broker.address, &["produce", "letters", "--timeout", "2s"]);
-        let mut again = again.stdin(Stdio::piped()).spawn().unwrap();
-        again.stdin.take().unwrap().write_all(b"again\n").unwrap();
-        crate::harness::ended(again).status.success()
+        let again = client(&home, broker.address, &["produce", "letters", "--timeout", "2s"]);
+        run_with_input(again, "again\n").status.success()
     });
     broker.stop(Signal::TERM);
 }
 
 #[test]
 fn a_volume_without_free_inodes_is_named_as_such_until_files_are_removed() {
-    let home = TestDir::new("no-inodes");
+    let home = TestDir::with_settings("no-inodes", NodeSettings::DefaultFiles);
     std::fs::create_dir(home.join("volume")).unwrap();
     let script = r#"mount -t tmpfs -o size=200m,nr_inodes=500 tmpfs volume; exec "$0" "$@""#;
     let settings = ["listeners=PLAINTEXT://127.0.0.1:0", "--override", "ottla.http.listener=127.0.0.1:0"];
@@ -119,26 +100,20 @@ fn a_volume_without_free_inodes_is_named_as_such_until_files_are_removed() {
     });
     std::fs::remove_dir_all(&others).unwrap();
     until("the broker is ready again", || http(address, "/health/ready").0 == 200);
-    let read = run(client(&home, broker.address, &["consume", "letters", "--offset", "start:end", "--timeout", "5s"]));
+    let read = run(client(&home, broker.address, &["consume", "letters", "--offset", "start:end"]));
     assert_eq!(read.out, "kept\n");
     broker.stop(Signal::TERM);
 }
 
 /// A command that runs a broker with this memory limit and one more setting.
 fn in_container(home: &TestDir, limit_mib: u64, setting: &str) -> Option<Command> {
-    // Write the same limit for cgroup v1 and cgroup v2.
-    let groups = home.join("groups");
-    std::fs::create_dir_all(groups.join("memory")).unwrap();
-    let limit = (limit_mib * MIB).to_string();
-    std::fs::write(groups.join("memory.max"), &limit).unwrap();
-    std::fs::write(groups.join("memory/memory.limit_in_bytes"), &limit).unwrap();
-    let script = r#"mount --bind groups /sys/fs/cgroup; exec "$0" "$@""#;
-    among_mounts(home, script, &[SERVER, &["listeners=PLAINTEXT://127.0.0.1:0", "--override", setting]].concat())
+    let script = format!(r#"{}; exec "$0" "$@""#, memory_limit_script(home, limit_mib * MIB));
+    among_mounts(home, &script, &[SERVER, &["listeners=PLAINTEXT://127.0.0.1:0", "--override", setting]].concat())
 }
 
 #[test]
 fn a_container_refuses_more_partitions_than_it_can_hold_and_starts_with_too_many() {
-    let home = TestDir::new("partition-limit");
+    let home = TestDir::with_settings("partition-limit", NodeSettings::DefaultFiles);
     let Some(command) = in_container(&home, 128, "num.partitions=900") else { return };
     let broker = Broker::spawn(command);
     let mut created = 0;
@@ -174,7 +149,7 @@ fn a_container_refuses_more_partitions_than_it_can_hold_and_starts_with_too_many
 /// Loads a broker in a container with this memory limit, with six producers of 100 KB records and eight consumers. The
 /// process must stay an eighth below the limit, since the kernel's memory counts too.
 fn stays_within(limit_mib: u64) {
-    let home = TestDir::new("container");
+    let home = TestDir::with_settings("container", NodeSettings::DefaultFiles);
     let Some(command) = in_container(&home, limit_mib, "num.partitions=50") else { return };
     let broker = Broker::spawn(command);
     let topics = ["load0", "load1", "load2", "load3"];
@@ -208,12 +183,9 @@ fn stays_within(limit_mib: u64) {
 
 /// The greatest anonymous memory of the process in this time. The pages of the program itself do not count, as the kernel can drop them.
 fn watch(pid: u32, span: Duration) -> u64 {
-    let status = PathBuf::from(format!("/proc/{pid}/status"));
     let (until, mut peak) = (Instant::now() + span.min(TIMEOUT), 0);
     while Instant::now() < until {
-        let text = std::fs::read_to_string(&status).unwrap();
-        let line = text.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
-        peak = peak.max(line.split_whitespace().next().unwrap().parse::<u64>().unwrap() * 1024);
+        peak = peak.max(anonymous_memory_bytes(pid).expect("the broker runs"));
         std::thread::sleep(Duration::from_millis(20));
     }
     peak

@@ -1,7 +1,7 @@
 //! `ottla security init`: a broker with the generated files accepts only TLS clients that have the generated password.
 use std::os::unix::fs::PermissionsExt;
 
-use crate::harness::{Broker, OutputCapture, TestDir, client, free_port, ottla, run, server};
+use crate::harness::{Broker, NodeProcess, TestDir, client, free_port, ottla, reserve_nodes, run, server};
 
 #[test]
 fn following_the_output_of_security_init_gives_a_secured_broker() {
@@ -43,14 +43,11 @@ fn following_the_output_of_security_init_gives_a_secured_broker() {
         "--override",
         quiet,
     ];
-    let mut broker = ottla(&home, &arguments).spawn().unwrap();
-    let said = OutputCapture::to(broker.stderr.take().unwrap());
-    said.wait_for("listening on CLIENTS://");
+    let broker = Broker::spawn_with(ottla(&home, &arguments), "CLIENTS");
 
     let bootstrap = format!("localhost:{port}");
     let client = |config: Option<&str>| {
-        let mut command =
-            ottla(&home, &["topic", "create", "letters", "--if-not-exists", "--timeout", "10s", "-b", &bootstrap]);
+        let mut command = ottla(&home, &["topic", "create", "letters", "--if-not-exists", "-b", &bootstrap]);
         command.args(config.map(|name| ["--command-config".into(), keys.join(name)]).into_iter().flatten());
         run(command)
     };
@@ -68,7 +65,7 @@ fn following_the_output_of_security_init_gives_a_secured_broker() {
     let of_bob = java.replace(&password, "b-secret").replace("username=\"admin\"", "username=\"bob\"");
     std::fs::write(keys.join("bob.properties"), of_bob).unwrap();
     let described = |config: &str| {
-        let mut command = ottla(&home, &["topic", "describe", "letters", "--timeout", "10s", "-b", &bootstrap]);
+        let mut command = ottla(&home, &["topic", "describe", "letters", "-b", &bootstrap]);
         command.args(["--command-config".into(), keys.join(config)]);
         run(command)
     };
@@ -80,13 +77,13 @@ fn following_the_output_of_security_init_gives_a_secured_broker() {
         refused.out,
         refused.err
     );
-    broker.kill().unwrap();
-    broker.wait().unwrap();
+    broker.kill();
 }
 
 /// Controllers vote before they can read any ACL, so certificates and `super.users` have to be enough.
 #[test]
 fn three_secured_brokers_find_each_other_and_again_after_all_have_died() {
+    reserve_nodes(3);
     const HOSTS: [&str; 3] = ["127.0.0.1", "127.0.0.2", "127.0.0.3"];
     let home = TestDir::new("secured-three");
     let hosts = HOSTS.into_iter().flat_map(|host| ["--host", host]);
@@ -94,7 +91,7 @@ fn three_secured_brokers_find_each_other_and_again_after_all_have_died() {
     let [clients, brokers, controllers] = [free_port(), free_port(), free_port()];
     let voters = HOSTS.iter().zip(1..).map(|(host, id)| format!("{id}@{host}:{controllers}"));
     let voters = format!("controller.quorum.voters={}", voters.collect::<Vec<_>>().join(","));
-    let start = &|host: &str| {
+    let start = |host: &str| {
         let advertised = format!("CLIENTS://{host}:{clients},BROKERS://{host}:{brokers}");
         let settings = [
             format!("log.dirs=data-{host}"),
@@ -105,14 +102,15 @@ fn three_secured_brokers_find_each_other_and_again_after_all_have_died() {
         ];
         let mut command = server(&home, &settings);
         command.arg("--config").arg(home.join("keys").join(format!("{host}.properties")));
-        Broker::spawn_with(command, "CLIENTS")
+        NodeProcess::spawn(command)
     };
     // All brokers are started before the test waits for any, since none becomes ready without a majority.
     let start_all = || {
-        std::thread::scope(|scope| {
-            let starting = HOSTS.map(|host| scope.spawn(move || start(host)));
-            starting.map(|started| started.join().unwrap())
-        })
+        let nodes = HOSTS.map(start);
+        for node in &nodes {
+            node.err.wait_for("listening on CLIENTS://");
+        }
+        nodes
     };
     let ask = |arguments: &[&str]| {
         let mut command = client(&home, format!("{}:{clients}", HOSTS[0]), arguments);
@@ -120,10 +118,10 @@ fn three_secured_brokers_find_each_other_and_again_after_all_have_died() {
         run(command).with_code(0).out
     };
     let first = start_all();
-    ask(&["topic", "create", "letters", "--replicas", "3", "--timeout", "20s"]);
-    first.into_iter().for_each(Broker::kill);
+    ask(&["topic", "create", "letters", "--replicas", "3"]);
+    first.into_iter().for_each(NodeProcess::kill);
     let _second = start_all();
-    let described = ask(&["topic", "describe", "letters", "--timeout", "20s"]);
+    let described = ask(&["topic", "describe", "letters"]);
     assert!(described.contains("letters"), "{described}");
 }
 

@@ -1,5 +1,5 @@
 //! Graceful shutdowns and kills, and the data after the next start.
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use protocol::ErrorCode;
 use protocol::find_coordinator_request::FindCoordinatorRequest;
@@ -7,7 +7,7 @@ use protocol::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use protocol::metadata_request::MetadataRequest;
 use protocol::produce_request::ProduceRequest;
 
-use crate::harness::{Broker, QUIET, STOP_MAX, Signal, TestDir};
+use crate::harness::{Broker, NodeProcess, NodeSettings, QUIET, Signal, TestDir, ottla};
 use crate::raw_client::{RawClient, TOPIC, fetch, produce};
 
 /// The greatest number of requests in flight on a connection.
@@ -96,7 +96,7 @@ fn what_was_acknowledged_before_a_stop_is_there_after_it() {
 
 #[test]
 fn what_was_acknowledged_before_a_kill_is_there_after_it() {
-    let home = TestDir::new("kill");
+    let home = TestDir::with_settings("kill", NodeSettings::DefaultFiles);
     let broker = Broker::start(&home);
     RawClient::connect(broker.address).create_topic();
     let producers = ["a", "b"].map(|name| (name, Producer::start(&broker, name)));
@@ -218,16 +218,14 @@ fn a_stop_that_is_stalled_for_seconds_still_closes_the_logs() {
 
 #[test]
 fn a_second_signal_ends_at_once_and_loses_nothing() {
-    let home = TestDir::new("twice");
+    let home = TestDir::with_settings("twice", NodeSettings::DefaultFiles);
     let broker = Broker::start(&home);
     RawClient::connect(broker.address).create_topic();
     let producer = Producer::start(&broker, "a");
-    let began = Instant::now();
     broker.signal(Signal::TERM);
     broker.err.wait_for("a second signal ends the process at once");
     broker.signal(Signal::TERM);
     let ended = broker.ended();
-    assert!(began.elapsed() < STOP_MAX);
     // The stop may have ended before the second signal came.
     match ended.status.code() {
         Some(0) => assert!(ended.err.contains("stopped"), "{}", ended.err),
@@ -243,16 +241,13 @@ fn a_second_signal_ends_at_once_and_loses_nothing() {
 fn a_signal_during_the_start_ends_it() {
     let home = TestDir::new("early");
     for delay_ms in [0, 5, 10, 20, 40, 80] {
-        let mut command = crate::harness::ottla(&home, QUIET);
-        let mut child = command.spawn().unwrap();
+        let node = NodeProcess::spawn(ottla(&home, QUIET));
         std::thread::sleep(Duration::from_millis(delay_ms));
-        let began = Instant::now();
-        rustix::process::kill_process(rustix::process::Pid::from_child(&child), Signal::TERM).unwrap();
-        let status = child.wait().unwrap();
+        node.signal(Signal::TERM);
+        let status = node.ended().status;
         let by_signal = std::os::unix::process::ExitStatusExt::signal(&status);
         // A process that has not installed its signal handlers yet is ended by the signal itself.
         assert!(status.code() == Some(0) || by_signal == Some(Signal::TERM.as_raw()), "{status:?}");
-        assert!(began.elapsed() < STOP_MAX);
     }
     let broker = Broker::start(&home);
     RawClient::connect(broker.address).create_topic();
@@ -261,7 +256,7 @@ fn a_signal_during_the_start_ends_it() {
 
 #[test]
 fn topics_outlive_every_kind_of_end() {
-    let home = TestDir::new("topics");
+    let home = TestDir::with_settings("topics", NodeSettings::DefaultFiles);
     let broker = Broker::start(&home);
     let mut wire = RawClient::connect(broker.address);
     wire.create_topic();

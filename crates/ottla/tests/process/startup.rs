@@ -4,7 +4,8 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::process::Command;
 
 use crate::harness::{
-    Broker, OutputCapture, QUIET, Signal, TestDir, address_after, ended, free_port, has_ipv6, http, ottla, run,
+    Broker, NodeProcess, OutputCapture, QUIET, Signal, TestDir, address_after, ended, free_port, has_ipv6, http, ottla,
+    run,
 };
 use crate::raw_client::{RawClient, produce};
 
@@ -44,7 +45,7 @@ fn ottla_alone_serves_both_loopbacks_and_its_banner_can_be_typed() {
 fn typed(home: &TestDir, line: &str) -> Command {
     let mut shell = Command::new("sh");
     shell.args(["-c", line]).current_dir(home.path()).stdin(std::process::Stdio::null());
-    shell.envs(crate::harness::NODE_VARIABLES);
+    shell.envs(home.settings.variables());
     shell.stdout(std::process::Stdio::piped()).stderr(std::process::Stdio::piped());
     shell
 }
@@ -147,8 +148,7 @@ fn a_broker_outlives_whoever_read_its_log() {
     let mut command = ottla(&home, QUIET);
     let (read, write) = std::io::pipe().unwrap();
     command.stderr(write);
-    let mut child = command.spawn().unwrap();
-    drop(command);
+    let node = NodeProcess::spawn(command);
     let listened = crate::harness::OutputCapture::to_line(read, "listening on");
     let address = address_after(&listened, "listening on PLAINTEXT://");
     // The broker's stderr is closed now. Each invalid request frame makes it try to log a line.
@@ -160,8 +160,8 @@ fn a_broker_outlives_whoever_read_its_log() {
     let mut wire = RawClient::connect(address);
     wire.create_topic();
     wire.ask(&produce("hello"), 9).unwrap();
-    rustix::process::kill_process(rustix::process::Pid::from_child(&child), Signal::TERM).unwrap();
-    assert_eq!(child.wait().unwrap().code(), Some(0));
+    node.signal(Signal::TERM);
+    node.ended().with_code(0);
     let broker = Broker::start(&home);
     assert_eq!(RawClient::connect(broker.address).read_all(), ["hello"]);
     broker.err.wait_for("started; nothing had to be recovered");

@@ -1,7 +1,7 @@
 //! Uses strace to inject the system call results of other kernels, file systems and sandboxes.
 use std::process::{Command, Stdio};
 
-use crate::harness::{Broker, QUIET, Signal, TestDir, client, ottla, run};
+use crate::harness::{Broker, NodeSettings, QUIET, Signal, TestDir, client, ottla, run, wrapped};
 
 /// Produces, consumes from the segments, restarts and consumes again, while strace injects these faults.
 #[track_caller]
@@ -10,24 +10,15 @@ fn lives_with(name: &str, injected: &[&str]) {
         println!("not run: no strace on this machine (Debian: strace)");
         return;
     }
-    let home = TestDir::new(name);
-    let start = || {
-        let plain = ottla(&home, QUIET);
-        // strace runs as a grandchild of the test, so that signals go to the broker.
-        let mut command = Command::new("strace");
-        command.args(["-D", "-f", "--seccomp-bpf", "-qq", "-o", "/dev/null"]);
-        let calls: Vec<&str> = injected.iter().filter_map(|how| how.split(':').next()).collect();
-        command.arg(format!("--trace={}", calls.join(",")));
-        command.args(injected.iter().map(|how| format!("--inject={how}")));
-        command.arg(plain.get_program()).args(plain.get_args()).current_dir(home.path());
-        command
-            .env("TMPDIR", home.path())
-            .envs(crate::harness::NODE_VARIABLES)
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
-        Broker::spawn(command)
-    };
+    let home = TestDir::with_settings(name, NodeSettings::DefaultFiles);
+    let calls: Vec<&str> = injected.iter().filter_map(|how| how.split(':').next()).collect();
+    let mut options = vec![format!("--trace={}", calls.join(","))];
+    options.extend(injected.iter().map(|how| format!("--inject={how}")));
+    // strace runs as a grandchild of the test, so that signals go to the broker.
+    let mut strace = vec!["strace", "-D", "-f", "--seccomp-bpf", "-qq", "-o", "/dev/null"];
+    strace.extend(options.iter().map(String::as_str));
+
+    let start = || Broker::spawn(wrapped(&strace, &ottla(&home, QUIET)));
     let all = |broker: &Broker| {
         let count = ["consume", "letters", "--offset", "start:end", "-f", "x"];
         run(client(&home, broker.address, &count)).with_code(0).out.len()

@@ -79,6 +79,7 @@ fn the_table_of_a_topic_that_was_created_again_stops_until_it_is_reset() {
     command(&home, &broker, "config set topic letters ottla.table=raw ottla.table.commit.ms=1m").with_code(0);
     produce(&home, broker.address, "a\nb\n");
     command(&home, &broker, "table flush letters").with_code(0);
+    broker.allow_error("a table has stopped");
     command(&home, &broker, "topic delete letters --yes").with_code(0);
     command(&home, &broker, "topic create letters -p 1 -c ottla.table=raw").with_code(0);
     produce(&home, broker.address, "c\n");

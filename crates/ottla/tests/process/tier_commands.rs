@@ -104,6 +104,7 @@ fn remote_records_show_in_status_describe_metrics_warnings_and_in_the_health_of_
 fn only_a_confirmed_claim_takes_a_bucket_whose_owner_is_lost() {
     let home = TestDir::new("tier-claim");
     let broker = start(&home, &[]);
+    broker.allow_error("This cluster does not own the bucket");
     let bucket = || json(&home, &broker, "tier status")["bucket"].clone();
     until("the cluster owns the bucket", || bucket()["is_owner"] == true);
     let owner = format!("{}/owner", bucket()["url"].as_str().unwrap().strip_prefix("file://").unwrap());

@@ -49,6 +49,7 @@ fn a_cluster_is_restored_from_the_bucket_of_an_earlier_release() {
         tar_archive::unpack(&kept(release, "bucket.tar.zst"), &home.join("bucket"));
         restore(&home, &settings, "--yes").with_code(0);
         let broker = Broker::spawn(server(&home, &settings));
+        broker.allow_error("This cluster does not own the bucket");
         assert_eq!(command(&home, &broker, "consume letters --offset start --num 3", ""), "a\nb\nc\n", "{release}");
         assert_eq!(command(&home, &broker, "consume latest --offset start --num 1", ""), "value\n", "{release}");
         assert!(command(&home, &broker, "user list", "").contains("alice"), "{release}");

@@ -10,7 +10,7 @@ mod workload;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::harness::{Broker, QUIET, Signal, TestDir, ottla, run};
+use crate::harness::{Broker, NodeSettings, QUIET, Signal, TestDir, ottla, run};
 use crate::raw_client::RawClient;
 use workload::{GROUPS, HOUR, Producer, YEAR_2100};
 
@@ -69,7 +69,7 @@ fn directories_of_earlier_releases_open_and_hold_what_they_held() {
     }
     for release in RELEASES {
         for end in ["stopped", "killed"] {
-            let home = TestDir::new("past");
+            let home = TestDir::with_settings("past", NodeSettings::DefaultFiles);
             tar_archive::unpack(&kept(release, &format!("{end}.tar.zst")), &home.data());
             let told = std::fs::read_to_string(kept(release, &format!("{end}.txt"))).unwrap();
             verify(&home);
@@ -124,7 +124,7 @@ fn same(found: &str, expected: &str, what: &str) {
 }
 
 fn write(release: &str, binary: &Path, end: &str) {
-    let home = TestDir::new("written");
+    let home = TestDir::with_settings("written", NodeSettings::DefaultFiles);
     let broker = start(release, binary, &home);
     let mut wire = RawClient::connect(broker.address);
     let mut producer = workload::live(&mut wire);

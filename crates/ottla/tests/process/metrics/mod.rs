@@ -18,7 +18,7 @@ use protocol::produce_request::{PartitionProduceData, ProduceRequest, TopicProdu
 use protocol::{ErrorCode, Records};
 use record::{BatchBuilder, Compression, Timestamp};
 
-use crate::harness::{Broker, Signal, TestDir, address_after, http, http_accepting, ottla, run, until};
+use crate::harness::{Broker, Signal, TestDir, address_after, http, http_accepting, ottla, reserve_nodes, run, until};
 use crate::raw_client::{RawClient, fetch};
 use exposition::{Scraped, read};
 
@@ -144,16 +144,11 @@ fn crc32c_of(bytes: &[u8]) -> u32 {
 
 /// Repeats a request until there is a coordinator.
 fn with_retries(mut ask: impl FnMut() -> i16) {
-    for _ in 0..2000 {
-        match ErrorCode::from_code(ask()).unwrap() {
-            ErrorCode::None => return,
-            ErrorCode::CoordinatorNotAvailable | ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator => {
-                std::thread::sleep(std::time::Duration::from_millis(5))
-            }
-            error => panic!("{error}"),
-        }
-    }
-    panic!("there is no coordinator");
+    until("there is a coordinator", || match ErrorCode::from_code(ask()).unwrap() {
+        ErrorCode::None => true,
+        ErrorCode::CoordinatorNotAvailable | ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator => false,
+        error => panic!("{error}"),
+    });
 }
 
 fn commit(wire: &mut RawClient) {
@@ -348,6 +343,7 @@ fn lint(name: &str, family: &exposition::Family) {
 
 #[test]
 fn numbers_are_those_of_the_traffic() {
+    let began_ms = now_ms();
     let home = TestDir::new("numbers");
     let watched = MonitoredBroker::start(&home, &[]);
     let mut wire = RawClient::connect(watched.broker.address);
@@ -386,8 +382,9 @@ fn numbers_are_those_of_the_traffic() {
     let samples: Vec<_> =
         scraped.samples().filter(|sample| sample.name == "kafka_consumergroup_group_lag_seconds").collect();
     assert_eq!(samples.len(), 2);
+    let elapsed_seconds = (now_ms() - began_ms) as f64 / 1000.0;
     for sample in samples {
-        assert!((57.0..117.0).contains(&sample.value), "{sample:?}");
+        assert!((57.0..58.0 + elapsed_seconds).contains(&sample.value), "{sample:?}");
         assert_eq!((&*sample.labels["group"], &*sample.labels["partition"]), (GROUP, "0"));
     }
     // The second scrape takes the record's timestamp from a cache, and the lag must still grow.
@@ -402,6 +399,7 @@ fn numbers_are_those_of_the_traffic() {
 
 #[test]
 fn detail_is_what_was_asked_for() {
+    reserve_nodes(2);
     let home = TestDir::new("detail");
     let watched =
         MonitoredBroker::start(&home, &["ottla.metrics.shown.max=6", "ottla.metrics.dialects=kafka-exporter"]);

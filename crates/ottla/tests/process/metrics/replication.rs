@@ -4,7 +4,9 @@ use protocol::alter_partition_reassignments_request::{
 };
 
 use super::MonitoredBroker;
-use crate::harness::{Broker, Signal, TestDir, address_after, client, free_port, member, produce, run, server, until};
+use crate::harness::{
+    Broker, Signal, TestDir, address_after, client, free_port, member, produce, reserve_nodes, run, server, until,
+};
 use crate::raw_client::RawClient;
 
 /// A metric that only a follower has.
@@ -19,6 +21,7 @@ fn start(home: &TestDir, id: u8, controller: u16, first: u16) -> MonitoredBroker
 
 #[test]
 fn what_followers_fetch_is_told_from_what_consumers_fetch() {
+    reserve_nodes(2);
     let home = TestDir::new("following");
     let first = free_port();
     let brokers = [start(&home, 1, first, first), start(&home, 2, free_port(), first)];
@@ -46,6 +49,7 @@ fn what_followers_fetch_is_told_from_what_consumers_fetch() {
 
 #[test]
 fn a_reassignment_is_counted_and_is_no_under_replication() {
+    reserve_nodes(2);
     let home = TestDir::new("reassigning");
     let (first, second) = (free_port(), free_port());
     let leader = start(&home, 1, first, first);

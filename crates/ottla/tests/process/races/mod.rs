@@ -46,7 +46,7 @@ fn a_cluster_that_pauses_at_random_loses_nothing_and_never_stalls() {
         }
         workload.until_whole_and_moving(|| nodes.assert_alive()).await;
         println!("{round} rounds: {}", workload.finish_and_verify().await);
-        nodes.stop().await
+        nodes.stop()
     });
     let order = lock_order::parse(&logs);
     order.iter().for_each(|(outer, inner)| println!("{outer} -> {inner}"));

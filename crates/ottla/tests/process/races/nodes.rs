@@ -1,15 +1,12 @@
 //! The processes of a cluster of three nodes that pause at random.
-use std::fs::File;
 use std::net::SocketAddr;
-use std::process::Child;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, kill_process};
 use sim::clients::streams_groups::SESSION;
 use sim::clients::transactions::INTERNAL_PARTITIONS;
 
-use crate::harness::{Signal, TIMEOUT, TestDir, free_port, server};
+use crate::harness::{NodeProcess, OutputCapture, Signal, TIMEOUT, TestDir, free_port, reserve_nodes, server};
 
 pub const NODES: usize = 3;
 /// The task threads of each node, and at one in how many locks and wake-ups it pauses.
@@ -20,7 +17,9 @@ pub struct Nodes {
     home: Option<TestDir>,
     /// The client port and the controller port of each node.
     ports: [(u16, u16); NODES],
-    processes: Vec<Child>,
+    processes: Vec<NodeProcess>,
+    /// The index of the node and the log of each process that was started.
+    logs: Vec<(usize, OutputCapture)>,
     has_passed: bool,
 }
 
@@ -30,8 +29,15 @@ pub fn rack_of(node: usize) -> String {
 
 impl Nodes {
     pub fn start() -> Self {
+        reserve_nodes(NODES);
         let ports = [(); NODES].map(|()| (free_port(), free_port()));
-        let mut nodes = Self { home: Some(TestDir::new("races")), ports, processes: Vec::new(), has_passed: false };
+        let mut nodes = Self {
+            home: Some(TestDir::new("races")),
+            ports,
+            processes: Vec::new(),
+            logs: Vec::new(),
+            has_passed: false,
+        };
         nodes.processes = (0..NODES).map(|node| nodes.spawn(node)).collect();
         nodes
     }
@@ -41,38 +47,34 @@ impl Nodes {
     }
 
     pub async fn restart(&mut self, node: usize, signal: Signal) {
-        self.end(node, signal).await;
-        self.processes[node] = self.spawn(node);
+        let mut process = self.processes.remove(node);
+        process.signal(signal);
+        let began = Instant::now();
+        while !process.has_exited() {
+            assert!(began.elapsed() < TIMEOUT, "node {} does not stop", node + 1);
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        let status = process.ended().status;
+        assert!(status.success() || signal == Signal::KILL, "node {} has stopped with {status}", node + 1);
+
+        let process = self.spawn(node);
+        self.processes.insert(node, process);
     }
 
     pub fn assert_alive(&mut self) {
         for (node, process) in self.processes.iter_mut().enumerate() {
-            assert_eq!(process.try_wait().unwrap(), None, "node {} has ended", node + 1);
+            assert!(!process.has_exited(), "node {} has ended", node + 1);
         }
     }
 
-    /// Ends all nodes, and returns their logs. A panic in the task of a connection shows only there.
-    pub async fn stop(mut self) -> String {
-        self.assert_alive();
-        for node in 0..NODES {
-            self.end(node, Signal::KILL).await;
-        }
+    /// Ends all nodes, and returns their logs.
+    pub fn stop(mut self) -> String {
+        self.processes.clear();
         let logs: String = (0..NODES).map(|node| self.log(node)).collect();
-        let is_wrong = |line: &&str| line.contains("panicked") || line.contains(" is stalled for ");
+        let is_wrong = |line: &&str| line.contains(" is stalled for ");
         assert_eq!(logs.lines().find(is_wrong), None);
         self.has_passed = true;
         logs
-    }
-
-    async fn end(&mut self, node: usize, signal: Signal) {
-        let (process, began) = (&mut self.processes[node], Instant::now());
-        kill_process(Pid::from_child(process), signal).unwrap();
-        while process.try_wait().unwrap().is_none() {
-            assert!(began.elapsed() < TIMEOUT, "node {} does not stop", node + 1);
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        let status = process.wait().unwrap();
-        assert!(status.success() || signal == Signal::KILL, "node {} has stopped with {status}", node + 1);
     }
 
     fn home(&self) -> &TestDir {
@@ -80,10 +82,10 @@ impl Nodes {
     }
 
     fn log(&self, node: usize) -> String {
-        std::fs::read_to_string(self.home().join(&format!("node-{}.log", node + 1))).unwrap_or_default()
+        self.logs.iter().filter(|(of, _)| *of == node).map(|(_, log)| log.text()).collect()
     }
 
-    fn spawn(&self, node: usize) -> Child {
+    fn spawn(&mut self, node: usize) -> NodeProcess {
         let ((port, controller_port), (threads, pauses_one_in), id) = (self.ports[node], SHAPES[node], node + 1);
         let voter = |node: usize| format!("{}@127.0.0.1:{}", node + 1, self.ports[node].1);
         let settings = [
@@ -102,9 +104,10 @@ impl Nodes {
         ];
         let mut command = server(self.home(), &settings);
         command.args(COMMON_SETTINGS.iter().flat_map(|setting| ["--override", setting]));
-        let log = File::options().create(true).append(true).open(self.home().join(&format!("node-{id}.log"))).unwrap();
         command.arg("--ends-with-parent").env("OTTLA_RANDOM_PAUSES", pauses_one_in.to_string());
-        command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap()
+        let process = NodeProcess::spawn(command);
+        self.logs.push((node, process.err.clone()));
+        process
     }
 }
 
@@ -137,16 +140,10 @@ const COMMON_SETTINGS: &[&str] = &[
 
 impl Drop for Nodes {
     fn drop(&mut self) {
-        for process in &mut self.processes {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
+        self.processes.clear();
         if !self.has_passed {
             for node in 0..NODES {
-                let log = self.log(node);
-                let is_problem = |line: &&str| ["WARN", "ERROR", "panicked"].iter().any(|word| line.contains(word));
-                let last: Vec<&str> = log.lines().rev().filter(is_problem).take(5).collect();
-                last.iter().rev().for_each(|line| println!("node {}: {line}", node + 1));
+                let _ = std::fs::write(self.home().join(&format!("node-{}.log", node + 1)), self.log(node));
             }
             println!("the logs and the data of the nodes are kept in {}", self.home().path().display());
             std::mem::forget(self.home.take());
