@@ -2,6 +2,7 @@
 //! binary with ports and directories of its own.
 mod api_docs_page;
 mod cluster_expansion;
+mod cluster_run;
 mod command_signals;
 mod commands_page;
 mod compaction;

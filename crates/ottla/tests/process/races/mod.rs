@@ -2,19 +2,15 @@
 //! the simulator's clients and checks run against it while topics, leaders, groups and transactions come and go,
 //! and replicas move between log directories.
 //! `OTTLA_RACE_SECONDS` sets how long. After a failure the logs and the data of the nodes are kept.
-mod client_thread;
-mod consumer_groups;
-mod directory_moves;
 mod lock_order;
-mod nodes;
-mod workload;
 
 use std::time::{Duration, Instant};
 
 use env::sim::SeededRng;
 
-use self::nodes::{NODES, Nodes};
-use self::workload::Workload;
+use crate::cluster_run::client_thread;
+use crate::cluster_run::nodes::{NODES, Nodes};
+use crate::cluster_run::workload::Workload;
 use crate::harness::Signal;
 
 const SECONDS_BY_DEFAULT: u64 = 20;

@@ -28,7 +28,7 @@ use sim::clients::transactions::Transactions;
 use sim::invariant_checks::broker_restart_history::BrokerHistory;
 use sim::invariant_checks::record_invariants::{Deletion, RecordChecker};
 
-use super::consumer_groups::ConsumerGroups;
+use super::deleted_topic_offsets::DeletedTopicOffsets;
 use super::directory_moves;
 use super::nodes::{NODES, rack_of};
 
@@ -52,7 +52,7 @@ pub struct Workload {
     transactions: Transactions,
     groups: StreamsGroups,
     share_groups: ShareGroups,
-    consumer_groups: Arc<ConsumerGroups>,
+    consumer_groups: Arc<DeletedTopicOffsets>,
     /// The number of moves between log directories that the brokers have accepted.
     moves: usize,
 }
@@ -91,7 +91,7 @@ impl Workload {
         transactions.load_on(|_| env.clone());
         groups.load_on(|_| env.clone());
         share_groups.load_on(|_| env.clone());
-        let consumer_groups = ConsumerGroups::start(&env, &shared, groups.places(), &mut chance);
+        let consumer_groups = DeletedTopicOffsets::start(&env, &shared, groups.places(), &mut chance);
         env.spawn.task("admin", Box::pin(admin.run(plans, &ADMIN_ACTIONS)));
         // Only a Produce request that names its topic by id can be told from one for the topic's successor.
         for (topics, version) in

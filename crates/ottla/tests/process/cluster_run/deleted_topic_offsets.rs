@@ -32,14 +32,14 @@ const PAUSE: Duration = Duration::from_millis(25);
 const DELETION_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
-pub struct ConsumerGroups {
+pub struct DeletedTopicOffsets {
     /// The number of acknowledged commits for the lasting topic.
     pub commits: AtomicU64,
     /// The number of members that now wait for the offset of a deleted topic to disappear.
     pub waiting: AtomicU64,
 }
 
-impl ConsumerGroups {
+impl DeletedTopicOffsets {
     /// Starts one member for each group and recreated topic. `places` are the partitions of `__consumer_offsets`.
     pub fn start(env: &Env, shared: &ClientContext, places: &[TopicIdPartition], chance: &mut SeededRng) -> Arc<Self> {
         let (groups, lasting) = (Arc::new(Self::default()), shared.topic_id(LASTING_TOPIC).expect("it was created"));
@@ -69,7 +69,7 @@ impl ConsumerGroups {
 
 /// No other member of the group commits for this member's recreated topic or its partition of the lasting topic.
 struct Member {
-    groups: Arc<ConsumerGroups>,
+    groups: Arc<DeletedTopicOffsets>,
     shared: ClientContext,
     calls: RetryingClient,
     pool: ConnectionPool,
