@@ -1,5 +1,6 @@
 //! Tests of the whole process: startup and its errors, shutdown, and the data afterwards. Each test runs the built
 //! binary with ports and directories of its own.
+mod all_features;
 mod api_docs_page;
 mod cluster_expansion;
 mod cluster_run;

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use env::Env;
 use env::sim::SeededRng;
 use protocol::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use protocol::metadata_response::MetadataResponseTopic;
 use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use protocol::{ErrorCode, Uuid};
@@ -17,7 +18,9 @@ use sim::clients::shared_client_state::{ClientContext, Phase};
 use sim::invariant_checks::partition_snapshots::TopicIdPartition;
 use sim::invariant_checks::record_invariants::Deletion;
 
+use super::NODES;
 use super::workload::{LASTING_TOPIC, RECREATED_TOPICS};
+use crate::harness::TIMEOUT;
 
 const GROUPS: [&str; 2] = ["billing", "shipping"];
 const HEARTBEAT_VERSION: i16 = 1;
@@ -28,8 +31,6 @@ const OFFSET_FETCH_VERSION: i16 = 9;
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
 const PAUSE: Duration = Duration::from_millis(25);
-/// A coordinator learns of a topic's deletion within this time.
-const DELETION_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
 pub struct DeletedTopicOffsets {
@@ -40,17 +41,23 @@ pub struct DeletedTopicOffsets {
 }
 
 impl DeletedTopicOffsets {
-    /// Starts one member for each group and recreated topic. `places` are the partitions of `__consumer_offsets`.
-    pub fn start(env: &Env, shared: &ClientContext, places: &[TopicIdPartition], chance: &mut SeededRng) -> Arc<Self> {
+    /// Starts one member for each group and recreated topic. `offsets` is the topic `__consumer_offsets`.
+    pub fn start(
+        env: &Env,
+        shared: &ClientContext,
+        offsets: &MetadataResponseTopic,
+        chance: &mut SeededRng,
+    ) -> Arc<Self> {
         let (groups, lasting) = (Arc::new(Self::default()), shared.topic_id(LASTING_TOPIC).expect("it was created"));
         for group in GROUPS {
+            let index = coordinator::partition_for(group, offsets.partitions.len() as i32);
             for (partition, recreated) in (0..).zip(RECREATED_TOPICS) {
                 let member = Member {
                     groups: groups.clone(),
                     shared: shared.clone(),
                     calls: RetryingClient::new(env.clone(), shared.clone(), chance.fork(), lasting),
                     pool: ConnectionPool::new(env.clone(), shared.addresses.clone()),
-                    places: places.to_vec(),
+                    place: (offsets.topic_id, index as usize),
                     group,
                     id: String::new(),
                     recreated,
@@ -73,7 +80,8 @@ struct Member {
     shared: ClientContext,
     calls: RetryingClient,
     pool: ConnectionPool,
-    places: Vec<TopicIdPartition>,
+    /// The group's partition of `__consumer_offsets`.
+    place: TopicIdPartition,
     group: &'static str,
     id: String,
     recreated: &'static str,
@@ -124,7 +132,7 @@ impl Member {
         self.groups.waiting.fetch_add(1, Ordering::Relaxed);
         let began = Instant::now();
         while self.verify_offsets(topic).await? && self.coordinator_changes().await == before {
-            assert!(began.elapsed() < DELETION_MAX, "{} keeps an offset of the deleted topic {topic}", self.group);
+            assert!(began.elapsed() < TIMEOUT, "{} keeps an offset of the deleted topic {topic}", self.group);
             self.calls.pause(PAUSE).await;
         }
         self.groups.waiting.fetch_sub(1, Ordering::Relaxed);
@@ -136,11 +144,11 @@ impl Member {
     }
 
     /// Returns the numbers that change when a coordinator fails or moves: the retries of this client, and the leader
-    /// epochs and ISR sizes of `__consumer_offsets`.
+    /// epoch and ISR size of the group's partition as each node knows them.
     async fn coordinator_changes(&mut self) -> (u64, Vec<Option<(i32, usize)>>) {
         let mut partitions = Vec::new();
-        for place in &self.places {
-            let partition = self.pool.partition(*place).await.ok().flatten();
+        for _ in 0..NODES {
+            let partition = self.pool.partition(self.place).await.ok().flatten();
             partitions.push(partition.map(|partition| (partition.leader_epoch, partition.isr_nodes.len())));
         }
         (self.calls.retries, partitions)

@@ -6,7 +6,7 @@ use env::sim::SeededRng;
 use sim::clients::connection::BrokerConnection;
 use sim::clients::log_dirs::{describe, move_replica};
 
-use super::workload::{LASTING_TOPIC, RECREATED_TOPICS};
+use super::workload::{LASTING_TOPIC, RECREATED_TOPICS, TIERED_TOPIC};
 
 const MOVE_PROBABILITY: f64 = 0.3;
 
@@ -20,7 +20,8 @@ pub async fn start_some(env: &Env, broker: SocketAddr, chance: &mut SeededRng) -
         // The error is retriable, and a directory that stays offline is found at the end of the run.
         let Ok(content) = content else { continue };
         for (topic, index) in &content.served {
-            let is_written = topic == LASTING_TOPIC || RECREATED_TOPICS.contains(&topic.as_str());
+            let is_written =
+                topic == LASTING_TOPIC || topic == TIERED_TOPIC || RECREATED_TOPICS.contains(&topic.as_str());
             if is_written && chance.happens(MOVE_PROBABILITY) {
                 match move_replica(env, broker, (topic.as_str(), *index as i32), other).await {
                     Ok(()) => accepted += 1,
