@@ -1,6 +1,7 @@
 //! The test's own requests, which move leaders and replicas, watch the ISRs, and compare the replicas.
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Instant;
 
 use env::Env;
 use env::sim::SeededRng;
@@ -22,6 +23,7 @@ use sim::invariant_checks::partition_snapshots::TopicIdPartition;
 use super::nodes::{NODES, rack_of};
 use super::workload::RECREATED_TOPICS;
 use super::{directory_moves, in_time, require, retry};
+use crate::harness::TIMEOUT;
 
 /// The timestamp for which ListOffsets returns the first offset on the leader's disk (KIP-405).
 const EARLIEST_LOCAL: i64 = -4;
@@ -96,18 +98,19 @@ impl ClusterClient {
         }
     }
 
-    /// Waits until the leader has deleted its first records, so that a read of them must go to the bucket.
-    pub async fn until_tiered(&mut self, name: &str, place: TopicIdPartition) {
+    /// Reads a log from its leader, once its first records are only in the bucket. Followers serve no remote records.
+    pub async fn read_tiered(&mut self, name: &str, place: TopicIdPartition) -> Vec<u8> {
         retry(async || {
             let local_start = self.list_offset(name, place, EARLIEST_LOCAL).await?;
-            require(local_start > 0, format!("{name}-{} keeps all its records on the disk", place.1))
+            require(local_start > 0, format!("{name}-{} keeps all its records on the disk", place.1))?;
+            let leader = self.pool.leader(place).await;
+            self.read_replica(leader, place, 0).await
         })
-        .await;
+        .await
     }
 
-    /// Returns the committed batches. A follower learns of the last commit a moment after its leader, so the replicas
-    /// may differ at first.
-    pub async fn until_replicas_are_equal(&mut self, name: &str, place: TopicIdPartition) -> Vec<u8> {
+    /// A follower learns of the last commit a moment after its leader, so the replicas may differ at first.
+    pub async fn until_replicas_are_equal(&mut self, name: &str, place: TopicIdPartition) {
         retry(async || {
             let start = self.list_offset(name, place, EARLIEST).await?;
             let first = self.read_replica(0, place, start).await?;
@@ -115,9 +118,9 @@ impl ClusterClient {
                 let other = self.read_replica(node, place, start).await?;
                 require(other == first, format!("the replicas of {name}-{} differ", place.1))?;
             }
-            Ok(first)
+            Ok(())
         })
-        .await
+        .await;
     }
 
     async fn list_offset(&mut self, name: &str, place: TopicIdPartition, timestamp: i64) -> Result<i64, String> {
@@ -136,6 +139,7 @@ impl ClusterClient {
         let partition = place.1 as i32;
         let mut fetch_offset = start;
         let mut bytes = Vec::new();
+        let mut progress_at = Instant::now();
         loop {
             let asked = FetchPartition { partition, fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() };
             let topics = vec![FetchTopic { topic_id: place.0, partitions: vec![asked], ..Default::default() }];
@@ -149,11 +153,13 @@ impl ClusterClient {
                 return Ok(bytes);
             }
 
+            // A response is empty while a download from the bucket is under way.
             let Some(Records::InMemory(batches)) = &found.records else { return Err(problem) };
-            require(!batches.is_empty(), problem)?;
+            require(progress_at.elapsed() < TIMEOUT, problem)?;
             for batch in Batches::new(batches).map_while(Result::ok) {
                 bytes.extend_from_slice(batch.bytes());
                 fetch_offset = batch.next_offset().0;
+                progress_at = Instant::now();
             }
         }
     }

@@ -48,15 +48,16 @@ pub enum Fault {
     Restart(Signal),
 }
 
+/// How often a long wait prints its reason.
+const REPORT_INTERVAL: Duration = Duration::from_secs(15);
 const BRIEF_PAUSE: Duration = Duration::from_secs(2);
 
 impl ClusterRun {
     pub async fn run(self, nodes: &mut Nodes) {
         let mut chance = SeededRng::new(self.other_clients.rng.next_u64());
         let mut workload = Box::pin(Workload::start(&self, nodes.ports, chance.fork())).await;
-        let began = Instant::now();
-        workload.until_all_clients_work(nodes).await;
 
+        let began = Instant::now();
         for (round, fault) in self.faults.iter().cycle().enumerate() {
             // A restart would also end a stall, so the cluster must be whole and make progress before each fault.
             workload.until_whole_and_moving(nodes).await;
@@ -77,6 +78,7 @@ impl ClusterRun {
         }
 
         println!("{:.1?}: the faults are over", began.elapsed());
+        workload.until_all_clients_have_worked(nodes).await;
         Box::pin(workload.finish_and_verify(&self, chance)).await;
     }
 }
@@ -93,10 +95,18 @@ pub async fn in_time<T>(what: &str, work: impl Future<Output = T>) -> T {
 /// Repeats an attempt until it succeeds. If it never does, the test fails with its last problem.
 pub async fn retry<T>(mut attempt: impl AsyncFnMut() -> Result<T, String>) -> T {
     let began = Instant::now();
+    let mut report_at = REPORT_INTERVAL;
     loop {
-        match attempt().await {
+        let problem = match attempt().await {
             Ok(value) => return value,
-            Err(problem) => assert!(began.elapsed() < TIMEOUT, "the cluster has stalled: {problem}"),
+            Err(problem) => problem,
+        };
+
+        let waited = began.elapsed();
+        assert!(waited < TIMEOUT, "the cluster has stalled: {problem}");
+        if waited >= report_at {
+            println!("after {waited:.0?}: {problem}");
+            report_at += REPORT_INTERVAL;
         }
         tokio::time::sleep(Duration::from_millis(250)).await;
     }

@@ -106,8 +106,9 @@ impl Drop for Nodes {
     }
 }
 
+/// The controller would take 127.0.0.1 beside other hosts for a mistake in `advertised.listeners`.
 pub fn host_of(node: usize) -> Ipv4Addr {
-    Ipv4Addr::new(127, 0, 0, node as u8 + 1)
+    Ipv4Addr::new(127, 0, 0, node as u8 + 2)
 }
 
 pub fn addresses(port: u16) -> Arc<[SocketAddr]> {

@@ -27,7 +27,7 @@ impl Pace {
     }
 
     pub fn time_between_faults(self) -> Duration {
-        self.millis(0, 5_000)
+        self.millis(0, 3_000)
     }
 
     /// The time between two writes to the registry or the REST proxy.

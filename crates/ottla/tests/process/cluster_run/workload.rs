@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use env::Env;
 use env::sim::SeededRng;
+use protocol::ErrorCode;
 use protocol::metadata_response::MetadataResponseTopic;
 use sim::clients::admin::{Admin, AdminAction, TopicPlan};
-use sim::clients::consumer::{Consumer, Extent, verify_on_leader};
+use sim::clients::consumer::{Consumer, Extent, Fetched, show, verify_on_leader};
 use sim::clients::consumer_groups::{ConsumerGroups, GroupProtocol};
 use sim::clients::leader_cache::LeaderCache;
 use sim::clients::producer::{ProducerPlan, pipelines};
@@ -17,7 +18,8 @@ use sim::clients::shared_client_state::{ClientContext, Phase};
 use sim::clients::streams_groups::StreamsGroups;
 use sim::clients::transactions::Transactions;
 use sim::invariant_checks::broker_restart_history::BrokerHistory;
-use sim::invariant_checks::record_invariants::{Deletion, RecordChecker};
+use sim::invariant_checks::partition_snapshots::TopicIdPartition;
+use sim::invariant_checks::record_invariants::{Deletion, FetchedLog, RecordChecker};
 
 use super::deleted_topic_offsets::DeletedTopicOffsets;
 use super::nodes::rack_of;
@@ -127,7 +129,7 @@ impl Workload {
         workload
     }
 
-    pub async fn until_all_clients_work(&self, nodes: &mut Nodes) {
+    pub async fn until_all_clients_have_worked(&self, nodes: &mut Nodes) {
         retry(async || {
             nodes.assert_alive();
             self.progress().iter().try_for_each(|it| require(it.count > 0, format!("no {}", it.what)))
@@ -218,8 +220,9 @@ impl Workload {
         let topic = self.shared.topic_id(TIERED_TOPIC).expect("it is never deleted");
         let mut logs = Vec::new();
         for partition in 0..PARTITIONS {
-            self.cluster.until_tiered(TIERED_TOPIC, (topic, partition)).await;
-            logs.push(self.cluster.until_replicas_are_equal(TIERED_TOPIC, (topic, partition)).await);
+            let log = self.cluster.read_tiered(TIERED_TOPIC, (topic, partition)).await;
+            self.verify_whole_log((topic, partition), &log);
+            logs.push(log);
         }
 
         let catalog = addresses(self.ports.console)[0];
@@ -232,10 +235,28 @@ impl Workload {
         retry(async || TableRows::read(run, catalog, PROXY_TOPIC, last + 1).await).await.verify_decoded(&ids);
     }
 
+    fn verify_whole_log(&self, place: TopicIdPartition, log: &[u8]) {
+        let log_end = end_of(log);
+        let fetched =
+            Fetched { error: ErrorCode::None, high_watermark: log_end, log_start: 0, records: log.to_vec().into() };
+        let now = self.shared.now();
+        let mut found = FetchedLog { log_start: 0, from: 0, log_end, batches: Vec::new(), records: Vec::new(), now };
+
+        let mut checker = self.shared.checker();
+        let receipt = self.shared.receipt(checker.generation());
+        show(&mut checker, place, 0, &fetched, receipt, |base, key, records| {
+            found.batches.push((base, key));
+            found.records.extend(records);
+        });
+        checker.verify(place.0, place.1, &found);
+    }
+
+    /// Checks the topics that are not tiered.
     async fn verify_logs(&mut self) {
+        let tiered = self.shared.topic_id(TIERED_TOPIC).expect("it is never deleted");
         let places = self.shared.checker().places();
         for place in places {
-            if self.shared.checker().topic(place.0).deletion == Deletion::No {
+            if place.0 != tiered && self.shared.checker().topic(place.0).deletion == Deletion::No {
                 let verified = verify_on_leader(&mut self.cluster.pool, &self.shared, place, Extent::Whole);
                 in_time("a log cannot be read", verified).await;
             }
@@ -243,7 +264,8 @@ impl Workload {
 
         // Each replica compacts `_schemas` at its own time, and the registry's check has compared what the brokers serve.
         let topics = retry(async || self.cluster.topics(0).await).await;
-        for topic in topics.iter().filter(|topic| topic.name.as_deref() != Some("_schemas")) {
+        for topic in topics.iter().filter(|topic| topic.topic_id != tiered && topic.name.as_deref() != Some("_schemas"))
+        {
             self.until_replicas_are_equal(topic).await;
         }
     }
