@@ -118,7 +118,7 @@ impl Workload {
         };
         let mut workload = in_time("the topics are not created", Box::pin(prepare)).await;
 
-        workload.transactions.load_on(|_| pace.of_clients(env));
+        workload.transactions.load_on(|_| pace.of_transactions(env));
         workload.share_groups.load_on(|_| pace.of_clients(env));
         workload.streams_group.load_on(|_| pace.of_members(env));
         workload.classic_group.load_on(|_| pace.of_members(env));
