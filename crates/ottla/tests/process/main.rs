@@ -1,8 +1,9 @@
 //! Tests of the whole process: startup and its errors, shutdown, and the data afterwards. Each test runs the built
 //! binary with ports and directories of its own.
+mod all_features;
 mod api_docs_page;
-mod broker;
 mod cluster_expansion;
+mod cluster_run;
 mod command_signals;
 mod commands_page;
 mod compaction;
@@ -13,6 +14,7 @@ mod doctor;
 mod duplicate_broker_id;
 mod earlier_releases;
 mod foreign_protocols_and_variables;
+mod harness;
 mod kafka_storage_format;
 mod log_commands;
 mod log_dirs;

@@ -1,7 +1,7 @@
 //! `ottla tier`, and what other commands and the metrics show of tiered storage, on a node whose store is a directory.
 use serde_json::Value;
 
-use crate::broker::{Broker, ExitResult, Signal, TestDir, address_after, client, http, produce, run, until};
+use crate::harness::{Broker, ExitResult, Signal, TestDir, address_after, client, http, produce, run, until};
 
 const CREATE: &str = "topic create letters -p 1 -c remote.storage.enable=true -c local.retention.ms=1s";
 
@@ -104,6 +104,7 @@ fn remote_records_show_in_status_describe_metrics_warnings_and_in_the_health_of_
 fn only_a_confirmed_claim_takes_a_bucket_whose_owner_is_lost() {
     let home = TestDir::new("tier-claim");
     let broker = start(&home, &[]);
+    broker.allow_error("This cluster does not own the bucket");
     let bucket = || json(&home, &broker, "tier status")["bucket"].clone();
     until("the cluster owns the bucket", || bucket()["is_owner"] == true);
     let owner = format!("{}/owner", bucket()["url"].as_str().unwrap().strip_prefix("file://").unwrap());
