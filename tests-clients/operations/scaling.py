@@ -10,7 +10,8 @@ from nodes import TIMEOUT_SECONDS, expect, expect_equal, run, wait_until
 from shapes import needs
 from workload import KEYS, PARTITIONS, TOPICS, Clients
 
-QUICK = {"ottla.balance.after.ms": 1000, "broker.session.timeout.ms": 4000, "broker.heartbeat.interval.ms": 500}
+# A broker that stalls on a busy machine loses its leaderships, and would by default get them back after five minutes.
+QUICK = {"ottla.balance.after.ms": 1000, "leader.imbalance.check.interval.seconds": 30, "broker.heartbeat.interval.ms": 500}
 
 
 def start_with_clients(cluster, keys):
