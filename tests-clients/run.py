@@ -19,7 +19,7 @@ sys.dont_write_bytecode = False
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 
 from harness import canaries, tiers
-from harness.broker import KEYS, STOP_SECONDS_MAX, Kafka, Ottla, new_cluster_id
+from harness.broker import KEYS, SMALL_JOURNAL, STOP_SECONDS_MAX, Kafka, Ottla, new_cluster_id
 from harness.cache import HERE, Cache, NotHere
 from harness.cluster import Cluster, MixedCluster
 from harness.control import Control
@@ -66,7 +66,8 @@ def make_broker(given, cache, home, suite):
 
     def ottla(home, properties, port):
         of_cluster = {"ottla.cluster.id": cluster_id} if suite.products else {}
-        return Ottla(given.ottla_binary, home, properties | of_cluster | canaries.talkative(home), port)
+        journal = {} if tiers.tier_of(suite) == "long" else SMALL_JOURNAL
+        return Ottla(given.ottla_binary, home, journal | properties | of_cluster | canaries.talkative(home), port)
     makers = {"kafka": kafka, "ottla": ottla}
     make = makers[given.broker]
     if suite.products:

@@ -26,6 +26,8 @@ STOP_SECONDS_MAX = 90
 TASK_THREADS = "4"
 # Health, warnings, moves and retention must not depend on how full this machine's disk is.
 ANY_DISK = {"ottla.disk.warning.free.bytes": "0", "ottla.balance.disk.percent.max": "100"}
+# By default each new log directory fills 64 MiB with zeros. Benchmarks, and the tests of disks and memory, keep that default.
+SMALL_JOURNAL = {"ottla.journal.file.bytes": str(1 << 20)}
 
 # Both products read these properties; a suite may add to them. The tests of other projects expect node 0 and four partitions
 # by default.

@@ -16,6 +16,7 @@ NO_OTHER_TIMEOUTS = {"replica.lag.time.max.ms": 3_600_000, "broker.session.timeo
 
 def start(cluster, is_controller):
     """Returns a broker that is the active controller or not, its disk, and the ids of the others."""
+    cluster.has_default_journals = True
     disks = {node_id: FaultyDisk(cluster[node_id]) for node_id in cluster.brokers}
     cluster.start_all(NO_OTHER_TIMEOUTS)
     controller = cluster.active_controller()

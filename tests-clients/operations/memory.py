@@ -40,6 +40,7 @@ class ContainedNode(Node):
     def __init__(self, cluster, node_id, limit_mib=LIMIT_MIB):
         super().__init__(cluster, node_id)
         self.limit_mib = limit_mib
+        cluster.has_default_journals = True
         try:
             self.cgroup = MemoryCgroup(limit_mib * MIB)
         except OSError as error:

@@ -55,7 +55,7 @@ from shapes import Shape
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 
-from harness.broker import ANY_DISK, TASK_THREADS
+from harness.broker import ANY_DISK, SMALL_JOURNAL, TASK_THREADS
 from harness.node_process import REFUSALS
 from harness.teardown import REPLACED_DISK, SET_ASIDE, STRAY_LOG, Teardown
 
@@ -149,8 +149,9 @@ class Node:
             "ottla.http.listener": f"{self.host}:{self.http_port}",
             "ottla.console.listener": f"{self.host}:{self.console_port}",
             **ANY_DISK,
-            # Earlier releases do not know this key.
+            # Earlier releases do not know these keys.
             "ottla.task.threads": None if self.is_old() else TASK_THREADS,
+            **({} if self.is_old() or self.cluster.has_default_journals else SMALL_JOURNAL),
         }
         if self.id not in self.cluster.voters:
             keys |= {"process.roles": "broker", "listeners": f"PLAINTEXT://{self.address}"}
@@ -310,6 +311,7 @@ class Cluster:
         self.teardown = Teardown()
         # This tells the nodes of a second cluster from those of the first.
         self.name_suffix = ""
+        self.has_default_journals = False
         # Whether a partition may have lost its whole ISR, or a disk its data. Whatever injects such a fault sets this.
         self.may_set_aside = False
         # The nodes that were stopped cleanly since all replicas were last known to be in sync. Two may have been a whole ISR.

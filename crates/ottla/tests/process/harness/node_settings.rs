@@ -20,7 +20,7 @@ const NODE_VARIABLES: &[Variable] = &[
 ];
 
 /// These make a new node write less.
-const SMALL_FILES: &[Variable] = &[];
+const SMALL_FILES: &[Variable] = &[("KAFKA_OTTLA_JOURNAL_FILE_BYTES", "1048576")];
 
 impl NodeSettings {
     pub fn variables(self) -> Vec<Variable> {
