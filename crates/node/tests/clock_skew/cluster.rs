@@ -18,6 +18,7 @@ const KEYS: &[&str] = &[
     "log.retention.check.interval.ms=1000",
     "offsets.retention.check.interval.ms=1000",
     "offsets.topic.num.partitions=3",
+    "ottla.journal.file.bytes=1048576",
     "producer.id.expiration.check.interval.ms=1000",
     "transaction.abort.timed.out.transaction.cleanup.interval.ms=1000",
     "transaction.remove.expired.transaction.cleanup.interval.ms=1000",
