@@ -24,7 +24,7 @@ pub struct BatchBuilder {
     pub log_append_time: Option<Timestamp>,
     /// The delete horizon that compaction stores as the base timestamp (KIP-534). Set it before the first record.
     pub delete_horizon: Option<Timestamp>,
-    control: bool,
+    pub(crate) control: bool,
     records: Vec<u8>,
     record_count: i32,
     // The offset delta that the next record gets.
