@@ -131,7 +131,7 @@ const CI: &[Step] = &[
         Check(shipped_features::check),
     ]),
     Step("exhaustive", "the Rust tests that take longest: crashes, corruption and replays", &[RustTests(Group::Exhaustive)]),
-    Step("system", "Rust tests that need strace or mount namespaces, and a cluster that pauses at random", &[RustTests(Group::System)]),
+    Step("system", "Rust tests that need strace or mount namespaces, a cluster that pauses at random, and one with all features", &[RustTests(Group::System)]),
     Step("portable", "the fallbacks of `env` for macOS pass its tests", &[
         // Other features make this a build of its own, so it is not optimised at all.
         Cargo("test --profile ci --config profile.ci.package.'*'.opt-level=0 --config profile.ci.package.env.opt-level=0 -p env --features portable --tests"),
@@ -198,6 +198,10 @@ const CI: &[Step] = &[
         FindBug("tiering --tables --count 4 --incidents 1 --only store-errors --shape plain --bug PositionsOverwritten"),
         FindBug("tiering --tables --count 4 --incidents 1 --only restore --shape plain --bug SkipLeaderEpochCheck"),
     ]),
+    Step("features", "a simulated cluster with all features, with short and with default timers", &[
+        Simulate("features --count 1 --all --timers short --faults crash --shape plain"),
+        Simulate("features --count 1 --all --timers default --minutes 0 --faults partition --shape plain"),
+    ]),
     Step("idle-partitions", "a replicated produce takes no more instructions beside 10,000 idle partitions", &[
         CountInstructions("bench/idle_instructions.py --ottla-binary"),
     ]),
@@ -207,6 +211,11 @@ const CI: &[Step] = &[
 #[rustfmt::skip]
 pub const LONG: &[Part] = &[
     Part(2, Step("failed-seeds", "the seeds that have failed before", &[FailedSeeds])),
+    Part(5, Step("features/short-timers", "new seeds that each draw a subset of all features", &[NewSeeds(300, "features --timers short")])),
+    Part(6, Step("features/hours", "the same with default timers, for simulated hours", &[
+        NewSeeds(360, "features --timers default --minutes-max 180"),
+    ])),
+    Part(13, Step("features/day", "the same for more than a simulated day", &[NewSeeds(780, "features --timers default --minutes 1560")])),
     Part(3, Step("seeds", "new seeds of one broker", &[NewSeeds(180, "seeds")])),
     Part(2, Step("clusters/records", "new seeds of clusters", &[NewSeeds(120, "clusters")])),
     Part(2, Step("clusters/groups", "the same with share groups and streams groups", &[
@@ -313,6 +322,9 @@ pub const LONG: &[Part] = &[
     Part(11, Step("races", "a real cluster that pauses at random locks, for ten minutes", &[
         LongerRustTests("ottla races::a_cluster", &[("OTTLA_RACE_SECONDS", "600")]),
     ])),
+    Part(22, Step("all-features", "a real cluster with everything on and no test setting, for twenty minutes", &[
+        LongerRustTests("ottla all_features::a_cluster", &[("OTTLA_ALL_FEATURES_SECONDS", "1200")]),
+    ])),
     Part(4, Step("quorum", "more seeds of the metadata quorum", &[
         LongerRustTests("quorum kraft::state_machine::tests::", &[("OTTLA_QUORUM_SEEDS", "2000"), ("OTTLA_SEED", "{from}")]),
         LongerRustTests("quorum kraft::random_faults::", &[("OTTLA_QUORUM_SEEDS", "400"), ("OTTLA_SEED", "{from}")]),
@@ -392,6 +404,7 @@ pub const GROUPS: &[(&str, Group)] = &[
     ("ottla syscall_faults::", Group::System),
     ("ottla resource_limits::", Group::System),
     ("ottla races::a_cluster", Group::System),
+    ("ottla all_features::a_cluster", Group::System),
     ("controller tests::random_scenarios::kafka_decides", Group::Oracle),
     ("_oracle::", Group::Oracle),
     ("quorum kafka::", Group::Oracle),
