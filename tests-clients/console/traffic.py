@@ -41,6 +41,8 @@ ODD_RECORDS = [
     (None, "", []),
 ]
 HISTORY_MS = 3_600_000
+# Live records come in bursts, because the brokers spend their time on requests and not on records.
+BURST_SECONDS = 2
 DELAYED_MINUTES = 15
 COORDINATOR_NOT_READY = (KafkaError.COORDINATOR_LOAD_IN_PROGRESS, KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError.NOT_COORDINATOR)
 
@@ -138,11 +140,11 @@ class Traffic:
     def write_live(self, producer):
         flights = enumerate(itertools.cycle(self.flights), len(self.flights))
         while True:
-            count = 60 + 25 * math.sin(time.monotonic() / 19) + 10 * math.sin(time.monotonic() / 4.3)
-            for number, flight in itertools.islice(flights, int(count)):
+            rate = 120 + 50 * math.sin(time.monotonic() / 19) + 20 * math.sin(time.monotonic() / 4.3)
+            for number, flight in itertools.islice(flights, int(rate * BURST_SECONDS)):
                 self.write_flight(producer, number, flight, now_ms())
             producer.poll(0)
-            time.sleep(0.5)
+            time.sleep(BURST_SECONDS)
 
     def write_transactions(self):
         """Each partition of `bookings` gets a committed and an aborted record. A third transaction stays open in partition 0."""
