@@ -77,6 +77,8 @@ class SecuredCluster(Cluster):
             "log.retention.check.interval.ms": 86_400_000,
             "group.initial.rebalance.delay.ms": 0,
             "offsets.topic.num.partitions": 6,
+            # One transaction stays open for the whole run, however slow the machine is.
+            "transaction.max.timeout.ms": 3_600_000,
             "transaction.state.log.num.partitions": 3,
             "share.coordinator.state.topic.num.partitions": 3,
         })

@@ -148,7 +148,7 @@ class Traffic:
 
     def write_transactions(self):
         """Each partition of `bookings` gets a committed and an aborted record. A third transaction stays open in partition 0."""
-        producer = self.producer("booking-service", {"transactional.id": "booking-service-1", "transaction.timeout.ms": 900_000})
+        producer = self.producer("booking-service", {"transactional.id": "booking-service-1", "transaction.timeout.ms": 3_600_000})
         producer.init_transactions(TIMEOUT_SECONDS)
         for state, partitions, end in (("committed", 3, producer.commit_transaction), ("aborted", 3, producer.abort_transaction), ("open", 1, None)):
             producer.begin_transaction()

@@ -11,6 +11,7 @@ class Console(Operations):
     version = "1.66.1"
     language = "JavaScript"
     waits_mostly = False
+    seconds_max = 3000
 
     def __init__(self):
         exercises = "every screen and action of the console on three brokers: with and without ACLs, while one is killed; axe-core"
