@@ -51,5 +51,8 @@ fn a_seed_with_tiering_and_tables_gives_the_same_trace() {
 #[test]
 fn a_seed_with_groups_acls_and_quotas_gives_the_same_trace() {
     let features = "acls,classic-groups,consumer-groups,quotas";
-    assert_repeats("features-seed", &["--only", features, "--timers", "short", "--faults", "pause", "--shape", "plain"]);
+    assert_repeats(
+        "features-seed",
+        &["--only", features, "--timers", "short", "--faults", "pause", "--shape", "plain"],
+    );
 }
