@@ -7,6 +7,7 @@ mod member;
 mod missing_nodes;
 mod offsets;
 mod share_groups;
+mod shutdown;
 mod stopwatch;
 mod throttling;
 mod transactions;
