@@ -12,8 +12,8 @@ use crate::job_costs::Cost;
 use crate::test_results::Outcome;
 use crate::{cores, target_directory};
 
-/// The share of the cores that the jobs on the real clock may take on average.
-const REAL_TIME_SHARE_MAX: f64 = 0.7;
+/// The share of the cores that the jobs on the real clock may take on average. They need the rest for their bursts.
+const REAL_TIME_SHARE_MAX: f64 = 0.55;
 const REAL_TIME_JOBS_PER_CORE_MAX: usize = 4;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
 /// A job that takes at least this long is named when it ends.
@@ -141,7 +141,7 @@ mod tests {
         let with_load = |cores: f64| (Kind::RealTime, Cost { seconds: 1.0, cpu_seconds: cores });
         let fits = |running: &[f64], next: f64| admits(running.iter().copied().map(with_load), with_load(next), 2);
         assert!(fits(&[], 5.0), "a job that needs more than the machine has runs alone");
-        assert!(fits(&[1.0, 0.1], 0.1));
+        assert!(fits(&[0.8, 0.1], 0.1));
         assert!(!fits(&[1.0], 1.0));
         assert!(!fits(&[0.0; 2 * REAL_TIME_JOBS_PER_CORE_MAX], 0.0));
     }

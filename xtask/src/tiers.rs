@@ -382,7 +382,10 @@ pub const LONG: &[Part] = &[
         FullClients(&["operations-http_guards", "operations-http_schema"]),
     ])),
     Part(3, Step("operations/shapes", "the operations that depend on a cluster's shape, in new shapes", &[
-        FullClients(&["operations-controllers", "operations-directories", "operations-elections", "operations-health", "operations-quorum", "operations-scaling"]),
+        FullClients(&[
+            "operations-clocks", "operations-controllers", "operations-directories", "operations-disks", "operations-elections",
+            "operations-health", "operations-peers", "operations-quorum", "operations-scaling", "operations-set_aside",
+        ]),
     ])),
 ];
 
