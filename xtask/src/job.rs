@@ -12,6 +12,8 @@ use crate::{command, command_line};
 
 /// A command that takes longer is taken to hang. It is killed, and fails.
 const TIMEOUT: Duration = Duration::from_secs(2400);
+/// A command with a low priority may get little of the cores until the jobs on the real clock are done.
+const LOW_PRIORITY_TIMEOUT: Duration = Duration::from_secs(7200);
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(2);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(200);
 /// The unit of the times in `/proc`.
@@ -50,7 +52,8 @@ pub struct JobShell {
 impl JobShell {
     pub fn new(root: &Path, log: PathBuf, kind: Kind) -> Self {
         let _ = fs::remove_file(&log); // Only an earlier failure has left one.
-        Self { root: root.to_owned(), log, cpu_seconds: 0.0, kind, timeout: TIMEOUT }
+        let timeout = if kind == Kind::RealTime { TIMEOUT } else { LOW_PRIORITY_TIMEOUT };
+        Self { root: root.to_owned(), log, cpu_seconds: 0.0, kind, timeout }
     }
 
     /// Lets commands run for as long as they take. This is for those whose length the user has chosen.
