@@ -368,8 +368,6 @@ impl Hosts {
         machines.iter().for_each(Host::kill);
         let disks: Vec<Disk> = machines.iter().map(|machine| machine.disk().fork()).collect();
         if swaps {
-            // A voter may reach itself at another's old address, with a request that has no directory id to tell it by.
-            sim_cluster::expect_errors(&["another process has this node's id"]);
             machines.rotate_left(1);
         } else {
             machines = nodes.iter().map(|node| self.world.host(&format!("node-{node}"))).collect();

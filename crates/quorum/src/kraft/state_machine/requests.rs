@@ -48,7 +48,7 @@ impl RaftStateMachine {
         };
         if let Some(by) = sender.filter(|sender| self.is_own(sender.id)) {
             // The sender uses this node's id. A Kafka node would crash on a response that names its id as leader.
-            if by != self.config.own.key {
+            if !self.is_own_request(by, &body) {
                 self.report_anomaly(Anomaly::IdTaken { by });
             }
             return self.respond_with_error(token, ErrorCode::InvalidRequest);
@@ -78,6 +78,20 @@ impl RaftStateMachine {
             RequestBody::Identify => unreachable!("handled above"),
         }
         self.poll(now);
+    }
+
+    /// Whether this node has sent the request itself, which happens when it has got another voter's former address.
+    fn is_own_request(&self, sender: ReplicaKey, body: &RequestBody) -> bool {
+        let own = &self.config.own;
+        match body {
+            // These requests have no directory id on the wire. `Identify` finds a duplicate with the same endpoints.
+            RequestBody::BeginEpoch { endpoints, .. } | RequestBody::EndEpoch { endpoints, .. }
+                if *endpoints == own.endpoints =>
+            {
+                sender.matches(own.key)
+            }
+            _ => sender == own.key,
+        }
     }
 
     /// Whether the request's cluster id matches. Replicas must send one, but admin tools may omit it.

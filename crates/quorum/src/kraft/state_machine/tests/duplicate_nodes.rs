@@ -1,10 +1,13 @@
 //! Tests with two processes that use one node id, because a directory was copied or the id was assigned twice.
 use connections::Address;
+use protocol::Uuid;
 use record::BrokerId;
 
 use super::Mutant;
 use super::disk::Disk;
 use super::simulation::World;
+use crate::kraft::message::{QuorumRequest, RequestBody};
+use crate::kraft::replica::ReplicaKey;
 use crate::kraft::state_machine::Anomaly;
 
 /// Starts three voters and elects a leader. Returns the simulation and the node indexes, the leader first.
@@ -110,4 +113,19 @@ fn a_node_of_another_cluster_at_the_old_address_is_no_obstacle() {
     assert!(world.anomalies.iter().all(|(_, anomaly)| !matches!(anomaly, Anomaly::Displaced { .. })));
     let voters = world.nodes[leader].machine.as_ref().expect("it runs").voters().clone();
     assert_eq!(voters.endpoints(id).iter().map(|(_, address)| address).collect::<Vec<_>>(), [&new]);
+}
+
+#[test]
+fn a_leader_tells_its_own_request_from_that_of_a_duplicate_by_the_endpoints() {
+    let (mut world, [leader, other, _]) = three(8, None);
+    let from = ReplicaKey::new(world.nodes[leader].id, Uuid::ZERO);
+
+    for (host, is_duplicate) in [(leader, false), (other, true)] {
+        let cluster_id = world.machine(leader).cluster_id().cloned();
+        let epoch = world.machine(leader).epoch();
+        let body = RequestBody::BeginEpoch { voter: None, endpoints: world.voter(host).endpoints };
+        world.send_request(leader, QuorumRequest { from, cluster_id, epoch, body });
+        world.run_ms(100);
+        assert_eq!(world.anomalies.contains(&(from.id, Anomaly::IdTaken { by: from })), is_duplicate);
+    }
 }
