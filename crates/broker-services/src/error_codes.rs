@@ -98,6 +98,12 @@ pub fn of_log_read(error: &storage::ReadError) -> ErrorCode {
     }
 }
 
+/// Whether the reader must log this error. A log may be closed, deleted or truncated during any read, and storage has
+/// already logged a damaged range or a failed log directory.
+pub fn is_new_read_failure(error: &storage::ReadError) -> bool {
+    matches!(error, storage::ReadError::Corrupt { .. } | storage::ReadError::Io(_))
+}
+
 pub fn of_log_start(error: &storage::LogStartError) -> ErrorCode {
     match error {
         storage::LogStartError::Deleted => ErrorCode::NotLeaderOrFollower,

@@ -23,13 +23,6 @@ pub const OUTAGE: FaultErrors = FaultErrors {
         // A broker may miss that its replica has moved away.
         "a stray log is kept and not served",
         "records were archived without a dead letter record",
-        // A read or an append may be under way while its log is closed, deleted or truncated.
-        "error=Log(Deleted)",
-        "error=Log(Offline)",
-        "error=Offline",
-        "error=the log directory is offline",
-        "error=the log holds offsets from",
-        "error=the log is deleted",
     ],
     exits: &["no controller has registered this broker"],
 };

@@ -48,6 +48,10 @@ impl PartitionLog {
                     _ => AppendError::ProducerFenced,
                 })
             }
+            // The replica has been removed, or its log directory is closing or has already logged its failure.
+            Err(PartitionError::Log(storage::AppendError::Deleted | storage::AppendError::Offline)) => {
+                Err(AppendError::Storage)
+            }
             Err(
                 error @ (PartitionError::Invalid(_)
                 | PartitionError::Log(_)

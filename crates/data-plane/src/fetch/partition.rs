@@ -117,8 +117,9 @@ impl PartitionFetch {
         }
         let timeout = call.broker.replicas.read_timeout();
         let fetched = partition.read_as(self.role, &fetch, Some(timeout)).await.map_err(|error| {
-            // A range that is already known to be corrupt (`Faulty`) was logged when it was found.
-            if let ReadError::Log(error @ (storage::ReadError::Corrupt { .. } | storage::ReadError::Io(_))) = &error {
+            if let ReadError::Log(error) = &error
+                && error_codes::is_new_read_failure(error)
+            {
                 tracing::error!(partition = %partition.name(), %error, "records cannot be read");
             }
             error_codes::of_read(&error)
@@ -404,7 +405,7 @@ async fn from_file(
         return Ok(None); // The next Fetch knows of the damage, and tries the bucket.
     }
     let read = read.map_err(|error| {
-        if !matches!(error, storage::ReadError::Faulty { .. }) {
+        if error_codes::is_new_read_failure(&error) {
             tracing::error!(partition = %partition.name(), %error, "a segment cannot be read");
         }
         error_codes::of_log_read(&error)

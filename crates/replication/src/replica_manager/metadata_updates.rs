@@ -278,6 +278,8 @@ impl Replicas {
             }
             ReplicaPlace::New(directory) => match Self::create_log(was_there, &directory, name, topic, log_config) {
                 Ok(log) => (directory, log),
+                // The log directory is closing for a shutdown, or has failed and has already logged the failure.
+                Err(CreateError::Offline) => return None,
                 Err(error) => {
                     tracing::error!(topic = %topic.name, index, ?error, "a log could not be created");
                     return None;

@@ -109,7 +109,9 @@ async fn from_file(partition: &Partition, slice: FileSlice, timeout: Option<&Rea
         return Ok(Bytes::new()); // The next read knows of the damage, and tries the bucket.
     }
     read.map_err(|error| {
-        tracing::error!(partition = %partition.name(), %error, "records of a share group cannot be read");
+        if error_codes::is_new_read_failure(&error) {
+            tracing::error!(partition = %partition.name(), %error, "records of a share group cannot be read");
+        }
         error_codes::of_read(&ReadError::Log(error))
     })
 }
