@@ -204,7 +204,6 @@ fn hidden_topics_fail_the_wait_and_the_finish_needs_alter_and_is_audited() {
             "ottla.audit.log=/audit.json",
         ];
         // The nodes are no super users, so they can elect a controller only once they have loaded the ACLs.
-        sim_cluster::expect_errors(&["refuses this node's fetches of the metadata log"]);
         cluster.overrides.borrow_mut().extend(overrides.map(str::to_owned));
         for id in 1..=4 {
             cluster.kill(id).await;

@@ -156,6 +156,17 @@ fn a_peer_that_cannot_serve_this_node_is_logged_once() {
     assert!(line.starts_with("the active controller at n2:9093 refuses this node's fetches"), "{line}");
 }
 
+#[test]
+fn refused_fetches_are_logged_again_once_they_have_lasted() {
+    let logged = logged(|world| async move {
+        let refuses = |_: &QuorumRequest| Ok(received(QuorumResponse::Error(ErrorCode::UnknownServerError)));
+        let (_quorum, _events, _requests) = open(&world.host("n1"), known(), refuses).await;
+        world.sleep(Duration::from_secs(200)).await;
+    });
+    let lasting = logged.iter().filter(|line| line.ends_with("Fetches have been refused for at least 60 s"));
+    assert_eq!(lasting.count(), 1, "{logged:?}");
+}
+
 /// Responds like a leader whose first batch has a flipped bit.
 fn leads_with_damage(request: &QuorumRequest) -> Result<ReceivedResponse, RequestFailure> {
     let mut batch = records::data_batch(Offset(0), LeaderEpoch(5), Timestamp(9), &[Bytes::from_static(b"x")]).to_vec();

@@ -13,12 +13,16 @@ pub struct ProblemLog {
     problems: BTreeMap<String, Instant>,
     /// The last problem that keeps a replica from following its leader, and when it occurred.
     stall: Option<(String, Instant)>,
+    /// When the latest series of refused fetches began, and when its last one occurred.
+    refusals: Option<(Instant, Instant)>,
 }
 
 /// A problem that has not occurred for this long has ended. The maximum retry backoff is much shorter.
 const OVER_AFTER: Duration = Duration::from_secs(60);
 /// A replication stall has ended if its error has not recurred for this long. Retries are much more frequent.
 const STALL_OVER_AFTER: Duration = Duration::from_secs(10);
+/// Refused fetches are an error after this long. A controller that starts refuses them until it has loaded the ACLs.
+const REFUSAL_ERROR_AFTER: Duration = Duration::from_secs(60);
 /// The maximum number of remembered problems, since peers influence the messages. Further ones are not logged.
 const PROBLEMS_MAX: usize = 1_000;
 
@@ -47,6 +51,7 @@ impl ProblemLog {
             | Anomaly::VoterHasOtherDisk { .. }
             | Anomaly::UnreachableVoter { .. } => self.warn(&problem, now),
             Anomaly::TruncatedAfterAbsence { .. } => self.warn(&problem, now),
+            Anomaly::FetchRefused { .. } => self.log_refusal(&problem, now),
             _ if self.is_new(&problem, now) => tracing::error!("{problem}"),
             _ => {}
         }
@@ -55,6 +60,21 @@ impl ProblemLog {
     /// The problem that currently keeps a replica from following its leader, if there is one.
     pub fn stall(&self, now: Instant) -> Option<&str> {
         self.stall.as_ref().filter(|(_, at)| now - *at < STALL_OVER_AFTER).map(|(problem, _)| problem.as_str())
+    }
+
+    /// Logs a refused fetch as a warning, and as an error once the refusals have lasted.
+    fn log_refusal(&mut self, problem: &str, now: Instant) {
+        let ongoing = self.refusals.filter(|(_, last_at)| now - *last_at < STALL_OVER_AFTER);
+        let first_at = ongoing.map_or(now, |(first_at, _)| first_at);
+        self.refusals = Some((first_at, now));
+        if now - first_at < REFUSAL_ERROR_AFTER {
+            return self.warn(problem, now);
+        }
+
+        let lasting = format!("{problem}. Fetches have been refused for at least {} s", REFUSAL_ERROR_AFTER.as_secs());
+        if self.is_new(&lasting, now) {
+            tracing::error!("{lasting}");
+        }
     }
 
     /// Records an occurrence of the problem, and returns whether it should be logged.
