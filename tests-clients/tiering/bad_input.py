@@ -136,7 +136,7 @@ def an_object_is_deleted(cluster: Cluster) -> None:
 
 
 def the_url_has_the_prefix_of_another_cluster(cluster: Cluster) -> None:
-    cluster.expect_errors("ottla.tier.url may be wrong", "are neither in the bucket nor on this disk")
+    cluster.expect_errors("ottla.tier.url may be wrong", "are neither in the bucket nor on this disk. Check `ottla.tier.url` first")
     store, proxy, remote = start(cluster)
     other = cluster.another("other")
     tiered.connect(other, store, "other")

@@ -174,7 +174,15 @@ impl TieredReplica {
         match error {
             TierError::Conflict(_) if self.policy.wants_tiered_log() => {
                 if self.conflict.is_none() {
-                    tracing::error!(partition = %name, "the log does not fit the bucket. {error}");
+                    let reason = match &error {
+                        // Only a permit shows that the URL is right. Under a wrong one there is nothing to resolve.
+                        TierError::Conflict(how) if !node.has_permit => format!(
+                            "{how} Check `ottla.tier.url` first, since this cluster is not known to own the bucket. \
+                             Then see `ottla tier status`."
+                        ),
+                        _ => error.to_string(),
+                    };
+                    tracing::error!(partition = %name, "the log does not fit the bucket. {reason}");
                 }
                 (self.conflict, self.failure) = (Some(error), None);
             }
