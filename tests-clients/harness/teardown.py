@@ -36,7 +36,7 @@ REPLACED_DISK = ("another node says that this node leads the metadata quorum", "
 NOT_OWNER = "This cluster does not own the bucket"
 # Whatever uses a log directory at the moment of its failure reports that too.
 FAILED_DIRECTORY = ("the log directory goes offline", "the log directory is offline", "could not be closed cleanly", "No such file or directory",
-                    "their log directory is not in log.dirs any more")
+                    "Log(Offline)", "their log directory is not in log.dirs any more")
 
 
 @dataclass
