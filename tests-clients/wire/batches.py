@@ -50,6 +50,18 @@ def batch(records=None, count=None, codec="none", attributes=0, base_offset=0, p
     return (struct.pack(">qiibI", base_offset, len(checked) + 9, epoch, magic, crc32c(checked)) + checked)
 
 
+def by_end_offset(content):
+    """Splits the records of a Fetch response into batches. The key of each is the offset after its last record."""
+    found = {}
+    while content:
+        base_offset, length = struct.unpack_from(">qi", content)
+        [last_delta] = struct.unpack_from(">i", content, LAST_DELTA_AT)
+        size = BATCH_LENGTH_AT + 4 + length
+        found[base_offset + last_delta + 1] = content[:size]
+        content = content[size:]
+    return found
+
+
 def patched(content, at, replacement, keep_crc=False):
     """A batch with some bytes replaced. The CRC is made right again, unless `keep_crc` makes the change a damage."""
     content = bytearray(content)

@@ -11,7 +11,7 @@ import zlib
 
 import batches as b
 from batches import batch, record
-from scenes import NO_ID, SOME_ID, create, fetch, list_offsets, produce
+from scenes import NO_ID, SOME_ID, create, fetch, list_offsets, produce, until_read_at_once
 from transcript import OWN_CONFIGS
 
 TOPIC, BROKER, CLIENT_METRICS, GROUP = 2, 4, 16, 32
@@ -174,6 +174,7 @@ def compressed(scene):
         topic = create(scene, f"compressed-{target}", compression_type=target)
         for codec in CODECS:
             scene.ask(f"{codec} into {target}", "Produce", 9, produce(topic, batch(records, codec=codec)))
+        until_read_at_once(scene, topic)
         kept(f"kept as {target}", topic)
         scene.ask(f"the end of {target}", "ListOffsets", 5, list_offsets(topic, -1))
     levels = {"gzip": ("1", "9", "-1"), "lz4": ("1", "17"), "zstd": ("-131072", "1", "22")}

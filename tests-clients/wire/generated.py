@@ -11,7 +11,7 @@ import uuid
 
 from batches import SOME_TIME, batch, record
 from connection import attempts
-from scenes import NO_ID, SOME_ID, coordinator_ready, create, produce
+from scenes import NO_ID, SOME_ID, coordinator_ready, create, produce, until_read_at_once
 from schema import NUMBERS
 
 TOPICS = ["gen-a", "gen-a", "gen-b", "never-was", "a/b", ""]
@@ -166,6 +166,10 @@ class Generator:
 
 
 def play(scene, api, ids):
+    if api == "Fetch":
+        for topic, partition in (("gen-a", 0), ("gen-a", 1), ("gen-b", 0)):
+            until_read_at_once(scene, topic, partition)
+
     generator = Generator(scene.schemas, api, ids)
     versions = generator.request.versions
     for version in range(versions.first, versions.last + 1):

@@ -7,9 +7,9 @@ import os
 import time
 
 
-from batches import SOME_TIME, batch, record
+from batches import SOME_TIME, batch, by_end_offset, record
 from connection import Closed, attempts
-from scenes import NO_ID, SOME_ID, coordinator_ready, create, fetch, join, list_offsets, produce
+from scenes import NO_ID, SOME_ID, coordinator_ready, create, fetch, join, list_offsets, produce, until_read_at_once
 
 
 def topic_id(scene, name):
@@ -196,6 +196,13 @@ def pipelined(scene):
              ("Heartbeat", 4, {"groupId": "never-was", "generationId": 1, "memberId": "nobody"}),
              ("Produce", 9, produce("piped", batch())), ("ListOffsets", 5, list_offsets("piped", -1))]
 
+    def complete(part):
+        """A pipelined Fetch cannot wait for a flush. If it ends below its own high watermark, the batches up to there are added."""
+        end = max(by_end_offset(part["records"]), default=0)
+        if 0 < end < part["highWatermark"]:
+            stored = by_end_offset(until_read_at_once(scene, "piped"))
+            part["records"] += b"".join(stored[offset] for offset in stored if end < offset <= part["highWatermark"])
+
     def play(label, asked):
         with scene.connect() as connection:
             first = connection.correlation + 1
@@ -205,7 +212,10 @@ def pipelined(scene):
                     continue
                 connection.correlation = first + place
                 try:
-                    scene.note(f"{label} {place}, {api}", connection.answer(api, version))
+                    response = connection.answer(api, version)
+                    if api == "Fetch":
+                        complete(response["responses"][0]["partitions"][0])
+                    scene.note(f"{label} {place}, {api}", response)
                 except Closed:
                     scene.note(f"{label} {place}, {api}", "closed")
                     return

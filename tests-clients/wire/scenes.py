@@ -3,9 +3,11 @@
 Topics and groups have fixed names, since every run has a broker of its own; scenes do not share them.
 """
 
+import os
 import struct
 import time
 import uuid
+from pathlib import Path
 
 import batches as b
 import coverage
@@ -37,6 +39,27 @@ def until_led(connection, name, partition):
             return
         time.sleep(0.05)
     raise AssertionError(f"{name}-{partition} has no leader")
+
+
+def until_read_at_once(scene, topic, partition=0):
+    """Waits until each Fetch can return all batches that a small partition has, and returns them.
+
+    Ottla reads from the segment file or from the batches that are only in memory, never from both. After a flush between two Produces,
+    a response ends early until the next flush. The protocol allows that, but Kafka's transcript has all batches in one response.
+    """
+    with scene.connect() as connection:
+        for _ in attempts():
+            files = [path.read_bytes() for path in Path(os.environ["DATA"]).glob(f"{topic}-{partition}.*/*.log")]
+            part = connection.ask("Fetch", 12, fetch(topic, 0, partition))["responses"][0]["partitions"][0]
+            assert part["errorCode"] == 0, part
+
+            # A segment file that lacks some batches may be in the middle of a flush, which would split the next read.
+            records = part["records"] or b""
+            is_stable = all(records in content for content in files)
+            if is_stable and max(b.by_end_offset(records), default=0) == part["highWatermark"]:
+                return records
+            time.sleep(0.05)
+    raise AssertionError(f"no Fetch returns all batches of {topic}-{partition}")
 
 
 def coordinator_ready(scene):
@@ -477,6 +500,7 @@ def fetch_places(scene):
     create(scene, "places", 2)
     for _ in range(3):
         scene.ask("written", "Produce", 9, produce("places", batch([record(i, value=bytes(500)) for i in range(4)])))
+    until_read_at_once(scene, "places")
     ask = lambda label, *given, **more: scene.ask(label, "Fetch", 12, fetch("places", *given, **more))
     ask("from the start", 0)
     ask("from inside a batch", 5)
@@ -583,6 +607,7 @@ def delete_records(scene):
     create(scene, "dels")
     for _ in range(3):
         scene.ask("written", "Produce", 9, produce("dels", batch([record(i) for i in range(4)])))
+    until_read_at_once(scene, "dels")
 
     def ask(label, offset, partition=0, topic="dels", version=2):
         scene.ask(label, "DeleteRecords", version, {"timeoutMs": 60_000, "topics": [

@@ -5,7 +5,7 @@ import uuid
 
 from batches import batch, record
 from connection import attempts
-from scenes import create, produce
+from scenes import create, produce, until_read_at_once
 
 GROUP = 32
 A, B = "AAAAAAAAAAAAAAAAAAAAAQ", "AAAAAAAAAAAAAAAAAAAAAg"
@@ -78,6 +78,7 @@ def share_fetches(scene):
         for _ in range(3):
             connection.ask("Produce", 9, produce(topic, batch([record(index) for index in range(10)])))
         topic_id = id_of(connection, topic)
+    until_read_at_once(scene, topic)
     for version in (1, 2):
         group = f"sf-{version}"
         with scene.connect() as connection, scene.connect() as other:
@@ -138,6 +139,7 @@ def share_fetches_of_today(scene):
         for _ in range(2):
             connection.ask("Produce", 9, produce(topic, batch([record(index) for index in range(10)])))
         topic_id = id_of(connection, topic)
+        until_read_at_once(scene, topic)
         joined(connection, "sg-today", topic)
         a = Member(scene, connection, 2, "sg-today", topic_id)
         a.fetch("a way to acquire that there is not", 0, shareAcquireMode=7)

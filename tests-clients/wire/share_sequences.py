@@ -13,7 +13,7 @@ from pathlib import Path
 import moving
 from batches import batch, record
 from connection import attempts
-from scenes import coordinator_ready, create, produce, until_led
+from scenes import coordinator_ready, create, produce, until_led, until_read_at_once
 from share_fetch_scenes import ACCEPT, GAP, GROUP, REJECT, RELEASE, RENEW, batches
 from share_scenes import LOADS, id_of, until_coordinated
 
@@ -315,6 +315,7 @@ def prepare(scene):
     with scene.connect() as connection:
         for topic in TOPICS:
             until_led(connection, topic, 0)
+            until_read_at_once(scene, topic)
         known = connection.ask("Metadata", 12, {"topics": [{"name": topic} for topic in TOPICS], "allowAutoTopicCreation": False})["topics"]
     ShareGroups.leader_epochs = {topic["name"]: topic["partitions"][0]["leaderEpoch"] for topic in known}
     until_coordinated(scene, "shr-1", ShareGroups.ids["shr-a"], (0,))
