@@ -5,7 +5,7 @@ import time
 import urllib.request
 
 from checks import BOOTSTRAP, eventually, run, unique
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
 BROKERS = PARTITIONS = 3
@@ -29,7 +29,12 @@ class Checks:
         self.written = 0
 
     def create(self):
-        self.admin.create_topics([NewTopic(self.topic, PARTITIONS, BROKERS)])[self.topic].result(TIMEOUT_SECONDS)
+        try:
+            self.admin.create_topics([NewTopic(self.topic, PARTITIONS, BROKERS)])[self.topic].result(TIMEOUT_SECONDS)
+        except KafkaException as error:
+            # If the active controller changes meanwhile, the request is repeated, and finds the topic that it has created.
+            if error.args[0].code() != KafkaError.TOPIC_ALREADY_EXISTS:
+                raise
 
         def is_in_sync():
             topic = self.admin.list_topics(timeout=TIMEOUT_SECONDS).topics.get(self.topic)
