@@ -61,13 +61,16 @@ async function interact(request, response) {
   return provider.interactionFinished(request, response, { login: { accountId }, consent: { grantId: await grant.save() } });
 }
 
-let refreshes = 0;
-provider.on('grant.success', (context) => (refreshes += context.oidc.params.grant_type === 'refresh_token'));
+const seen = { refreshedAccounts: [], tokenRequestsWhileDown: 0 };
+provider.on('grant.success', ({ oidc }) => {
+  if (oidc.params.grant_type === 'refresh_token') seen.refreshedAccounts.push(oidc.account.accountId);
+});
 provider.on('server_error', (_, error) => console.error(error));
 const standardRoutes = provider.callback();
 const { hostname, port } = new URL(settings.issuer);
 createServer(async (request, response) => {
-  if (request.url === '/control') response.end(JSON.stringify({ ...Object.assign(settings, await json(request)), refreshesDone: refreshes }));
+  if (settings.isDown && request.url === '/token') seen.tokenRequestsWhileDown += 1;
+  if (request.url === '/control') response.end(JSON.stringify({ ...Object.assign(settings, await json(request)), ...seen }));
   else if (settings.isDown) response.writeHead(503).end();
   else if (request.url.startsWith('/interaction/')) await interact(request, response).catch((error) => response.writeHead(500).end(String(error)));
   else await standardRoutes(request, response);

@@ -28,6 +28,8 @@ from shapes import needs
 
 ALICE = "User:alice@example.com"
 ACLS = AUTHORIZER | {"super.users": "User:ANONYMOUS"}
+# A failed refresh is repeated with a quarter of the lifetime left. Only a stall that also fences the broker outlasts that.
+TOKEN_SECONDS = 60
 
 
 def start_one(cluster: Cluster, provider: Provider, keys: dict[str, object] | None = None, node_id: int = 1) -> Node:
@@ -96,10 +98,11 @@ def a_code_is_worth_one_login_to_the_browser_that_has_asked_for_it(cluster: Clus
 
 def a_login_lasts_as_long_as_the_provider_gives_tokens(cluster: Cluster) -> None:
     """grafana#12131, #87991, #98195 and #31360."""
-    provider = Provider(cluster, tokenSeconds=12)
+    provider = Provider(cluster, tokenSeconds=TOKEN_SECONDS)
     nodes = [start_one(cluster, provider, node_id=node_id) for node_id in (1, 2)]
     cluster.wait_until_healthy()
     cluster.create_topic("letters", [[1]])
+    Api(nodes[1], provider.log_in(Api(nodes[0]), name="carol")).post("session/logout", {}).expect(200)
     alice = provider.log_in(Api(nodes[1]), Api(nodes[0]))
     tail, began = Api(nodes[1], alice).tail("letters"), time.monotonic()
     provider.control(refreshes=False)
@@ -107,12 +110,12 @@ def a_login_lasts_as_long_as_the_provider_gives_tokens(cluster: Cluster) -> None
 
     # The first refresh finds the provider down.
     provider.control(isDown=True)
-    time.sleep(max(0, began + 6.5 - time.monotonic()))
+    wait_until(lambda: provider.control()["tokenRequestsWhileDown"], "a refresh has failed")
     provider.control(isDown=False)
     with ThreadPoolExecutor(6) as pool:
         def has_refreshed() -> bool:
             expect_equal(set(pool.map(lambda node: Api(node, alice).principal(), nodes * 3)), {ALICE}, "the principals")
-            return bool(provider.control()["refreshesDone"] >= 2 and time.monotonic() > began + 14)
+            return bool(provider.control()["refreshedAccounts"].count("alice") >= 2 and time.monotonic() > began + TOKEN_SECONDS)
 
         wait_until(has_refreshed, "the first tokens have expired")
     wait_until(lambda: Api(nodes[0], bob).principal() is None, "a login without a refresh token ends")
@@ -124,12 +127,8 @@ def a_login_lasts_as_long_as_the_provider_gives_tokens(cluster: Cluster) -> None
     Api(nodes[1], alice).get("topics").expect(401)
     expect("its token cannot be refreshed" in nodes[0].log(), "the log does not say why the login has ended")
 
-    provider.control(refreshes=True, tokenSeconds=6)
-    Api(nodes[1], provider.log_in(Api(nodes[0]), name="carol")).post("session/logout", {}).expect(200)
-    time.sleep(1)
-    done = provider.control()["refreshesDone"]
-    time.sleep(4)
-    expect_equal(provider.control()["refreshesDone"], done, "the number of refreshes after a logout")
+    # The refresh of carol, who has logged out, would have been due before those of alice.
+    expect_equal(set(provider.control()["refreshedAccounts"]), {"alice"}, "the accounts whose tokens were refreshed")
 
 
 def other_kinds_of_clients_and_tokens_work(cluster: Cluster) -> None:

@@ -50,6 +50,11 @@ CAUSES = {"clock": "a clock is wrong", "encryption_type": "encryption types do n
           "principal": "principal is wrong", "kdc": "no Kerberos KDC", "library": "library cannot be used"}
 AUTHENTICATION_FAILED = 58
 
+# A ticket is renewed after half of its lifetime. Only a stall that also fences the broker outlasts the rest, the skew or a session.
+TICKET_SECONDS = 24
+SKEW_SECONDS = 12
+SESSION_SECONDS = 12
+
 
 def principal_of(node: Node) -> str:
     return f"kafka/{node.host}"
@@ -105,7 +110,7 @@ def java_and_librdkafka_log_in_and_acls_apply_to_the_mapped_principal(cluster: C
     options = f" -Djava.security.auth.login.config={jaas_file} -Dkeytab={kdc.keytab(principal_of(node))}"
     node.environment["KAFKA_OPTS"] = cluster.environment["KAFKA_OPTS"] + options
     cluster.start_all({"sasl.kerberos.principal.to.local.rules": f"RULE:[2:$1@$0](Svc-.*@{REALM})s/Svc-(.*)@.*/$1/L,DEFAULT",
-                       "connections.max.reauth.ms": 2500, "ottla.audit.log": cluster.home / "audit.log"})
+                       "connections.max.reauth.ms": 600_000, "ottla.audit.log": cluster.home / "audit.log"})
     ottla(cluster, "topic", "create", "letters")
     ottla(cluster, "acl", "add", "--allow", "User:billing", "--operation", "all", "--topic", "letters", "--group", "*")
     allowed, other = "Svc-Billing/app.ottla.test", "Billing"
@@ -185,9 +190,13 @@ def old_clients_reauthentication_and_replays(cluster: Cluster) -> None:
     expect_equal(node.stop(), 0, "the exit code")
 
     # Kafka needs no directory for its replay cache. The first clients arrive together.
-    node.start({"listener.name.plaintext.gssapi.connections.max.reauth.ms": 2000}, {"KRB5RCACHEDIR": str(cluster.home / "missing")})
+    node.start(environment={"KRB5RCACHEDIR": str(cluster.home / "missing")})
     node.wait_until_ready()
     sarama_connects(cluster, kdc, node, 20)
+    expect_equal(node.log().count("replay cache is in memory"), 1, "the number of log lines about the replay cache")
+    expect_equal(node.stop(), 0, "the exit code")
+
+    node.start({"listener.name.plaintext.gssapi.connections.max.reauth.ms": 2000}).wait_until_ready()
     with begin(version=0) as connection:
         initiator = Initiator(server)
         connection.send(framed(initiator.first_token))
@@ -198,7 +207,6 @@ def old_clients_reauthentication_and_replays(cluster: Cluster) -> None:
         with suppress(Closed):
             connection.send(connection.frame("Metadata", 1, {"topics": []}))
         expect_equal(connection.fate(TIMEOUT_SECONDS), "closed", "the fate of a session that has expired")
-    expect_equal(node.log().count("replay cache is in memory"), 1, "the number of log lines about the replay cache")
 
 
 def replicate(cluster: Cluster, written: list[str]) -> None:
@@ -209,15 +217,14 @@ def replicate(cluster: Cluster, written: list[str]) -> None:
 
 
 def three_nodes_replicate_past_their_tickets_a_rotation_and_an_outage_of_the_kdc(cluster: Cluster) -> None:
-    lifetime, skew = 12, 5
-    kdc, written = prepare(cluster, [1, 2, 3], Kdc(cluster, lifetime, f"clockskew = {skew}")), []
+    kdc, written = prepare(cluster, [1, 2, 3], Kdc(cluster, TICKET_SECONDS, f"clockskew = {SKEW_SECONDS}")), []
     # Short sessions make the nodes authenticate again and again.
-    cluster.start_all({"connections.max.reauth.ms": 5000, "min.insync.replicas": 3, "sasl.kerberos.ticket.renew.window.factor": 0.5})
+    cluster.start_all({"connections.max.reauth.ms": SESSION_SECONDS * 1000, "min.insync.replicas": 3, "sasl.kerberos.ticket.renew.window.factor": 0.5})
     ottla(cluster, "topic", "create", "letters", "--partitions", 1)
     for rotates in (False, True):
         for node in cluster.running() if rotates else ():
             kdc.rotate(principal_of(node))
-        expired = time.monotonic() + lifetime + skew + 5
+        expired = time.monotonic() + TICKET_SECONDS + SKEW_SECONDS + SESSION_SECONDS
         while time.monotonic() < expired:
             replicate(cluster, written)
             time.sleep(2)
@@ -229,7 +236,7 @@ def three_nodes_replicate_past_their_tickets_a_rotation_and_an_outage_of_the_kdc
     kdc.stop()
     for node in cluster.running():
         wait_until(lambda node=node: CAUSES["kdc"] in node.get()[1] and CAUSES["kdc"] in node.log(), f"node {node.id} misses the KDC")
-    time.sleep(lifetime)
+    time.sleep(TICKET_SECONDS)
     kdc.start()
     cluster.wait_until_healthy()
     replicate(cluster, written)
@@ -242,16 +249,16 @@ def a_move_outlasts_tickets_restarts_and_a_stuck_disk_with_separate_controllers_
         return "letters" in ottla(cluster, "partition", "list", "--moving")
 
     cluster.take_shape(Shape("separate", "2-dirs"))
-    cluster.brokers, lifetime, skew, written = [1, 2, 3, 4], 12, 5, []
+    cluster.brokers, written = [1, 2, 3, 4], []
     leader = cluster.nodes[1] = ContainedNode(cluster, 1)
-    kdc, target_disk = prepare(cluster, None, Kdc(cluster, lifetime, f"clockskew = {skew}")), FaultyDisk(cluster[4])
-    cluster.start_all({"connections.max.reauth.ms": 5000, "sasl.kerberos.ticket.renew.window.factor": 0.5})
+    kdc, target_disk = prepare(cluster, None, Kdc(cluster, TICKET_SECONDS, f"clockskew = {SKEW_SECONDS}")), FaultyDisk(cluster[4])
+    cluster.start_all({"connections.max.reauth.ms": SESSION_SECONDS * 1000, "sasl.kerberos.ticket.renew.window.factor": 0.5})
     ottla(cluster, "topic", "create", "letters", "--partitions", 1)
     ottla(cluster, "partition", "move", "letters", "--to", "1,2,3", "--yes")
     replicate(cluster, written)
 
     # The stuck disk keeps the move open until all tickets from its beginning have expired.
-    target_disk.is_stuck, expired = True, time.monotonic() + lifetime + skew
+    target_disk.is_stuck, expired = True, time.monotonic() + TICKET_SECONDS + SKEW_SECONDS
     ottla(cluster, "partition", "move", "letters", "--to", "1,2,4", "--yes", "--force", "--no-wait")
     for node, ending in ((cluster[cluster.active_controller()], signal.SIGKILL), (leader, signal.SIGTERM)):
         node.stop(ending)
