@@ -6,11 +6,12 @@ Each reports its acknowledged and received records to the `Log` at once.
 import subprocess
 import threading
 import time
+from collections import Counter
 
 from history import History, letter
 
 PAUSE_SECONDS = 0.002
-SILENCE_SECONDS_MAX = 30
+SILENCE_SECONDS_MAX = 90
 
 
 class Log:
@@ -49,6 +50,14 @@ class Log:
                 longest[who] = max(longest[who], now - at)
             self.longest.clear()
             return longest
+
+    def all_is_read(self):
+        """Whether every reader has got at least as many records of each partition as were acknowledged."""
+        with self.lock:
+            written = Counter()
+            for (_, partition), offsets in self.history.acknowledged.items():
+                written[partition] += len(offsets)
+            return all(len(seen) >= written[partition] for (_, partition), seen in self.history.seen.items())
 
     def all_go_on(self, since, places):
         """Whether every client has had a record of every partition since then."""

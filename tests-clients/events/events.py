@@ -36,7 +36,7 @@ GO_ON_SECONDS_MAX = 150
 def leader(hosts):
     """The broker that leads partition 0."""
     from confluent_kafka.admin import AdminClient
-    partition = AdminClient({"bootstrap.servers": hosts.bootstrap}).list_topics(TOPIC, 30).topics[TOPIC].partitions[0]
+    partition = AdminClient({"bootstrap.servers": hosts.bootstrap}).list_topics(TOPIC, GO_ON_SECONDS_MAX).topics[TOPIC].partitions[0]
     return hosts.brokers[partition.leader]
 
 
@@ -98,7 +98,7 @@ def spoil_disk(victim, hosts):
     from confluent_kafka import Consumer, ElectionType, TopicPartition
     from confluent_kafka.admin import AdminClient
     admin = AdminClient({"bootstrap.servers": hosts.bootstrap})
-    partitions = admin.list_topics(TOPIC, 30).topics[TOPIC].partitions
+    partitions = admin.list_topics(TOPIC, GO_ON_SECONDS_MAX).topics[TOPIC].partitions
     preferred = next(number for number, one in partitions.items() if one.replicas[0] == hosts.brokers.index(victim))
     victim.teardown.expect_errors("records on the disk are damaged", "records cannot be read", *SET_ASIDE, node=victim.home.name)
     victim.stop()  # Stopped, not killed: after a kill the journal would repair the record.
@@ -169,7 +169,11 @@ class Clients:
             client.stop()
         for thread in self.threads:
             thread.join()
-        time.sleep(2)
+
+        # After the deadline, the check of the history names the records that a reader lacks.
+        deadline = time.monotonic() + GO_ON_SECONDS_MAX
+        while not self.log.all_is_read() and time.monotonic() < deadline:
+            time.sleep(0.1)
         self.read_to_end.set()
         self.reader.join()
         for client in self.readers:
@@ -180,7 +184,7 @@ def run(hosts, classes, ottla, rounds, chosen):
     from confluent_kafka.admin import AdminClient, NewTopic
     hosts.start()
     admin = AdminClient({"bootstrap.servers": hosts.bootstrap})
-    admin.create_topics([NewTopic(TOPIC, PARTITIONS, BROKERS)])[TOPIC].result(30)
+    admin.create_topics([NewTopic(TOPIC, PARTITIONS, BROKERS)])[TOPIC].result(GO_ON_SECONDS_MAX)
     clients = Clients(hosts, classes)
     try:
         clients.go_on()

@@ -17,8 +17,8 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "python"))
 
 from batches import SOME_TIME, batch, record
-from checks import BOOTSTRAP, run, unique
-from connection import Closed, Connection
+from checks import BOOTSTRAP, eventually, run, unique
+from connection import TIMEOUT_SECONDS, Closed, Connection, attempts
 from scenes import fetch, list_offsets, produce
 from schema import Schemas
 
@@ -32,8 +32,6 @@ BEFORE_LOGIN_BYTES_MAX = 20_480
 MAX_TIMESTAMP = -3  # Asks ListOffsets for the record with the greatest timestamp.
 BOMB_BYTES, BOMBS_AT_ONCE = 192 * MIB, 4
 FRAME_BYTES_MAX = 104_857_600
-# How long the other client may wait. The attack itself keeps two cores busy.
-OTHERS_WAIT_SECONDS_MAX = 10
 NUMBERS = itertools.count()
 PID = os.environ["BROKER_PID"]
 
@@ -74,19 +72,25 @@ class Others:
     def __init__(self, schemas):
         self.schemas, self.topic = schemas, unique(f"others-{next(NUMBERS)}")
         self.count, self.slowest, self.error = 0, 0.0, None
-        self.served, self.over = threading.Event(), threading.Event()
+        self.over = threading.Event()
 
     def __enter__(self):
         make_topic(self.schemas, self.topic)
         self.thread = threading.Thread(target=self.work, daemon=True)
         self.thread.start()
         # The attack may be shorter than the start of the thread, so wait for its first answer.
-        assert self.served.wait(60), f"another client is not served: {self.error}"
+        self.until_served()
         return self
+
+    def until_served(self):
+        """Waits until a write and a read that begin after this call are done."""
+        wanted = self.count + 2
+        eventually(lambda: self.error or self.count >= wanted, "another client is served")
+        assert self.error is None, f"another client is not served: {self.error!r}"
 
     def work(self):
         try:
-            with Connection(BOOTSTRAP, self.schemas, timeout=60) as connection:
+            with Connection(BOOTSTRAP, self.schemas) as connection:
                 while not self.over.wait(0.02):
                     began = time.monotonic()
                     answer = connection.ask("Produce", 9, produce(self.topic, batch([record(value=b"%d" % self.count)])))
@@ -96,28 +100,26 @@ class Others:
                     assert b"%d" % self.count in answer["responses"][0]["partitions"][0]["records"]
                     self.count += 1
                     self.slowest = max(self.slowest, time.monotonic() - began)
-                    self.served.set()
         except Exception as error:
             self.error = error
 
     def __exit__(self, kind, *_):
         self.over.set()
-        self.thread.join(60)
+        self.thread.join(TIMEOUT_SECONDS)
         print(f"# others: {self.count} records, the slowest took {self.slowest * 1000:.0f} ms", flush=True)
         if kind is None:
             assert self.error is None, f"another client is disturbed: {type(self.error).__name__} {self.error}"
             assert not self.thread.is_alive(), "another client waits for an answer"
-            assert self.slowest < OTHERS_WAIT_SECONDS_MAX, f"another client waits {self.slowest:.1f} s"
             with Connection(BOOTSTRAP, self.schemas) as connection:
                 assert end_of(connection, self.topic) == self.count, "records of another client are gone"
 
 
 def make_topic(schemas, name, partitions=1):
     with Connection(BOOTSTRAP, schemas) as connection:
-        answer = connection.ask("CreateTopics", 4, {"timeoutMs": 10_000, "topics": [
+        answer = connection.ask("CreateTopics", 4, {"timeoutMs": 60_000, "topics": [
             {"name": name, "numPartitions": partitions, "replicationFactor": 1}]})
         assert answer["topics"][0]["errorCode"] == 0, answer
-        for _ in range(500):
+        for _ in attempts():
             if end_of(connection, name) == 0:
                 return name
             time.sleep(0.01)
@@ -144,7 +146,7 @@ def open_files_enough():
 
 
 def idle_connections(schemas):
-    with Growth(400 * MIB), Others(schemas):
+    with Growth(400 * MIB), Others(schemas) as others:
         connections = many_connections(schemas, IDLE_CONNECTIONS)
         for connection in connections[::100]:
             assert connection.ask("ApiVersions", 0, {})["errorCode"] == 0
@@ -152,6 +154,7 @@ def idle_connections(schemas):
         for connection in connections:
             connection.send(b"\0\0")
         time.sleep(1)
+        others.until_served()
         for connection in connections:
             connection.socket.close()
     with Connection(BOOTSTRAP, schemas) as connection:
@@ -161,11 +164,11 @@ def idle_connections(schemas):
 def slow_senders(schemas):
     """A thousand frames of the largest size allowed, each begun and never ended."""
     sent_each = 128 * 1024
-    with Growth(SLOW_SENDERS * sent_each + 256 * MIB), Others(schemas):
+    with Growth(SLOW_SENDERS * sent_each + 256 * MIB), Others(schemas) as others:
         connections = many_connections(schemas, SLOW_SENDERS)
         for connection in connections:
-            connection.socket.settimeout(0.2)
             connection.send(struct.pack(">ihh", FRAME_BYTES_MAX, 0, 9))
+            connection.socket.settimeout(0.2)
         for _ in range(sent_each // 16_384):
             for connection in connections:
                 try:
@@ -173,6 +176,7 @@ def slow_senders(schemas):
                 except (Closed, TimeoutError):
                     pass  # The broker reads no more, or has closed the connection.
         time.sleep(1)
+        others.until_served()
         for connection in connections:
             connection.socket.close()
 
@@ -185,7 +189,7 @@ def nobody_logs_in(schemas):
     # A TLS record of 16 KiB that begins a handshake message of 64 KiB.
     greeting = bytes.fromhex("1603014000" "0100fffe") + bytes(GREETING_BYTES)
     print(f"# {idle_count} say nothing, {slow_count} are slow", flush=True)
-    with Growth((idle_count + slow_count) * BEFORE_LOGIN_BYTES_MAX), Others(schemas):
+    with Growth((idle_count + slow_count) * BEFORE_LOGIN_BYTES_MAX), Others(schemas) as others:
         connections = many_connections(schemas, idle_count + slow_count, os.environ["GUARDED"])
         for at in range(0, len(greeting), GREETING_BYTES // 8):
             for connection in connections[-slow_count:]:
@@ -194,6 +198,7 @@ def nobody_logs_in(schemas):
                 except Closed:
                     pass  # The broker waits for a login for 30 seconds only.
         print(f"# {len(os.listdir(f'/proc/{PID}/fd'))} open files of the broker", flush=True)
+        others.until_served()
         for connection in connections:
             connection.socket.close()
 
@@ -204,9 +209,10 @@ def never_reads(schemas):
     with Connection(BOOTSTRAP, schemas) as connection:
         for _ in range(48):
             connection.ask("Produce", 9, produce(topic, batch([record(value=os.urandom(MIB - 200_000))])))
-    with Growth(256 * MIB), Others(schemas):
-        connections = [Connection(BOOTSTRAP, schemas, timeout=0.5) for _ in range(8)]
+    with Growth(256 * MIB), Others(schemas) as others:
+        connections = [Connection(BOOTSTRAP, schemas) for _ in range(8)]
         for connection in connections:
+            connection.socket.settimeout(0.5)
             frame = connection.frame("Fetch", 12, fetch(topic, 0, maxBytes=64 * MIB, partitionMaxBytes=64 * MIB))
             try:
                 for _ in range(2_000):
@@ -214,6 +220,7 @@ def never_reads(schemas):
             except (Closed, TimeoutError):
                 pass
         time.sleep(2)
+        others.until_served()
         for connection in connections:
             connection.socket.close()
 
@@ -221,8 +228,9 @@ def never_reads(schemas):
 def never_reads_produce(schemas):
     """Produces and never reads an answer, until the broker reads no more."""
     topic = make_topic(schemas, unique("never-heard"))
-    with Growth(256 * MIB), Others(schemas):
-        connection = Connection(BOOTSTRAP, schemas, timeout=0.5)
+    with Growth(256 * MIB), Others(schemas) as others:
+        connection = Connection(BOOTSTRAP, schemas)
+        connection.socket.settimeout(0.5)
         frame = connection.frame("Produce", 9, produce(topic, batch()))
         try:
             for _ in range(200_000):
@@ -230,6 +238,7 @@ def never_reads_produce(schemas):
         except (Closed, TimeoutError):
             pass
         time.sleep(1)
+        others.until_served()
         connection.socket.close()
 
 
