@@ -660,7 +660,7 @@ pub(crate) fn format_with_logs(
             next_log_id,
             journal_start: start,
             durable_commit: 0,
-            journal_file_bytes: settings.journal_file_bytes,
+            journal_file_bytes: settings.new_journal_file_bytes(),
             is_clean: true,
             entries: 0,
         });
@@ -668,7 +668,7 @@ pub(crate) fn format_with_logs(
         file.write_all_at(&[IoSlice::new(&bytes)], 0).map_err(io)?;
         file.sync_data().map_err(io)?;
     }
-    create_journal_file(disk, &journal, settings.journal_file_bytes, &mut JournalFiles::default())?;
+    create_journal_file(disk, &journal, settings.new_journal_file_bytes(), &mut JournalFiles::default())?;
     sync_dir(disk, path)
 }
 

@@ -12,6 +12,8 @@ use crate::planted_bugs::{Mutant, Switch};
 pub struct Settings {
     /// The size of one file of the journal (the shared write-ahead log). A group commit never spans two files.
     pub journal_file_bytes: u64,
+    /// A new directory gets journal files of at most this size. It has no effect on an existing directory.
+    pub new_journal_file_bytes_max: u64,
     /// The size limit of the journal. It must exceed four times `checkpoint_bytes`, or commits wait for checkpoints.
     pub journal_bytes_max: u64,
     /// A checkpoint begins when this many bytes have been journaled since the last one.
@@ -60,6 +62,7 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             journal_file_bytes: 32 << 20,
+            new_journal_file_bytes_max: u64::MAX,
             journal_bytes_max: 1 << 30,
             checkpoint_bytes: 256 << 20,
             commit_bytes_max: 4 << 20,
@@ -114,6 +117,11 @@ impl Settings {
         }
     }
 
+    /// The size of the journal files with which a directory is formatted.
+    pub(crate) fn new_journal_file_bytes(&self) -> u64 {
+        self.journal_file_bytes.min(self.new_journal_file_bytes_max / BLOCK * BLOCK)
+    }
+
     /// Keeps the size of the journal files that a directory was formatted with, whatever its volume or the configuration
     /// has become since. Recovery takes a file that is smaller than a checkpoint says for truncated.
     pub(crate) fn for_existing_journal(self, file_bytes: u64) -> Self {
@@ -128,7 +136,7 @@ impl Settings {
     }
 
     /// Sets the size of the journal files, and with it the limits of a group commit and of the whole journal.
-    pub fn with_journal_files_of(self, bytes: u64) -> Self {
+    fn with_journal_files_of(self, bytes: u64) -> Self {
         let journal_file_bytes = bytes / BLOCK * BLOCK;
         assert!(journal_file_bytes > 0, "a journal file has at least one block");
 

@@ -234,6 +234,53 @@ fn the_last_file_of_the_journal_is_missed() {
     }
 }
 
+/// A smaller volume or a smaller configured size must not excuse a truncated file. And a file that is only smaller than
+/// the checkpoint says, as earlier builds left it on a grown volume, must not stop the appends.
+#[test]
+fn a_short_journal_file_is_reported_exactly_if_it_may_lack_a_commit() {
+    const FILE: &str = "lane/lane-00000";
+    const BATCHES: u64 = 6;
+
+    let formatted = Settings { journal_file_bytes: 128 << 10, direct_bytes: usize::MAX, ..harness::settings() };
+    let on_smaller_volume = Settings { journal_file_bytes: 8 << 10, ..formatted.clone() };
+    let configured_smaller = Settings { new_journal_file_bytes_max: 8 << 10, ..formatted.clone() };
+
+    for is_clean in [false, true] {
+        let test = Harness::new(formatted.clone());
+        let log = test.create("a");
+        for tag in 0..BATCHES {
+            append(&log, &batch(tag, 1, 5000)).unwrap();
+            test.run();
+        }
+        if is_clean {
+            test.close();
+        }
+        test.process.end();
+
+        let image = test.disk.kill().durable_image();
+        let content = image.visible(format!("{}/{FILE}", harness::ROOT)).unwrap();
+        let written_blocks = content.iter().rposition(|byte| *byte != 0).unwrap() as u64 / 4096 + 1;
+
+        for settings in [&formatted, &on_smaller_volume, &configured_smaller] {
+            for blocks in 3..written_blocks + 3 {
+                let disk = image.fork().kill();
+                corruption_harness::cut(&disk, FILE, blocks * 4096);
+                let test = Harness::on(disk, settings.clone()).unwrap();
+                let kept = test.log("a").ends().log_end;
+                let appended = append(&test.log("a"), &batch(99, 1, 10));
+
+                let case = format!("{blocks} of {written_blocks} blocks, clean: {is_clean}: {appended:?}");
+                if blocks > written_blocks {
+                    assert!(appended.is_ok() && kept == Offset(BATCHES as i64), "{case}");
+                } else {
+                    assert!(matches!(appended, Err(AppendError::UnknownEnd { .. })), "{case}");
+                }
+                test.process.end();
+            }
+        }
+    }
+}
+
 /// After a shutdown that leaves data in the journal, recovery replays the truncation. That must not remove the mark of
 /// damaged offsets that were found later and are in the checkpoint.
 #[test]

@@ -38,7 +38,8 @@ const SEGMENT_FILES_MAX: u64 = 60_000;
 /// The storage settings. Segments take up to three quarters of the file descriptors, unless connections need them.
 pub(crate) fn settings(config: &Config, memory: &MemoryBudget, open_files_max: u64) -> storage::Settings {
     let of_one_directory = open_files_max / 4 * 3 / config.log_dirs.len().max(1) as u64;
-    let settings = storage::Settings {
+    storage::Settings {
+        new_journal_file_bytes_max: config.log.journal_file_bytes,
         memory_bytes_max: memory.tails_bytes,
         commit_bytes_max: memory.commit_batch_bytes,
         segment_files_max: of_one_directory.clamp(SEGMENT_FILES_MIN, SEGMENT_FILES_MAX) as usize,
@@ -51,8 +52,7 @@ pub(crate) fn settings(config: &Config, memory: &MemoryBudget, open_files_max: u
             bytes_per_second_max: config.log.cleaner.bytes_per_second_max,
         },
         ..storage::Settings::default()
-    };
-    settings.with_journal_files_of(config.log.journal_file_bytes)
+    }
 }
 
 /// The broker's static configs by key. Topic configs fall back to them, and DescribeConfigs shows them.

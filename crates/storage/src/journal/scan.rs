@@ -35,6 +35,8 @@ pub(crate) struct JournalScan {
     pub damage: Vec<JournalDamage>,
     /// Whether the journal ends at a partly written commit whose header is valid.
     pub is_torn: bool,
+    /// Whether that commit extends beyond the end of its file, which no crash can cause.
+    pub is_torn_by_truncation: bool,
 }
 
 /// A position at which acknowledged data is missing from the journal.
@@ -187,6 +189,8 @@ impl<'a> JournalScanner<'a> {
                 } else {
                     planted!(ReplayDiscardedGroup in self.switch => scanned.records.extend(torn));
                     scanned.is_torn = true;
+                    scanned.is_torn_by_truncation =
+                        self.slot(header.place.file_number).is_none_or(|slot| slot.size_bytes < header.end_at());
                     break;
                 }
             }
@@ -197,26 +201,38 @@ impl<'a> JournalScanner<'a> {
 
     /// Whether the scan may have ended too early, because the next commit could have been in a file that is missing or
     /// too short. The journal moves to another file only when the current one is full.
+    ///
+    /// A short file hides nothing if the scan has read the block where the next commit would begin. Earlier builds left
+    /// such files on a volume whose size had changed.
     pub fn may_be_truncated(&self, scanned: &JournalScan, file_bytes: u64, commit_bytes: u64) -> bool {
-        let end = &scanned.end;
-        let is_short = |slot: &&JournalFile| slot.size_bytes < file_bytes / BLOCK as u64 * BLOCK as u64;
-        let is_whole = |number: u32| self.slot(number).is_some_and(|slot| !is_short(&slot));
+        if scanned.is_torn_by_truncation {
+            return true;
+        }
+
+        let end = scanned.end.place;
+        let current = self.slot(end.file_number);
+        let is_short = |slot: &JournalFile| slot.size_bytes < file_bytes / BLOCK as u64 * BLOCK as u64;
+        let may_hide = |slot: &JournalFile, at: u64| {
+            is_short(slot) && (slot.size_bytes < at + BLOCK as u64 || !scanned.damage.is_empty())
+        };
+
         match scanned.next_location() {
-            NextLocation::Here => return !is_whole(end.place.file_number),
-            NextLocation::In(next) => return !is_whole(next),
+            NextLocation::Here => return current.is_none_or(|slot| may_hide(slot, end.at)),
+            // The writer follows no pointer into a short file.
+            NextLocation::In(next) => return self.slot(next).is_none_or(is_short),
             NextLocation::Unknown => {}
         }
-        let has_room = |slot: &JournalFile| slot.size_bytes.saturating_sub(end.place.at) >= commit_bytes;
-        let whole = || self.journal_files.iter().filter(|slot| !is_short(slot)).map(|slot| slot.number);
-        if whole().max().is_some_and(|highest| highest as usize >= self.journal_files.len())
-            && !self.slot(end.place.file_number).is_some_and(has_room)
-        {
-            return true; // Journal files are numbered consecutively, so one is missing.
+        if current.is_some_and(|slot| may_hide(slot, end.at)) {
+            return true;
         }
-        self.journal_files.iter().zip(&self.heads).filter(|(slot, _)| is_short(slot)).any(|(slot, head)| {
-            let current = self.slot(end.place.file_number);
-            slot.number == end.place.file_number || head.is_none() && !current.is_some_and(has_room)
-        })
+        if current.is_some_and(|slot| slot.size_bytes.saturating_sub(end.at) >= commit_bytes) {
+            return false;
+        }
+
+        // The next commit may begin any other file. Files are numbered consecutively, so a gap is a missing one.
+        let whole_numbers = self.journal_files.iter().filter(|slot| !is_short(slot)).map(|slot| slot.number);
+        let has_gap = whole_numbers.max().is_some_and(|highest| highest as usize >= self.journal_files.len());
+        has_gap || self.journal_files.iter().zip(&self.heads).any(|(slot, head)| head.is_none() && may_hide(slot, 0))
     }
 
     /// Called when no header continues the checksum chain. If a later commit is valid or known to be durable, records

@@ -110,7 +110,7 @@ pub fn survey_kafka(env: &Env, path: &Path, settings: &Settings, options: &Surve
         survey.findings.append(&mut log.findings);
     }
     let checkpoint_bytes = survey.checkpoint.as_ref().map_or(0, CheckpointBuilder::size_bytes);
-    survey.needed_bytes = 2 * (checkpoint_bytes + settings.journal_file_bytes) + settings.free_bytes_min;
+    survey.needed_bytes = 2 * (checkpoint_bytes + settings.new_journal_file_bytes()) + settings.free_bytes_min;
     survey.findings.extend(Finding::lack_of_space(disk, path, survey.needed_bytes));
     survey
 }

@@ -51,8 +51,6 @@ pub(crate) fn recover(env: &Env, path: &Path, settings: Settings) -> Result<Reco
     let found = read_checkpoints(&*env.disk, path)?;
     let header = found.header.clone();
 
-    // Earlier releases sized each new file by the volume, so on a small one a file may be smaller than the header says.
-    let file_bytes = header.journal_file_bytes.min(settings.journal_file_bytes);
     let settings = settings.for_existing_journal(header.journal_file_bytes);
     let shared = &Arc::new(LogDirContext::new(env, path.into(), settings));
 
@@ -60,7 +58,7 @@ pub(crate) fn recover(env: &Env, path: &Path, settings: Settings) -> Result<Reco
     let mut scanner = JournalScanner::new(&shared.path.join(log_dir_layout::JOURNAL), &journal_files)?;
     scanner.switch = shared.settings.switch();
     let mut scanned = scanner.scan(header.journal_start, header.durable_commit)?;
-    if scanner.may_be_truncated(&scanned, file_bytes, shared.settings.commit_bytes_max as u64) {
+    if scanner.may_be_truncated(&scanned, header.journal_file_bytes, shared.settings.commit_bytes_max as u64) {
         let (commit, place) = (scanned.end.number, scanned.end.place);
         scanned.damage.push(JournalDamage { commit, place, is_unattributed: true });
     }
