@@ -265,7 +265,10 @@ fn a_short_journal_file_is_reported_exactly_if_it_may_lack_a_commit() {
             for blocks in 3..written_blocks + 3 {
                 let disk = image.fork().kill();
                 corruption_harness::cut(&disk, FILE, blocks * 4096);
-                let test = Harness::on(disk, settings.clone()).unwrap();
+                // The first start is killed before a checkpoint can record what it has found.
+                let first = Harness::on(disk, settings.clone()).unwrap();
+                first.process.end();
+                let test = Harness::on(first.disk.kill(), settings.clone()).unwrap();
                 let kept = test.log("a").ends().log_end;
                 let appended = append(&test.log("a"), &batch(99, 1, 10));
 
@@ -279,6 +282,57 @@ fn a_short_journal_file_is_reported_exactly_if_it_may_lack_a_commit() {
             }
         }
     }
+}
+
+/// Whichever file the checkpoint and the newest commit are in, no record disappears without a report. An accepted loss
+/// stays accepted, and what is appended afterwards stays.
+#[test]
+fn a_lost_or_truncated_journal_file_is_reported_at_every_point_of_the_journals_cycle() {
+    let settings = Settings { journal_bytes_max: 96 << 10, direct_bytes: usize::MAX, ..corruption_harness::settings() };
+    let restart = |test: Harness| {
+        test.process.end();
+        Harness::on(test.disk.kill(), settings.clone()).unwrap()
+    };
+
+    let running = Harness::new(settings.clone());
+    let log = running.create("a");
+    let mut reported = 0;
+    for tag in 0..24 {
+        if tag % 5 == 0 {
+            running.dir.checkpoint();
+            running.run_for(Duration::from_millis(100));
+        }
+        append(&log, &batch(tag, 1, 5000)).unwrap();
+        running.run_for(Duration::from_millis(100));
+
+        let files = (0..3).map(|number| format!("lane/lane-{number:05}"));
+        for file in files.filter(|file| running.disk.visible(format!("{}/{file}", harness::ROOT)).is_some()) {
+            for kept_blocks in [None].into_iter().chain((0..8).map(Some)) {
+                let case = format!("after batch {tag}, {file} keeps {kept_blocks:?} blocks");
+                let disk = running.disk.fork().kill();
+                match kept_blocks {
+                    Some(blocks) => corruption_harness::cut(&disk, &file, blocks * 4096),
+                    None => corruption_harness::remove(&disk, &file),
+                }
+
+                let test = restart(Harness::on(disk, settings.clone()).unwrap());
+                let is_whole = test.log("a").ends().log_end == log.ends().log_end;
+                let is_refused = append(&test.log("a"), &batch(98, 1, 10)).is_err();
+                assert!(is_whole || is_refused, "{case}");
+                reported += u32::from(is_refused);
+
+                test.disk.open(&Path::new(harness::ROOT).join("accept-loss"), OpenOptions::CREATE_NEW).unwrap();
+                let test = restart(test);
+                let end = append(&test.log("a"), &batch(99, 1, 10)).expect(&case).end;
+                test.run_for(Duration::from_secs(1));
+
+                let test = restart(test);
+                assert_eq!(append(&test.log("a"), &batch(100, 1, 10)).expect(&case).base_offset, end, "{case}");
+                test.process.end();
+            }
+        }
+    }
+    assert!(reported > 24, "{reported}");
 }
 
 /// After a shutdown that leaves data in the journal, recovery replays the truncation. That must not remove the mark of

@@ -35,12 +35,11 @@ impl JournalScanner<'_> {
         self.heads.iter().flatten().copied().for_each(&mut offer);
         for index in 0..self.journal_files.len() {
             let slot = self.journal_files[index].number;
-            let from = match slot == end.place.file_number {
+            let mut at = match slot == end.place.file_number {
                 true => end.place.at,
-                false if self.has_damaged_head(index)? => 0,
+                false if self.has_damaged_head(index)? => BLOCK as u64,
                 false => continue,
             };
-            let mut at = from + BLOCK as u64;
             while at + BLOCK as u64 <= self.journal_files[index].size_bytes {
                 if let Some(header) = self.header_at(JournalPosition { file_number: slot, at })? {
                     offer(header);

@@ -222,7 +222,7 @@ impl<'a> JournalScanner<'a> {
             NextLocation::In(next) => return self.slot(next).is_none_or(is_short),
             NextLocation::Unknown => {}
         }
-        if current.is_some_and(|slot| may_hide(slot, end.at)) {
+        if current.is_none_or(|slot| may_hide(slot, end.at)) {
             return true;
         }
         if current.is_some_and(|slot| slot.size_bytes.saturating_sub(end.at) >= commit_bytes) {
@@ -292,7 +292,12 @@ impl<'a> JournalScanner<'a> {
     /// Finds the header that continues the checksum chain, after the last commit or at the start of another file. If an
     /// earlier recovery ended the journal here, the commit that it wrote wins over the one that it discarded.
     fn next_header(&mut self, point: &JournalCursor) -> Result<Option<(CommitBatchHeader, u32)>, OpenError> {
-        let here = self.header_at(point.place)?.filter(|(header, _)| continues(header, point));
+        let here = self.header_at(point.place)?;
+        if here.is_some_and(|(header, _)| header.kind == CommitBatchKind::Opening && header.number > point.number) {
+            return Ok(None); // An earlier recovery has skipped the numbers of lost commits.
+        }
+
+        let here = here.filter(|(header, _)| continues(header, point));
         if here.is_some_and(|(header, _)| header.kind == CommitBatchKind::Opening) {
             return Ok(here);
         }

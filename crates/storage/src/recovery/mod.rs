@@ -35,6 +35,10 @@ use crate::log_dir_shared_state::LogDirContext;
 use crate::log_registry::LogRegistry;
 use crate::settings::Settings;
 
+/// A truncated journal goes on after a gap in its commit numbers, so that each recovery finds the loss until a checkpoint
+/// has recorded it. A single missing commit would be taken for an opening commit, which has no records.
+const SKIPPED_COMMITS: u64 = 2;
+
 pub(crate) struct RecoveredDirectory {
     pub shared: Arc<LogDirContext>,
     pub journal: JournalWriter,
@@ -58,9 +62,11 @@ pub(crate) fn recover(env: &Env, path: &Path, settings: Settings) -> Result<Reco
     let mut scanner = JournalScanner::new(&shared.path.join(log_dir_layout::JOURNAL), &journal_files)?;
     scanner.switch = shared.settings.switch();
     let mut scanned = scanner.scan(header.journal_start, header.durable_commit)?;
-    if scanner.may_be_truncated(&scanned, header.journal_file_bytes, shared.settings.commit_bytes_max as u64) {
-        let (commit, place) = (scanned.end.number, scanned.end.place);
-        scanned.damage.push(JournalDamage { commit, place, is_unattributed: true });
+    let commit_bytes_max = shared.settings.commit_bytes_max as u64;
+    let truncated_at =
+        scanner.may_be_truncated(&scanned, header.journal_file_bytes, commit_bytes_max).then_some(scanned.end);
+    if let Some(end) = truncated_at {
+        scanned.damage.push(JournalDamage { commit: end.number, place: end.place, is_unattributed: true });
     }
     for damage in &scanned.damage {
         shared.settings.reached(RareState::DamageFound);
@@ -107,6 +113,9 @@ pub(crate) fn recover(env: &Env, path: &Path, settings: Settings) -> Result<Reco
     let wants_checkpoint = has_damage || shared.has_accepted_loss.load(Ordering::Relaxed);
     // A clean shutdown ends with a checkpoint, so the journal has no newer commit.
     let was_clean = header.is_clean && scanned.end.number == header.durable_commit + 1 && scanned.damage.is_empty();
+    if let Some(end) = truncated_at {
+        scanned.end.number = end.number + SKIPPED_COMMITS;
+    }
     let oldest = found.starts[0].min(found.starts[1]);
     let journal = begin_incarnation(shared, &journal_files, &scanner.heads(), &scanned, oldest)?;
     let checkpoints = Checkpoints {
