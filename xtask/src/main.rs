@@ -101,8 +101,14 @@ fn target_directory(root: &Path) -> PathBuf {
 
 /// A command that runs in the root of the workspace, without input.
 fn command(root: &Path, program: impl AsRef<std::ffi::OsStr>) -> Command {
-    let mut command = Command::new(program);
+    let mut command = Command::new(&program);
     command.current_dir(root).stdin(Stdio::null());
+
+    // Cargo's configuration could put the binaries elsewhere, and the tests would then run stale ones.
+    if program.as_ref() == "cargo" {
+        command.env("CARGO_TARGET_DIR", target_directory(root));
+    }
+
     // `cargo run` sets these variables for xtask. Some build scripts watch them, and would run again whenever cargo is
     // started once by hand and once by xtask.
     for (name, _) in std::env::vars_os() {

@@ -10,8 +10,10 @@ use crate::{command, output_of};
 pub const FILE: &str = "xtask/long-passes.txt";
 const HEADER: &str = "\
 # The last pass of each part of `cargo xtask long`, which writes this file: the part, the time in UTC, the commit, and
-# the seconds that it took. A `+` after the commit stands for uncommitted changes.
+# the seconds that it took. A `+` after the commit stands for uncommitted changes. A part that has failed since
+# has the word `due`.
 ";
+const DUE: &str = " due";
 /// The first seed of a part that has never passed. The other tiers use seeds below it.
 const FIRST_SEED: u64 = 1_000_000;
 /// No part runs more seeds in a second, so two passes of a part share no seed.
@@ -28,12 +30,13 @@ pub struct Pass {
     at: String,
     commit: String,
     seconds: u64,
+    is_due: bool,
 }
 
 impl Pass {
     pub fn now(root: &Path, commit: &str, seconds: u64) -> Result<Self, String> {
         let at = output_of(command(root, "date").args(["-u", "+%Y-%m-%dT%H:%M:%SZ"]))?;
-        Ok(Self { at: at.trim().to_owned(), commit: commit.to_owned(), seconds })
+        Ok(Self { at: at.trim().to_owned(), commit: commit.to_owned(), seconds, is_due: false })
     }
 }
 
@@ -54,9 +57,12 @@ impl PartHistory {
         Ok(Self { file, passes })
     }
 
-    /// Sorts the parts that have never passed to the front, and the others by the time of their last pass.
+    /// Sorts the parts that have failed to the front, then those that have never passed, and the others by their last pass.
     pub fn sort_by_age(&self, parts: &mut [&Part]) {
-        parts.sort_by_key(|part| self.passes.get(part.name()).map(|pass| &pass.at));
+        parts.sort_by_key(|part| {
+            let pass = self.passes.get(part.name());
+            (!pass.is_some_and(|pass| pass.is_due), pass.map(|pass| &pass.at))
+        });
     }
 
     pub fn expected_seconds(&self, part: &Part) -> u64 {
@@ -79,15 +85,18 @@ impl PartHistory {
         self.save()
     }
 
-    pub fn forget(&mut self, part: &str) -> Result<(), String> {
-        self.passes.remove(part);
+    /// Lets the next run begin with this part. Its last pass stays, and with it its seeds.
+    pub fn mark_due(&mut self, part: &str) -> Result<(), String> {
+        if let Some(pass) = self.passes.get_mut(part) {
+            pass.is_due = true;
+        }
         self.save()
     }
 
     fn save(&self) -> Result<(), String> {
         let mut text = HEADER.to_owned();
-        for (name, Pass { at, commit, seconds }) in &self.passes {
-            text += &format!("{name} {at} {commit} {seconds}\n");
+        for (name, Pass { at, commit, seconds, is_due }) in &self.passes {
+            text += &format!("{name} {at} {commit} {seconds}{}\n", if *is_due { DUE } else { "" });
         }
 
         let temporary = self.file.with_extension("tmp");
@@ -97,15 +106,19 @@ impl PartHistory {
 
     pub fn describe(&self, part: &Part) -> String {
         match self.passes.get(part.name()) {
-            Some(Pass { at, commit, seconds }) => format!("last passed {at} at {commit}, in {seconds} s"),
+            Some(Pass { at, commit, is_due: true, .. }) => format!("due after a failure; last passed {at} at {commit}"),
+            Some(Pass { at, commit, seconds, .. }) => format!("last passed {at} at {commit}, in {seconds} s"),
             None => format!("no pass is recorded; its budget is {} min", part.minutes()),
         }
     }
 }
 
 fn parse_line(line: &str) -> Option<(&str, Pass)> {
-    let [name, at, commit, seconds] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
-    let pass = Pass { at: at.to_owned(), commit: commit.to_owned(), seconds: seconds.parse().ok()? };
+    let is_due = line.ends_with(DUE);
+    let [name, at, commit, seconds] = line.trim_end_matches(DUE).split(' ').collect::<Vec<_>>()[..] else {
+        return None;
+    };
+    let pass = Pass { at: at.to_owned(), commit: commit.to_owned(), seconds: seconds.parse().ok()?, is_due };
     (at.replace(|letter: char| letter.is_ascii_digit(), "0") == TIME_FORM).then_some((name, pass))
 }
 
@@ -152,6 +165,24 @@ mod tests {
             assert!(history.first_seed(&PARTS[1]) > seeds[1]);
             let text = fs::read_to_string(root.join(FILE)).unwrap();
             assert_eq!(text.lines().filter(|line| !line.starts_with('#')).count(), 2, "{text}");
+        });
+    }
+
+    #[test]
+    fn a_part_that_has_failed_comes_first_with_the_same_seeds_until_it_passes() {
+        with_test_shell("due", |shell| {
+            let root = &shell.root;
+            fs::write(root.join(FILE), "newer 2020-02-01T00:00:00Z a 5\nolder 2020-01-31T23:00:00Z b 7").unwrap();
+            let mut history = PartHistory::open(root, PARTS).unwrap();
+            let seed = history.first_seed(&PARTS[0]);
+            history.mark_due("newer").unwrap();
+
+            let mut history = PartHistory::open(root, PARTS).unwrap();
+            assert_eq!(order(&history), ["newer", "never", "older"]);
+            assert_eq!(history.first_seed(&PARTS[0]), seed);
+
+            history.record(&PARTS[0], Pass::now(root, "d", 9).unwrap()).unwrap();
+            assert_eq!(order(&history), ["never", "older", "newer"]);
         });
     }
 

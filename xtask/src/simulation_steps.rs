@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_planted_bug_counts_as_found_only_if_a_seed_fails_with_it_and_passes_without_it() {
+    fn a_bug_counts_as_found_only_if_a_seed_fails_with_it_and_passes_without_it() {
         assert_eq!(search("35", "failed: [5 of late-return] (does not settle)"), Ok(5));
         assert!(search("3", "failed: [3]").unwrap_err().ends_with("fail without the bug too"));
         assert!(search("7", "failed: [7]").unwrap_err().ends_with("no seed has found the bug"));

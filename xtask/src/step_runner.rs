@@ -78,6 +78,11 @@ fn run_parts(root: &Path, options: &Options) -> Result<Summary, String> {
     let mut parts: Vec<&Part> = LONG.iter().filter(|part| steps.iter().any(|step| step.0 == part.name())).collect();
     history.sort_by_age(&mut parts);
 
+    let variable = variable_that_changes_tests();
+    if let Some(name) = &variable {
+        println!("No pass is recorded, since {name} is set and may change what the tests do.");
+    }
+
     let costs = JobCosts::read(root)?;
     let commit = part_history::checked_out_commit(root);
     let step_jobs = StepJobs::new(root, Tier::Long, options);
@@ -104,23 +109,33 @@ fn run_parts(root: &Path, options: &Options) -> Result<Summary, String> {
         let seconds = began.elapsed().as_secs();
         // A part that this machine cannot run stays the oldest, and must not use up the turn of the next.
         let is_skipped = finished.iter().any(|job| !job.outcome.skipped.is_empty());
+        let has_failed = finished.iter().any(|job| !job.outcome.failed.is_empty());
         is_first &= is_skipped;
         spent_seconds += seconds;
         println!("<== {name} took {seconds} s, and its budget is {} s", minutes * 60);
 
         let from = options.from.map(|from| format!(" --from {from}")).unwrap_or_default();
         let has_passed = summary.add(name, finished, &format!("long --only {name}{from}"));
-        if has_passed && options.are_steps_whole() {
+        if has_passed && options.are_steps_whole() && variable.is_none() {
             history.record(part, Pass::now(root, &commit, seconds)?)?;
             println!("The pass is recorded in {}; commit that file.", part_history::FILE);
         }
 
+        if has_failed {
+            history.mark_due(name)?;
+        }
         // A slower run of this part may end before the seed that has failed, so the part that repeats it becomes due.
-        if !has_passed && step.2.iter().any(|action| matches!(action, Action::NewSeeds(..))) {
-            history.forget("failed-seeds")?;
+        if has_failed && step.2.iter().any(|action| matches!(action, Action::NewSeeds(..))) {
+            history.mark_due("failed-seeds")?;
         }
     }
     Ok(summary)
+}
+
+/// The variables `OTTLA_TEST_*` describe the machine. Any other of ours may shorten a test, or plant a bug.
+fn variable_that_changes_tests() -> Option<String> {
+    let mut names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    names.find(|name| name.starts_with("OTTLA_") && !name.starts_with("OTTLA_TEST_"))
 }
 
 /// Whether a part still fits into `--minutes`.
