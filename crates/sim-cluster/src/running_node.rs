@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
 use env::BoxFuture;
-use node::{ControllerOnlyNode, Node};
+use node::{ApiListeners, ControllerOnlyNode, Node};
 
 use crate::note_exit;
 
@@ -35,6 +35,12 @@ impl RunningNode {
             Role::Broker(node) => Some(node),
             Role::Controller(_) => None,
         }
+    }
+
+    /// Starts the console and the other HTTP listeners, as a broker's process does.
+    pub fn serve_apis(&mut self, listeners: ApiListeners) {
+        let Some(Role::Broker(node)) = &mut self.role else { panic!("node {} is no broker", self.id) };
+        node.serve_apis(listeners);
     }
 
     pub fn cluster_id(&self) -> &str {

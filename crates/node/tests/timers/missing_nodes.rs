@@ -1,8 +1,9 @@
 //! Tests that neither a shutdown nor the console waits long for a node that does not respond.
 use std::net::SocketAddr;
 
-use node::{ApiListeners, Node, Resources};
+use node::ApiListeners;
 use serde_json::Value;
+use sim_cluster::RunningNode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{LONG_SESSIONS, with_topic};
@@ -29,13 +30,11 @@ fn a_shutdown_does_not_wait_for_a_majority_that_is_known_to_be_missing() {
 }
 
 /// Starts node 3 as `ottla server` does. The nodes of the harness serve no console.
-async fn start_with_console(cluster: &Cluster) -> Node {
-    let env = cluster.machines[&3].env();
-    let config = cluster.config(3);
-    let listeners = ApiListeners::bind(env.clone(), &config).await.unwrap();
+async fn start_with_console(cluster: &Cluster) -> RunningNode {
+    let launch = cluster.launch(3);
+    let listeners = ApiListeners::bind(launch.env(), &launch.config).await.unwrap();
 
-    let resources = Resources { memory_bytes: 1 << 30, open_files_max: 1 << 12 };
-    let mut node = Node::start(env, &config, resources).await.unwrap();
+    let mut node = launch.start().await.unwrap();
     node.serve_apis(listeners);
     node
 }
