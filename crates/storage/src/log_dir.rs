@@ -63,8 +63,7 @@ impl LogDir {
         *shared.lock.lock() = Some(lock);
         let (may_lack_logs, wants_checkpoint) = (recovered.may_lack_logs, recovered.wants_checkpoint);
         let has_accepted_loss = shared.has_accepted_loss.load(std::sync::atomic::Ordering::Relaxed);
-        // Recovery itself has written one journal commit, which is subtracted to get the position that it found.
-        let recovered_journal_position = recovered.journal.next_number() - 1;
+        let recovered_journal_position = recovered.found_position;
         let registry = Arc::new(recovered.registry);
         shared.load_horizons(&registry.after(None, usize::MAX));
         let flusher = Flusher::new(shared.clone(), registry.clone(), recovered.checkpoints, properties.clone());

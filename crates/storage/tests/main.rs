@@ -25,6 +25,7 @@ mod give_back;
 mod journal_bypass;
 mod kafka_append;
 mod kafka_cleaner;
+mod lost_journal_files;
 mod many_logs;
 mod mutation_testing;
 mod removal_horizons;

@@ -314,6 +314,7 @@ impl Flusher {
     fn complete_checkpoint(&mut self, plan: &CheckpointPlan) {
         let checkpoints = &mut self.checkpoints;
         assert!(checkpoints.start.number <= plan.start.number, "a replay never begins earlier than before");
+        let has_advanced = checkpoints.start.number < plan.start.number;
         checkpoints.sequence += 1;
         checkpoints.starts[checkpoints.older] = plan.start.number;
         checkpoints.start = plan.start;
@@ -329,7 +330,8 @@ impl Flusher {
             self.shared.want_compaction();
         }
         self.shared.counters.checkpoints.add(1);
-        if self.shared.has_accepted_loss.swap(false, Ordering::Relaxed) {
+        // A replay from the earlier position would find the damage again.
+        if has_advanced && self.shared.has_accepted_loss.swap(false, Ordering::Relaxed) {
             self.shared.remove_marker_file(log_dir_layout::ACCEPT_LOSS);
         }
         // The journal keeps what the older checkpoint needs, in case the newer checkpoint file gets corrupted.

@@ -31,7 +31,7 @@ pub(crate) struct CommitBatchHeader {
     pub kind: CommitBatchKind,
     /// A random number drawn at each startup. It seeds the checksums of the journal records.
     pub incarnation: u64,
-    /// The commit number, which increases by one with each group commit, also across restarts.
+    /// The commit number, which increases by one with each group commit, also across restarts. Only a loss skips some.
     pub number: u64,
     /// The size of the header and records, without the padding to a whole block.
     pub size_bytes: u64,

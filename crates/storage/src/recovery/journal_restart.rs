@@ -83,6 +83,16 @@ pub(super) fn begin_incarnation(
     let taken = taken.filter_map(|entry| number(&entry.name)).collect();
     let mut space = space_of(shared, journal_files, heads, scanned, oldest, taken);
     let incarnation = shared.env.rng.next_u64();
+
+    let next = match scanned.next_location() {
+        NextLocation::In(next) => Some(next),
+        NextLocation::Here | NextLocation::Unknown => None,
+    };
+    // Until the opening commit is durable, only its absence shows that this file is lost. So its number stays unused.
+    let expected = next.unwrap_or(scanned.end.place.file_number);
+    let is_lost = space.taken.insert(expected);
+    space.gaps.remove(&expected);
+
     if space.used.is_empty() {
         // The journal file that the checkpoint refers to is missing.
         let slot = match space.free.pop_front() {
@@ -92,10 +102,6 @@ pub(super) fn begin_incarnation(
         space.used.push_back((slot, scanned.end.number));
     }
     let current = space.used.back().expect("ensured above").0.clone();
-    let next = match scanned.next_location() {
-        NextLocation::In(next) => Some(next),
-        NextLocation::Here | NextLocation::Unknown => None,
-    };
     let mut journal = JournalWriter::new(incarnation, current, scanned.end, next);
     let mut room = journal.reserve(&mut space, BLOCK as u64);
     if room == Placement::NoSpace {
@@ -110,6 +116,18 @@ pub(super) fn begin_incarnation(
     journal.write_empty(CommitBatchKind::Opening).map_err(io)?;
     journal.file().sync_data().map_err(io)?;
     journal.durable_commit = journal.next_number() - 1;
+
+    if room == Placement::NextFile {
+        // A checkpoint that began behind the pointer would not know it, and could not miss the next file.
+        assert!(journal.reserve(&mut space, BLOCK as u64) == Placement::Here, "the next file has space");
+        journal.write_empty(CommitBatchKind::Seal).map_err(io)?;
+        journal.file().sync_data().map_err(io)?;
+        journal.durable_commit = journal.next_number() - 1;
+    }
+
+    if is_lost {
+        space.gaps.insert(expected);
+    }
     space.published = journal.point();
     space.wanted_bytes = None;
     space.written_bytes = scanned.commits.iter().map(|commit| commit.size_bytes).sum();

@@ -42,6 +42,8 @@ const SKIPPED_COMMITS: u64 = 2;
 pub(crate) struct RecoveredDirectory {
     pub shared: Arc<LogDirContext>,
     pub journal: JournalWriter,
+    /// The number of the first commit that the journal did not have.
+    pub found_position: u64,
     pub checkpoints: Checkpoints,
     pub registry: LogRegistry,
     pub was_clean: bool,
@@ -63,10 +65,11 @@ pub(crate) fn recover(env: &Env, path: &Path, settings: Settings) -> Result<Reco
     scanner.switch = shared.settings.switch();
     let mut scanned = scanner.scan(header.journal_start, header.durable_commit)?;
     let commit_bytes_max = shared.settings.commit_bytes_max as u64;
-    let truncated_at =
-        scanner.may_be_truncated(&scanned, header.journal_file_bytes, commit_bytes_max).then_some(scanned.end);
-    if let Some(end) = truncated_at {
-        scanned.damage.push(JournalDamage { commit: end.number, place: end.place, is_unattributed: true });
+    let is_truncated = scanner.may_be_truncated(&scanned, header.journal_file_bytes, commit_bytes_max);
+    // A log's entry may have been captured after commits that the journal has lost.
+    let lost_commit = found.entries.iter().map(|entry| entry.lsn).fold(scanned.end.number, u64::max);
+    if is_truncated {
+        scanned.damage.push(JournalDamage { commit: lost_commit, place: scanned.end.place, is_unattributed: true });
     }
     for damage in &scanned.damage {
         shared.settings.reached(RareState::DamageFound);
@@ -113,8 +116,9 @@ pub(crate) fn recover(env: &Env, path: &Path, settings: Settings) -> Result<Reco
     let wants_checkpoint = has_damage || shared.has_accepted_loss.load(Ordering::Relaxed);
     // A clean shutdown ends with a checkpoint, so the journal has no newer commit.
     let was_clean = header.is_clean && scanned.end.number == header.durable_commit + 1 && scanned.damage.is_empty();
-    if let Some(end) = truncated_at {
-        scanned.end.number = end.number + SKIPPED_COMMITS;
+    let found_position = scanned.end.number;
+    if is_truncated {
+        scanned.end.number = lost_commit + SKIPPED_COMMITS;
     }
     let oldest = found.starts[0].min(found.starts[1]);
     let journal = begin_incarnation(shared, &journal_files, &scanner.heads(), &scanned, oldest)?;
@@ -126,7 +130,16 @@ pub(crate) fn recover(env: &Env, path: &Path, settings: Settings) -> Result<Reco
         start: header.journal_start,
     };
     let shared = shared.clone();
-    Ok(RecoveredDirectory { shared, journal, checkpoints, registry, was_clean, wants_checkpoint, may_lack_logs })
+    Ok(RecoveredDirectory {
+        shared,
+        journal,
+        found_position,
+        checkpoints,
+        registry,
+        was_clean,
+        wants_checkpoint,
+        may_lack_logs,
+    })
 }
 
 /// Every record of the journal is replayed.
