@@ -77,7 +77,7 @@ class Writer:
         create_topic(config, topic, 3)
         self.stopping = threading.Event()
         cluster.defer(self.stopping.set)
-        self.thread = threading.Thread(target=self.write, daemon=True)
+        self.thread = threading.Thread(target=self.write)
         self.thread.start()
 
     def write(self):

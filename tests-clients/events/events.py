@@ -20,6 +20,9 @@ from clients import Java, Log, read_all, read_with_librdkafka, write_with_librdk
 from history import check_the_judge, faults
 from hosts import HERE, Hosts, enter_own_network
 
+sys.path.append(str(HERE.parent / "python"))
+
+import thread_failures
 from harness.broker import Kafka, Ottla, new_cluster_id
 from harness.cache import Cache
 from harness.cluster import AWAY_SECONDS, BROKERS
@@ -220,6 +223,7 @@ def brokers_of(given, cache):
 
 
 def main():
+    thread_failures.watch()
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--broker", choices=["kafka", "ottla"], default="ottla")
     parser.add_argument("--rounds", type=int, default=3, help="how often each event happens")
@@ -242,7 +246,7 @@ def main():
                         ("what was acknowledged is there once, in order and unchanged, and every reader was given it", found)):
         print(f"ok - {what}" if not wrong else f"not ok - {what}: {'; '.join(wrong[:20])}")
     print("all checks done")
-    return 1 if errors or found else 0
+    return 1 if errors or found or thread_failures.failures else 0
 
 
 if __name__ == "__main__":

@@ -17,6 +17,9 @@ from events import CLIENTS, ROOT, Clients
 from history import faults
 from hosts import CONTROLLER_PORT, HERE, Network, enter_own_network
 
+sys.path.append(str(HERE.parent / "python"))
+
+import thread_failures
 from harness.broker import Ottla
 from harness.cache import Cache
 from harness.cluster import BROKERS, REPLICATED
@@ -118,6 +121,7 @@ def grow(cluster, classes, tools, home):
 
 
 def main():
+    thread_failures.watch()
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--ottla-binary", type=Path, default=ROOT / "target/release/ottla")
     parser.add_argument("--home", type=Path, default=ROOT / "target/tests-clients/growth-alone")
@@ -136,7 +140,7 @@ def main():
     what = "one broker becomes three and dies, and nothing is lost"
     print(f"not ok - {what}: {'; '.join(wrong[:20])}" if wrong else f"ok - {what}")
     print("all checks done")
-    return 1 if wrong else 0
+    return 1 if wrong or thread_failures.failures else 0
 
 
 if __name__ == "__main__":

@@ -21,7 +21,9 @@ from history import check_the_judge, faults
 
 HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent))
+sys.path.append(str(HERE.parent / "python"))
 
+import thread_failures
 from harness.control import Control  # noqa: E402
 
 INTERNAL = ("__consumer_offsets", "__share_group_state", "__transaction_state")
@@ -177,6 +179,7 @@ LEFT_OUT = ("share group: one member*", "share group: ten members die*", "group.
 
 
 def main():
+    thread_failures.watch()
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--java", required=True, help="class path of the Java programs")
     parser.add_argument("--streams", required=True, help="class path of the application of Kafka Streams")
@@ -217,7 +220,7 @@ def main():
     remark("all is checked")
     print("all checks done", flush=True)
     # Threads of a client that a failure left behind must not keep the program alive.
-    os._exit(1 if wrong else 0)
+    os._exit(1 if wrong or thread_failures.failures else 0)
 
 
 if __name__ == "__main__":

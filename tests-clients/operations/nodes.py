@@ -53,8 +53,9 @@ from confluent_kafka import (
 from confluent_kafka.admin import AdminClient, NewTopic
 from shapes import Shape
 
-sys.path.append(str(Path(__file__).resolve().parents[1]))
+sys.path += [str(Path(__file__).resolve().parents[1] / folder) for folder in (".", "python")]
 
+import thread_failures
 from harness.broker import ANY_DISK, SMALL_JOURNAL, TASK_THREADS
 from harness.node_process import REFUSALS
 from harness.teardown import REPLACED_DISK, SET_ASIDE, STRAY_LOG, Teardown
@@ -599,10 +600,11 @@ def run(*scenarios, side_by_side=3, cluster_type=Cluster, all_need=()):
             cluster.close()
         os._exit(128 + number)
 
+    thread_failures.watch(Failed)
     with ThreadPoolExecutor(side_by_side) as pool:
         for number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
             signal.signal(number, interrupt)
         results = list(pool.map(passes, chosen))
     print("all checks done", flush=True)
     # The threads of a failed scenario may still wait for its cluster.
-    os._exit(0 if all(results) else 1)
+    os._exit(0 if all(results) and not thread_failures.failures else 1)

@@ -12,6 +12,8 @@ import urllib.request
 import uuid
 from fnmatch import fnmatchcase
 
+import thread_failures
+
 BOOTSTRAP = os.environ["BOOTSTRAP"]
 CHECK_SECONDS_MAX = 400
 SLOW_SECONDS = 5
@@ -52,6 +54,7 @@ def run(checks):
     """Runs [(name, function)]; exits with 1 if one failed."""
     left_out = [pattern for pattern in os.environ.get("NOT_RUN", "").split(",") if pattern]
     failed = False
+    thread_failures.watch()
     for name, function in checks:
         if any(fnmatchcase(name, pattern) for pattern in left_out):
             print(f"ok - {name} # SKIP left out by the table", flush=True)
@@ -71,4 +74,4 @@ def run(checks):
     print("all checks done", flush=True)
     sys.stdout.flush()
     # Threads of a client that a failed check left behind must not keep the program alive.
-    os._exit(1 if failed else 0)
+    os._exit(1 if failed or thread_failures.failures else 0)

@@ -29,7 +29,7 @@ class Counting:
 
     def __init__(self):
         self.count, self.is_over = 0, threading.Event()
-        self.thread = threading.Thread(target=self.run, daemon=True)
+        self.thread = threading.Thread(target=self.run)
 
     def run(self):
         with open(SOURCE, "a") as out:

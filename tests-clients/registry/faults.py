@@ -20,7 +20,7 @@ class Load:
         # The subject, version, id and text of each schema, by the broker that has acknowledged it.
         self.acknowledged: dict[int, list[tuple[str, int, int, str]]] = {broker: [] for broker in registries}
         self.problems: list[str] = []
-        self.threads = [threading.Thread(target=self.work, args=[broker], daemon=True) for broker in registries]
+        self.threads = [threading.Thread(target=self.work, args=[broker]) for broker in registries]
         for thread in self.threads:
             thread.start()
 

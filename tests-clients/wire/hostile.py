@@ -49,7 +49,7 @@ class Growth:
 
     def __enter__(self):
         self.before = memory()
-        self.thread = threading.Thread(target=self.watch, daemon=True)
+        self.thread = threading.Thread(target=self.watch)
         self.thread.start()
         return self
 
