@@ -131,6 +131,8 @@ def run_suite(suite, given, cache, work):
         with cache.locked(f"suite-{given.broker}-{suite.name}"):
             print(f"{suite.name} ...\n", end="", flush=True)
             result.checks = checks_of(suite, given, cache, work / suite.name)
+        if not result.checks:
+            result.checks.append(Check("has checks", FAILED, f"the suite has reported no check, see {work / suite.name}"))
     except NotHere as missing:
         result.not_run = str(missing)
     except Exception as error:  # The run goes on: an exception here would hide the suites after this one.

@@ -7,7 +7,7 @@ from pathlib import Path
 from .build_options import GO_VARIABLES, PIP_INSTALL
 from .cache import HERE, Cache, run, runtime
 from .operations import NamespaceOperations, Operations
-from .results import NOT_APPLICABLE, Check
+from .results import NOT_RUN, Check
 from .suite import Run
 
 DIRECTORY = HERE / "registry"
@@ -92,8 +92,8 @@ class KarapaceTakeover(Registry):
     client, version, language = "Karapace", "6.2.0", "Python"
 
     def checks(self, run: Run) -> list[Check]:
-        if "KARAPACE_PYTHON" not in os.environ:
-            return [Check(self.name, NOT_APPLICABLE, "Karapace is in no package registry; set KARAPACE_PYTHON to a Python that has it")]
+        if run.product == "ottla" and "KARAPACE_PYTHON" not in os.environ:
+            return [Check(self.name, NOT_RUN, "Karapace is in no package registry; set KARAPACE_PYTHON to a Python that has it")]
         return super().checks(run)
 
 

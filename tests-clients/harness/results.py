@@ -91,7 +91,7 @@ def of_our_programs(text):
     return checks
 
 
-def of_pytest(report: Path):
+def of_pytest(report: Path, code):
     checks = []
     for case in xml.parse(report).getroot().iter("testcase"):
         name = f"{case.get('classname').split('.')[-1]}::{case.get('name')}"
@@ -103,6 +103,11 @@ def of_pytest(report: Path):
             checks.append(Check(name, NOT_RUN, skipped.get("message") or ""))
         else:
             checks.append(Check(name, PASSED))
+
+    # pytest exits with 1 if tests have failed. It also writes a report after an interruption or an internal error.
+    has_failed = any(check.outcome == FAILED for check in checks)
+    if code != (1 if has_failed else 0):
+        checks.append(Check("runs to its end", FAILED, f"exit {code}, see {report.parent}"))
     return checks
 
 

@@ -91,7 +91,7 @@ class ConfluentKafkaOverCluster(ConfluentKafka):
 class PlantedFaults(ConfluentKafka):
     name = "teardown"
     client, version, language = "both harnesses", "this checkout", "Python"
-    exercises = "a panic, an unexpected exit, an undeclared ERROR and a secret in a log each fail a test; the limit on nodes"
+    exercises = "a panic, an unexpected exit, an undeclared ERROR and a secret in a log each fail a test; verdicts; the limit on nodes"
     needs_broker = False
     waits_mostly = True
 
@@ -138,7 +138,7 @@ class KafkaPythonOwn(Suite):
             PYTHONPATH=f"{source}:{HERE / 'python'}")
         if not report.exists():
             return [Check("runs to its end", FAILED, f"exit {code}, see {run.home}")]
-        checks = [self.by_version(check) for check in results.of_pytest(report)]
+        checks = [self.by_version(check) for check in results.of_pytest(report, code)]
         return checks + [Check(pattern, NOT_APPLICABLE, run.excused.reason(pattern, "not run"))
                          for pattern in run.excused.left_out()]
 
