@@ -14,9 +14,7 @@ import nodes
 class WithoutSlots(nodes.Cluster):
     """This cluster starts no node, so it does not wait for slots."""
 
-    def take_shape(self, shape) -> None:
-        super().take_shape(shape)
-        self.teardown.slots.reserve = lambda _count: None
+    first_slots = 0
 
 
 def fail(kind: type[Exception]) -> None:
