@@ -453,17 +453,28 @@ class Wire(OurProgram):
         return [run.cache.with_python(), HERE / "wire" / self.program, jar, self.name]
 
 
-class WireGenerated(Wire):
+class WireWithoutRetention(Wire):
+    """The records are dated 2023, so Ottla's first retention pass would delete them in a slow run.
+
+    The suite `wire` keeps the default of five minutes, because it compares the description of that key with Kafka's.
+    """
+
+    def furnish(self, broker, cache):
+        with open(broker.config, "a") as config:
+            config.write("log.retention.check.interval.ms=86400000\n")
+
+
+class WireGenerated(WireWithoutRetention):
     name = "wire-generated"
     exercises = "requests made by chance from Kafka's schemas, the same for both: 40 APIs at every version"
 
 
-class WireSequences(Wire):
+class WireSequences(WireWithoutRetention):
     name = "wire-sequences"
     exercises = "sequences made by chance: topics of odd configs, producers, groups, each request on what the earlier ones left"
 
 
-class WireMembers(Wire):
+class WireMembers(WireWithoutRetention):
     name = "wire-members"
     exercises = ("300 sequences made by chance of what members of consumer groups ask, of both protocols side by side; the coordinator "
                  "moves in between")
@@ -471,12 +482,12 @@ class WireMembers(Wire):
                   "group.consumer.session.timeout.ms": "600000", "group.consumer.max.session.timeout.ms": "600000"}
 
 
-class WireTransactions(Wire):
+class WireTransactions(WireWithoutRetention):
     name = "wire-transactions"
     exercises = "300 sequences made by chance of what producers in transactions ask: old epochs, repeats, late markers"
 
 
-class WireShares(Wire):
+class WireShares(WireWithoutRetention):
     name = "wire-shares"
     exercises = ("300 sequences made by chance of what members of share groups ask and say of their records, and of moved offsets; the "
                  "broker stops in between")
@@ -486,7 +497,7 @@ class WireShares(Wire):
                   "share.coordinator.state.topic.num.partitions": "4"}
 
 
-class WireStreams(Wire):
+class WireStreams(WireWithoutRetention):
     name = "wire-streams"
     exercises = ("300 sequences made by chance of what members of streams groups ask: tasks that they have or have not, old epochs, "
                  "instances that are away; the coordinator moves in between")
@@ -495,32 +506,32 @@ class WireStreams(Wire):
                   "group.streams.max.session.timeout.ms": "600000"}
 
 
-class WireShareStates(Wire):
+class WireShareStates(WireWithoutRetention):
     name = "wire-share-states"
     exercises = ("300 sequences made by chance of what leaders of partitions ask the share coordinator: fenced leaders, new beginnings, "
                  "overlaps; the coordinator moves in between")
     properties = {"share.coordinator.snapshot.update.records.per.snapshot": "3", "share.coordinator.state.topic.num.partitions": "4"}
 
 
-class WireLimits(Wire):
+class WireLimits(WireWithoutRetention):
     name = "wire-limits"
     exercises = "a broker with small limits: sizes of groups, sessions, connections, frames; quota of a byte a second"
     properties = limit_properties()
 
 
-class WireDirs(Wire):
+class WireDirs(WireWithoutRetention):
     name = "wire-dirs"
     exercises = "a broker with two log directories: where replicas lie, how they move, what a cordoned directory gets"
     properties = limit_properties("TWO_DIRECTORIES")
 
 
-class WireAccess(Wire):
+class WireAccess(WireWithoutRetention):
     name = "wire-access"
     exercises = "a broker with an authorizer: each API without its rights and with them, prohibited, by prefix, from elsewhere"
     properties = limit_properties("ACCESS")
 
 
-class WireRestarts(Wire):
+class WireRestarts(WireWithoutRetention):
     name = "wire-restarts"
     exercises = "what clients see of a broker that was stopped or killed, and started again: leader epochs, offsets, producers"
 
@@ -546,7 +557,7 @@ class WireTiering(Wire):
         return ["env", f"TOOLS={run.cache.jars('tools')}", *super().command(run)]
 
 
-class Hostile(Wire):
+class Hostile(WireWithoutRetention):
     name = "hostile"
     waits_mostly = False
     program = "hostile.py"
@@ -568,13 +579,14 @@ class Hostile(Wire):
         runtime("openssl", "openssl")
 
     def furnish(self, broker, cache):
+        super().furnish(broker, cache)
         make_login_certificates()
 
     def command(self, run):
         return ["env", f"GUARDED={self.guarded}", *super().command(run)]
 
 
-class Churn(Wire):
+class Churn(WireWithoutRetention):
     name = "churn"
     waits_mostly = False
     program = "churn.py"
