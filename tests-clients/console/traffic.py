@@ -22,6 +22,7 @@ from confluent_kafka import (
 )
 from confluent_kafka.admin import NewTopic, OffsetSpec
 from nodes import CLIENT_PORT, TIMEOUT_SECONDS, expect, wait_until
+from topic_creation import ensure_topics
 
 TOPICS = {
     "flights": (12, {"retention.ms": "259200000"}),
@@ -62,8 +63,7 @@ class Traffic:
     def start(self):
         admin = self.cluster.admin()
         new = [NewTopic(name, partitions, 3, config=config) for name, (partitions, config) in TOPICS.items()]
-        for created in admin.create_topics(new).values():
-            created.result(TIMEOUT_SECONDS)
+        ensure_topics(admin, new, TIMEOUT_SECONDS)
         # A broker that has the topics also has the users and ACLs, without which it would deny the first records.
         replicas = sum(partitions for partitions, _ in TOPICS.values())
         wait_until(lambda: all((node.metric("kafka_server_replicamanager_partitioncount") or 0) >= replicas for node in self.cluster.running()),

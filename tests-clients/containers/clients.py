@@ -7,6 +7,7 @@ import threading
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from nodes import TIMEOUT_SECONDS, expect, expect_equal, wait_until
+from topic_creation import ensure_topics
 
 QUIET = {"log_level": 0, "reconnect.backoff.max.ms": 500}
 groups = itertools.count()
@@ -27,7 +28,7 @@ def get(address, port, path):
 
 def create_topic(config, name, partitions=1):
     admin = AdminClient(config | QUIET)
-    admin.create_topics([NewTopic(name, partitions)])[name].result(TIMEOUT_SECONDS)
+    ensure_topics(admin, [NewTopic(name, partitions)], TIMEOUT_SECONDS)
 
 
 def describe(config, topic=None):

@@ -185,9 +185,10 @@ class Clients:
 
 def run(hosts, classes, ottla, rounds, chosen):
     from confluent_kafka.admin import AdminClient, NewTopic
+    from topic_creation import ensure_topics
     hosts.start()
     admin = AdminClient({"bootstrap.servers": hosts.bootstrap})
-    admin.create_topics([NewTopic(TOPIC, PARTITIONS, BROKERS)])[TOPIC].result(GO_ON_SECONDS_MAX)
+    ensure_topics(admin, [NewTopic(TOPIC, PARTITIONS, BROKERS)], GO_ON_SECONDS_MAX)
     clients = Clients(hosts, classes)
     try:
         clients.go_on()

@@ -153,12 +153,12 @@ def arguments():
 
 def create_topics(replicas):
     from confluent_kafka.admin import AdminClient, NewTopic
+    from topic_creation import ensure_topics
     config = {"retention.ms": "-1"}
     wanted = [NewTopic(name, partitions, replicas, config=config)
               for name, partitions in ((TOPIC, PARTITIONS), (TOPIC_JS, PARTITIONS_JS))]
     admin = AdminClient({**login_of_librdkafka(), "bootstrap.servers": BOOTSTRAP})
-    for created in admin.create_topics(wanted).values():
-        created.result(30)
+    ensure_topics(admin, wanted, 30)
 
 
 def ends(topic, partitions):

@@ -16,6 +16,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 sys.path[:0] = [str(Path(__file__).parent.parent), str(Path(__file__).parent.parent / "python")]
 from checks import BOOTSTRAP, run, unique  # noqa: E402
 from harness.canaries import MARK  # noqa: E402
+from topic_creation import ensure_topics  # noqa: E402
 
 BROKERS, PARTITIONS = 3, 6
 # Each token lives for 12 s, so every node needs three at least.
@@ -46,8 +47,7 @@ def writes_go_on(authority):
 
     topic = unique("tokens")
     admin = AdminClient({"bootstrap.servers": BOOTSTRAP})
-    for made in admin.create_topics([NewTopic(topic, PARTITIONS, BROKERS, config={"min.insync.replicas": str(BROKERS)})]).values():
-        made.result()
+    ensure_topics(admin, [NewTopic(topic, PARTITIONS, BROKERS, config={"min.insync.replicas": str(BROKERS)})], TIMEOUT_SECONDS)
     # The first writes are retried, since the brokers may not know the topic yet.
     write_to_each_partition(Producer({"bootstrap.servers": BOOTSTRAP, "acks": "all"}), topic, 0)
 

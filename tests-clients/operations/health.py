@@ -18,6 +18,7 @@ from nodes import (
     wait_until,
 )
 from shapes import needs
+from topic_creation import ensure_topics
 
 # With this session no scenario can pass by waiting until it has timed out.
 ENDLESS_SESSION = {"broker.session.timeout.ms": 600_000}
@@ -48,7 +49,7 @@ def a_stopped_broker_is_not_waited_for(cluster):
     written = cluster.produce("letters", 100)
     expect_equal(stopped.stop(), 0, "the exit code")
     admin = cluster.admin()
-    admin.create_topics([NewTopic("meanwhile", 3, 3)])["meanwhile"].result(TIMEOUT_SECONDS)
+    ensure_topics(admin, [NewTopic("meanwhile", 3, 3)], TIMEOUT_SECONDS)
     stopped.start().wait_until_ready(IN_SYNC)
     cluster.wait_until_healthy()
     expect_equal(cluster.consume("letters"), written, "the records")

@@ -59,6 +59,7 @@ import thread_failures
 from harness.broker import ANY_DISK, SMALL_JOURNAL, TASK_THREADS
 from harness.node_process import REFUSALS
 from harness.teardown import REPLACED_DISK, SET_ASIDE, STRAY_LOG, Teardown
+from topic_creation import ensure_topics
 
 ROOT = Path(__file__).resolve().parents[2]
 # The ports are below the range from which the kernel chooses those of outgoing connections.
@@ -449,7 +450,7 @@ class Cluster:
         """Creates a topic and waits for its leaders. `assignment` has the replicas of each partition, the preferred leader first."""
         admin = self.admin(via)
         new = NewTopic(topic, len(assignment), replica_assignment=assignment, config=config or {})
-        admin.create_topics([new])[topic].result(TIMEOUT_SECONDS)
+        ensure_topics(admin, [new], TIMEOUT_SECONDS)
         wait_until(lambda: sum(leader >= 0 for leader, _ in self.partitions(topic, via)) == len(assignment), f"{topic} has leaders")
 
     def partitions(self, topic, via=None):

@@ -22,6 +22,7 @@ TOPIC, BROKER, GROUP = 2, 4, 32
 GROUPS, TRANSACTIONS, SHARE_STATES = 0, 1, 2
 # COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE and NOT_COORDINATOR.
 COORDINATOR_NOT_READY = (14, 15, 16)
+TOPIC_ALREADY_EXISTS = 36
 TRANSACTIONAL_BATCH = 0x10
 ONE_REPLICA = {
     "default.replication.factor": 1,
@@ -75,7 +76,9 @@ class Client:
         new = {"name": topic, "numPartitions": -1, "replicationFactor": -1, "assignments": [{"brokerIds": replicas}],
                "configs": [{"name": name, "value": value} for name, value in (configs or {}).items()]}
         created = self.ask("CreateTopics", 7, {"topics": [new], "timeoutMs": TIMEOUT_SECONDS * 1000})["topics"][0]
-        expect_equal(created["errorCode"], 0, f"the error of creating {topic} ({created['errorMessage']})")
+        # If the active controller changes meanwhile, the request is repeated, and finds the topic that it has created.
+        if created["errorCode"] != TOPIC_ALREADY_EXISTS:
+            expect_equal(created["errorCode"], 0, f"the error of creating {topic} ({created['errorMessage']})")
         leader = Client(self.node.cluster[replicas[0]])
         wait_until(lambda: leader.log_end(topic) >= 0, f"{topic} has a leader")
 

@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from confluent_kafka.admin import NewTopic
 from nodes import TIMEOUT_SECONDS, expect, expect_equal, run, wait_until
 from shapes import needs
+from topic_creation import ensure_topics
 from workload import KEYS, PARTITIONS, TOPICS, Clients
 
 # A broker that stalls on a busy machine loses its leaderships, and would by default get them back after five minutes.
@@ -17,8 +18,7 @@ QUICK = {"ottla.balance.after.ms": 1000, "leader.imbalance.check.interval.second
 def start_with_clients(cluster, keys):
     cluster.start_all(KEYS | keys)
     admin = cluster.admin()
-    for created in admin.create_topics([NewTopic(topic, len(PARTITIONS), 3) for topic in TOPICS]).values():
-        created.result(TIMEOUT_SECONDS)
+    ensure_topics(admin, [NewTopic(topic, len(PARTITIONS), 3) for topic in TOPICS], TIMEOUT_SECONDS)
     clients = Clients(cluster)
     clients.wait_for_progress()
     return clients

@@ -5,8 +5,9 @@ import time
 import urllib.request
 
 from checks import BOOTSTRAP, eventually, run, unique
-from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
+from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
+from topic_creation import ensure_topics
 
 BROKERS = PARTITIONS = 3
 RECORDS_PER_ROUND = 300
@@ -29,12 +30,7 @@ class Checks:
         self.written = 0
 
     def create(self):
-        try:
-            self.admin.create_topics([NewTopic(self.topic, PARTITIONS, BROKERS)])[self.topic].result(TIMEOUT_SECONDS)
-        except KafkaException as error:
-            # If the active controller changes meanwhile, the request is repeated, and finds the topic that it has created.
-            if error.args[0].code() != KafkaError.TOPIC_ALREADY_EXISTS:
-                raise
+        ensure_topics(self.admin, [NewTopic(self.topic, PARTITIONS, BROKERS)], TIMEOUT_SECONDS)
 
         def is_in_sync():
             topic = self.admin.list_topics(timeout=TIMEOUT_SECONDS).topics.get(self.topic)

@@ -20,6 +20,7 @@ from checks import BOOTSTRAP, eventually, run
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from replication_relays import ReplicationRelays
+from topic_creation import ensure_topics
 
 PARTITIONS = (0, 1)
 LEVELS = ("read_committed", "read_uncommitted")
@@ -114,8 +115,7 @@ class Scenario:
     def start(self) -> None:
         one, other = self.leaders
         assignment = [[one, other, self.follower], [other, one, self.follower]]
-        for created in self.admin.create_topics([NewTopic(name, 2, replica_assignment=assignment) for name in self.commands]).values():
-            created.result(TIMEOUT_SECONDS)
+        ensure_topics(self.admin, [NewTopic(name, 2, replica_assignment=assignment) for name in self.commands], TIMEOUT_SECONDS)
         self.wait_for_isr(3)
         self.write(self.producer, "plain")
         self.clients = {name: Client([*command, name, f"rack-{self.follower}"]) for name, command in self.commands.items()}

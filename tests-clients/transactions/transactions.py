@@ -20,6 +20,7 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from checks import BOOTSTRAP, expect_error, run, unique
+from topic_creation import ensure_topics
 from orders import PARTITIONS
 
 # The records that a worker reads in a transaction. Since a client may read one partition after the other, the last read
@@ -92,7 +93,7 @@ class Scenarios:
 
     def topic(self, name):
         topic = self.name(name)
-        self.admin.create_topics([NewTopic(topic, PARTITIONS, 1)])[topic].result(90)
+        ensure_topics(self.admin, [NewTopic(topic, PARTITIONS, 1)], 90)
         return topic
 
     def input(self, name, count):
