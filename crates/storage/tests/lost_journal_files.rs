@@ -201,7 +201,14 @@ fn an_accepted_loss_stays_accepted_after_an_immediate_shutdown() {
     corruption_harness::cut(&test.disk, "lane/lane-00000", written as u64);
     accept_loss(&test.disk);
     let test = restart(test, &settings);
-    test.close();
+
+    // A full disk holds up the first checkpoint until the shutdown has abandoned it.
+    test.disk.set_free_bytes(0);
+    let mut closed = test.dir.close();
+    test.run_for(Duration::from_millis(100));
+    test.disk.set_free_bytes(1 << 30);
+    test.run_for(Duration::from_secs(5));
+    closed.try_recv().unwrap().unwrap();
 
     append(&restart(test, &settings).log("t0"), &batch(1, 1, 10)).unwrap();
 }
