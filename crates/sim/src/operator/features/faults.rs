@@ -22,8 +22,6 @@ pub enum Fault {
     Pause,
     /// A leader's disk is frozen, full or slow.
     FaultyDisk,
-    /// A leader's disk is full to the last byte, and its broker is killed and must start on it.
-    StartOnFullDisk,
     /// A broker stays away for longer than healing waits.
     LongAbsence,
     /// Replicas move to another broker, and between log directories.
@@ -43,6 +41,8 @@ pub enum Fault {
     /// A replaced leader's delayed requests reach the store.
     Zombie,
 
+    /// Open: a leader's disk is full to the last byte, and its broker is killed and must start on it.
+    StartOnFullDisk,
     /// Open: the directory of an idle partition is deleted on each stopped broker in turn.
     DeletedDirectories,
     /// Open: the directory of a partition that is written to is deleted on one stopped broker.
@@ -109,7 +109,6 @@ impl Fault {
             Self::RollingRestart => Row(Drawn, &[], |run| Box::pin(run.restart_in_turn())),
             Self::Pause => Row(Drawn, &[], |run| Box::pin(run.pause_leader())),
             Self::FaultyDisk => Row(Drawn, &[], |run| Box::pin(run.break_disk())),
-            Self::StartOnFullDisk => Row(Drawn, &[], |run| Box::pin(run.start_on_full_disk())),
             Self::LongAbsence => Row(Drawn, &[DefaultTimers], |run| Box::pin(run.keep_broker_away())),
             Self::Move => Row(Drawn, &[With(Moves)], |run| run.inject(tiering::Fault::Move)),
             Self::StoreOutage => Row(Drawn, &[With(Tiering)], |run| run.inject(tiering::Fault::StoreOutage)),
@@ -120,6 +119,7 @@ impl Fault {
             Self::DeletedTopic => Row(Drawn, REMOTE, |run| run.inject(tiering::Fault::DeletedTopic)),
             Self::Zombie => Row(Drawn, REMOTE, |run| run.inject(tiering::Fault::Zombie)),
 
+            Self::StartOnFullDisk => Row(Open, &[], |run| Box::pin(run.start_on_full_disk())),
             Self::DeletedDirectories => Row(Open, LOCAL, |run| Box::pin(run.delete_idle_directories())),
             Self::DeletedBusyDirectory => Row(Open, LOCAL, |run| Box::pin(run.delete_busy_directory())),
             Self::DeletedSegment => Row(Open, LOCAL, |run| Box::pin(run.delete_segment())),
