@@ -176,10 +176,18 @@ impl Job {
             self.uploader(kept)?.writer.claim().await?;
         }
         let (partition, key) = (&self.source.partition, self.source.partition.tier_key());
+        let high_watermark = self.source.log()?.high_watermark_learned();
+        let log_end = self.source.log()?.ends().log_end;
         let confirmed = self.tier.confirmed_end(key, &self.source, border).await;
         let head = self.tier.heads.cached(key).filter(|head| head.purpose == Purpose::Tiered);
         let tiered_end = head.map_or(Offset::ZERO, |head| head.tiered_end);
         planted!(DeleteLocalWithoutFit => let confirmed = Ok(tiered_end.min(border)));
+
+        // The compared batch was not committed. A former leader has such batches until it has truncated its log.
+        if matches!(confirmed, Err(TierError::Conflict(_))) && high_watermark < tiered_end.min(log_end) {
+            return Err(TierError::Changed);
+        }
+
         let (end, log) = (confirmed?, self.source.log()?);
         partition.set_tiered_end(tiered_end);
         let before = log.ends().log_start;

@@ -197,6 +197,28 @@ fn retention_goes_on_in_an_outage_but_not_in_a_cluster_that_is_not_the_owner() {
 }
 
 #[test]
+fn only_committed_records_of_a_follower_can_conflict_with_the_bucket() {
+    for (high_watermark, is_conflict) in [(3, false), (5, true)] {
+        simulate(Settings::seed(1), move |world| async move {
+            let store = SimulatedStore::new(1);
+            tiered_leader(&world, &store).await.tiering.stop();
+
+            let configs = format!("{TIERED} retention.ms=-1 local.retention.bytes=100");
+            let mut broker = Broker::new(&world, &store, "second", &configs);
+            broker.elect(&[BrokerId(2), NODE], 1);
+            broker.append(3, b"a");
+            broker.append(2, b"b");
+            broker.log().learn_high_watermark(record::Offset(high_watermark));
+            world.sleep(20 * SECOND).await;
+
+            let expected = if is_conflict { TierState::Conflict } else { TierState::Blocked };
+            assert_eq!(broker.status().state, expected);
+            assert_eq!(broker.offsets().1, 0, "no record leaves the disk");
+        });
+    }
+}
+
+#[test]
 fn a_conflict_changes_nothing_until_it_is_resolved() {
     for (keep, log_end) in [(Keep::Log, 7), (Keep::Bucket, 5)] {
         simulate(Settings::seed(1), move |world| async move {
