@@ -68,7 +68,7 @@ async fn note_lost_markers(tier: &Tier, replica: &Partition, head: &Head) -> Res
 }
 
 /// Batches are read only where epochs do not suffice: before records are discarded, or transactions are ended.
-pub(super) async fn compare(tier: &Tier, replica: &Partition, head: &Head) -> Result<Comparison, TierError> {
+pub(crate) async fn compare(tier: &Tier, replica: &Partition, head: &Head) -> Result<Comparison, TierError> {
     let log = replica.log();
     let ends = log.ends();
     let is_shorter = ends.log_end < head.tiered_end;
@@ -107,7 +107,8 @@ fn last_epoch(log: &Log) -> LeaderEpoch {
 
 /// Returns `None` if the batch is damaged.
 async fn local_batch(replica: &Partition, offset: Offset) -> Option<BatchMark> {
-    let read = replica.directory().read_cold(&replica.log(), offset, 1, offset.next(), true);
+    // The read has no upper bound, since the batch of a diverged log may end after the bucket's.
+    let read = replica.directory().read_cold(&replica.log(), offset, 1, Offset(i64::MAX), true);
     match read.await.ok()?.ok()?.slices.first()? {
         Slice::Memory(bytes) => batch_at(bytes, offset),
         Slice::File(_) => None,

@@ -103,6 +103,9 @@ async fn write(tier: &Tier, replica: &Partition, epoch: LeaderEpoch, purpose: Pu
     if compare(tier, replica, &head).await?.fit != Fit::Fits {
         return Ok(());
     }
-    let markers = find(tier, replica, &head).await?;
+
+    // A transaction that has begun under this leader still gets its marker from its coordinator.
+    let mut markers = find(tier, replica, &head).await?;
+    markers.retain(|marker| replica.log().epoch_at(marker.first_offset) != Some(epoch));
     if markers.is_empty() { Ok(()) } else { replica.append_lost_markers(epoch, &markers) }
 }

@@ -16,6 +16,8 @@ use record::BrokerId;
 use tier::format::Purpose;
 use tier::{Ownership, Tier};
 
+#[cfg(test)]
+pub(crate) use self::head_consultation::compare;
 pub(crate) use self::lost_markers::{LostMarker, find as find_lost_markers};
 pub(crate) use self::rules::Report;
 use self::rules::{Consultation, Need, Standing, WAIT_MAX};

@@ -94,7 +94,7 @@ impl Consultation {
 
 /// How a log compares with a head that has records for the same purpose.
 #[derive(Clone, Debug)]
-pub(super) struct Comparison {
+pub(crate) struct Comparison {
     pub fit: Fit,
     /// Whether the bucket is known to have every record on this disk.
     pub is_contained: bool,
@@ -115,7 +115,7 @@ pub(super) enum Action {
 }
 
 impl Comparison {
-    pub fn action(&self, is_owner: bool) -> Action {
+    pub(super) fn action(&self, is_owner: bool) -> Action {
         match self.fit {
             Fit::Fits => Action::Continue,
             // The log's last records are newer than all in the bucket, which has deleted its own at those offsets.

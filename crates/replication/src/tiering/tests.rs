@@ -218,6 +218,34 @@ fn only_committed_records_of_a_follower_can_conflict_with_the_bucket() {
     }
 }
 
+/// The bucket ends at offset 5, inside a batch of an open transaction that has the same leader epoch.
+#[test]
+fn a_batch_that_spans_the_tiered_end_shows_an_election_that_the_log_has_diverged() {
+    simulate(Settings::seed(1), |world| async move {
+        let store = SimulatedStore::new(1);
+        tiered_leader(&world, &store).await.tiering.stop();
+        let mut broker = Broker::new(&world, &store, "second", &format!("{TIERED} retention.ms=-1"));
+        broker.elect(&[BrokerId(2), NODE], 1);
+        broker.append(4, b"a");
+
+        let mut batch = BatchBuilder::default();
+        batch.base_offset = record::Offset(4);
+        batch.partition_leader_epoch = LeaderEpoch(1);
+        batch.producer_id = record::ProducerId(7);
+        batch.producer_epoch = record::ProducerEpoch(0);
+        batch.base_sequence = record::Sequence(0);
+        batch.transactional = true;
+        (0..2).for_each(|_| batch.append(Timestamp(1), Some(b"key"), Some(b"b")));
+        broker.log().append_as_follower(&batch.build().into(), Timestamp(1)).unwrap();
+
+        let tier = &broker.tiering.tier;
+        let replica = broker.tiering.replicas.partition("letters", 0).unwrap();
+        let head = tier.heads.load(replica.tier_key()).await.unwrap().unwrap();
+        let fit = crate::bucket_election::compare(tier, &replica, &head).await.unwrap().fit;
+        assert!(matches!(fit, tier::format::Fit::Conflict(_)), "{fit:?}");
+    });
+}
+
 #[test]
 fn a_conflict_changes_nothing_until_it_is_resolved() {
     for (keep, log_end) in [(Keep::Log, 7), (Keep::Bucket, 5)] {
