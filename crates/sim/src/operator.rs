@@ -308,6 +308,7 @@ impl Operator {
         let goes_back = |broker| !keeps_metadata || !has_own_disk(&&broker);
         let is_replica = |broker, place| self.hosts.monitor.is_replica(broker, place, goes_back(broker));
         self.history.note_holders(&disks, &is_replica, &brokers, is_intact);
+        self.hosts.monitor.note_return();
         if !is_intact {
             let counts = |broker: i32| brokers.contains(&broker) && is_replica(broker, write_history::SCHEMAS);
             let disks: Vec<_> = disks.into_iter().filter(|(broker, _)| counts(*broker)).collect();
@@ -445,6 +446,8 @@ impl Operator {
             rejoined = self.hosts.take_rejoined();
             self.history.excuse_rejoined(&in_time, &rejoined);
         }
+        self.history.excuse_removed(&|broker, place| self.hosts.monitor.was_removed_before_return(broker, place));
+
         let expected = self.history.expected();
         let mut verdict = within!(self, EFFECT_MAX, self.verify(&expected).await);
         if verdict.as_ref().is_err_and(|failure| failure.kind == write_history::WRONG_OUTCOME) {

@@ -54,6 +54,10 @@ struct MonitorState {
     moves: Moves,
     /// The replicas that have ever been added or removed.
     moved: BTreeSet<(PartitionName, i32)>,
+    /// The newest metadata when the nodes last came back from an outage.
+    before_return: Arc<Image>,
+    /// The replicas that moves have removed since then, under a leader that had not registered again.
+    removed_before_return: BTreeSet<(PartitionName, i32)>,
     /// The brokers whose processes have started and not stopped.
     running: BTreeSet<i32>,
     /// Since when each broker has been stopped or fenced. Healing counts from the fencing, which is no earlier.
@@ -164,6 +168,18 @@ impl MoveMonitor {
         settled(partition).contains(&BrokerId(broker)) && !(always && has_moved)
     }
 
+    /// Announces that the nodes come back from an outage.
+    pub fn note_return(&self) {
+        let mut state = self.state();
+        state.before_return = state.newest.clone();
+        state.removed_before_return.clear();
+    }
+
+    /// Whether the controller had removed this replica before the last outage, by a record that was committed after it.
+    pub fn was_removed_before_return(&self, broker: i32, place: PartitionName) -> bool {
+        self.state().removed_before_return.contains(&(place, broker))
+    }
+
     /// The log of a replica on a running broker.
     pub fn log(&self, broker: BrokerId, place: PartitionName) -> Option<Arc<Log>> {
         self.state().log(broker, place)
@@ -231,6 +247,12 @@ impl MoveMonitor {
         self.event_log.note(&self.world, what, &format!("{place}: {}", describe_partition(new)));
         state.moves.reassigned.insert(place);
         state.moved.extend(before.symmetric_difference(&after).map(|broker| (place, broker.0)));
+
+        let epoch_in = |image: &Image| Some(image.brokers.find(new.leader?)?.epoch);
+        if epoch_in(&state.newest).is_some_and(|epoch| Some(epoch) == epoch_in(&state.before_return)) {
+            state.removed_before_return.extend(before.difference(&after).map(|broker| (place, broker.0)));
+        }
+
         let heals = before.iter().any(|broker| !state.newest.brokers.is_active(*broker) || !old.isr.contains(broker));
         let cancelled = old.adding.iter().filter(|broker| !new.replicas.contains(broker));
         for &broker in after.difference(&before).chain(cancelled) {

@@ -177,6 +177,21 @@ impl WriteHistory {
         }
     }
 
+    /// Excuses the writes whose only holders were no replicas any more, if several disks were lost. Such a holder must
+    /// still have them in its stray log.
+    pub fn excuse_removed(&self, was_removed: &dyn Fn(i32, PartitionName) -> bool) {
+        let mut state = self.state();
+        if !state.excuses_transactions {
+            return;
+        }
+
+        for write in state.acknowledged.values_mut() {
+            if !write.holders.is_empty() && write.holders.iter().all(|holder| was_removed(*holder, write.place)) {
+                write.excuse = Some("writes excused: their replicas had moved to disks that were lost");
+            }
+        }
+    }
+
     pub fn expected(&self) -> ExpectedData {
         let state = self.state();
         ExpectedData { writes: state.acknowledged.clone(), transactions: state.transactions.clone() }
