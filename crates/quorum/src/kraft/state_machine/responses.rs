@@ -210,6 +210,8 @@ impl RaftStateMachine {
             (RequestKind::FetchSnapshot, ResponseBody::Snapshot { id, position, size_bytes }) if self.follows(peer) => {
                 self.handle_snapshot_chunk(id, position, size_bytes, now)
             }
+            // The leader has responded at another voter's former address.
+            (RequestKind::Fetch, ResponseBody::Fetched { .. }) => NextRequest::AfterBackoff,
             _ => {
                 self.report_peer_anomaly(peer, |at| Anomaly::UnexpectedResponse { at });
                 NextRequest::AfterBackoff
