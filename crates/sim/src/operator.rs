@@ -415,6 +415,16 @@ impl Operator {
         if is_intact {
             return Err(self.failure("no leader beside two intact replicas", &names(&leaderless)));
         }
+
+        // No command can elect a replica that is late, or that still needs `ottla quorum rejoin`.
+        let serving = self.hosts.serving();
+        let has_candidate =
+            |place: &PartitionName| serving.iter().any(|broker| self.hosts.monitor.is_replica(*broker, *place, false));
+        if serving.len() < self.hosts.brokers().len() && !leaderless.iter().any(has_candidate) {
+            self.note("wait without a running replica", names(&leaderless));
+            return Ok(());
+        }
+
         if !self.hosts.shape.is_plain() {
             self.check_config_elects_nobody(&leaderless).await?;
         }
