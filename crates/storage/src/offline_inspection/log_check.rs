@@ -255,7 +255,10 @@ impl InspectedLog<'_> {
     ) -> Result<LogReport, OpenError> {
         let plan = self.plan;
         for range in &plan.faulty {
-            let why = "known to be lost since an earlier start";
+            let why = match range.end {
+                Offset(i64::MAX) => "known to be lost since an earlier start; appends need the file accept-loss",
+                _ => "known to be lost since an earlier start",
+            };
             findings
                 .push(Finding::of(self.directory.to_path_buf(), why, Remedy::Start).in_log(&plan.name, range.clone()));
         }

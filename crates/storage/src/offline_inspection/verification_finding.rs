@@ -76,14 +76,17 @@ impl fmt::Display for Remedy {
             Remedy::Rebuilt => "nothing is lost: the broker rebuilds it",
             Remedy::Start => {
                 "start the broker: it serves everything else, and returns CORRUPT_MESSAGE for what is lost; \
-                 or bring the file back from a copy"
+                 or first bring a closed segment back from a copy. An older copy of any other file hides a loss"
             }
             Remedy::AcceptLoss => {
-                "bring the file back from a copy; or, to go on without what may be lost, make a file named \
-                 accept-loss in the directory and start the broker. If other brokers have replicas, let them lead \
-                 first: then nothing is lost"
+                "to go on without what may be lost, make a file named accept-loss in the directory and start the \
+                 broker. If other brokers have replicas, let them lead first: then nothing is lost. Do not restore an \
+                 older copy of a journal file, which hides the loss"
             }
-            Remedy::Refused => "the broker does not start on it: bring the file back from a copy",
+            Remedy::Refused => {
+                "the broker does not start on it: bring the file back from a copy. The checkpoints and the journal \
+                 fit only the segments of their own time, so restore those only with the whole directory"
+            }
         })
     }
 }
