@@ -131,7 +131,7 @@ impl StoppedNode {
         if !kraft::is_quorum(&*self.env.disk, source) {
             return Err(no_metadata());
         }
-        let found = kraft::inspect(&self.env.disk, source).map_err(|error| match error {
+        let found = kraft::inspect_for_recovery(&self.env.disk, source).map_err(|error| match error {
             kraft::OpenError::Storage(error) => in_use(&error),
             error => StartError(error.to_string()),
         })?;

@@ -21,7 +21,7 @@ pub use state_machine::{
 };
 pub use store::{
     BatchContent, BootstrapCheckpoint, InitialSnapshot, InspectedBatch, InspectedLog, LogCopy, OpenError, SavedVote,
-    SnapshotRecords, inspect, is_quorum,
+    SnapshotRecords, inspect, inspect_for_recovery, is_quorum,
 };
 pub use voters::{Voter, VoterSet};
 pub use wire::inbound::RequestContext;

@@ -1,6 +1,6 @@
 //! Tests of a KRaft replica under disk faults: power loss at any moment, a full disk, and corruption.
 use env::sim::{SeededRng, Settings, World, simulate};
-use quorum::kraft::{InitialSnapshot, OpenError, Quorum};
+use quorum::kraft::{BatchContent, InitialSnapshot, InspectedLog, OpenError, Quorum, inspect, inspect_for_recovery};
 use record::{BrokerId, LeaderEpoch, Offset, OffsetAndEpoch};
 
 use super::nodes::{Node, initial_voters, nodes, record, three, until};
@@ -190,5 +190,57 @@ fn a_node_that_has_lost_its_votes_waits_for_a_leader() {
         until(&world, "somebody leads", || nodes.iter().any(Node::leads)).await;
         assert!(leader(&nodes).write("after").await);
         until(&world, "it is trusted again", || !nodes[0].quorum().is_suspect()).await;
+    });
+}
+
+/// Kills the node. Returns the records of its current log, and those that a quorum recovery would use.
+fn current_and_recoverable(node: &Node) -> (Vec<bytes::Bytes>, Vec<bytes::Bytes>) {
+    let values = |log: InspectedLog| -> Vec<bytes::Bytes> {
+        let values = log.batches.into_iter().flat_map(|batch| match batch.content {
+            BatchContent::Records(values) => values,
+            BatchContent::EpochBegan | BatchContent::Quorum => Vec::new(),
+        });
+        values.collect()
+    };
+    node.host.kill();
+    node.host.boot();
+
+    let env = node.host.env();
+    let directory = std::path::Path::new("/data/metadata");
+    let current = inspect(&env.disk, directory).expect("it is stopped");
+    let recoverable = inspect_for_recovery(&env.disk, directory).expect("it is stopped");
+    (values(current), values(recoverable))
+}
+
+#[test]
+fn a_quorum_recovery_reads_the_kept_log_until_the_node_has_caught_up() {
+    simulate(Settings::seed(7), |world| async move {
+        let mut nodes = three(&world).await;
+        let members = initial_voters(&nodes);
+        assert!(leader(&nodes).write("before").await);
+        all_have(&world, &nodes, "before").await;
+        world.sleep(std::time::Duration::from_secs(1)).await;
+        nodes.iter().for_each(|node| node.host.kill());
+        for file in ["vote-0", "vote-1"] {
+            nodes[0].host.disk().rot(format!("/data/metadata/{file}"), 20, 0x55);
+        }
+
+        for _ in 0..3 {
+            nodes[0].start(members.clone()).await;
+            world.sleep(std::time::Duration::from_secs(3)).await;
+            let (current, recoverable) = current_and_recoverable(&nodes[0]);
+            assert!(current.is_empty(), "the first start has begun an empty log");
+            assert_eq!(recoverable, [record("before")]);
+        }
+
+        for node in &mut nodes {
+            node.start(members.clone()).await;
+        }
+        until(&world, "somebody leads", || nodes.iter().any(Node::leads)).await;
+        assert!(leader(&nodes).write("after").await);
+        all_have(&world, &nodes, "after").await;
+        until(&world, "it is trusted again", || !nodes[0].quorum().is_suspect()).await;
+        world.sleep(std::time::Duration::from_secs(1)).await;
+        assert_eq!(current_and_recoverable(&nodes[0]).1, ["before", "after"].map(record));
     });
 }

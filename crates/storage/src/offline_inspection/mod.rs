@@ -147,18 +147,35 @@ pub fn read_log(
     disk: &Arc<dyn Disk>,
     path: &Path,
     topic_id: TopicId,
-    _held: &InspectionLock,
+    held: &InspectionLock,
     out: &mut dyn FnMut(Vec<u8>, Offset),
 ) -> Result<(), OpenError> {
-    let Some((header, entries)) = newest_checkpoint(&**disk, path, &mut Vec::new())? else { return Ok(()) };
+    read_nth_newest_log(disk, path, topic_id, 0, held, out).map(drop)
+}
+
+/// Like [`read_log`], but skips the `skipped` newest logs of the topic. Returns the log start offset, or `None` if
+/// there is no such log.
+pub fn read_nth_newest_log(
+    disk: &Arc<dyn Disk>,
+    path: &Path,
+    topic_id: TopicId,
+    skipped: usize,
+    _held: &InspectionLock,
+    out: &mut dyn FnMut(Vec<u8>, Offset),
+) -> Result<Option<Offset>, OpenError> {
+    let Some((header, entries)) = newest_checkpoint(&**disk, path, &mut Vec::new())? else { return Ok(None) };
     let journal_files = open_journal(&**disk, path, OpenOptions::READ)?;
     let mut scanner = JournalScanner::new(&path.join(log_dir_layout::JOURNAL), &journal_files)?;
     let mut scanned = scanner.scan(header.journal_start, header.durable_commit)?;
     end_at_torn_direct_write(&**disk, path, &mut scanned)?;
     let mut plans = RecoveryPlans::new(entries, header.next_log_id);
     plans.replay(scanned.records.iter(), &scanned.damage).map_err(|error| journal_error(path, &error))?;
-    let newest = plans.logs.values().filter(|plan| plan.topic_id == topic_id).max_by_key(|plan| plan.log_id);
-    newest.map_or(Ok(()), |plan| log_check::read(disk, path, plan, &mut scanner, out))
+
+    let mut logs: Vec<_> = plans.logs.values().filter(|plan| plan.topic_id == topic_id).collect();
+    logs.sort_by_key(|plan| plan.log_id);
+    let Some(plan) = logs.into_iter().nth_back(skipped) else { return Ok(None) };
+    log_check::read(disk, path, plan, &mut scanner, out)?;
+    Ok(Some(plan.log_start))
 }
 
 pub(crate) fn newest_checkpoint(

@@ -21,7 +21,9 @@ pub use self::bootstrap_checkpoint::BootstrapCheckpoint;
 pub use self::initial_snapshot::InitialSnapshot;
 pub use self::io_thread::IoThread;
 pub use self::log_copy::{LogCopy, SavedVote};
-pub use self::offline_log_reader::{BatchContent, InspectedBatch, InspectedLog, inspect, is_quorum};
+pub use self::offline_log_reader::{
+    BatchContent, InspectedBatch, InspectedLog, inspect, inspect_for_recovery, is_quorum,
+};
 pub use self::recovery::{OpenError, OpenedStore, open};
 pub use self::snapshots::{
     BATCH_BYTES_MAX, SnapshotFiles, SnapshotPartFile, SnapshotReader, SnapshotRecords, SnapshotWriter, is_damage,

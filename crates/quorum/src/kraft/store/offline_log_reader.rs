@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use env::{Disk, OpenOptions};
 use record::{Batches, LeaderEpoch, Offset, OffsetAndEpoch, Timestamp, TopicId};
-use storage::offline_inspection::{is_log_dir_entry, lock, read_log};
+use storage::offline_inspection::{InspectionLock, is_log_dir_entry, lock, read_nth_newest_log};
 
 use super::recovery::OpenError;
 use super::snapshots::SnapshotFiles;
@@ -72,10 +72,71 @@ pub fn is_quorum(disk: &dyn Disk, directory: &Path) -> bool {
 
 /// Reads the newest snapshot and the whole log into memory, with blocking I/O.
 pub fn inspect(disk: &Arc<dyn Disk>, directory: &Path) -> Result<InspectedLog, OpenError> {
+    let held = lock(&**disk, directory).map_err(OpenError::Storage)?;
+    Ok(read_candidate(disk, directory, 0, &held)?.log)
+}
+
+/// Like [`inspect`], but until the replica has caught up, a damaged log that a start has kept as a stray takes the
+/// place of the current log if its readable part is more up to date. All batches come from one log.
+pub fn inspect_for_recovery(disk: &Arc<dyn Disk>, directory: &Path) -> Result<InspectedLog, OpenError> {
+    let held = lock(&**disk, directory).map_err(OpenError::Storage)?;
+    let Candidate { log: mut best, is_suspect, .. } = read_candidate(disk, directory, 0, &held)?;
+    if !is_suspect {
+        return Ok(best);
+    }
+
+    for skipped in 1..usize::MAX {
+        let kept = match read_candidate(disk, directory, skipped, &held) {
+            Ok(kept) if kept.exists => kept,
+            Ok(_) => break,
+            Err(error) => {
+                best.damage.push(format!("a log that a start has set aside cannot be read: {error}"));
+                break;
+            }
+        };
+        let end = readable_end(&kept.log);
+        if kept.continues_snapshot && end > readable_end(&best) {
+            best = kept.log;
+            best.damage
+                .push(format!("a start has set this log aside, and records from offset {} on may be lost", end.offset));
+        }
+    }
+    Ok(best)
+}
+
+/// Where the snapshot and the batches that follow it without a gap end.
+fn readable_end(log: &InspectedLog) -> OffsetAndEpoch {
+    let mut end = log.snapshot.as_ref().map(|(id, _)| *id).unwrap_or_default();
+    for batch in &log.batches {
+        if batch.base != end.offset || batch.epoch < end.epoch {
+            break;
+        }
+        end = OffsetAndEpoch { epoch: batch.epoch, offset: batch.end };
+    }
+    end
+}
+
+/// The newest valid snapshot with one of the directory's logs.
+struct Candidate {
+    log: InspectedLog,
+    exists: bool,
+    /// Whether the log is known not to have diverged before the snapshot's end.
+    continues_snapshot: bool,
+    /// Whether the replica may lack records that it has acknowledged.
+    is_suspect: bool,
+}
+
+/// Reads the newest log but `skipped`.
+fn read_candidate(
+    disk: &Arc<dyn Disk>,
+    directory: &Path,
+    skipped: usize,
+    held: &InspectionLock,
+) -> Result<Candidate, OpenError> {
     let io =
         |error: std::io::Error| OpenError::Io { directory: directory.display().to_string(), error: error.to_string() };
-    let held = lock(&**disk, directory).map_err(OpenError::Storage)?;
     let election = VoteFiles::read(&**disk, directory).map_err(io)?;
+    let is_suspect = election.as_ref().is_none_or(|election| election.is_suspect);
     let (epoch, cluster_id) = election.map_or((None, None), |election| (Some(election.epoch), election.cluster_id));
     let mut damage = Vec::new();
     let files = SnapshotFiles::new(disk, directory);
@@ -91,10 +152,16 @@ pub fn inspect(disk: &Arc<dyn Disk>, directory: &Path) -> Result<InspectedLog, O
     }
     let mut batches: Vec<InspectedBatch> = Vec::new();
     let mut next = snapshot.as_ref().map_or(Offset::ZERO, |(id, _)| id.offset);
+    let snapshot_id: Option<OffsetAndEpoch> = snapshot.as_ref().map(|(id, _)| *id);
+    let mut continues_snapshot = false;
     let mut take = |bytes: Vec<u8>, end: Offset| {
         let bytes = Bytes::from(bytes);
         for batch in Batches::new(&bytes) {
             let read = batch.map_err(|error| error.to_string()).and_then(|batch| {
+                // The leader of the snapshot's last record wrote this batch with that record, or after it.
+                continues_snapshot |= snapshot_id.is_some_and(|id| {
+                    batch.partition_leader_epoch() == id.epoch && (id.offset..=end).contains(&batch.next_offset())
+                });
                 if batch.base_offset() < next || batch.next_offset() > end {
                     return Ok(None);
                 }
@@ -124,8 +191,13 @@ pub fn inspect(disk: &Arc<dyn Disk>, directory: &Path) -> Result<InspectedLog, O
             }
         }
     };
-    read_log(disk, directory, TopicId::METADATA, &held, &mut take).map_err(OpenError::Storage)?;
-    Ok(InspectedLog { epoch, cluster_id, snapshot, batches, is_static, damage })
+    let start = read_nth_newest_log(disk, directory, TopicId::METADATA, skipped, held, &mut take)
+        .map_err(OpenError::Storage)?;
+
+    // Only committed records precede the start of a log.
+    continues_snapshot |= snapshot_id.is_none_or(|id| start == Some(id.offset));
+    let log = InspectedLog { epoch, cluster_id, snapshot, batches, is_static, damage };
+    Ok(Candidate { log, exists: start.is_some(), continues_snapshot, is_suspect })
 }
 
 fn read_snapshot(

@@ -127,7 +127,7 @@ pub fn open(env: &Env, directory: &Path, node_id: BrokerId, others: bool) -> Res
         Some(log) if is_whole => log,
         old => {
             match old {
-                // The damaged log is kept as a stray partition for inspection, and is not used again.
+                // The damaged log is kept as a stray partition for inspection and for `ottla quorum recover`.
                 Some(old) if is_suspect => dir.keep_stray(&old),
                 Some(old) => drop(dir.delete_log(&old)),
                 None => {}
