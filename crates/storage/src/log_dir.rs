@@ -41,6 +41,7 @@ struct OpenLogDir {
     registry: Arc<LogRegistry>,
     properties: MetaProperties,
     may_lack_logs: bool,
+    logs_accounted_for: std::sync::Once,
     has_accepted_loss: bool,
     recovered_journal_position: u64,
 }
@@ -84,8 +85,15 @@ impl LogDir {
             shared.want_checkpoint();
         }
         shared.wake_flusher();
-        let inner =
-            OpenLogDir { shared, registry, properties, may_lack_logs, has_accepted_loss, recovered_journal_position };
+        let inner = OpenLogDir {
+            shared,
+            registry,
+            properties,
+            may_lack_logs,
+            logs_accounted_for: std::sync::Once::new(),
+            has_accepted_loss,
+            recovered_journal_position,
+        };
         Ok(LogDir { inner: Arc::new(inner) })
     }
 
@@ -145,6 +153,19 @@ impl LogDir {
     /// Whether damage to the journal may have erased the records that created logs, so that a missing log may be lost.
     pub fn may_lack_logs(&self) -> bool {
         self.inner.may_lack_logs
+    }
+
+    /// Notes that every lost log has a placeholder or a replacement. Until a checkpoint has recorded those,
+    /// [`Self::may_lack_logs`] holds after each restart too.
+    pub fn note_logs_accounted_for(&self) {
+        let shared = &self.inner.shared;
+        // A directory that is closing may have refused to create a placeholder.
+        if self.inner.may_lack_logs && shared.takes_appends() {
+            self.inner.logs_accounted_for.call_once(|| {
+                shared.removes_lost_logs_marker.store(true, std::sync::atomic::Ordering::Release);
+                shared.want_checkpoint();
+            });
+        }
     }
 
     /// Whether this startup found the `accept-loss` file, with which the operator lets damaged logs take appends again.

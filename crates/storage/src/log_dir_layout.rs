@@ -10,6 +10,8 @@ pub(crate) const CHECKPOINTS: [&str; 2] = ["checkpoint-0", "checkpoint-1"];
 pub(crate) const BROKER_EPOCH: &str = "broker-epoch";
 /// The operator creates this file to let logs that may have lost their last records accept appends again.
 pub(crate) const ACCEPT_LOSS: &str = "accept-loss";
+/// Recovery creates this file if damage to the journal may have erased whole logs. It stays until they are accounted for.
+pub(crate) const MAY_LACK_LOGS: &str = "may-lack-logs";
 /// The operator creates this file to delete logs that the cluster metadata does not know.
 pub(crate) const DROP_STRAYS: &str = "drop-strays";
 /// The file with the ids of the stray logs that only the operator may delete.

@@ -58,6 +58,8 @@ pub(crate) struct LogDirContext {
     is_full: AtomicBool,
     /// Whether the operator has accepted data loss with an `accept-loss` file. The next checkpoint records that.
     pub has_accepted_loss: AtomicBool,
+    /// Whether the `may-lack-logs` file may go, once a checkpoint that begins from now on is complete.
+    pub removes_lost_logs_marker: AtomicBool,
     /// The file lock that keeps other processes out of the log directory.
     pub lock: Mutex<Option<Box<dyn env::disk::Lock>>>,
     committer_has_stopped: AtomicBool,
@@ -197,6 +199,7 @@ impl LogDirContext {
             shortage: Mutex::default(),
             is_full: AtomicBool::new(false),
             has_accepted_loss: AtomicBool::new(false),
+            removes_lost_logs_marker: AtomicBool::new(false),
             lock: Mutex::new(None),
             committer_has_stopped: AtomicBool::new(false),
             cleaner_has_stopped: AtomicBool::new(false),
@@ -375,7 +378,7 @@ impl LogDirContext {
         }
     }
 
-    /// Removes the operator's marker file `name`, once its request has been carried out.
+    /// Removes the marker file `name`, once it has served its purpose.
     pub fn remove_marker_file(&self, name: &str) {
         let path = self.path.join(name);
         if let Err(error) = self.env.disk.remove_file(&path) {

@@ -124,6 +124,38 @@ fn a_lost_or_truncated_journal_file_is_reported_at_every_point_of_the_journals_c
     assert!(reported > 24, "{reported}");
 }
 
+/// The first start writes a checkpoint beyond the damage, so the later ones find an intact journal.
+#[test]
+fn a_lost_creation_is_remembered_until_the_logs_are_accounted_for() {
+    let settings = harness::settings();
+    let mut test = Harness::new(settings.clone());
+    test.run_for(Duration::from_millis(100));
+    append(&test.create("a"), &batch(0, 1, 10)).unwrap();
+    test.run();
+    corruption_harness::remove(&test.disk, "lane/lane-00000");
+
+    for start in 0..3 {
+        test = restart(test, &settings);
+        assert!(test.dir.log(harness::topic_id("a"), 0).is_none(), "start {start}");
+        assert!(test.dir.may_lack_logs(), "start {start}");
+        test.run_for(Duration::from_secs(1));
+    }
+
+    // The process is killed before its next checkpoint.
+    test.dir.note_logs_accounted_for();
+    let test = restart(test, &settings);
+    assert!(test.dir.may_lack_logs());
+
+    let name = record::TopicPartition::new("a", 0);
+    test.dir.create_lost_log(name, harness::topic_id("a"), storage::LogConfig::default(), None).unwrap();
+    test.dir.note_logs_accounted_for();
+    test.run_for(Duration::from_secs(1));
+
+    let test = restart(test, &settings);
+    assert!(!test.dir.may_lack_logs());
+    assert!(matches!(append(&test.log("a"), &batch(1, 1, 10)), Err(AppendError::UnknownEnd { .. })));
+}
+
 /// Each start takes one block, so one of them fills the first file.
 #[test]
 fn the_file_after_an_opening_commit_is_missed() {

@@ -115,6 +115,34 @@ fn a_damaged_log_is_had_again_from_the_others() {
     assert!(recovered > 5, "only {recovered} have noticed that something is lost");
 }
 
+#[test]
+fn the_only_voter_refuses_every_start_after_losing_the_creation_of_its_log() {
+    simulate(Settings::seed(4), |world| async move {
+        let mut nodes = nodes(&world, 1);
+        let members = initial_voters(&nodes);
+        nodes[0].start(members.clone()).await;
+        until(&world, "it leads", || nodes[0].leads()).await;
+        assert!(nodes[0].write("0").await);
+        nodes[0].host.kill();
+        nodes[0].host.boot();
+
+        let directory = std::path::Path::new("/data/metadata");
+        nodes[0].host.env().disk.remove_file(&directory.join("lane/lane-00000")).expect("it exists");
+        for start in 0..3 {
+            let opened = Quorum::open(&nodes[0].host.env(), directory, nodes[0].settings(members.clone())).await;
+            let Err(error @ OpenError::Damaged { .. }) = opened.map(drop) else {
+                panic!("start {start} is not refused")
+            };
+            assert!(error.to_string().contains("the record of its creation"), "{error}");
+
+            // The refused start has time to write a checkpoint beyond the damage.
+            world.sleep(std::time::Duration::from_secs(1)).await;
+            nodes[0].host.kill();
+            nodes[0].host.boot();
+        }
+    });
+}
+
 /// No other node has the lost data, so the files must be kept for an operator to repair or restore.
 #[test]
 fn the_only_voter_refuses_to_start_without_its_snapshot_and_deletes_nothing() {

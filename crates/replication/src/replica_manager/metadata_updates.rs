@@ -60,6 +60,10 @@ impl Replicas {
         }
         self.new_leaderships.announce();
         self.expects_logs.store(false, Ordering::Relaxed);
+        // A lost log of a leaderless partition gets its placeholder only with a later update.
+        if self.not_found.lock().is_empty() {
+            self.directories().online().for_each(LogDir::note_logs_accounted_for);
+        }
         self.load_reporter.start();
         if !delta.configs.is_empty() {
             self.moves.configure(image, self.node_id, self.env.clock.now());

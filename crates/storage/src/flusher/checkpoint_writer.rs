@@ -46,6 +46,8 @@ struct CheckpointPlan {
     /// The newest durable journal commit.
     durable_commit: u64,
     is_clean: bool,
+    /// Whether the lost logs were accounted for when the checkpoint began, so that it records their placeholders.
+    removes_marker: bool,
     /// The logs that must be told when the checkpoint is durable. Idle logs are not among them.
     advanced: Vec<Weak<Log>>,
 }
@@ -101,6 +103,7 @@ impl Flusher {
     }
 
     pub(super) fn begin_checkpoint(&mut self, is_clean: bool) {
+        let removes_marker = self.shared.removes_lost_logs_marker.load(Ordering::Acquire);
         let start = {
             let mut journal = self.shared.journal.lock();
             journal.checkpoint_at_bytes = journal.written_bytes + self.shared.settings.checkpoint_bytes;
@@ -120,7 +123,7 @@ impl Flusher {
         let stage = CheckpointStage::WriteOut { logs };
         let durable_commit = start.number.saturating_sub(1);
         self.checkpointing = Some(PendingCheckpoint {
-            plan: CheckpointPlan { start, durable_commit, is_clean, advanced: Vec::new() },
+            plan: CheckpointPlan { start, durable_commit, is_clean, removes_marker, advanced: Vec::new() },
             stage,
         });
     }
@@ -133,8 +136,14 @@ impl Flusher {
             return;
         }
         let durable_commit = self.shared.journal.lock().published.number.saturating_sub(1);
-        let plan =
-            CheckpointPlan { start: self.checkpoints.start, durable_commit, is_clean: true, advanced: Vec::new() };
+        let removes_marker = self.shared.removes_lost_logs_marker.load(Ordering::Acquire);
+        let plan = CheckpointPlan {
+            start: self.checkpoints.start,
+            durable_commit,
+            is_clean: true,
+            removes_marker,
+            advanced: Vec::new(),
+        };
         let stage = CheckpointStage::Capture { after: None, builder: CheckpointBuilder::new(), waits: VecDeque::new() };
         self.checkpointing = Some(PendingCheckpoint { plan, stage });
     }
@@ -241,6 +250,12 @@ impl Flusher {
                 let file = &self.checkpoints.files[self.checkpoints.older];
                 file.sync_data().map_err(|error| fatal("a sync of a checkpoint failed", &error))?;
                 self.complete_checkpoint(&plan);
+                if plan.removes_marker {
+                    self.shared.removes_lost_logs_marker.store(false, Ordering::Release);
+                    self.shared.remove_marker_file(log_dir_layout::MAY_LACK_LOGS);
+                    let synced = self.shared.env.disk.sync_dir(&self.shared.path);
+                    synced.map_err(|error| fatal("a sync of the log directory failed", &error))?;
+                }
                 return Ok(Work::Done);
             }
         };

@@ -91,7 +91,10 @@ impl OttlaSurvey {
         let mut scanner = JournalScanner::new(&journal, &files)?;
         let mut scanned = scanner.scan(header.journal_start, header.durable_commit)?;
         let commit_bytes_max = Settings::default().commit_bytes_max as u64;
-        if !scanned.damage.is_empty() || scanner.may_be_truncated(&scanned, header.journal_file_bytes, commit_bytes_max)
+        let may_lack_logs = disk.real_path(&path.join(log_dir_layout::MAY_LACK_LOGS)).is_ok();
+        if may_lack_logs
+            || !scanned.damage.is_empty()
+            || scanner.may_be_truncated(&scanned, header.journal_file_bytes, commit_bytes_max)
         {
             self.findings.push(Finding::damaged(&journal, "the journal is damaged, so records may be lost", REPAIR));
         }

@@ -11,7 +11,7 @@ use crate::recovery::io_error;
 use crate::recovery::plan::RecoveryPlans;
 
 /// File names that are expected in a log directory or in the metadata log's directory.
-const KNOWN: [&str; 22] = [
+const KNOWN: [&str; 23] = [
     log_dir_layout::BROKER_EPOCH,
     log_dir_layout::KAFKA_METADATA_MOVED,
     log_dir_layout::KAFKA_METADATA,
@@ -20,6 +20,7 @@ const KNOWN: [&str; 22] = [
     log_dir_layout::CHECKPOINTS[0],
     log_dir_layout::CHECKPOINTS[1],
     log_dir_layout::ACCEPT_LOSS,
+    log_dir_layout::MAY_LACK_LOGS,
     log_dir_layout::DROP_STRAYS,
     log_dir_layout::KEPT_STRAYS,
     log_dir_layout::REMOVAL_HORIZONS,

@@ -106,7 +106,7 @@ pub(crate) fn recover(env: &Env, path: &Path, settings: Settings) -> Result<Reco
         shared.has_accepted_loss.store(true, Ordering::Relaxed);
     }
     set_orphans_aside(shared, &mut plans, header.next_log_id)?;
-    let may_lack_logs = plans.may_lack_logs;
+    let may_lack_logs = remember_lost_logs(shared, plans.may_lack_logs)?;
 
     let registry = LogRegistry::new(plans.next_log_id);
     repair_all(shared, plans, &scanned, &discarded, &mut scanner, &registry)?;
@@ -152,6 +152,18 @@ fn is_replayed(settings: &Settings, record: &ScannedRecord) -> bool {
         return !matches!(record.body, Truncation { .. } | Reset { .. } | LegacyTruncation { .. });
     });
     true
+}
+
+/// Returns whether this recovery or an earlier one has found that logs may be lost. The next checkpoint hides the damage,
+/// so a marker file remembers it. The caller syncs the directory before the opening commit.
+fn remember_lost_logs(shared: &LogDirContext, is_found_now: bool) -> Result<bool, OpenError> {
+    let path = shared.path.join(log_dir_layout::MAY_LACK_LOGS);
+    let is_marked = shared.has_marker_file(log_dir_layout::MAY_LACK_LOGS).map_err(|error| io_error(&path, &error))?;
+    if is_found_now && !is_marked {
+        let created = shared.env.disk.open(&path, OpenOptions::CREATE_NEW);
+        created.and_then(|file| file.sync_data()).map_err(|error| io_error(&path, &error))?;
+    }
+    Ok(is_found_now || is_marked)
 }
 
 fn has_accepted_loss(shared: &LogDirContext) -> Result<bool, OpenError> {

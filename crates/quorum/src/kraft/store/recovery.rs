@@ -140,6 +140,7 @@ pub fn open(env: &Env, directory: &Path, node_id: BrokerId, others: bool) -> Res
             create_log(&dir, view.start).map_err(|error| offline(directory, &error))?
         }
     };
+    dir.note_logs_accounted_for();
     view.has_records |= newest.is_some();
     let directory_id = Uuid(dir.id().0);
     let store = Store {
