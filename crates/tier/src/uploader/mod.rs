@@ -73,7 +73,9 @@ impl Uploader {
             require_fit(&fit, &edit.head, &log)?;
         }
         let is_foreign = fit != Fit::Fits || edit.head.purpose != log.purpose;
+        let is_unproven = is_backup && backup::may_be_of_another_history(&edit.head, &log);
         let is_whole = is_foreign
+            || is_unproven
             || is_backup && (self.is_backup_incomplete || backup::needs_whole_upload(&edit.head, &log, now_ms));
         // A backup never ends below what compaction has changed, or a key could lack both its old and its new value.
         let mut at_least = if is_backup { log.compacted_end } else { Offset::ZERO };
@@ -81,7 +83,7 @@ impl Uploader {
         if is_whole {
             // The new entries should not end below the old ones.
             at_least = at_least.max(unchanged.tiered_end.min(up_to));
-            edit.head.clear(if is_foreign { tier.delayed_due_ms()? } else { tier.garbage_due_ms()? });
+            edit.head.clear(if is_foreign || is_unproven { tier.delayed_due_ms()? } else { tier.garbage_due_ms()? });
             edit.head.purpose = log.purpose;
         }
         if up_to < at_least || is_whole && !is_foreign && up_to < unchanged.tiered_end {

@@ -327,6 +327,27 @@ fn a_backup_is_replaced_when_it_is_bloated_stale_or_of_another_history() {
     });
 }
 
+#[test]
+fn after_a_claim_a_backup_that_cannot_be_compared_is_not_continued() {
+    run(1, |cluster| async move {
+        let log = MemoryLog::default();
+        log.0.lock().facts.purpose = Purpose::Backup;
+        log.0.lock().facts.delete_retention_ms = 2_000_000;
+        let rolled_back = log.fork();
+        cluster.leader(1).1.upload(&log, log.append(3, b"a", 1)).await.unwrap();
+
+        let end = rolled_back.append(5, b"b", 1);
+        rolled_back.0.lock().facts.compacted_end = end;
+        let (tier, mut uploader) = cluster.leader(1);
+        tier.permit.set(crate::Ownership::Owner { generation: 2, until: env::Instant::NEVER });
+        let head = uploader.upload(&rolled_back, end).await.unwrap();
+
+        cluster.check(&rolled_back);
+        assert_eq!(head.tiered_end, end);
+        assert!(head.garbage[0].due_ms > cluster.env.clock.wall_ms() + 23 * 3_600_000);
+    });
+}
+
 #[cfg(feature = "mutants")]
 #[test]
 fn the_tests_find_the_planted_bugs() {
