@@ -293,7 +293,7 @@ pub const LONG: &[Part] = &[
         FindBug("balancing --count 20 --scenario throttle --shape plain --bug ThrottleCountingFollower"),
     ])),
     Part(3, Step("test-bugs", "the Rust tests find their planted bugs", &[RustTests(Group::PlantedBugs)])),
-    Part(10, Step("bugs", "the simulation of one broker finds every planted bug", &[Simulate("bugs --count 20")])),
+    Part(9, Step("bugs", "the simulation of one broker finds every planted bug", &[Simulate("bugs --count 20")])),
     Part(1, Step("group-bugs", "the simulation of clusters finds every planted bug of groups", &[
         FindBug("clusters --count 40 --share-groups --shape plain --group-bug AcknowledgedUnwritten"),
         FindBug("clusters --count 40 --share-groups --shape plain --group-bug AcquiredIsFree"),
@@ -368,7 +368,7 @@ pub const LONG: &[Part] = &[
     Part(10, Step("clients/takeover-faults", "takeovers with security, and with killed controllers", &[
         SomeClients(&["takeover-secured", "takeover-killed"]),
     ])),
-    Part(3, Step("clients/kerberos", "Kerberos with a real KDC, and a takeover with it", &[
+    Part(4, Step("clients/kerberos", "Kerberos with a real KDC, and a takeover with it", &[
         SomeClients(&["operations-kerberos", "takeover-kerberos"]),
     ])),
     Part(9, Step("clients/takeover-variants", "takeovers with empty directories, and their end", &[
