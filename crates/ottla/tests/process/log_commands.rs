@@ -142,6 +142,8 @@ fn logs_that_the_next_start_will_not_serve_are_named_before_it() {
     // deleted.
     let broker = Broker::start(&home);
     broker.allow_error("a stray log is kept");
+    // The bucket has a newer token than the older metadata, which the node may notice before it stops.
+    broker.allow_error("This cluster does not own the bucket");
     assert!(broker.stop(Signal::TERM).err.contains("a stray log is kept"));
     std::fs::write(home.data().join("drop-strays"), "").unwrap();
     assert!(verified().contains("the next start deletes it, as drop-strays asks"), "{}", verified());
