@@ -31,6 +31,7 @@ fn lose_one_checkpoint(seed: u64, settings: &Settings) {
     destroy(&disk, which);
     let test = Harness::on(disk, settings.clone()).unwrap();
     assert_eq!(test.dir.faulty_ranges(), 0, "seed {seed}, without checkpoint {which}");
+    assert!(!test.dir.may_lack_logs(), "seed {seed}: the journal lacks commits without checkpoint {which}");
     for (topic, expected) in ["a", "b", "c"].iter().zip(&expected) {
         assert!(contents(&test.log(topic)) == *expected, "seed {seed}, without checkpoint {which}: {topic}");
     }
