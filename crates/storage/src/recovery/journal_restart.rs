@@ -88,7 +88,7 @@ pub(super) fn begin_incarnation(
         NextLocation::In(next) => Some(next),
         NextLocation::Here | NextLocation::Unknown => None,
     };
-    // Until the opening commit is durable, only its absence shows that this file is lost. So its number stays unused.
+    // No new file gets the number of a lost one before the opening commit is durable, or a crash would hide the loss.
     let expected = next.unwrap_or(scanned.end.place.file_number);
     let is_lost = space.taken.insert(expected);
     space.gaps.remove(&expected);
@@ -118,8 +118,9 @@ pub(super) fn begin_incarnation(
     journal.durable_commit = journal.next_number() - 1;
 
     if room == Placement::NextFile {
-        // A checkpoint that began behind the pointer would not know it, and could not miss the next file.
-        assert!(journal.reserve(&mut space, BLOCK as u64) == Placement::Here, "the next file has space");
+        // A checkpoint records no pointer. It must begin in the next file, so that recovery notices if that is lost.
+        let in_next_file = journal.reserve(&mut space, BLOCK as u64);
+        assert!(in_next_file == Placement::Here, "the next file has space");
         journal.write_empty(CommitBatchKind::Seal).map_err(io)?;
         journal.file().sync_data().map_err(io)?;
         journal.durable_commit = journal.next_number() - 1;
