@@ -11,6 +11,14 @@ use crate::copy_on_write_map::PersistentMap;
 pub struct Controllers(PersistentMap<BrokerId, Arc<RegisterControllerRecord>>);
 
 impl Controllers {
+    /// The feature by which a controller states that its process has no broker role. It is never finalized.
+    pub const WITHOUT_BROKER_FEATURE: &str = "ottla.config.process.roles=controller";
+
+    /// Whether the node last started without the broker role. Kafka and older releases do not state that.
+    pub fn is_without_broker(&self, id: BrokerId) -> bool {
+        self.find(id).is_some_and(|it| it.features.iter().any(|feature| feature.name == Self::WITHOUT_BROKER_FEATURE))
+    }
+
     pub fn find(&self, id: BrokerId) -> Option<&Arc<RegisterControllerRecord>> {
         self.0.get(&id)
     }

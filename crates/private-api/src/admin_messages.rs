@@ -192,6 +192,8 @@ pub struct BrokerStatus {
     /// For how long this controller has known the broker to be fenced, if it is.
     pub fenced_for_ms: Option<u64>,
     pub is_voter: bool,
+    /// Whether the node has given up its broker role. It stays a voter when the broker is removed.
+    pub is_controller_only: bool,
     pub is_new: bool,
     pub is_draining: bool,
     pub is_removing: bool,

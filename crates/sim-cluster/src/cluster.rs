@@ -27,6 +27,8 @@ pub struct Cluster {
     pub voters: i32,
     /// The id of the first voter, if the voters are no brokers.
     pub first_separate_controller: Option<i32>,
+    /// The voters that have given up their broker role.
+    pub former_brokers: Vec<i32>,
     /// The nodes in `controller.quorum.bootstrap.servers`. Without any, `controller.quorum.voters` lists all voters.
     pub bootstrap_controllers: Vec<i32>,
     /// Whether each node has ports of its own, so that nodes of one role can share a machine.
@@ -55,6 +57,7 @@ impl Cluster {
             running: BTreeMap::new(),
             voters,
             first_separate_controller: None,
+            former_brokers: Vec::new(),
             bootstrap_controllers: Vec::new(),
             has_distinct_ports: false,
             base_keys: Vec::new(),
@@ -92,7 +95,8 @@ impl Cluster {
     }
 
     pub fn is_broker(&self, id: i32) -> bool {
-        self.first_separate_controller.is_none() || !self.voter_ids().contains(&id)
+        let is_separate = self.first_separate_controller.is_some() && self.voter_ids().contains(&id);
+        !is_separate && !self.former_brokers.contains(&id)
     }
 
     pub fn broker_ids(&self) -> Vec<i32> {

@@ -63,8 +63,9 @@ impl Drain {
             });
         }
         let mut plan = Plan::new(format!("{verb} {names}"), verdict);
+        let voters = broker_removal::leaving_voters(&status, &self.ids);
         if remove {
-            self.plan_removal(&session, &brokers, is_under_way, &mut plan).await?;
+            self.plan_removal(&session, &brokers, &voters, is_under_way, &mut plan).await?;
         }
         let question = (!is_under_way).then(|| format!("{verb} {names}?"));
         if !self.plan.approve(&plan, question.as_deref(), &env, console).await? {
@@ -85,9 +86,9 @@ impl Drain {
         waiter.until_done(Some(bar), console, || operation_progress::of_drain(&session, &self.ids)).await?;
         console.say(&format!("drained {names}"));
         if remove {
-            if brokers.iter().any(|broker| broker.is_voter) {
+            if !voters.is_empty() {
                 waiter.until_done(None, console, || broker_removal::leave_quorum(&session, &self.ids)).await?;
-                console.say(&format!("took {names} out of the metadata quorum"));
+                console.say(&format!("took {} out of the metadata quorum", names_of(&voters)));
             }
             waiter.until_done(None, console, || broker_removal::unregistration(&session, &self.ids)).await?;
             console.say(&format!("removed {names}"));
@@ -100,10 +101,11 @@ impl Drain {
         &self,
         session: &Session,
         brokers: &[&BrokerStatus],
+        voters: &[i32],
         is_under_way: bool,
         plan: &mut Plan,
     ) -> Result<(), Failure> {
-        match broker_removal::plan_quorum_change(session, &self.ids).await? {
+        match broker_removal::plan_quorum_change(session, voters).await? {
             Ok(change) if change.leaving.is_empty() => {}
             Ok(change) => {
                 let (leaving, remaining) = (listed(&change.leaving), listed(&change.remaining));
@@ -114,6 +116,8 @@ impl Drain {
             Err(refusal) if is_under_way && refusal.is_retriable => plan.preview.warnings.extend(refusal.reasons),
             Err(refusal) => plan.refusal = Some(refusal),
         }
+        let staying = brokers.iter().filter(|it| it.is_controller_only);
+        plan.steps.extend(staying.map(|it| format!("Node {} is only a controller now, and stays a voter.", it.id)));
         let running: Vec<i32> = brokers.iter().filter(|it| it.fenced_for_ms.is_none()).map(|it| it.id).collect();
         if !running.is_empty() {
             plan.steps.push(format!("You stop the process of broker {} when this command says so.", listed(&running)));
@@ -148,6 +152,10 @@ impl Drain {
     }
 
     fn names(&self) -> String {
-        format!("{} {}", if self.ids.len() == 1 { "broker" } else { "brokers" }, listed(&self.ids))
+        names_of(&self.ids)
     }
+}
+
+fn names_of(ids: &[i32]) -> String {
+    format!("{} {}", if ids.len() == 1 { "broker" } else { "brokers" }, listed(ids))
 }

@@ -152,6 +152,7 @@ mod tests {
                 remaining: Vec::new(),
                 blocked: vec![blocked(Cause::Stalled), blocked(Cause::NoSpace)],
                 brokers: Vec::new(),
+                former_brokers: Vec::new(),
             }),
             takeover: None,
             set_aside_notices: Vec::new(),

@@ -23,6 +23,13 @@ pub struct QuorumChange {
     pub warning: Option<String>,
 }
 
+/// The nodes that must leave the quorum with their brokers. One that is only a controller now stays, also once its broker
+/// has been unregistered.
+pub fn leaving_voters(status: &Status, ids: &[i32]) -> Vec<i32> {
+    let combined = status.brokers.iter().filter(|it| it.is_voter && !it.is_controller_only);
+    combined.map(|it| it.id).filter(|id| ids.contains(id)).collect()
+}
+
 pub async fn plan_quorum_change(session: &Session, ids: &[i32]) -> Result<Result<QuorumChange, Refusal>, Error> {
     let quorum = session.across_restarts(|| quorum::describe(session)).await?;
     Ok(quorum.map_or(Ok(QuorumChange::default()), |quorum| QuorumChange::of(&quorum.voter_states, ids)))
@@ -67,14 +74,14 @@ impl QuorumChange {
     }
 }
 
-/// Takes one of these brokers out of the quorum, if that is safe now. It is done when none of them is a voter.
+/// Takes one of these brokers out of the quorum, if that is safe now. It is done when none of them has to leave.
 pub async fn leave_quorum(session: &Session, ids: &[i32]) -> Result<Progress, Error> {
     let session = observer(session).await?;
     let status = balancing::status(&session).await?;
     if let Some(cancelled) = cancellation(&status, ids) {
         return Ok(cancelled);
     }
-    let change = match plan_quorum_change(&session, ids).await? {
+    let change = match plan_quorum_change(&session, &leaving_voters(&status, ids)).await? {
         Ok(change) => change,
         Err(Refusal { reasons, is_retriable: true }) => return Ok(Progress::waiting(reasons)),
         Err(Refusal { reasons, .. }) => return Err(Error::new(reasons.join(" "))),

@@ -93,7 +93,7 @@ pub fn list(report: &HealthReport) -> Vec<HealthProblem> {
             "brokers away",
             ["Broker {} is down or fenced.", "Brokers {} are down or fenced."],
             &report.brokers_away,
-            None,
+            former_broker_remedy(report).as_deref(),
         ),
         HealthProblem::of_nodes(
             "controllers away",
@@ -188,6 +188,14 @@ fn lines(findings: &[impl ToString]) -> Vec<String> {
     let more = findings.len().saturating_sub(LINES_MAX);
     let rest = (more > 0).then(|| format!("`ottla cluster health -o json` shows {more} more."));
     findings.iter().take(LINES_MAX).map(ToString::to_string).chain(rest).collect()
+}
+
+fn former_broker_remedy(report: &HealthReport) -> Option<String> {
+    let id = report.moves.as_ref()?.former_brokers.first()?;
+    Some(format!(
+        "Node {id} is only a controller now. Give it the broker role again, or rebuild its replicas on other brokers, \
+         which leaves it in the quorum:\n  ottla broker remove {id}"
+    ))
 }
 
 fn missing_majority(voters: &[i32]) -> HealthProblem {

@@ -17,6 +17,9 @@ pub struct MoveHealth {
     pub blocked: Vec<Blocked>,
     /// The brokers that are new, draining, being removed or in maintenance.
     pub brokers: Vec<BrokerOperations>,
+    /// The registered brokers whose nodes are only controllers now.
+    #[serde(skip)]
+    pub former_brokers: Vec<i32>,
 }
 
 #[derive(Serialize)]
@@ -55,12 +58,18 @@ pub(super) async fn check(
             now.is_none_or(|now| now.replicas == before.replicas || now.isr.len() < now.replicas.len())
         });
     }
-    let mut health =
-        MoveHealth { moving: ongoing.len(), remaining: Vec::new(), blocked: Vec::new(), brokers: Vec::new() };
+    let mut health = MoveHealth {
+        moving: ongoing.len(),
+        remaining: Vec::new(),
+        blocked: Vec::new(),
+        brokers: Vec::new(),
+        former_brokers: Vec::new(),
+    };
     if let Some(status) = status {
         let brokers =
             status.brokers.iter().map(|it| BrokerOperations { id: it.id, operations: brokers::operations(it) });
         health.brokers = brokers.filter(|broker| !broker.operations.is_empty()).collect();
+        health.former_brokers = status.brokers.iter().filter(|it| it.is_controller_only).map(|it| it.id).collect();
         (health.remaining, health.blocked) = (status.remaining, status.blocked);
     } else if !ongoing.is_empty() {
         let moving = partitions::progress_of(session, &ongoing, None).await;

@@ -131,17 +131,22 @@ impl Round<'_> {
         }
     }
 
-    /// Unregisters one broker that is to be removed, once it is empty, stopped and no voter.
+    /// Unregisters one broker that is to be removed or has become only a controller, once it is empty and has stopped.
     fn remove_drained_broker(&mut self) {
         let (state, counts) = (self.state, &self.balancing.counts);
         let removing = state.image.operations.draining().filter(|(_, drain)| *drain == Drain::Remove);
-        let mut empty = removing.map(|(id, _)| id).filter(|id| counts.replicas(*id) == 0);
+        let former = state.quorum.voters.iter().copied().filter(|id| is_former_broker(state, *id));
+        // Only an operator removes a broker while the cluster may still go back to Kafka.
+        let former = former.filter(|_| !state.image.is_takeover_open());
+        let mut empty = removing.map(|(id, _)| id).chain(former).filter(|id| counts.replicas(*id) == 0);
         let Some(id) = empty.find(|id| removal_obstacle(state, self.loads, *id).is_none()) else { return };
         // The counts may be older than a topic that has just been created.
         if self.draft.image().topics.replica_count(id) > 0 || self.draft.image().brokers.find(id).is_none() {
             return;
         }
-        if state.image.operations.maintenance().is_some_and(|lease| lease.broker == id) {
+        // A voter keeps its lease until it has caught up with the quorum.
+        let has_lease = state.image.operations.maintenance().is_some_and(|lease| lease.broker == id);
+        if has_lease && !state.quorum.voters.contains(&id) {
             self.draft.push(MaintenanceLease::record(None));
         }
         brokers::remove_registration(state, &mut self.draft, id);
@@ -154,9 +159,16 @@ pub fn may_lead(state: &ControllerState, balancing: &Balancing, broker: &Broker)
     model_builder::may_lead(state, broker) && !balancing.exclusions.contains(broker.id)
 }
 
+/// Whether a broker's registration is left over from a combined node that is only a voter now.
+pub fn is_former_broker(state: &ControllerState, id: BrokerId) -> bool {
+    state.image.brokers.find(id).is_some_and(|broker| broker.fenced)
+        && state.quorum.voters.contains(&id)
+        && state.image.controllers.is_without_broker(id)
+}
+
 /// Why an empty broker cannot be unregistered yet.
 pub fn removal_obstacle(state: &ControllerState, loads: &ClusterLoad, id: BrokerId) -> Option<String> {
-    if state.quorum.voters.contains(&id) {
+    if state.quorum.voters.contains(&id) && !is_former_broker(state, id) {
         return Some(format!("It is a voter. Run `ottla broker remove {id}` again to take it out of the quorum."));
     }
     // A process that still runs would register again, and get its share as a new broker.

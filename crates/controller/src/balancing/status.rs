@@ -12,7 +12,7 @@ use super::intent::Assessor;
 use super::model_builder::disk_percent;
 use super::move_history::{MoveHistory, copied_bytes};
 use super::replica_counts::ReplicaCounts;
-use super::round::removal_obstacle;
+use super::round::{is_former_broker, removal_obstacle};
 use super::scheduler::Balancing;
 use super::settings::{MINUTE, Settings};
 use super::stored_state::BalanceJob;
@@ -209,6 +209,7 @@ fn broker_status(
         rack: broker.rack.clone(),
         fenced_for_ms: broker.fenced.then_some(fenced_for.as_millis() as u64),
         is_voter: state.quorum.voters.contains(&id),
+        is_controller_only: is_former_broker(state, id),
         is_new: new_brokers(&state.image).any(|new| new == id),
         is_draining: operations.drain_of(id).is_some(),
         is_removing: operations.drain_of(id) == Some(Drain::Remove),

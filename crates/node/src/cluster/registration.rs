@@ -11,7 +11,7 @@ use broker_services::logging_rate_limit::LogLimit;
 use controller::ControllerHandle;
 use env::collections::ColdSort;
 use env::{Backoff, Env};
-use metadata::{MetadataVersion, ottla_version, partition_limits};
+use metadata::{Controllers, MetadataVersion, ottla_version, partition_limits};
 use node_config::Config;
 use protocol::broker_registration_request::{self, BrokerRegistrationRequest};
 use protocol::controller_registration_request::{ControllerRegistrationRequest, Feature, Listener};
@@ -47,11 +47,13 @@ pub(crate) fn controller_request(
         ..Default::default()
     };
     let release = (ottla_version::FEATURE.to_owned(), ottla_version::LEVELS);
+    let roles = (!config.cluster.is_broker).then(|| Controllers::WITHOUT_BROKER_FEATURE.to_owned());
+    let stated = [limits.of_controller()].into_iter().chain(roles);
     ControllerRegistrationRequest {
         controller_id: config.node_id,
         incarnation_id: Uuid(random_id(env)),
         listeners: endpoints.into_iter().map(listener).collect(),
-        features: features(is_taking_over, [limits.of_controller()]).chain([release]).map(feature).collect(),
+        features: features(is_taking_over, stated).chain([release]).map(feature).collect(),
         ..Default::default()
     }
 }

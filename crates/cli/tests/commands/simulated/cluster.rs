@@ -104,6 +104,13 @@ impl Cluster {
         self.nodes.lock().await.kill(id).await;
     }
 
+    pub async fn restart_as_controller(&self, id: i32) {
+        self.nodes.lock().await.stop(id).await;
+        self.kill(id).await;
+        self.nodes.lock().await.former_brokers.push(id);
+        self.start([id]).await;
+    }
+
     pub async fn sleep(&self, seconds: u64) {
         self.world.sleep(Duration::from_secs(seconds)).await;
     }

@@ -5,6 +5,7 @@ mod cluster;
 mod groups;
 mod health;
 mod misconfigured_brokers;
+mod ordinary_work;
 mod partitions;
 mod plans;
 mod replication_factor;
