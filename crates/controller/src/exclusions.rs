@@ -7,7 +7,8 @@ use std::time::Duration;
 use balancer::plan::{Blocked, Cause, Reason};
 use env::collections::{ColdSort, Collect};
 use metadata::load_report::Reachability;
-use metadata::{Broker, Endpoint};
+use metadata::shared_configs::{ACCEPTED_DIFFERENCES, ConfigMismatch};
+use metadata::{Broker, Endpoint, Image};
 use record::BrokerId;
 
 use crate::absences::Location;
@@ -70,11 +71,13 @@ impl Exclusions {
 
     fn compare_configs(&mut self, state: &ControllerState) {
         let mut all = state.image.config_mismatches();
+        all.retain(|it| !(it.is_acceptable() && state.image.accepted_differences(it.broker).contains(it.key.as_str())));
         all.cold_sort_by_key(|it| (it.broker, it.held_at.is_none(), !it.is_outvoted));
         for of_broker in all.chunk_by(|one, other| one.broker == other.broker) {
             let (named, others) = of_broker.split_at(of_broker.len().min(MISMATCHES_NAMED_MAX));
             let mut sentences: Vec<String> = named.iter().map(ToString::to_string).collect();
             sentences.extend((!others.is_empty()).then(|| format!("It differs in {} more configs.", others.len())));
+            sentences.extend(acceptance_remedy(&state.image, of_broker));
             let excludes = of_broker.iter().any(|it| it.is_outvoted);
             self.add(of_broker[0].broker, Cause::ConfigMismatch, sentences.join(" "), excludes);
         }
@@ -176,4 +179,18 @@ impl Exclusions {
             }
         }
     }
+}
+
+/// The sentence with the command that accepts the differences which exclude one broker, and those accepted before.
+fn acceptance_remedy(image: &Image, of_broker: &[ConfigMismatch]) -> Option<String> {
+    let excluding = || of_broker.iter().filter(|it| it.is_outvoted && it.is_acceptable());
+    let mut keys = image.accepted_differences(excluding().next()?.broker);
+    keys.extend(excluding().map(|it| it.key.as_str()));
+
+    let deletes_more = excluding().any(|it| it.held_at.is_some());
+    let risk = if deletes_more { "; it deletes by its own values once the other brokers are removed" } else { "" };
+    Some(format!(
+        "If it differs on purpose, accept that with `ottla config set broker default {ACCEPTED_DIFFERENCES}={}`{risk}.",
+        Vec::from_iter(keys).join(",")
+    ))
 }

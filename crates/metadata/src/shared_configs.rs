@@ -22,6 +22,11 @@ const DIFFERING: &str = "differing.";
 /// The names and security protocols of a broker's listeners are compared under this key.
 const LISTENERS: &str = "listener.security.protocol.map";
 
+/// The broker config that lists the configs in which brokers differ on purpose.
+pub const ACCEPTED_DIFFERENCES: &str = "ottla.balance.accepted.differences";
+/// The value of [`TIER_URL`] on a broker without a store.
+const NO_STORE: &str = "(none)";
+
 /// The topic configs whose defaults decide what is deleted.
 const DELETING: [&str; 5] =
     ["cleanup.policy", "delete.retention.ms", "min.compaction.lag.ms", "retention.bytes", "retention.ms"];
@@ -81,7 +86,23 @@ impl Image {
     pub fn config_mismatches(&self) -> Vec<ConfigMismatch> {
         let stated = self.brokers.iter().flat_map(|broker| stated(broker, FEATURE_PREFIX));
         let keys: BTreeSet<&str> = stated.filter_map(|it| Some(it.split_once('=')?.0)).chain([LISTENERS]).collect();
-        keys.into_iter().flat_map(|key| self.mismatches_in(key)).collect()
+        keys.into_iter().filter(|key| *key != ACCEPTED_DIFFERENCES).flat_map(|key| self.mismatches_in(key)).collect()
+    }
+
+    /// The configs in which a broker may differ. The lists of its file, of itself and of all brokers add up.
+    pub fn accepted_differences(&self, broker: BrokerId) -> BTreeSet<&str> {
+        let lists = [
+            self.brokers.find(broker).and_then(|it| it.stated_config(ACCEPTED_DIFFERENCES)),
+            self.configs.value(&Resource::Broker(broker), ACCEPTED_DIFFERENCES),
+            self.configs.value(&Resource::BrokerDefault, ACCEPTED_DIFFERENCES),
+        ];
+        lists
+            .into_iter()
+            .flatten()
+            .flat_map(|list| list.split(','))
+            .map(str::trim)
+            .filter(|key| !key.is_empty())
+            .collect()
     }
 
     /// The static defaults of a broker that would delete more than those of its peers.
@@ -134,7 +155,7 @@ impl Image {
         let (prefix, default) = (format!("{FEATURE_PREFIX}{key}="), dynamic_key(key));
         let values = self.brokers.iter().filter_map(|broker| {
             // A broker without a store does not state that, so that its registration is as in earlier releases.
-            let unset = || (key == TIER_URL && broker.supports_tiering()).then_some("(none)");
+            let unset = || (key == TIER_URL && broker.supports_tiering()).then_some(NO_STORE);
             let fixed = stated(broker, &prefix).next().or_else(unset)?;
             let dynamic = default.and_then(|it| it.parse_stored(self.configs.dynamic_broker_value(broker.id, key)?));
             Some((broker.id, dynamic.map_or(Cow::Borrowed(fixed), |value| canonical(value).into())))
@@ -151,6 +172,15 @@ impl OperationState {
 
     pub fn differing_record(broker: BrokerId, differs: bool) -> ConfigRecord {
         OperationState::record(&format!("{DIFFERING}{broker}"), differs.then_some("true"))
+    }
+}
+
+impl ConfigMismatch {
+    /// Whether an operator can accept the difference. A broker with another store or lease, or without the store of the
+    /// others, cannot serve their tiered partitions.
+    pub fn is_acceptable(&self) -> bool {
+        let is_of_store = ["ottla.tier.", "ottla.table."].iter().any(|prefix| self.key.starts_with(prefix));
+        !is_of_store || self.peer_value == NO_STORE
     }
 }
 

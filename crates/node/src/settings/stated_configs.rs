@@ -14,6 +14,10 @@ pub(crate) fn feature_names(config: &Config) -> Vec<String> {
     let mut stated: Vec<_> = numbers.map(|key| (key.to_owned(), config.settings.number(key).to_string())).collect();
     let mut state = |key: &str, value: &str| stated.push((key.to_owned(), value.to_owned()));
     state("authorizer.class.name", if config.access.is_some() { "StandardAuthorizer" } else { "(none)" });
+    let accepted = config.settings.list(shared_configs::ACCEPTED_DIFFERENCES);
+    if !accepted.is_empty() {
+        state(shared_configs::ACCEPTED_DIFFERENCES, &accepted.join(","));
+    }
     if let Some(access) = &config.access {
         state("allow.everyone.if.no.acl.found", &access.allows_without_acls.to_string());
         // DescribeConfigs does not show these names either.

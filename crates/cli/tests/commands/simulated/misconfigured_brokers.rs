@@ -76,6 +76,33 @@ fn a_leader_does_not_delete_by_a_default_that_only_it_has_until_the_operator_cho
 }
 
 #[test]
+fn a_broker_that_differs_on_purpose_replaces_another_once_that_is_accepted() {
+    with_brokers(3, &[], async |cluster| {
+        cluster.fill("ledger", "-p 1 -r 3", 16).await;
+        let file = [
+            CHECK,
+            "log.retention.ms=1000",
+            "message.max.bytes=5000000",
+            "ottla.balance.accepted.differences=message.max.bytes",
+            "listeners=PLAINTEXT://{ip}:9092,CLIENT://{ip}:9094",
+            "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CLIENT:PLAINTEXT,CONTROLLER:PLAINTEXT",
+        ];
+        cluster.start_with([4], &file).await;
+        let refusal = cluster.expect("broker drain 1", 1, "Broker 4 has listener.security.protocol.map=").await;
+        let refusal = refusal.out + &refusal.err;
+        assert!(!refusal.contains("has message.max.bytes"), "{refusal}");
+
+        cluster.obey(&refusal, "config set broker default ottla.balance.accepted.differences=").await;
+        cluster.expect("broker drain 1", 0, "drained broker 1").await;
+        cluster.expect("partition move ledger --to 4,2,3", 0, "").await;
+        cluster.run("partition elect ledger").await;
+        cluster.sleep(15).await;
+        assert_eq!(cluster.json("partition list ledger").await[0]["leader"], json!(4));
+        assert!(cluster.has_records("ledger").await, "accepting a difference deletes nothing");
+    });
+}
+
+#[test]
 fn the_hold_ends_when_most_files_have_the_shorter_retention() {
     with_brokers(0, &[], async |cluster| {
         cluster.start_with(1..=3, &[CHECK, "log.retention.ms=-1"]).await;
