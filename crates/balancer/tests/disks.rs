@@ -30,6 +30,26 @@ fn a_drain_fills_a_directory_to_80_percent_and_healing_to_90() {
 }
 
 #[test]
+fn a_disk_above_the_limit_takes_a_small_drain_if_no_other_can() {
+    for (brokers, partitions, targets) in [(2, 3, vec![2; 3]), (3, 3, vec![3; 3]), (2, 30, vec![])] {
+        let mut cluster = Cluster::of(brokers);
+        cluster.broker(2).directories = vec![directory(0, 50 * GIB)];
+        cluster.add_partition("archive", &[2], 41 * GIB);
+        cluster.add_topic("orders", partitions, 1, &[1], 100 * MIB);
+        cluster.drain(1);
+        assert_eq!(Vec::from_iter(cluster.plan().moves.iter().map(|planned| planned.new_replicas[0])), targets);
+    }
+}
+
+#[test]
+fn a_disk_that_other_files_fill_takes_replicas_while_its_free_space_is_ample() {
+    let mut cluster = draining_into(&[96]);
+    cluster.add_topic("orders", 30, 1, &[1], 100 * MIB);
+    assert_eq!(cluster.settle().len(), 2);
+    assert_eq!(outcome(cluster.plan()), (0, vec![Cause::NoSpace]));
+}
+
+#[test]
 fn a_replica_needs_its_space_in_one_directory() {
     let mut cluster = draining_into(&[60, 60]);
     cluster.add_partition("orders", &[1], 30 * GIB);

@@ -189,7 +189,11 @@ fn check_space(cluster: &Cluster, planned: &Move) -> Result<(), String> {
         let peak = directory.used_bytes + incoming[&(replica.broker, replica.directory)];
         let percent_max = if planned.reason == Reason::Heal { 90 } else { 80 };
         let capacity = directory.used_bytes + directory.free_bytes;
-        require!(peak * 100 <= capacity * percent_max, "{planned:?} fills a directory: {peak} of {capacity} bytes");
+        let is_ample = capacity.saturating_sub(peak) >= (1 << 30) + 10 * (peak - directory.used_bytes);
+        require!(
+            is_ample || peak * 100 <= capacity * percent_max,
+            "{planned:?} fills a directory: {peak} of {capacity} bytes"
+        );
     }
     Ok(())
 }

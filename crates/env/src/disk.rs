@@ -137,6 +137,14 @@ pub struct Space {
     pub file_system_id: u64,
 }
 
+/// Whether `free_bytes` are so many that `bytes` do not matter, however full the file system is in percent.
+pub fn is_ample(free_bytes: u64, bytes: u64) -> bool {
+    /// This is room for one more segment of the default size.
+    const SPARE_BYTES: u64 = 1 << 30;
+    const FACTOR: u64 = 10;
+    free_bytes >= bytes.saturating_mul(FACTOR).saturating_add(SPARE_BYTES)
+}
+
 /// Atomically replaces a small file: writes a temporary file, syncs it, renames it and syncs the directory. A power
 /// loss leaves either the old or the new content.
 pub fn replace_file(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> {

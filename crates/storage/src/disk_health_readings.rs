@@ -1,6 +1,7 @@
 //! Disk health readings that need no I/O: whether journal commits are waiting and completing, and how much free space
 //! the flusher last found. The caller decides whether the disk has failed.
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use env::Instant;
 use env::disk::Space;
@@ -8,6 +9,9 @@ use env::sync::Mutex;
 
 use crate::log_dir::LogDir;
 use crate::log_dir_shared_state::LogDirContext;
+
+/// Adding up the sizes visits every log, so the sum is reused for this long.
+const LOGS_BYTES_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// A sample of journal activity. The disk has stalled if two samples both have `has_work` and the same `commits`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -36,6 +40,8 @@ pub(crate) struct DiskObservations {
     pub is_probe_due: AtomicBool,
     is_stuck: AtomicBool,
     space: Mutex<Option<SpaceReading>>,
+    /// The size of all logs, and when it was added up.
+    logs_bytes: Mutex<Option<(u64, Instant)>>,
 }
 
 /// The flusher's last reading of the free space.
@@ -114,6 +120,20 @@ impl LogDir {
         let SpaceReading { space, written_bytes, .. } = (*shared.observed.space.lock())?;
         let bytes = shared.counters.appended_bytes.value().saturating_sub(written_bytes).min(space.free_bytes);
         Some(Space { used_bytes: space.used_bytes + bytes, free_bytes: space.free_bytes - bytes, ..space })
+    }
+
+    /// The size of all logs a few seconds ago at most.
+    pub fn recent_logs_bytes(&self) -> u64 {
+        let shared = self.shared();
+        let now = shared.env.clock.now();
+        let known = *shared.observed.logs_bytes.lock();
+        if let Some((bytes, _)) = known.filter(|(_, at)| now < *at + LOGS_BYTES_AGE_MAX) {
+            return bytes;
+        }
+
+        let bytes = self.logs().iter().map(|log| log.size_bytes()).sum();
+        *shared.observed.logs_bytes.lock() = Some((bytes, now));
+        bytes
     }
 
     /// Makes an idle flusher read the space again if that is due, since other programs may use the file system too.

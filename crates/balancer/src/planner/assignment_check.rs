@@ -132,7 +132,7 @@ fn check_target(draft: &Draft, broker: usize, bytes: u64, checked: &mut CheckedA
         ));
     } else if !broker.is_target {
         checked.warnings.push(format!("Broker {id} is in maintenance or shutting down."));
-    } else if !broker.space.has_room(bytes, percent) {
+    } else if !broker.space.has_room(bytes, percent) && !broker.space.is_ample_for_job(bytes, bytes) {
         let warning =
             format!("With {mebibytes} MiB more, a log directory of broker {id} would be over {percent} % full.");
         checked.warnings.push(warning);

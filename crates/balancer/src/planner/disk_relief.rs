@@ -41,7 +41,7 @@ pub fn relieve(draft: &mut Draft) {
 
 fn is_too_full(draft: &Draft, broker: usize, directory: usize) -> bool {
     let limit = draft.goals.disk_percent_max;
-    limit < 100 && draft.brokers[broker].space.directories[directory].bytes_above(limit) > 0
+    limit < 100 && draft.brokers[broker].space.needs_relief(directory, limit)
 }
 
 /// Takes the largest replicas that are not more than has to go, and if that is not enough, the smallest of the others.

@@ -1,5 +1,6 @@
 //! The space in a broker's log directories while replicas are copied. A replica takes space at both ends of its move.
 
+use env::disk::is_ample;
 use planted_bugs::planted;
 
 use crate::cluster_model::{Broker, Directory, Partition};
@@ -71,12 +72,19 @@ pub struct BrokerSpace {
     is_sequential: bool,
     /// What all incoming replicas need, if there is any.
     incoming_bytes: Option<u64>,
+    /// The size of the replicas that the broker has now.
+    pub replica_bytes: u64,
 }
 
 impl BrokerSpace {
     pub fn new(broker: &Broker, is_sequential: bool) -> Self {
         let space = |&reported| DirectorySpace { reported, incoming_bytes: 0, outgoing_bytes: 0 };
-        Self { directories: broker.directories.iter().map(space).collect(), is_sequential, incoming_bytes: None }
+        Self {
+            directories: broker.directories.iter().map(space).collect(),
+            is_sequential,
+            incoming_bytes: None,
+            replica_bytes: 0,
+        }
     }
 
     pub fn capacity(&self) -> u64 {
@@ -117,7 +125,7 @@ impl BrokerSpace {
         if !self.is_busy() {
             return true;
         }
-        let all = self.incoming_bytes.unwrap_or(0).saturating_add(bytes);
+        let all = self.incoming_with(bytes);
         let targets = || self.directories.iter().filter(|directory| directory.reported.is_target);
         let free_max = targets().map(|directory| directory.reported.free_bytes).max().unwrap_or(0);
         targets().all(|directory| {
@@ -129,6 +137,35 @@ impl BrokerSpace {
             };
             !may_be_chosen || used_bytes.saturating_add(all) <= directory.bytes_at(percent)
         })
+    }
+
+    /// Whether the free space is ample for all replicas and `bytes` more. If the disks are above a limit in percent all
+    /// the same, other files fill them, and the limit does not apply.
+    pub fn is_ample_for_replicas(&self, bytes: u64) -> bool {
+        self.is_ample_for(self.replica_bytes.saturating_add(self.incoming_with(bytes)))
+    }
+
+    /// Whether the free space is ample for a whole job, of which `bytes` arrive next. To judge each move by itself would
+    /// let many small ones fill the disk.
+    pub fn is_ample_for_job(&self, job_bytes: u64, bytes: u64) -> bool {
+        self.is_ample_for(job_bytes.max(self.incoming_with(bytes)))
+    }
+
+    /// Whether a directory is above `percent`, and its free space is not ample for the broker's replicas.
+    pub fn needs_relief(&self, directory: usize, percent: u8) -> bool {
+        let directory = &self.directories[directory];
+        directory.bytes_above(percent) > 0 && !is_ample(directory.reported.free_bytes, self.replica_bytes)
+    }
+
+    fn incoming_with(&self, bytes: u64) -> u64 {
+        self.incoming_bytes.unwrap_or(0).saturating_add(bytes)
+    }
+
+    /// The broker may choose any of its directories, so the one with the fewest free bytes counts.
+    fn is_ample_for(&self, bytes: u64) -> bool {
+        let targets = self.directories.iter().filter(|directory| directory.reported.is_target);
+        let free_bytes = targets.map(|directory| directory.reported.free_bytes).min().unwrap_or(0);
+        is_ample(free_bytes.saturating_sub(bytes), bytes)
     }
 
     /// Whether the next replica would arrive while others are still being copied.

@@ -46,6 +46,8 @@ pub struct Draft<'a> {
     pub obstacles: Obstacles,
     /// The partitions that have a move, in the order in which they got it.
     pub moved: Vec<usize>,
+    /// The size of the healing or the drains, while one of their moves looks for a target above the limit on disk use.
+    pub job_bytes: Option<u64>,
     steps_left: Cell<usize>,
 }
 
@@ -146,6 +148,7 @@ impl<'a> Draft<'a> {
             targets_by_load: BTreeSet::new(),
             obstacles: Obstacles::default(),
             moved: Vec::new(),
+            job_bytes: None,
         };
         draft.targets_by_load = draft.targets().map(|broker| (draft.total_level(broker), broker)).collect();
         draft
@@ -323,6 +326,11 @@ fn partition_states<'a>(model: &'a ClusterModel, brokers: &mut Vec<BrokerState>)
                 brokers.len() as u32 - 1
             });
             let space = &mut brokers[broker as usize].space;
+            let present_bytes = match replica.reassignment {
+                Some(Reassignment::Adding { copied_bytes }) => copied_bytes,
+                Some(Reassignment::Removing) | None => model.size_bytes,
+            };
+            space.replica_bytes = space.replica_bytes.saturating_add(present_bytes);
             state.is_reassigning |= replica.reassignment.is_some();
             match replica.reassignment {
                 Some(Reassignment::Removing) => {

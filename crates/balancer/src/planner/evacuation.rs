@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use smallvec::SmallVec;
 
+use super::disk_space::bytes_needed;
 use super::draft::{Draft, Slot};
 use super::obstacles::Obstacle;
 use super::placement::Racks;
@@ -16,7 +17,7 @@ pub fn heal_and_drain(draft: &mut Draft) {
         let in_sync = partition.replicas.iter().filter(|replica| replica.is_in_sync && !replica.is_lost).count();
         (in_sync, !draft.model.topics[partition.topic].is_internal, partition.size_bytes)
     });
-    lost.into_iter().for_each(|index| evacuate(draft, index, Reason::Heal));
+    evacuate_all(draft, &lost, Reason::Heal);
 
     // The largest go first, while there is the most room, and the small ones then even out the targets.
     let mut draining = affected(draft, Reason::Drain);
@@ -24,7 +25,7 @@ pub fn heal_and_drain(draft: &mut Draft) {
         let partition = &draft.partitions[index];
         (partition.is_healthy, Reverse(partition.model.size_bytes))
     });
-    draining.into_iter().for_each(|index| evacuate(draft, index, Reason::Drain));
+    evacuate_all(draft, &draining, Reason::Drain);
 }
 
 fn must_leave(draft: &Draft, slot: &Slot, reason: Reason) -> bool {
@@ -37,7 +38,14 @@ fn affected(draft: &Draft, reason: Reason) -> Vec<usize> {
     (0..draft.partitions.len()).filter(is_affected).collect()
 }
 
-fn evacuate(draft: &mut Draft, index: usize, reason: Reason) {
+fn evacuate_all(draft: &mut Draft, partitions: &[usize], reason: Reason) {
+    // A target gets at most one replica of each partition.
+    let sizes = partitions.iter().map(|&index| bytes_needed(draft.partitions[index].model, 0));
+    let job_bytes = sizes.fold(0, u64::saturating_add);
+    partitions.iter().for_each(|&index| evacuate(draft, index, reason, job_bytes));
+}
+
+fn evacuate(draft: &mut Draft, index: usize, reason: Reason, job_bytes: u64) {
     let partition = &draft.partitions[index];
     let leaving = partition.replicas.iter().filter(|slot| must_leave(draft, slot, reason));
     let mut leaving: SmallVec<[usize; 3]> = leaving.map(Slot::broker).collect();
@@ -52,7 +60,7 @@ fn evacuate(draft: &mut Draft, index: usize, reason: Reason) {
         let outcome = match draft.immobility(index, reason) {
             Some(obstacle) => Err(obstacle),
             None if draft.is_full() && draft.partitions[index].reason.is_none() => return,
-            None => relocate(draft, index, from, reason),
+            None => relocate(draft, index, from, reason, job_bytes),
         };
         if let Err(obstacle) = outcome {
             draft.obstacles.add(reason, from, obstacle, 1);
@@ -60,12 +68,23 @@ fn evacuate(draft: &mut Draft, index: usize, reason: Reason) {
     }
 }
 
-fn relocate(draft: &mut Draft, index: usize, from: usize, reason: Reason) -> Result<(), Obstacle> {
+fn relocate(draft: &mut Draft, index: usize, from: usize, reason: Reason, job_bytes: u64) -> Result<(), Obstacle> {
     let position = draft.partitions[index].position(from).expect("a replica stays until its own turn");
-    match draft.relocate(index, position, reason, Racks::Keep) {
+    let place = |draft: &mut Draft, racks| match draft.relocate(index, position, reason, racks) {
+        // A disk above the limit takes a small job only if no other can.
+        Err(Obstacle::NoSpace | Obstacle::ReplicaLimit) => {
+            draft.job_bytes = Some(job_bytes);
+            let outcome = draft.relocate(index, position, reason, racks);
+            draft.job_bytes = None;
+            outcome
+        }
+        outcome => outcome,
+    };
+
+    match place(draft, Racks::Keep) {
         // A copy in a rack that has one already is better than no copy. A drain has the copy, and so can wait.
         Err(obstacle) if reason == Reason::Heal && obstacle != Obstacle::DirectoryBusy => {
-            draft.relocate(index, position, reason, Racks::Any)?;
+            place(draft, Racks::Any)?;
             draft.obstacles.give_up_rack(from);
             Ok(())
         }

@@ -84,6 +84,9 @@ impl Draft<'_> {
         if space.has_room(bytes, percent) && space.has_room_if_spread(bytes, percent) {
             return None;
         }
+        if space.is_ample_for_replicas(bytes) || self.job_bytes.is_some_and(|job| space.is_ample_for_job(job, bytes)) {
+            return None;
+        }
         Some(if space.has_room_later(bytes, percent) { Obstacle::DirectoryBusy } else { Obstacle::NoSpace })
     }
 

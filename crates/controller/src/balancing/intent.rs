@@ -9,7 +9,7 @@ use metadata::{Broker, Drain, Image, Partition, PartitionId, ReplicaMembership, 
 use planted_bugs::planted;
 use record::BrokerId;
 
-use super::model_builder::{disk_percent, is_target, replica_bytes};
+use super::model_builder::{is_target, replica_bytes, scarce_disk_percent};
 use super::replica_counts::ReplicaCounts;
 use super::scheduler::Balancing;
 use super::settings::{MINUTE, Settings};
@@ -428,7 +428,7 @@ impl<'a> Assessor<'a> {
         }
         let (limit, mut hold) = (self.settings.disk_percent_max, None);
         for broker in brokers.unfenced() {
-            let Some(percent) = disk_percent(self.loads, broker.id).filter(|percent| *percent > limit) else {
+            let Some(percent) = scarce_disk_percent(self.loads, broker.id).filter(|percent| *percent > limit) else {
                 continue;
             };
             let futile = || {

@@ -74,6 +74,13 @@ pub fn disk_percent(loads: &ClusterLoad, broker: BrokerId) -> Option<u8> {
     loads.of(broker)?.directories.iter().map(percent_used).max()
 }
 
+/// Like [`disk_percent`], without the directories whose free space is ample for all of the broker's replicas.
+pub fn scarce_disk_percent(loads: &ClusterLoad, broker: BrokerId) -> Option<u8> {
+    let load = loads.of(broker)?;
+    let scarce = load.directories.iter().filter(|it| !env::disk::is_ample(it.free_bytes, load.replica_bytes));
+    scarce.map(percent_used).max()
+}
+
 /// The reported size of one broker's replica.
 pub fn replica_bytes(loads: &ClusterLoad, broker: BrokerId, id: PartitionId) -> Option<u64> {
     Some(loads.of(broker)?.replicas.get(&id)?.size_bytes)

@@ -2,10 +2,13 @@
 //! Reassignments of operators and tools are never touched.
 
 use balancer::plan::Reason;
+use env::disk::is_ample;
+use metadata::load_report::DirectoryLoad;
 use metadata::{Partition, PartitionId, Replicas};
 use record::BrokerId;
 
 use super::model_builder::{self, percent_used};
+use super::move_history::copied_bytes;
 use super::round::{Round, may_lead};
 use super::settings::MINUTE;
 use super::stored_state::{BalanceJob, is_balancing};
@@ -154,7 +157,9 @@ impl Round<'_> {
         if owned.reason == Reason::Heal && partition.removing.iter().all(is_back) {
             return Some(CancelReason::OldReplicaReturned);
         }
-        if let Some(reason) = partition.adding.iter().find_map(|target| self.target_failure(partition, *target)) {
+        let bytes = owned.bytes.max(copied_bytes(self.loads, id, partition));
+        if let Some(reason) = partition.adding.iter().find_map(|target| self.target_failure(partition, *target, bytes))
+        {
             return Some(reason);
         }
         let stalled_for = state.now - self.balancing.history.stalled_since(id, partition)?;
@@ -164,7 +169,7 @@ impl Round<'_> {
         (stalled_for >= self.settings.stall_timeout() && !is_throttled()).then_some(CancelReason::Stalled)
     }
 
-    fn target_failure(&self, partition: &Partition, target: BrokerId) -> Option<CancelReason> {
+    fn target_failure(&self, partition: &Partition, target: BrokerId, move_bytes: u64) -> Option<CancelReason> {
         let (state, operations) = (self.state, &self.state.image.operations);
         if operations.drain_of(target).is_some() {
             return Some(CancelReason::TargetDrains);
@@ -181,7 +186,10 @@ impl Round<'_> {
         }
         let directories = &self.loads.of(target)?.directories;
         let own = directories.iter().find(|directory| Some(directory.id) == partition.directory_of(target));
-        let percent = own.map(percent_used).or_else(|| directories.iter().map(percent_used).min())?;
-        (percent > self.settings.cancel_percent()).then_some(CancelReason::TargetFull)
+        // A move that began because the space was ample for it goes on until about half of that space is gone.
+        let is_full = |directory: &DirectoryLoad| {
+            percent_used(directory) > self.settings.cancel_percent() && !is_ample(directory.free_bytes, move_bytes / 2)
+        };
+        own.map(is_full).or_else(|| directories.iter().map(is_full).min())?.then_some(CancelReason::TargetFull)
     }
 }

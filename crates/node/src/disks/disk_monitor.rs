@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller::ControllerHandle;
-use env::disk::Space;
+use env::disk::{Space, is_ample};
 use env::sync::Mutex;
 use env::{Env, Instant};
 use node_config::Config;
@@ -248,10 +248,14 @@ impl Disk {
         self.data.iter().chain(&self.metadata).max_by_key(|log| log.gauge.stuck_for())?.directory.committer_wait()
     }
 
-    /// The disk's space, if it was nearly full when it was last written to.
+    /// The disk's space, if it was nearly full when it was last written to, and is not ample for its logs.
     fn low_space(&mut self, limit_bytes_max: u64) -> Option<Space> {
-        let mut readings = self.data.iter().chain(&self.metadata).filter_map(|log| log.directory.space());
-        let low = readings.find(|space| is_low(*space, limit_bytes_max, self.is_nearly_full));
+        let low = self.data.iter().chain(&self.metadata).find_map(|log| {
+            let space = log.directory.space().filter(|space| is_low(*space, limit_bytes_max, self.is_nearly_full))?;
+            // The warning ends only with clearly more space, so that it does not flap.
+            let margin_bytes = if self.is_nearly_full { space.free_bytes / 5 } else { 0 };
+            (!is_ample(space.free_bytes - margin_bytes, log.directory.recent_logs_bytes())).then_some(space)
+        });
         self.is_nearly_full = low.is_some();
         low
     }

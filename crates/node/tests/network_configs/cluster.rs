@@ -123,9 +123,9 @@ impl Cluster {
         }
     }
 
-    /// Lets other files take this share of a node's disk.
+    /// Lets other files take this share of a node's disk, which is so small that half of it is no ample space.
     pub fn fill_disk(&self, id: i32, percent: u64) {
-        self.machines[&id].disk().mount("/", 100 << 30, percent << 30);
+        self.machines[&id].disk().mount("/", 2000 << 20, (20 * percent) << 20);
     }
 
     /// Waits until the condition holds, for two minutes at most, and returns how long that took.

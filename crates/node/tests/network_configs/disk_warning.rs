@@ -6,16 +6,16 @@ use super::seconds;
 
 #[test]
 fn a_disk_is_nearly_full_below_the_configured_limit() {
-    // Five of 100 GiB are free.
+    // Less than one of 100 GiB is free.
     let cases: [(&[&str], bool); 4] = [
         (&[], true),
-        (&["ottla.disk.warning.free.bytes=6000000000"], true),
-        (&["ottla.disk.warning.free.bytes=4000000000"], false),
+        (&["ottla.disk.warning.free.bytes=1200000000"], true),
+        (&["ottla.disk.warning.free.bytes=400000000"], false),
         (&["ottla.disk.warning.free.bytes=0"], false),
     ];
     for (keys, is_nearly_full) in cases {
         with_nodes(1, &[keys, &["ottla.http.listener={ip}:9644"]].concat(), move |cluster| async move {
-            cluster.fill_disk(1, 95);
+            cluster.machines[&1].disk().mount("/", 100 << 30, 99 << 30);
             cluster.create(&[1]).await;
             cluster.world.sleep(seconds(60.0)).await;
             let mut http = cluster.client.env().net.connect(cluster.running[&1].http().unwrap()).await.unwrap();

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use env::Instant;
-use env::disk::Space;
+use env::disk::{Space, is_ample};
 use metadata::Image;
 use metadata::configs::Layers;
 use record::TopicId;
@@ -73,9 +73,11 @@ impl Replicas {
     }
 }
 
-/// Whether the directory's file system is fuller than `ottla.balance.disk.percent.max`.
+/// Whether the directory's file system is fuller than `ottla.balance.disk.percent.max`, and its free space is not
+/// ample for its logs.
 pub(super) fn is_too_full(directory: &LogDir, percent_max: u8) -> bool {
-    directory.space_after_appends().is_some_and(|space| exceeds(space, percent_max))
+    let above_limit = directory.space_after_appends().filter(|space| exceeds(*space, percent_max));
+    above_limit.is_some_and(|space| !is_ample(space.free_bytes, directory.recent_logs_bytes()))
 }
 
 fn exceeds(space: Space, percent_max: u8) -> bool {

@@ -32,3 +32,22 @@ fn combined_nodes_become_dedicated_controllers_and_stay_voters() {
         cluster.expect("broker maintenance 3 --wait", 0, "").await;
     });
 }
+
+#[test]
+fn small_replicas_move_between_disks_that_are_96_percent_full() {
+    with_brokers(3, &[], async |cluster| {
+        cluster.hosts.values().for_each(|host| host.disk().mount("/", 100 << 30, 96 << 30));
+        cluster.fill("orders", "-p 4 -r 2", 1024).await;
+        // The moves last long enough for the controller to supervise them.
+        cluster.throttle("orders").await;
+        cluster.start([4]).await;
+        cluster.expect("cluster balance", 0, "the cluster is balanced").await;
+        assert_eq!(cluster.broker(4).await["replicas"], 2);
+        cluster.expect("broker drain 4", 0, "drained broker 4").await;
+        cluster.expect("partition move orders --to 1,2", 0, "").await;
+
+        let health = cluster.json("cluster health").await;
+        assert_eq!((&health["node_advice"], &health["moves"]["blocked"]), (&json!([]), &json!([])));
+        assert_eq!(cluster.broker(1).await["disk_percent"], 97);
+    });
+}

@@ -31,7 +31,7 @@ async fn change_the_factor(cluster: &Cluster) {
     cluster.expect("topic replicate orders -r 3 --force", 1, "roker 3").await;
     save("replicas: 3");
     cluster.expect("apply /cluster.yaml", 1, "roker 3").await;
-    cluster.hosts[&3].disk().mount("/data", 100 << 30, 82 << 30);
+    cluster.hosts[&3].disk().mount("/data", 5000 << 20, 4100 << 20);
     cluster.sleep(60).await;
     cluster.expect("topic replicate orders -r 3", 1, "over 80 % full").await;
     cluster.hosts[&3].disk().mount("/data", 1 << 40, 0);
