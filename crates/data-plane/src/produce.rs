@@ -182,10 +182,27 @@ impl Appender<'_> {
         })?;
         let now = Timestamp(broker.env.clock.wall_ms());
         match partition.append_when_open(records, origin, acks, now, &mut self.decompressor).await {
+            Ok(appended) => return Ok((partition, appended)),
+            Err(error) if is_refused_by_cluster_time(&error, &*broker.env.clock, now) => {}
+            Err(error) => return Err(Refused::Append(partition, error)),
+        }
+
+        // When all clocks step, as after a suspend, the cluster time follows seconds later. INVALID_TIMESTAMP is final, so
+        // a batch that Kafka would accept by the host's clock is accepted too. This rare path is boxed.
+        let host_now = Timestamp(broker.env.clock.host_wall_ms());
+        match Box::pin(partition.append_by_host_clock(records, origin, acks, now, host_now)).await {
             Ok(appended) => Ok((partition, appended)),
             Err(error) => Err(Refused::Append(partition, error)),
         }
     }
+}
+
+/// Whether a batch was refused for its timestamps at the cluster time `now`, while the host's clock shows another time.
+fn is_refused_by_cluster_time(error: &AppendError, clock: &dyn env::Clock, now: Timestamp) -> bool {
+    /// The cluster time is the host's unless they differ by more than this.
+    const SKEW_MS_MIN: u64 = 1000;
+    matches!(error, AppendError::Invalid(ValidateError::Records(faults)) if faults.any_timestamp())
+        && clock.host_wall_ms().abs_diff(now.0) > SKEW_MS_MIN
 }
 
 /// The reason why a partition's batch was not appended.

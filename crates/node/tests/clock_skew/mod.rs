@@ -3,6 +3,7 @@
 pub mod cluster;
 mod expiring_data;
 mod shared_machines;
+mod stepping_clocks;
 
 use std::collections::BTreeSet;
 

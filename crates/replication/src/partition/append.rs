@@ -155,6 +155,25 @@ impl Partition {
         appended.await.inspect_err(|error| self.note_refused(bytes, error))
     }
 
+    /// Like [`Self::append_when_open`], for a batch that was refused for its timestamps. They are now compared with
+    /// `host_now`, which has no other effect on the log.
+    pub async fn append_by_host_clock(
+        &self,
+        bytes: &Bytes,
+        origin: Origin,
+        acks: Acks,
+        now: Timestamp,
+        host_now: Timestamp,
+    ) -> Result<AppendedBatch, AppendError> {
+        let mut decompressor = Decompressor::default();
+        let progress = validated(&self.permits, bytes, &self.rules.load(), origin, host_now, &mut decompressor);
+        let batch = match progress.map_err(AppendError::Invalid)? {
+            ValidationProgress::Now(batch) => batch,
+            ValidationProgress::Later(batch) => batch.await.map_err(AppendError::Invalid)?,
+        };
+        self.append_once_open(batch, bytes, acks, now).await.inspect_err(|error| self.note_refused(bytes, error))
+    }
+
     fn begin_append<'a>(
         &'a self,
         bytes: &'a Bytes,
