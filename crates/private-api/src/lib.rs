@@ -14,6 +14,7 @@ pub mod groups;
 pub mod health;
 pub mod history;
 mod int64;
+pub mod late_transactions;
 pub mod moves;
 mod query;
 pub mod rebalances;

@@ -218,6 +218,23 @@ impl TransactionCoordinators {
         }
     }
 
+    /// Like [`Self::each`], but fails while a coordinator loads. Returns the partitions of the coordinators that it saw.
+    pub fn each_loaded(&self, mut look: impl FnMut(&Transaction)) -> Result<Vec<i32>, ErrorCode> {
+        let mut seen = Vec::new();
+        for shard in self.host.shards() {
+            let is_loading = shard.read(|machine| {
+                machine.all().for_each(|(_, transaction)| look(transaction));
+                machine.is_loading()
+            });
+            match is_loading {
+                Some(true) => return Err(ErrorCode::CoordinatorLoadInProgress),
+                Some(false) => seen.push(shard.index()),
+                None => {}
+            }
+        }
+        Ok(seen)
+    }
+
     /// Returns the transactions coordinated by this broker that match `is_wanted`.
     pub fn list(&self, is_wanted: impl Fn(&Transaction) -> bool) -> Result<Vec<(Arc<str>, Transaction)>, ErrorCode> {
         let mut found = Vec::new();

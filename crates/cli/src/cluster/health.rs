@@ -105,6 +105,7 @@ mod tests {
     use client::admin::health::{FailingDisk, WaitingElections};
     use client::admin::node_health::{FaultyReplicaRange, NodeFindings, NodeNotice, UnreachableNode};
     use private_api::health::FaultyRange;
+    use private_api::late_transactions::LateTransaction;
     use private_api::moves::{Blocked, Reason};
     use record::TopicPartition;
 
@@ -155,6 +156,12 @@ mod tests {
                 former_brokers: Vec::new(),
             }),
             takeover: None,
+            transactions_hanging: vec![LateTransaction {
+                topic: "t".to_owned(),
+                partition: 0,
+                start_offset: 0,
+                producer: 0,
+            }],
             set_aside_notices: Vec::new(),
             voters: None,
             broker_count: 1,

@@ -18,7 +18,7 @@ pub struct List {
     #[arg(long, conflicts_with = "states")]
     hanging: bool,
 
-    /// Only transactions in progress for longer than this; with --hanging, those idle for longer [default: 15m]
+    /// Only transactions in progress for longer than this; with --hanging, idle for longer [default: transaction.max.timeout.ms]
     #[arg(short, long, value_name = "TIME", value_parser = duration)]
     longer_than: Option<Duration>,
 
@@ -41,7 +41,7 @@ pub struct List {
     connect: ConnectionArgs,
 }
 
-/// The default idle time of a hanging transaction. It equals Kafka's default `transaction.max.timeout.ms`.
+/// Kafka's default `transaction.max.timeout.ms`, which is assumed if no broker tells its own.
 const HANGING_AFTER: Duration = Duration::from_secs(15 * 60);
 
 impl List {
@@ -53,7 +53,10 @@ impl List {
             let columns = &["TRANSACTIONAL_ID", "STATE", "PRODUCER", "EPOCH", "AGE_S", "PARTITIONS"];
             return Table::of(columns, listings).print(self.output, console);
         }
-        let idle = self.longer_than.unwrap_or(HANGING_AFTER);
+        let idle = match self.longer_than {
+            Some(idle) => idle,
+            None => open_transactions::timeout_max(&session).await.unwrap_or(HANGING_AFTER),
+        };
         let (found, failures) = open_transactions::find_hanging(&session, &self.topics, idle).await?;
         print_open(&found, self.output, console)?;
         if !found.is_empty() {

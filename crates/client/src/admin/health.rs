@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use connections::voters_tagged_field;
 use env::collections::Collect;
+use private_api::late_transactions::LateTransaction;
 use protocol::describe_cluster_request::DescribeClusterRequest;
 use protocol::describe_log_dirs_request::DescribeLogDirsRequest;
 use protocol::describe_log_dirs_response::DescribeLogDirsResult;
@@ -17,7 +18,7 @@ use serde::Serialize;
 use super::move_health::{self, MoveHealth};
 use super::node_health::NodeFindings;
 use super::takeover::{self, TakeoverState};
-use super::{cluster, quorum};
+use super::{cluster, quorum, transaction_health};
 use crate::{Cluster, Connection, Error, ErrorKind, Partition, Session, Topics};
 
 /// How long to wait for the active controller, and for each node. A controller election ends within this time.
@@ -36,6 +37,8 @@ pub struct HealthReport {
     /// The replicas on running brokers that cannot become leader, each as `topic-partition@broker`.
     pub replicas_unelectable: Vec<String>,
     pub elections_waiting: Option<WaitingElections>,
+    /// The transactions that are open on a partition although no coordinator will end them.
+    pub transactions_hanging: Vec<LateTransaction>,
     #[serde(flatten)]
     pub nodes: NodeFindings,
     /// What moves, and why something does not. It is `None` if no controller tells.
@@ -116,6 +119,10 @@ pub async fn check(session: &Session) -> Result<HealthReport, Error> {
     check_elections(session, &cluster, &mut report).await;
     report.disks_failing = failing_disks(&tagged_fields(session, Vec::new()).await?);
     report.takeover = takeover::unfinished(session).await;
+    if !report.majority_missing && silent.is_empty() {
+        let hanging = Box::pin(transaction_health::hanging(&session.for_optional_request())).await;
+        report.transactions_hanging = hanging.unwrap_or_default();
+    }
     running.retain(|id| !silent.contains(id));
     let notices = set_aside_notices(session, &running).await;
     (report.brokers_with_records_set_aside, report.set_aside_notices) = notices.into_iter().unzip();
@@ -124,6 +131,7 @@ pub async fn check(session: &Session) -> Result<HealthReport, Error> {
     report.healthy = !report.majority_missing
         && report.nodes.is_healthy()
         && report.disks_failing.is_empty()
+        && report.transactions_hanging.is_empty()
         && report.moves.as_ref().is_none_or(|moves| moves.stalled().next().is_none())
         && nodes.into_iter().all(Vec::is_empty)
         && partitions.into_iter().all(Vec::is_empty);

@@ -1,5 +1,6 @@
 //! The problems that a health check has found, each with its remedy, for the command and for the console.
 use env::collections::{ColdSort, Collect};
+use private_api::late_transactions::LateTransaction;
 
 use super::health::{HealthReport, WaitingElections};
 use super::move_health::MoveHealth;
@@ -137,6 +138,7 @@ pub fn list(report: &HealthReport) -> Vec<HealthProblem> {
     ]);
     problems.extend(of_nodes(&report.nodes));
     problems.extend(report.elections_waiting.as_ref().map(waiting_elections));
+    problems.extend(hanging_transactions(&report.transactions_hanging));
     let stalled = || report.moves.iter().flat_map(MoveHealth::stalled);
     let count = stalled().map(|it| it.partitions.max(1) as usize).sum();
     let brokers: Vec<String> = stalled().filter_map(|it| Some(format!("broker:{}", it.broker?))).collect();
@@ -218,6 +220,19 @@ fn missing_majority(voters: &[i32]) -> HealthProblem {
         )
         .outage()
     }
+}
+
+fn hanging_transactions(hanging: &[LateTransaction]) -> Option<HealthProblem> {
+    let LateTransaction { topic, partition, start_offset, .. } = hanging.first()?;
+    let remedy = format!(
+        "No coordinator will end such a transaction, and consumers with read_committed wait for it. Aborting it gives up \
+         its records on that partition, even if it was committed on others; `ottla consume` still reads them. This \
+         aborts the first:\n  ottla transaction abort --topic {topic} --partition {partition} --start-offset {start_offset}"
+    );
+    let partitions = distinct(hanging.iter().map(|it| format!("{}-{}", it.topic, it.partition)));
+    let sentences = ["A transaction hangs on {}.", "Transactions hang on {}."];
+    let problem = HealthProblem::of_partitions("hanging transactions", sentences, &partitions, Some(&remedy));
+    Some(HealthProblem { count: hanging.len(), ..problem.outage() })
 }
 
 fn waiting_elections(waiting: &WaitingElections) -> HealthProblem {

@@ -47,6 +47,7 @@ pub mod topic_layouts;
 pub mod topic_status;
 pub mod topics;
 pub mod traffic;
+mod transaction_health;
 pub mod transactions;
 pub mod users;
 

@@ -10,6 +10,7 @@ use protocol::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTo
 use record::TopicPartition;
 use serde::Serialize;
 
+use super::configs::{self, Resource, ResourceKind};
 use super::transactions::{self, Transaction, is_longer, owner};
 use super::{PartialResult, topics};
 use crate::request_routing::by_topic;
@@ -73,6 +74,15 @@ pub async fn with_start_offsets(
         TransactionStart { topic: partition.topic.to_string(), partition: partition.partition, start_offset }
     };
     Ok((TransactionDescription { partitions: transaction.partitions.iter().map(start).collect(), transaction }, errors))
+}
+
+/// Returns one broker's `transaction.max.timeout.ms`, or `None` if the caller may not describe its configs.
+pub async fn timeout_max(session: &Session) -> Option<Duration> {
+    const KEY: &str = "transaction.max.timeout.ms";
+    let cluster = session.client.metadata(Topics::None).await.ok()?;
+    let broker = Resource { kind: ResourceKind::Broker, name: cluster.brokers.keys().next()?.to_string() };
+    let entries = configs::describe(session, &broker, Some(vec![KEY.to_owned()])).await.ok()?;
+    entries.into_iter().find(|entry| entry.key == KEY)?.value?.parse().ok().map(Duration::from_millis)
 }
 
 /// Finds the hanging transactions that have written no record for longer than `idle`, in the named topics or in all.

@@ -297,6 +297,13 @@ impl Log {
         (state.producers.len(), open.map(|(_, entry)| entry.last_timestamp).min())
     }
 
+    /// Returns the producer and the first offset of each open transaction whose last record is older than `since`.
+    pub fn transactions_idle_since(&self, since: Timestamp) -> Vec<(ProducerId, Offset)> {
+        let state = self.state();
+        let idle = state.producers.producers().filter(|(_, entry)| entry.last_timestamp < since);
+        idle.filter_map(|(id, entry)| Some((id, entry.txn_first_offset?))).collect()
+    }
+
     pub fn first_unstable_offset(&self) -> Option<Offset> {
         self.state().producers.first_unstable_offset()
     }

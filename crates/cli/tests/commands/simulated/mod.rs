@@ -3,6 +3,7 @@ mod activity;
 mod brokers;
 mod cluster;
 mod groups;
+mod hanging_transactions;
 mod health;
 mod misconfigured_brokers;
 mod ordinary_work;

@@ -100,7 +100,7 @@ pub(super) async fn unstable_partitions(call: &Call, _: ListUnstablePartitions) 
 }
 
 /// Visits the local replicas of the topics that the caller may describe.
-async fn each_replica(call: &Call, visit: &mut (dyn FnMut(&Partition) + Send)) {
+pub(super) async fn each_replica(call: &Call, visit: &mut (dyn FnMut(&Partition) + Send)) {
     let replicas = &call.broker.replicas;
     let visible = replicas.topics().into_iter().filter(|topic| is_visible(call, topic));
     for (index, replica) in visible.flat_map(|topic| replicas.partitions(&topic)).enumerate() {
@@ -119,7 +119,7 @@ fn is_visible(call: &Call, topic: &str) -> bool {
     call.may_as(ApiKey::ListOffsets, On::Topic(topic))
 }
 
-fn check_cluster(call: &Call) -> Result<(), Refusal> {
+pub(super) fn check_cluster(call: &Call) -> Result<(), Refusal> {
     let checked = call.check_as(ApiKey::DescribeLogDirs, On::Cluster);
     checked.map_err(|code| Refusal::new(code, "this needs Describe on the cluster"))
 }

@@ -6,6 +6,7 @@ mod console_logins;
 mod follower_starts;
 mod groups;
 mod health;
+mod late_transactions;
 mod refusal;
 mod registry;
 mod search;
@@ -65,6 +66,8 @@ handlers! {
     health::identify,
     health::of_controllers,
     health::probe,
+    late_transactions::find_coordinated,
+    late_transactions::list,
     registry::call,
     registry::describe_topic,
     registry::write,

@@ -1,0 +1,55 @@
+//! Responds to the queries by which a health check finds hanging transactions.
+use data_plane::request_context::Call;
+use metadata::TRANSACTION_STATE_TOPIC;
+use private_api::late_transactions::{
+    CoordinatedTransactions, FindCoordinatedTransactions, LateTransaction, ListLateTransactions, TRANSACTIONS_MAX,
+};
+
+use super::activity::{check_cluster, each_replica};
+use super::refusal::Refusal;
+
+pub(super) async fn list(call: &Call, _: ListLateTransactions) -> Result<Vec<LateTransaction>, Refusal> {
+    check_cluster(call)?;
+    let late_ms = call.broker.env.clock.wall_ms() - call.broker.transactions.timeout_max().as_millis() as i64;
+
+    // The list is ordered by the records that each transaction holds back, the most first.
+    let mut found: Vec<(i64, LateTransaction)> = Vec::new();
+    each_replica(call, &mut |replica| {
+        let Some(ends) = replica.ends(None).ok().filter(|it| it.last_stable_offset < it.high_watermark) else { return };
+        let name = replica.name();
+        for (producer, start) in replica.log().transactions_idle_since(record::Timestamp(late_ms)) {
+            let held_back = ends.high_watermark.0 - start.0;
+            let topic = name.topic.to_string();
+            let late =
+                LateTransaction { topic, partition: name.partition, start_offset: start.0, producer: producer.0 };
+            let place = found.partition_point(|(other, _)| *other >= held_back);
+            found.insert(place, (held_back, late));
+            found.truncate(TRANSACTIONS_MAX);
+        }
+    })
+    .await;
+    Ok(found.into_iter().map(|(_, late)| late).collect())
+}
+
+pub(super) async fn find_coordinated(
+    call: &Call,
+    query: FindCoordinatedTransactions,
+) -> Result<CoordinatedTransactions, Refusal> {
+    check_cluster(call)?;
+    if query.transactions.len() > TRANSACTIONS_MAX {
+        return Err(Refusal::invalid(format!("a query may name at most {TRANSACTIONS_MAX} transactions")));
+    }
+
+    let mut in_progress = Vec::new();
+    let coordinators = call.broker.transactions.each_loaded(|known| {
+        let is_part = |late: &&LateTransaction| {
+            known.producer.id.0 == late.producer
+                && known.partitions.get(&late.topic).is_some_and(|indexes| indexes.contains(&late.partition))
+        };
+        in_progress.extend(query.transactions.iter().filter(is_part).cloned());
+    })?;
+
+    let image = call.broker.image();
+    let coordinator_count = image.topics.by_name(TRANSACTION_STATE_TOPIC).map_or(0, |it| it.partitions.iter().count());
+    Ok(CoordinatedTransactions { in_progress, coordinators, coordinator_count })
+}
