@@ -72,7 +72,7 @@ fn relocate(draft: &mut Draft, index: usize, from: usize, reason: Reason, job_by
     let position = draft.partitions[index].position(from).expect("a replica stays until its own turn");
     let place = |draft: &mut Draft, racks| match draft.relocate(index, position, reason, racks) {
         // A disk above the limit takes a small job only if no other can.
-        Err(Obstacle::NoSpace | Obstacle::ReplicaLimit) => {
+        Err(Obstacle::NoSpace) => {
             draft.job_bytes = Some(job_bytes);
             let outcome = draft.relocate(index, position, reason, racks);
             draft.job_bytes = None;
