@@ -246,6 +246,7 @@ impl RunningStatus for BrokerStatus {
         // The active controller judges whether a disk is failing, and whether a throttle has stalled a move.
         let mut advice: Vec<String> = monitors.disks.notice().into_iter().collect();
         advice.extend(source.broker.replicas.throttle_notices());
+        advice.extend(source.broker.replicas.outdated_logs_notice());
         // A rolling change of the retention has this notice until most brokers are done, and must not wait for its end.
         advice.extend(source.broker.replicas.deletion_hold_notices());
         advice.extend(of_registry.advice);

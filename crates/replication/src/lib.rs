@@ -24,6 +24,7 @@ mod log_dir_space;
 pub mod log_dirs_tagged_field;
 mod misplaced_logs;
 mod new_leaderships;
+mod outdated_logs;
 pub mod partition;
 mod planted_bugs;
 pub mod purgatory;

@@ -60,6 +60,7 @@ mod log_removal;
 mod memory_budget;
 mod meta_properties;
 pub mod offline_inspection;
+pub mod outdated_logs;
 mod planted_bugs;
 mod producer_snapshots;
 pub mod producer_state;

@@ -1,6 +1,7 @@
 //! The `set-aside/` subdirectory, which holds backups of possibly acknowledged records that were removed from their
-//! logs. Ottla only adds to it. Health checks and metrics report the backups until the operator removes them.
-//! The `*-stray` folders that an adoption has moved here are no backups, and are not counted.
+//! logs. Health checks and metrics report the backups until the operator removes them.
+//! The `*-stray` folders that an adoption has moved here are no backups, and are not counted. Nor are
+//! [outdated logs](crate::outdated_logs).
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,34 +13,44 @@ use record::{Batches, TopicPartition};
 use crate::kafka_logs::is_stray_folder;
 use crate::log_dir::LogDir;
 use crate::log_dir_layout;
+use crate::outdated_logs::OutdatedLogs;
 use crate::segment::{FileKind, parse_file_name};
 
 /// The advice in every message about records that were backed up to `set-aside/`.
-pub(crate) const REMEDY: &str =
-    "read them with `ottla log dump`, produce again what is missing, then remove their directory";
+pub(crate) const REMEDY: &str = "read them with `ottla log dump`, produce again what was lost, then remove their directory. Of a compacted \
+     topic produce only values that you know to be current, since their keys may have been deleted or changed since";
 /// Startup logs at most this many backup directories.
 const NAMED_MAX: usize = 20;
 
 /// The number of backup directories in `set-aside/`. It is cached, so that health checks need no disk I/O.
 #[derive(Default)]
-pub(crate) struct SetAsideCount(AtomicUsize);
+pub(crate) struct SetAsideCount {
+    count: AtomicUsize,
+    pub outdated: OutdatedLogs,
+}
 
 impl SetAsideCount {
     pub fn get(&self) -> usize {
-        self.0.load(Ordering::Relaxed)
+        self.count.load(Ordering::Relaxed)
     }
 
     pub fn add_one(&self) {
-        self.0.fetch_add(1, Ordering::Relaxed);
+        self.count.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Counts the backups that exist at startup, and logs a reminder for the operator.
     pub fn load(&self, disk: &dyn Disk, log_dir: &Path) {
-        let found = directories(disk, log_dir).unwrap_or_else(|error| {
+        let mut found = directories(disk, log_dir).unwrap_or_else(|error| {
             tracing::warn!(directory = %path(log_dir).display(), %error, "records that were set aside cannot be listed");
             Vec::new()
         });
-        self.0.store(found.len(), Ordering::Relaxed);
+        // A crash can leave an empty directory, and `remove_dir` removes no other.
+        let is_of_truncation =
+            |directory: &Path| directory.extension().is_some_and(|it| it.as_encoded_bytes().starts_with(b"cut-"));
+        found.retain(|directory| !(is_of_truncation(directory) && disk.remove_dir(directory).is_ok()));
+        found.retain(|directory| !self.outdated.add_if_marked(disk, directory));
+
+        self.count.store(found.len(), Ordering::Relaxed);
         for directory in found.iter().take(NAMED_MAX) {
             tracing::error!(
                 kept_in = %directory.display(), directories = found.len(),
@@ -60,7 +71,8 @@ impl SetAsideCount {
     /// Counts the backups again, since the operator may have removed some. After an error the count is unchanged.
     pub fn refresh(&self, disk: &dyn Disk, log_dir: &Path) {
         if let Ok(found) = directories(disk, log_dir) {
-            self.0.store(found.len(), Ordering::Relaxed);
+            let backups = found.iter().filter(|directory| !self.outdated.contains(directory));
+            self.count.store(backups.count(), Ordering::Relaxed);
         }
     }
 }

@@ -164,6 +164,7 @@ impl DiskMonitor {
             self.window_ends_at = now + WINDOW;
             self.disks.iter_mut().for_each(Disk::end_window);
             self.broker.iter().for_each(|broker| broker.replicas.check_table_holds());
+            self.broker.iter().for_each(|broker| broker.replicas.check_outdated_logs());
         }
         let may_demote = self.stall_timeout.is_some();
         let reports = self.disks.iter_mut().map(|disk| disk.read(interval, timeout, may_demote)).collect();

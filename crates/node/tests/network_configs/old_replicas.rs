@@ -99,13 +99,33 @@ impl Cluster {
         keys
     }
 
-    /// Starts broker 3, checks its log once it is in the ISR, and returns whether it has set records aside.
-    async fn bring_back_broker_3(&mut self) -> bool {
+    /// Whether broker 3 has records in `set-aside/`, and whether it reports any.
+    fn keeps_and_reports_old_log(&self) -> (bool, bool) {
+        let files = self.machines[&3].disk().files();
+        let keeps = files.iter().any(|(path, _)| path.contains("set-aside") && path.ends_with(".log"));
+        (keeps, self.running[&3].broker().replicas.directories().online().any(|it| it.set_aside_count() > 0))
+    }
+
+    /// Leaves broker 3 in the middle of a slow copy.
+    async fn begin_slow_copy(&mut self, replicas: &[i32]) {
+        self.create(replicas).await;
+        self.outdate_broker_3().await;
+        for key in 0..200 {
+            self.put(BatchBuilder::default(), &key.to_string(), Some(10_000));
+        }
+        self.throttle_leaders("20000").await;
+        self.start([3]).await.unwrap();
+        self.world.sleep(seconds(15.0)).await;
+        assert_eq!(self.keeps_and_reports_old_log(), (true, false));
+    }
+
+    /// Starts broker 3, checks its log once it is in the ISR, and waits until it has deleted the old one.
+    async fn bring_back_broker_3(&mut self) {
         self.start([3]).await.unwrap();
         self.until(|cluster| cluster.partition().isr.contains(&record::BrokerId(3))).await;
         assert_eq!(Vec::from_iter(self.live_keys(3)), ["kept"]);
         assert_eq!(self.replica_on(3).log().first_unstable_offset(), None);
-        self.replica_on(3).directory().set_aside_count() > 0
+        self.until(|cluster| cluster.keeps_and_reports_old_log() == (false, false)).await;
     }
 
     async fn restart_with(&mut self, broker: i32, disk: Option<Disk>) {
@@ -127,16 +147,15 @@ fn a_replica_that_has_missed_a_tombstone_and_a_marker_is_copied_again() {
     with_nodes(3, &COMPACTED, |mut cluster| async move {
         cluster.create(&[1, 2, 3]).await;
         cluster.outdate_broker_3().await;
-        assert!(!cluster.bring_back_broker_3().await, "two other replicas have all records");
+        cluster.bring_back_broker_3().await;
     });
 }
 
 /// Broker 1 leads in the end. It has never seen the tombstone and the marker, and has restarted since it copied the
 /// log.
 #[test]
-fn a_leader_knows_what_its_source_had_removed_and_the_only_other_copy_is_set_aside() {
+fn a_leader_knows_what_its_source_had_removed() {
     with_nodes(3, &COMPACTED, |mut cluster| async move {
-        sim_cluster::expect_errors(&["set aside"]);
         cluster.create(&[2, 3]).await;
         cluster.outdate_broker_3().await;
         cluster.reassign(1, &[2, 3, 1]).await;
@@ -145,8 +164,60 @@ fn a_leader_knows_what_its_source_had_removed_and_the_only_other_copy_is_set_asi
         cluster.until(|cluster| cluster.partition().isr.len() == 2).await;
         cluster.stop(2).await;
         cluster.until(|cluster| cluster.partition().leader == Some(record::BrokerId(1))).await;
-        assert!(cluster.bring_back_broker_3().await);
+        cluster.bring_back_broker_3().await;
     });
+}
+
+#[test]
+fn an_outdated_log_stays_without_an_alarm_until_its_copy_is_whole() {
+    with_nodes(3, &COMPACTED, |mut cluster| async move {
+        cluster.begin_slow_copy(&[2, 3]).await;
+        cluster.cut_power(3).await;
+        cluster.start([3]).await.unwrap();
+        cluster.world.sleep(seconds(15.0)).await;
+        assert_eq!(cluster.keeps_and_reports_old_log(), (true, false));
+
+        cluster.throttle_leaders("100000000").await;
+        cluster.until(|cluster| cluster.keeps_and_reports_old_log() == (false, false)).await;
+        assert_eq!(cluster.live_keys(3), cluster.live_keys(2));
+    });
+}
+
+#[test]
+fn an_outdated_log_stays_and_is_reported_if_the_leader_is_lost_during_the_copy() {
+    with_nodes(3, &COMPACTED, |mut cluster| async move {
+        cluster.begin_slow_copy(&[2, 3]).await;
+        sim_cluster::expect_errors(&["are still set aside"]);
+        cluster.set(OF_TOPIC, TOPIC, "unclean.leader.election.enable", "true").await;
+        cluster.kill(2).await;
+        cluster.until(|cluster| cluster.partition().leader == Some(record::BrokerId(3))).await;
+        cluster.world.sleep(seconds(15.0)).await;
+        assert_eq!(cluster.keeps_and_reports_old_log(), (true, true));
+    });
+}
+
+#[test]
+fn an_outdated_log_goes_once_the_partition_has_moved_away() {
+    with_nodes(3, &COMPACTED, |mut cluster| async move {
+        cluster.begin_slow_copy(&[2, 3]).await;
+        cluster.reassign(1, &[2]).await;
+        cluster.until(|cluster| cluster.keeps_and_reports_old_log() == (false, false)).await;
+    });
+}
+
+#[test]
+fn a_full_disk_gives_an_outdated_log_up_only_if_two_other_replicas_are_in_sync() {
+    let keys = [&COMPACTED[..], &["metadata.log.dir=/metadata"]].concat();
+    for (replicas, keeps) in [(&[2, 3][..], true), (&[2, 3, 1], false)] {
+        with_nodes(3, &keys, move |mut cluster| async move {
+            cluster.begin_slow_copy(replicas).await;
+            sim_cluster::fault_errors::FULL_DISK.expect();
+            cluster.machines[&3].disk().mount("/data", 1 << 30, 1 << 30);
+            cluster.world.sleep(seconds(15.0)).await;
+            assert_eq!(cluster.keeps_and_reports_old_log(), (keeps, false));
+            assert_eq!(cluster.running[&3].broker().replicas.outdated_logs_notice().is_some(), keeps);
+        });
+    }
 }
 
 #[test]

@@ -248,7 +248,7 @@ impl Partition {
         let begun = self.begin_truncation(asked).map(|log| {
             // An election must not take the new log for one that has all committed records.
             self.was_in_isr.store(false, std::sync::atomic::Ordering::Relaxed);
-            if sets_aside { log.reset_and_set_aside(start) } else { log.reset_and_discard(start) }
+            if sets_aside { log.reset_outdated(start, asked.leader_epoch) } else { log.reset_and_discard(start) }
         });
         async move { self.end_truncation(begun?.await.unwrap_or(Err(TruncateError::Offline))) }
     }

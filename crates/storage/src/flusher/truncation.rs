@@ -17,6 +17,7 @@ use crate::in_memory_log_tail::TailBatch;
 use crate::log::state::{AppendGate, LogOperation, LogState};
 use crate::log::{Log, TruncateError, resolve};
 use crate::log_dir_shared_state::TicketSender;
+use crate::outdated_logs::OutdatedLog;
 use crate::producer_snapshots;
 use crate::producer_state::ProducerState;
 use crate::segment::{BatchPosition, FilePosition, Segment, SegmentSummary};
@@ -28,7 +29,8 @@ pub(crate) enum TruncationTarget {
     /// Removes the batch that contains this offset, and all later ones.
     Truncate { to: Offset },
     /// Empties the log and restarts it at this offset, as a tiered log with this state if there is one.
-    Reset { start: Offset, tiered: Option<Arc<TieredState>> },
+    /// `outdated` marks its backup.
+    Reset { start: Offset, tiered: Option<Arc<TieredState>>, outdated: Option<OutdatedLog> },
 }
 
 /// The state of the log after a partial or full truncation.
@@ -101,11 +103,12 @@ impl Flusher {
             resolve(sender, Err(TruncateError::Paused));
             return Err(error);
         }
-        let backup = if sets_aside { Some(self.begin_backup(&log)?) } else { None };
+        let outdated = if let TruncationTarget::Reset { outdated, .. } = goal { outdated } else { None };
+        let backup = if sets_aside { Some(self.begin_backup(&log, outdated)?) } else { None };
         let (files, tail) = (VecDeque::new(), Vec::new());
         let to = match goal {
             TruncationTarget::Truncate { to } => to,
-            TruncationTarget::Reset { start, tiered } => {
+            TruncationTarget::Reset { start, tiered, .. } => {
                 let outcome = TruncationOutcome::Reset { start, tiered };
                 self.plans.push_back(TruncationPlan { log, sender, outcome, files, tail, backup });
                 return Ok(());

@@ -13,6 +13,7 @@ use record::Offset;
 use super::{FlushError, Flusher, StepResult, Work, fatal, io_error, segment_error};
 use crate::log::Log;
 use crate::log_dir_layout;
+use crate::outdated_logs::OutdatedLog;
 use crate::segment::{FileKind, Segment, SegmentSummary, file_name};
 use crate::set_aside_backups::REMEDY;
 
@@ -20,6 +21,8 @@ pub(super) struct TruncationBackup {
     /// The number in the backup directory's name, which the journal record also carries.
     pub number: u32,
     pub directory: PathBuf,
+    /// The marker of the directory, if the log is only outdated.
+    outdated: Option<OutdatedLog>,
     stage: BackupStage,
 }
 
@@ -42,8 +45,25 @@ const WHAT: &str = "records cannot be set aside";
 const COUNT_EVERY: Duration = Duration::from_secs(2);
 
 impl Flusher {
-    /// While `set-aside/` holds backups, periodically checks whether the operator has removed them.
+    /// While `set-aside/` holds backups, periodically checks whether the operator has removed them. Also carries
+    /// out the verdicts on outdated logs.
     pub(super) fn step_set_aside(&mut self) -> StepResult {
+        let backups = &self.shared.set_aside;
+        // A truncation in progress may still be moving segments into the directory.
+        if self.change.is_none()
+            && self.closing.is_none()
+            && let Some((directory, verdict)) = backups.outdated.next_due()
+        {
+            if backups.outdated.advance(&*self.shared.env.disk, &directory, verdict) {
+                backups.add_one();
+                tracing::error!(
+                    kept_in = %directory.display(),
+                    "the records of an outdated log are still set aside, since the partition may lack some of them: {REMEDY}"
+                );
+            }
+            return Ok(Work::Done);
+        }
+
         if self.shared.set_aside.get() == 0 || self.closing.is_some() {
             return Ok(Work::Idle);
         }
@@ -55,13 +75,19 @@ impl Flusher {
     }
 
     /// Picks an unused name for the backup directory, without creating it yet.
-    pub(super) fn begin_backup(&self, log: &Log) -> Result<TruncationBackup, FlushError> {
+    pub(super) fn begin_backup(
+        &self,
+        log: &Log,
+        outdated: Option<OutdatedLog>,
+    ) -> Result<TruncationBackup, FlushError> {
         for number in 1.. {
             let directory = log_dir_layout::set_aside_dir(&log.directory(), number);
             match self.shared.env.disk.read_dir(&directory) {
                 Ok(_) => {}
+                // The verdict on an outdated log that the operator has removed must not hit another directory.
+                Err(_) if self.shared.set_aside.outdated.contains(&directory) => {}
                 Err(error) if error.kind() == ErrorKind::NotFound => {
-                    return Ok(TruncationBackup { number, directory, stage: BackupStage::WriteOut });
+                    return Ok(TruncationBackup { number, directory, outdated, stage: BackupStage::WriteOut });
                 }
                 Err(error) => return Err(io_error(WHAT, &error)),
             }
@@ -103,6 +129,9 @@ impl Flusher {
                         Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(io(error)),
                         _ => {}
                     }
+                }
+                if let Some(outdated) = &backup.outdated {
+                    outdated.mark(&*disk, &backup.directory);
                 }
                 let lost = || log.state().files().segments.iter().filter(|it| is_lost(it)).cloned().collect();
                 let truncation =
@@ -165,6 +194,11 @@ impl Flusher {
 
 /// Logs an error that tells the operator which records were truncated and where their backup is.
 pub(super) fn report_set_aside(log: &Log, directory: &Path, end: Offset, new_end: Offset) {
+    if log.shared.set_aside.outdated.add_if_marked(&*log.shared.env.disk, directory) {
+        tracing::info!(log = %log.name(), kept_in = %directory.display(), "the outdated log is kept until its copy is whole");
+        return;
+    }
+
     log.shared.set_aside.add_one();
     tracing::error!(
         log = %log.name(), from = %new_end, to = %end, kept_in = %directory.display(),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use planted_bugs::planted;
-use record::{Offset, Timestamp};
+use record::{LeaderEpoch, Offset, Timestamp};
 use tokio::sync::oneshot;
 
 use super::state::StartChange;
@@ -15,6 +15,7 @@ use super::{AppendGate, LockedLogState, Log, LogOperation, LogState};
 use crate::TieredState;
 use crate::flusher::{FlusherJob, TruncationSender, TruncationTarget};
 use crate::log_dir_shared_state::{Offline, Ticket, TicketSender};
+use crate::outdated_logs::OutdatedLog;
 use crate::producer_state::ProducerState;
 use crate::segment::{Segment, SegmentSummary};
 
@@ -52,6 +53,8 @@ enum Backup {
     /// All of them, if some are below the high watermark.
     OfCommitted,
     OfAll,
+    /// All of them, as an outdated log that agrees with the leader of this epoch.
+    OfOutdated(LeaderEpoch),
 }
 
 impl Log {
@@ -128,6 +131,11 @@ impl Log {
         self.reset(start, None, Backup::OfAll)
     }
 
+    /// Like [`Self::reset_to`], but keeps all records as an [`OutdatedLog`].
+    pub fn reset_outdated(&self, start: Offset, leader_epoch: LeaderEpoch) -> Ticket<Result<Offset, TruncateError>> {
+        self.reset(start, None, Backup::OfOutdated(leader_epoch))
+    }
+
     /// Like [`Self::reset_to`], but backs up nothing. The caller must know that other replicas have all records.
     pub fn reset_and_discard(&self, start: Offset) -> Ticket<Result<Offset, TruncateError>> {
         self.reset(start, None, Backup::None)
@@ -155,7 +163,18 @@ impl Log {
             Ok(()) if start < Offset::ZERO || tiered.as_ref().is_some_and(|it| !it.is_consistent()) => {
                 resolve(sender, Err(TruncateError::ResetRequired))
             }
-            Ok(()) => self.plan(state, TruncationTarget::Reset { start, tiered }, start, backup, sender),
+            Ok(()) => {
+                let outdated = match backup {
+                    Backup::OfOutdated(leader_epoch) => Some(OutdatedLog {
+                        topic_id: self.topic_id(),
+                        partition: self.name().partition,
+                        leader_epoch,
+                        log_end: state.ends().log_end,
+                    }),
+                    Backup::None | Backup::OfCommitted | Backup::OfAll => None,
+                };
+                self.plan(state, TruncationTarget::Reset { start, tiered, outdated }, start, backup, sender)
+            }
         }
         ticket
     }
@@ -182,7 +201,8 @@ impl Log {
         sender: TruncationSender,
     ) {
         let committed_end = self.high_watermark_learned().min(state.ends().log_end);
-        let is_wanted = backup == Backup::OfAll || backup == Backup::OfCommitted && lost_from < committed_end;
+        let is_wanted = matches!(backup, Backup::OfAll | Backup::OfOutdated(_))
+            || backup == Backup::OfCommitted && lost_from < committed_end;
         let sets_aside = is_wanted && state.ends().log_start < state.ends().log_end;
         let is_ordinary = !sets_aside && matches!(goal, TruncationTarget::Truncate { .. });
         if state.coming_log_start().is_some_and(|start| !is_ordinary || lost_from < start) {
