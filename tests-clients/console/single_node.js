@@ -19,8 +19,6 @@ export async function startNode({ defer }, keys = {}, expectedErrors = []) {
     'ottla.http.listener': `${host}:21644`,
     'ottla.console.listener': `${host}:21680`,
     'ottla.task.threads': 4,
-    'ottla.disk.warning.free.bytes': 0,
-    'ottla.balance.disk.percent.max': 100,
     ...keys,
     ...more,
   }).flatMap(([key, value]) => ['--override', `${key}=${value}`]);

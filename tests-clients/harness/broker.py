@@ -24,8 +24,6 @@ READY_LOOK_SECONDS = 0.05
 STOP_SECONDS_MAX = 90
 # Servers run many tasks at once. On a machine with two cores a node would by default run one.
 TASK_THREADS = "4"
-# Health, warnings, moves and retention must not depend on how full this machine's disk is.
-ANY_DISK = {"ottla.disk.warning.free.bytes": "0", "ottla.balance.disk.percent.max": "100"}
 # By default each new log directory fills 64 MiB with zeros. Benchmarks, and the tests of disks and memory, keep that default.
 SMALL_JOURNAL = {"ottla.journal.file.bytes": str(1 << 20)}
 
@@ -258,7 +256,7 @@ class Ottla(Broker):
 
     def __init__(self, binary: Path, home: Path, properties=None, port=None):
         self.http = f"127.0.0.1:{free_port()}"
-        own = {"ottla.http.listener": self.http, "ottla.console.listener": "127.0.0.1:0"} | ANY_DISK
+        own = {"ottla.http.listener": self.http, "ottla.console.listener": "127.0.0.1:0"}
         own["ottla.task.threads"] = TASK_THREADS
         super().__init__(home, own | (properties or {}), port)
         self.binary = binary

@@ -56,7 +56,7 @@ from shapes import Shape
 sys.path += [str(Path(__file__).resolve().parents[1] / folder) for folder in (".", "python")]
 
 import thread_failures
-from harness.broker import ANY_DISK, SMALL_JOURNAL, TASK_THREADS
+from harness.broker import SMALL_JOURNAL, TASK_THREADS
 from harness.node_process import REFUSALS
 from harness.teardown import REPLACED_DISK, SET_ASIDE, STRAY_LOG, Teardown
 from topic_creation import ensure_topics
@@ -69,10 +69,10 @@ TIMEOUT_SECONDS = 90
 # One request or command may take this long, so that a wait has time to repeat it.
 RESPONSE_SECONDS = 30
 POLL_SECONDS = 0.2
-# These set the task threads and ANY_DISK for a node whose file and command line a test must leave as they are.
-NODE_VARIABLES = {
-    "KAFKA_" + key.upper().replace(".", "_"): value for key, value in (ANY_DISK | {"ottla.task.threads": TASK_THREADS}).items()
-}
+# The disk limits of earlier releases go by percent alone, so they would depend on how full this machine's disk is.
+ANY_DISK = {"ottla.disk.warning.free.bytes": "0", "ottla.balance.disk.percent.max": "100"}
+# These set the task threads for a node whose file and command line a test must leave as they are.
+NODE_VARIABLES = {"KAFKA_OTTLA_TASK_THREADS": TASK_THREADS}
 # The ids of the controllers in a shape that runs them apart from the brokers 1 to 3.
 CONTROLLERS_APART = (11, 12, 13)
 # The nodes of a test log these at every start.
@@ -150,7 +150,7 @@ class Node:
             "min.insync.replicas": 2,
             "ottla.http.listener": f"{self.host}:{self.http_port}",
             "ottla.console.listener": f"{self.host}:{self.console_port}",
-            **ANY_DISK,
+            **(ANY_DISK if self.is_old() else {}),
             # Earlier releases do not know these keys.
             "ottla.task.threads": None if self.is_old() else TASK_THREADS,
             **({} if self.is_old() or self.cluster.has_default_journals else SMALL_JOURNAL),

@@ -67,7 +67,6 @@ class KafkaNode(nodes.Node):
             "ottla.takeover": "true",
             "ottla.http.listener": f"{self.host}:{HTTP_PORT}",
             "ottla.console.listener": f"{self.host}:{CONSOLE_PORT}",
-            **nodes.ANY_DISK,
             "ottla.task.threads": nodes.TASK_THREADS,
         }
 

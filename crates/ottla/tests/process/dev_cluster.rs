@@ -41,7 +41,7 @@ fn a_cluster_loses_a_broker_and_nothing_else() {
     let settings =
         ["--override", "broker.session.timeout.ms=600000", "--override", "controller.quorum.fetch.timeout.ms=600000"];
     let mut command = ottla(&home, &["dev", "--brokers", "3", "--port", &port.to_string()]);
-    command.args(settings).env_remove("KAFKA_OTTLA_BALANCE_DISK_PERCENT_MAX");
+    command.args(settings);
     let mut supervisor = NodeProcess::spawn(command);
     let greeting = supervisor.err.wait_for("topic describe letters");
     supervisor.add_broker_logs(&home.join("ottla-cluster"), 3);

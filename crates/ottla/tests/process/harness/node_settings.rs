@@ -11,12 +11,10 @@ pub enum NodeSettings {
 
 type Variable = (&'static str, &'static str);
 
-/// These make a node independent of the machine's cores, and of how full its disk is.
+/// These make a node independent of the machine's cores.
 const NODE_VARIABLES: &[Variable] = &[
     // Servers run many tasks at once, but on two cores a node would by default run one.
     ("KAFKA_OTTLA_TASK_THREADS", "4"),
-    ("KAFKA_OTTLA_BALANCE_DISK_PERCENT_MAX", "100"),
-    ("KAFKA_OTTLA_DISK_WARNING_FREE_BYTES", "0"),
 ];
 
 /// These make a new node write less.
