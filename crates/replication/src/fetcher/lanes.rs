@@ -64,6 +64,8 @@ pub(crate) struct Standing {
     pub spare_replicas: i32,
     /// See [`lacks_replica`].
     pub lacks_replica: bool,
+    /// The replica is in the ELR, or only the leader is in the ISR. So its log may be needed if the leader's is lost.
+    pub may_be_last_copy: bool,
     /// `follower.replication.throttled.replicas` names the replica.
     pub is_listed: bool,
     /// `leader.replication.throttled.replicas` names the leader.
@@ -89,6 +91,7 @@ impl Standing {
             is_adding: of.adding.contains(&node),
             spare_replicas: if has_last_in_sync_replica(of) { spare_replicas.min(-1) } else { spare_replicas },
             lacks_replica: lacks_replica(of),
+            may_be_last_copy: of.elr.contains(&node) || of.isr.len() < 2,
             is_listed: lists(Side::Follower, node),
             is_leader_listed: of.leader.is_some_and(|leader| lists(Side::Leader, leader)),
             is_tiered: configs.is_some_and(metadata::configs::is_tiered),

@@ -49,8 +49,13 @@ impl Fetcher {
             return Err(Obstacle::Wait("its log is outdated, and is emptied once it has left the ISR"));
         }
         let is_unfinished_copy = standing.is_adding || log.removal_horizon().end > position.from;
-        // `outdated_logs` deletes the old log once the new one is whole.
-        let sets_aside = !is_unfinished_copy;
+        let is_full = partition.directory().refuses_produce();
+        if is_full && standing.may_be_last_copy && !is_unfinished_copy {
+            return Err(Obstacle::Wait("its log is outdated, and its log directory has no space for a new copy"));
+        }
+
+        // `outdated_logs` deletes the old log once the new one is whole. A full disk has no room for both.
+        let sets_aside = !is_unfinished_copy && !is_full;
         tracing::warn!(
             partition = %partition.name(), log_end = position.from.0, removal_horizon = horizon.end.0, sets_aside,
             "this replica is emptied and copied again, since its leader has removed tombstones or transaction markers \

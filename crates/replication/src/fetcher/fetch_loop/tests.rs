@@ -29,6 +29,7 @@ const IN_ISR: Standing = Standing {
     is_adding: false,
     spare_replicas: 0,
     lacks_replica: false,
+    may_be_last_copy: false,
     is_listed: false,
     is_leader_listed: false,
     is_tiered: false,
