@@ -45,7 +45,7 @@ fn a_rack_that_is_back_is_filled_again_but_for_partitions_that_were_placed_by_ha
 #[test]
 fn partitions_that_cannot_get_their_rack_back_are_named_with_the_remedy() {
     let mut cluster = healed();
-    cluster.other_bytes.insert(5, 795 * GIB);
+    cluster.other_bytes.insert(5, 895 * GIB);
     cluster.start(5);
     cluster.pass(340);
     assert_says(&cluster, ["letters-0", "% full"]);
