@@ -71,6 +71,12 @@ pub trait File: Send + Sync {
     /// Asks the kernel to start reading this range, so that reads of many files wait for the disk together.
     fn prefetch(&self, _range: Range<u64>) {}
 
+    /// Allocates the blocks of this range without changing the length, so that a write there succeeds on a full disk.
+    /// `set_len` gives up those beyond the end. Does nothing on a file system that cannot preallocate.
+    fn preallocate(&self, _range: Range<u64>) -> io::Result<()> {
+        Ok(())
+    }
+
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
@@ -158,7 +164,7 @@ pub fn replace_file(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<
         _ => {}
     }
     let file = disk.open(beside, OpenOptions::CREATE_NEW)?;
-    file.write_all_at(&[io::IoSlice::new(content)], 0)?;
+    file.write_all_at(&[io::IoSlice::new(content)], 0).inspect_err(|_| drop(disk.remove_file(beside)))?;
     file.sync_data()?;
     disk.rename(beside, path)?;
     disk.sync_dir(directory)

@@ -61,6 +61,16 @@ pub fn prefetch(file: &fs::File, range: Range<u64>) {
     }
 }
 
+/// Reports only a lack of space. Any other error means that the file system cannot preallocate, or shows at the write.
+pub fn preallocate(file: &fs::File, range: Range<u64>) -> io::Result<()> {
+    let len = range.end.saturating_sub(range.start);
+    let allocate = || rustix::fs::fallocate(file, rustix::fs::FallocateFlags::KEEP_SIZE, range.start, len);
+    match rustix::io::retry_on_intr(allocate) {
+        Err(error @ (Errno::NOSPC | Errno::DQUOT)) => Err(error.into()),
+        _ => Ok(()),
+    }
+}
+
 pub fn file_system(path: &Path) -> Option<Box<dyn FileSystem>> {
     Some(Box::new(syncfs::FileSystem::of(path)?))
 }

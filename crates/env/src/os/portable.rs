@@ -37,6 +37,10 @@ pub fn evict_cached(_: &fs::File, _: Range<u64>) {}
 
 pub fn prefetch(_file: &fs::File, _range: Range<u64>) {}
 
+pub fn preallocate(_file: &fs::File, _range: Range<u64>) -> io::Result<()> {
+    Ok(())
+}
+
 /// The bytes that one thread reads are not counted.
 pub fn disk_bytes_read() -> u64 {
     0

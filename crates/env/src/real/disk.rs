@@ -257,6 +257,10 @@ impl File for OpenFile {
         os::prefetch(&self.file, range);
     }
 
+    fn preallocate(&self, range: Range<u64>) -> io::Result<()> {
+        os::preallocate(&self.file, range)
+    }
+
     fn modified_ms(&self) -> io::Result<i64> {
         let modified = self.file.metadata()?.modified()?;
         Ok(match modified.duration_since(UNIX_EPOCH) {

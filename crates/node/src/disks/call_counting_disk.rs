@@ -127,6 +127,10 @@ impl File for Counting<Arc<dyn File>> {
         self.count(self.inner.evict_cached(range))
     }
 
+    fn preallocate(&self, range: Range<u64>) -> io::Result<()> {
+        self.count(self.inner.preallocate(range))
+    }
+
     fn modified_ms(&self) -> io::Result<i64> {
         self.count(self.inner.modified_ms())
     }

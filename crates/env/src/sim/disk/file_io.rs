@@ -76,11 +76,12 @@ impl DiskState {
         let mut full = false;
         for (index, within, part) in split(at, len) {
             let before = self.file(inode).visible.page(index).cloned();
-            if before.is_none() && self.volumes.space(volume).free_bytes < PAGE as u64 {
+            let needs_space = before.is_none() && index >= self.file(inode).preallocated_pages;
+            if needs_space && self.volumes.space(volume).free_bytes < PAGE as u64 {
                 full = true;
                 break;
             }
-            if before.is_none() {
+            if needs_space {
                 self.volumes.0[volume].used_bytes += PAGE as u64;
             }
             end = at + part.end as u64;
@@ -100,6 +101,22 @@ impl DiskState {
         if full { Err(errno(libc::ENOSPC)) } else { Ok(()) }
     }
 
+    /// Allocates all pages below the position `end`, or none. A power loss does not undo that.
+    pub fn preallocate(&mut self, inode: InodeId, end: u64) -> io::Result<()> {
+        self.check_power()?;
+        let file = self.file(inode);
+        let pages = end.div_ceil(PAGE as u64).max(file.preallocated_pages);
+        let needed_bytes = file.unwritten_bytes(file.preallocated_pages..pages);
+        let volume = file.volume;
+        if self.volumes.space(volume).free_bytes < needed_bytes {
+            return Err(errno(libc::ENOSPC));
+        }
+
+        self.volumes.0[volume].used_bytes += needed_bytes;
+        self.file_mut(inode).preallocated_pages = pages;
+        Ok(())
+    }
+
     pub fn set_len(&mut self, inode: InodeId, path: &Arc<str>, len: u64) -> io::Result<()> {
         self.mutate(Call::SetLen, path, |state| {
             state.faults.check(Call::SetLen, path)?;
@@ -107,10 +124,13 @@ impl DiskState {
             state.faults.heal(inode, len..u64::MAX);
             let file = state.file_mut(inode);
             file.modified_ms = wall_ms;
-            let gone = file.visible.set_len(len);
+            let before_bytes = file.allocated_bytes();
+            file.visible.set_len(len);
+            file.preallocated_pages = file.preallocated_pages.min(len.div_ceil(PAGE as u64));
+            let freed_bytes = before_bytes - file.allocated_bytes();
             file.cached.truncate(len.div_ceil(PAGE as u64));
             let volume = file.volume;
-            state.volumes.0[volume].used_bytes -= (gone * PAGE) as u64;
+            state.volumes.0[volume].used_bytes -= freed_bytes;
             state.push(path.clone(), Change::Length { inode, len });
             Ok(())
         })

@@ -84,6 +84,8 @@ pub struct File {
     pub visible: Content,
     pub durable: Content,
     named: bool,
+    /// The pages below this index take space whether or not they are written.
+    pub preallocated_pages: u64,
     pub volume: VolumeId,
     pub modified_ms: i64,
     /// The value of `DiskState::boot` for which `cached` is valid. After a power loss nothing is cached.
@@ -171,7 +173,7 @@ impl DiskState {
         self.volumes.0.iter_mut().for_each(|volume| volume.used_bytes = 0);
         for inode in self.inodes.values() {
             if let Inode::File(file) = &**inode {
-                self.volumes.0[file.volume].used_bytes += (file.visible.pages() * PAGE) as u64;
+                self.volumes.0[file.volume].used_bytes += file.allocated_bytes();
             }
         }
     }
@@ -218,6 +220,9 @@ impl DiskState {
                 return Err(errno(libc::EEXIST));
             }
             state.faults.check(call, &text)?;
+            if state.volumes.lacks_inodes(path) {
+                return Err(errno(libc::ENOSPC));
+            }
             let inode = state.next_inode;
             state.next_inode += 1;
             let volume = state.volumes.of(path);
@@ -404,9 +409,10 @@ impl DiskState {
             && !file.named
             && !self.open.contains_key(&inode)
         {
-            self.volumes.0[file.volume].used_bytes -= (file.visible.pages() * PAGE) as u64;
+            self.volumes.0[file.volume].used_bytes -= file.allocated_bytes();
             let Inode::File(file) = self.inode_mut(inode) else { unreachable!("looked at above") };
             file.visible = Content::default();
+            file.preallocated_pages = 0;
         }
     }
 
@@ -628,6 +634,15 @@ impl Crash {
 }
 
 impl File {
+    pub fn allocated_bytes(&self) -> u64 {
+        (self.visible.pages() * PAGE) as u64 + self.unwritten_bytes(0..self.preallocated_pages)
+    }
+
+    /// The size of those of these pages that have never been written.
+    pub fn unwritten_bytes(&self, pages: std::ops::Range<u64>) -> u64 {
+        (pages.filter(|index| self.visible.page(*index).is_none()).count() * PAGE) as u64
+    }
+
     pub fn cache(&mut self, boot: u64) -> &mut BitSet {
         if self.boot != boot {
             self.boot = boot;

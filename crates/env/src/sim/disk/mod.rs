@@ -20,6 +20,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub use faults::{Call, Fault};
 pub use pages::{PAGE, SECTOR};
 pub use power_loss::{Effect, EffectKind, Fate, Tearing};
+pub use volumes::Exhausted;
 
 use self::faults::Misdirection;
 use self::file_system::{Crash, DiskState, Inode, InodeId, Power};
@@ -264,6 +265,16 @@ impl Disk {
         }
     }
 
+    /// Lets another program take all of this that is free or becomes free, until [`Disk::set_free_bytes`].
+    pub fn exhaust(&self, exhausted: Exhausted) {
+        self.state().volumes.0.iter_mut().for_each(|volume| volume.exhausted = Some(exhausted));
+    }
+
+    /// The space that the simulated files take, also those that are removed but still open.
+    pub fn used_bytes(&self) -> u64 {
+        self.state().volumes.0.iter().map(|volume| volume.used_bytes).sum()
+    }
+
     pub fn set_free_bytes(&self, free: u64) {
         self.state().volumes.set_free_bytes(free);
     }
@@ -363,6 +374,10 @@ impl crate::disk::Disk for Disk {
         Ok(state.volumes.space(state.volumes.of(path)))
     }
 
+    fn free_inodes(&self, path: &Path) -> Option<u64> {
+        self.state().volumes.lacks_inodes(path).then_some(0)
+    }
+
     fn lock(&self, path: &Path, name: &str) -> io::Result<Box<dyn Lock>> {
         let mut state = self.state();
         state.check_power()?;
@@ -452,6 +467,11 @@ impl File for OpenFile {
         state.check_power()?;
         state.evict_cached(self.inode, range);
         Ok(())
+    }
+
+    fn preallocate(&self, range: Range<u64>) -> io::Result<()> {
+        self.check_writable()?;
+        self.disk.state().preallocate(self.inode, range.end)
     }
 
     fn modified_ms(&self) -> io::Result<i64> {

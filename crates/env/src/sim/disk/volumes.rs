@@ -7,6 +7,14 @@ use crate::disk::Space;
 pub type VolumeId = usize;
 pub const ROOT_VOLUME: VolumeId = 0;
 
+/// What another program takes as soon as it is free.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Exhausted {
+    Both,
+    Bytes,
+    Inodes,
+}
+
 #[derive(Clone)]
 pub struct Volume {
     mounted_at: PathBuf,
@@ -15,6 +23,7 @@ pub struct Volume {
     pub used_bytes: u64,
     /// The space that other programs take, with files that are not simulated.
     foreign_bytes: u64,
+    pub exhausted: Option<Exhausted>,
 }
 
 #[derive(Clone)]
@@ -22,7 +31,13 @@ pub struct Volumes(pub Vec<Volume>);
 
 impl Default for Volumes {
     fn default() -> Self {
-        Self(vec![Volume { mounted_at: "/".into(), total_bytes: 1 << 40, used_bytes: 0, foreign_bytes: 0 }])
+        Self(vec![Volume {
+            mounted_at: "/".into(),
+            total_bytes: 1 << 40,
+            used_bytes: 0,
+            foreign_bytes: 0,
+            exhausted: None,
+        }])
     }
 }
 
@@ -31,7 +46,13 @@ impl Volumes {
     pub fn mount(&mut self, path: &Path, total_bytes: u64, foreign_bytes: u64) {
         match self.0.iter_mut().find(|volume| volume.mounted_at == path) {
             Some(volume) => (volume.total_bytes, volume.foreign_bytes) = (total_bytes, foreign_bytes),
-            None => self.0.push(Volume { mounted_at: path.to_owned(), total_bytes, used_bytes: 0, foreign_bytes }),
+            None => self.0.push(Volume {
+                mounted_at: path.to_owned(),
+                total_bytes,
+                used_bytes: 0,
+                foreign_bytes,
+                exhausted: None,
+            }),
         }
     }
 
@@ -42,13 +63,23 @@ impl Volumes {
     }
 
     pub fn space(&self, id: VolumeId) -> Space {
-        let Volume { total_bytes, used_bytes, foreign_bytes, .. } = self.0[id];
-        let free_bytes = total_bytes.saturating_sub(used_bytes + foreign_bytes);
+        let Volume { total_bytes, used_bytes, foreign_bytes, exhausted, .. } = self.0[id];
+        let free_bytes = match exhausted {
+            Some(Exhausted::Both | Exhausted::Bytes) => 0,
+            Some(Exhausted::Inodes) | None => total_bytes.saturating_sub(used_bytes + foreign_bytes),
+        };
         Space { free_bytes, total_bytes, used_bytes: total_bytes - free_bytes, file_system_id: id as u64 + 1 }
+    }
+
+    pub fn lacks_inodes(&self, path: &Path) -> bool {
+        matches!(self.0[self.of(path)].exhausted, Some(Exhausted::Both | Exhausted::Inodes))
     }
 
     /// Resizes every volume so that it has this much free space.
     pub fn set_free_bytes(&mut self, free: u64) {
-        self.0.iter_mut().for_each(|volume| volume.total_bytes = volume.used_bytes + volume.foreign_bytes + free);
+        for volume in &mut self.0 {
+            volume.total_bytes = volume.used_bytes + volume.foreign_bytes + free;
+            volume.exhausted = None;
+        }
     }
 }
