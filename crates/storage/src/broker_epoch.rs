@@ -1,11 +1,11 @@
 //! The `broker-epoch` file of a log directory, and the position of its journal. With these a broker proves to the
 //! controller that this is the disk it last ran on, and not an older copy. Kafka's `.kafka_cleanshutdown` serves the
 //! same purpose, but is written only at a clean shutdown; here a crash loses nothing.
-use std::io;
+use std::io::{self, IoSlice};
 use std::path::Path;
 
-use env::Disk;
-use env::disk::{read_file, replace_file};
+use env::disk::{is_exhausted, read_file, replace_file};
+use env::{Disk, OpenOptions};
 
 use crate::log_dir_shared_state::Ticket;
 use crate::{LogDir, log_dir_layout};
@@ -29,13 +29,29 @@ impl BrokerEpoch {
 
     pub(crate) fn write(self, disk: &dyn Disk, directory: &Path) -> io::Result<()> {
         let text = format!("epoch={}\nrelaxed={}\n", self.epoch, self.has_relaxed_logs);
-        replace_file(disk, &directory.join(log_dir_layout::BROKER_EPOCH), text.as_bytes())
+        let path = directory.join(log_dir_layout::BROKER_EPOCH);
+        match replace_file(disk, &path, text.as_bytes()) {
+            Err(error) if is_exhausted(&error) => overwrite(disk, &path, text).map_err(|_| error),
+            replaced => replaced,
+        }
     }
 
     fn parse(text: &str) -> Option<BrokerEpoch> {
         let value = |key: &str| text.lines().find_map(|line| line.strip_prefix(key));
         Some(BrokerEpoch { epoch: value("epoch=")?.parse().ok()?, has_relaxed_logs: value("relaxed=")?.parse().ok()? })
     }
+}
+
+/// Writes the file in place, which needs no space. Its single sector cannot be torn, and if a crash loses the new
+/// length, the text lacks only its last line break or does not parse.
+fn overwrite(disk: &dyn Disk, path: &Path, text: String) -> io::Result<()> {
+    let file = disk.open(path, OpenOptions::WRITE)?;
+    let old_len = file.len()?.min(FILE_BYTES_MAX) as usize;
+    let mut bytes = text.into_bytes();
+    bytes.resize(bytes.len().max(old_len), b'\n');
+
+    file.write_all_at(&[IoSlice::new(&bytes)], 0)?;
+    file.sync_data()
 }
 
 impl LogDir {

@@ -22,6 +22,8 @@ pub(crate) const REMOVAL_HORIZONS: &str = "removal-horizons";
 pub(crate) const REMOVAL_HORIZONS_NEXT: &str = "removal-horizons.tmp";
 /// The subdirectory with the files of the journal, the write-ahead log shared by all partitions.
 pub const JOURNAL: &str = "lane";
+/// An empty file in the journal's directory, which becomes `may-lack-logs` if no file can be created.
+pub(crate) const SPARE_MARKER: &str = "marker.new";
 /// The marker file of a future log, which is being copied from another log directory.
 pub(crate) const COPY: &str = "copy";
 /// The subdirectory for orphaned logs and for committed records removed by truncation. Only operators read it.

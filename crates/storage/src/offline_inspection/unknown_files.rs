@@ -77,7 +77,7 @@ pub(super) fn verify(
     let journal = path.join(log_dir_layout::JOURNAL);
     for entry in disk.read_dir(&journal).map_err(|error| io_error(&journal, &error))? {
         let is_new = entry.name.strip_suffix(".new").is_some_and(|name| parse_journal_file_name(name).is_some());
-        if parse_journal_file_name(&entry.name).is_none() && !is_new {
+        if parse_journal_file_name(&entry.name).is_none() && !is_new && entry.name != log_dir_layout::SPARE_MARKER {
             notice(journal.join(&entry.name), "not made by the broker");
         }
     }

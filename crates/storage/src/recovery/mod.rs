@@ -159,9 +159,19 @@ fn is_replayed(settings: &Settings, record: &ScannedRecord) -> bool {
 fn remember_lost_logs(shared: &LogDirContext, is_found_now: bool) -> Result<bool, OpenError> {
     let path = shared.path.join(log_dir_layout::MAY_LACK_LOGS);
     let is_marked = shared.has_marker_file(log_dir_layout::MAY_LACK_LOGS).map_err(|error| io_error(&path, &error))?;
+    let disk = &*shared.env.disk;
+    let spare = shared.path.join(log_dir_layout::JOURNAL).join(log_dir_layout::SPARE_MARKER);
     if is_found_now && !is_marked {
-        let created = shared.env.disk.open(&path, OpenOptions::CREATE_NEW);
-        created.and_then(|file| file.sync_data()).map_err(|error| io_error(&path, &error))?;
+        let marked = match disk.open(&path, OpenOptions::CREATE_NEW) {
+            Err(error) if env::disk::is_exhausted(&error) => disk.rename(&spare, &path).map_err(|_| error),
+            created => created.and_then(|file| file.sync_data()),
+        };
+        marked.map_err(|error| io_error(&path, &error))?;
+    }
+
+    // If the spare file cannot be made, the next start tries again.
+    if disk.real_path(&spare).is_err() && disk.open(&spare, OpenOptions::CREATE_NEW).is_ok() {
+        sync_dir(disk, &shared.path.join(log_dir_layout::JOURNAL))?;
     }
     Ok(is_found_now || is_marked)
 }

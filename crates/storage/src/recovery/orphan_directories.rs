@@ -1,5 +1,8 @@
 //! Handles log subdirectories that neither the checkpoint nor the journal knows.
 use std::io::ErrorKind;
+use std::path::Path;
+
+use env::disk::is_exhausted;
 
 use super::plan::RecoveryPlans;
 use super::{OpenError, io_error, sync_dir};
@@ -10,6 +13,8 @@ use crate::log_removal::RemovalStage;
 
 /// The highest plausible log id. A foreign directory with a larger number must not exhaust the ids.
 const LOG_ID_MAX: u64 = 1 << 48;
+/// The end of the name of a directory that a later start moves to `set-aside/`, since the disk was full.
+const WAITING_SUFFIX: &str = ".set-aside";
 
 /// Queues the directories of deleted logs for removal. Unknown directories are moved to `set-aside/` for the operator,
 /// and their log ids are never reused.
@@ -22,9 +27,14 @@ pub(super) fn set_orphans_aside(
     let root = &shared.path;
     let known_before = plans.next_log_id;
     for entry in disk.read_dir(root).map_err(|error| io_error(root, &error))? {
-        let Some(log_id) = log_dir_layout::parse_log_dir(&entry.name).filter(|_| entry.is_dir) else { continue };
+        let name = entry.name.strip_suffix(WAITING_SUFFIX).unwrap_or(&entry.name);
+        let Some(log_id) = log_dir_layout::parse_log_dir(name).filter(|_| entry.is_dir) else { continue };
         if log_id < LOG_ID_MAX {
             plans.next_log_id = plans.next_log_id.max(log_id + 1);
+        }
+        if name != entry.name {
+            set_aside(shared, &root.join(&entry.name), name)?;
+            continue;
         }
         if plans.logs.contains_key(&log_id) {
             continue;
@@ -37,22 +47,38 @@ pub(super) fn set_orphans_aside(
             shared.remove_later(path.into(), RemovalStage::Directory);
             continue;
         }
-        let aside = root.join(log_dir_layout::SET_ASIDE);
-        match disk.create_dir(&aside) {
-            Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(io_error(&aside, &error)),
-            _ => {}
-        }
         shared.settings.reached(RareState::OrphanSetAside);
         tracing::warn!(directory = %path.display(), "no checkpoint or journal record knows this log: its directory is set aside");
-        let mut to = aside.join(&entry.name);
-        for attempt in 1.. {
-            match disk.read_dir(&to) {
-                Err(error) if error.kind() == ErrorKind::NotFound => break,
-                _ => to = aside.join(format!("{}.{attempt}", entry.name)),
-            }
+        if !set_aside(shared, &path, &entry.name)? {
+            // Under its own name, it would pass for a deleted log after the next checkpoint.
+            let waiting = root.join(format!("{}{WAITING_SUFFIX}", entry.name));
+            disk.rename(&path, &waiting).map_err(|error| io_error(&path, &error))?;
         }
-        disk.rename(&path, &to).map_err(|error| io_error(&path, &error))?;
-        sync_dir(disk, &aside)?;
     }
     Ok(())
+}
+
+/// Moves a directory to `set-aside/`. Returns false if the disk is too full for that.
+fn set_aside(shared: &LogDirContext, path: &Path, name: &str) -> Result<bool, OpenError> {
+    let disk = &*shared.env.disk;
+    let aside = shared.path.join(log_dir_layout::SET_ASIDE);
+    match disk.create_dir(&aside) {
+        Err(error) if is_exhausted(&error) => return Ok(false),
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(io_error(&aside, &error)),
+        _ => {}
+    }
+
+    let mut to = aside.join(name);
+    for attempt in 1.. {
+        match disk.read_dir(&to) {
+            Err(error) if error.kind() == ErrorKind::NotFound => break,
+            _ => to = aside.join(format!("{name}.{attempt}")),
+        }
+    }
+
+    match disk.rename(path, &to) {
+        Err(error) if is_exhausted(&error) => Ok(false),
+        Err(error) => Err(io_error(path, &error)),
+        Ok(()) => sync_dir(disk, &aside).map(|()| true),
+    }
 }

@@ -15,6 +15,8 @@ impl LogRepair {
         for segment in &log.segments {
             match segment.truncate_files() {
                 Ok(()) => {}
+                // The disk had no space for the file.
+                Err(error) if error.io_kind() == Some(ErrorKind::NotFound) && self.unwritten.is_some() => {}
                 // The segment is empty, and its file was never created.
                 Err(error) if error.io_kind() == Some(ErrorKind::NotFound) && segment.summary().size_bytes == 0 => {}
                 // The file is missing. It is recreated empty, and a later read marks its records as lost.

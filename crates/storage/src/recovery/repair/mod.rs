@@ -3,9 +3,10 @@
 mod damaged_log_repair;
 mod file_reconciliation;
 mod segment_scan;
+mod unwritten_batches;
 
 use std::collections::VecDeque;
-use std::io::{ErrorKind, IoSlice};
+use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -74,6 +75,8 @@ pub(crate) struct LogRepair {
     first: Offset,
     log: LogInRepair,
     tail: Tail,
+    /// Where the files end, if the disk had no space for the batches from there on.
+    unwritten: Option<LogPosition>,
     directory_is_made: bool,
     is_relaxed: bool,
     unsynced_truncation: Option<Offset>,
@@ -124,6 +127,7 @@ impl LogRepair {
                 noted: plan.synced.offset,
             },
             tail: Tail::default(),
+            unwritten: None,
             directory_is_made: is_known,
             is_relaxed: plan.durability == Durability::Relaxed,
             unsynced_truncation: plan.unsynced_truncation,
@@ -164,8 +168,10 @@ impl LogRepair {
         self.directory_is_made = match self.env.disk.read_dir(&self.directory) {
             Ok(_) => true,
             Err(error) if error.kind() == ErrorKind::NotFound && is_needed => {
-                self.env.disk.create_dir(&self.directory).map_err(|error| self.io(error))?;
-                true
+                match self.env.disk.create_dir(&self.directory) {
+                    Err(error) if !env::disk::is_exhausted(&error) => return Err(self.io(error)),
+                    created => created.is_ok(),
+                }
             }
             Err(error) if error.kind() == ErrorKind::NotFound => false,
             Err(error) => return Err(self.io(error)),
@@ -208,6 +214,9 @@ impl LogRepair {
         let mut log = self.take_log();
         let (mut kept_bytes, mut dropped_bytes) = (0, 0);
         let has_files = self.mode == RepairMode::Synced && self.directory_is_made;
+        if self.is_relaxed || log.noted < self.log_start {
+            self.require_written()?;
+        }
         if has_files && self.is_relaxed {
             (kept_bytes, dropped_bytes) = self.take_unsynced(&mut log)?;
         }
@@ -231,9 +240,10 @@ impl LogRepair {
         } else {
             self.synced
         };
+        let written = self.unwritten.unwrap_or(end);
         let (written, synced) = match self.mode {
-            RepairMode::Synced => (end, end),
-            RepairMode::FilePosition => (end, synced),
+            RepairMode::Synced => (written, written),
+            RepairMode::FilePosition => (written, synced),
             RepairMode::Tail => (synced, synced),
         };
         let LogInRepair { segments, epochs, producers, .. } = log;
@@ -270,6 +280,7 @@ impl LogRepair {
         budget: &MemoryBudget,
     ) -> Result<(), OpenError> {
         if matches!(range.source, RangeSource::Lost) {
+            self.require_written()?;
             return self.restore_lost(log, range);
         }
         let (synced, first) = (self.synced, self.first);
@@ -281,14 +292,11 @@ impl LogRepair {
         let segment = if is_dropped {
             self.segment(SegmentSummary::empty(range.place.segment, Timestamp::NONE))
         } else {
-            let segment = self.segment_at(log, range.place.segment);
-            if self.mode != RepairMode::Tail {
-                segment.open_or_create()?;
-            }
-            segment
+            self.segment_at(log, range.place.segment)
         };
         if !is_dropped && range.place.position > segment.summary().size_bytes {
             // The records before these batches are lost, and their space in the file stays empty or damaged.
+            self.require_written()?;
             segment.skip_to(FilePosition { position: range.place.position, offset: range.from });
         }
         let bytes = match range.source {
@@ -297,6 +305,7 @@ impl LogRepair {
             RangeSource::Direct { crc } => {
                 let Some(bytes) = self.read_direct_write(&segment, range, crc)? else {
                     if !is_dropped {
+                        self.require_written()?;
                         self.note_damaged_direct_write(log, &segment, range)?;
                     }
                     return Ok(());
@@ -334,11 +343,9 @@ impl LogRepair {
             log.producers.apply_nothing(range.to);
             log.noted = range.to;
         }
-        let is_doubtful = matches!(range.source, RangeSource::Journal(_)) || range.commit > self.durable_commit;
-        if let Some(from) = write_from.filter(|_| is_doubtful && !is_dropped) {
+        if let Some(from) = write_from.filter(|_| !is_dropped) {
             let [skip, end] = [from, position].map(|at| (at - range.place.position) as usize);
-            let part = IoSlice::new(&bytes[skip..end]);
-            segment.write_at(&[part], from)?;
+            self.write_or_buffer(&segment, range, from, &bytes[skip..end], budget)?;
         }
         Ok(())
     }
