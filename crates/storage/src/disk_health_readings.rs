@@ -58,6 +58,7 @@ impl LogDir {
         let shared = self.shared();
         let has_work = !shared.queue.lock().touched.is_empty()
             || shared.observed.is_committing.load(Ordering::Relaxed)
+            || shared.reserve.wants_file() && !shared.is_full()
             || shared.observed.is_probe_due.load(Ordering::Relaxed);
         DiskActivity { commits: shared.counters.commits.value(), has_work: has_work && shared.takes_appends() }
     }
@@ -65,6 +66,9 @@ impl LogDir {
     /// Asks for an empty commit, so that [`LogDir::activity`] shows whether the disk of an idle directory works.
     pub fn probe(&self) {
         let shared = self.shared();
+        if shared.is_journal_reserve_low() {
+            return;
+        }
         shared.observed.is_probe_due.store(true, Ordering::Release);
         shared.wake_committer();
     }
@@ -72,6 +76,9 @@ impl LogDir {
     pub fn committer_wait(&self) -> Option<CommitterWait> {
         let shared = self.shared();
         if shared.observed.awaits_journal_space.load(Ordering::Relaxed) {
+            return Some(CommitterWait::JournalSpace);
+        }
+        if shared.reserve.wants_file() && !shared.observed.is_committing.load(Ordering::Relaxed) {
             return Some(CommitterWait::JournalSpace);
         }
         let has_appends = !shared.queue.lock().touched.is_empty();

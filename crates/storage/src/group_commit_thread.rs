@@ -32,6 +32,8 @@ pub(crate) struct Committer {
     /// Logs whose new data or operations (such as truncations) are waiting for a group commit, oldest first.
     pub(crate) backlog: Vec<Weak<Log>>,
     captured: Vec<CapturedLog>,
+    /// The appended bytes that the current group commit makes durable, or discards with their log.
+    captured_bytes: u64,
     pub(crate) direct: Vec<DirectWrite>,
     /// Logs that may bypass the journal. After `plan_direct`, those for which the current group commit has no room.
     pub(crate) deferred: Vec<Weak<Log>>,
@@ -97,6 +99,7 @@ impl Committer {
             stage: CommitStage::Gather,
             backlog: Vec::new(),
             captured: Vec::new(),
+            captured_bytes: 0,
             direct: Vec::new(),
             deferred: Vec::new(),
             direct_writes_max: DIRECT_WRITES_MAX_LOWEST,
@@ -152,6 +155,7 @@ impl Committer {
                 builder: &mut self.builder,
                 commit_bytes_max: self.shared.settings.commit_bytes_max,
                 direct: &mut self.direct,
+                captured_bytes: &mut self.captured_bytes,
             };
             self.captured.extend(capture.take(&log));
         }
@@ -337,6 +341,7 @@ impl Committer {
                 state.direct_write_is_durable(write.from, write.to, &self.shared.budget);
             }
             ready |= captured.log.schedule_flush(&mut state);
+            self.shared.demand.note_log(&mut state);
         }
         {
             let mut journal = self.shared.journal.lock();
@@ -347,6 +352,11 @@ impl Committer {
             journal.written_bytes += self.direct.iter().map(counted).sum::<u64>();
             journal.written_bytes += (self.builder.size_bytes() as u64).next_multiple_of(BLOCK as u64);
             ready |= journal.written_bytes >= journal.checkpoint_at_bytes;
+
+            let durable_bytes = std::mem::take(&mut self.captured_bytes);
+            self.shared.note_journal_space(&journal, durable_bytes);
+            self.shared.demand.note_committed(durable_bytes);
+            ready |= self.shared.demand.is_check_due();
         }
         // Responses go first, since the woken flusher may take this thread's core.
         self.notify_listeners();
@@ -404,6 +414,7 @@ struct LogCapture<'a> {
     builder: &'a mut CommitBatchBuilder,
     commit_bytes_max: usize,
     direct: &'a mut Vec<DirectWrite>,
+    captured_bytes: &'a mut u64,
 }
 
 impl LogCapture<'_> {
@@ -411,6 +422,7 @@ impl LogCapture<'_> {
     fn take(&mut self, log: &Arc<Log>) -> Option<CapturedLog> {
         let mut state = log.state();
         state.queues.leave_committer();
+        let pending_bytes = state.queues.pending_bytes();
         let mut operations = state.take_operations();
         let later = operations.split_off(usize::from(matches!(operations.first(), Some(LogOperation::Create))));
         let records_before = self.builder.records();
@@ -434,6 +446,7 @@ impl LogCapture<'_> {
             state.put_back(later);
             log.enqueue(&mut state);
         }
+        *self.captured_bytes += (pending_bytes - state.queues.pending_bytes()) as u64;
         let (end, is_relaxed) = (state.ends().captured_end, state.is_relaxed());
         drop(state);
         (self.builder.records() > records_before).then(|| CapturedLog { log: log.clone(), end, is_relaxed, operations })

@@ -47,6 +47,7 @@ mod in_memory_log_tail;
 mod initial_log;
 mod journal;
 mod journal_bypass;
+mod journal_reserve;
 pub mod kafka_logs;
 mod kept_strays;
 pub mod leader_epochs;

@@ -346,7 +346,7 @@ impl LogDir {
         if !has_memory {
             settings.reached(RareState::MemoryFull);
         }
-        has_memory && !shared.is_full()
+        has_memory && !shared.is_full() && shared.journal_admits(bytes)
     }
 
     /// Notified when `admits` may have become true, or a paused log resumes. Register for it before checking.
@@ -506,6 +506,7 @@ impl LogDir {
         let (sender, ticket) = oneshot::channel();
         if shared.begin_closing() {
             shared.work.lock().closing = Some(sender);
+            shared.budget.capacity_changed.notify_waiters();
             shared.wake_cleaner();
             shared.wake_flusher();
         } else {

@@ -13,9 +13,10 @@ use tokio::sync::Notify;
 use crate::coverage_counters::RareState;
 use crate::disk_health_readings::DiskObservations;
 use crate::disk_reader::ReadJobs;
-use crate::flusher::FlusherWork;
+use crate::flusher::{FlusherWork, SpaceDemand};
 use crate::fsync_pool::Syncs;
 use crate::journal::JournalFiles;
+use crate::journal_reserve::JournalReserve;
 use crate::log::Log;
 use crate::log_registry::LogIds;
 use crate::log_removal::Removals;
@@ -40,6 +41,8 @@ pub(crate) struct LogDirContext {
     /// The work queues of the flusher thread, which writes segments and checkpoints.
     pub work: Mutex<FlusherWork>,
     pub journal: Mutex<JournalFiles>,
+    pub reserve: JournalReserve,
+    pub demand: SpaceDemand,
     pub readers: ReadJobs,
     pub syncs: Syncs,
     pub removals: Removals,
@@ -186,6 +189,8 @@ impl LogDirContext {
             queue: Mutex::default(),
             work: Mutex::default(),
             journal: Mutex::default(),
+            reserve: JournalReserve::default(),
+            demand: SpaceDemand::default(),
             readers: ReadJobs::default(),
             syncs: Syncs::default(),
             removals: Removals::default(),

@@ -50,6 +50,8 @@ pub struct Settings {
     pub compaction: CompactionSettings,
     /// Produce requests are rejected if less disk space than this would be free after flushing.
     pub free_bytes_min: u64,
+    /// How far each active segment is preallocated beyond its end, for a log that must go on when the disk is full.
+    pub segment_preallocation_bytes: u64,
     /// A deliberately planted bug, which the tests must detect.
     #[cfg(feature = "mutants")]
     pub mutant: Option<Mutant>,
@@ -80,6 +82,7 @@ impl Default for Settings {
             producer_expiration_check: Duration::from_secs(600),
             compaction: CompactionSettings::default(),
             free_bytes_min: 64 << 20,
+            segment_preallocation_bytes: 0,
             #[cfg(feature = "mutants")]
             mutant: None,
             #[cfg(feature = "mutants")]

@@ -20,6 +20,7 @@ mod crash_enumeration;
 mod dump_log_segments;
 mod engine_black_box;
 mod follower;
+mod full_disk;
 mod fuzz;
 mod give_back;
 mod journal_bypass;

@@ -13,7 +13,7 @@ use planted_bugs::planted;
 use record::Offset;
 
 use super::syncs::{DirtySegment, SYNCS_MAX};
-use super::{Flusher, StepResult, Work, fatal, io_error};
+use super::{FlushError, Flusher, StepResult, Work, fatal, io_error};
 use crate::checkpoint::{CheckpointBuilder, CheckpointEntryView, CheckpointHeader};
 use crate::coverage_counters::RareState;
 use crate::journal::JournalCursor;
@@ -78,9 +78,17 @@ const WAIT: Duration = Duration::from_micros(500);
 
 impl Flusher {
     pub(super) fn step_checkpoint(&mut self) -> StepResult {
-        if self.is_waiting_for_space() {
+        if self.is_waiting_for_descriptors() {
             return Ok(Work::Idle);
         }
+        self.checkpoint_retry_at = self.checkpoint_retry_at.filter(|at| self.now() < *at);
+        if let Some(at) = self.checkpoint_retry_at {
+            return Ok(Work::Later(at));
+        }
+        if self.is_waiting_for_space() && !self.skip_write_out() {
+            return Ok(Work::Idle);
+        }
+
         match self.checkpointing.take() {
             Some(checkpointing) => self.advance_checkpoint(checkpointing),
             None if self.is_checkpoint_due() => {
@@ -91,6 +99,35 @@ impl Flusher {
         }
     }
 
+    /// Lets a checkpoint go on without the tails for which there is no space, if that frees segments or journal files.
+    /// It then keeps the replay position of its predecessor. Returns false if it has to wait instead.
+    fn skip_write_out(&mut self) -> bool {
+        let frees_space =
+            self.do_unlinks_await_checkpoint() || self.checkpoints.starts[0] != self.checkpoints.starts[1];
+        let Some(PendingCheckpoint { plan, stage: CheckpointStage::WriteOut { logs } }) = &mut self.checkpointing
+        else {
+            return true;
+        };
+
+        if frees_space && !logs.is_empty() {
+            logs.clear();
+            plan.start = self.checkpoints.start;
+            plan.removes_marker = false;
+            // Whoever has asked for this checkpoint still needs a complete one.
+            self.shared.work.lock().wants_checkpoint = true;
+        }
+        logs.is_empty()
+    }
+
+    /// Handles a failed write to the checkpoint file.
+    fn retry_checkpoint(&mut self, error: &std::io::Error) -> StepResult {
+        match io_error("a checkpoint cannot be written", error) {
+            FlushError::Full(shortage) => self.checkpoint_retry_at = Some(self.note_shortage(shortage)),
+            error @ FlushError::Fatal { .. } => return Err(error),
+        }
+        Ok(Work::Done)
+    }
+
     fn is_checkpoint_due(&self) -> bool {
         let is_wanted = std::mem::take(&mut self.shared.work.lock().wants_checkpoint);
         let journal = self.shared.journal.lock();
@@ -99,7 +136,12 @@ impl Flusher {
         if self.leaves_tails() {
             return is_full && would_help;
         }
-        (journal.written_bytes >= journal.checkpoint_at_bytes || is_full) && would_help || is_wanted
+
+        let settings = &self.shared.settings;
+        let is_at_limit = journal.total_bytes + settings.journal_file_bytes > settings.journal_bytes_max;
+        let lacks_file = self.journal_file_retry_at.is_some() || is_at_limit && self.shared.reserve.wants_file();
+        let must_recycle = is_full || lacks_file && journal.used.len() > 1;
+        (journal.written_bytes >= journal.checkpoint_at_bytes || must_recycle) && would_help || is_wanted
     }
 
     pub(super) fn begin_checkpoint(&mut self, is_clean: bool) {
@@ -230,7 +272,13 @@ impl Flusher {
                     waits.pop_front();
                 }
                 if waits.is_empty() {
-                    CheckpointStage::Write { bytes: self.finish(builder, &plan), at: 0 }
+                    let bytes = self.finish(builder, &plan);
+                    if let Err(error) = self.extend_checkpoint_file(bytes.len() as u64) {
+                        // The checkpoint begins again, since deleted logs may make it smaller.
+                        self.shared.work.lock().wants_checkpoint = true;
+                        return self.retry_checkpoint(&error);
+                    }
+                    CheckpointStage::Write { bytes, at: 0 }
                 } else {
                     did = Work::Later(self.now() + WAIT);
                     CheckpointStage::Wait { builder, waits }
@@ -242,7 +290,7 @@ impl Flusher {
                 let written = file.write_all_at(&[IoSlice::new(&bytes[at..end])], at as u64);
                 if let Err(error) = written.and_then(|()| file.start_writeback(at as u64..end as u64)) {
                     self.checkpointing = Some(PendingCheckpoint { plan, stage: CheckpointStage::Write { bytes, at } });
-                    return Err(io_error("a checkpoint cannot be written", &error));
+                    return self.retry_checkpoint(&error);
                 }
                 if end < bytes.len() { CheckpointStage::Write { bytes, at: end } } else { CheckpointStage::SyncFile }
             }
@@ -355,7 +403,9 @@ impl Flusher {
         planted!(RecycleAfterOneCheckpoint in self.shared.settings => let oldest = one.max(other));
         let (recycled, is_waited_for, short) = {
             let mut journal = self.shared.journal.lock();
-            (journal.recycle(oldest), journal.wanted_bytes.is_some(), journal.take_short())
+            let recycled = journal.recycle(oldest);
+            self.shared.note_journal_space(&journal, 0);
+            (recycled, journal.wanted_bytes.is_some(), journal.take_short())
         };
         for slot in short {
             let path = journal_file_path(&self.shared.path.join(log_dir_layout::JOURNAL), slot.number);

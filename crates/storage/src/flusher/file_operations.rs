@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use planted_bugs::planted;
-use record::Offset;
+use record::{Offset, Timestamp};
 
+use super::retention::must_roll_to_free_space;
 use super::truncation::Truncation;
 use super::{FlushError, Flusher, FlusherJob, StepResult, Work, fatal};
 use crate::coverage_counters::RareState;
@@ -92,7 +93,14 @@ impl Flusher {
     }
 
     fn begin_drop(&mut self, log: Arc<Log>) {
-        let (dropped, has_unsynced) = log.state().drop_below_log_start();
+        let (dropped, has_unsynced) = {
+            let mut state = log.state();
+            if must_roll_to_free_space(&log, &state) {
+                let base = state.ends().log_end;
+                log.roll(&mut state, base, Timestamp(self.shared.env.clock.wall_ms()));
+            }
+            state.drop_below_log_start(&self.shared.budget)
+        };
         if dropped.is_empty() {
             return;
         }
@@ -107,6 +115,10 @@ impl Flusher {
         self.unlinks.push_back(Unlink::new(log, self.checkpoints.sequence + under_way + 2));
         let at = self.now() + self.unlink_wait();
         self.unlink_checkpoint_at.get_or_insert(at);
+    }
+
+    pub(super) fn do_unlinks_await_checkpoint(&self) -> bool {
+        self.unlinks.back().is_some_and(|unlink| unlink.sequence > self.checkpoints.sequence)
     }
 
     fn unlink_wait(&self) -> Duration {
@@ -143,7 +155,9 @@ impl Flusher {
         self.dirty.extract_if(of_log, |_, _| true).for_each(drop);
         self.dirty_directories.remove(&log.directory());
         log.state().forget_tail(&self.shared.budget);
+        // A removed file keeps its space while it is open.
         log.state().files().segments.iter().for_each(|segment| segment.close_for_good());
+        log.state().files().dropped.iter().for_each(|segment| segment.close_for_good());
         self.shared.remove_later(log.directory(), RemovalStage::List);
     }
 
@@ -165,7 +179,10 @@ impl Flusher {
                     Err(error) if error.io().is_some_and(is_in_use) => self.shared.leave_behind(&error),
                     removed => removed.map_err(|error| fatal("a segment cannot be removed", &error))?,
                 }
-                self.dirty_directories.insert(log.directory());
+                // A log whose segments were dropped before their first write has no directory.
+                if log.state().files().directory.is_made {
+                    self.dirty_directories.insert(log.directory());
+                }
                 Some(FileOperation::Unlink { log, removed })
             }
         };

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use env::{AlignedBuffer, File, Instant, OpenOptions};
 
-use super::{Flusher, StepResult, Work, fatal, io_error};
+use super::{FlushError, Flusher, StepResult, Work, fatal, io_error};
 use crate::journal::BLOCK;
 use crate::journal::writer::{JournalFile, journal_file_path, new_journal_file_path};
 use crate::log_dir_layout;
+use crate::shortage::Shortage;
 
 const CHUNK_BYTES: usize = 1 << 20;
 /// The pause after each chunk of a file that is not needed soon. A whole file at once would stall a throttled volume.
@@ -32,9 +33,24 @@ pub(super) struct NewJournalFile {
 
 impl Flusher {
     pub(super) fn step_journal_file(&mut self) -> StepResult {
-        if self.is_waiting_for_space() {
+        if self.is_waiting_for_descriptors() {
             return Ok(Work::Idle);
         }
+        self.journal_file_retry_at = self.journal_file_retry_at.filter(|at| self.now() < *at);
+        if let Some(at) = self.journal_file_retry_at {
+            return Ok(Work::Later(at));
+        }
+
+        match self.advance_journal_file() {
+            Err(FlushError::Full(shortage)) if shortage != Shortage::Descriptors => {
+                self.journal_file_retry_at = Some(self.note_shortage(shortage));
+                Ok(Work::Done)
+            }
+            other => other,
+        }
+    }
+
+    fn advance_journal_file(&mut self) -> StepResult {
         let Some(mut new) = self.journal_file.take() else { return self.begin_journal_file() };
         let what = "a journal file cannot be made";
         if new.written_bytes < new.slot.size_bytes {
@@ -59,12 +75,15 @@ impl Flusher {
         } else if new.stage == NewFileStage::Rename {
             let (from, to) =
                 (new_journal_file_path(&directory, new.slot.number), journal_file_path(&directory, new.slot.number));
-            self.shared.env.disk.rename(&from, &to).map_err(|error| fatal(what, &error))?;
+            let new = self.journal_file.insert(new);
+            self.shared.env.disk.rename(&from, &to).map_err(|error| io_error(what, &error))?;
             new.stage = NewFileStage::SyncDirectory;
-            self.journal_file = Some(new);
         } else {
             self.shared.env.disk.sync_dir(&directory).map_err(|error| fatal(what, &error))?;
-            self.shared.journal.lock().free.push_back(new.slot);
+            let mut journal = self.shared.journal.lock();
+            journal.free.push_back(new.slot);
+            self.shared.note_journal_space(&journal, 0);
+            drop(journal);
             self.shared.wake_committer();
         }
         Ok(Work::Done)
@@ -73,7 +92,7 @@ impl Flusher {
     fn needs_journal_file_soon(&self) -> bool {
         let journal = self.shared.journal.lock();
         let is_filling = journal.published.place.at > self.shared.settings.journal_file_bytes / 4;
-        is_filling || journal.wanted_bytes.is_some() || self.closing.is_some()
+        is_filling || journal.wanted_bytes.is_some() || self.shared.reserve.wants_file() || self.closing.is_some()
     }
 
     fn begin_journal_file(&mut self) -> StepResult {
@@ -87,7 +106,7 @@ impl Flusher {
             // The journal may also exceed its size limit for a group commit that is larger than any journal file.
             let is_needed = journal.wanted_bytes.is_some() && (may_exceed || wanted > settings.journal_file_bytes);
             let fits = journal.free.iter().any(|slot| slot.size_bytes >= wanted);
-            let is_enough = fits && journal.gaps.is_empty();
+            let is_enough = fits && journal.gaps.is_empty() && !self.shared.reserve.wants_file();
             if is_enough || !(is_bounded || is_needed) || self.closing.is_some() && journal.wanted_bytes.is_none() {
                 return Ok(Work::Idle);
             }

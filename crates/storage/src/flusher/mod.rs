@@ -3,6 +3,7 @@
 //! step, so its parts need no locks between them.
 mod checkpoint_writer;
 mod file_operations;
+mod free_space;
 mod journal_files;
 mod producer_snapshots;
 mod retention;
@@ -32,6 +33,7 @@ use crate::shortage::Shortage;
 pub(crate) use checkpoint_writer::Checkpoints;
 use checkpoint_writer::PendingCheckpoint;
 use file_operations::FileOperation;
+pub(crate) use free_space::SpaceDemand;
 use journal_files::NewJournalFile;
 use retention::PeriodicPass;
 use shutdown::Shutdown;
@@ -123,6 +125,13 @@ pub(crate) struct Flusher {
     dirty_directories: BTreeSet<Arc<Path>>,
     /// Set when a write has found the disk full: writes are retried at this time.
     full_until: Option<Instant>,
+    /// Journal files and checkpoints have retry times of their own, so that work which needs no space goes on.
+    journal_file_retry_at: Option<Instant>,
+    checkpoint_retry_at: Option<Instant>,
+    /// How much of each checkpoint file this process has preallocated.
+    checkpoint_allocated_bytes: u64,
+    /// The setting of this name, as far as the volume's size allows it.
+    segment_preallocation_bytes: u64,
     /// When the free disk space is next checked.
     space_at: Instant,
     retention: PeriodicPass,
@@ -155,7 +164,6 @@ enum FlushError {
 type StepResult = Result<Work, FlushError>;
 
 pub(crate) const FULL_RETRY: Duration = Duration::from_secs(1);
-const SPACE_CHECK: Duration = Duration::from_secs(1);
 
 impl Flusher {
     pub fn new(
@@ -179,7 +187,7 @@ impl Flusher {
         for log in registry.after(None, usize::MAX) {
             // Recovery may have written files that the next checkpoint must sync.
             let mut state = log.state();
-            if state.tail().is_empty() && state.take_unsynced_names() && state.files().directory.is_made {
+            if state.take_unsynced_names() && state.files().directory.is_made {
                 dirty_directories.insert(log.directory());
             }
             // Segments whose data bypassed the journal need a sync by the flusher too: only that advances the recovery
@@ -187,7 +195,7 @@ impl Flusher {
             let is_unsynced = |segment: &Segment| {
                 state.ends().synced.offset < state.ends().written.offset
                     && segment.base_offset() >= state.ends().synced.place.segment
-                    && segment.summary().size_bytes > 0
+                    && state.written_of(segment).position > 0
             };
             let is_to_be_synced = |segment: &&Arc<Segment>| {
                 if segment.is_dirty() {
@@ -222,6 +230,10 @@ impl Flusher {
             dirty,
             dirty_directories,
             full_until: None,
+            journal_file_retry_at: None,
+            checkpoint_retry_at: None,
+            checkpoint_allocated_bytes: 0,
+            segment_preallocation_bytes: 0,
             space_at: now,
             retention,
             producer_expiration,
@@ -287,37 +299,14 @@ impl Flusher {
                 Ok(Work::Done) => return Ok(Work::Done),
                 Ok(Work::Later(at)) => soonest = Some(soonest.map_or(at, |soonest| soonest.min(at))),
                 Err(FlushError::Full(shortage)) => {
-                    self.shared.settings.reached(RareState::DiskFull);
-                    let at = self.now() + FULL_RETRY;
+                    let at = self.note_shortage(shortage);
                     self.full_until = Some(at);
-                    self.shared.set_shortage(Some(shortage));
                     soonest = Some(soonest.map_or(at, |soonest| soonest.min(at)));
                 }
                 Err(fatal) => return Err(fatal),
             }
         }
         Ok(soonest.map_or(Work::Idle, Work::Later))
-    }
-
-    /// Marks the disk as full, which rejects produce requests, if data that was already accepted might not fit. If the
-    /// free space is unknown, the disk counts as not full until a write fails.
-    fn check_space(&mut self) {
-        let now = self.now();
-        if now < self.space_at {
-            return;
-        }
-        self.space_at = now + SPACE_CHECK;
-        match self.shared.env.disk.space(&self.shared.path) {
-            Ok(space) => {
-                self.shared.note_space(space, self.space_at);
-                let needed = self.shared.settings.free_bytes_min + self.shared.budget.used() as u64;
-                // A tmpfs without a size limit reports 0 of 0 bytes free.
-                let lacks = space.free_bytes < needed && space.total_bytes > 0;
-                let of_last_write = self.full_until.and_then(|_| self.shared.shortage());
-                self.shared.set_shortage(of_last_write.or(lacks.then_some(Shortage::Bytes)));
-            }
-            Err(error) => drop(self.shared.leave_if_gone(&error)),
-        }
     }
 
     /// Notifies every log's listener that the directory is offline, and drops all queued work.

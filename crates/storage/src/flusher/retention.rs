@@ -9,7 +9,7 @@ use record::Timestamp;
 use super::{Flusher, FlusherJob, StepResult, Work};
 use crate::coverage_counters::RareState;
 use crate::log::Log;
-use crate::log::state::AppendGate;
+use crate::log::state::{AppendGate, LogState};
 use crate::log_registry::LogRegistry;
 use crate::retention::{self, RetainedSegment, RetentionRules};
 
@@ -23,6 +23,8 @@ pub(super) struct PeriodicPass {
 
 /// The most logs that one step visits.
 const VISITED_MAX: usize = 512;
+/// On a full disk, retention is checked at least this often.
+const FULL_DISK_INTERVAL: Duration = Duration::from_secs(5);
 
 impl PeriodicPass {
     pub fn new(now: Instant, interval: Duration) -> Self {
@@ -49,6 +51,9 @@ impl Flusher {
         if self.closing.is_some() {
             return Ok(Work::Idle);
         }
+        if self.shared.is_full() {
+            self.retention.due_at = self.retention.due_at.min(now + FULL_DISK_INTERVAL);
+        }
         let due = self.retention.due_at.min(self.producer_expiration.due_at);
         if now < due {
             return Ok(Work::Later(due));
@@ -73,12 +78,26 @@ fn expire_producers(log: &Log, now: Instant) {
     }
 }
 
+/// Whether the disk is full, and all records of the active segment are deleted. Kafka would keep it until it expires.
+pub(super) fn must_roll_to_free_space(log: &Log, state: &LogState) -> bool {
+    log.shared.is_full()
+        && log.shared.settings.segment_preallocation_bytes == 0
+        && state.gate() == AppendGate::Open
+        && state.ends().log_start == state.ends().log_end
+        && state.files().active().summary().size_bytes > 0
+}
+
 fn retain(log: &Arc<Log>, expiry: Option<Timestamp>, wall: Timestamp) {
     let listener = log.state().listener.clone();
     let is_follower = listener.is_some_and(|listener| listener.is_follower());
     let log_start = {
         let mut state = log.state();
         if state.gate() != AppendGate::Open || !state.is_configured {
+            return;
+        }
+        if must_roll_to_free_space(log, &state) {
+            drop(state);
+            log.shared.give(FlusherJob::DropSegments { log: log.clone() });
             return;
         }
         let retained: Vec<_> = state.files().segments.iter().map(|it| RetainedSegment::of(&it.summary())).collect();
@@ -112,8 +131,7 @@ fn retain(log: &Arc<Log>, expiry: Option<Timestamp>, wall: Timestamp) {
         let to = state.files().segments[expired].base_offset();
         assert!(to <= view.high_watermark, "retention removes committed records only");
         if to <= state.ends().log_start {
-            // The log start offset has already passed these segments, but they were kept then because writes were
-            // pending.
+            // The log start offset has already passed these segments, but the last of them was still the active one.
             drop(state);
             log.shared.give(FlusherJob::DropSegments { log: log.clone() });
             return;

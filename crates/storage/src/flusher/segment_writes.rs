@@ -6,11 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use record::Offset;
 
-use super::{Flusher, StepResult, Work, fatal, io_error, segment_error};
+use super::{FlushError, Flusher, StepResult, Work, fatal, io_error, segment_error};
 use crate::journal::record::SegmentPosition;
 use crate::log::Log;
 use crate::log::state::{LogPosition, LogState};
-use crate::segment::{FilePosition, Segment};
+use crate::segment::{FilePosition, Segment, SegmentError};
+use crate::shortage::Shortage;
 
 /// The size limit of one segment write, so that other work does not wait long.
 const WRITE_BYTES_MAX: usize = 1 << 20;
@@ -112,6 +113,11 @@ impl Flusher {
         }
     }
 
+    /// Without file descriptors even work that needs no space has to wait, since it opens directories to sync them.
+    pub(super) fn is_waiting_for_descriptors(&mut self) -> bool {
+        self.is_waiting_for_space() && self.shared.shortage() == Some(Shortage::Descriptors)
+    }
+
     pub(super) fn is_waiting_for_space(&mut self) -> bool {
         let Some(until) = self.full_until else { return false };
         if self.now() < until {
@@ -135,10 +141,6 @@ impl Flusher {
             if state.is_gone() {
                 return Ok(Work::Idle);
             }
-            if state.take_unsynced_names() {
-                self.dirty_directories.insert(log.directory());
-                self.dirty_directories.insert(self.shared.path.clone());
-            }
             let before = state.ends().written.place.segment;
             if state.step_over_direct(&self.shared.budget) {
                 // Data that bypassed the journal is already synced, but only a sync by the flusher advances the
@@ -152,11 +154,11 @@ impl Flusher {
         let (segment, position, end, parts) = match next {
             NextWrite::Nothing => return Ok(Work::Idle),
             NextWrite::Index(segment, written) => {
-                segment.write_indexes(written).map_err(|error| segment_error("an index", &error))?;
-                return Ok(Work::Done);
+                return index_outcome(segment.write_indexes(written));
             }
             NextWrite::Seal(segment, next) => {
-                segment.seal().map_err(|error| segment_error("the index of a full segment", &error))?;
+                self.end_preallocation(&segment);
+                index_outcome(segment.seal())?;
                 log.state().segment_is_sealed(next);
                 self.dirty_directories.insert(log.directory());
                 return Ok(Work::Done);
@@ -177,6 +179,7 @@ impl Flusher {
         self.dirty.insert((log.log_id(), segment.base_offset()), segment.clone());
         segment.write_at(&slices, position).map_err(|error| segment_error("a write to a segment failed", &error))?;
         let reached = position + size_bytes as u32;
+        self.preallocate_segment(&segment, reached);
         if size_bytes >= WRITEBACK_BYTES_MIN {
             segment.start_writeback(position..reached).map_err(|error| fatal("a write to a segment failed", &error))?;
         }
@@ -189,6 +192,13 @@ impl Flusher {
         Ok(Work::Done)
     }
 
+    /// Notes that the log's directory exists. An earlier process may have left unsynced names in it.
+    pub(super) fn note_directory(&mut self, log: &Log) {
+        log.state().directory_is_made();
+        self.dirty_directories.insert(log.directory());
+        self.dirty_directories.insert(self.shared.path.clone());
+    }
+
     /// Creates the log's directory and then the segment's file, one per step.
     pub(super) fn make_file(&mut self, log: &Arc<Log>, segment: &Arc<Segment>) -> StepResult {
         if !log.state().files().directory.is_made {
@@ -198,8 +208,7 @@ impl Flusher {
                 }
                 _ => {}
             }
-            log.state().directory_is_made();
-            self.dirty_directories.insert(self.shared.path.clone());
+            self.note_directory(log);
             return Ok(Work::Done);
         }
         // Even a segment that was written before may lack its file, if it was removed while the broker was down.
@@ -209,6 +218,15 @@ impl Flusher {
             return Ok(Work::Done);
         }
         Ok(Work::Idle)
+    }
+}
+
+/// Index entries for which there is no space stay in memory. They can be rebuilt, so no batch waits for them.
+fn index_outcome(written: Result<(), SegmentError>) -> StepResult {
+    match written.map_err(|error| segment_error("an index cannot be written", &error)) {
+        Ok(()) => Ok(Work::Done),
+        Err(FlushError::Full(shortage)) if shortage != Shortage::Descriptors => Ok(Work::Idle),
+        Err(error) => Err(error),
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use env::Instant;
 
-use super::{Flusher, StepResult, Work};
+use super::{Flusher, StepResult, Work, fatal};
 use crate::log::Log;
 use crate::log_dir_shared_state::{Offline, TicketSender};
 
@@ -14,6 +14,8 @@ pub(super) struct Shutdown {
     sender: Option<TicketSender<Result<(), Offline>>>,
     /// The deadline for writing segments. `None` if unflushed data stays in the journal.
     writes_until: Option<Instant>,
+    /// The deadline for a commit or a checkpoint that waits for disk space.
+    gives_up_at: Instant,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -28,6 +30,7 @@ enum ShutdownStage {
 const WAIT: Duration = Duration::from_micros(500);
 /// A clean shutdown writes segments for at most this long.
 const WRITES_MAX: Duration = Duration::from_millis(500);
+const SPACE_WAIT_MAX: Duration = Duration::from_secs(5);
 /// A clean shutdown skips writing segments if more than this many are unflushed.
 const FILES_MAX: usize = 128;
 
@@ -42,12 +45,17 @@ impl Flusher {
         if self.closing.is_none() {
             let Some(sender) = self.shared.work.lock().closing.take() else { return Ok(Work::Idle) };
             let writes_until = self.has_few_files().then(|| self.now() + WRITES_MAX);
-            self.closing = Some(Shutdown { stage: ShutdownStage::WriteOut, sender: Some(sender), writes_until });
+            let gives_up_at = self.now() + SPACE_WAIT_MAX;
+            self.closing =
+                Some(Shutdown { stage: ShutdownStage::WriteOut, sender: Some(sender), writes_until, gives_up_at });
             if writes_until.is_none() {
                 self.abandon_checkpoint();
             }
         }
         self.hurry_when_late();
+        if self.has_waited_for_space_too_long() {
+            return Err(fatal("the shutdown cannot be completed", &"the disk is full"));
+        }
         let stage = self.closing.as_ref().map_or(ShutdownStage::Done, |closing| closing.stage);
         let next = match stage {
             ShutdownStage::WriteOut => {
@@ -85,6 +93,12 @@ impl Flusher {
             closing.stage = next;
         }
         Ok(Work::Done)
+    }
+
+    fn has_waited_for_space_too_long(&self) -> bool {
+        let is_late = self.closing.as_ref().is_some_and(|closing| closing.gives_up_at <= self.now());
+        let waits = || self.checkpoint_retry_at.is_some() || self.shared.journal.lock().wanted_bytes.is_some();
+        is_late && self.shared.is_full() && waits()
     }
 
     fn hurry_when_late(&mut self) {

@@ -193,11 +193,24 @@ impl Flusher {
         }
         if let Some(mut backup) = plan.backup.take() {
             let left = plan.left().copied();
-            let kept = if self.is_waiting_for_space() {
+            let kept = if self.is_waiting_for_descriptors() {
                 Ok(Some(Work::Idle))
             } else {
                 self.advance_backup(&plan.log, left.as_ref(), &mut backup)
             };
+            let lacks_space = match &kept {
+                Err(FlushError::Full(shortage)) => *shortage != crate::Shortage::Descriptors,
+                // The backup waits for the log's tail to be written.
+                Ok(Some(Work::Later(_))) => self.is_waiting_for_space(),
+                _ => false,
+            };
+            if lacks_space {
+                // A paused log could free no space. The backup has only copies so far.
+                drop(env::disk::remove_dir_all(&*self.shared.env.disk, &backup.directory));
+                plan.log.open_gate(&mut plan.log.state());
+                resolve(plan.sender, Err(TruncateError::Paused));
+                return Ok(Work::Done);
+            }
             plan.backup = Some(backup);
             if !matches!(kept, Ok(None)) {
                 self.plans.push_back(plan);
@@ -216,6 +229,11 @@ impl Flusher {
             return Err(fatal("a truncation", &"recorded but never planned"));
         };
         let PlannedTruncation { outcome, backup_dir, sender } = planned;
+        // An earlier process may have written files that this one has not come to yet.
+        let is_made = log.state().files().directory.is_made;
+        if !is_made && self.shared.env.disk.real_path(&log.directory()).is_ok() {
+            self.note_directory(&log);
+        }
         let end = log.ends().log_end;
         let removed = match outcome {
             TruncationOutcome::Truncation { left, producers } => log.apply_truncation(left, producers),

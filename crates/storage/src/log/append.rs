@@ -174,10 +174,11 @@ impl Log {
     fn put(&self, state: &mut LogState, new: &NewBatch<'_>, now: Timestamp) {
         let incoming =
             IncomingBatch { size_bytes: new.size_bytes(), max_timestamp: new.max_timestamp, last_offset: new.last };
-        if state.rolls(&incoming, now) {
+        if state.rolls(&incoming, now) && !self.shared.demand.defers_roll(state) {
             self.roll(state, new.base, now);
         }
         state.append(new, &self.shared.budget);
+        self.shared.reserve.appended(new.size_bytes());
     }
 
     /// Rolls a new segment that begins at `base`. Its file is created with the first write.

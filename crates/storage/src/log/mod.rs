@@ -81,8 +81,9 @@ impl Log {
         topic_id: TopicId,
         log_id: u64,
         high_watermark: Offset,
-        state: LogState,
+        mut state: LogState,
     ) -> Arc<Log> {
+        shared.demand.note_log(&mut state);
         let directory = state.files().active().directory().clone();
         if state.concerns_cleaner() {
             shared.cleanable.insert(log_id);

@@ -30,7 +30,8 @@ pub enum TruncateError {
     /// The offset is below the local log start, or compaction may have removed older values in favour of the records
     /// that would be truncated. Nothing was truncated; the log must be emptied with [`Log::reset_to`] instead.
     ResetRequired,
-    /// Another truncation is in progress, or a copy in another log directory is about to replace the log.
+    /// Another truncation is in progress, a copy in another log directory is about to replace the log, or the disk has
+    /// no space for the backup.
     Paused,
 }
 
@@ -42,7 +43,7 @@ pub enum LogStartError {
         log_start: Offset,
         log_end: Offset,
     },
-    /// [`Log::set_tiered`] has met a truncation, the opposite request or a full disk, and may be repeated later.
+    /// The request has met a truncation, the opposite request or a full disk, and may be repeated later.
     Paused,
 }
 
@@ -279,6 +280,8 @@ impl Log {
             resolve(sender, Err(LogStartError::Paused));
         } else if let Some(start) = state.start_after(change) {
             resolve(sender, Ok(start));
+        } else if self.shared.is_journal_reserve_low() && !frees_segment(&state, offset) {
+            resolve(sender, Err(LogStartError::Paused));
         } else {
             state.request_log_start(change, sender);
             self.enqueue(&mut state);
@@ -309,6 +312,11 @@ impl Log {
     }
 }
 
+/// Whether a segment would lie wholly below this log start offset.
+fn frees_segment(state: &LogState, log_start: Offset) -> bool {
+    state.files().index_of(log_start) > 0 || log_start == state.ends().log_end
+}
+
 /// Sends the result of an operation, if its caller is still waiting.
 pub(crate) fn resolve<T>(sender: TicketSender<T>, with: T) {
     let _ = sender.send(with);
@@ -323,7 +331,9 @@ impl fmt::Display for TruncateError {
             TruncateError::Deleted => f.write_str("the log is deleted"),
             TruncateError::Offline => f.write_str("the log directory is offline"),
             TruncateError::ResetRequired => f.write_str("the log lacks records that the truncation would leave"),
-            TruncateError::Paused => f.write_str("the log is being truncated already"),
+            TruncateError::Paused => {
+                f.write_str("the log is being truncated already, or its disk is too full for a backup")
+            }
         }
     }
 }

@@ -82,6 +82,10 @@ impl ProducerState {
         self.producers.is_empty() && self.transactions.is_empty()
     }
 
+    pub(crate) fn aborted_len(&self) -> usize {
+        self.transactions.aborted.len()
+    }
+
     /// All producers in the order of their ids, for DescribeProducers.
     pub fn producers(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
         self.producers.iter().map(|(id, entry)| (*id, &**entry))

@@ -133,6 +133,7 @@ pub(super) fn begin_incarnation(
     space.wanted_bytes = None;
     space.written_bytes = scanned.commits.iter().map(|commit| commit.size_bytes).sum();
     space.checkpoint_at_bytes = shared.settings.checkpoint_bytes;
+    shared.note_journal_space(&space, 0);
     *shared.journal.lock() = space;
     Ok(journal)
 }

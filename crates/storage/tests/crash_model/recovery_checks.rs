@@ -1,5 +1,6 @@
 //! Crashes the engine, recovers it, and checks the recovered logs against the model.
 use env::Disk as _;
+use env::sim::disk::Exhausted;
 use env::sim::{Disk, SeededRng};
 use record::Offset;
 use storage::OpenError;
@@ -85,7 +86,7 @@ fn recover(
     test.process.end();
 }
 
-/// Recovers on a full disk, which may fail but must lose nothing. Returns the disk with its space restored.
+/// Recovers on a full disk, which must lose nothing. Returns the disk with its space restored.
 fn started_on_full_disk(
     image: Disk,
     model: &Model,
@@ -94,13 +95,14 @@ fn started_on_full_disk(
     report: &mut Report,
 ) -> Disk {
     report.recoveries += 1;
-    image.set_free_bytes(0);
-    match open(image.clone(), true) {
+    image.exhaust(Exhausted::Both);
+    match open(image.clone(), image.operations().is_multiple_of(2)) {
         Ok(test) => {
             check_logs(&test, model, keeps_page_cache, case);
             test.process.end();
         }
-        Err(OpenError::Io { .. } | OpenError::Segment(_)) => {}
+        // The model appends without asking for admission, so it can use up the reserve of its tiny journal.
+        Err(OpenError::Io { path, .. }) if path.contains("/lane/") => {}
         Err(error) => panic!("{}: {error}", case()),
     }
     let image = image.kill();

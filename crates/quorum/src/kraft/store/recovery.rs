@@ -44,7 +44,7 @@ pub enum OpenError {
     Storage(storage::OpenError),
 }
 
-/// The storage settings for one small log. The journal is preallocated, so the log outlasts a full disk for a while.
+/// The storage settings for one small log. Its journal and its segment are preallocated, so it goes on when the disk is full.
 pub fn settings() -> Settings {
     Settings {
         journal_file_bytes: 8 << 20,
@@ -59,7 +59,9 @@ pub fn settings() -> Settings {
         segment_files_max: 64,
         syncers: 0,
         compaction: CompactionSettings { is_enabled: false, ..CompactionSettings::default() },
-        free_bytes_min: 0,
+        // A shortage is only reported. It refuses no append here.
+        free_bytes_min: 64 << 10,
+        segment_preallocation_bytes: 8 << 20,
         ..Settings::default()
     }
 }

@@ -59,6 +59,8 @@ pub(crate) struct LogState {
     pub faulty: Vec<Range<Offset>>,
     pub(super) read_failure: Option<Box<ReadFailure>>,
     pub queues: QueueMembership,
+    /// This log's share of the estimated size of the next checkpoint.
+    pub checkpoint_bytes: u32,
     pub compaction: CompactionState,
     /// Pending operations such as truncations, which the next group commit journals after the log's data.
     operations: Vec<LogOperation>,
@@ -123,6 +125,7 @@ impl LogState {
             faulty: Vec::new(),
             read_failure: None,
             queues: QueueMembership::default(),
+            checkpoint_bytes: 0,
             compaction: CompactionState::at(start),
             operations: Vec::new(),
             log_start_waiters: Vec::new(),
@@ -629,15 +632,19 @@ impl LogState {
         removed
     }
 
-    /// Drops the segments entirely below the log start offset, except for the active one and any still being written.
+    /// Drops the segments entirely below the log start offset, except for the active one, with their unwritten batches.
     /// Returns them, and whether any was never synced.
-    pub fn drop_below_log_start(&mut self) -> (Vec<Arc<Segment>>, bool) {
+    pub fn drop_below_log_start(&mut self, budget: &MemoryBudget) -> (Vec<Arc<Segment>>, bool) {
         let mut dropped = Vec::new();
         let mut has_unsynced = false;
         while let Some(next) = self.files.segments.get(1).map(|next| next.base_offset())
             && next <= self.ends.log_start
-            && self.ends.written.place.segment >= next
+            && next <= self.ends.durable_end
         {
+            if self.ends.written.place.segment < next {
+                self.ends.written = LogPosition::start_of(next);
+                self.tail.forget_below(next, budget);
+            }
             dropped.extend(self.files.segments.pop_front());
             if self.ends.synced.place.segment < next {
                 has_unsynced = true;
