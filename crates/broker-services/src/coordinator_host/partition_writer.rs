@@ -38,6 +38,8 @@ impl PartitionLog {
             Err(PartitionError::NotEnoughReplicas { .. } | PartitionError::NotEnoughReplicasAfterAppend) => {
                 Err(AppendError::NotEnoughReplicas)
             }
+            // The log directory has reported that its disk is full. Nothing was appended, and the client retries.
+            Err(PartitionError::OutOfSpace) => Err(AppendError::NotEnoughReplicas),
             Err(PartitionError::NotLeader) => Err(AppendError::NotLeader),
             // Appends pause briefly while the partition's durability mode changes. The client's retry will succeed.
             Err(PartitionError::Log(storage::AppendError::Paused)) => Err(AppendError::NotEnoughReplicas),
@@ -56,7 +58,6 @@ impl PartitionLog {
                 error @ (PartitionError::Invalid(_)
                 | PartitionError::Log(_)
                 | PartitionError::NotOwnedByRegistry
-                | PartitionError::OutOfSpace
                 | PartitionError::OwnedByRegistry),
             ) => {
                 tracing::error!(partition = %self.partition.name(), ?error, "a coordinator's records could not be written");

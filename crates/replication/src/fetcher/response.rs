@@ -20,6 +20,16 @@ use crate::Partition;
 use crate::catch_up::{Side, tagged_field};
 use crate::partition::{FetchPosition, FollowerError};
 
+impl Asked {
+    /// Takes over the leader's log start offset on a full disk, where the rest of the response may have to wait for the
+    /// space that this frees.
+    fn follow_deletions(&self, data: &PartitionDataView<'_>) {
+        let diverging = &data.diverging_epoch;
+        let diverging = (diverging.epoch >= 0).then_some((LeaderEpoch(diverging.epoch), Offset(diverging.end_offset)));
+        self.partition.follow_log_start(&self.position, Offset(data.log_start_offset), diverging);
+    }
+}
+
 impl Fetcher {
     pub(super) async fn handle_response(
         &self,
@@ -50,6 +60,9 @@ impl Fetcher {
             for data in topic.partitions {
                 let key = (TopicId(topic.topic_id.0), data.partition_index);
                 let Some(asked) = self.asked(key, plan) else { continue };
+                if data.error_code == 0 && asked.partition.is_disk_full() {
+                    asked.follow_deletions(&data);
+                }
                 match ErrorCode::from_code(data.error_code) {
                     Some(ErrorCode::None) if data.diverging_epoch.epoch >= 0 => {
                         let (epoch, end) = (data.diverging_epoch.epoch, data.diverging_epoch.end_offset);
@@ -130,6 +143,9 @@ impl Fetcher {
     ) -> Result<Offset, FollowerError> {
         let mut end = asked.from;
         if let Some(records) = data.records.filter(|records| !records.is_empty()) {
+            if partition.is_disk_full() {
+                return Err(FollowerError::OutOfSpace);
+            }
             let writes = (self.lane == Lane::CatchUp).then_some(&self.common.catch_up_writes);
             if let Some(writes) = writes
                 && !writes.admits(self, partition, records.len(), plan.bytes_max as usize).await

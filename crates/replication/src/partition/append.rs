@@ -298,6 +298,9 @@ impl Partition {
         if self.is_paused.load(Ordering::Relaxed) {
             return Err(AppendError::Log(storage::AppendError::Paused));
         }
+        if location.directory.would_use_reserve(bytes.len()) {
+            return Err(AppendError::OutOfSpace);
+        }
         let appended = location.log.append(batch, bytes, leader.epoch(), now).map_err(|error| {
             tracing::debug!(partition = %self.name, leader_epoch = leader.epoch().0, ?error, "an append is rejected");
             AppendError::Log(error)

@@ -159,6 +159,42 @@ impl Partition {
         }
     }
 
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.location.load().directory.refuses_produce()
+    }
+
+    /// Deletes the records below the leader's log start offset, as far as they are known to be the same as the leader's.
+    /// `diverging` is the response's diverging epoch with its end offset.
+    pub(crate) fn follow_log_start(
+        &self,
+        asked: &FetchPosition,
+        log_start: Offset,
+        diverging: Option<(LeaderEpoch, Offset)>,
+    ) {
+        let role = self.role.lock();
+        let Role::Follower(follower) = &*role else { return };
+        let log = self.log();
+        let ends = log.ends();
+        if follower.epoch != asked.leader_epoch || follower.is_truncating || ends.log_end != asked.from {
+            return;
+        }
+
+        let common_end = match diverging {
+            None => ends.log_end,
+            Some((epoch, end)) => match log.end_offset_for_epoch(epoch) {
+                Some((own, own_end)) if own == epoch => own_end.min(end),
+                _ => return,
+            },
+        };
+
+        let log_start = log_start.min(common_end);
+        if log_start > ends.tiered_start {
+            // A leader deletes only committed records.
+            log.learn_high_watermark(log_start);
+            drop(log.advance_log_start(log_start));
+        }
+    }
+
     /// Truncates this log after a diverging epoch response: in the leader's log, `epoch` ends at offset `end`. The next
     /// Fetch reveals any remaining divergence. The truncation begins with the call, and the future must be awaited.
     pub(crate) fn truncate_to_leader(
