@@ -3,6 +3,7 @@
 import os
 import shutil
 import subprocess
+import tempfile
 from pathlib import Path
 
 from .cache import HERE, NotHere, run, runtime
@@ -71,6 +72,21 @@ class NamespaceOperations(Operations):
         probe = [runtime("unshare", "util-linux"), *as_root, "--net", "--uts", "--mount", "true"]
         if subprocess.run(probe, capture_output=True, check=False).returncode != 0:
             raise NotHere("this user may not create namespaces: allow user namespaces, or run the tests as root")
+
+
+class MountOperations(Operations):
+    """Mounts image files with ext4 and XFS in a mount namespace of its own."""
+
+    def prepare(self, cache):
+        super().prepare(cache)
+        unshare = runtime("unshare", "util-linux")
+        for kind, package in (("ext4", "e2fsprogs"), ("xfs", "xfsprogs")):
+            mkfs = runtime(f"mkfs.{kind}", package)
+            script = f'mkdir volume && truncate -s 320M image && "{mkfs}" -q image && mount -o loop image volume'
+            with tempfile.TemporaryDirectory() as folder:
+                probe = subprocess.run([unshare, "--mount", "sh", "-c", script], cwd=folder, capture_output=True, text=True, check=False)
+            if probe.returncode != 0:
+                raise NotHere(f"an image with {kind} cannot be mounted, which needs root and loop devices: {probe.stderr.strip()}")
 
 
 class ProxyOperations(Operations):

@@ -17,7 +17,7 @@ from .examples import Examples
 from .handover import Handover, HandoverToKafka
 from .kafka_tiering import QUICK_TIERING, plugin_properties
 from .levels import NewLevels, NewLevelsOfFormatted
-from .operations import Guides, KerberosOperations, NamespaceOperations, Operations, ProxyOperations, RawOperations, Schemathesis, ToolOperations, Upgrade
+from .operations import Guides, KerberosOperations, MountOperations, NamespaceOperations, Operations, ProxyOperations, RawOperations, Schemathesis, ToolOperations, Upgrade
 from .packages import PACKAGE_SUITES
 from .racks import FollowerReads, FollowerReadsBesideKafka, FollowerReadsFromKafka, FollowerReadsKilled
 from .registry import REGISTRY_SUITES
@@ -926,6 +926,7 @@ SUITES += [
     Operations("tls", "the keys `ssl.*`, keystores and truststores that are replaced at runtime, certificates that expire"),
     Operations("directories", "moves between log directories through restarts; connections that want all file descriptors"),
     Operations("disks", "a stuck, full or slow disk and a frozen follower, on one of three nodes"),
+    MountOperations("full_disks", "starts, stops, reads and deletions on ext4 and XFS without a free byte or inode"),
     Operations("health", "readiness, `cluster health`, stops and starts while nodes or the majority of controllers are missing"),
     Operations("keys_without_effect", "keys without effect are warned about; the rates of throttles are validated and described"),
     ToolOperations("throttles", "kafka-reassign-partitions throttles a move, raises the throttle and removes it"),

@@ -48,6 +48,8 @@ LONG = {
     "tables-azure", "tables-operations", "tiering-flights-azure", "tiering-operations",
     # This starts Iceberg's catalog four times.
     "tables-reported_elsewhere",
+    # This mounts file systems, and fills them.
+    "operations-full_disks",
     # This sends thousands of generated requests.
     "operations-http_schema",
     # These are upgrades and migrations.
