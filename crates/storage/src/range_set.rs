@@ -10,3 +10,12 @@ pub(crate) fn unite<T: Copy + Ord>(set: &mut Vec<Range<T>>, range: Range<T>) {
     let end = touched.last().map_or(range.end, |known| known.end.max(range.end));
     set.splice(first..behind, std::iter::once(start..end));
 }
+
+/// Removes a range from the set.
+pub(crate) fn subtract<T: Copy + Ord>(set: &mut Vec<Range<T>>, range: &Range<T>) {
+    if range.is_empty() {
+        return;
+    }
+    let around = |known: &Range<T>| [known.start..known.end.min(range.start), known.start.max(range.end)..known.end];
+    *set = set.iter().flat_map(around).filter(|left| !left.is_empty()).collect();
+}

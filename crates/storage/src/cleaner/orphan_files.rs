@@ -16,6 +16,10 @@ impl LogCleaner {
             return false;
         }
         let state = log.state();
+        // A refill, which pauses the cleaner, has files that are not listed yet.
+        if state.compaction.pauses > 0 {
+            return false;
+        }
         state.is_configured && state.config().compacts
             || state.files().segments.iter().any(|segment| segment.generation() > 0)
     }
@@ -27,6 +31,10 @@ impl LogCleaner {
         let Ok(entries) = self.shared.env.disk.read_dir(&log.directory()) else { return Next::Again };
         let (listed, compacted) = {
             let state = log.state();
+            if state.compaction.pauses > 0 {
+                self.swept.remove(&log.log_id());
+                return Next::Again;
+            }
             let all = state.files().dropped.iter().chain(&state.files().segments);
             let listed: Vec<(Offset, u32)> = all.map(|it| (it.base_offset(), it.generation())).collect();
             let ends = state.files().segments.iter().skip(1).map(|next| next.base_offset());

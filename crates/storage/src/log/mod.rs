@@ -5,6 +5,7 @@ mod cleaner_pause;
 pub(crate) mod damaged_offset_ranges;
 mod read;
 mod read_failures;
+pub(crate) mod refill;
 mod retention_hold;
 mod segment_replacement;
 pub(crate) mod state;

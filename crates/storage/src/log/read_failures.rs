@@ -50,6 +50,14 @@ impl Log {
         self.shared.unreadable.insert(self.log_id());
     }
 
+    /// Forgets a failed read at these offsets, whose segment has a new file.
+    pub(super) fn forget_read_failure_within(&self, offsets: &std::ops::Range<Offset>) {
+        let mut state = self.state();
+        if state.read_failure.take_if(|failure| offsets.contains(&failure.from)).is_some() {
+            self.shared.unreadable.remove(self.log_id());
+        }
+    }
+
     /// Repeats the failed read (blocking), and forgets the failure unless it is an I/O error again.
     fn probe(&self, from: Offset, size_bytes: usize) {
         let read =

@@ -8,7 +8,7 @@ use record::Offset;
 use tokio::sync::oneshot;
 
 use super::state::Replacement;
-use super::{AppendGate, Log, LogOperation, LogState};
+use super::{AppendGate, LockedLogState, Log, LogOperation, LogState};
 use crate::flusher::FlusherJob;
 use crate::log_dir_shared_state::Ticket;
 use crate::segment::Segment;
@@ -24,7 +24,24 @@ impl Log {
         compacted_end: Offset,
         removed_end: Option<Offset>,
     ) -> Option<Ticket<()>> {
-        let mut state = self.state();
+        // If compaction was disabled meanwhile, the log may have been truncated since the offset map was built. If damage
+        // was found meanwhile, a refill relies on how far the log is compacted.
+        let state = self.state();
+        if !state.config().compacts || !state.faulty.is_empty() {
+            return None;
+        }
+        self.request_replace(state, sources, segment, compacted_end, removed_end)
+    }
+
+    /// The part of [`Self::begin_replace`] that a refill shares.
+    pub(super) fn request_replace(
+        &self,
+        mut state: LockedLogState<'_>,
+        sources: &[Arc<Segment>],
+        segment: Arc<Segment>,
+        compacted_end: Offset,
+        removed_end: Option<Offset>,
+    ) -> Option<Ticket<()>> {
         let range = may_replace(&state, sources)?;
         // Recovery (`recovery::plan`) rejects a journal record that violates this condition.
         let summary = segment.summary();
@@ -65,7 +82,7 @@ impl Log {
 
 /// Returns the offset range of `sources`, if they are consecutive segments of the log and so old that journal replay
 /// would not write to them, whichever checkpoint it starts from.
-fn may_replace(state: &LogState, sources: &[Arc<Segment>]) -> Option<std::ops::Range<Offset>> {
+pub(super) fn may_replace(state: &LogState, sources: &[Arc<Segment>]) -> Option<std::ops::Range<Offset>> {
     let first = sources.first()?.base_offset();
     let index = state.files().segments.partition_point(|segment| segment.base_offset() < first);
     let are_there = sources
@@ -77,7 +94,5 @@ fn may_replace(state: &LogState, sources: &[Arc<Segment>]) -> Option<std::ops::R
     let below = state.compaction.checkpointed.replaceable_below();
     let is_old =
         [below, state.ends().synced.place.segment, state.ends().written.place.segment, state.files().sealed_below];
-    // If compaction was disabled meanwhile, the log may have been truncated since the offset map was built.
-    (are_there && is_quiet && state.config().compacts && is_old.into_iter().all(|bound| end <= bound))
-        .then_some(first..end)
+    (are_there && is_quiet && is_old.into_iter().all(|bound| end <= bound)).then_some(first..end)
 }

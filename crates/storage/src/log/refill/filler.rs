@@ -1,0 +1,177 @@
+//! Builds the batches that stand in for records which were given up: empty batches, as compaction leaves them, and the
+//! transaction markers that were lost. They are ordinary content of the log, so every consumer and replica gets past.
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use env::collections::ColdSort;
+use record::builder::end_txn_marker;
+use record::control_records::EndTxnMarker;
+use record::{BatchBuilder, BatchMut, BatchView, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Records, Timestamp};
+
+use super::RefillError;
+use super::excerpt::{NO_MARKER, UncommittedTransaction};
+use crate::leader_epochs::LeaderEpochs;
+use crate::log::{Log, ReadError};
+use crate::producer_snapshots;
+
+/// The transactions that are open at some offset, as a replica that copies the log finds them.
+#[derive(Default)]
+pub(super) struct OpenTransactions {
+    /// The producer's epoch, and an offset within its transaction.
+    by_producer: BTreeMap<ProducerId, (ProducerEpoch, Offset)>,
+}
+
+/// How much of the log before and after a lost range is searched for the transactions that reach into it.
+const SEARCH_BYTES_MAX: u64 = 2 << 30;
+
+impl OpenTransactions {
+    /// Reads the log from the last producer snapshot up to `offset` (blocking).
+    pub fn at(log: &Log, offset: Offset) -> Result<Self, RefillError> {
+        let mut open = Self::default();
+        let mut from = search_start(log, offset);
+        let disk = &*log.shared.env.disk;
+        if let Some(snapshot) =
+            producer_snapshots::newest(disk, &log.directory, log.log_id(), &log.epochs(), (from, offset))?
+        {
+            from = snapshot.end();
+            let known = snapshot.producers().filter_map(|(id, it)| Some((id, (it.epoch, it.txn_first_offset?))));
+            open.by_producer.extend(known);
+        }
+
+        while from < offset {
+            let excerpt = log.read_excerpt_blocking(&(from..offset))?;
+            excerpt.views().for_each(|batch| open.apply(&batch));
+            from = excerpt.offsets.end;
+        }
+        Ok(open)
+    }
+
+    pub fn apply(&mut self, batch: &BatchView<'_>) {
+        if batch.is_control() {
+            self.by_producer.remove(&batch.producer_id());
+        } else if batch.is_transactional() {
+            self.by_producer.insert(batch.producer_id(), (batch.producer_epoch(), batch.last_offset()));
+        }
+    }
+
+    /// Returns the batches for the `lost` offsets, at whose start these transactions are open (blocking). Each
+    /// transaction keeps the outcome that the log knows.
+    pub fn filler(&self, log: &Log, lost: &Range<Offset>, timestamp: Timestamp) -> Result<Vec<u8>, RefillError> {
+        let uncommitted = log.state().uncommitted_within(lost);
+        let mut markers = BTreeMap::new();
+        for aborted in uncommitted.iter().filter(|it| lost.contains(&it.marker)) {
+            markers.insert(aborted.marker, (aborted.producer_id, false));
+        }
+        let mut offsets = (lost.start.0..lost.end.0).map(Offset);
+        for id in self.lost_commits(log, lost, &uncommitted)? {
+            let free = offsets.find(|offset| !markers.contains_key(offset));
+            markers.extend(free.map(|offset| (offset, (id, true))));
+        }
+
+        let epochs = log.epochs();
+        let mut batches = Vec::new();
+        let mut next = lost.start;
+        for (offset, (id, committed)) in markers {
+            put_empty_batches(next..offset, &epochs, &mut batches);
+            // The true epochs are unknown, and these fence nobody.
+            let epoch = self.by_producer.get(&id).map_or(ProducerEpoch(0), |(epoch, _)| *epoch);
+            let mut bytes = end_txn_marker(timestamp, id, epoch, EndTxnMarker { committed, coordinator_epoch: 0 });
+            let mut marker = BatchMut::parse(&mut bytes).expect("a batch that was just built");
+            marker.set_base_offset(offset);
+            marker.set_partition_leader_epoch(epochs.epoch_for(offset).unwrap_or(LeaderEpoch::NONE));
+            batches.extend(bytes);
+            next = offset.next();
+        }
+        put_empty_batches(next..lost.end, &epochs, &mut batches);
+        Ok(batches)
+    }
+
+    /// The producers whose transactions were committed, and would stay open or be aborted by a later marker without a
+    /// new one. Those come first whose marker must come first.
+    fn lost_commits(
+        &self,
+        log: &Log,
+        lost: &Range<Offset>,
+        uncommitted: &[UncommittedTransaction],
+    ) -> Result<Vec<ProducerId>, RefillError> {
+        let mut needed = Vec::new();
+        let mut undecided = Vec::new();
+        for (id, (_, offset)) in &self.by_producer {
+            match uncommitted.iter().filter(|it| it.producer_id == *id).map(|it| it.first_offset).min() {
+                Some(first) if first <= *offset => {}
+                Some(first) => needed.push((first, *id)),
+                None => undecided.push(*id),
+            }
+        }
+
+        let mut rest = lost.end..log.ends().log_end;
+        let mut read_bytes = 0;
+        while !undecided.is_empty() && !rest.is_empty() && read_bytes < SEARCH_BYTES_MAX {
+            let excerpt = match log.read_excerpt_blocking(&rest) {
+                Err(ReadError::Faulty { range, .. }) => {
+                    rest.start = range.end;
+                    continue;
+                }
+                read => read?,
+            };
+            for batch in excerpt.views() {
+                let Some(marker) = marker_of(&batch) else { continue };
+                let Some(index) = undecided.iter().position(|id| *id == batch.producer_id()) else { continue };
+                let id = undecided.remove(index);
+                // An abort marker in a later faulty range is known only from the log's state.
+                let between = log.state().uncommitted_within(&(lost.end..batch.next_offset()));
+                let aborted = between.iter().find(|it| it.producer_id == id).map(|it| it.first_offset);
+                let deadline = aborted.or((!marker.committed).then_some(batch.base_offset()));
+                needed.extend(deadline.map(|deadline| (deadline, id)));
+            }
+            read_bytes += excerpt.batches.len() as u64;
+            rest.start = excerpt.offsets.end;
+        }
+
+        needed.extend(undecided.into_iter().map(|id| (NO_MARKER, id)));
+        needed.cold_sort();
+        Ok(needed.into_iter().map(|(_, id)| id).collect())
+    }
+}
+
+fn search_start(log: &Log, offset: Offset) -> Offset {
+    let state = log.state();
+    let mut before = state.files().segments.iter().rev().filter(|segment| segment.base_offset() < offset);
+    let mut size_bytes = 0;
+    let farthest = before.find(|segment| {
+        size_bytes += u64::from(segment.summary().size_bytes);
+        size_bytes >= SEARCH_BYTES_MAX
+    });
+    farthest.map_or(Offset::ZERO, |segment| segment.base_offset()).max(state.ends().log_start)
+}
+
+/// Each leader epoch gets a batch of its own, since followers learn the epochs from batches.
+fn put_empty_batches(mut offsets: Range<Offset>, epochs: &LeaderEpochs, out: &mut Vec<u8>) {
+    while !offsets.is_empty() {
+        let start = offsets.start;
+        let next_epoch = epochs.iter().map(|epoch| epoch.start).find(|next| *next > start);
+        let end = next_epoch.unwrap_or(offsets.end).min(offsets.end).min(start + i64::from(i32::MAX));
+        out.extend(empty_batch(&(start..end), epochs.epoch_for(start).unwrap_or(LeaderEpoch::NONE)));
+        offsets.start = end;
+    }
+}
+
+pub(super) fn empty_batch(offsets: &Range<Offset>, epoch: LeaderEpoch) -> Vec<u8> {
+    let mut builder = BatchBuilder::default();
+    builder.base_offset = offsets.start;
+    builder.partition_leader_epoch = epoch;
+    builder.skip_to((offsets.end - offsets.start) as i32);
+    builder.build()
+}
+
+pub(super) fn is_empty_batch(batch: &BatchView<'_>) -> bool {
+    batch.record_count() == 0 && !batch.has_producer_id() && !batch.is_control()
+}
+
+pub(super) fn marker_of(batch: &BatchView<'_>) -> Option<EndTxnMarker> {
+    if !batch.is_control() {
+        return None;
+    }
+    let record = Records::new(batch, batch.body()).ok()?.next()?.ok()?;
+    EndTxnMarker::parse(&record).ok()
+}

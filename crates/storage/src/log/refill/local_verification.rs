@@ -1,0 +1,163 @@
+//! Clears the faulty offsets that are intact in the segment's own file. The operator may have put the file back, or a
+//! crash may have brought back a range that was refilled.
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::ops::{ControlFlow, Range};
+
+use env::OpenOptions;
+use env::collections::Collect;
+use record::{BatchView, Offset, ProducerId};
+
+use super::filler::marker_of;
+use super::source_checks::has_epoch_of;
+use super::{DamagedSegment, LOG_CHANGED, RefillError, overlap};
+use crate::range_set::{subtract, unite};
+use crate::segment::{FileKind, FilePosition};
+
+/// The most ranges that one verification clears, so that a log with many gaps does not get as many faulty ranges.
+const INTACT_RANGES_MAX: usize = 64;
+
+impl DamagedSegment {
+    /// The time of the last change to the segment's file and its size (blocking), or `None` if it cannot be opened.
+    pub fn file_version(&self) -> Option<(i64, u64)> {
+        let file = self.log.shared.env.disk.open(&self.segment.path(FileKind::Log), OpenOptions::READ).ok()?;
+        Some((file.modified_ms().ok()?, file.len().ok()?))
+    }
+
+    /// Reads the file from the disk (blocking), marks all of its damage, and clears the offsets that are intact.
+    pub fn verify(&self) -> Result<(), RefillError> {
+        let Self { log, segment } = self;
+        let rewrites = log.rewrites();
+        log.check_file(segment)?;
+        let file = match segment.file() {
+            Err(error) if error.io_kind() == Some(ErrorKind::NotFound) => return Ok(()),
+            file => file?,
+        };
+
+        // A file that was put back may be only in the page cache, which may also hide damage.
+        let mut candidates = self.faulty_ranges();
+        segment.sync()?;
+        file.evict_cached(0..segment.summary().size_bytes.into())?;
+        log.scan_for_damage(segment)?;
+        for damage in segment.damage() {
+            subtract(&mut candidates, &damage.offsets);
+        }
+
+        // Only a log without faulty ranges is compacted, and a refill is whole, so a later generation hides no loss.
+        let is_certain = candidates.is_empty() || segment.generation() > 0;
+        let intact = if is_certain { candidates } else { self.known_batches(&candidates, rewrites)? };
+        if intact.is_empty() {
+            return Ok(());
+        }
+        self.sync_names()?;
+
+        let mut state = log.state();
+        if !state.is_unchanged_since(rewrites) || !state.files().holds(segment) {
+            return Err(LOG_CHANGED);
+        }
+        log.unmark_intact(&mut state, segment, &intact);
+        drop(state);
+        tracing::info!(log = %log.name(), segment = %segment.base_offset(), "records that counted as damaged are intact");
+        Ok(())
+    }
+
+    /// Makes the files in the log's directory durable by name, and the directory itself.
+    pub(super) fn sync_names(&self) -> Result<(), RefillError> {
+        let shared = &self.log.shared;
+        for directory in [&self.log.directory, &shared.path] {
+            let Err(error) = shared.env.disk.sync_dir(directory) else { continue };
+            if error.kind() != ErrorKind::NotFound && !env::disk::is_out_of_descriptors(&error) {
+                shared.go_offline("a sync of a directory failed", &error);
+            }
+            return Err(error.into());
+        }
+        Ok(())
+    }
+
+    /// Returns the candidates for which the file has batches that agree with the log's state. A valid checksum is not
+    /// enough, since recovery skips batches that it cannot trust, and a copy skips what its source lacks.
+    fn known_batches(&self, candidates: &[Range<Offset>], rewrites: u64) -> Result<Vec<Range<Offset>>, RefillError> {
+        let Self { log, segment } = self;
+        let state = log.state();
+        let written = state.written_of(segment);
+        let ends_log = written.offset == state.ends().log_end;
+        let epochs = state.epochs.clone();
+        let compacted_end = state.compaction.compacted_end();
+        let offsets = state.offsets_of(segment);
+        let uncommitted = state.uncommitted_within(&offsets);
+        drop(state);
+
+        let markers = uncommitted.iter().map(|it| ((it.producer_id, it.first_offset), it.marker)).collect_map();
+        let mut transactions = TransactionCheck { markers, open: BTreeMap::new(), agrees: true };
+        let max_timestamp = segment.summary().max_timestamp;
+        let mut intact = Vec::new();
+        for (from, up_to) in self.undamaged_parts(written) {
+            let mut next = from.offset;
+            transactions.open.clear();
+            segment.scan(from, up_to, &mut |batch, _| {
+                let start = if batch.base_offset() <= compacted_end { next } else { batch.base_offset() };
+                next = batch.next_offset();
+                let Some(served) = overlap(&(batch.base_offset()..next), &offsets) else {
+                    return ControlFlow::Continue(());
+                };
+                transactions.apply(batch);
+
+                let is_placeholder = batch.is_control() && !batch.has_producer_id();
+                let is_known = batch.max_timestamp() <= max_timestamp && has_epoch_of(&epochs, batch, &served);
+                if is_known && !is_placeholder && intact.len() < INTACT_RANGES_MAX {
+                    for cleared in candidates.iter().filter_map(|range| overlap(range, &(start..next))) {
+                        log.recall_producer(batch, rewrites);
+                        unite(&mut intact, cleared);
+                    }
+                }
+                ControlFlow::Continue(())
+            })?;
+        }
+
+        let knows_open = transactions.open.iter().all(|(id, first)| transactions.marker_for(*id, *first).is_some());
+        Ok(if transactions.agrees && (knows_open || !ends_log) { intact } else { Vec::new() })
+    }
+
+    /// The start and the end of each part of the file around its damage.
+    fn undamaged_parts(&self, written: FilePosition) -> Vec<(FilePosition, u32)> {
+        let mut parts = Vec::new();
+        let mut from = FilePosition { position: 0, offset: self.base_offset() };
+        for damage in self.segment.damage() {
+            parts.push((from, damage.positions.start));
+            from = FilePosition { position: damage.positions.end, offset: damage.offsets.end };
+        }
+        parts.push((from, written.position));
+        parts
+    }
+}
+
+/// Compares the transactions in a file with those that the log knows as aborted or open.
+struct TransactionCheck {
+    /// The markers of the latter, by their producers and first offsets.
+    markers: BTreeMap<(ProducerId, Offset), Offset>,
+    /// The first offset of each transaction that is open at this point of the file.
+    open: BTreeMap<ProducerId, Offset>,
+    agrees: bool,
+}
+
+impl TransactionCheck {
+    fn apply(&mut self, batch: &BatchView<'_>) {
+        let id = batch.producer_id();
+        let offset = batch.base_offset();
+        if let Some(marker) = marker_of(batch) {
+            let expected = (!marker.committed).then_some(offset);
+            self.agrees &= match self.open.remove(&id) {
+                Some(first) => self.marker_for(id, first) == expected,
+                None => [None, expected].contains(&self.marker_for(id, offset)),
+            };
+        } else if batch.is_transactional() && batch.record_count() > 0 {
+            self.open.entry(id).or_insert(offset);
+        }
+    }
+
+    /// The marker of the producer's aborted or open transaction that contains `offset`.
+    fn marker_for(&self, id: ProducerId, offset: Offset) -> Option<Offset> {
+        let (_, marker) = self.markers.range((id, Offset(i64::MIN))..=(id, offset)).next_back()?;
+        (*marker >= offset).then_some(*marker)
+    }
+}

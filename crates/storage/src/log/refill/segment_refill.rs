@@ -1,0 +1,243 @@
+//! Writes the segment that replaces a damaged one, in the order of offsets. Its methods block on the disk, unless they
+//! say otherwise. Until the replacement it changes only its own new files.
+use std::io::{ErrorKind, IoSlice};
+use std::ops::{ControlFlow, Range};
+use std::sync::Arc;
+
+use env::disk::ends_writeback_window;
+use record::{Batches, Offset};
+
+use super::filler::OpenTransactions;
+use super::{CheckedExcerpt, DamagedSegment, LOG_CHANGED, NO_SPACE, RefillError};
+use crate::Ticket;
+use crate::log::{CleanerPause, ReadError};
+use crate::segment::{BatchPosition, FileKind, FilePosition, Segment, SegmentSummary, fault_of};
+
+pub struct SegmentRefill {
+    damaged: DamagedSegment,
+    target: Arc<Segment>,
+    /// The offsets that are still to be written.
+    remaining: Range<Offset>,
+    /// How far the new file is synced and read back.
+    verified: FilePosition,
+    /// The log's count of rewrites when the refill began.
+    rewrites: u64,
+    /// They are known only if offsets may be given up.
+    transactions: Option<OpenTransactions>,
+    /// The excerpts may lack tombstones or transaction markers below this offset.
+    removed_end: Option<Offset>,
+    needs_same_size: bool,
+    /// It also keeps the cleaner from taking the new files for leftovers.
+    _pause: CleanerPause,
+}
+
+/// A refill leaves this much space to producers, or a twentieth of a small disk.
+const SPARE_BYTES: u64 = 128 << 20;
+
+impl SegmentRefill {
+    /// [`DamagedSegment::prepare`] must have returned true.
+    pub fn begin(damaged: DamagedSegment, may_give_up: bool) -> Result<Self, RefillError> {
+        let log = damaged.log.clone();
+        let old = damaged.segment.summary();
+        let disk = &*log.shared.env.disk;
+        let space = disk.space(&log.shared.path)?;
+        if space.free_bytes < u64::from(old.size_bytes) + SPARE_BYTES.min(space.total_bytes / 20) {
+            return Err(NO_SPACE);
+        }
+
+        // A compaction that is still running may write the next generation.
+        let pause = log.pause_cleaner();
+        let state = log.state();
+        let generation = state.files().segments.iter().map(|segment| segment.generation()).max().unwrap_or(0) + 2;
+        let summary = SegmentSummary { generation, ..SegmentSummary::empty(old.base_offset, old.created) };
+        let mut refill = Self {
+            target: log.make_segment(state.config(), summary),
+            remaining: state.offsets_of(&damaged.segment),
+            verified: summary.end(),
+            rewrites: state.compaction.rewrites(),
+            transactions: None,
+            removed_end: None,
+            needs_same_size: false,
+            _pause: pause,
+            damaged,
+        };
+        drop(state);
+        if may_give_up {
+            refill.transactions = Some(OpenTransactions::at(&log, refill.remaining.start)?);
+        }
+
+        refill.check_log()?;
+        if log.shared.is_taken_away() {
+            return Err(LOG_CHANGED);
+        }
+        match disk.create_dir(&log.directory) {
+            Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error.into()),
+            _ => log.state().directory_is_made(),
+        }
+        // A crash may have left the files of an earlier attempt.
+        refill.target.remove_files()?;
+        refill.target.create()?;
+        Ok(refill)
+    }
+
+    /// Whether all offsets are written. It does not block.
+    pub fn is_whole(&self) -> bool {
+        self.remaining.is_empty()
+    }
+
+    /// Copies the next batches of the old segment. If they cannot be read, returns the offsets that must come from
+    /// another copy.
+    pub fn copy_own(&mut self) -> Result<Option<Range<Offset>>, RefillError> {
+        let Range { start, end } = self.remaining;
+        match self.damaged.log.read_excerpt_blocking(&self.remaining) {
+            Ok(excerpt) => self.write(&excerpt.batches, excerpt.offsets.end).map(|()| None),
+            Err(ReadError::Faulty { range, .. }) => Ok(Some(start..range.end.min(end))),
+            Err(ReadError::Io(_)) => Ok(Some(start..end)),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    pub fn add(&mut self, checked: &CheckedExcerpt) -> Result<(), RefillError> {
+        let excerpt = &checked.excerpt;
+        assert_eq!(excerpt.offsets.start, self.remaining.start, "an excerpt continues the new segment");
+        if checked.needs_same_size() {
+            self.needs_same_size = true;
+        } else if excerpt.removal_horizon > excerpt.offsets.start {
+            self.removed_end = Some(excerpt.removal_horizon.min(excerpt.offsets.end));
+        }
+
+        self.write(&excerpt.batches, excerpt.offsets.end)?;
+        excerpt.views().for_each(|batch| self.damaged.log.recall_producer(&batch, self.rewrites));
+        Ok(())
+    }
+
+    /// Continues at `end` without the records before it. The caller must know that no other copy has them.
+    pub fn give_up(&mut self, end: Offset) -> Result<(), RefillError> {
+        let DamagedSegment { log, segment } = &self.damaged;
+        let lost = self.remaining.start..end;
+        if log.state().faulty_at(lost.start).is_none_or(|faulty| faulty.end < end) {
+            return Err(RefillError::Postponed("an I/O error may pass, so its records are not given up"));
+        }
+
+        let transactions = self.transactions.as_ref().expect("the refill was begun to give offsets up");
+        let filler = transactions.filler(log, &lost, segment.summary().largest_timestamp())?;
+        self.write(&filler, end)
+    }
+
+    /// Makes the whole new segment durable.
+    pub fn finish(&mut self) -> Result<(), RefillError> {
+        assert!(self.is_whole(), "only a whole segment replaces a damaged one");
+        if self.needs_same_size && self.target.summary().size_bytes != self.damaged.segment.summary().size_bytes {
+            return Err(RefillError::OtherSize);
+        }
+
+        self.check_log()?;
+        self.target.seal()?;
+        self.sync_and_read_back()?;
+        self.damaged.sync_names()?;
+        // The operator may have removed the file while it was open.
+        self.damaged.log.shared.env.disk.open(&self.target.path(FileKind::Log), env::OpenOptions::READ)?;
+        Ok(())
+    }
+
+    /// Has the journal record the replacement, without blocking. `None` means that the caller must ask again, since the
+    /// removal horizon is being written. With a ticket the files belong to the log, and must not be discarded.
+    pub fn replace(&self) -> Result<Option<Ticket<()>>, RefillError> {
+        let DamagedSegment { log, segment } = &self.damaged;
+        assert!(self.is_whole() && self.verified == self.target.summary().end(), "the new segment was read back");
+        self.check_log()?;
+        // Without the file of horizons, a start would take every later generation for compacted.
+        if !log.store_removal_horizon(self.removed_end.unwrap_or(Offset::ZERO)) {
+            return Ok(None);
+        }
+
+        let state = log.state();
+        if !state.is_unchanged_since(self.rewrites) {
+            return Err(LOG_CHANGED);
+        }
+        let sources = std::slice::from_ref(segment);
+        let ticket = log.request_replace(state, sources, self.target.clone(), Offset::ZERO, self.removed_end);
+        ticket.map(Some).ok_or(LOG_CHANGED)
+    }
+
+    /// Clears the segment's faulty ranges once the ticket of [`Self::replace`] has resolved. It does not block.
+    pub fn complete(&self) {
+        let log = &self.damaged.log;
+        let offsets = self.target.base_offset()..self.remaining.end;
+        log.forget_read_failure_within(&offsets);
+
+        let mut state = log.state();
+        if state.files().holds(&self.target) {
+            log.unmark_intact(&mut state, &self.target, &[offsets]);
+        }
+    }
+
+    /// Removes the new files.
+    pub fn discard(&self) -> Result<(), RefillError> {
+        let log = &self.damaged.log;
+        assert!(!log.state().files().holds(&self.target), "a segment of the log is never discarded");
+        Ok(self.target.remove_files()?)
+    }
+
+    fn check_log(&self) -> Result<(), RefillError> {
+        let DamagedSegment { log, segment } = &self.damaged;
+        if log.shared.is_full() {
+            return Err(NO_SPACE);
+        }
+        let state = log.state();
+        let is_unchanged = state.is_unchanged_since(self.rewrites) && state.files().holds(segment);
+        if is_unchanged && log.shared.takes_appends() { Ok(()) } else { Err(LOG_CHANGED) }
+    }
+
+    /// Appends verified batches, which stand for the offsets up to `end`.
+    fn write(&mut self, batches: &[u8], end: Offset) -> Result<(), RefillError> {
+        assert!(self.remaining.start < end && end <= self.remaining.end, "a write advances within the segment");
+        self.check_log()?;
+
+        let start = self.target.summary().size_bytes;
+        for batch in Batches::new(batches) {
+            let batch = batch.expect("the batches were verified");
+            let summary = self.target.summary();
+            let fits = batch.base_offset() >= summary.end_offset
+                && batch.last_offset() - summary.base_offset <= i64::from(i32::MAX)
+                && summary.size_bytes as usize + batch.size_bytes() <= i32::MAX as usize;
+            if !fits {
+                return Err(RefillError::Failed(format!("the batch at offset {} does not fit", batch.base_offset())));
+            }
+            self.target.note(&BatchPosition::of(&batch, summary.size_bytes));
+            if let Some(transactions) = &mut self.transactions {
+                transactions.apply(&batch);
+            }
+        }
+        self.remaining.start = end;
+
+        if !batches.is_empty() {
+            self.target.write_at(&[IoSlice::new(batches)], start)?;
+        }
+        if ends_writeback_window(start.into()..self.target.summary().size_bytes.into()) {
+            self.sync_and_read_back()?;
+        }
+        Ok(())
+    }
+
+    /// The disk has damaged records before, so the new ones are read from it, and not from the page cache.
+    fn sync_and_read_back(&mut self) -> Result<(), RefillError> {
+        let written = self.target.summary().end();
+        let file = self.target.file()?;
+        self.target.sync()?;
+        self.target.verified().forget_all();
+        file.evict_cached(0..written.position.into())?;
+
+        let epochs = self.damaged.log.epochs();
+        let mut is_valid = true;
+        let scanned = self.target.scan(self.verified, written.position, &mut |batch, _| {
+            is_valid &= fault_of(batch, Offset::ZERO, written.offset, &epochs).is_none();
+            ControlFlow::Continue(())
+        })?;
+        if !is_valid || scanned.end != written {
+            return Err(RefillError::Failed("the disk returns other bytes than were written".to_owned()));
+        }
+        self.verified = written;
+        Ok(())
+    }
+}

@@ -1,0 +1,357 @@
+//! Tests the refill of faulty ranges from other copies of a log, and the ranges that are given up.
+use std::io::IoSlice;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::sim::{Disk, SeededRng};
+use env::{Disk as _, OpenOptions};
+use record::{Batches, LeaderEpoch, Offset};
+use storage::{DamagedSegment, Excerpt, Log, LogConfig, Mismatch, ReadError, RefillError, SegmentRefill, Settings};
+
+use crate::consumer::{CLIENT, MARKER, append, end, fetch, plain, transactional};
+use crate::harness::{Harness, NOW, batch, checked, contents, settings};
+use crate::transaction_model::{DELETE_RETENTION_MS, config};
+
+struct Replica {
+    test: Harness,
+    log: Arc<Log>,
+}
+
+#[derive(Debug, PartialEq)]
+enum Stop {
+    Mismatch(Mismatch),
+    Missing(Range<Offset>),
+    PowerLoss,
+    Refill(RefillError),
+}
+
+impl From<RefillError> for Stop {
+    fn from(error: RefillError) -> Self {
+        Stop::Refill(error)
+    }
+}
+
+fn quick() -> Settings {
+    let mut settings = settings();
+    settings.compaction.backoff = Duration::from_millis(20);
+    settings
+}
+
+fn uncompacted() -> LogConfig {
+    LogConfig { segment_bytes: 3 << 10, ..LogConfig::default() }
+}
+
+impl Replica {
+    /// Writes a log, and restarts so that only its segments have it.
+    fn with(config: LogConfig, write: impl FnOnce(&Harness, &Log)) -> Self {
+        let test = Harness::new(quick());
+        write(&test, &test.create_with("t", config.clone()));
+        test.close();
+        let replica = Self::on(test.disk.kill());
+        replica.log.configure(config);
+        replica
+    }
+
+    /// Its segments begin at the offsets 0, 10 and 20, and it ends at 25.
+    fn plain(epoch: i32) -> Self {
+        Self::with(uncompacted(), |_, log| {
+            for tag in 0..25 {
+                let bytes = batch(tag, 1, 220);
+                log.append(&checked(&bytes), &bytes, LeaderEpoch(epoch + tag as i32 / 13), NOW).unwrap();
+            }
+        })
+    }
+
+    fn on(disk: Disk) -> Self {
+        let test = Harness::on(disk, quick()).unwrap();
+        test.run();
+        Self { log: test.log("t"), test }
+    }
+
+    fn segment_files(&self) -> Vec<PathBuf> {
+        let paths = self.test.disk.files().into_iter().map(|(path, _)| PathBuf::from(path));
+        paths.filter(|path| path.extension().is_some_and(|extension| extension == "log")).collect()
+    }
+
+    /// Flips a bit in the first batch from each of these offsets on, and has the damage found.
+    fn damage(&self, offsets: impl IntoIterator<Item = i64>) {
+        for offset in offsets {
+            let place = |path: PathBuf| {
+                let bytes = self.test.disk.visible(&path).unwrap();
+                let mut batches = Batches::new(&bytes);
+                batches.find(|batch| batch.as_ref().unwrap().last_offset() >= Offset(offset))?.unwrap();
+                Some((path, batches.position() as u64 - 1))
+            };
+            let (path, position) = self.segment_files().into_iter().find_map(place).unwrap();
+            self.test.disk.rot(path, position, 1);
+        }
+        self.readable();
+        self.test.run_for(Duration::from_millis(10));
+    }
+
+    fn excerpt(&self, from: Offset) -> Result<Excerpt, Range<Offset>> {
+        self.test.wait(self.log.read_excerpt(from..self.log.ends().log_end)).map_err(|error| match error {
+            ReadError::Faulty { range, .. } => range,
+            error => panic!("{error}"),
+        })
+    }
+
+    /// Counts the offsets that can be read.
+    fn readable(&self) -> i64 {
+        let mut from = self.log.ends().log_start;
+        while from < self.log.ends().log_end {
+            from = self.excerpt(from).map_or_else(|faulty| faulty.end, |excerpt| excerpt.offsets.end);
+        }
+        from.0 - self.log.faulty_ranges().iter().map(|range| range.end - range.start).sum::<i64>()
+    }
+
+    fn until<T>(&self, mut poll: impl FnMut() -> Option<T>) -> Result<T, Stop> {
+        for _ in 0..20 {
+            if let Some(result) = poll() {
+                return Ok(result);
+            }
+            self.test.run_for(Duration::from_millis(10));
+        }
+        assert!(self.test.disk.is_off(), "the refill makes no progress");
+        Err(Stop::PowerLoss)
+    }
+
+    fn refill(&self, sources: &[&Replica], gives_up: bool) -> Result<(), Stop> {
+        self.log.damaged_segments().iter().try_for_each(DamagedSegment::verify)?;
+        for segment in self.log.damaged_segments() {
+            self.until(|| segment.prepare().then_some(()))?;
+            let mut refill = SegmentRefill::begin(segment, gives_up)?;
+            if let Err(stop) = self.write(&mut refill, sources, gives_up) {
+                refill.discard()?;
+                return Err(stop);
+            }
+            let mut ticket = self.until(|| refill.replace().transpose())??;
+            self.until(|| ticket.try_recv().ok())?;
+            refill.complete();
+        }
+        self.test.run_for(Duration::from_millis(10));
+        Ok(())
+    }
+
+    fn write(&self, refill: &mut SegmentRefill, sources: &[&Replica], gives_up: bool) -> Result<(), Stop> {
+        while !refill.is_whole() {
+            let Some(wanted) = refill.copy_own()? else { continue };
+            match sources.iter().find_map(|source| source.excerpt(wanted.start).ok()) {
+                Some(excerpt) => refill.add(&self.log.check_excerpt(excerpt, &wanted).map_err(Stop::Mismatch)?)?,
+                None if gives_up => refill.give_up(wanted.end)?,
+                None => return Err(Stop::Missing(wanted)),
+            }
+        }
+        Ok(refill.finish()?)
+    }
+
+    /// The offsets that a `read_committed` consumer gets. It must reach the log's end.
+    fn committed(&self) -> Vec<i64> {
+        let end = self.log.ends().log_end;
+        self.log.learn_high_watermark(end);
+        let mut seen = Vec::new();
+        let mut from = Offset::ZERO;
+        while from < end {
+            let next = fetch(&self.log, from, 1 << 20, &mut seen);
+            assert!(next > from, "the consumer is stuck at {from}");
+            from = next;
+        }
+        seen.iter().map(|record| record.offset.0).collect()
+    }
+
+    fn copy(&self, config: LogConfig) -> Self {
+        Self::with(config, |_, log| {
+            log.append_as_follower(&contents(&self.log).into(), NOW).unwrap();
+        })
+    }
+}
+
+fn remove_directory(disk: &Disk, directory: &Path) {
+    for entry in disk.read_dir(directory).unwrap() {
+        disk.remove_file(&directory.join(entry.name)).unwrap();
+    }
+    disk.remove_dir(directory).unwrap();
+}
+
+#[test]
+fn a_lost_directory_is_pieced_together_from_two_damaged_copies() {
+    let [lost, one, other] = [1; 3].map(Replica::plain);
+    let whole = contents(&one.log);
+    remove_directory(&lost.test.disk, &lost.log.directory());
+    assert_eq!(lost.readable(), 0);
+    one.damage([0, 9, 10, 24]);
+    other.damage([1, 13, 23]);
+
+    assert_eq!(lost.refill(&[&one, &other], false), Ok(()));
+    assert_eq!(one.refill(&[&other], false), Ok(()));
+    for replica in [lost, one] {
+        assert_eq!(replica.segment_files().len(), 3);
+        let later = batch(25, 1, 8);
+        replica.log.append(&checked(&later), &later, LeaderEpoch(2), NOW).unwrap();
+        replica.test.run();
+        let restarted = Replica::on(replica.test.disk.durable_image());
+        assert_eq!(restarted.log.faulty_ranges(), []);
+        assert_eq!(restarted.log.ends().log_end, Offset(26));
+        assert!(contents(&restarted.log).starts_with(&whole));
+    }
+}
+
+#[test]
+fn a_power_loss_at_any_step_loses_no_intact_batch_and_the_refill_goes_on() {
+    let source = Replica::plain(1);
+    let damaged = Replica::plain(1);
+    damaged.damage([12, 24]);
+    damaged.test.close();
+
+    for step in 0.. {
+        let replica = Replica::on(damaged.test.disk.fork().kill());
+        replica.test.disk.crash_at(replica.test.disk.operations() + step);
+        let result = replica.refill(&[&source], false);
+        if !replica.test.disk.is_off() {
+            assert!(result.is_ok() && step > 20, "{result:?} after {step} steps");
+            break;
+        }
+
+        for seed in 0..4 {
+            let restarted = Replica::on(replica.test.disk.power_loss(&mut SeededRng::new(seed)));
+            assert!(restarted.readable() >= 23, "step {step}");
+            assert_eq!(restarted.refill(&[&source], false), Ok(()), "step {step}");
+            assert_eq!(contents(&restarted.log), contents(&source.log), "step {step}");
+        }
+    }
+}
+
+#[test]
+fn a_segment_stays_as_it_is_without_a_fitting_source_or_without_space() {
+    let replica = Replica::plain(1);
+    replica.damage([4]);
+    let files = replica.segment_files();
+
+    assert_eq!(replica.refill(&[], false), Err(Stop::Missing(Offset(4)..Offset(5))));
+    assert_eq!(replica.refill(&[&Replica::plain(2)], false), Err(Stop::Mismatch(Mismatch::Epochs)));
+
+    let wanted = Offset(4)..Offset(5);
+    let source = Replica::plain(1);
+    let behind_gap = Excerpt { offsets: Offset(4)..Offset(10), ..source.excerpt(Offset(5)).unwrap() };
+    assert_eq!(replica.log.check_excerpt(behind_gap, &wanted).unwrap_err(), Mismatch::Gap { end: Offset(5) });
+    let intact = source.excerpt(Offset(4)).unwrap();
+    let mut flipped = intact.batches.to_vec();
+    flipped[100] ^= 1;
+    let flipped = Excerpt { batches: flipped.into(), ..intact };
+    assert_eq!(replica.log.check_excerpt(flipped, &wanted).unwrap_err(), Mismatch::Batches);
+
+    replica.test.disk.set_free_bytes(0);
+    assert!(matches!(replica.refill(&[&source], false), Err(Stop::Refill(RefillError::Postponed(_)))));
+    assert_eq!((replica.segment_files(), replica.readable()), (files, 24));
+}
+
+#[test]
+fn a_file_that_is_put_back_needs_no_other_copy() {
+    let replica = Replica::plain(1);
+    let disk = &replica.test.disk;
+    let path = &replica.segment_files()[1];
+    let saved = disk.visible(path).unwrap();
+    replica.damage([11, 18]);
+
+    // The first backup lacks the last three batches.
+    for (size_bytes, readable) in [(saved.len() / 10 * 7, 22), (saved.len(), 25)] {
+        disk.remove_file(path).unwrap();
+        let file = disk.open(path, OpenOptions::CREATE_NEW).unwrap();
+        file.write_all_at(&[IoSlice::new(&saved[..size_bytes])], 0).unwrap();
+        replica.log.damaged_segments()[0].verify().unwrap();
+        assert_eq!(replica.readable(), readable);
+    }
+    assert_eq!(disk.durable(path), Some(saved));
+}
+
+/// Producers 1 and 2 each have three transactions with one record, of which the second has this outcome.
+fn with_transactions(commits: bool) -> Replica {
+    Replica::with(LogConfig { segment_bytes: 400, ..uncompacted() }, |_, log| {
+        for epoch in 0..3 {
+            for id in [1, 2] {
+                append(log, transactional(id, epoch, 0, None, Some(b"value")), CLIENT).unwrap();
+            }
+            for id in [2, 1] {
+                append(log, end(id, epoch + 1, commits || epoch != 1), MARKER).unwrap();
+            }
+        }
+    })
+}
+
+#[test]
+fn a_source_with_other_transactions_is_refused() {
+    for commits in [false, true] {
+        let replica = with_transactions(commits);
+        replica.damage([4, 6]);
+        assert_eq!(replica.refill(&[&with_transactions(!commits)], false), Err(Stop::Mismatch(Mismatch::Transactions)));
+        assert_eq!(replica.refill(&[&with_transactions(commits)], false), Ok(()));
+    }
+}
+
+#[test]
+fn whichever_range_is_given_up_each_transaction_keeps_its_outcome_on_every_copy() {
+    for lost in (0..12).flat_map(|start| (start + 1..=12).map(move |end| start..end)) {
+        let replica = with_transactions(false);
+        let follower = replica.copy(LogConfig { segment_bytes: 250, ..uncompacted() });
+        replica.damage(lost.clone());
+        follower.damage(lost.clone());
+        assert_eq!(replica.refill(&[], true), Ok(()), "{lost:?}");
+        assert_eq!(follower.refill(&[&replica], false), Ok(()), "{lost:?}");
+
+        let expected: Vec<i64> = [0, 1, 8, 9].into_iter().filter(|offset| !lost.contains(offset)).collect();
+        for copy in [replica.copy(uncompacted()), Replica::on(replica.test.disk.durable_image()), follower, replica] {
+            assert_eq!(copy.committed(), expected, "{lost:?}");
+        }
+    }
+}
+
+#[test]
+fn a_range_that_is_given_up_keeps_its_leader_epochs() {
+    let replica = Replica::plain(1);
+    replica.damage(11..16);
+    assert_eq!(replica.refill(&[], true), Ok(()));
+    assert_eq!(replica.copy(uncompacted()).log.epochs(), replica.log.epochs());
+}
+
+/// A key is written at offset 0, and deleted at offset 31. The cleaner runs in the first `passes` of four rounds.
+fn compacted(passes: i64) -> Replica {
+    Replica::with(config(), |test, log| {
+        for round in 0..4 {
+            test.process.set_wall_ms(NOW.0 + round * 2 * DELETE_RETENTION_MS);
+            let key = if round < 2 { b"gone" } else { b"kept" };
+            append(log, plain(Some(key), (round != 1).then_some(b"value")), CLIENT).unwrap();
+            for index in 0..30 {
+                append(log, plain(Some(&[round as u8, index]), Some(&[0; 200])), CLIENT).unwrap();
+                test.run();
+            }
+            if round < passes {
+                log.learn_high_watermark(log.ends().durable_end);
+            }
+            test.run_for(Duration::from_millis(500));
+        }
+    })
+}
+
+#[test]
+fn copies_that_are_compacted_differently_bring_no_deleted_key_back() {
+    // Two passes remove the value, and four the tombstone too.
+    let refused = [(0, 4, 31), (2, 0, 0), (4, 0, 0), (4, 0, 31)];
+    let accepted = [(0, 0, 0), (0, 2, 0), (0, 2, 31), (2, 4, 31), (4, 4, 31), (4, 0, 5), (0, 4, 5)];
+    for case @ (own_passes, source_passes, offset) in refused.into_iter().chain(accepted) {
+        let replica = compacted(own_passes);
+        replica.damage([offset]);
+        let result = replica.refill(&[&compacted(source_passes)], false);
+        if refused.contains(&case) {
+            assert_eq!(result, Err(Stop::Refill(RefillError::OtherSize)), "{case:?}");
+            continue;
+        }
+
+        assert_eq!(result, Ok(()), "{case:?}");
+        let offsets = replica.committed();
+        let has_applied_tombstone = !offsets.contains(&0) && replica.log.removal_horizon().end > Offset(31);
+        assert!(offsets.contains(&31) || has_applied_tombstone, "{case:?}");
+        assert!((1..31).chain(32..62).all(|offset| offsets.contains(&offset)), "{case:?}");
+    }
+}
