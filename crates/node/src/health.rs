@@ -259,17 +259,9 @@ impl RunningStatus for BrokerStatus {
     }
 
     fn faulty_ranges(&self) -> Vec<FaultyRange> {
-        let directories = self.metrics.source().broker.replicas.directories();
-        let logs = directories.online().filter(|directory| directory.faulty_ranges() > 0).flat_map(LogDir::logs);
-        let ranges = logs.flat_map(|log| {
-            log.faulty_ranges().into_iter().map(move |range| FaultyRange {
-                topic: log.name().topic.to_string(),
-                partition: log.name().partition,
-                start: range.start.0,
-                end: Some(range.end.0).filter(|end| *end < i64::MAX),
-            })
-        });
-        ranges.take(FAULTY_RANGES_MAX).collect()
+        let replicas = &self.metrics.source().broker.replicas;
+        let logs = replicas.directories().online().flat_map(LogDir::logs_to_refill);
+        logs.flat_map(|log| replicas.refills().describe(&log)).take(FAULTY_RANGES_MAX).collect()
     }
 
     fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<WriteMetrics, String> {

@@ -38,6 +38,23 @@ pub struct FaultyRange {
     pub start: i64,
     /// The first offset after the range, or `None` if the whole rest of the log is lost.
     pub end: Option<i64>,
+    /// An older release does not tell.
+    pub repair: Option<RepairState>,
+    /// What holds the repair up.
+    pub detail: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum RepairState {
+    /// Each other replica, and the bucket, has said that it lacks the records too.
+    Lost,
+    /// The range cannot be refilled, so the whole replica must be copied again.
+    NeedsCopy,
+    Repairing,
+    /// A state of a later release is read as this one.
+    #[serde(other)]
+    Waiting,
 }
 
 /// Makes a broker ask controllers for their health, since clients cannot reach a controller listener.

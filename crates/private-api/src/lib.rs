@@ -19,6 +19,7 @@ pub mod moves;
 mod query;
 pub mod rebalances;
 pub mod registry;
+pub mod repair;
 pub mod tables;
 pub mod takeover;
 pub mod tier;

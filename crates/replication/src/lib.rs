@@ -30,6 +30,7 @@ mod planted_bugs;
 pub mod purgatory;
 pub mod read_timeout;
 mod reassigned_logs;
+pub mod refill;
 pub mod replica_manager;
 mod stalled_followers;
 mod stray_logs;

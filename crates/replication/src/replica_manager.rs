@@ -36,6 +36,7 @@ use crate::new_leaderships::NewLeaderships;
 use crate::partition::{FetchEffects, Location, Partition};
 use crate::read_timeout::ReadTimeout;
 use crate::reassigned_logs::ReassignedLogs;
+use crate::refill::{self, Refills};
 use crate::stalled_followers;
 use crate::stray_logs;
 use crate::throttle::QuotaWindows;
@@ -50,6 +51,7 @@ pub struct Replicas {
     fetchers: Fetchers,
     limits: Arc<ReplicationLimits>,
     read_timeout: ReadTimeout,
+    refills: Refills,
     /// The newest metadata image that was applied.
     image: ArcSwap<Image>,
     brokers: ArcSwap<LiveBrokers>,
@@ -123,6 +125,7 @@ impl Replicas {
             fetchers: Fetchers::new(env.clone(), node_id, &settings, directories.clone(), limits.clone()),
             limits,
             read_timeout: ReadTimeout::new(env.clock.clone(), &directories),
+            refills: Refills::new(env.clock.clone()),
             env,
             node_id,
             settings,
@@ -164,6 +167,7 @@ impl Replicas {
         env.clone().spawn.task("alter partition", Box::pin(told));
         env.spawn
             .task("damaged replicas", Box::pin(damaged_replicas::check_periodically(env.clone(), replicas.clone())));
+        env.spawn.task("refill", Box::pin(refill::run(env.clone(), replicas.clone())));
         if let Some(timeout) = self.settings.lag_max.stall {
             let watch = stalled_followers::watch(env.clone(), replicas.clone(), self.waiting.clone(), timeout);
             env.spawn.task("stalled followers", Box::pin(watch));
@@ -196,6 +200,14 @@ impl Replicas {
     /// none.
     pub fn is_current_broker_epoch(&self, follower: BrokerId, broker_epoch: i64) -> bool {
         broker_epoch == -1 || broker_epoch >= self.brokers.load().epoch_of(follower)
+    }
+
+    pub(crate) fn live_brokers(&self) -> Arc<LiveBrokers> {
+        self.brokers.load_full()
+    }
+
+    pub fn refills(&self) -> &Refills {
+        &self.refills
     }
 
     pub fn read_timeout(&self) -> &ReadTimeout {

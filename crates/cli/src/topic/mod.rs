@@ -3,6 +3,7 @@
 mod add_partitions;
 mod alter;
 mod delete_records;
+mod repair;
 mod replication_factor;
 mod search;
 
@@ -36,6 +37,8 @@ pub enum TopicCommand {
     Describe(Describe),
     /// List all topics
     List(List),
+    /// Show damaged records and their repair, or give up those that no replica has
+    Repair(repair::Repair),
     /// Change the replication factor of topics; shows what changes
     Replicate(Replicate),
     /// Find records by text, pattern, key, header, JSON field or time; the brokers do the searching
@@ -132,6 +135,7 @@ pub async fn run(command: TopicCommand, env: Env, console: &mut Console) -> Resu
         TopicCommand::Delete(delete) => delete.run(env, console).await,
         TopicCommand::Describe(describe) => describe.run(env, console).await,
         TopicCommand::List(list) => list.run(env, console).await,
+        TopicCommand::Repair(repair) => Box::pin(repair.run(env, console)).await,
         TopicCommand::Replicate(replicate) => replicate.run(env, console).await,
         TopicCommand::Search(search) => search.run(env, console).await,
         TopicCommand::Trim(trim) => trim.run(env, console).await,

@@ -44,6 +44,7 @@ pub mod takeover;
 pub mod tier_ownership;
 pub mod tier_status;
 pub mod topic_layouts;
+pub mod topic_repair;
 pub mod topic_status;
 pub mod topics;
 pub mod traffic;

@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 use env::collections::Collect;
-use private_api::health::{ControllerHealth, DescribeControllerHealth, DescribeHealth, FaultyRange, NodeHealth};
+use private_api::health::{
+    ControllerHealth, DescribeControllerHealth, DescribeHealth, FaultyRange, NodeHealth, RepairState,
+};
 use protocol::ErrorCode;
 use serde::Serialize;
 
@@ -41,7 +43,7 @@ pub struct NodeNotice {
     pub text: String,
 }
 
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 pub struct FaultyReplicaRange {
     pub broker: i32,
     #[serde(flatten)]
@@ -166,8 +168,22 @@ impl std::fmt::Display for NodeNotice {
 
 impl std::fmt::Display for FaultyReplicaRange {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let FaultyRange { topic, partition, start, end } = &self.range;
+        let FaultyRange { topic, partition, start, end, repair, detail } = &self.range;
         let last = end.map_or("its end".to_owned(), |end| end.saturating_sub(1).to_string());
-        write!(f, "On broker {}, {topic}-{partition} is damaged from offset {start} to {last}.", self.broker)
+        write!(f, "On broker {}, {topic}-{partition} is damaged from offset {start} to {last}.", self.broker)?;
+
+        let detail = detail.as_ref().map(|detail| format!(": {}", detail.trim_end_matches('.'))).unwrap_or_default();
+        match repair {
+            None => Ok(()),
+            Some(RepairState::Lost) if detail.is_empty() => write!(
+                f,
+                " No replica has these records. Put the segment's file back, or give them up with `ottla topic repair \
+                 {topic} --partition {partition} --give-up`."
+            ),
+            Some(RepairState::Lost) => write!(f, " No replica has these records, and giving them up waits{detail}."),
+            Some(RepairState::NeedsCopy) => write!(f, " The replica is copied again once an intact one leads{detail}."),
+            Some(RepairState::Repairing) => write!(f, " It is being repaired."),
+            Some(RepairState::Waiting) => write!(f, " Its repair waits{detail}."),
+        }
     }
 }

@@ -100,6 +100,12 @@ impl Cluster {
         self.sleep(3).await;
     }
 
+    pub async fn stop(&self, id: i32) {
+        let mut nodes = self.nodes.lock().await;
+        nodes.stop(id).await;
+        nodes.kill_process(id).await;
+    }
+
     pub async fn kill(&self, id: i32) {
         self.nodes.lock().await.kill(id).await;
     }

@@ -9,6 +9,7 @@ mod misconfigured_brokers;
 mod ordinary_work;
 mod partitions;
 mod plans;
+mod repair;
 mod replication_factor;
 mod search;
 mod takeover;

@@ -9,6 +9,7 @@ mod health;
 mod late_transactions;
 mod refusal;
 mod registry;
+mod repair;
 mod search;
 mod tables;
 mod takeover;
@@ -24,6 +25,7 @@ use private_api::follower_starts::ReadFollowerStarts;
 use private_api::groups::{ReadLogBounds, ReadRecordTimes};
 use private_api::health::{DescribeControllerHealth, DescribeHealth};
 use private_api::registry::{CALL_BYTES_MAX, CallRegistry, WriteRegistry};
+use private_api::repair::ReadReplica;
 use private_api::tables::{CommitTablePositions, FlushTable, LoadCatalogTable, ReadTableEnds};
 use private_api::{Query, REQUEST_BYTES_MAX, Request};
 use protocol::describe_cluster_response::DescribeClusterResponse;
@@ -71,6 +73,8 @@ handlers! {
     registry::call,
     registry::describe_topic,
     registry::write,
+    repair::read_replica,
+    repair::topic,
     tables::commit_positions,
     tables::describe,
     tables::ends,
@@ -86,13 +90,14 @@ handlers! {
 /// These queries do not wait for handler memory. A coordinator holds memory while it asks for logs, scans have the budget
 /// of fetched records, and a busy node must not look unreachable. The schema registry bounds its forwarded writes itself,
 /// whose senders hold memory. Healing and tables must not wait for clients, and a flush waits without memory.
-const URGENT: [&str; 13] = [
+const URGENT: [&str; 14] = [
     CommitTablePositions::NAME,
     FlushTable::NAME,
     ReadTableEnds::NAME,
     ReadFollowerStarts::NAME,
     ReadLogBounds::NAME,
     ReadRecordTimes::NAME,
+    ReadReplica::NAME,
     ScanRecords::NAME,
     DescribeControllerHealth::NAME,
     DescribeHealth::NAME,
@@ -103,7 +108,8 @@ const URGENT: [&str; 13] = [
 ];
 
 /// The responses to these queries count as response memory until they are sent.
-const LARGE: [&str; 4] = [LoadCatalogTable::NAME, ReadFollowerStarts::NAME, ReadTableEnds::NAME, ScanRecords::NAME];
+const LARGE: [&str; 5] =
+    [LoadCatalogTable::NAME, ReadFollowerStarts::NAME, ReadReplica::NAME, ReadTableEnds::NAME, ScanRecords::NAME];
 
 /// Responds to a DescribeCluster request that carries this query.
 pub(super) async fn handle(call: &Call, json: &[u8]) -> RequestResult {

@@ -1,0 +1,87 @@
+//! Tests that damaged replicas refill each other, what health says meanwhile, and `ottla topic repair`.
+use super::cluster::{Cluster, User, with_brokers};
+
+const CONSUME: &str = "consume orders --offset start:end -f %o,";
+
+/// Creates a partition with eight batches of one record on all three brokers.
+async fn fill(cluster: &Cluster) {
+    sim_cluster::fault_errors::CORRUPTION.expect();
+    sim_cluster::fault_errors::OUTAGE.expect();
+    cluster.fill("orders", "-p 1 -r 3", 128).await;
+}
+
+fn segment_of(cluster: &Cluster, id: i32) -> String {
+    let mut paths = cluster.hosts[&id].disk().files().into_iter().map(|(path, _)| path);
+    paths.find(|path| path.contains("/orders-0") && path.ends_with(".log")).unwrap()
+}
+
+fn damage(cluster: &Cluster, id: i32, offsets: impl IntoIterator<Item = i32>) {
+    let disk = cluster.hosts[&id].disk();
+    let path = segment_of(cluster, id);
+    for offset in offsets {
+        disk.rot(&path, offset as u64 * 16_450 + 8000, 1);
+    }
+    disk.evict(&path);
+}
+
+async fn until_health_says(cluster: &Cluster, text: &str) {
+    cluster.until(text, async || cluster.run("cluster health").await.out.contains(text)).await;
+}
+
+#[test]
+fn replicas_become_whole_if_each_batch_is_intact_on_one_of_them() {
+    with_brokers(3, &[], async |cluster| {
+        fill(&cluster).await;
+        let content = |id| cluster.hosts[&id].disk().visible(segment_of(&cluster, id));
+        let whole = content(1);
+        for id in 1..=3 {
+            damage(&cluster, id, [1, 2, 3].into_iter().filter(|other| *other != id).map(|other| 2 * other));
+        }
+
+        cluster.expect(CONSUME, 1, "damaged").await;
+        cluster.until("health", async || cluster.run("cluster health").await.code == 0).await;
+        cluster.expect(CONSUME, 0, "0,1,2,3,4,5,6,7,").await;
+        cluster.expect("topic repair orders --give-up", 0, "no damaged records").await;
+        for id in 1..=3 {
+            assert!(segment_of(&cluster, id).ends_with(".2.log") && content(id) == whole, "broker {id}");
+        }
+    });
+}
+
+#[test]
+fn only_what_no_replica_has_is_given_up_and_not_while_one_is_away() {
+    with_brokers(3, &[], async |cluster| {
+        fill(&cluster).await;
+        damage(&cluster, 1, [2, 3]);
+        damage(&cluster, 2, [3, 4]);
+        damage(&cluster, 3, [3]);
+        cluster.expect(CONSUME, 1, "damaged").await;
+        until_health_says(&cluster, "On broker 3, orders-0 is damaged from offset 3 to 3. No replica has").await;
+        cluster.expect("cluster health", 10, "`ottla topic repair orders --partition 0 --give-up`").await;
+        let listed = cluster.expect("topic repair orders -o json", 10, "").await.json();
+        assert!(listed.as_array().unwrap().iter().all(|range| range["repair"] != "lost" || range["start"] == 3));
+
+        cluster.expect("topic repair orders --give-up", 2, "--yes").await;
+        let user = User { has_terminal: true, ..User::default() };
+        cluster.run_as(&user, "topic repair orders --give-up").await.expect(1, "give up 1 offset permanently?");
+
+        // The brokers may still list the range as lost, but they look again.
+        let leader = cluster.json("partition list orders").await[0]["leader"].clone();
+        let away = if leader == 3 { 2 } else { 3 };
+        cluster.stop(away).await;
+        cluster.expect("topic repair orders --give-up --yes", 11, &format!("waits: broker {away}")).await;
+        until_health_says(&cluster, &format!("Its repair waits: broker {away} is away.")).await;
+        cluster.expect("topic repair orders --give-up --force --yes", 11, "may still be recovered").await;
+
+        cluster.sleep(15).await;
+        cluster.start([away]).await;
+        cluster.sleep(15).await;
+        cluster.expect("topic repair orders --give-up --yes", 0, "loses the records from offset 3 to 3").await;
+        for id in 1..=3 {
+            cluster.expect(CONSUME, 0, "0,1,2,4,5,6,7,").await;
+            cluster.kill(id).await;
+            cluster.start([id]).await;
+            cluster.until("health", async || cluster.run("cluster health").await.code == 0).await;
+        }
+    });
+}

@@ -1,0 +1,148 @@
+//! Lists the faulty ranges of a topic's replicas, and has the brokers give up those that no replica has. Each broker looks
+//! at the other replicas and the bucket itself, once more while it writes.
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use env::collections::Collect;
+use private_api::health::{FaultyRange, RepairState};
+use private_api::repair::RepairTopic;
+use protocol::ErrorCode;
+
+use super::node_health::FaultyReplicaRange;
+use super::topics;
+use crate::{Error, Session, inspect};
+
+pub struct TopicRepair<'a> {
+    pub session: &'a Session,
+    pub topic: String,
+    /// An empty list stands for all partitions.
+    pub partitions: Vec<i32>,
+    /// Whether a leader also gives up the ranges of which only copies exist that do not fit its log.
+    pub is_forced: bool,
+}
+
+#[derive(Default)]
+pub struct TopicDamage {
+    pub ranges: Vec<FaultyReplicaRange>,
+    /// The brokers with replicas that are away or cannot tell.
+    pub unknown_brokers: Vec<i32>,
+    leaders: BTreeMap<i32, i32>,
+}
+
+pub enum GiveUpOutcome {
+    Done,
+    /// A source that may have this range cannot be read any more.
+    Refused(FaultyReplicaRange),
+    /// This range was still faulty at the timeout.
+    Unfinished(FaultyReplicaRange),
+}
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+impl TopicRepair<'_> {
+    pub async fn describe(&self) -> Result<TopicDamage, Error> {
+        topics::select_partitions(self.session, std::slice::from_ref(&self.topic), &self.partitions).await?;
+        let cluster = self.session.client.cluster();
+        let partitions = cluster.topic(&self.topic).map(|topic| topic.partitions.clone()).unwrap_or_default();
+        let selected: Vec<_> =
+            partitions.iter().filter(|it| self.partitions.is_empty() || self.partitions.contains(&it.index)).collect();
+        let leaders = selected.iter().map(|it| (it.index, it.leader)).collect_map();
+        let brokers = selected.iter().flat_map(|it| it.replicas.iter().copied()).collect_set();
+
+        let mut damage = TopicDamage { leaders, ..TopicDamage::default() };
+        let mut responses = inspect::ask_all(self.session, &self.query()).await?;
+        for broker in brokers {
+            match responses.remove(&broker) {
+                Some(Ok(ranges)) => {
+                    damage.ranges.extend(ranges.into_iter().map(|range| FaultyReplicaRange { broker, range }));
+                }
+                Some(Err(error)) if error.code == Some(ErrorCode::TopicAuthorizationFailed) => return Err(error),
+                Some(Err(_)) | None => damage.unknown_brokers.push(broker),
+            }
+        }
+        Ok(damage)
+    }
+
+    /// Like [`Self::describe`], but waits up to the timeout for the repairs that are running.
+    pub async fn describe_settled(&self) -> Result<TopicDamage, Error> {
+        let deadline = self.session.deadline();
+        loop {
+            let damage = self.describe().await?;
+            let is_running = damage.ranges.iter().any(|it| it.range.repair == Some(RepairState::Repairing));
+            if !is_running || !self.pause(deadline).await {
+                return Ok(damage);
+            }
+        }
+    }
+
+    /// The ranges that may be given up. They are those of one replica of each partition, if possible the leader's, from
+    /// which the others then refill.
+    pub fn lost(&self, damage: &TopicDamage) -> Vec<FaultyReplicaRange> {
+        let leads = |it: &FaultyReplicaRange| damage.leaders.get(&it.range.partition) == Some(&it.broker);
+        let lost = damage.ranges.iter().filter(|it| match it.range.repair {
+            Some(RepairState::Lost) => true,
+            Some(RepairState::NeedsCopy) => self.is_forced && leads(it) && it.range.end.is_some(),
+            Some(RepairState::Repairing | RepairState::Waiting) | None => false,
+        });
+
+        let mut chosen = BTreeMap::new();
+        for range in lost.clone() {
+            if leads(range) || !chosen.contains_key(&range.range.partition) {
+                chosen.insert(range.range.partition, range.broker);
+            }
+        }
+        lost.filter(|it| chosen[&it.range.partition] == it.broker).cloned().collect()
+    }
+
+    /// Gives up these ranges and no others, and waits until no replica has them as faulty.
+    pub async fn give_up(&self, lost: &[FaultyReplicaRange]) -> Result<GiveUpOutcome, Error> {
+        let mut queries = BTreeMap::new();
+        for FaultyReplicaRange { broker, range } in lost {
+            let query = queries.entry(*broker).or_insert_with(|| self.query());
+            query.give_up.extend(range.end.map(|end| (range.partition, range.start..end)));
+        }
+
+        let deadline = self.session.deadline();
+        loop {
+            let mut is_written = true;
+            for (&broker, query) in &queries {
+                let mut left = inspect::ask(self.session, broker, query).await?;
+                left.retain(|range| lost.iter().any(|it| it.broker == broker && overlap(&it.range, range)));
+                is_written &= left.is_empty();
+                if let Some(range) = left.iter().find(|range| range.repair == Some(RepairState::Waiting)) {
+                    return Ok(GiveUpOutcome::Refused(FaultyReplicaRange { broker, range: range.clone() }));
+                }
+            }
+
+            let ranges = self.describe().await?.ranges;
+            let left = ranges.into_iter().find(|left| lost.iter().any(|it| overlap(&it.range, &left.range)));
+            if is_written && left.is_none() {
+                return Ok(GiveUpOutcome::Done);
+            }
+            if !self.pause(deadline).await {
+                return Ok(GiveUpOutcome::Unfinished(left.unwrap_or_else(|| lost[0].clone())));
+            }
+        }
+    }
+
+    fn query(&self) -> RepairTopic {
+        RepairTopic {
+            topic: self.topic.clone(),
+            partitions: self.partitions.clone(),
+            give_up: Vec::new(),
+            is_forced: self.is_forced,
+        }
+    }
+
+    /// Returns false once the deadline has passed.
+    async fn pause(&self, deadline: env::Instant) -> bool {
+        let clock = &self.session.env.clock;
+        clock.sleep_until(clock.now() + POLL_INTERVAL).await;
+        clock.now() < deadline
+    }
+}
+
+fn overlap(one: &FaultyRange, other: &FaultyRange) -> bool {
+    let ends_above = |range: &FaultyRange, offset: i64| range.end.is_none_or(|end| end > offset);
+    one.partition == other.partition && ends_above(one, other.start) && ends_above(other, one.start)
+}

@@ -1,0 +1,25 @@
+//! Handles the queries about the repair of damaged records. To read a replica needs ClusterAction. To list a topic's
+//! faulty ranges needs Describe on it, and to give some up needs Delete, as DeleteRecords does.
+use broker_services::required_acl_permissions::On;
+use data_plane::request_context::Call;
+use private_api::health::FaultyRange;
+use private_api::repair::{RANGES_MAX, ReadReplica, RepairTopic, ReplicaRead};
+use protocol::{ApiKey, ErrorCode};
+
+use super::groups::check_is_broker;
+use super::refusal::Refusal;
+
+pub(super) async fn read_replica(call: &Call, query: ReadReplica) -> Result<ReplicaRead, Refusal> {
+    check_is_broker(call)?;
+    Ok(call.broker.replicas.read_replica(&query).await)
+}
+
+pub(super) async fn topic(call: &Call, query: RepairTopic) -> Result<Vec<FaultyRange>, Refusal> {
+    let api = if query.give_up.is_empty() { ApiKey::ListOffsets } else { ApiKey::DeleteRecords };
+    call.check_as(api, On::Topic(&query.topic))?;
+    call.broker.image().topics.by_name(&query.topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    if query.give_up.len() > RANGES_MAX {
+        return Err(Refusal::invalid(format!("at most {RANGES_MAX} ranges can be given up at once")));
+    }
+    Ok(call.broker.replicas.repair_topic(&query))
+}

@@ -1,0 +1,84 @@
+//! Refills the faulty ranges of this broker's replicas from the other replicas and the bucket, whatever their roles are.
+//! One task repairs one segment at a time, and the damaged partitions take turns. It decides nothing about the ISR.
+mod replica_reads;
+mod segment_repair;
+mod sources;
+mod status;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use env::collections::{ColdSort, Collect};
+use env::{Env, Instant};
+use storage::{Log, LogDir};
+
+use self::segment_repair::{Attempt, Outcome};
+use self::sources::Sources;
+pub use self::status::Refills;
+use crate::log_dir_placement::Replica;
+use crate::{Partition, Replicas};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The least time between two rounds over the damaged partitions.
+const ROUND_PAUSE: Duration = Duration::from_millis(10);
+/// A partition's turn ends after this many of its segments, or with the first that is repaired.
+const ATTEMPTS_MAX: usize = 16;
+
+pub(crate) async fn run(env: Env, replicas: Weak<Replicas>) {
+    let mut sources = Sources::new(&env);
+    let mut due_at = env.clock.now() + CHECK_INTERVAL;
+    loop {
+        env.clock.sleep_until(due_at.max(env.clock.now() + ROUND_PAUSE)).await;
+        let Some(replicas) = replicas.upgrade() else { return };
+        due_at = env.clock.now() + CHECK_INTERVAL;
+
+        let damaged = replicas.to_refill();
+        replicas.refills().retain(&damaged);
+        if damaged.is_empty() {
+            sources.disconnect();
+        }
+        for partition in damaged.values() {
+            let next = Box::pin(take_turn(&env, &replicas, partition, &mut sources)).await;
+            due_at = next.map_or(due_at, |next| next.min(due_at));
+        }
+    }
+}
+
+/// Returns when the partition wants its next turn.
+async fn take_turn(env: &Env, replicas: &Replicas, partition: &Partition, sources: &mut Sources) -> Option<Instant> {
+    let refills = replicas.refills();
+    let mut segments = refills.plan(&partition.log());
+    segments.cold_sort_by_key(|(segment, status)| (status.due_at, segment.base_offset()));
+
+    for (index, (segment, status)) in segments.into_iter().enumerate() {
+        let now = env.clock.now();
+        if status.due_at > now || index == ATTEMPTS_MAX {
+            return Some(status.due_at);
+        }
+
+        let consent = refills.consent(segment.log(), now);
+        let mut attempt = Attempt { env, replicas, partition, sources, segment, status, consent };
+        let outcome = attempt.run().await;
+        refills.record(&attempt.segment, attempt.status);
+        if outcome == Outcome::Repaired {
+            break;
+        }
+    }
+    refills.due_at(&partition.log())
+}
+
+impl Replicas {
+    fn to_refill(&self) -> BTreeMap<Replica, Arc<Partition>> {
+        let open = self.directories().online().filter(|directory| !directory.is_closed());
+        let served = open.flat_map(LogDir::logs_to_refill).filter_map(|log| {
+            let partition = self.partition(&log.name().topic, log.name().partition)?;
+            Arc::ptr_eq(&partition.log(), &log).then(|| (replica_of(&log), partition))
+        });
+        served.collect_map()
+    }
+}
+
+fn replica_of(log: &Log) -> Replica {
+    (log.topic_id(), log.name().partition)
+}

@@ -1,0 +1,74 @@
+//! Serves the batches of this broker's replica to a replica that refills a faulty range. It says that it lacks records
+//! only if that is certain, since the operator may then give them up.
+use std::sync::Arc;
+use std::time::Duration;
+
+use private_api::repair::{ReadReplica, ReplicaExcerpt, ReplicaRead};
+use record::{Offset, TopicId};
+use storage::{Excerpt, Log, ReadError};
+
+use crate::{Partition, Replicas};
+
+/// A follower has not diverged if its leader has accepted a Fetch within this time.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
+
+impl Replicas {
+    pub async fn read_replica(&self, query: &ReadReplica) -> ReplicaRead {
+        let topic_id = TopicId(query.topic_id);
+        let partition = self.image().topics.by_id(topic_id).and_then(|it| self.partition(&it.name, query.partition));
+        let Some(partition) = partition.filter(|it| it.topic_id() == topic_id && !it.is_offline()) else {
+            return unavailable("has its replica offline");
+        };
+
+        let clock = &self.refills().clock;
+        tokio::select! { biased;
+            read = self.read_partition(&partition, Offset(query.offset)) => read,
+            () = clock.sleep_until(clock.now() + READ_TIMEOUT) => unavailable("waits for its disk"),
+        }
+    }
+
+    async fn read_partition(&self, partition: &Partition, from: Offset) -> ReplicaRead {
+        let log = partition.log();
+        if partition.is_leader() && from < log.ends().tiered_start {
+            return unavailable("has deleted these records, and this replica will follow");
+        }
+
+        let is_current = partition.is_leader() || self.has_heard_from_leader(partition, SILENCE_MAX);
+        read_log(&log, from, is_current).await
+    }
+}
+
+/// A log that is not known to be current may have diverged above its high watermark.
+async fn read_log(log: &Arc<Log>, from: Offset, is_current: bool) -> ReplicaRead {
+    let ends = log.ends();
+    if from < ends.log_start {
+        return ReplicaRead::Lacking { end: ends.log_start.0 };
+    }
+    if from >= ends.log_end {
+        return ReplicaRead::Lacking { end: i64::MAX };
+    }
+
+    let up_to = if is_current { ends.log_end } else { log.high_watermark_learned() };
+    match log.read_excerpt(from..up_to.max(from.next())).await.unwrap_or(Err(ReadError::Offline)) {
+        Err(ReadError::Faulty { range, .. }) => ReplicaRead::Lacking { end: range.end.0 },
+        _ if from >= up_to => unavailable("has not yet compared its log with a leader's"),
+        Ok(excerpt) => ReplicaRead::Found(encode(excerpt)),
+        Err(ReadError::Cold | ReadError::OutOfRange { .. }) => unavailable("is changing its log"),
+        Err(error) => unavailable(&format!("cannot read its replica: {error}")),
+    }
+}
+
+fn unavailable(cause: &str) -> ReplicaRead {
+    ReplicaRead::Unavailable(cause.to_owned())
+}
+
+fn encode(excerpt: Excerpt) -> ReplicaExcerpt {
+    ReplicaExcerpt {
+        end: excerpt.offsets.end.0,
+        batches: excerpt.batches.into(),
+        uncommitted: excerpt.uncommitted.iter().map(|it| [it.producer_id.0, it.first_offset.0, it.marker.0]).collect(),
+        compacted_end: excerpt.compacted_end.0,
+        removal_horizon: excerpt.removal_horizon.0,
+    }
+}

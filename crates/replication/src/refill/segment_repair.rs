@@ -1,0 +1,265 @@
+//! One attempt to repair one segment: it verifies the file, looks for the faulty offsets elsewhere, and writes the segment
+//! again if all of them can be had. Disk calls run on short-lived threads, so that they hold up no consumer's read.
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::spawn::run_blocking;
+use env::{Env, Instant};
+use record::Offset;
+use storage::{CheckedExcerpt, DamagedSegment, RefillError, SegmentRefill, Ticket};
+
+use super::sources::{MissingRange, Sources, Wanted};
+use super::status::{Consent, SegmentStatus};
+use crate::{Partition, Replicas};
+
+pub(super) struct Attempt<'a> {
+    pub env: &'a Env,
+    pub replicas: &'a Replicas,
+    pub partition: &'a Partition,
+    pub sources: &'a mut Sources,
+    pub segment: DamagedSegment,
+    pub status: SegmentStatus,
+    pub consent: Option<Arc<Consent>>,
+}
+
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(super) enum Outcome {
+    /// The status says what is missing or has failed.
+    Blocked,
+    /// The segment cannot be replaced yet.
+    Preparing,
+    Repaired,
+}
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const BACKOFF_MIN: Duration = Duration::from_secs(5);
+const BACKOFF_MAX: Duration = Duration::from_secs(300);
+/// A refilled segment cannot be truncated, so its records should be committed. But the high watermark may itself wait for
+/// this replica, and then a truncation must set the whole log aside.
+const COMMIT_WAIT_MAX: Duration = Duration::from_secs(15);
+/// After this time health says that the repair waits for checkpoints.
+const PREPARATION_MAX: Duration = Duration::from_secs(30);
+/// The most missing ranges of a segment that are listed. Further ones are found once those can be had.
+const MISSING_RANGES_MAX: usize = 1000;
+const STOPPING: RefillError = RefillError::Postponed("the log is being closed");
+
+impl Attempt<'_> {
+    pub async fn run(&mut self) -> Outcome {
+        let began = self.env.clock.now();
+        let cause_before = self.status.cause();
+        let result = self.repair().await;
+        let now = self.env.clock.now();
+
+        let outcome = *result.as_ref().unwrap_or(&Outcome::Blocked);
+        self.status.note_attempt(result.err(), now);
+        self.status.due_at = match outcome {
+            Outcome::Blocked => now + (4 * (now - began)).clamp(BACKOFF_MIN, BACKOFF_MAX),
+            Outcome::Preparing | Outcome::Repaired => now + POLL_INTERVAL,
+        };
+        if let Some(cause) = self.status.cause().filter(|cause| cause_before.as_ref() != Some(cause)) {
+            tracing::warn!(
+                partition = %self.partition.name(), segment = %self.segment.base_offset(),
+                "damaged records cannot be repaired now: {cause}"
+            );
+        }
+        outcome
+    }
+
+    async fn repair(&mut self) -> Result<Outcome, RefillError> {
+        self.verify_file().await?;
+        let faulty = self.segment.faulty_ranges();
+        self.status.follow(&faulty);
+        if faulty.is_empty() && !self.segment.is_unreadable() {
+            return Ok(Outcome::Repaired);
+        }
+
+        // The segment is not written while anything is known to be missing.
+        let mut suspects: Vec<_> = self.status.missing.iter().map(|missing| missing.offsets.clone()).collect();
+        if let Some(first) = faulty.first().filter(|_| suspects.is_empty() && self.status.preparing_since.is_none())
+            && self.find(first.clone()).await.is_err()
+        {
+            suspects = faulty;
+        }
+        self.survey(suspects).await;
+        if !self.status.missing.iter().all(|missing| self.may_give_up(missing)) {
+            self.status.preparing_since = None;
+            return Ok(Outcome::Blocked);
+        }
+
+        let now = self.env.clock.now();
+        let waited = now - *self.status.preparing_since.get_or_insert(now);
+        let is_prepared = self.segment.prepare();
+        let is_committed = self.segment.offsets().end <= self.segment.log().high_watermark_learned();
+        if is_prepared && (is_committed || waited >= COMMIT_WAIT_MAX) {
+            return self.rewrite().await;
+        }
+        if waited >= PREPARATION_MAX {
+            return Err(RefillError::Postponed("no checkpoint covers the segment yet"));
+        }
+        Ok(Outcome::Preparing)
+    }
+
+    /// Verifies the segment's own file at first, and then whenever it has changed.
+    async fn verify_file(&mut self) -> Result<(), RefillError> {
+        let segment = self.segment.clone();
+        let known = self.status.verified_file;
+        let verify = move || {
+            let version = segment.file_version();
+            (version, if version == known { Ok(()) } else { segment.verify() })
+        };
+        let (version, verified) = self.blocking(verify).await?;
+        match verified {
+            // A file that cannot be read is replaced like one that is damaged.
+            Ok(()) | Err(RefillError::Failed(_)) => self.status.verified_file = version,
+            Err(error) => return Err(error),
+        }
+
+        // Appends would have the file verified again and again.
+        self.segment.roll_if_active();
+        Ok(())
+    }
+
+    /// Finds out which of these offsets no source delivers.
+    async fn survey(&mut self, ranges: Vec<Range<Offset>>) {
+        let mut all: Vec<MissingRange> = Vec::new();
+        for mut rest in ranges {
+            while !rest.is_empty() && all.len() < MISSING_RANGES_MAX {
+                let began = self.env.clock.now();
+                match self.find(rest.clone()).await {
+                    Ok(excerpt) => rest.start = excerpt.end(),
+                    Err(mut missing) => {
+                        rest.start = missing.offsets.end;
+                        if let Some(before) = all.pop_if(|last| missing.continues(last)) {
+                            missing.offsets.start = before.offsets.start;
+                        }
+                        all.push(missing);
+                    }
+                }
+                self.pause(began).await;
+            }
+        }
+        self.status.missing = all;
+    }
+
+    async fn rewrite(&mut self) -> Result<Outcome, RefillError> {
+        let segment = self.segment.clone();
+        let may_give_up = self.consent.is_some();
+        let mut refill = Some(self.blocking(move || SegmentRefill::begin(segment, may_give_up)).await??);
+        let mut given_up = Vec::new();
+        let written = self.write(&mut refill, &mut given_up).await;
+        let refill = refill.ok_or(STOPPING)?;
+
+        let failure = match written {
+            Ok(Some(ticket)) => {
+                ticket.await.map_err(|_| STOPPING)?;
+                refill.complete();
+                self.status = SegmentStatus::default();
+                self.log_repair(&given_up);
+                return Ok(Outcome::Repaired);
+            }
+            other => other.err(),
+        };
+        self.blocking(move || refill.discard()).await??;
+        match failure {
+            Some(RefillError::OtherSize) => self.status.is_strict = true,
+            Some(error) => return Err(error),
+            None => {}
+        }
+
+        let faulty = self.segment.faulty_ranges();
+        self.status.follow(&faulty);
+        self.survey(faulty).await;
+        Ok(Outcome::Blocked)
+    }
+
+    /// Returns the ticket of the replacement, or `None` if some offsets are missing.
+    async fn write(
+        &mut self,
+        refill: &mut Option<SegmentRefill>,
+        given_up: &mut Vec<Range<Offset>>,
+    ) -> Result<Option<Ticket<()>>, RefillError> {
+        while refill.as_ref().is_some_and(|refill| !refill.is_whole()) {
+            let began = self.env.clock.now();
+            if let Some(offsets) = self.step(refill, SegmentRefill::copy_own).await? {
+                match self.find(offsets).await {
+                    Ok(excerpt) => self.step(refill, move |refill| refill.add(&excerpt)).await?,
+                    Err(missing) if self.may_give_up(&missing) => {
+                        let end = missing.offsets.end;
+                        self.step(refill, move |refill| refill.give_up(end)).await?;
+                        given_up.push(missing.offsets);
+                    }
+                    Err(_) => return Ok(None),
+                }
+            }
+            self.pause(began).await;
+        }
+        self.step(refill, SegmentRefill::finish).await?;
+
+        let clock = &self.env.clock;
+        let deadline = clock.now() + PREPARATION_MAX;
+        while clock.now() < deadline {
+            if let Some(ticket) = refill.as_ref().ok_or(STOPPING)?.replace()? {
+                return Ok(Some(ticket));
+            }
+            clock.sleep_until(clock.now() + POLL_INTERVAL).await;
+        }
+        Err(RefillError::Postponed("the file removal-horizons cannot be written"))
+    }
+
+    fn log_repair(&self, given_up: &[Range<Offset>]) {
+        let partition = self.partition.name();
+        for lost in given_up {
+            tracing::warn!(%partition, from = %lost.start, to = %lost.end, "an operator has given up damaged records");
+        }
+        tracing::info!(%partition, segment = %self.segment.base_offset(), "a damaged segment is repaired");
+    }
+
+    fn may_give_up(&self, missing: &MissingRange) -> bool {
+        let Some(consent) = &self.consent else { return false };
+        let covers = |range: &Range<Offset>| range.start <= missing.offsets.start && missing.offsets.end <= range.end;
+        let has_no_copy = missing.mismatch.is_none() || consent.is_forced && self.partition.is_leader();
+        has_no_copy && missing.unavailable.is_none() && consent.ranges.iter().any(covers)
+    }
+
+    async fn find(&mut self, offsets: Range<Offset>) -> Result<CheckedExcerpt, MissingRange> {
+        let wanted = Wanted {
+            replicas: self.replicas,
+            partition: self.partition,
+            log: self.segment.log(),
+            offsets,
+            is_strict: self.status.is_strict,
+        };
+        self.sources.find(&wanted).await
+    }
+
+    /// Waits for as long as the last step has taken, which leaves half of the disks' and the network's time to clients.
+    async fn pause(&self, began: Instant) {
+        let now = self.env.clock.now();
+        self.env.clock.sleep_until(now + (now - began).min(BACKOFF_MIN)).await;
+    }
+
+    /// Lends the refill to a thread. It does not come back if the process exits.
+    async fn step<T: Send + 'static>(
+        &self,
+        slot: &mut Option<SegmentRefill>,
+        step: impl FnOnce(&mut SegmentRefill) -> Result<T, RefillError> + Send + 'static,
+    ) -> Result<T, RefillError> {
+        let mut refill = slot.take().ok_or(STOPPING)?;
+        let (result, refill) = self.blocking(move || (step(&mut refill), refill)).await?;
+        *slot = Some(refill);
+        result
+    }
+
+    async fn blocking<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> Result<T, RefillError> {
+        run_blocking(&*self.env.spawn, "refill", job).await.map_err(|_| STOPPING)
+    }
+}
+
+impl MissingRange {
+    fn continues(&self, before: &MissingRange) -> bool {
+        before.offsets.end == self.offsets.start
+            && before.unavailable == self.unavailable
+            && before.mismatch == self.mismatch
+    }
+}

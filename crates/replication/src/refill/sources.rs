@@ -1,0 +1,229 @@
+//! Looks for the records of a faulty range on each other replica, and then in the bucket.
+use std::collections::BTreeMap;
+use std::fmt;
+use std::ops::Range;
+use std::time::Duration;
+
+use connections::{Address, Connection, ConnectionOptions, queries};
+use env::{Env, Instant};
+use private_api::repair::{ReadReplica, ReplicaRead};
+use protocol::ErrorCode;
+use record::{BrokerId, Offset, ProducerId};
+use storage::{CheckedExcerpt, Excerpt, Log, Mismatch, UncommittedTransaction};
+use tier::format::{PartitionKey, Purpose};
+use tier::{Tier, TierError};
+
+use crate::{Partition, Replicas, bucket_purpose};
+
+pub(super) struct Sources {
+    env: Env,
+    connections: BTreeMap<BrokerId, Connection>,
+    /// Until when a source that has failed is not asked, and why. It would hold up each segment again.
+    backoffs: BTreeMap<Source, (Instant, String)>,
+}
+
+/// What a refill looks for.
+pub(super) struct Wanted<'a> {
+    pub replicas: &'a Replicas,
+    pub partition: &'a Partition,
+    pub log: &'a Log,
+    pub offsets: Range<Offset>,
+    /// Whether to refuse excerpts that [need the same size](CheckedExcerpt::needs_same_size).
+    pub is_strict: bool,
+}
+
+/// Offsets that no source has delivered. Without either cause, each source has said that it lacks them.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(super) struct MissingRange {
+    pub offsets: Range<Offset>,
+    /// Why a source that may have them cannot be read now.
+    pub unavailable: Option<String>,
+    /// Why the records of a source cannot be mixed into this log.
+    pub mismatch: Option<String>,
+}
+
+#[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
+enum Source {
+    Broker(BrokerId),
+    Bucket,
+}
+
+enum Response {
+    Found(Excerpt),
+    Lacking { end: Offset },
+    Unavailable(String),
+    Unsupported,
+}
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+const BACKOFF_MIN: Duration = Duration::from_secs(2);
+const LACKS_ALL: Response = Response::Lacking { end: Offset(i64::MAX) };
+
+impl Sources {
+    pub fn new(env: &Env) -> Self {
+        Self { env: env.clone(), connections: BTreeMap::new(), backoffs: BTreeMap::new() }
+    }
+
+    pub fn disconnect(&mut self) {
+        self.connections.clear();
+        self.backoffs.clear();
+    }
+
+    /// Returns the beginning of the wanted offsets, or how far they are missing.
+    pub async fn find(&mut self, wanted: &Wanted<'_>) -> Result<CheckedExcerpt, MissingRange> {
+        let mut missing = MissingRange { offsets: wanted.offsets.clone(), unavailable: None, mismatch: None };
+        let Some(sources) = sources_of(wanted) else {
+            return Err(MissingRange { unavailable: Some("the partition is being deleted".to_owned()), ..missing });
+        };
+
+        let mut candidates = Vec::new();
+        for source in sources {
+            let (end, mismatch) = match self.ask(source, wanted).await {
+                Response::Found(excerpt) => {
+                    let end = excerpt.offsets.end;
+                    match wanted.log.check_excerpt(excerpt, &wanted.offsets) {
+                        Ok(it) if it.needs_same_size() && wanted.is_strict => (end, Some("is compacted differently")),
+                        // Another source may still have the records that this one has given up.
+                        Ok(it) if it.needs_same_size() || it.has_empty_batches() => {
+                            candidates.push(it);
+                            continue;
+                        }
+                        Ok(it) => return Ok(it),
+                        Err(Mismatch::Batches) => (end, Some("has other batches there")),
+                        Err(Mismatch::Epochs) => (end, Some("has other leader epochs there")),
+                        Err(Mismatch::Gap { end }) => (end, None),
+                        Err(Mismatch::Transactions) => (end, Some("has other transactions there")),
+                    }
+                }
+                Response::Lacking { end } => (end, None),
+                Response::Unavailable(cause) => {
+                    missing.unavailable.get_or_insert(format!("{source} {cause}"));
+                    continue;
+                }
+                Response::Unsupported => (wanted.offsets.end, Some("runs Kafka or an older release")),
+            };
+            missing.offsets.end = end.clamp(missing.offsets.start.next(), missing.offsets.end);
+            missing.mismatch = missing.mismatch.or(mismatch.map(|cause| format!("{source} {cause}")));
+        }
+        candidates.into_iter().max_by_key(|it| (!it.needs_same_size(), it.size_bytes())).ok_or(missing)
+    }
+
+    async fn ask(&mut self, source: Source, wanted: &Wanted<'_>) -> Response {
+        let clock = self.env.clock.clone();
+        let began = clock.now();
+        if let Some((_, cause)) = self.backoffs.get(&source).filter(|(until, _)| began < *until) {
+            return Response::Unavailable(cause.clone());
+        }
+
+        let asking = Box::pin(async {
+            match (source, wanted.replicas.tier()) {
+                (Source::Broker(id), _) => self.ask_broker(id, wanted).await,
+                (Source::Bucket, Some(tier)) => {
+                    let read = read_bucket(tier, wanted.partition.tier_key(), &wanted.offsets).await;
+                    read.map_err(|error| format!("cannot be read: {error}"))
+                }
+                (Source::Bucket, None) => Err("cannot be read without `ottla.tier.url`".to_owned()),
+            }
+        });
+        let response = tokio::select! { biased;
+            response = asking => response,
+            () = clock.sleep_until(began + TIMEOUT) => Err("does not respond".to_owned()),
+        };
+        response.unwrap_or_else(|cause| {
+            let now = clock.now();
+            self.backoffs.insert(source, (now + BACKOFF_MIN.max(now - began), cause.clone()));
+            Response::Unavailable(cause)
+        })
+    }
+
+    async fn ask_broker(&mut self, id: BrokerId, wanted: &Wanted<'_>) -> Result<Response, String> {
+        let brokers = wanted.replicas.live_brokers();
+        let kept = self.connections.remove(&id).filter(|connection| !connection.is_closed());
+        let endpoint = brokers.endpoint_of(id).filter(|_| brokers.is_active(id)).ok_or("is away")?;
+        let connection = match kept {
+            Some(connection) => connection,
+            None => {
+                let address = Address { host: endpoint.host.clone(), port: endpoint.port };
+                let client_id = format!("broker-{}-refill", wanted.replicas.node_and_epoch().0);
+                let options = ConnectionOptions { client_id, ..ConnectionOptions::default() };
+                let opened = Box::pin(Connection::open(&self.env, &address, &options)).await;
+                opened.map_err(|error| format!("cannot be reached: {error}"))?
+            }
+        };
+
+        let from = wanted.offsets.start;
+        let query =
+            ReadReplica { topic_id: wanted.log.topic_id().0, partition: wanted.log.name().partition, offset: from.0 };
+        let response = match queries::ask(&connection, id.0, &query, TIMEOUT).await {
+            Ok(read) => decode(read, from),
+            Err(failure) if failure.code == Some(ErrorCode::UnsupportedVersion) => Response::Unsupported,
+            Err(failure) => return Err(format!("cannot be asked: {failure}")),
+        };
+        self.connections.insert(id, connection);
+        Ok(response)
+    }
+}
+
+fn sources_of(Wanted { replicas, log, .. }: &Wanted<'_>) -> Option<Vec<Source>> {
+    let image = replicas.image();
+    let node = replicas.node_and_epoch().0;
+    let assignment = image.topics.partition(super::replica_of(log))?;
+    let others = assignment.replicas.iter().filter(|id| **id != node).map(|id| Source::Broker(*id));
+
+    let topic = &log.name().topic;
+    let config = image.topic_config(topic, node, replicas.broker_configs());
+    let is_uploaded = log.is_tiered() || replicas.tier().is_some() && bucket_purpose(topic, &config).is_some();
+    Some(others.chain(is_uploaded.then_some(Source::Bucket)).collect())
+}
+
+async fn read_bucket(tier: &Tier, key: PartitionKey, offsets: &Range<Offset>) -> Result<Response, TierError> {
+    let Some(head) = tier.heads.load(key).await? else { return Ok(LACKS_ALL) };
+    let Some(entry) = tier.entries_within(key, &head, offsets.clone(), 1).await?.pop() else { return Ok(LACKS_ALL) };
+    if entry.start() > offsets.start {
+        return Ok(Response::Lacking { end: entry.start() });
+    }
+
+    let chunk = match tier.download_chunk(key, &head, offsets.start).await {
+        Ok(Some(chunk)) if chunk.offsets.start <= offsets.start => chunk,
+        Ok(Some(chunk)) => return Ok(Response::Lacking { end: chunk.offsets.start }),
+        Ok(None) => return Ok(LACKS_ALL),
+        Err(error) if error.is_lost_object() => return Ok(Response::Lacking { end: entry.end }),
+        Err(error) => return Err(error),
+    };
+    Ok(Response::Found(Excerpt {
+        offsets: chunk.offsets,
+        batches: chunk.bytes,
+        uncommitted: chunk.aborted.iter().map(UncommittedTransaction::from).collect(),
+        // A backup does not say how far it is compacted.
+        compacted_end: Offset::ZERO,
+        removal_horizon: if head.purpose == Purpose::Backup { Offset(i64::MAX) } else { Offset::ZERO },
+    }))
+}
+
+fn decode(read: ReplicaRead, from: Offset) -> Response {
+    let transaction = |[id, first, marker]: [i64; 3]| UncommittedTransaction {
+        producer_id: ProducerId(id),
+        first_offset: Offset(first),
+        marker: Offset(marker),
+    };
+    match read {
+        ReplicaRead::Found(excerpt) => Response::Found(Excerpt {
+            offsets: from..Offset(excerpt.end),
+            batches: excerpt.batches.into(),
+            uncommitted: excerpt.uncommitted.into_iter().map(transaction).collect(),
+            compacted_end: Offset(excerpt.compacted_end),
+            removal_horizon: Offset(excerpt.removal_horizon),
+        }),
+        ReplicaRead::Lacking { end } => Response::Lacking { end: Offset(end) },
+        ReplicaRead::Unavailable(cause) => Response::Unavailable(cause),
+    }
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Broker(id) => write!(f, "broker {id}"),
+            Self::Bucket => f.write_str("the bucket"),
+        }
+    }
+}

@@ -1,0 +1,254 @@
+//! What the refill task has found out about each damaged segment, for health and `ottla topic repair`, and which ranges
+//! an operator has allowed it to give up. Nothing here survives a restart.
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::collections::Collect;
+use env::sync::Mutex;
+use env::{Clock, Instant};
+use private_api::health::{FaultyRange, RepairState};
+use private_api::repair::{RANGES_MAX, RepairTopic};
+use record::Offset;
+use storage::{DamagedSegment, Log, RefillError};
+
+use super::replica_of;
+use super::sources::MissingRange;
+use crate::log_dir_placement::Replica;
+use crate::{Partition, Replicas};
+
+pub struct Refills {
+    pub(super) clock: Arc<dyn Clock>,
+    /// No other lock is taken under this one.
+    logs: Mutex<BTreeMap<Replica, LogStatus>>,
+}
+
+#[derive(Default)]
+struct LogStatus {
+    /// It tells the replica's log from one that has replaced it.
+    log_id: u64,
+    segments: BTreeMap<Offset, SegmentStatus>,
+    /// The last consent, and when it lapses.
+    consent: Option<(Arc<Consent>, Instant)>,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct SegmentStatus {
+    pub due_at: Instant,
+    /// The faulty ranges to which the findings belong.
+    faulty: Vec<Range<Offset>>,
+    pub missing: Vec<MissingRange>,
+    failure: Option<RefillError>,
+    /// The [`DamagedSegment::file_version`] that was verified last.
+    pub verified_file: Option<(i64, u64)>,
+    pub preparing_since: Option<Instant>,
+    /// Whether a source has proved to be compacted differently.
+    pub is_strict: bool,
+    /// Since when each attempt has failed, or has found only copies that do not fit.
+    stuck_since: Option<Instant>,
+}
+
+/// An operator's permission to give up offsets that no source has.
+#[derive(Eq, PartialEq)]
+pub(super) struct Consent {
+    pub ranges: Vec<Range<Offset>>,
+    pub is_forced: bool,
+}
+
+/// The command renews its consent while it runs.
+const CONSENT_TIME: Duration = Duration::from_secs(10);
+/// Two replicas also differ for a moment while a transaction's marker or a truncation has reached only one.
+const STUCK_MIN: Duration = Duration::from_secs(12);
+
+impl Refills {
+    pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
+        Self { clock, logs: Mutex::default() }
+    }
+
+    /// Whether only a copy of the whole log can repair this replica.
+    pub fn needs_copy(&self, partition: &Partition) -> bool {
+        let now = self.clock.now();
+        self.with_log(&partition.log(), |log| log.segments.values().any(|it| it.is_stuck(now))).unwrap_or(false)
+    }
+
+    /// Counts the faulty ranges of this broker that no replica and no bucket has.
+    pub fn lost_ranges(&self) -> usize {
+        let logs = self.logs.lock();
+        let missing = logs.values().flat_map(|log| log.segments.values()).flat_map(|segment| &segment.missing);
+        missing.filter(|it| it.unavailable.is_none() && it.mismatch.is_none()).count()
+    }
+
+    /// Splits the log's faulty ranges by the state of their repair.
+    pub fn describe(&self, log: &Arc<Log>) -> Vec<FaultyRange> {
+        let now = self.clock.now();
+        let range = |start: Offset, end: Option<i64>, repair: RepairState, detail: Option<String>| FaultyRange {
+            topic: log.name().topic.to_string(),
+            partition: log.name().partition,
+            start: start.0,
+            end,
+            repair: Some(repair),
+            detail,
+        };
+
+        let mut ranges: Vec<FaultyRange> = Vec::new();
+        for (_, status) in self.statuses(log) {
+            for (offsets, repair, detail) in status.parts(now) {
+                let is_continued = |last: &&mut FaultyRange| {
+                    last.end == Some(offsets.start.0) && last.repair == Some(repair) && last.detail == detail
+                };
+                match ranges.last_mut().filter(is_continued) {
+                    Some(last) => last.end = Some(offsets.end.0),
+                    None => ranges.push(range(offsets.start, Some(offsets.end.0), repair, detail)),
+                }
+            }
+        }
+        if log.faulty_ranges().last().is_some_and(|last| last.end == Offset(i64::MAX)) {
+            let detail = "the log may have lost its last records".to_owned();
+            ranges.push(range(log.ends().log_end, None, RepairState::NeedsCopy, Some(detail)));
+        }
+        ranges
+    }
+
+    pub(super) fn retain(&self, damaged: &BTreeMap<Replica, Arc<Partition>>) {
+        self.logs.lock().retain(|replica, _| damaged.contains_key(replica));
+    }
+
+    /// Returns the log's damaged segments, and forgets its others.
+    pub(super) fn plan(&self, log: &Arc<Log>) -> Vec<(DamagedSegment, SegmentStatus)> {
+        let statuses = self.statuses(log);
+        let bases = statuses.iter().map(|(segment, _)| segment.base_offset()).collect_set();
+
+        let mut logs = self.logs.lock();
+        let known = logs.entry(replica_of(log)).or_default();
+        if known.log_id != log.log_id() {
+            *known = LogStatus { log_id: log.log_id(), ..LogStatus::default() };
+        }
+        known.segments.retain(|base, _| bases.contains(base));
+        for base in bases {
+            known.segments.entry(base).or_default();
+        }
+        statuses
+    }
+
+    pub(super) fn record(&self, segment: &DamagedSegment, status: SegmentStatus) {
+        self.with_log(segment.log(), |log| log.segments.insert(segment.base_offset(), status));
+    }
+
+    pub(super) fn due_at(&self, log: &Log) -> Option<Instant> {
+        self.with_log(log, |log| log.segments.values().map(|segment| segment.due_at).min())?
+    }
+
+    pub(super) fn consent(&self, log: &Log, now: Instant) -> Option<Arc<Consent>> {
+        let (consent, until) = self.with_log(log, |log| log.consent.clone())??;
+        (now < until).then_some(consent)
+    }
+
+    fn allow(&self, log: &Log, consent: Consent) {
+        let now = self.clock.now();
+        let is_new = self.consent(log, now).is_none_or(|before| *before != consent);
+        self.with_log(log, |log| {
+            log.consent = Some((Arc::new(consent), now + CONSENT_TIME));
+            for segment in log.segments.values_mut().filter(|_| is_new) {
+                segment.due_at = now;
+                segment.verified_file = None;
+            }
+        });
+    }
+
+    fn statuses(&self, log: &Arc<Log>) -> Vec<(DamagedSegment, SegmentStatus)> {
+        let with_status = |segment: DamagedSegment| {
+            let known = self.with_log(log, |log| log.segments.get(&segment.base_offset()).cloned());
+            let mut status = known.flatten().unwrap_or_default();
+            status.follow(&segment.faulty_ranges());
+            (segment, status)
+        };
+        log.damaged_segments().into_iter().map(with_status).collect()
+    }
+
+    fn with_log<T>(&self, log: &Log, act: impl FnOnce(&mut LogStatus) -> T) -> Option<T> {
+        self.logs.lock().get_mut(&replica_of(log)).filter(|known| known.log_id == log.log_id()).map(act)
+    }
+}
+
+impl Replicas {
+    pub fn repair_topic(&self, query: &RepairTopic) -> Vec<FaultyRange> {
+        let selected = query.partitions.iter().copied().collect_set();
+        let mut ranges = Vec::new();
+        for log in self.partitions(&query.topic).iter().map(|partition| partition.log()) {
+            let index = log.name().partition;
+            if log.faulty_ranges().is_empty() || !selected.is_empty() && !selected.contains(&index) {
+                continue;
+            }
+
+            let allowed = query.give_up.iter().filter(|(partition, _)| *partition == index);
+            let allowed: Vec<_> = allowed.map(|(_, offsets)| Offset(offsets.start)..Offset(offsets.end)).collect();
+            if !allowed.is_empty() {
+                self.refills().allow(&log, Consent { ranges: allowed, is_forced: query.is_forced });
+            }
+            ranges.extend(self.refills().describe(&log));
+            ranges.truncate(RANGES_MAX);
+        }
+        ranges
+    }
+}
+
+impl SegmentStatus {
+    /// Forgets the findings if the segment's faulty ranges have changed.
+    pub fn follow(&mut self, faulty: &[Range<Offset>]) {
+        if self.faulty != faulty {
+            *self = Self { faulty: faulty.to_vec(), verified_file: self.verified_file, ..Self::default() };
+        }
+    }
+
+    pub fn note_attempt(&mut self, failure: Option<RefillError>, now: Instant) {
+        let has_mismatch = self.missing.iter().any(|missing| missing.mismatch.is_some());
+        let is_stuck = has_mismatch || matches!(failure, Some(RefillError::Failed(_)));
+        self.stuck_since = is_stuck.then_some(self.stuck_since.unwrap_or(now));
+        self.failure = failure;
+    }
+
+    /// Why the last attempt has not repaired the segment.
+    pub fn cause(&self) -> Option<String> {
+        let of_missing = |missing: &MissingRange| {
+            let cause = missing.unavailable.as_deref().or(missing.mismatch.as_deref());
+            cause.unwrap_or("no replica has them; see `ottla cluster health`").to_owned()
+        };
+        self.failure.as_ref().map(ToString::to_string).or(self.missing.first().map(of_missing))
+    }
+
+    fn is_stuck(&self, now: Instant) -> bool {
+        self.stuck_since.is_some_and(|since| since + STUCK_MIN <= now)
+    }
+
+    fn parts(&self, now: Instant) -> Vec<(Range<Offset>, RepairState, Option<String>)> {
+        let failure = self.failure.as_ref().map(ToString::to_string);
+        let stuck = if self.is_stuck(now) { RepairState::NeedsCopy } else { RepairState::Waiting };
+        let recoverable = |offsets| match (&failure, self.missing.first()) {
+            (_, Some(missing)) => {
+                let detail = format!("offset {} of the same segment must be settled first", missing.offsets.start);
+                (offsets, RepairState::Waiting, Some(detail))
+            }
+            (Some(_), None) => (offsets, stuck, failure.clone()),
+            (None, None) => (offsets, RepairState::Repairing, None),
+        };
+
+        let mut parts = Vec::new();
+        for faulty in &self.faulty {
+            let mut next = faulty.start;
+            for missing in self.missing.iter().filter(|missing| faulty.contains(&missing.offsets.start)) {
+                let (state, detail) = match (&missing.unavailable, &missing.mismatch) {
+                    (Some(_), _) => (RepairState::Waiting, &missing.unavailable),
+                    (None, Some(_)) => (stuck, &missing.mismatch),
+                    (None, None) => (RepairState::Lost, &failure),
+                };
+                parts.push(recoverable(next..missing.offsets.start));
+                parts.push((missing.offsets.clone(), state, detail.clone()));
+                next = missing.offsets.end;
+            }
+            parts.push(recoverable(next..faulty.end));
+        }
+        parts.retain(|(offsets, ..)| !offsets.is_empty());
+        parts
+    }
+}
