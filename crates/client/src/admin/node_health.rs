@@ -181,6 +181,11 @@ impl std::fmt::Display for FaultyReplicaRange {
                  {topic} --partition {partition} --give-up`."
             ),
             Some(RepairState::Lost) => write!(f, " No replica has these records, and giving them up waits{detail}."),
+            Some(RepairState::NeedsCopy) if end.is_some() => write!(
+                f,
+                " The replica is copied again once an intact one leads{detail}. If none is intact, docs/repair.md says \
+                 how to save the records and give the range up with --force."
+            ),
             Some(RepairState::NeedsCopy) => write!(f, " The replica is copied again once an intact one leads{detail}."),
             Some(RepairState::Repairing) => write!(f, " It is being repaired."),
             Some(RepairState::Waiting) => write!(f, " Its repair waits{detail}."),

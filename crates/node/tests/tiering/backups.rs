@@ -1,6 +1,6 @@
 //! Tests the backup of compacted topics.
 use protocol::Records;
-use record::{BatchBuilder, Batches, Timestamp};
+use record::{BatchBuilder, Batches, Offset, Timestamp};
 
 use super::fixture::*;
 
@@ -87,5 +87,29 @@ fn the_cleaner_pauses_during_an_upload() {
         assert_eq!(progress(&cluster), (0, 1));
         cluster.configure("remote.log.manager.copy.max.bytes.per.second=1000000000").await;
         cluster.until_it_is((9, 10), progress).await;
+    });
+}
+
+#[test]
+fn the_only_replica_refills_a_damaged_batch_from_its_backup_once_the_store_responds() {
+    with_bucket(2, KEYS, |cluster| async move {
+        sim_cluster::expect_errors(&["records on the disk are damaged"]);
+        cluster.create(TOPIC, &[2], COMPACTED).await;
+        for key in ["first", "second", "third"] {
+            put(&cluster, key, Some(&[0; 1000])).await;
+        }
+        cluster.until_it_is(3, BucketCluster::tiered_end).await;
+        cluster.sleep(2.0).await;
+
+        cluster.store.set_down(true);
+        let log = cluster.log(2, TOPIC);
+        cluster.machines[&2].disk().rot(log.directory().join("00000000000000000000.log"), 1500, 1);
+        assert!(log.read_excerpt(Offset(1)..Offset(3)).await.unwrap().is_err());
+        cluster.sleep(20.0).await;
+        assert_eq!(log.faulty_ranges().len(), 1);
+
+        cluster.store.set_down(false);
+        cluster.until_it_is(0, |it| it.log(2, TOPIC).faulty_ranges().len()).await;
+        assert_eq!(keys(&cluster).await, ["first", "second", "third"]);
     });
 }

@@ -84,7 +84,7 @@ impl Sources {
                     match wanted.log.check_excerpt(excerpt, &wanted.offsets) {
                         Ok(it) if it.needs_same_size() && wanted.is_strict => (end, Some("is compacted differently")),
                         // Another source may still have the records that this one has given up.
-                        Ok(it) if it.needs_same_size() || it.has_empty_batches() => {
+                        Ok(it) if it.needs_same_size() || it.records_end() < it.end() => {
                             candidates.push(it);
                             continue;
                         }
@@ -105,7 +105,7 @@ impl Sources {
             missing.offsets.end = end.clamp(missing.offsets.start.next(), missing.offsets.end);
             missing.mismatch = missing.mismatch.or(mismatch.map(|cause| format!("{source} {cause}")));
         }
-        candidates.into_iter().max_by_key(|it| (!it.needs_same_size(), it.size_bytes())).ok_or(missing)
+        candidates.into_iter().max_by_key(|it| (!it.needs_same_size(), it.records_end())).ok_or(missing)
     }
 
     async fn ask(&mut self, source: Source, wanted: &Wanted<'_>) -> Response {

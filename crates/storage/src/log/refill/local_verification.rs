@@ -28,7 +28,7 @@ impl DamagedSegment {
     pub fn verify(&self) -> Result<(), RefillError> {
         let Self { log, segment } = self;
         let rewrites = log.rewrites();
-        log.check_file(segment)?;
+        segment.close_if_idle();
         let file = match segment.file() {
             Err(error) if error.io_kind() == Some(ErrorKind::NotFound) => return Ok(()),
             file => file?,

@@ -4,7 +4,6 @@ use std::io::{ErrorKind, IoSlice};
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
-use env::disk::ends_writeback_window;
 use record::{Batches, Offset};
 
 use super::filler::OpenTransactions;
@@ -214,7 +213,7 @@ impl SegmentRefill {
         if !batches.is_empty() {
             self.target.write_at(&[IoSlice::new(batches)], start)?;
         }
-        if ends_writeback_window(start.into()..self.target.summary().size_bytes.into()) {
+        if self.target.summary().size_bytes - self.verified.position >= 2 << 20 {
             self.sync_and_read_back()?;
         }
         Ok(())

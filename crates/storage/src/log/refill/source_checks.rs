@@ -36,13 +36,9 @@ impl CheckedExcerpt {
         self.excerpt.offsets.end
     }
 
-    pub fn size_bytes(&self) -> usize {
-        self.excerpt.batches.len()
-    }
-
-    /// Whether the other copy may have given up some of the offsets.
-    pub fn has_empty_batches(&self) -> bool {
-        self.excerpt.views().any(|batch| is_empty_batch(&batch))
+    /// The first offset that the other copy may have given up, or the excerpt's end.
+    pub fn records_end(&self) -> Offset {
+        self.excerpt.views().find(is_empty_batch).map_or(self.end(), |batch| batch.base_offset())
     }
 
     /// Whether the copies may be compacted too differently. The refill then succeeds only if the new segment gets
