@@ -151,6 +151,15 @@ pub fn is_ample(free_bytes: u64, bytes: u64) -> bool {
     free_bytes >= bytes.saturating_mul(FACTOR).saturating_add(SPARE_BYTES)
 }
 
+/// Background work syncs what it has written after this many bytes. Other syncs queue behind a sync of a whole large
+/// file, for so long that the disk looks stuck. A volume of 125 MiB/s writes this much in 16 ms.
+pub const WRITEBACK_WINDOW_BYTES: u64 = 2 << 20;
+
+/// Whether a background writer must sync its file after it has appended the bytes at these positions.
+pub fn ends_writeback_window(written: Range<u64>) -> bool {
+    written.start / WRITEBACK_WINDOW_BYTES < written.end / WRITEBACK_WINDOW_BYTES
+}
+
 /// Atomically replaces a small file: writes a temporary file, syncs it, renames it and syncs the directory. A power
 /// loss leaves either the old or the new content.
 pub fn replace_file(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> {

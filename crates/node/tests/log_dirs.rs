@@ -452,6 +452,29 @@ async fn moved(home: &BrokerHost, wire: &mut TestConnection, index: i32, to: &st
 }
 
 #[test]
+fn a_move_to_a_slow_disk_does_not_fill_its_write_buffer() {
+    scenario(|home| async move {
+        let (node, mut wire) = one_in_a(&home, &[]).await;
+        for offset in 0..60 {
+            assert_eq!(produce(&mut wire, 0, &"v".repeat(400_000)).await, Ok(offset));
+        }
+
+        home.machine.limit_disk(50 << 20);
+        assert_eq!(move_to(&mut wire, "/b", TOPIC, 0).await, ErrorCode::None);
+        let mut buffered_bytes = 0;
+        for _ in 0..200 {
+            home.world.sleep(Duration::from_millis(5)).await;
+            let target = node.broker().replicas.placement().directories().online().last().expect("it is online");
+            buffered_bytes = buffered_bytes.max(target.memory_in_use());
+        }
+        assert!((1..8 << 20).contains(&buffered_bytes), "{buffered_bytes}");
+
+        moved(&home, &mut wire, 0, "/b").await;
+        node.stop().await;
+    });
+}
+
+#[test]
 fn a_replica_moves_while_it_is_written_and_read_and_stays_where_it_went() {
     scenario(|home| async move {
         let (node, mut wire) = one_in_a(&home, &[]).await;

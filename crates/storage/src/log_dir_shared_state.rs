@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 use crate::coverage_counters::RareState;
 use crate::disk_health_readings::DiskObservations;
 use crate::disk_reader::ReadJobs;
+use crate::download_turns::DownloadTurns;
 use crate::flusher::{FlusherWork, SpaceDemand};
 use crate::fsync_pool::Syncs;
 use crate::journal::JournalFiles;
@@ -46,6 +47,7 @@ pub(crate) struct LogDirContext {
     pub readers: ReadJobs,
     pub syncs: Syncs,
     pub removals: Removals,
+    pub download_turns: DownloadTurns,
     pub horizons: RemovalHorizons,
     /// The logs that the log cleaner has to look at.
     pub cleanable: LogIds,
@@ -193,6 +195,7 @@ impl LogDirContext {
             demand: SpaceDemand::default(),
             readers: ReadJobs::default(),
             syncs: Syncs::default(),
+            download_turns: DownloadTurns::default(),
             removals: Removals::default(),
             horizons: RemovalHorizons::default(),
             cleanable: LogIds::default(),

@@ -36,3 +36,4 @@ mod tiering;
 mod transactions;
 mod truncation;
 mod write_amplification;
+mod writeback;

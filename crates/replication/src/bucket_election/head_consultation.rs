@@ -14,7 +14,7 @@ use super::rules::{Action, Comparison, Need};
 use crate::Partition;
 use crate::partition::{FetchPosition, FollowerError};
 
-const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 pub(super) async fn consult(
     tier: &Arc<Tier>,
@@ -159,19 +159,25 @@ async fn download(tier: &Tier, replica: &Partition, head: &Head, position: &Fetc
         replica.begin_at_leader_start(position, start).await.map_err(failed)?;
         replica.with_election(|election| election.consultation.is_resetting = false);
     }
+
+    let directory = replica.directory();
     while let Some(chunk) = next {
+        let turn = directory.download_turn().await;
         replica.wait_for_space(chunk.bytes.len()).await.map_err(|error| failed(FollowerError::of_no_space(error)))?;
         if replica.with_election(|election| election.consultation.is_reported) {
             return Err(TierError::Changed);
         }
         replica.append_from_backup(epoch, &chunk.bytes, Timestamp(clock.wall_ms())).map_err(failed)?;
+        while !replica.is_safe_up_to(replica.log().ends().log_end) {
+            replica.position(epoch).ok_or(TierError::Changed)?;
+            clock.sleep_until(clock.now() + SYNC_POLL_INTERVAL).await;
+        }
+        drop(turn);
+
         next = tier.download_chunk(key, head, chunk.offsets.end).await?;
     }
+
     let end = replica.log().ends().log_end;
-    while !replica.is_safe_up_to(end) {
-        replica.position(epoch).ok_or(TierError::Changed)?;
-        clock.sleep_until(clock.now() + SYNC_POLL_INTERVAL).await;
-    }
     // The next heartbeat must not report the log before its lost markers are known.
     begin_reset(replica, position)?;
     replica.finish_backup(epoch, end, head.log_start).map_err(failed)

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use env::Backoff;
+use env::disk::WRITEBACK_WINDOW_BYTES;
 use record::{Batches, Offset, Timestamp};
 use storage::{LogDir, ReadError, Slice};
 use tokio::sync::Semaphore;
@@ -35,6 +36,15 @@ struct Copier<'a> {
     unmarked: Option<UnmarkedMove>,
     turn: Option<Turn<'a>>,
     stall_timeout: Duration,
+    window: WritebackWindow,
+}
+
+/// What the copier has appended since it last waited for the new disk.
+#[derive(Default)]
+struct WritebackWindow {
+    size_bytes: u64,
+    /// How many offsets the copy lacked at that time.
+    lag: Option<i64>,
 }
 
 /// The reason why a copier stops.
@@ -49,7 +59,8 @@ pub(super) fn start(partition: Arc<Partition>, ended: Arc<Semaphore>, moves: Arc
     let (spawn, source, unmarked) = (moves.env.spawn.clone(), partition.location(), Some(moves.accept()));
     let task = async move {
         let (partition, ended, moves, stall_timeout) = (&*partition, &ended, &*moves, STALL_TIMEOUT.first());
-        let mut copier = Copier { partition, source, ended, moves, unmarked, turn: None, stall_timeout };
+        let window = WritebackWindow::default();
+        let mut copier = Copier { partition, source, ended, moves, unmarked, turn: None, stall_timeout, window };
         let Err(stop) = tokio::select! { biased;
             _ = ended.acquire() => return,
             stopped = copier.run() => stopped,
@@ -88,6 +99,7 @@ impl Copier<'_> {
             } else if end < ends.durable_end {
                 // Only durable records are copied: after a power loss the source could reuse the offsets of others.
                 self.copy_some(&future, end..ends.durable_end).await?;
+                self.pace().await?;
             } else if !self.partition.is_paused() {
                 self.pause(copy).await?;
             } else if end < ends.log_end {
@@ -128,7 +140,8 @@ impl Copier<'_> {
     }
 
     /// Restarts the copy at offset `start`, because the future log no longer matches the source.
-    fn restart_copy(&self, start: Offset) -> Result<FutureLog, Stop> {
+    fn restart_copy(&mut self, start: Offset) -> Result<FutureLog, Stop> {
+        self.window = WritebackWindow::default();
         let restarted = self.with_move(|running, _| {
             self.partition.resume();
             running.future = self.partition.begin_copy_instead(&running.future.location, start)?;
@@ -170,6 +183,7 @@ impl Copier<'_> {
         }
         let clock = &self.moves.env.clock;
         throttle.record(read.size_bytes as u64, clock.now());
+        self.window.size_bytes += read.size_bytes as u64;
         let memory = |slice| match slice {
             Slice::Memory(bytes) => bytes,
             _ => unreachable!("a cold read is all in memory"),
@@ -190,6 +204,19 @@ impl Copier<'_> {
             copy.log.append_as_follower(&bytes, now).map_err(|error| Stop::Failed(error.to_string()))?;
         }
         Ok(())
+    }
+
+    /// Waits until a full window is durable, so that the copy fills neither the write buffer nor the group commits of
+    /// producers. It waits only if it has gained on the source, so the move of a busy partition still ends.
+    async fn pace(&mut self) -> Result<(), Stop> {
+        let copy = &*self.with_move(|running, _| running.future.location.clone())?;
+        let lag = self.source.log.ends().durable_end - copy.log.ends().log_end;
+        if self.window.size_bytes < WRITEBACK_WINDOW_BYTES || self.window.lag.is_some_and(|before| lag >= before) {
+            return Ok(());
+        }
+
+        self.window = WritebackWindow { size_bytes: 0, lag: Some(lag) };
+        self.until(Obstacle::disk(&copy.directory), copy, || is_durable(copy)).await
     }
 
     /// Pauses appends, once the new disk and the controller have both just shown that they respond.

@@ -6,6 +6,7 @@ use std::io::IoSlice;
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
+use env::disk::ends_writeback_window;
 use record::{BatchView, CompressionError, Decompressor, Offset, Timestamp};
 
 use super::batch_filter::{FilterResult, RetainRules, RewriteError, clear, rewrite};
@@ -144,7 +145,7 @@ impl CleanerRun {
         }
     }
 
-    /// Takes the next step, with at most one write or sync. Must not be called again after an error.
+    /// Takes the next step, with at most one write and one sync. Must not be called again after an error.
     pub fn step(&mut self) -> Result<CleanerProgress, CompactionError> {
         match self.phase {
             CleanerPhase::Keys(cursor) => self.phase = self.read_keys(cursor)?,
@@ -298,6 +299,10 @@ impl CleanerRun {
             places.iter().for_each(|place| target.note(place));
             target.write_at(&[IoSlice::new(out)], start).map_err(CompactionError::Segment)?;
         }
+        if ends_writeback_window(start.into()..target.summary().size_bytes.into()) {
+            target.sync().map_err(CompactionError::Segment)?;
+        }
+
         let is_read = cursor.read_through(&part.segments).is_some();
         if !is_read || cursor.advance(&part.segments[..group.end]) {
             return Ok(CleanerPhase::Rewrite(cursor));

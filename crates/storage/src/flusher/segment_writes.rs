@@ -1,6 +1,7 @@
 //! Writes durable data from the logs' in-memory tails to their segments: in large writes, or after a second if there is
-//! little. Large writes start kernel writeback at once, so that a checkpoint's syncs have little left to do.
+//! little. The writes start kernel writeback as they go, so that a checkpoint's syncs have little left to do.
 use std::io::{ErrorKind, IoSlice};
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,9 +16,10 @@ use crate::shortage::Shortage;
 
 /// The size limit of one segment write, so that other work does not wait long.
 const WRITE_BYTES_MAX: usize = 1 << 20;
-/// Writeback is started at once for writes of at least this size. For smaller ones it would cost a disk write each, and
-/// perhaps another for the same page a second later.
-const WRITEBACK_BYTES_MIN: usize = 64 << 10;
+/// Writeback is started in stripes of this size. For each smaller write it would cost a disk write, and perhaps another
+/// for the same page a second later.
+const STRIPE_BYTES: u32 = 64 << 10;
+const PAGE_BYTES: u32 = 4 << 10;
 /// The most buffers in one vectored write.
 const PARTS_MAX: usize = 1024;
 
@@ -180,8 +182,8 @@ impl Flusher {
         segment.write_at(&slices, position).map_err(|error| segment_error("a write to a segment failed", &error))?;
         let reached = position + size_bytes as u32;
         self.preallocate_segment(&segment, reached);
-        if size_bytes >= WRITEBACK_BYTES_MIN {
-            segment.start_writeback(position..reached).map_err(|error| fatal("a write to a segment failed", &error))?;
+        if let Some(stripes) = completed_stripes(log.log_id(), position..reached) {
+            segment.start_writeback(stripes).map_err(|error| fatal("a write to a segment failed", &error))?;
         }
         {
             let place = SegmentPosition { segment: segment.base_offset(), position: reached };
@@ -230,6 +232,14 @@ fn index_outcome(written: Result<(), SegmentError>) -> StepResult {
     }
 }
 
+/// The stripes that this write completes. Their borders depend on the log, so that partitions which grow evenly do not
+/// all reach one at the same time.
+fn completed_stripes(log_id: u64, written: Range<u32>) -> Option<Range<u32>> {
+    let shift = (log_id % u64::from(STRIPE_BYTES / PAGE_BYTES)) as u32 * PAGE_BYTES;
+    let border_below = |position: u32| position.saturating_sub((position + shift) % STRIPE_BYTES);
+    Some(border_below(written.start)..border_below(written.end)).filter(|stripes| !stripes.is_empty())
+}
+
 enum NextWrite {
     /// The log has no durable data left to write.
     Nothing,
@@ -274,4 +284,23 @@ fn next_write(state: &mut LogState) -> NextWrite {
         return if segment.indexes_due(written) { NextWrite::Index(segment, written) } else { NextWrite::Nothing };
     }
     NextWrite::Write { segment, position: place.position, end, parts }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writes_of_any_size_leave_less_than_a_stripe_for_the_checkpoint() {
+        for (log_id, size_bytes) in [(0, 100), (1, 5_000), (15, 60_000), (21, 300_000)] {
+            let mut written_back = 0;
+            for position in (0..1 << 20).step_by(size_bytes as usize) {
+                if let Some(stripes) = completed_stripes(log_id, position..position + size_bytes) {
+                    assert_eq!((stripes.start, stripes.end % PAGE_BYTES), (written_back, 0));
+                    written_back = stripes.end;
+                }
+                assert!(position + size_bytes - written_back < STRIPE_BYTES);
+            }
+        }
+    }
 }

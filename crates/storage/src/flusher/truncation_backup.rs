@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use env::disk::ends_writeback_window;
 use env::{File, OpenOptions};
 use planted_bugs::planted;
 use record::Offset;
@@ -157,6 +158,9 @@ impl Flusher {
                         return Err(fatal(WHAT, &"a segment is shorter than it was"));
                     }
                     file.write_all_at(&[IoSlice::new(&bytes[..read])], (*copied).into()).map_err(io)?;
+                    if ends_writeback_window(u64::from(*copied)..u64::from(*copied) + read as u64) {
+                        self.sync_copy(&**file)?;
+                    }
                     *copied += read as u32;
                     return Ok(Some(Work::Done));
                 }

@@ -136,8 +136,13 @@ impl SnapshotPartFile {
     }
 
     pub fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.file.write_all_at(&[IoSlice::new(bytes)], self.size_bytes)?;
+        let start = self.size_bytes;
+        self.file.write_all_at(&[IoSlice::new(bytes)], start)?;
         self.size_bytes += bytes.len() as u64;
+
+        if env::disk::ends_writeback_window(start..self.size_bytes) {
+            self.file.sync_data()?;
+        }
         Ok(())
     }
 
