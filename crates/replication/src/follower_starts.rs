@@ -89,7 +89,7 @@ async fn look_up(partition: &Partition, location: &Location, tier: &Tier) -> Opt
     let (start, local_start, end) = (before.tiered_start, before.log_start, log.ends().log_end);
     let stored = head.last_batch.filter(|batch| batch.end > local_start && batch.end <= end);
     let local = match stored {
-        Some(batch) => Some(batch_at(location, batch.end - 1).await?),
+        Some(batch) => Some(first_batch_from(location, batch.end - 1).await?),
         None => None,
     };
     match head.fit(&LogFacts { start, local_start, end, epochs: log.epochs(), ..LogFacts::default() }, local, stored) {
@@ -101,7 +101,9 @@ async fn look_up(partition: &Partition, location: &Location, tier: &Tier) -> Opt
     }
 }
 
-async fn batch_at(Location { directory, log }: &Location, offset: Offset) -> Option<BatchMark> {
+/// The local batch that has this offset, or the next one if there is a gap.
+pub(crate) async fn first_batch_from(Location { directory, log }: &Location, offset: Offset) -> Option<BatchMark> {
+    // The read has no upper bound, since the batch of a diverged log may end after the bucket's.
     let read = directory.read_cold(log, offset, 1, Offset(i64::MAX), true).await.ok()?.ok()?;
     let Slice::Memory(bytes) = read.slices.first()? else { return None };
     Some(BatchMark::of(&Batches::new(bytes).next()?.ok()?))

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use planted_bugs::planted;
 use record::{Batches, LeaderEpoch, Offset, Timestamp};
-use storage::{Log, Slice};
+use storage::Log;
 use tier::format::{BatchMark, Head, LogFacts, Purpose};
 use tier::{HeadWriter, Ownership, Tier, TierError};
 
 use super::lost_markers;
 use super::rules::{Action, Comparison, Need};
 use crate::Partition;
+use crate::follower_starts::first_batch_from;
 use crate::partition::{FetchPosition, FollowerError};
 
 const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -76,7 +77,7 @@ pub(crate) async fn compare(tier: &Tier, replica: &Partition, head: &Head) -> Re
     let matters = is_shorter || log.first_unstable_offset().is_some_and(|first| first < head.tiered_end);
     let mut local = None;
     if head.purpose == Purpose::Tiered && matters && last >= ends.log_start {
-        local = local_batch(replica, last).await;
+        local = first_batch_from(&replica.location(), last).await.filter(|batch| batch.base <= last);
     }
     let stored = match (local, head.last_batch) {
         (Some(_), Some(batch)) if batch.base <= last => Some(batch),
@@ -103,16 +104,6 @@ pub(crate) async fn compare(tier: &Tier, replica: &Partition, head: &Head) -> Re
 
 fn last_epoch(log: &Log) -> LeaderEpoch {
     log.epoch_at(log.ends().log_end - 1).unwrap_or(LeaderEpoch::NONE)
-}
-
-/// Returns `None` if the batch is damaged.
-async fn local_batch(replica: &Partition, offset: Offset) -> Option<BatchMark> {
-    // The read has no upper bound, since the batch of a diverged log may end after the bucket's.
-    let read = replica.directory().read_cold(&replica.log(), offset, 1, Offset(i64::MAX), true);
-    match read.await.ok()?.ok()?.slices.first()? {
-        Slice::Memory(bytes) => batch_at(bytes, offset),
-        Slice::File(_) => None,
-    }
 }
 
 fn batch_at(batches: &[u8], offset: Offset) -> Option<BatchMark> {
