@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures three brokers against the limits of this machine's disk, processors and network, and prints the table of targets.
 
-It takes up to 15 minutes, and needs a C compiler and a machine that does nothing else. Rows 1 and 5 need root, and Kafka needs Java
+It takes up to 30 minutes, and needs a C compiler and a machine that does nothing else. Rows 1, 5 and 6 need root, and Kafka needs Java
 and Maven. Each row keeps its figures in target/bench/limits/figures.json, so `--write` also has those of earlier calls.
 """
 
@@ -18,6 +18,7 @@ from programs import RELEASE, ROOT, build
 
 sys.path.insert(0, str(ROOT / "tests-clients"))
 
+import limits_background
 import limits_cpu
 import limits_moves
 import limits_volume
@@ -35,9 +36,10 @@ ROWS: dict[str, tuple[str, Callable[[Run], list[Figures]]]] = {
     "3": ("Moves beside a light producer", limits_moves.measure),
     "4": ("The busiest thread of a broker, 100 partitions", limits_cpu.measure_threads),
     "5": ("Delays as across zones", limits_zones.measure),
+    "6": ("Background work on a volume of 125 MiB/s", limits_background.measure),
 }
-ROWS_FOR_ROOT = {"1", "5"}
-TARGETS = limits_volume.TARGETS | limits_cpu.TARGETS | limits_moves.TARGETS | limits_zones.TARGETS
+ROWS_FOR_ROOT = {"1", "5", "6"}
+TARGETS = limits_volume.TARGETS | limits_cpu.TARGETS | limits_moves.TARGETS | limits_zones.TARGETS | limits_background.TARGETS
 
 
 def table(measured: Mapping[str, list[Figures]]) -> str:
@@ -66,7 +68,7 @@ def arguments() -> argparse.Namespace:
     if given.rounds < 1 or given.scale <= 0:
         parser.error("--rounds and --scale must be above 0")
     if os.geteuid() != 0 and ROWS_FOR_ROOT & set(given.rows):
-        parser.error("rows 1 and 5 mount file systems; run them as root, or choose others with --rows")
+        parser.error("rows 1, 5 and 6 mount file systems; run them as root, or choose others with --rows")
     if given.binary and not os.access(given.binary, os.X_OK):
         parser.error(f"--binary: {given.binary} is not a program")
     return given

@@ -54,7 +54,7 @@ class Volume:
 def limited_volume() -> Iterator[Volume]:
     # The kernel writes the page cache back in the root cgroup, so the limits of this one device are set there.
     if ":blkio:/\n" not in Path("/proc/self/cgroup").read_text():
-        sys.exit(f"Row 1 throttles a loop device. Run it on a machine that has {BLKIO}, in the root of that hierarchy.")
+        sys.exit(f"This row throttles a loop device. Run it on a machine that has {BLKIO}, in the root of that hierarchy.")
     with ExitStack() as cleanup:
         image = HOME / "volume.image"
         image.unlink(missing_ok=True)
