@@ -71,6 +71,7 @@ mod range_set;
 mod recovery;
 mod removal_horizons;
 pub mod retention;
+mod scrubber;
 pub mod segment;
 pub mod segment_roll;
 pub mod set_aside_backups;
@@ -89,7 +90,7 @@ pub use log::refill::{
 };
 pub use log::{
     AppendError, AppendedBatch, CleanerPause, FileSlice, Log, LogListener, LogOffsets, LogStartError, Read, ReadError,
-    Slice, TruncateError, VerificationGuard,
+    Slice, TruncateError, VerificationGuard, VerifiedBatch, VerifiedStep, VerifyCursor,
 };
 pub use log_dir::{CreateError, LockedLogDir, LogDir, claim_without_logs, format_for_takeover};
 pub use log_dir_shared_state::{CommitTimes, Counters, Offline, Ticket};

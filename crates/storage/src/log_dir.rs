@@ -191,6 +191,10 @@ impl LogDir {
         &self.inner.shared.path
     }
 
+    pub(crate) fn registry(&self) -> &Arc<LogRegistry> {
+        &self.inner.registry
+    }
+
     pub(crate) fn shared(&self) -> &Arc<LogDirContext> {
         &self.inner.shared
     }
@@ -507,6 +511,7 @@ impl LogDir {
         if shared.begin_closing() {
             shared.work.lock().closing = Some(sender);
             shared.budget.capacity_changed.notify_waiters();
+            shared.scrubber.wake();
             shared.wake_cleaner();
             shared.wake_flusher();
         } else {

@@ -20,6 +20,8 @@ pub(crate) const KEPT_STRAYS: &str = "kept-strays";
 pub(crate) const REMOVAL_HORIZONS: &str = "removal-horizons";
 /// What an interrupted replacement of that file leaves.
 pub(crate) const REMOVAL_HORIZONS_NEXT: &str = "removal-horizons.tmp";
+/// The file with the place at which the scrubber goes on.
+pub(crate) const SCRUB_POSITION: &str = "scrub-position";
 /// The subdirectory with the files of the journal, the write-ahead log shared by all partitions.
 pub const JOURNAL: &str = "lane";
 /// An empty file in the journal's directory, which becomes `may-lack-logs` if no file can be created.

@@ -23,6 +23,7 @@ use crate::log_registry::LogIds;
 use crate::log_removal::Removals;
 use crate::memory_budget::MemoryBudget;
 use crate::removal_horizons::RemovalHorizons;
+use crate::scrubber::ScrubberHandle;
 use crate::segment::OpenFiles;
 use crate::set_aside_backups;
 use crate::settings::{CompactionSettings, Settings};
@@ -51,6 +52,9 @@ pub(crate) struct LogDirContext {
     pub horizons: RemovalHorizons,
     /// The logs that the log cleaner has to look at.
     pub cleanable: LogIds,
+    /// The logs whose compaction keeps failing.
+    pub uncleanable: LogIds,
+    pub scrubber: ScrubberHandle,
     /// The logs that have or had faulty ranges.
     pub damaged: LogIds,
     /// The logs in which a read has failed with an I/O error, until a probe succeeds.
@@ -138,6 +142,8 @@ pub struct Counters {
     pub compacted_bytes_before: u64,
     /// The total size of the segments that compaction has produced.
     pub compacted_bytes_after: u64,
+    pub scrubbed_bytes: u64,
+    pub scrub_passes: u64,
     pub tail_bytes: u64,
 }
 
@@ -157,6 +163,8 @@ pub(crate) struct LiveCounters {
     pub compactions: Counter,
     pub compacted_bytes_before: Counter,
     pub compacted_bytes_after: Counter,
+    pub scrubbed_bytes: Counter,
+    pub scrub_passes: Counter,
     /// The time from the start of a group commit until it is written to the journal.
     pub commit_writes: Histogram,
     /// The time from the journal write of a group commit until its syncs have returned.
@@ -199,6 +207,8 @@ impl LogDirContext {
             removals: Removals::default(),
             horizons: RemovalHorizons::default(),
             cleanable: LogIds::default(),
+            uncleanable: LogIds::default(),
+            scrubber: ScrubberHandle::default(),
             damaged: LogIds::default(),
             unreadable: LogIds::default(),
             counters: LiveCounters::default(),
@@ -359,6 +369,7 @@ impl LogDirContext {
         self.wake_reader();
         self.wake_syncers();
         self.wake_cleaner();
+        self.scrubber.wake();
         self.budget.capacity_changed.notify_waiters();
         self.failure.notify_waiters();
     }
@@ -416,6 +427,8 @@ impl LogDirContext {
             compactions: counts.compactions.value(),
             compacted_bytes_before: counts.compacted_bytes_before.value(),
             compacted_bytes_after: counts.compacted_bytes_after.value(),
+            scrubbed_bytes: counts.scrubbed_bytes.value(),
+            scrub_passes: counts.scrub_passes.value(),
             tail_bytes: self.budget.used() as u64,
         }
     }

@@ -155,6 +155,13 @@ impl LogRegistry {
         state.by_id.range(from..).take(max).map(|(_, log)| log.clone()).collect()
     }
 
+    /// Returns the first of [`Self::logs`] with an id above `log_id`.
+    pub fn next_served(&self, log_id: Option<u64>) -> Option<Arc<Log>> {
+        let state = self.state.lock();
+        let from = log_id.map_or(0, |id| id.saturating_add(1));
+        state.by_id.range(from..).map(|(_, log)| log).find(|log| state.is_served(log)).cloned()
+    }
+
     pub fn next_log_id(&self) -> u64 {
         self.state.lock().next_log_id
     }

@@ -50,9 +50,15 @@ impl LogCleaner {
         let Some(now) = self.shared.env.clock.expiry_ms().map(Timestamp) else { return Next::Again };
         let mut awaits_checkpoint = false;
         let mut filthiest: Option<(CleanableRange, &Arc<Log>)> = None;
-        for log in logs.iter().filter(|log| !self.uncleanable_logs.contains(&log.log_id())) {
+        for log in &logs {
+            if log.state().compaction.failure.as_ref().is_some_and(|failure| self.now() < failure.retry_at) {
+                continue;
+            }
             let Some(choice) = choice(log, &log.state(), now) else { continue };
             awaits_checkpoint |= choice.awaits_checkpoint;
+            if !choice.is_due {
+                log.forget_cleaner_failure();
+            }
             if choice.is_due && filthiest.as_ref().is_none_or(|(best, _)| by_dirty_ratio(&choice, best).is_gt()) {
                 filthiest = Some((choice, log));
             }
@@ -80,6 +86,8 @@ impl LogCleaner {
         let is_dismissed = !state.config().compacts || state.files().segments.len() == 1;
         if is_dismissed {
             self.shared.cleanable.remove(log.log_id());
+            drop(state);
+            log.forget_cleaner_failure();
         }
         is_dismissed
     }
@@ -94,6 +102,7 @@ impl LogCleaner {
         let part = CleanerInput {
             segments,
             first_dirty: choice.first_dirty,
+            log_start,
             end: choice.end,
             last_batches: last_batches(&state),
             epoch_starts: state.epochs.iter().map(|epoch| epoch.start).filter(|start| *start > log_start).collect(),

@@ -3,6 +3,7 @@
 //! Each step does at most one write and one sync. The flusher removes the old segments.
 mod log_selection;
 mod orphan_files;
+mod uncleanable_logs;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -15,12 +16,13 @@ use planted_bugs::planted;
 use record::Offset;
 use tokio::sync::oneshot::error::TryRecvError;
 
+pub(crate) use self::uncleanable_logs::CleanerFailure;
 use crate::compaction::{CleanedSegment, CleanerProgress, CleanerRun, CompactionError, TransactionFindings};
-use crate::log::Log;
+use crate::log::{AppendGate, Log};
 use crate::log_dir_shared_state::{LogDirContext, Ticket};
 use crate::log_registry::LogRegistry;
 use crate::producer_snapshots;
-use crate::segment::Segment;
+use crate::segment::{FileKind, Segment};
 use crate::settings::CompactionSettings;
 
 pub(crate) struct LogCleaner {
@@ -33,8 +35,6 @@ pub(crate) struct LogCleaner {
     swept: BTreeSet<u64>,
     /// The logs whose directories are searched before the next compaction, last first.
     unswept: Vec<Arc<Log>>,
-    /// Ids of the logs whose compaction failed. As in Kafka, they are not retried until the next restart.
-    uncleanable_logs: BTreeSet<u64>,
     /// By log id: the log end offset when the cleaner last removed an entry from the log's aborted transaction list, or
     /// at the first compaction since startup. Older checkpoints and producer snapshots may still have that entry. Once
     /// the log is compacted up to this offset, neither recovery nor a truncation uses them any more.
@@ -63,7 +63,6 @@ impl LogCleaner {
             backoff_since,
             swept: BTreeSet::new(),
             unswept: Vec::new(),
-            uncleanable_logs: BTreeSet::new(),
             forgotten_at: BTreeMap::new(),
             blocked_checks: 0,
         }
@@ -107,6 +106,11 @@ impl LogCleaner {
     }
 
     fn run(&mut self, log: Arc<Log>, mut run: Box<CleanerRun>) -> Next {
+        // The offset map may have keys of the damaged records, whose older values may be all that is left of them.
+        if !log.state().faulty.is_empty() {
+            return self.discard(run.unfinished().cloned());
+        }
+
         let progress = run.step();
         let io_bytes = run.take_io_bytes();
         match progress {
@@ -114,6 +118,7 @@ impl LogCleaner {
             Ok(CleanerProgress::Segment(finished)) => self.stage = CleanerStage::StoreHorizon { log, run, finished },
             Ok(CleanerProgress::Done) => {
                 self.shared.counters.compactions.add(1);
+                log.forget_cleaner_failure();
                 self.backoff_since = None;
             }
             Err(error) => return self.fail(&log, &run, &error),
@@ -200,20 +205,35 @@ impl LogCleaner {
     }
 
     fn fail(&mut self, log: &Arc<Log>, run: &CleanerRun, error: &CompactionError) -> Next {
-        match error {
-            CompactionError::Segment(error) if error.is_out_of_space() => {
+        let source = run.source();
+        let reported = match (error, source) {
+            (CompactionError::Segment(error), _) if error.is_out_of_space() => {
                 tracing::warn!(log = %log.name(), "no space for a compaction");
+                return self.discard(run.unfinished().cloned());
             }
-            // A segment being compacted fell below a new log start offset, and the flusher thread has removed it.
-            CompactionError::Segment(error) if error.io_kind() == Some(std::io::ErrorKind::NotFound) => {}
-            CompactionError::Segment(error) if !error.is_damage() => {
+            (CompactionError::Segment(error), Some(source)) if error.path == source.path(FileKind::Log) => {
+                log.report_read_error(source, error)
+            }
+            (CompactionError::Segment(error), _)
+                if error.io_kind().is_some_and(|kind| kind != io::ErrorKind::NotFound) =>
+            {
                 self.shared.go_offline("a compaction failed", error);
                 return Next::Stop;
             }
-            error => {
-                tracing::error!(log = %log.name(), "the log cannot be compacted: {error}");
-                self.uncleanable_logs.insert(log.log_id());
-            }
+            (CompactionError::Source { .. }, Some(source)) => log.scan_for_damage(source),
+            _ => Ok(false),
+        };
+
+        // A log with a faulty range is compacted again after its repair. Retention or a deletion may have removed the files.
+        let is_explained = {
+            let state = log.state();
+            !state.faulty.is_empty()
+                || state.gate() == AppendGate::Deleted
+                || source.is_some_and(|source| !state.files().holds(source))
+        };
+        if !is_explained {
+            let cause = reported.map_or_else(|of_scan| of_scan.to_string(), |_| error.to_string());
+            log.note_cleaner_failure(cause, self.settings().backoff);
         }
         self.discard(run.unfinished().cloned())
     }
@@ -231,7 +251,6 @@ impl LogCleaner {
         if self.swept.len() > registry.len() + registry.strays_count() {
             let exists = |log_id: &u64| registry.by_id(*log_id).is_some();
             self.swept.retain(exists);
-            self.uncleanable_logs.retain(exists);
             self.forgotten_at.retain(|log_id, _| exists(log_id));
         }
     }
@@ -274,11 +293,10 @@ mod tests {
             let shared = LogDirContext::new(&world.host("node").env(), Path::new("/data").into(), Settings::default());
             let mut cleaner = LogCleaner::new(Arc::new(shared), Arc::new(LogRegistry::new(2)));
             cleaner.swept.insert(1);
-            cleaner.uncleanable_logs.insert(1);
             cleaner.forgotten_at.insert(1, Offset::ZERO);
             cleaner.shared.want_compaction();
             cleaner.step();
-            assert!(cleaner.swept.is_empty() && cleaner.uncleanable_logs.is_empty() && cleaner.forgotten_at.is_empty());
+            assert!(cleaner.swept.is_empty() && cleaner.forgotten_at.is_empty());
         });
     }
 }

@@ -23,6 +23,7 @@ pub struct CleanerInput {
     pub segments: Vec<Arc<Segment>>,
     /// The offset map is built from this offset on.
     pub first_dirty: Offset,
+    pub log_start: Offset,
     /// Where compaction stops: the base offset of the first segment that is left untouched.
     pub end: Offset,
     pub last_batches: LastBatches,
@@ -124,7 +125,7 @@ impl CleanerRun {
         let first =
             part.segments.partition_point(|segment| segment.base_offset() <= part.first_dirty).saturating_sub(1);
         let phase = match part.segments.get(first) {
-            Some(segment) => CleanerPhase::Keys(ReadCursor { source: first, written: start_of(segment) }),
+            Some(segment) => CleanerPhase::Keys(ReadCursor { source: first, written: part.readable_start(segment) }),
             None => CleanerPhase::Done,
         };
         CleanerRun {
@@ -173,6 +174,14 @@ impl CleanerRun {
         self.target.as_ref()
     }
 
+    /// The old segment that is being read.
+    pub fn source(&self) -> Option<&Arc<Segment>> {
+        match self.phase {
+            CleanerPhase::Keys(cursor) | CleanerPhase::Rewrite(cursor) => self.part.segments.get(cursor.source),
+            CleanerPhase::Seal | CleanerPhase::Sync | CleanerPhase::Done => None,
+        }
+    }
+
     fn target(&self) -> &Arc<Segment> {
         self.target.as_ref().expect("a group is being written")
     }
@@ -196,7 +205,7 @@ impl CleanerRun {
         let summary =
             SegmentSummary { generation, ..SegmentSummary::empty(first.base_offset(), last.summary().created) };
         self.target = Some((self.make)(summary));
-        CleanerPhase::Rewrite(ReadCursor { source: group.start, written: start_of(first) })
+        CleanerPhase::Rewrite(ReadCursor { source: group.start, written: self.part.readable_start(first) })
     }
 
     fn read_keys(&mut self, mut cursor: ReadCursor) -> Result<CleanerPhase, CompactionError> {
@@ -308,6 +317,17 @@ impl CleanerRun {
             return Ok(CleanerPhase::Rewrite(cursor));
         }
         Ok(CleanerPhase::Seal)
+    }
+}
+
+impl CleanerInput {
+    /// Where the reading of a segment begins. Damage below the log start offset is no faulty range, so nothing repairs it,
+    /// and the deleted records up to its end are left out.
+    fn readable_start(&self, segment: &Segment) -> FilePosition {
+        match segment.damage().iter().rfind(|damage| damage.offsets.end <= self.log_start) {
+            Some(damage) => FilePosition { position: damage.positions.end, offset: damage.offsets.end },
+            None => start_of(segment),
+        }
     }
 }
 

@@ -387,6 +387,7 @@ fn run_over(
     let part = CleanerInput {
         segments,
         first_dirty: Offset(0),
+        log_start: Offset(0),
         end,
         last_batches: LastBatches::new(),
         epoch_starts: Vec::new(),

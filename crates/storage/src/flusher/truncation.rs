@@ -350,7 +350,10 @@ impl TruncationPlan {
         match scanned.stop {
             // Producers that wrote to the damaged part of the segment are taken from the current producer state
             // instead.
-            Some(stop) => tracing::warn!(log = %self.log.name(), "producers cannot be read: {}", stop.fault),
+            Some(stop) => {
+                tracing::warn!(log = %self.log.name(), "producers cannot be read: {}", stop.fault);
+                self.log.scan_for_damage(&segment).map_err(|error| fatal("producers cannot be rebuilt", &error))?;
+            }
             None if scanned.end.position < up_to => self.files.push_front((segment, scanned.end, up_to)),
             None => {}
         }

@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::ops::Range;
 use std::sync::Arc;
 
+use env::File;
 use record::Offset;
 
 use super::state::{AppendGate, LogOperation, LogState};
@@ -35,6 +36,15 @@ impl Log {
     /// Scans a segment after a read error, and marks and logs the damaged ranges (blocking). Returns false if there are
     /// none, because the segment was replaced or the error was transient.
     pub(crate) fn scan_for_damage(&self, segment: &Arc<Segment>) -> Result<bool, ReadError> {
+        self.scan_file_for_damage(segment, None)
+    }
+
+    /// Like [`Self::scan_for_damage`], but through `file`, if the caller has opened one.
+    pub(super) fn scan_file_for_damage(
+        &self,
+        segment: &Arc<Segment>,
+        file: Option<Arc<dyn File>>,
+    ) -> Result<bool, ReadError> {
         let (written, epochs) = {
             let state = self.state();
             if !state.files().holds(segment) {
@@ -43,7 +53,7 @@ impl Log {
             (state.written_of(segment), state.epochs.clone())
         };
         segment.verified().forget_all();
-        let found = segment.scan_for_damage(written, &epochs)?;
+        let found = segment.scan_file_for_damage(file, written, &epochs)?;
         if !found.is_empty() && self.shared.is_taken_away() {
             // The whole log directory has disappeared, so this is not damage to one segment.
             return Err(ReadError::Offline);
@@ -77,16 +87,13 @@ impl Log {
     }
 
     /// Runs `read` (blocking). If it hits damage, marks the damaged offsets and retries, which skips them.
-    pub(super) fn read_skipping_damage<T>(
+    pub(crate) fn read_skipping_damage<T>(
         &self,
         segment: &Arc<Segment>,
         mut read: impl FnMut() -> Result<T, SegmentError>,
     ) -> Result<T, ReadError> {
         match read() {
-            Err(error) if is_damage(&error) => match self.scan_for_damage(segment)? {
-                true => Ok(read()?),
-                false => Err(error.into()),
-            },
+            Err(error) if self.report_read_error(segment, &error)? => Ok(read()?),
             found => Ok(found?),
         }
     }

@@ -13,6 +13,7 @@ mod tiering;
 mod timestamp_lookup;
 mod transaction_verification;
 mod truncation_and_deletion;
+mod verification;
 
 use std::ops::Range;
 use std::path::Path;
@@ -30,6 +31,7 @@ pub use transaction_verification::VerificationGuard;
 pub(crate) use transaction_verification::Verifications;
 pub(crate) use truncation_and_deletion::resolve;
 pub use truncation_and_deletion::{LogStartError, TruncateError};
+pub use verification::{VerifiedBatch, VerifiedStep, VerifyCursor};
 
 use crate::leader_epochs::LeaderEpochs;
 use crate::log_dir_shared_state::LogDirContext;

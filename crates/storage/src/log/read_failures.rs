@@ -8,11 +8,15 @@ use env::Instant;
 use env::disk::is_exhausted;
 use record::Offset;
 
-use super::{Log, ReadError, Slice};
+use super::damaged_offset_ranges::is_damage;
+use super::{Log, ReadError, Slice, VerifyCursor};
 use crate::LogDir;
+use crate::segment::{STEP_BYTES, Segment, SegmentError};
 
 /// A log counts as unreadable once its reads have failed for this long. Callers probe more often than that.
 const FAILING_MIN: Duration = Duration::from_secs(15);
+/// How much a probe reads after a failed scan, which reads ahead of the batch that its error names.
+const SCAN_PROBE_BYTES: usize = 4 * STEP_BYTES;
 
 pub(super) struct ReadFailure {
     from: Offset,
@@ -29,6 +33,21 @@ impl Log {
         let state = self.state();
         let failure = state.read_failure.as_ref().filter(|it| it.last_at - it.first_at >= FAILING_MIN)?;
         Some((failure.from, failure.error.clone()))
+    }
+
+    /// Takes the error of any read of a segment to health, the metrics and repair (blocking). Wrong or missing bytes become
+    /// a faulty range, and an I/O error is probed. Returns whether the segment is damaged.
+    pub(crate) fn report_read_error(&self, segment: &Arc<Segment>, error: &SegmentError) -> Result<bool, ReadError> {
+        let Some(cause) = error.io().filter(|_| !is_damage(error)) else { return self.scan_for_damage(segment) };
+
+        let state = self.state();
+        if state.files().holds(segment) {
+            let written = state.written_of(segment);
+            let log_start = state.ends().log_start;
+            drop(state);
+            self.note_read_failure(segment.offset_before(error, written).max(log_start), SCAN_PROBE_BYTES, cause);
+        }
+        Ok(false)
     }
 
     pub(super) fn note_read_failure(&self, from: Offset, size_bytes: usize, error: &io::Error) {
@@ -65,6 +84,8 @@ impl Log {
                 Some(Slice::File(slice)) => slice.read_checked().map(drop),
                 _ => Ok(()),
             });
+        // The page cache may hide a bad sector that the scrubber has met.
+        let read = read.and_then(|()| self.verify_step(&VerifyCursor::at(from)));
         let mut state = self.state();
         match (&mut state.read_failure, read) {
             (Some(failure), Err(ReadError::Io(_))) => failure.is_being_probed = false,

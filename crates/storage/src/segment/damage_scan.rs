@@ -3,6 +3,7 @@
 
 use std::io::ErrorKind;
 use std::ops::Range;
+use std::sync::Arc;
 
 use env::File;
 use record::{BatchHeader, BatchView, HEADER_BYTES, LeaderEpoch, Offset};
@@ -40,9 +41,19 @@ impl Segment {
 
     /// Scans the file (blocking), and remembers the damaged ranges so that reads skip them.
     pub fn scan_for_damage(&self, written: FilePosition, epochs: &LeaderEpochs) -> Result<Vec<Damage>, SegmentError> {
+        self.scan_file_for_damage(None, written, epochs)
+    }
+
+    /// Like [`Self::scan_for_damage`], but through `file`, if the caller has opened one.
+    pub(crate) fn scan_file_for_damage(
+        &self,
+        file: Option<Arc<dyn File>>,
+        written: FilePosition,
+        epochs: &LeaderEpochs,
+    ) -> Result<Vec<Damage>, SegmentError> {
         let truncations = self.state.lock().truncations;
         let all = Damage { positions: 0..written.position, offsets: self.base_offset..written.offset };
-        let found = match self.file() {
+        let found = match file.map_or_else(|| self.file(), Ok) {
             Ok(file) => self.find_damage(&*file, written, epochs)?.into_iter().map(|(damage, _)| damage).collect(),
             Err(error) if error.io_kind() == Some(ErrorKind::NotFound) && written.position > 0 => vec![all],
             Err(error) => return Err(error),

@@ -20,6 +20,8 @@ mod segment_metadata;
 mod tests;
 mod timestamp_search;
 mod truncation;
+mod uncached_file;
+mod verification;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -39,7 +41,7 @@ pub(crate) use index_entry::{entries_of_offsets, entries_of_times};
 pub use open_files::OpenFiles;
 pub use read::{FileRange, ReadRequest, ReadResult};
 use record::{Offset, Timestamp};
-pub(crate) use scan::check_next;
+pub(crate) use scan::{STEP_BYTES, check_next};
 pub use scan::{ScanResult, ScanStop};
 pub use segment_metadata::{BatchPosition, FilePosition, SegmentSummary};
 pub use timestamp_search::TimestampOffset;

@@ -1,10 +1,11 @@
 //! Reads a segment file sequentially and validates every batch, for recovery, compaction and rebuilding producer state.
 //! A scan reports where and why the valid data ends; the caller decides what to do about it.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 
+use crc_fast::{CrcAlgorithm, Digest};
 use env::File;
-use record::{BatchHeader, BatchView, HEADER_BYTES, Offset, Timestamp};
+use record::{BatchError, BatchHeader, BatchView, HEADER_BYTES, Offset, Timestamp};
 
 use super::error::Fault;
 use super::header_scan::{HeaderStep, REBUILD_STEP_BYTES};
@@ -25,7 +26,12 @@ pub struct ScanStop {
 }
 
 /// How many bytes are read at once, unless a single batch is larger.
-const STEP_BYTES: usize = 1 << 20;
+pub(crate) const STEP_BYTES: usize = 1 << 20;
+/// A batch that claims to be larger is buffered only once its checksum has confirmed that. A flipped bit in its length
+/// could otherwise make a scan allocate as much as the segment has.
+const UNCONFIRMED_BYTES_MAX: usize = 16 << 20;
+/// The position of the checksum in a batch. It covers all that follows it.
+const CRC_FIELD: Range<usize> = 17..21;
 
 /// A read buffer over a part of a segment file.
 pub(super) struct ScanBuffer<'a> {
@@ -33,6 +39,8 @@ pub(super) struct ScanBuffer<'a> {
     limit: u32,
     bytes: Vec<u8>,
     start: u32,
+    /// A read fills the buffer to at least this size.
+    pub read_ahead_bytes: usize,
 }
 
 impl Segment {
@@ -123,15 +131,40 @@ pub(crate) fn check_next(batch: &BatchView<'_>, expected_min: Offset) -> Result<
 
 impl<'a> ScanBuffer<'a> {
     pub fn new(file: &'a dyn File, limit: u32) -> ScanBuffer<'a> {
-        ScanBuffer { file, limit, bytes: Vec::new(), start: 0 }
+        ScanBuffer { file, limit, bytes: Vec::new(), start: 0, read_ahead_bytes: STEP_BYTES }
     }
 
     pub fn batch_at(&mut self, position: u32) -> Result<BatchView<'_>, Fault> {
         self.fill(position, HEADER_BYTES)?;
         let size = BatchHeader::parse(self.from(position))?.size_bytes();
-        // A size beyond the limit causes no large allocation, and makes the batch fail to parse.
+        if size > UNCONFIRMED_BYTES_MAX {
+            self.confirm_size(position, size)?;
+        }
+        // A size beyond the limit makes the batch fail to parse.
         self.fill(position, size)?;
         Ok(BatchView::parse(self.from(position))?)
+    }
+
+    /// Checks the checksum of the batch whose header is buffered, with one step of it in memory at a time.
+    fn confirm_size(&mut self, position: u32, size_bytes: usize) -> Result<(), Fault> {
+        let left = (self.limit - position) as usize;
+        if size_bytes > left {
+            return Err(BatchError::Truncated { have: left, needed: size_bytes }.into());
+        }
+
+        let stored = u32::from_be_bytes(self.from(position)[CRC_FIELD].try_into().expect("the field has four bytes"));
+        let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
+        for done in (CRC_FIELD.end..size_bytes).step_by(STEP_BYTES) {
+            let wanted = STEP_BYTES.min(size_bytes - done);
+            self.fill(position + done as u32, wanted)?;
+            let part = self.from(position + done as u32);
+            digest.update(
+                part.get(..wanted).ok_or(BatchError::Truncated { have: done + part.len(), needed: size_bytes })?,
+            );
+        }
+
+        let computed = digest.finalize() as u32;
+        if stored == computed { Ok(()) } else { Err(Fault::Crc { stored, computed }) }
     }
 
     pub fn from(&self, position: u32) -> &[u8] {
@@ -145,11 +178,18 @@ impl<'a> ScanBuffer<'a> {
         if self.start <= position && position as usize + wanted.min(left) <= end {
             return Ok(());
         }
-        self.bytes.resize(wanted.max(STEP_BYTES).min(left), 0);
+
+        // What the buffer has from `position` on is not read again.
+        let kept = if self.start <= position { end.saturating_sub(position as usize) } else { 0 };
+        let dropped = self.bytes.len() - kept;
+        self.bytes.copy_within(dropped.., 0);
+        self.bytes.resize(wanted.max(self.read_ahead_bytes).min(left), 0);
         self.start = position;
-        let read = self.file.read_at(&mut self.bytes, position.into())?;
+
+        let read = self.file.read_at(&mut self.bytes[kept..], u64::from(position) + kept as u64);
+        let read = read.inspect_err(|_| self.bytes.truncate(kept))?;
         crate::disk_reader::note_progress();
-        self.bytes.truncate(read);
+        self.bytes.truncate(kept + read);
         Ok(())
     }
 }

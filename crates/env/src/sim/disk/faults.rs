@@ -130,6 +130,13 @@ impl Faults {
         }
     }
 
+    /// Like [`Self::apply_rot`], but with the corruption that the page cache hides.
+    pub fn apply_all_rot(&self, inode: u64, bytes: &mut [u8], at: u64) {
+        for ((_, place), flip) in self.rot.range((inode, at)..(inode, at + bytes.len() as u64)) {
+            bytes[(place - at) as usize] ^= flip;
+        }
+    }
+
     /// Clears the corruption in a byte range that has been rewritten.
     pub fn heal(&mut self, inode: u64, range: Range<u64>) {
         if !self.rot.is_empty() {

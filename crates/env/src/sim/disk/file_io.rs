@@ -15,16 +15,9 @@ impl DiskState {
     }
 
     pub fn read(&mut self, inode: InodeId, path: &str, bytes: &mut [u8], at: u64) -> io::Result<usize> {
-        self.check_power()?;
-        self.faults.check(Call::Read, path)?;
+        let read = self.read_intact(inode, path, bytes, at)?;
         let boot = self.boot;
-        let len = self.len(inode);
-        let within = len.saturating_sub(at).min(bytes.len() as u64) as usize;
         let file = self.file_mut(inode);
-        let read = file.visible.read(&mut bytes[..within], at);
-        // An injected fault may report a length beyond the file's true end. Those bytes read as zeros.
-        bytes[read..within].fill(0);
-        let read = within;
         let mut cold = 0;
         for (page, ..) in split(at, read) {
             cold += u64::from(file.cache(boot).insert(page));
@@ -32,6 +25,24 @@ impl DiskState {
         self.work.cold_reads += cold;
         self.faults.apply_rot(inode, &mut bytes[..read], at);
         Ok(read)
+    }
+
+    /// Reads as with O_DIRECT: the page cache hides no corruption, and stays as it is.
+    pub fn read_uncached(&mut self, inode: InodeId, path: &str, bytes: &mut [u8], at: u64) -> io::Result<usize> {
+        let read = self.read_intact(inode, path, bytes, at)?;
+        self.work.cold_reads += read.div_ceil(PAGE) as u64;
+        self.faults.apply_all_rot(inode, &mut bytes[..read], at);
+        Ok(read)
+    }
+
+    fn read_intact(&mut self, inode: InodeId, path: &str, bytes: &mut [u8], at: u64) -> io::Result<usize> {
+        self.check_power()?;
+        self.faults.check(Call::Read, path)?;
+        let within = self.len(inode).saturating_sub(at).min(bytes.len() as u64) as usize;
+        let read = self.file(inode).visible.read(&mut bytes[..within], at);
+        // An injected fault may report a length beyond the file's true end. Those bytes read as zeros.
+        bytes[read..within].fill(0);
+        Ok(within)
     }
 
     pub fn read_cached(&mut self, inode: InodeId, path: &str, bytes: &mut [u8], at: u64) -> io::Result<Option<usize>> {

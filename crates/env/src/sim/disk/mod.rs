@@ -430,6 +430,10 @@ impl File for OpenFile {
 
     fn read_at(&self, bytes: &mut [u8], at: u64) -> io::Result<usize> {
         self.check_direct(bytes, at)?;
+        // Direct writes are simulated as cached ones, so a handle that writes reads the cache too.
+        if self.options.direct && !self.options.write {
+            return self.disk.state().read_uncached(self.inode, &self.path, bytes, at);
+        }
         self.disk.state().read(self.inode, &self.path, bytes, at)
     }
 

@@ -3,6 +3,7 @@ use record::Offset;
 
 use super::LogPosition;
 use crate::RemovalHorizon;
+use crate::cleaner::CleanerFailure;
 
 #[derive(Debug)]
 pub(crate) struct CompactionState {
@@ -18,6 +19,7 @@ pub(crate) struct CompactionState {
     /// Whether a complete copy is about to replace the log, which forbids truncations.
     pub is_sealed: bool,
     pub checkpointed: CheckpointCoverage,
+    pub failure: Option<Box<CleanerFailure>>,
 }
 
 impl CompactionState {
@@ -32,6 +34,7 @@ impl CompactionState {
             pauses: 0,
             is_sealed: false,
             checkpointed: CheckpointCoverage::default(),
+            failure: None,
         }
     }
 

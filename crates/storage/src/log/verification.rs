@@ -1,0 +1,198 @@
+//! Verifies a log's records on the disk, step by step, for the scrubber and for `ottla topic verify`. A step holds nothing
+//! that appends, truncations, compaction or retention wait for. Damage becomes a faulty range, which later steps skip.
+use std::ops::Range;
+use std::sync::{Arc, Weak};
+
+use record::{BatchView, LeaderEpoch, Offset};
+
+use super::damaged_offset_ranges::is_damage;
+use super::{AppendGate, Log, LogState, ReadError};
+use crate::log_dir_shared_state::Ticket;
+use crate::segment::{FilePosition, STEP_BYTES, Segment, SegmentError};
+
+/// What one step has verified: about a MiB, or one batch if that is larger.
+pub struct VerifiedStep {
+    pub offsets: Range<Offset>,
+    /// The batches at these offsets, except those that compaction has rewritten, which each replica does by itself.
+    pub batches: Vec<VerifiedBatch>,
+    pub size_bytes: u64,
+    /// It has not moved if the log ends there.
+    pub next: VerifyCursor,
+}
+
+pub struct VerifiedBatch {
+    pub offsets: Range<Offset>,
+    pub leader_epoch: LeaderEpoch,
+    pub crc: u32,
+}
+
+/// Where the verification of a log goes on.
+#[derive(Clone)]
+pub struct VerifyCursor {
+    offset: Offset,
+    /// It saves a lookup in the index, which would go through the page cache.
+    known: Option<KnownPosition>,
+}
+
+#[derive(Clone)]
+struct KnownPosition {
+    segment: Weak<Segment>,
+    /// The position holds while [`Log::rewrites`] has this value.
+    rewrites: u64,
+    position: u32,
+}
+
+/// The most batches that one step takes from the in-memory tail, under the log's lock.
+const TAIL_BATCHES_MAX: usize = 1024;
+
+impl VerifyCursor {
+    pub fn at(offset: Offset) -> Self {
+        Self { offset, known: None }
+    }
+
+    pub fn offset(&self) -> Offset {
+        self.offset
+    }
+}
+
+impl Log {
+    /// Takes one step on the disk reader thread, where it queues with the reads of clients.
+    pub fn verify_later(self: &Arc<Self>, cursor: VerifyCursor) -> Ticket<Result<VerifiedStep, ReadError>> {
+        let log = self.clone();
+        self.shared.read_later(move || log.verify_step(&cursor))
+    }
+
+    /// Whether compaction may have removed records, here or in the log from which this one was copied.
+    pub fn may_be_compacted(&self) -> bool {
+        let state = self.state();
+        state.config().compacts || state.was_compacted() || state.compaction.horizon.end > state.ends().log_start
+    }
+
+    /// Takes one step (blocking).
+    pub(crate) fn verify_step(&self, cursor: &VerifyCursor) -> Result<VerifiedStep, ReadError> {
+        // The second attempt sees the damage that the first has marked, or the change of the log that has disturbed it.
+        self.try_verify_step(cursor).or_else(|_| self.try_verify_step(cursor))
+    }
+
+    fn try_verify_step(&self, cursor: &VerifyCursor) -> Result<VerifiedStep, ReadError> {
+        let state = self.state();
+        if state.gate() == AppendGate::Deleted {
+            return Err(ReadError::Deleted);
+        }
+        let from = cursor.offset.max(state.ends().log_start);
+        if let Some(faulty) = state.faulty_at(from) {
+            return Ok(VerifiedStep::without_batches(faulty.end..faulty.end));
+        }
+        if from >= state.ends().written.offset {
+            return Ok(step_in_tail(&state, from));
+        }
+
+        let segment = state.files().segments[state.files().index_of(from)].clone();
+        let written = state.written_of(&segment);
+        if from >= written.offset {
+            return Ok(VerifiedStep::without_batches(from..state.segment_end(from)));
+        }
+        let rewrites = state.compaction.rewrites();
+        drop(state);
+
+        let is_current = |known: &&KnownPosition| {
+            from == cursor.offset && known.rewrites == rewrites && known.segment.as_ptr() == Arc::as_ptr(&segment)
+        };
+        let position = cursor.known.as_ref().filter(is_current).map(|known| known.position);
+        let error = match self.step_in_segment(&segment, from, position, written, rewrites) {
+            Ok(step) => return Ok(step),
+            Err(error) => error,
+        };
+
+        // A truncation or a replacement changes the files on purpose.
+        if self.is_paused() || self.rewrites() != rewrites {
+            return Err(error.into());
+        }
+        if is_damage(&error) {
+            // The page cache may still have the right bytes, so the scan must read the disk too.
+            self.scan_file_for_damage(&segment, Some(Arc::new(segment.open_uncached()?)))?;
+        } else if let Some(error) = error.io() {
+            self.note_read_failure(from, STEP_BYTES, error);
+        }
+        Err(error.into())
+    }
+
+    fn step_in_segment(
+        &self,
+        segment: &Arc<Segment>,
+        from: Offset,
+        position: Option<u32>,
+        written: FilePosition,
+        rewrites: u64,
+    ) -> Result<VerifiedStep, SegmentError> {
+        let mut start = match position {
+            Some(position) => FilePosition { position, offset: from },
+            None if from <= segment.base_offset() => FilePosition { position: 0, offset: segment.base_offset() },
+            None => match segment.place_reaching(from, written)? {
+                Some(place) => FilePosition { position: place.position, offset: place.base_offset.min(from) },
+                None => written,
+            },
+        };
+
+        let mut limit = written;
+        for damage in segment.damage() {
+            if damage.positions.contains(&start.position) {
+                start = FilePosition { position: damage.positions.end, offset: damage.offsets.end };
+            } else if damage.positions.start > start.position {
+                limit.position = limit.position.min(damage.positions.start);
+            }
+        }
+        if start.position >= limit.position {
+            return Ok(VerifiedStep::without_batches(from..written.offset));
+        }
+
+        let mut batches = Vec::new();
+        let end = segment.verify_some(start, limit, &self.epochs(), &mut |batch| {
+            batches.extend(VerifiedBatch::if_original(batch))
+        })?;
+        let known = KnownPosition { segment: Arc::downgrade(segment), rewrites, position: end.position };
+        Ok(VerifiedStep {
+            offsets: start.offset..end.offset,
+            batches,
+            size_bytes: (end.position - start.position).into(),
+            next: VerifyCursor { offset: end.offset, known: Some(known) },
+        })
+    }
+}
+
+impl LogState {
+    /// The end of the written offsets that belong to the segment of `offset`, with any gap after its last batch.
+    pub(crate) fn segment_end(&self, offset: Offset) -> Offset {
+        let next = self.files().segments.get(self.files().index_of(offset) + 1);
+        let written_end = self.ends().written.offset;
+        next.map_or(written_end, |next| next.base_offset().min(written_end))
+    }
+}
+
+/// Lists batches that no segment has yet. They were validated when they were appended.
+fn step_in_tail(state: &LogState, from: Offset) -> VerifiedStep {
+    let mut step = VerifiedStep::without_batches(from..from);
+    for batch in state.tail().from(from).take(TAIL_BATCHES_MAX) {
+        let view = BatchView::parse(&batch.bytes).expect("a tail holds whole batches");
+        step.batches.extend(VerifiedBatch::if_original(&view));
+        step.size_bytes += batch.bytes.len() as u64;
+        step.offsets.end = batch.next;
+        step.next.offset = batch.next;
+    }
+    step
+}
+
+impl VerifiedStep {
+    fn without_batches(offsets: Range<Offset>) -> Self {
+        Self { next: VerifyCursor::at(offsets.end), offsets, batches: Vec::new(), size_bytes: 0 }
+    }
+}
+
+impl VerifiedBatch {
+    fn if_original(batch: &BatchView<'_>) -> Option<Self> {
+        let offsets = batch.base_offset()..batch.next_offset();
+        let has_all_records = i64::from(batch.record_count()) == offsets.end - offsets.start;
+        let is_original = has_all_records && batch.delete_horizon().is_none();
+        is_original.then(|| Self { offsets, leader_epoch: batch.partition_leader_epoch(), crc: batch.crc() })
+    }
+}
