@@ -331,7 +331,7 @@ fn print(verified: &VerifiedDirectory, console: &mut Console) -> Result<(), Fail
 
 fn lines(finding: &Finding) -> [String; 2] {
     let kind = match finding.remedy {
-        Remedy::Nothing => "NOTE",
+        Remedy::Nothing | Remedy::Unsynced => "NOTE",
         Remedy::Stray => "STRAY",
         _ => "DAMAGE",
     };

@@ -54,7 +54,7 @@ pub(super) fn verify(
             let Some(index) = index else { return };
             let at = (index * size) as u64;
             let why = format!("entry {index} does not fit the segment");
-            let finding = Finding::of(path, why, Remedy::Rebuilt).at(at..at + size as u64);
+            let finding = Finding::of(path, why, Remedy::Unsynced).at(at..at + size as u64);
             findings.push(finding.in_log(name, range.clone()));
         };
         wrong(offsets_path, wrong_offset.or(out_of_order(&offsets)), 8);

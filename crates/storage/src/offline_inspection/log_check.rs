@@ -389,7 +389,8 @@ impl InspectedLog<'_> {
                     if let Err(error) = Snapshot::decode(&bytes)
                         && ProducerState::from_kafka_snapshot(&bytes, end).is_none()
                     {
-                        findings.push(Finding::of(path, error, Remedy::Rebuilt));
+                        let why = format!("{error}, as after a power loss; the broker ignores this snapshot");
+                        findings.push(Finding::of(path, why, Remedy::Nothing));
                     }
                 }
                 Some(_) => {}

@@ -138,6 +138,13 @@ pub fn verify(disk: &Arc<dyn Disk>, path: &Path, _held: &InspectionLock) -> Resu
         unknown_files::verify(&**disk, path, &plans, header.next_log_id, &mut report.findings)?;
         report.was_clean = header.is_clean && scanned.damage.is_empty();
     }
+
+    let marker = path.join(log_dir_layout::MAY_LACK_LOGS);
+    if disk.open(&marker, OpenOptions::READ).is_ok() {
+        let why = "an earlier start has found damage to the journal that may have erased whole logs. Leave this file: \
+                   the broker removes it once it has compared its logs with the metadata";
+        report.findings.push(Finding::of(marker, why, Remedy::Start));
+    }
     Ok(report)
 }
 

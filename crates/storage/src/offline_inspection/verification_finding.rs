@@ -23,6 +23,8 @@ pub enum Remedy {
     Nothing,
     /// The log is not damaged, but its partition is not in the cluster metadata.
     Stray,
+    /// Like `Rebuilt`, but an ordinary power loss can leave the file so, since the broker does not rely on it.
+    Unsynced,
     /// The broker rebuilds the file from other files.
     Rebuilt,
     /// The broker starts and serves everything except the damaged records.
@@ -47,7 +49,7 @@ impl Finding {
     }
 
     pub fn is_damage(&self) -> bool {
-        !matches!(self.remedy, Remedy::Nothing | Remedy::Stray)
+        !matches!(self.remedy, Remedy::Nothing | Remedy::Stray | Remedy::Unsynced)
     }
 }
 
@@ -57,7 +59,7 @@ impl Remedy {
         match self {
             Remedy::Nothing => "nothing",
             Remedy::Stray => "stray",
-            Remedy::Rebuilt => "made-anew",
+            Remedy::Rebuilt | Remedy::Unsynced => "made-anew",
             Remedy::Start => "start",
             Remedy::AcceptLoss => "accept-loss",
             Remedy::Refused => "refused",
@@ -73,6 +75,7 @@ impl fmt::Display for Remedy {
                 "the log is kept and not served. With the metadata that knows it, it is served again; to delete it, make \
                  a file named drop-strays in the directory and start the broker"
             }
+            Remedy::Unsynced => "nothing is lost: a power loss can leave this, and the broker rebuilds it when it needs it",
             Remedy::Rebuilt => "nothing is lost: the broker rebuilds it",
             Remedy::Start => {
                 "start the broker: it serves everything else, and returns CORRUPT_MESSAGE for what is lost; \
