@@ -334,6 +334,8 @@ const GROUPS: &[Family] = &[
 const ENGINE: &[Family] = &[
     strimzi(Gauge, "kafka_log_logmanager_offlinelogdirectorycount", &[], "Log directories that are offline"),
     strimzi(Gauge, "kafka_log_logmanager_logdirectoryoffline", &["logDirectory"], "1 if the log directory is offline"),
+    strimzi(Gauge, "kafka_log_logcleanermanager_uncleanable_partitions_count", &["logDirectory"],
+        "Replicas of compacted topics that are damaged, or whose compaction keeps failing"),
     strimzi(Summary, "kafka_log_logflushstats_logflushrateandtimems", &[],
         "Milliseconds of the fsync of a commit batch; quantiles of the last five minutes"),
     own(Histogram, "ottla_commit_seconds", &["directory"],
@@ -359,6 +361,9 @@ const ENGINE: &[Family] = &[
         .in_unit("bytes"),
     own(Counter, "ottla_log_compaction_kept_bytes_total", &["directory"], "Bytes that compactions have retained")
         .in_unit("bytes"),
+    own(Counter, "ottla_log_scrubbed_bytes_total", &["directory"], "Bytes that the scrubber has verified")
+        .in_unit("bytes"),
+    own(Counter, "ottla_log_scrub_passes_total", &["directory"], "Passes of the scrubber over all records"),
     own(Gauge, "ottla_log_tails_bytes", &["directory"], "Records not yet in a segment").in_unit("bytes"),
     own(Gauge, "ottla_log_tails_max_bytes", &["directory"],
         "The limit on records not yet in a segment; beyond that producers wait")
@@ -369,6 +374,8 @@ const ENGINE: &[Family] = &[
         "Directories in set-aside with records that may have been acknowledged, until the operator removes them"),
     own(Gauge, "ottla_log_strays", &["directory"],
         "Logs that the metadata does not assign to this broker: kept, but not served"),
+    own(Gauge, "ottla_log_unreadable_replicas", &["directory"], "Replicas whose reads keep failing with an I/O error"),
+    own(Gauge, "ottla_log_scrub_behind", &["directory"], "1 if a pass of the scrubber takes longer than its interval"),
     own(Gauge, "ottla_log_directory_full", &["directory"],
         "1 while the directory refuses Produce requests for lack of bytes, inodes, quota or file descriptors"),
     own(Gauge, "ottla_disk_failing", &["directory", "problem"],

@@ -33,6 +33,11 @@ pub async fn write(
             samples.add(&[("logDirectory", &path)], directory.online().is_none());
         })
         .await?;
+    report
+        .rows("kafka_log_logcleanermanager_uncleanable_partitions_count", &rows, |samples, row| {
+            samples.add(&[("logDirectory", &row.path)], row.directory.uncleanable_count());
+        })
+        .await?;
     let recent = now.syncs.since(&before.syncs);
     report
         .family("kafka_log_logflushstats_logflushrateandtimems", |samples| {
@@ -71,6 +76,8 @@ async fn write_counters(report: &mut MetricsWriter, rows: &[DirectoryRow]) -> Re
         ("ottla_log_compactions_total", |counters| counters.compactions),
         ("ottla_log_compaction_read_bytes_total", |counters| counters.compacted_bytes_before),
         ("ottla_log_compaction_kept_bytes_total", |counters| counters.compacted_bytes_after),
+        ("ottla_log_scrubbed_bytes_total", |counters| counters.scrubbed_bytes),
+        ("ottla_log_scrub_passes_total", |counters| counters.scrub_passes),
         ("ottla_log_tails_bytes", |counters| counters.tail_bytes),
     ];
     for (name, value) in counters {
@@ -103,6 +110,8 @@ async fn write_state(
         ("ottla_log_faulty_ranges", |directory| directory.faulty_ranges() as u64),
         ("ottla_log_set_aside_directories", |directory| directory.set_aside_count() as u64),
         ("ottla_log_strays", |directory| directory.strays_count() as u64),
+        ("ottla_log_unreadable_replicas", |directory| directory.unreadable_logs().len() as u64),
+        ("ottla_log_scrub_behind", |directory| directory.is_scrubber_behind().into()),
         ("ottla_log_directory_full", |directory| directory.refuses_produce().into()),
     ];
     for (name, value) in state {

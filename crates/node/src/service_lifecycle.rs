@@ -2,6 +2,7 @@
 //!
 //! To add one, implement [`Service`] here and give it a place in [`Services::of_broker`] or [`Services::of_controller`].
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use broker_services::Broker;
 use broker_services::client_telemetry::Telemetry;
@@ -10,6 +11,7 @@ use broker_services::share::coordinator::ShareCoordinators;
 use broker_services::share::partitions::SharePartitions;
 use broker_services::table_host::TableHost;
 use broker_services::transactions::TransactionCoordinators;
+use config_keys::Value;
 use env::sync::Mutex;
 use metadata::{Resource, Update};
 use protocol::Uuid;
@@ -67,6 +69,7 @@ impl Services {
                 replicas: replicas.clone(),
                 key_bytes_max: shared.memory.keys_bytes_max,
             }),
+            Arc::new(Scrubbers { configs: configs.clone(), replicas: replicas.clone() }),
             Arc::new(Mutex::new(IgnoredConfigWarnings::new(broker.node_id))),
             Arc::new(Replication { replicas: replicas.clone(), lifecycle: lifecycle.clone() }),
             Arc::new(Coordinators {
@@ -147,6 +150,25 @@ struct LogCleaner {
 impl Service for LogCleaner {
     fn apply(&self, update: &Update) {
         log_cleaner::reconfigure(&self.configs, update, self.replicas.directories(), self.key_bytes_max);
+    }
+}
+
+/// Starts the scrubber of each log directory, and passes `ottla.scrub.interval.ms` to it.
+struct Scrubbers {
+    configs: Arc<NodeConfigs>,
+    replicas: Arc<Replicas>,
+}
+
+impl Service for Scrubbers {
+    fn apply(&self, update: &Update) {
+        const KEY: &str = "ottla.scrub.interval.ms";
+        let interval_ms = match self.configs.dynamic_value(&update.image, KEY) {
+            Some(Value::Number(ms)) => ms,
+            _ => self.configs.config().settings.number(KEY),
+        };
+
+        let interval = u64::try_from(interval_ms).ok().map(Duration::from_millis);
+        self.replicas.directories().online().for_each(|directory| directory.configure_scrubber(interval));
     }
 }
 

@@ -67,12 +67,12 @@ impl LogDir {
         let shared = self.shared();
         let now = shared.env.clock.now();
         let interval = interval.map(|interval| interval.max(INTERVAL_MIN));
-        {
-            let mut status = shared.scrubber.status.lock();
-            if status.interval != interval {
-                *status = ScrubStatus { interval, on_schedule_at: now };
-            }
+        let mut status = shared.scrubber.status.lock();
+        if status.interval == interval && shared.scrubber.worker.get().is_some() {
+            return;
         }
+        *status = ScrubStatus { interval, on_schedule_at: now };
+        drop(status);
 
         let start = || {
             let first_at = now + sweep_backoff(interval);
