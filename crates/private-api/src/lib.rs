@@ -25,6 +25,7 @@ pub mod takeover;
 pub mod tier;
 pub mod traffic;
 pub mod unstable_partitions;
+pub mod verification;
 
 pub use int64::Int64;
 pub use query::{Query, QueryError, REQUEST_BYTES_MAX, Request};

@@ -140,5 +140,6 @@ pub const QUERIES: &[(&str, &str)] = &[
     ("ResetTable", "Makes a stopped table continue."),
     ("ResolveTierConflict", "Makes a leader keep either its log or the bucket, where the two differ."),
     ("scan_records", "Searches a partition for records."),
+    ("VerifyReplica", "Verifies a part of a replica on its disk, and returns the checksums of its batches."),
     ("WriteRegistry", "Forwards an authorized write to the leader of the schema registry's topic."),
 ];

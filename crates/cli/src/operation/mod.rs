@@ -1,7 +1,7 @@
 //! What the commands that move replicas have in common: their options, the plan that they print first, and the wait for
 //! the controller, which carries the operation out whether or not the command keeps running.
 mod plan_output;
-mod progress_bar;
+pub mod progress_bar;
 mod waiting;
 
 use std::time::Duration;

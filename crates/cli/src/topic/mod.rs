@@ -1,11 +1,12 @@
 //! `ottla topic` creates, lists, describes and deletes topics, changes their configurations, partitions and replicas, and
-//! searches and trims them.
+//! searches, trims and verifies them.
 mod add_partitions;
 mod alter;
 mod delete_records;
 mod repair;
 mod replication_factor;
 mod search;
+mod verify;
 
 use clap::{Args, Subcommand};
 use client::admin::change_risks;
@@ -45,6 +46,8 @@ pub enum TopicCommand {
     Search(Box<search::Search>),
     /// Delete the records before an offset or a time; shows how many, and asks for confirmation
     Trim(Trim),
+    /// Verify all replicas of topics on their disks now, and compare them with each other
+    Verify(verify::Verify),
 }
 
 #[derive(Args, Debug)]
@@ -139,6 +142,7 @@ pub async fn run(command: TopicCommand, env: Env, console: &mut Console) -> Resu
         TopicCommand::Replicate(replicate) => replicate.run(env, console).await,
         TopicCommand::Search(search) => search.run(env, console).await,
         TopicCommand::Trim(trim) => trim.run(env, console).await,
+        TopicCommand::Verify(verify) => verify.run(env, console).await,
     }
 }
 

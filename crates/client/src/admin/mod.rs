@@ -51,6 +51,7 @@ pub mod traffic;
 mod transaction_health;
 pub mod transactions;
 pub mod users;
+pub mod verification;
 
 use crate::Error;
 

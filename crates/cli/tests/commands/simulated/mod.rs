@@ -14,3 +14,4 @@ mod replication_factor;
 mod search;
 mod takeover;
 pub mod unknown_tag_net;
+mod verify;

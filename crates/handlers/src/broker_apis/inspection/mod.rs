@@ -14,6 +14,7 @@ mod search;
 mod tables;
 mod takeover;
 mod tier;
+mod verification;
 
 use ::search::ScanRecords;
 use data_plane::admission::UNKNOWN_RESPONSE_BYTES;
@@ -85,6 +86,7 @@ handlers! {
     takeover::describe,
     tier::describe,
     tier::resolve,
+    verification::verify_replica,
 }
 
 /// These queries do not wait for handler memory. A coordinator holds memory while it asks for logs, scans have the budget

@@ -1,0 +1,95 @@
+//! Compares the batches of a partition's replicas as they arrive. Only offsets that two replicas both report are compared,
+//! so retention, tiering, damage and uncommitted records make no difference.
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+
+use private_api::verification::Span;
+
+#[derive(Default)]
+pub(super) struct Comparison {
+    /// Each replica compacts at its own time, so one may then lack a batch that another has.
+    pub may_be_compacted: bool,
+    /// By pair of broker ids, the lower first: the offsets from the first difference to the last.
+    pub differences: BTreeMap<(i32, i32), Range<i64>>,
+    /// By broker id: the spans that another replica has yet to report, in order.
+    waiting: BTreeMap<i32, VecDeque<Span>>,
+}
+
+impl Comparison {
+    pub fn add(&mut self, broker: i32, spans: Vec<Span>) {
+        let mut found = Vec::new();
+        for (other, waiting) in self.waiting.iter().filter(|(other, _)| **other != broker) {
+            let differs = |span: &&Span| {
+                let first = waiting.partition_point(|theirs| theirs.end() <= span.start());
+                let mut overlapping = waiting.range(first..).take_while(|theirs| theirs.start() < span.end());
+                overlapping.any(|theirs| self.contradict(span, theirs))
+            };
+            found.extend(spans.iter().filter(differs).map(|span| (*other, span.start()..span.end())));
+        }
+
+        for (other, offsets) in found {
+            self.note_difference(broker, other, offsets);
+        }
+        self.waiting.entry(broker).or_default().extend(spans);
+    }
+
+    pub fn note_difference(&mut self, one: i32, other: i32, offsets: Range<i64>) {
+        let known = self.differences.entry((one.min(other), one.max(other))).or_insert(offsets.clone());
+        *known = known.start.min(offsets.start)..known.end.max(offsets.end);
+    }
+
+    /// Drops what all replicas have reported.
+    pub fn forget_below(&mut self, offset: i64) {
+        for waiting in self.waiting.values_mut() {
+            waiting.drain(..waiting.partition_point(|span| span.end() <= offset));
+        }
+    }
+
+    pub fn waiting_count(&self, broker: i32) -> usize {
+        self.waiting.get(&broker).map_or(0, VecDeque::len)
+    }
+
+    fn contradict(&self, one: &Span, other: &Span) -> bool {
+        match (one.is_batch(), other.is_batch()) {
+            (true, true) => one != other,
+            (false, false) => false,
+            (true, false) | (false, true) => !self.may_be_compacted,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BATCHES: [Span; 3] = [Span(0, 5, Some((1, 70))), Span(5, 8, Some((1, 71))), Span(8, 9, Some((2, 72)))];
+
+    fn difference(may_be_compacted: bool, spans: &[Span]) -> Option<Range<i64>> {
+        let mut comparison = Comparison { may_be_compacted, ..Comparison::default() };
+        comparison.add(2, BATCHES.to_vec());
+        for span in spans {
+            comparison.add(1, vec![*span]);
+            comparison.forget_below(span.end());
+        }
+        comparison.differences.remove(&(1, 2))
+    }
+
+    #[test]
+    fn offsets_that_only_one_replica_reports_are_no_difference() {
+        assert_eq!(difference(false, &[BATCHES[1], Span(9, 12, Some((2, 73)))]), None);
+    }
+
+    #[test]
+    fn a_missing_batch_is_a_difference_unless_compaction_explains_it() {
+        let spans = [Span(0, 8, None), BATCHES[2]];
+        assert_eq!(difference(false, &spans), Some(0..8));
+        assert_eq!(difference(true, &spans), None);
+    }
+
+    #[test]
+    fn another_checksum_epoch_or_offset_is_always_a_difference() {
+        for span in [Span(5, 8, Some((1, 99))), Span(5, 8, Some((2, 71))), Span(6, 8, Some((1, 71)))] {
+            assert_eq!(difference(true, &[BATCHES[0], span, BATCHES[2]]), Some(span.start()..8));
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! The query of `ottla topic verify`. A broker keeps nothing between two of them, so a verification ends with its command.
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+use crate::Query;
+
+/// The most spans in a result.
+pub const SPANS_MAX: usize = 8192;
+
+/// Makes a leader or a follower verify the first records at `offsets` on its disk. With no offsets it only describes the
+/// replica. It needs Read on the topic, since checksums reveal records, and Alter on the cluster, since no quota applies.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct VerifyReplica {
+    pub topic: String,
+    pub topic_id: [u8; 16],
+    pub partition: i32,
+    pub offsets: Range<i64>,
+}
+
+impl Query for VerifyReplica {
+    const NAME: &'static str = "VerifyReplica";
+    type Result = VerifiedPart;
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct VerifiedPart {
+    pub log_end: i64,
+    pub high_watermark: i64,
+    /// The size of the whole replica.
+    pub size_bytes: u64,
+    pub may_be_compacted: bool,
+    /// Where the next query begins.
+    pub next_offset: i64,
+    pub verified_bytes: u64,
+    /// In order. They leave out what is damaged, not committed, or not on this disk.
+    pub spans: Vec<Span>,
+    /// The first [`crate::health::FAULTY_RANGES_MAX`] of the whole replica.
+    pub faulty_ranges: Vec<Range<i64>>,
+}
+
+/// The first offset and the end of a batch, and its leader epoch and checksum. Without those, the replica has no batch at
+/// these offsets, or only ones that compaction has rewritten. It is a tuple to keep the JSON short.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct Span(pub i64, pub i64, pub Option<(i32, u32)>);
+
+impl Span {
+    pub fn start(&self) -> i64 {
+        self.0
+    }
+
+    pub fn end(&self) -> i64 {
+        self.1
+    }
+
+    pub fn is_batch(&self) -> bool {
+        self.2.is_some()
+    }
+}
