@@ -31,6 +31,7 @@ mod many_logs;
 mod mutation_testing;
 mod refill;
 mod removal_horizons;
+mod scrubber;
 mod symlinks;
 mod tiering;
 mod transactions;
