@@ -151,6 +151,29 @@ fn a_topic_that_a_snapshot_lacks_is_deleted_only_on_proof() {
 }
 
 #[test]
+fn a_log_in_another_directory_stays_if_the_replica_is_damaged() {
+    simulate(Settings::seed(1), move |world| async move {
+        let host = world.host("broker");
+        let broker = Broker::on(&host);
+        broker.create_log(0, &[1, 1]);
+        broker.create_log(1, &[1, 1]);
+        let replica = broker.directories[0].log(TOPIC, 0).unwrap().directory();
+        for directory in &broker.directories {
+            directory.close().await.unwrap().unwrap();
+        }
+        host.kill();
+        env::disk::remove_dir_all(&host.disk(), &replica).unwrap();
+        host.boot();
+
+        let mut broker = Broker::on(&host);
+        let record = broker.assignment(&[NODE, OTHER], 2, 2).to_record(TOPIC, 0, MetadataVersion::NEWEST);
+        broker.image.apply(record.into(), &mut Delta::default()).unwrap();
+        broker.replicas.settle_strays(&broker.image, false);
+        assert_eq!(broker.logs(), (1, 1));
+    });
+}
+
+#[test]
 fn a_log_in_another_directory_is_deleted_only_if_the_replica_has_its_records() {
     for (of_replica, strays) in [([1, 1, 2], 0), ([1, 2, 2], 1)] {
         simulate(Settings::seed(1), move |world| async move {
