@@ -29,6 +29,7 @@ mod kafka_cleaner;
 mod lost_journal_files;
 mod many_logs;
 mod mutation_testing;
+mod orphan_directories;
 mod refill;
 mod removal_horizons;
 mod scrubber;

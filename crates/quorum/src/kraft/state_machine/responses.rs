@@ -324,7 +324,7 @@ impl RaftStateMachine {
     }
 
     /// Truncates the log to where it diverges from the leader's. Returns false if that would remove committed records.
-    fn truncate_to_leader(&mut self, end: OffsetAndEpoch) -> bool {
+    pub(super) fn truncate_to_leader(&mut self, end: OffsetAndEpoch) -> bool {
         let to = self.log.truncation_offset(end);
         if to < self.committed || to >= self.log.end || to < self.log.start {
             self.report_anomaly(Anomaly::TruncationBelowCommitted { to, committed: self.committed });

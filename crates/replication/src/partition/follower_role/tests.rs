@@ -107,6 +107,23 @@ fn a_follower_that_ends_below_the_leader_s_log_start_begins_there() {
 }
 
 #[test]
+fn only_the_current_leader_moves_a_follower_s_log_start() {
+    simulate(|world| async move {
+        let partition = follower(&world);
+        take(&partition, &batch(0, 5)).await;
+        let outdated = partition.position(EPOCH).expect("it follows");
+        partition.follow(Some(BrokerId(3)), LeaderEpoch(4));
+        let current = partition.position(LeaderEpoch(4)).expect("it follows");
+
+        for (asked, log_start) in [(outdated, Offset(0)), (current, Offset(3))] {
+            partition.learn_from_leader(&asked, Offset(5), Offset(3));
+            world.sleep(Duration::from_secs(1)).await;
+            assert_eq!(partition.log().ends().log_start, log_start);
+        }
+    });
+}
+
+#[test]
 fn a_follower_begins_with_the_batch_within_which_the_leader_s_log_begins() {
     simulate(|world| async move {
         let partition = follower(&world);

@@ -2,6 +2,7 @@
 //! reordered messages, and with crashes that lose unsynced data. Raft's invariants are checked after every event, and
 //! deliberately planted bugs must violate them.
 mod cluster_formation;
+mod deletions;
 mod disk;
 mod duplicate_nodes;
 mod faults;
