@@ -6,6 +6,7 @@ use std::process::{Command, ExitCode, Stdio};
 use tiers::Tier;
 
 mod console_files;
+mod deletion_table;
 mod doc_links;
 mod import_cycles;
 mod job;

@@ -5,7 +5,9 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::{cargo_metadata, console_files, doc_links, import_cycles, planted_bug_form, unlisted_test_files};
+use crate::{
+    cargo_metadata, console_files, deletion_table, doc_links, import_cycles, planted_bug_form, unlisted_test_files,
+};
 
 /// The layers, bottom up. A crate may use only crates of lower layers (ARCHITECTURE.md).
 const LAYERS: &[&[&str]] = &[
@@ -126,6 +128,7 @@ pub fn run(root: &Path) -> Result<String, String> {
         unlisted_test_files::check(root, package, &mut findings)?;
     }
     console_files::check(root, &mut findings)?;
+    deletion_table::check(root, &mut findings)?;
     doc_links::check(root, &mut findings)?;
     let map = fs::read_to_string(root.join("ARCHITECTURE.md")).map_err(|error| format!("ARCHITECTURE.md: {error}"))?;
     check_map(&map, &mut findings);
