@@ -44,13 +44,30 @@ pub async fn advised_election(world: &World, hosts: &Hosts) -> Result<String, St
 
 /// Runs a command line against the running brokers, and returns its stdout and stderr, as an error if it has failed.
 pub async fn run(world: &World, hosts: &Hosts, line: &str) -> Result<String, String> {
+    run_with_reply(world, hosts, line, None).await
+}
+
+/// Like [`run`], but the command may ask a question, and the reply is yes.
+pub async fn run_at_terminal(world: &World, hosts: &Hosts, line: &str) -> Result<String, String> {
+    run_with_reply(world, hosts, line, Some("yes\n")).await
+}
+
+async fn run_with_reply(
+    world: &World,
+    hosts: &Hosts,
+    line: &str,
+    reply: Option<&'static str>,
+) -> Result<String, String> {
     let brokers: Vec<String> =
         hosts.bootstrap_servers().into_iter().map(|broker| hosts.address(broker).to_string()).collect();
     let line = format!("{line} -b {}", brokers.join(","));
     let arguments = Arguments::try_parse_from(line.split(' ')).unwrap_or_else(|error| panic!("{line}: {error}"));
     let output = Output::default();
     let (stdout, stderr) = (Box::new(output.clone()), Box::new(output.clone()));
-    let console = Console::new(Box::new(io::empty()), stdout, stderr, Box::pin(std::future::pending()));
+    let stdin = Box::new(reply.unwrap_or_default().as_bytes());
+    let mut console = Console::new(stdin, stdout, stderr, Box::pin(std::future::pending()));
+    console.input_is_terminal = reply.is_some();
+
     let process = Process(STARTED.replace(STARTED.get() + 1));
     RUNNING.with_borrow_mut(|running| {
         running.insert(process.0, Box::pin(cli::run(arguments.command, hosts.secure(&world.env()), console)))

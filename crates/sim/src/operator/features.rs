@@ -9,11 +9,15 @@ mod applications;
 mod bucket_faults;
 mod coordinator_moves;
 mod faults;
+mod file_damage;
 mod file_faults;
+mod full_disks;
 mod health_check;
 mod node_faults;
 mod plan;
 mod quotas;
+mod record_census;
+mod remedies;
 mod setup;
 mod table_faults;
 #[cfg(test)]

@@ -303,7 +303,7 @@ impl Scenario {
         self.require_count(user::REMOTE_READS, 0)
     }
 
-    fn count(&self, what: &str) -> u64 {
+    pub fn count(&self, what: &str) -> u64 {
         self.operator.event_log.counts().get(what).copied().unwrap_or(0)
     }
 

@@ -51,6 +51,16 @@ pub enum Fault {
     DeletedSegment,
     /// Open: each replica has a flipped bit in another segment.
     DamagedSegments,
+    /// Open: the directories of all partitions are deleted on one broker, which may be running.
+    DeletedAllDirectories,
+    /// Open: a stopped broker loses its journal, and has the only intact copy of a batch.
+    DamagedJournal,
+    /// Open: all replicas lose files or parts of them, on stopped and running brokers, and each record keeps a copy.
+    ScatteredDamage,
+    /// Open: all replicas lose the same batch, each in its own way.
+    DamageOnAllReplicas,
+    /// Open: one disk or all of them have no free byte or inode, while brokers restart and records are deleted.
+    FullDisks,
     /// Open: a broker gets a new disk, tiering is switched off while all records are local, and that broker leads.
     SwitchOffAfterNewDisk,
     /// Open: the store loses an old object whose records are still local, and all replicas move.
@@ -70,6 +80,8 @@ pub enum Fault {
     RemovedAcl,
     /// Self-test: the quota is removed, which must fail the seed.
     RemovedQuota,
+    /// Self-test: the last intact copy of a batch is deleted during a repair, which must fail the seed.
+    DeletedLastCopy,
 }
 
 #[derive(Eq, PartialEq)]
@@ -124,6 +136,11 @@ impl Fault {
             Self::DeletedBusyDirectory => Row(Open, LOCAL, |run| Box::pin(run.delete_busy_directory())),
             Self::DeletedSegment => Row(Open, LOCAL, |run| Box::pin(run.delete_segment())),
             Self::DamagedSegments => Row(Open, LOCAL, |run| Box::pin(run.damage_segments())),
+            Self::DeletedAllDirectories => Row(Open, &[ShortTimers], |run| Box::pin(run.delete_all_directories())),
+            Self::DamagedJournal => Row(Open, LOCAL, |run| Box::pin(run.damage_journal())),
+            Self::ScatteredDamage => Row(Open, &[ShortTimers], |run| Box::pin(run.scatter_damage())),
+            Self::DamageOnAllReplicas => Row(Open, &[Without(Tables), ShortTimers], |run| Box::pin(run.damage_all_replicas())),
+            Self::FullDisks => Row(Open, &[With(PlainRecords), ShortTimers], |run| Box::pin(run.fill_disks())),
             Self::SwitchOffAfterNewDisk => Row(Open, &[With(Tiering), Without(PlainRecords), ShortTimers], |run| Box::pin(run.switch_off_after_new_disk())),
             Self::MoveAfterLostObject => Row(Open, &[With(Tiering), With(Moves), Without(PlainRecords), ShortTimers], |run| Box::pin(run.move_after_lost_object())),
             Self::RestoreWithoutHead => Row(Open, &[Only(Tiering), ShortTimers], |run| Box::pin(run.restore_without_head())),
@@ -134,6 +151,7 @@ impl Fault {
             Self::UnannouncedTrim => Row(SelfTest, &[], |run| Box::pin(run.run_at_rest("ottla topic trim idle --to end --yes"))),
             Self::RemovedAcl => Row(SelfTest, &[With(Acls)], |run| Box::pin(run.run_at_rest(access_control::REMOVE_DENIAL))),
             Self::RemovedQuota => Row(SelfTest, &[With(Quotas)], |run| Box::pin(run.run_at_rest(quotas::REMOVE_QUOTA))),
+            Self::DeletedLastCopy => Row(SelfTest, LOCAL, |run| Box::pin(run.delete_last_copy())),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Shows that seeds draw everything, and that the checks of health, ACLs and quotas can fail.
+//! Shows that seeds draw everything, and that the checks of health, recoverable records, ACLs and quotas can fail.
 use clap::{Parser, ValueEnum};
 
 use super::*;
@@ -59,6 +59,11 @@ fn an_unreadable_record_that_health_reports_passes() {
     let (result, event_log) = run_fault("long-store-outage");
     result.unwrap();
     assert!(event_log.counts().contains_key(health_check::REPORTED));
+}
+
+#[test]
+fn a_repair_that_deletes_the_last_intact_copy_fails_the_seed() {
+    assert_eq!(run_fault("deleted-last-copy").0.unwrap_err().kind, record_census::FEWER_RECORDS);
 }
 
 #[test]

@@ -145,6 +145,14 @@ impl Bucket {
         Ok(found)
     }
 
+    /// The batches of each object that a partition's head names and the store has.
+    pub fn segments(&self, place: PartitionName) -> Vec<Bytes> {
+        let Ok(Some((key, head))) = self.head(place) else { return Vec::new() };
+        let objects = head.entries.iter().flat_map(|entry| self.objects(key, &[*entry]).unwrap_or_default());
+        let segments = objects.filter(|(entry, _)| !entry.is_page());
+        segments.map(|(entry, bytes)| bytes.slice(..bytes.len().min(entry.size_bytes as usize))).collect()
+    }
+
     /// Checks each new head, and counts the deletions from the disks.
     pub async fn watch(self, user: User) {
         let (mut heads, mut local_starts) = (BTreeMap::<PartitionKey, Head>::new(), BTreeMap::new());

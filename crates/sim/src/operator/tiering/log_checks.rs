@@ -68,6 +68,14 @@ impl User {
                     &format!("the next batch is at {base}"),
                 );
             }
+            if batch.record_count() == 0 && place != COMPACTED {
+                let is_skipped = |offset: &i64| *offset >= base.max(cursor.next);
+                if let Some(offset) =
+                    self.model.records(place, end).last().map(|(offset, _)| *offset).filter(is_skipped)
+                {
+                    self.model.fail("a consumer skips records", place, offset, "an empty batch is in its place");
+                }
+            }
             aborting.extend(upcoming.iter().filter(|(first, _)| *first < end).map(|(_, producer_id)| *producer_id));
             upcoming.retain(|(first, _)| *first >= end);
             for (offset, entry) in entries_of(&batch) {

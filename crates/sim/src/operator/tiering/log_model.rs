@@ -153,6 +153,16 @@ impl LogModel {
         self.with(place, |log| log.entries.range(..end).filter_map(record).collect())
     }
 
+    /// The known records and markers.
+    pub fn entries(&self, place: PartitionName) -> Vec<(i64, Entry)> {
+        self.with(place, |log| log.entries.iter().map(|(offset, (entry, _))| (*offset, *entry)).collect())
+    }
+
+    /// Forgets the entries that a fault has destroyed on all replicas, and returns the records among them.
+    pub fn forget_offsets(&self, place: PartitionName, offsets: &[i64]) -> Vec<Written> {
+        self.with(place, |log| offsets.iter().filter_map(|offset| log.entries.remove(offset)?.0.record()).collect())
+    }
+
     /// Forgets the entries that a disaster was allowed to destroy.
     pub fn truncate(&self, place: PartitionName, end: i64) {
         self.with(place, |log| {

@@ -30,6 +30,8 @@ pub struct Producer {
     records: u64,
     /// The ids of the schemas of its values. Without any, the values are random bytes.
     schema_ids: Vec<i32>,
+    /// The keys that it writes before it draws any.
+    first_keys: Vec<u64>,
 }
 
 /// One producer id, which a transactional producer uses for one transaction.
@@ -61,7 +63,8 @@ impl Workload for Producer {
     }
 
     fn is_finished(&self) -> bool {
-        self.session.as_ref().is_none_or(|session| session.is_acknowledged && session.transaction.is_none())
+        self.first_keys.is_empty()
+            && self.session.as_ref().is_none_or(|session| session.is_acknowledged && session.transaction.is_none())
     }
 
     fn restart(&mut self) {
@@ -71,11 +74,15 @@ impl Workload for Producer {
 
 impl Producer {
     pub fn new(place: PartitionName) -> Self {
-        Self { place, is_idempotent: true, session: None, records: 0, schema_ids: Vec::new() }
+        Self { place, is_idempotent: true, session: None, records: 0, schema_ids: Vec::new(), first_keys: Vec::new() }
     }
 
     pub fn with_schemas(self, schema_ids: &[i32]) -> Self {
         Self { schema_ids: schema_ids.to_vec(), ..self }
+    }
+
+    pub fn with_first_keys(self, first_keys: Vec<u64>) -> Self {
+        Self { first_keys, ..self }
     }
 
     pub fn without_idempotence(self) -> Self {
@@ -97,7 +104,7 @@ impl Producer {
         } else {
             let repeats = session.last_batch.is_some() && !forgets_producers(place) && user.chance.happens(0.1);
             if session.is_acknowledged && session.batches_left > 0 && !repeats {
-                session.build_batch(user, place, &mut self.records, &self.schema_ids);
+                session.build_batch(user, place, &mut self.records, &mut self.first_keys, &self.schema_ids);
             }
             session.send(user, place).await
         };
@@ -159,7 +166,14 @@ impl Session {
         })
     }
 
-    fn build_batch(&mut self, user: &mut User, place: PartitionName, records: &mut u64, schema_ids: &[i32]) {
+    fn build_batch(
+        &mut self,
+        user: &mut User,
+        place: PartitionName,
+        records: &mut u64,
+        first_keys: &mut Vec<u64>,
+        schema_ids: &[i32],
+    ) {
         let (id, epoch, sequence) = (ProducerId(self.id), ProducerEpoch(self.epoch), Sequence(self.sequence));
         let mut batch = BatchBuilder::new(Compression::None);
         if self.id >= 0 {
@@ -168,7 +182,9 @@ impl Session {
         for _ in 0..user.chance.in_range(1..4) {
             // Most keys are new, and a deleted one is old. So the log grows, and a lost tombstone stays visible.
             let is_tombstone = place == COMPACTED && user.chance.happens(0.2);
-            let key = if is_tombstone {
+            let key = if let Some(key) = first_keys.pop() {
+                key
+            } else if is_tombstone {
                 user.chance.in_range(0..*records + 1)
             } else {
                 *records + user.chance.in_range(0..4)
