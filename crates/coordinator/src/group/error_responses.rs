@@ -97,6 +97,20 @@ impl GroupRequest {
         }
     }
 
+    /// Builds the error response for a request that would add state while memory is short. Every client retries it.
+    pub fn out_of_memory(&self) -> GroupResponse {
+        let message = "The coordinator has no memory for more groups, members or offsets (ottla.client.state.bytes).";
+        let message = Some(message.to_owned());
+        let mut response = self.refused(ErrorCode::CoordinatorNotAvailable);
+        match &mut response {
+            GroupResponse::ConsumerGroupHeartbeat(heartbeat) => heartbeat.error_message = message,
+            GroupResponse::ShareGroupHeartbeat(heartbeat) => heartbeat.error_message = message,
+            GroupResponse::StreamsGroupHeartbeat(heartbeat) => heartbeat.response.error_message = message,
+            _ => {}
+        }
+        response
+    }
+
     /// Builds the error response for a request that exceeds the limit of pending requests.
     pub(crate) fn overloaded(&self) -> GroupResponse {
         self.refused(match self {

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::runtime::{CoordinatorRuntime, Now, PartitionWriter, RuntimeLimits, StateMachine, Step, TooManyRequests};
+use crate::runtime::{
+    CoordinatorRuntime, Growth, Now, PartitionWriter, RuntimeLimits, StateMachine, Step, TooManyRequests,
+};
 use env::{Instant, Rng};
 use metadata::Image;
 use metadata::restored_ends::RestoredEnds;
@@ -301,6 +303,16 @@ impl<T> GroupShard<T> {
         let groups = self.loaded_groups()?;
         let exists = groups.shares.contains(group_id) || groups.is_of_another_type(group_id);
         exists.then(|| groups.rebalances.list(group_id, now)).ok_or(ErrorCode::GroupIdNotFound)
+    }
+
+    /// Estimates the memory of the loaded state. It visits all of it.
+    pub fn size_bytes(&self) -> usize {
+        self.state.machine().map_or(0, Groups::size_bytes)
+    }
+
+    /// Estimates what a request would add to [`Self::size_bytes`].
+    pub fn growth(&self, caller: &Caller, request: &GroupRequest) -> Growth {
+        self.state.machine().map(|machine| machine.growth(caller, request)).unwrap_or_default()
     }
 
     /// The memory that the recorded rebalances take.

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::runtime::{CoordinatorRuntime, Now, PartitionWriter, RuntimeLimits, StateMachine, TooManyRequests};
+use crate::runtime::{CoordinatorRuntime, Growth, Now, PartitionWriter, RuntimeLimits, StateMachine, TooManyRequests};
 use env::Instant;
 use protocol::ErrorCode;
 use record::{Offset, ProducerId};
@@ -53,6 +53,8 @@ impl<T> TransactionShard<T> {
             Some(record) => transactions.apply(&record),
             None => tracing::warn!(%offset, "skipped a record of an unknown version"),
         }
+        // The end of the load finds the prepared transactions, so the list need not grow with the log.
+        transactions.take_prepared();
         Ok(())
     }
 
@@ -195,6 +197,16 @@ impl<T> TransactionShard<T> {
             self.state.tick(log, now, pop_due, |transactions, timer, step| transactions.timer(timer, now, step));
         self.note_prepared();
         answers
+    }
+
+    /// Estimates the memory of the loaded state. It visits all of it.
+    pub fn size_bytes(&self) -> usize {
+        self.state.machine().map_or(0, Transactions::size_bytes)
+    }
+
+    /// Estimates what a request would add to [`Self::size_bytes`].
+    pub fn growth(&self, request: &TransactionRequest) -> Growth {
+        self.state.machine().map(|machine| machine.growth(request)).unwrap_or_default()
     }
 
     pub fn is_loading(&self) -> bool {

@@ -328,6 +328,10 @@ impl<T> ClassicGroup<T> {
         self.subscribed_topics.is_some()
     }
 
+    pub fn subscribed_topic_names(&self) -> impl Iterator<Item = &String> {
+        self.subscribed_topics.iter().flatten()
+    }
+
     /// The topics of the current generation. There are none if the members' subscriptions cannot be read.
     pub fn known_subscribed_topics(&self) -> BTreeSet<&str> {
         self.subscribed_topics.iter().flatten().map(String::as_str).collect_set()

@@ -4,6 +4,7 @@ mod commit;
 mod deletion;
 mod expiration;
 mod fetch;
+mod memory;
 mod restore;
 mod txn_commit;
 

@@ -116,6 +116,9 @@ impl Offsets {
             let of_topic = of_group.and_then(|of_group| of_group.get_mut(&topic));
             let Some(found) = of_topic.and_then(|of_topic| of_topic.get_mut(&partition)) else { continue };
             let Some(pending) = found.pending.remove(&producer_id) else { continue };
+            if found.pending.is_empty() {
+                found.pending.clear(); // An emptied map keeps a node that is several times as large as the offset.
+            }
             // A plain commit or another transaction may have written a newer offset in the meantime.
             let is_last = found.committed.as_ref().is_none_or(|present| present.number < pending.number);
             if committed && is_last {

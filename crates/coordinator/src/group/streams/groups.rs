@@ -72,6 +72,14 @@ impl StreamsGroups {
         self.groups.get(group_id)
     }
 
+    /// How many task offsets and configured topics all groups keep in memory only.
+    pub fn soft_entries(&self) -> usize {
+        let offsets = self.soft.values().flat_map(|soft| soft.offsets.values());
+        let configured = self.soft.values().filter_map(|soft| soft.configured.as_ref());
+        let offsets = offsets.map(|offsets| offsets.reached.len() + offsets.ends.len());
+        offsets.chain(configured.map(|topology| topology.tasks.len() + topology.partitions.len())).sum()
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = (&Arc<str>, &StreamsGroup)> {
         self.groups.iter()
     }

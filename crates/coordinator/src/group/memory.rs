@@ -1,0 +1,201 @@
+//! Estimates the memory that groups and their members take, and what a request would add to it. A request that only
+//! replaces state adds nothing, so running members can always send heartbeats, rebalance and commit.
+use protocol::Message;
+use protocol::join_group_request::JoinGroupRequest;
+use protocol::sync_group_request::SyncGroupRequest;
+
+use super::classic::Member;
+use super::share::ShareGroup;
+use super::{Caller, ClassicGroup, ConsumerGroup, GroupRequest, Groups, ShareGroupRequest, StreamsGroup};
+use crate::runtime::{Growth, GrowthCause};
+
+/// The memory for an empty group without its id, in a map whose nodes are half full.
+const GROUP_BYTES: usize = 768;
+/// The memory for the first nodes of a group's maps, which stay allocated after its members have left.
+const MEMBERSHIP_BYTES: usize = 3 << 10;
+/// The memory for a member and its timers, without its names, its subscription and its assignment.
+const MEMBER_BYTES: usize = 1 << 10;
+/// The memory for an assigned partition or task: in the target, in the member's assignment and in the group's index.
+const ASSIGNED_BYTES: usize = 160;
+/// The memory for a share group's partition, with its state on the share coordinator.
+const SHARE_PARTITION_BYTES: usize = 512;
+/// The memory for a name in a list or a set, without its text.
+const NAME_BYTES: usize = 64;
+/// How many times its encoded size a message takes in memory, if it consists of short names.
+const DECODED_FACTOR: usize = 4;
+
+impl<T> Groups<T> {
+    pub fn size_bytes(&self) -> usize {
+        let classic = self.groups.iter().map(|(id, group)| (id, classic_bytes(group)));
+        let consumers = self.consumers.iter().map(|(id, group)| (id, consumer_bytes(id, group)));
+        let shares = self.shares.iter().map(|(id, group)| (id, share_bytes(id, group)));
+        let streams = self.streams.iter().map(|(id, group)| (id, streams_bytes(id, group)));
+
+        let groups = classic.chain(consumers).chain(shares).chain(streams);
+        let groups_bytes: usize = groups.map(|(id, size_bytes)| GROUP_BYTES + id.len() + size_bytes).sum();
+        groups_bytes + self.streams.soft_entries() * NAME_BYTES + self.offsets.size_bytes()
+    }
+
+    pub fn growth(&self, caller: &Caller, request: &GroupRequest) -> Growth {
+        let Some((group_id, size_bytes)) = self.added_bytes(caller, request) else { return Growth::default() };
+        if self.shares.contains(group_id) || self.is_of_another_type(group_id) {
+            return Growth { size_bytes, cause: GrowthCause::Known };
+        }
+        Growth { size_bytes: GROUP_BYTES + group_id.len() + size_bytes, cause: GrowthCause::Newcomer }
+    }
+
+    /// Returns the group of a request that can add state, and what it adds to that group.
+    fn added_bytes<'r>(&self, caller: &Caller, request: &'r GroupRequest) -> Option<(&'r str, usize)> {
+        let (group_id, size_bytes) = match request {
+            GroupRequest::ConsumerGroupHeartbeat(request) if request.member_epoch >= 0 => {
+                let group = self.consumers.get(request.group_id.as_str());
+                let member = group.and_then(|group| group.members.get(request.member_id.as_str()));
+                let topics = request.subscribed_topic_names.as_deref().unwrap_or_default();
+                let size_bytes = match member {
+                    Some(member) => names_growth(topics, &member.metadata.subscribed_topic_names),
+                    None => joining_bytes(caller, request) + self.partitions_of(topics) * ASSIGNED_BYTES,
+                };
+                (&request.group_id, size_bytes)
+            }
+            GroupRequest::JoinGroup(request) => (&request.group_id, self.join_growth(caller, request)),
+            GroupRequest::OffsetCommit(request) => {
+                let topics = request.topics.iter().map(|topic| {
+                    let offsets =
+                        topic.partitions.iter().map(|it| (it.partition_index, it.committed_metadata.as_deref()));
+                    self.offsets.growth(&request.group_id, &topic.name, offsets)
+                });
+                (&request.group_id, topics.sum())
+            }
+            GroupRequest::ShareGroup(ShareGroupRequest::AlterOffsets(request)) => {
+                let partitions: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
+                (&request.group_id, partitions * SHARE_PARTITION_BYTES)
+            }
+            GroupRequest::ShareGroupHeartbeat(request) if request.member_epoch >= 0 => {
+                let group = self.shares.get(&request.group_id);
+                let member = group.and_then(|group| group.members.get(request.member_id.as_str()));
+                let topics = request.subscribed_topic_names.as_deref().unwrap_or_default();
+                let size_bytes = match member {
+                    Some(member) => names_growth(topics, &member.metadata.subscribed_topic_names),
+                    None => joining_bytes(caller, request) + self.partitions_of(topics) * SHARE_PARTITION_BYTES,
+                };
+                (&request.group_id, size_bytes)
+            }
+            GroupRequest::StreamsGroupHeartbeat(request) if request.member_epoch == 0 => {
+                let group = self.streams.get(&request.group_id);
+                let is_member = group.is_some_and(|group| group.members.contains_key(request.member_id.as_str()));
+                (&request.group_id, if is_member { 0 } else { joining_bytes(caller, &**request) })
+            }
+            GroupRequest::SyncGroup(request) => {
+                (&request.group_id, sync_growth(self.find(&request.group_id)?, request))
+            }
+            GroupRequest::TxnOffsetCommit { request, .. } => {
+                let topics = request.topics.iter().map(|topic| {
+                    let offsets =
+                        topic.partitions.iter().map(|it| (it.partition_index, it.committed_metadata.as_deref()));
+                    self.offsets.growth(&request.group_id, &topic.name, offsets)
+                });
+                (&request.group_id, topics.sum())
+            }
+            _ => return None,
+        };
+        Some((group_id.as_str(), size_bytes))
+    }
+
+    fn join_growth(&self, caller: &Caller, request: &JoinGroupRequest) -> usize {
+        let member_id = request.member_id.as_str();
+        if let Some(member) = self.find(&request.group_id).and_then(|group| group.members.get(member_id)) {
+            let protocols = request.protocols.iter().map(|it| NAME_BYTES + it.name.len() + it.metadata.len());
+            return excess(protocols.sum(), protocols_bytes(member));
+        }
+
+        let migrated = self.consumers.get(request.group_id.as_str());
+        if migrated.is_some_and(|group| group.members.contains_key(member_id)) {
+            0
+        } else {
+            joining_bytes(caller, request)
+        }
+    }
+
+    fn partitions_of(&self, topics: &[String]) -> usize {
+        topics.iter().filter_map(|name| self.image.topics.by_name(name)).map(|topic| topic.partitions.len()).sum()
+    }
+}
+
+fn classic_bytes<T>(group: &ClassicGroup<T>) -> usize {
+    let members = group.members.values().map(|member| {
+        let names_bytes = member.client_id.len() + 2 * member.instance_id.as_ref().map_or(0, String::len);
+        member_bytes(&group.id, &member.id) + names_bytes + protocols_bytes(member) + member.assignment.len()
+    });
+    let pending = group.pending_joins.iter().map(|id| member_bytes(&group.id, id));
+    let membership_bytes = group.protocol_type.as_ref().map_or(0, |name| MEMBERSHIP_BYTES + name.len());
+    membership_bytes + members.chain(pending).sum::<usize>() + names_bytes(group.subscribed_topic_names())
+}
+
+fn consumer_bytes(group_id: &str, group: &ConsumerGroup) -> usize {
+    let members = group.members.iter().map(|(id, member)| {
+        let assigned = member.current.assigned.len().max(group.target(id).len());
+        member_bytes(group_id, id) + message_bytes(&member.metadata) + assigned * ASSIGNED_BYTES
+    });
+    let patterns = group.patterns.values().map(|pattern| names_bytes(&pattern.topics));
+    MEMBERSHIP_BYTES + members.chain(patterns).sum::<usize>()
+}
+
+fn share_bytes(group_id: &str, group: &ShareGroup) -> usize {
+    let members = group.members.iter().map(|(id, member)| member_bytes(group_id, id) + message_bytes(&member.metadata));
+    let topics = group.topics.iter().flat_map(|topics| topics.initialized.values().chain(topics.initializing.values()));
+    let partitions: usize = topics.map(|topic| topic.partitions.len()).sum();
+    MEMBERSHIP_BYTES + members.sum::<usize>() + partitions * SHARE_PARTITION_BYTES
+}
+
+fn streams_bytes(group_id: &str, group: &StreamsGroup) -> usize {
+    let members = group.members.iter().map(|(id, member)| {
+        let tasks = group.target(id).map_or(0, |tasks| tasks.active.len() + tasks.standby.len() + tasks.warmup.len());
+        member_bytes(group_id, id) + message_bytes(&member.metadata) + tasks * ASSIGNED_BYTES
+    });
+    let subtopologies = group.topology.iter().flat_map(|topology| topology.subtopologies.values()).map(|one| {
+        let internal = one.state_changelog_topics.iter().chain(&one.repartition_source_topics);
+        let internal_bytes = names_bytes(internal.map(|topic| &topic.name));
+        GROUP_BYTES + names_bytes(&one.source_topics) + DECODED_FACTOR * internal_bytes
+    });
+    MEMBERSHIP_BYTES + members.chain(subtopologies).sum::<usize>()
+}
+
+/// The keys of a member's timers have their own copies of both ids.
+fn member_bytes(group_id: &str, member_id: &str) -> usize {
+    MEMBER_BYTES + 2 * (group_id.len() + member_id.len())
+}
+
+fn protocols_bytes<T>(member: &Member<T>) -> usize {
+    member.protocols.iter().map(|protocol| NAME_BYTES + protocol.name.len() + protocol.metadata.len()).sum()
+}
+
+fn joining_bytes(caller: &Caller, request: &impl Message) -> usize {
+    MEMBERSHIP_BYTES + MEMBER_BYTES + DECODED_FACTOR * caller.client_id.len() + message_bytes(request)
+}
+
+fn sync_growth<T>(group: &ClassicGroup<T>, request: &SyncGroupRequest) -> usize {
+    let size_bytes: usize = request.assignments.iter().map(|part| part.assignment.len()).sum();
+    if size_bytes == 0 {
+        return 0;
+    }
+    // An assignment names the topics that the subscriptions do, so one of their size is expected.
+    size_bytes.saturating_sub(group.members.values().map(|member| MEMBER_BYTES + 2 * protocols_bytes(member)).sum())
+}
+
+fn names_growth(names: &[String], before: &[String]) -> usize {
+    if names.is_empty() { 0 } else { excess(names_bytes(names), names_bytes(before)) }
+}
+
+/// What a member's new metadata adds. Metadata that is smaller than the member itself may change freely.
+fn excess(size_bytes: usize, before_bytes: usize) -> usize {
+    size_bytes.saturating_sub(before_bytes.max(MEMBER_BYTES))
+}
+
+fn names_bytes(names: impl IntoIterator<Item = impl AsRef<str>>) -> usize {
+    names.into_iter().map(|name| NAME_BYTES + name.as_ref().len()).sum()
+}
+
+fn message_bytes<M: Message>(message: &M) -> usize {
+    let mut encoded = Vec::new();
+    message.encode(*M::VERSIONS.end(), &mut encoded).map_or(0, |()| DECODED_FACTOR * encoded.len())
+}
