@@ -78,6 +78,8 @@ fn of_log_append(error: &storage::AppendError) -> ErrorCode {
         storage::AppendError::Deleted | storage::AppendError::Paused => ErrorCode::NotLeaderOrFollower,
         storage::AppendError::Offline | storage::AppendError::UnknownEnd { .. } => ErrorCode::KafkaStorageError,
         storage::AppendError::Producer(error) => of_producer(error),
+        // Every producer retries this error, and knows that nothing was appended.
+        storage::AppendError::StateRefused(_) => ErrorCode::NotEnoughReplicas,
         storage::AppendError::NotContiguous { .. }
         | storage::AppendError::CorruptBatch { .. }
         | storage::AppendError::OldEpoch { .. }

@@ -10,6 +10,7 @@ use crate::journal::record::{Fields, SegmentPosition, durability_code, put_summa
 use crate::journal::{JournalCursor, JournalPosition};
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::state::LogPosition;
+use crate::producer_memory::RecoveryBudget;
 use crate::producer_state::{ProducerState, Snapshot, SnapshotInfo};
 use crate::segment::SegmentSummary;
 use crate::settings::Durability;
@@ -201,6 +202,11 @@ fn put<const N: usize>(out: &mut Vec<u8>, bytes: [u8; N]) {
 
 /// Decodes a checkpoint file. Allocates only in proportion to the size of `bytes`.
 pub(crate) fn decode(bytes: &[u8]) -> Result<(CheckpointHeader, Vec<CheckpointEntry>), CheckpointError> {
+    decode_within(bytes, usize::MAX)
+}
+
+/// Verifies the checksum of a checkpoint file, and returns its header and its encoded entries.
+pub(crate) fn verify(bytes: &[u8]) -> Result<(CheckpointHeader, &[u8]), CheckpointError> {
     let short = |needed| CheckpointError::Short { bytes: bytes.len(), needed };
     let head = bytes.get(..HEADER_BYTES).ok_or(short(HEADER_BYTES as u64))?;
     if !head.starts_with(MAGIC) {
@@ -218,13 +224,27 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<(CheckpointHeader, Vec<CheckpointEn
         return Err(CheckpointError::Checksum);
     }
     let header = decode_header(head).ok_or(CheckpointError::Content { entry: 0 })?;
-    let mut fields = Fields(&content[HEADER_BYTES..]);
+    Ok((header, &content[HEADER_BYTES..]))
+}
+
+/// Like [`decode`], but forgets the oldest producers as soon as all of them take more than `producer_bytes_max`.
+pub(crate) fn decode_within(
+    bytes: &[u8],
+    producer_bytes_max: usize,
+) -> Result<(CheckpointHeader, Vec<CheckpointEntry>), CheckpointError> {
+    let (header, encoded) = verify(bytes)?;
+    let mut fields = Fields(encoded);
+    let mut budget = RecoveryBudget::new(producer_bytes_max);
     let mut entries = Vec::new();
     for entry in 0..header.entries {
         let wrong = CheckpointError::Content { entry };
         let len = fields.u32().ok_or(wrong.clone())? as usize;
         let mut entry = Fields(fields.slice(len).ok_or(wrong.clone())?);
-        entries.push(decode_entry(&mut entry).ok_or(wrong)?);
+        let entry = decode_entry(&mut entry).ok_or(wrong)?;
+
+        let added_bytes = entry.producers.size_bytes();
+        entries.push(entry);
+        budget.grow(added_bytes, entries.iter_mut().map(|entry| &mut entry.producers));
     }
     if !fields.0.is_empty() {
         return Err(CheckpointError::Content { entry: header.entries });

@@ -350,7 +350,9 @@ impl Committer {
             let counted_min = self.shared.settings.direct_bytes_min() as u64;
             let counted = |write: &DirectWrite| counted_min.max(u64::from(write.size_bytes) / 4);
             journal.written_bytes += self.direct.iter().map(counted).sum::<u64>();
-            journal.written_bytes += (self.builder.size_bytes() as u64).next_multiple_of(BLOCK as u64);
+            let size_bytes = (self.builder.size_bytes() as u64).next_multiple_of(BLOCK as u64);
+            let records = self.builder.records() as usize;
+            journal.written_bytes += self.shared.settings.counted_commit_bytes(size_bytes, records);
             ready |= journal.written_bytes >= journal.checkpoint_at_bytes;
 
             let durable_bytes = std::mem::take(&mut self.captured_bytes);

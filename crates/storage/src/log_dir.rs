@@ -66,6 +66,7 @@ impl LogDir {
         let has_accepted_loss = shared.has_accepted_loss.load(std::sync::atomic::Ordering::Relaxed);
         let recovered_journal_position = recovered.found_position;
         let registry = Arc::new(recovered.registry);
+        shared.producer_memory.set_registry(&registry);
         shared.load_horizons(&registry.after(None, usize::MAX));
         let flusher = Flusher::new(shared.clone(), registry.clone(), recovered.checkpoints, properties.clone());
         let committer = Committer::new(shared.clone(), recovered.journal);

@@ -22,6 +22,7 @@ use crate::log::Log;
 use crate::log_registry::LogIds;
 use crate::log_removal::Removals;
 use crate::memory_budget::MemoryBudget;
+use crate::producer_memory::ProducerMemory;
 use crate::removal_horizons::RemovalHorizons;
 use crate::scrubber::ScrubberHandle;
 use crate::segment::OpenFiles;
@@ -38,6 +39,7 @@ pub(crate) struct LogDirContext {
     /// The current log cleaner settings. `settings` has the initial ones.
     pub compaction: Mutex<CompactionSettings>,
     pub budget: MemoryBudget,
+    pub producer_memory: Arc<ProducerMemory>,
     /// The work queue of the committer thread, which writes the journal.
     pub queue: Mutex<CommitQueue>,
     /// The work queues of the flusher thread, which writes segments and checkpoints.
@@ -194,6 +196,7 @@ impl LogDirContext {
             path,
             files: OpenFiles::new(env.disk.clone(), settings.segment_files_max),
             budget: MemoryBudget::new(settings.memory_bytes_max),
+            producer_memory: ProducerMemory::new(settings.producer_bytes_max),
             compaction: Mutex::new(settings.compaction),
             settings,
             queue: Mutex::default(),

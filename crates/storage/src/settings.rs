@@ -18,10 +18,14 @@ pub struct Settings {
     pub journal_bytes_max: u64,
     /// A checkpoint begins when this many bytes have been journaled since the last one.
     pub checkpoint_bytes: u64,
+    /// A checkpoint also begins after this many journal records, since recovery needs memory for each.
+    pub checkpoint_records: u64,
     /// The size limit of one group commit to the journal, unless a single record batch is larger.
     pub commit_bytes_max: usize,
     /// The memory limit for batches not yet written to segments. Above it, [`crate::LogDir::admits`] returns false.
     pub memory_bytes_max: usize,
+    /// The memory limit for producer states and aborted transactions.
+    pub producer_bytes_max: usize,
     /// A log's buffered batches are written to their segment once they total this many bytes.
     pub segment_write_bytes: usize,
     /// Buffered batches that total less than `segment_write_bytes` are written to their segment after this delay.
@@ -67,8 +71,10 @@ impl Default for Settings {
             new_journal_file_bytes_max: u64::MAX,
             journal_bytes_max: 1 << 30,
             checkpoint_bytes: 256 << 20,
+            checkpoint_records: u64::MAX,
             commit_bytes_max: 4 << 20,
             memory_bytes_max: 512 << 20,
+            producer_bytes_max: 1 << 30,
             segment_write_bytes: 256 << 10,
             segment_write_delay: Duration::from_secs(1),
             snapshot_bytes: 32 << 20,
@@ -102,6 +108,12 @@ impl Settings {
     /// Less pending data never bypasses the journal. By default, one full batch of Kafka's Java producer is more.
     pub(crate) fn direct_bytes_min(&self) -> usize {
         self.direct_bytes / 20
+    }
+
+    /// How many bytes a journal commit counts towards the next checkpoint.
+    pub(crate) fn counted_commit_bytes(&self, size_bytes: u64, records: usize) -> u64 {
+        let record_bytes_min = self.checkpoint_bytes / self.checkpoint_records;
+        size_bytes.max(record_bytes_min * records as u64)
     }
 
     /// Scales the journal and the free space reserve down for a small volume, so that space remains for records.

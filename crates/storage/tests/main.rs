@@ -30,6 +30,7 @@ mod lost_journal_files;
 mod many_logs;
 mod mutation_testing;
 mod orphan_directories;
+mod producer_memory;
 mod refill;
 mod removal_horizons;
 mod scrubber;

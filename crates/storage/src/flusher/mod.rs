@@ -5,6 +5,7 @@ mod checkpoint_writer;
 mod file_operations;
 mod free_space;
 mod journal_files;
+mod producer_expiration;
 mod producer_snapshots;
 mod retention;
 mod segment_writes;
@@ -35,6 +36,7 @@ use checkpoint_writer::PendingCheckpoint;
 use file_operations::FileOperation;
 pub(crate) use free_space::SpaceDemand;
 use journal_files::NewJournalFile;
+use producer_expiration::ProducerExpiration;
 use retention::PeriodicPass;
 use shutdown::Shutdown;
 use syncs::SegmentSync;
@@ -135,7 +137,7 @@ pub(crate) struct Flusher {
     /// When the free disk space is next checked.
     space_at: Instant,
     retention: PeriodicPass,
-    producer_expiration: PeriodicPass,
+    producer_expiration: ProducerExpiration,
     /// When the backups of truncated records in `set-aside/` are next counted.
     set_aside_at: Instant,
     /// Flips with each step, so that checkpoints and segment writes get priority alternately.
@@ -174,7 +176,7 @@ impl Flusher {
     ) -> Self {
         let now = shared.env.clock.now();
         let retention = PeriodicPass::new(now, shared.settings.retention_check);
-        let producer_expiration = PeriodicPass::new(now, shared.settings.producer_expiration_check);
+        let producer_expiration = ProducerExpiration::new(&shared, now);
         let has_dropped = |log: &Arc<Log>| !log.state().files().dropped.is_empty();
         let unlinks: VecDeque<file_operations::Unlink> = registry
             .after(None, usize::MAX)

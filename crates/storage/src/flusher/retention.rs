@@ -1,5 +1,5 @@
 //! Applies time and size retention to all logs periodically. As for DeleteRecords, the journal first records the new
-//! log start offset. Idle producers are also expired here, at their own interval.
+//! log start offset.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,9 +16,9 @@ use crate::retention::{self, RetainedSegment, RetentionRules};
 /// A pass over all logs that is repeated at an interval, and takes as many steps as it needs.
 pub(super) struct PeriodicPass {
     interval: Duration,
-    due_at: Instant,
+    pub due_at: Instant,
     /// The id of the last log that the pass in progress has visited.
-    after: Option<u64>,
+    pub after: Option<u64>,
 }
 
 /// The most logs that one step visits.
@@ -32,7 +32,7 @@ impl PeriodicPass {
     }
 
     /// Returns the logs to visit in this step, which are none if the pass is not due.
-    fn next_logs(&mut self, registry: &LogRegistry, now: Instant) -> Vec<Arc<Log>> {
+    pub fn next_logs(&mut self, registry: &LogRegistry, now: Instant) -> Vec<Arc<Log>> {
         if now < self.due_at {
             return Vec::new();
         }
@@ -54,27 +54,17 @@ impl Flusher {
         if self.shared.is_full() {
             self.retention.due_at = self.retention.due_at.min(now + FULL_DISK_INTERVAL);
         }
-        let due = self.retention.due_at.min(self.producer_expiration.due_at);
+        let due = self.retention.due_at.min(self.producer_expiration.due_at(&self.shared));
         if now < due {
             return Ok(Work::Later(due));
         }
-        for log in self.producer_expiration.next_logs(&self.registry, now) {
-            expire_producers(&log, now);
-        }
+        self.producer_expiration.step(&self.shared, &self.registry, now);
         let clock = &self.shared.env.clock;
         let (expiry, wall) = (clock.expiry_ms().map(Timestamp), Timestamp(clock.wall_ms()));
         for log in self.retention.next_logs(&self.registry, now) {
             retain(&log, expiry, wall);
         }
         Ok(Work::Done)
-    }
-}
-
-fn expire_producers(log: &Log, now: Instant) {
-    let mut state = log.state();
-    if state.gate() == AppendGate::Open && state.is_configured {
-        let expiration_ms = state.config().producer_expiration_ms;
-        state.producers.remove_expired(now, Duration::from_millis(expiration_ms.max(0) as u64));
     }
 }
 

@@ -10,6 +10,7 @@ use super::state::{LockedLogState, index_settings};
 use super::{AppendGate, Log, LogState};
 use crate::batch_validation::{Origin, Validated};
 use crate::coverage_counters::RareState;
+use crate::producer_memory::StateRefusal;
 use crate::producer_state::{ProducerCheck, ProducerError, TransactionVersion};
 use crate::segment::{Fault, Segment, SegmentSummary, check_next};
 use crate::segment_roll::IncomingBatch;
@@ -30,6 +31,8 @@ pub struct AppendedBatch {
     pub epoch: LeaderEpoch,
     /// Whether the log already had this batch, so that nothing was appended.
     pub is_duplicate: bool,
+    /// Whether the batch adds to the producer state. It is false while little of that memory is in use.
+    pub adds_state: bool,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -50,6 +53,8 @@ pub enum AppendError {
     Paused,
     /// The batch has an invalid producer epoch, sequence number or transaction state.
     Producer(ProducerError),
+    /// The memory for producer state is used up.
+    StateRefused(StateRefusal),
     /// Disk damage may have lost acknowledged records after this offset, so their offsets must not be reused.
     UnknownEnd { end: Offset },
 }
@@ -79,6 +84,12 @@ impl Log {
             });
             return Ok(original);
         }
+        let adds_state = match &batch.producer {
+            Some(producer) if batch.marker.is_none() => {
+                self.admit_state(&state, producer).map_err(AppendError::StateRefused)?
+            }
+            _ => false,
+        };
         let header = batch.header_at(base_offset, leader_epoch);
         let new = NewBatch {
             base: base_offset,
@@ -107,6 +118,9 @@ impl Log {
         let log_start = state.ends().partition_start();
         assert!(state.producers.end() >= state.ends().log_end, "the producers' state covers the whole log");
         self.leave(state);
+        if batch.marker.is_some() {
+            self.shared.keep_producer_budget();
+        }
         self.shared.counters.appended_batches.add(1);
         self.shared.counters.appended_bytes.add(batch.size_bytes() as u64);
         Ok(AppendedBatch {
@@ -117,6 +131,7 @@ impl Log {
             end: last_offset.next(),
             epoch: leader_epoch,
             is_duplicate: false,
+            adds_state,
         })
     }
 
@@ -128,6 +143,7 @@ impl Log {
         let first = state.ends().log_end;
         check_continuation(&state, batches)?;
         state.verifications.clear();
+        state.producer_charge.is_leader = false;
         for batch in Batches::new(batches) {
             let batch = batch.expect("all were just parsed");
             let new = NewBatch {
@@ -146,6 +162,7 @@ impl Log {
         let epoch = state.epochs.latest().map_or(LeaderEpoch::NONE, |latest| latest.epoch);
         assert!(state.producers.end() >= end, "the producers' state covers the whole log");
         self.leave(state);
+        self.shared.keep_producer_budget();
         Ok(AppendedBatch {
             base_offset: first,
             last_offset: end - 1,
@@ -154,6 +171,7 @@ impl Log {
             end,
             epoch,
             is_duplicate: false,
+            adds_state: false,
         })
     }
 
@@ -252,6 +270,7 @@ fn check_producer(state: &LogState, batch: &Validated, offset: Offset) -> Result
             end: original.last_offset.next(),
             epoch: state.epochs.epoch_for(original.last_offset).unwrap_or(LeaderEpoch::NONE),
             is_duplicate: true,
+            adds_state: false,
         })),
     }
 }
@@ -319,6 +338,7 @@ impl fmt::Display for AppendError {
             AppendError::Overflow => f.write_str("the log has no offset left"),
             AppendError::Paused => f.write_str("the log is paused"),
             AppendError::Producer(error) => error.fmt(f),
+            AppendError::StateRefused(refusal) => refusal.fmt(f),
             AppendError::UnknownEnd { end } => write!(f, "acknowledged records after offset {end} may be lost"),
         }
     }

@@ -87,6 +87,7 @@ impl Log {
         mut state: LogState,
     ) -> Arc<Log> {
         shared.demand.note_log(&mut state);
+        state.charge_producers_to(shared.producer_memory.clone());
         let directory = state.files().active().directory().clone();
         if state.concerns_cleaner() {
             shared.cleanable.insert(log_id);
@@ -202,6 +203,7 @@ impl Log {
     pub fn assign_epoch(&self, epoch: LeaderEpoch, start: Offset) {
         let mut state = self.state();
         state.epochs.assign(epoch, start);
+        state.producer_charge.lead_from(start);
         self.limit_removal_horizon(&mut state);
     }
 

@@ -3,10 +3,13 @@
 //! batch of a transaction is appended only if its guard is still valid. The lowest sequence number that is noted
 //! meanwhile also keeps the batches of an idempotent producer in order after its first one was refused.
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use env::Instant;
 use record::{ProducerEpoch, ProducerId, Sequence};
 
 use super::Log;
+use crate::producer_memory::{FEW, Level, ProducerMemory};
 use crate::producer_state::{ProducerBatch, ProducerError, Verification};
 
 /// Identifies one verification, like Kafka's `VerificationGuard`. A log never issues the same guard twice.
@@ -31,14 +34,24 @@ struct VerificationEntry {
     lowest_sequence: Sequence,
     supports_epoch_bump: bool,
     is_transactional: bool,
+    /// When a pass over the entries first found this one unused.
+    idle_since: Option<Instant>,
 }
 
 /// The limit on pending verifications. The oldest are evicted, and their producers must retry.
 const ENTRIES_MAX: usize = 10_000;
+/// The memory for one entry in a map whose nodes are half full.
+const ENTRY_BYTES: usize = 80;
 
 impl Verifications {
-    fn begin(&mut self, batch: &ProducerBatch, supports_epoch_bump: bool) -> VerificationGuard {
-        if self.entries.len() >= ENTRIES_MAX && !self.entries.contains_key(&batch.id) {
+    fn begin(
+        &mut self,
+        batch: &ProducerBatch,
+        supports_epoch_bump: bool,
+        memory: &ProducerMemory,
+    ) -> VerificationGuard {
+        let entries_max = if memory.has_reached(Level::Full) { FEW } else { ENTRIES_MAX };
+        if self.entries.len() >= entries_max && !self.entries.contains_key(&batch.id) {
             let oldest = self.entries.iter().min_by_key(|(_, entry)| entry.guard).map(|(id, _)| *id);
             oldest.map(|id| self.entries.remove(&id));
         }
@@ -47,14 +60,24 @@ impl Verifications {
             *last += 1;
             let (epoch, lowest_sequence) = (batch.epoch, batch.first_sequence);
             let (guard, is_transactional) = (VerificationGuard(*last), batch.transactional);
-            VerificationEntry { guard, epoch, lowest_sequence, supports_epoch_bump, is_transactional }
+            VerificationEntry { guard, epoch, lowest_sequence, supports_epoch_bump, is_transactional, idle_since: None }
         });
+        entry.idle_since = None;
         if batch.epoch > entry.epoch {
             (entry.epoch, entry.lowest_sequence) = (batch.epoch, batch.first_sequence);
         } else if batch.epoch == entry.epoch {
             entry.lowest_sequence = entry.lowest_sequence.min(batch.first_sequence);
         }
         entry.guard
+    }
+
+    pub fn size_bytes(&self) -> usize {
+        self.entries.len() * ENTRY_BYTES
+    }
+
+    /// Discards the entries of producers that have not come back for `idle`.
+    pub fn remove_idle(&mut self, now: Instant, idle: Duration) {
+        self.entries.retain(|_, entry| now.since(*entry.idle_since.get_or_insert(now)) < idle);
     }
 
     pub fn holds(&self, id: ProducerId, guard: VerificationGuard) -> bool {
@@ -98,7 +121,7 @@ impl Log {
     pub fn note_refused(&self, batch: &ProducerBatch) {
         let mut state = self.state();
         if !batch.transactional && !batch.first_sequence.is_none() && state.producers.producer(batch.id).is_none() {
-            state.verifications.begin(batch, false);
+            state.verifications.begin(batch, false, &self.shared.producer_memory);
         }
     }
 
@@ -120,6 +143,6 @@ impl Log {
         if state.producers.has_open_transaction(batch.id, batch.epoch) {
             return Ok(None);
         }
-        Ok(Some(state.verifications.begin(batch, supports_epoch_bump)))
+        Ok(Some(state.verifications.begin(batch, supports_epoch_bump, &self.shared.producer_memory)))
     }
 }

@@ -85,21 +85,29 @@ impl ProducerEntry {
         self.batches().last().map_or(Sequence::NONE, |batch| batch.last_sequence)
     }
 
+    /// The offset of the last record, or `NONE` if no batch of the current epoch is known.
+    pub(super) fn last_offset(&self) -> Offset {
+        self.batches().last().map_or(Offset::NONE, |batch| batch.last_offset)
+    }
+
     /// Returns the entry as it was at offset `end`, or `None` if nothing from then is known. An epoch without batches
     /// came from a marker, and is kept because it fences the previous epoch.
     pub(super) fn below(&self, end: Offset) -> Option<ProducerEntry> {
         let mut left = ProducerEntry {
             coordinator_epoch: self.coordinator_epoch,
+            last_timestamp: self.last_timestamp,
             txn_first_offset: self.txn_first_offset.filter(|first| *first < end),
             ..ProducerEntry::in_epoch(self.epoch)
         };
         self.batches().iter().filter(|batch| batch.last_offset < end).for_each(|batch| left.add(self.epoch, *batch));
+        left.idle_since = self.idle_since;
         (left.count > 0 || self.count == 0 || left.txn_first_offset.is_some()).then_some(left)
     }
 
     /// Restores the latest batches from `known`, the same producer's entry before the state was rebuilt, if compaction
     /// has removed them from the log.
     pub(super) fn complete(&mut self, known: &ProducerEntry) {
+        self.idle_since = known.idle_since;
         let newest = |entry: &ProducerEntry| entry.batches().last().map(|batch| batch.last_offset);
         if self.epoch == known.epoch && newest(self) < newest(known) {
             (self.batches, self.count) = (known.batches, known.count);

@@ -4,6 +4,7 @@
 
 mod append_validation;
 mod entry;
+mod eviction;
 mod kafka_snapshot;
 mod snapshot;
 #[cfg(test)]
@@ -17,6 +18,8 @@ use std::time::Duration;
 pub use append_validation::{ProducerCheck, ProducerError, TransactionVersion, Verification};
 pub use entry::{BATCHES_MAX, BatchMetadata, ProducerEntry};
 use env::Instant;
+pub(crate) use eviction::OldWrites;
+pub use eviction::{ABORTED_BYTES, PRODUCER_BYTES};
 use record::control_records::EndTxnMarker;
 use record::{BatchView, Offset, ProducerEpoch, ProducerId, Records, Sequence, Timestamp};
 pub use snapshot::{Snapshot, SnapshotError, SnapshotInfo};
@@ -143,8 +146,10 @@ impl ProducerState {
     }
 
     /// Completes a state that was rebuilt after a truncation to `end`. Aborted transactions, and producers whose
-    /// batches were deleted or compacted, are taken from the state `before` the truncation.
+    /// batches were deleted or compacted, are taken from the state `before` the truncation. Producers that it had
+    /// forgotten stay forgotten.
     pub fn keep_below(&mut self, end: Offset, before: &ProducerState) {
+        self.remove_idle_unless(&|id| before.producers.contains_key(&id));
         for (id, entry) in &before.producers {
             let Some(left) = entry.below(end) else { continue };
             if let Some(found) = self.producers.get_mut(id) {
@@ -263,15 +268,7 @@ impl ProducerState {
         if self.producers.len() < PRODUCERS_MAX || self.producers.contains_key(&id) {
             return;
         }
-        let mut idle: Vec<(Timestamp, ProducerId)> = self
-            .producers
-            .iter()
-            .filter(|(_, entry)| entry.txn_first_offset.is_none())
-            .map(|(id, entry)| (entry.last_timestamp, *id))
-            .collect();
-        idle.sort_unstable();
-        for (_, id) in idle.into_iter().take(EVICTED_AT_ONCE) {
-            self.producers.remove(&id);
-        }
+        let kept = (PRODUCERS_MAX - EVICTED_AT_ONCE).saturating_sub(self.transactions.open.len());
+        self.keep_newest(kept, &|_| true);
     }
 }

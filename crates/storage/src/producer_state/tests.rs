@@ -219,6 +219,20 @@ fn producers_beyond_the_limit_evict_those_idle_longest() {
     assert!(state.producer(ProducerId(PRODUCERS_MAX as i64)).is_some());
 }
 
+#[test]
+fn a_truncation_brings_no_forgotten_producer_back_and_restarts_no_timer() {
+    let mut log = Log::default();
+    log.send(batch(0, 0, 1), 1).unwrap();
+    log.remove_expired(0);
+    log.send(ProducerBatch { id: ProducerId(2), ..batch(0, 0, 1) }, 1).unwrap();
+    let mut rebuilt = log.state.clone();
+    assert_eq!(log.remove_expired(100), 1);
+
+    rebuilt.keep_below(Offset(2), &log.state);
+    log.state = rebuilt;
+    assert_eq!((log.state.len(), log.remove_expired(200)), (1, 1));
+}
+
 /// Returns a small log of idempotent, transactional and plain batches, with offsets assigned.
 fn logged() -> Vec<Vec<u8>> {
     let mut batches = Vec::new();

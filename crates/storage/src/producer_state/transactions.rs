@@ -68,6 +68,7 @@ impl Transactions {
         self.replicated_to(log_start);
         let gone = self.aborted.partition_point(|aborted| aborted.last_offset < log_start);
         self.aborted.drain(..gone);
+        self.aborted.shrink_to(2 * self.aborted.len());
     }
 
     /// Removes these aborted transactions. `gone` must be in marker order.
@@ -77,6 +78,7 @@ impl Transactions {
             while gone.next_if(|gone| gone.last_offset < aborted.last_offset).is_some() {}
             gone.next_if_eq(&aborted).is_none()
         });
+        self.aborted.shrink_to(2 * self.aborted.len());
     }
 
     /// Returns exactly the aborted transactions with records in `range`. An extra one would make the consumer skip that

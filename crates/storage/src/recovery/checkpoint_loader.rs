@@ -6,7 +6,7 @@ use std::sync::Arc;
 use env::{Disk, File, OpenOptions};
 
 use super::{OpenError, io_error};
-use crate::checkpoint::{self, CheckpointEntry, CheckpointError, CheckpointHeader};
+use crate::checkpoint::{self, CheckpointEntry, CheckpointHeader};
 use crate::journal::BLOCK;
 use crate::journal::writer::{JournalFile, journal_file_path, parse_journal_file_name};
 use crate::log_dir_layout;
@@ -34,9 +34,13 @@ pub(crate) fn read_checkpoint(
     Ok((file, bytes))
 }
 
-pub(super) fn read_checkpoints(disk: &dyn Disk, path: &Path) -> Result<LoadedCheckpoints, OpenError> {
+/// Checkpoints hold all producers, so only one file is in memory at a time, and only one is decoded.
+pub(super) fn read_checkpoints(
+    disk: &dyn Disk,
+    path: &Path,
+    producer_bytes_max: usize,
+) -> Result<LoadedCheckpoints, OpenError> {
     let mut files: Vec<Arc<dyn File>> = Vec::new();
-    let mut contents = Vec::new();
     let mut found = Vec::new();
     let is_there = |name: &str, is_made: bool| {
         let path = path.join(name);
@@ -57,26 +61,28 @@ pub(super) fn read_checkpoints(disk: &dyn Disk, path: &Path) -> Result<LoadedChe
             }
         };
         files.push(file);
-        found.push(checkpoint::decode(&bytes));
-        contents.push(bytes);
+        found.push(checkpoint::verify(&bytes).map(|(header, _)| header));
     }
-    let starts =
-        [&found[0], &found[1]].map(|found| found.as_ref().map_or(0, |(header, _)| header.journal_start.number));
-    let sequence = |found: &Result<(CheckpointHeader, Vec<CheckpointEntry>), CheckpointError>| {
-        found.as_ref().map(|f| f.0.sequence).ok()
+
+    let (newest, content, (header, entries)) = loop {
+        let sequence = |index: usize| found[index].as_ref().map(|header| header.sequence).ok();
+        let newest = usize::from(sequence(1) > sequence(0));
+        if let [Err(first), Err(second)] = &found[..] {
+            let reasons = [first.to_string(), second.to_string()];
+            return Err(OpenError::Checkpoints { directory: path.display().to_string(), reasons });
+        }
+
+        let (_, content) = is_there(log_dir_layout::CHECKPOINTS[newest], true)?.expect("a missing file is an error");
+        match checkpoint::decode_within(&content, producer_bytes_max) {
+            Ok(decoded) => break (newest, content, decoded),
+            Err(error) => found[newest] = Err(error),
+        }
     };
-    let newest = usize::from(sequence(&found[1]) > sequence(&found[0]));
-    let second = found.pop().expect("two were read");
-    let first = found.pop().expect("two were read");
-    let reasons = [&first, &second].map(|found| found.as_ref().err().map_or(String::new(), ToString::to_string));
-    let (header, entries) = [first, second]
-        .into_iter()
-        .nth(newest)
-        .and_then(Result::ok)
-        .ok_or_else(|| OpenError::Checkpoints { directory: path.display().to_string(), reasons })?;
+    let starts = [&found[0], &found[1]].map(|found| found.as_ref().map_or(0, |header| header.journal_start.number));
+
     // The newest checkpoint may be only in the page cache, so it is rewritten and synced before recovery relies on it.
     let io = |error: std::io::Error| io_error(&path.join(log_dir_layout::CHECKPOINTS[newest]), &error);
-    files[newest].write_all_at(&[IoSlice::new(&contents[newest])], 0).map_err(io)?;
+    files[newest].write_all_at(&[IoSlice::new(&content)], 0).map_err(io)?;
     files[newest].sync_data().map_err(io)?;
     let files = files.try_into().unwrap_or_else(|_| unreachable!("two were opened"));
     Ok(LoadedCheckpoints { files, starts, newest, header, entries })

@@ -131,7 +131,8 @@ pub(super) fn begin_incarnation(
     }
     space.published = journal.point();
     space.wanted_bytes = None;
-    space.written_bytes = scanned.commits.iter().map(|commit| commit.size_bytes).sum();
+    let size_bytes = scanned.commits.iter().map(|commit| commit.size_bytes).sum();
+    space.written_bytes = shared.settings.counted_commit_bytes(size_bytes, scanned.records.len());
     space.checkpoint_at_bytes = shared.settings.checkpoint_bytes;
     shared.note_journal_space(&space, 0);
     *shared.journal.lock() = space;

@@ -19,6 +19,7 @@ use crate::log::state::{LogPosition, LogState, RecoveredLog};
 use crate::log_dir_layout;
 use crate::log_dir_shared_state::LogDirContext;
 use crate::log_registry::LogRegistry;
+use crate::producer_memory::RecoveryBudget;
 use crate::producer_state::ProducerState;
 use crate::segment::{IndexSettings, OpenFiles, Segment};
 use crate::settings::Durability;
@@ -36,6 +37,7 @@ pub(super) fn repair_all(
     let mut tail_bytes_left = shared.settings.memory_bytes_max / 2;
     let mut ranges = Vec::new();
     let mut repairs = BTreeMap::new();
+    let mut producer_budget = RecoveryBudget::new(shared.settings.producer_bytes_max);
     for (log_id, mut plan) in plans.logs {
         let directory: Arc<Path> = shared.path.join(log_dir_layout::log_dir_name(&plan.name, plan.log_id)).into();
         let is_relaxed = plan.durability == Durability::Relaxed;
@@ -69,14 +71,19 @@ pub(super) fn repair_all(
             }
             ranges.push((commit, journal_at, log_id, range));
         }
+        let added_bytes = repair.producers().size_bytes();
         repairs.insert(log_id, Box::new((plan, repair)));
+        producer_budget.grow(added_bytes, repairs.values_mut().map(|boxed| boxed.1.producers()));
     }
     ranges.sort_by_key(|(commit, journal_at, log_id, _)| (*commit, *journal_at, *log_id));
     let mut dirty = BTreeMap::new();
     for (_, _, log_id, range) in &ranges {
         let (_, repair) = &mut **repairs.get_mut(log_id).expect("the range came from this log's plan");
+        let before_bytes = repair.producers().size_bytes();
         repair.take(range, scanner, &shared.budget)?;
+        let added_bytes = repair.producers().size_bytes().saturating_sub(before_bytes);
         dirty.extend(repair.dirty_segments().map(|segment| ((*log_id, segment.base_offset()), segment.clone())));
+        producer_budget.grow(added_bytes, repairs.values_mut().map(|boxed| boxed.1.producers()));
         // Each unsynced segment keeps a file open.
         if dirty.len() > shared.files.dirty_segments_max() {
             let segments: Vec<_> = std::mem::take(&mut dirty).into_values().collect();

@@ -54,7 +54,7 @@ pub(crate) struct RecoveredDirectory {
 }
 
 pub(crate) fn recover(env: &Env, path: &Path, settings: Settings) -> Result<RecoveredDirectory, OpenError> {
-    let found = read_checkpoints(&*env.disk, path)?;
+    let found = read_checkpoints(&*env.disk, path, settings.producer_bytes_max)?;
     let header = found.header.clone();
 
     let settings = settings.for_existing_journal(header.journal_file_bytes);

@@ -5,7 +5,8 @@ use env::sync::MutexGuard;
 
 use super::LogState;
 
-/// A log's locked state. If it was modified, its invariants are checked when the lock is released.
+/// A log's locked state. If it was modified, its invariants are checked and its producers are counted
+/// when the lock is released.
 pub(crate) struct LockedLogState<'a> {
     state: MutexGuard<'a, LogState>,
     is_changed: bool,
@@ -36,6 +37,7 @@ impl Drop for LockedLogState<'_> {
     fn drop(&mut self) {
         if self.is_changed {
             self.state.check();
+            self.state.update_producer_charge();
         }
     }
 }

@@ -33,6 +33,7 @@ use crate::journal::record::SegmentPosition;
 use crate::leader_epochs::LeaderEpochs;
 use crate::log_dir_shared_state::TicketSender;
 use crate::memory_budget::MemoryBudget;
+use crate::producer_memory::ProducerCharge;
 use crate::producer_state::ProducerState;
 use crate::segment::{BatchPosition, FilePosition, IndexSettings, Segment, SegmentSummary};
 use crate::segment_roll::{IncomingBatch, RollRules, should_roll};
@@ -54,6 +55,7 @@ pub(crate) struct LogState {
     tail: Tail,
     pub epochs: LeaderEpochs,
     pub producers: ProducerState,
+    pub producer_charge: ProducerCharge,
     pub verifications: Verifications,
     snapshots: SnapshotSchedule,
     pub faulty: Vec<Range<Offset>>,
@@ -120,6 +122,7 @@ impl LogState {
             tail: Tail::default(),
             epochs: LeaderEpochs::default(),
             producers: ProducerState::new(start),
+            producer_charge: ProducerCharge::default(),
             verifications: Verifications::default(),
             snapshots: SnapshotSchedule::new(&ProducerState::new(start)),
             faulty: Vec::new(),

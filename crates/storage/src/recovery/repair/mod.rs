@@ -203,6 +203,10 @@ impl LogRepair {
         taken
     }
 
+    pub fn producers(&mut self) -> &mut ProducerState {
+        &mut self.log.producers
+    }
+
     /// The segments that the repair has written to and not synced.
     pub fn dirty_segments(&self) -> impl Iterator<Item = &Arc<Segment>> {
         let touched = self.log.segments.iter().rev().take_while(|it| it.base_offset() >= self.synced.place.segment);

@@ -1,0 +1,102 @@
+//! Decides whether a leader takes a batch that adds producer state while memory is short. Markers, coordinators' batches
+//! and the batches of an open transaction are always taken, and so are those of a known idempotent producer.
+use std::fmt;
+
+use env::Instant;
+use record::{ProducerEpoch, Sequence};
+
+use super::{FEW, Level};
+use crate::log::{Log, LogState};
+use crate::producer_state::ProducerBatch;
+
+/// Why a batch is refused for now. The client may retry it.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum StateRefusal {
+    AbortedTransactions,
+    Producers,
+}
+
+impl Log {
+    /// Returns whether the batch, which is no marker, adds a producer or is likely to add an aborted transaction. While
+    /// little memory is in use, the result is always false.
+    #[inline]
+    pub(crate) fn admit_state(&self, state: &LogState, batch: &ProducerBatch) -> Result<bool, StateRefusal> {
+        let is_watched = self.shared.producer_memory.has_reached(Level::Watched);
+        if is_watched || state.producer_charge.follower_shortage.is_some() {
+            self.check_state(state, batch)
+        } else {
+            Ok(false)
+        }
+    }
+
+    #[cold]
+    fn check_state(&self, state: &LogState, batch: &ProducerBatch) -> Result<bool, StateRefusal> {
+        if batch.first_sequence.is_none() {
+            return Ok(false);
+        }
+
+        let memory = &self.shared.producer_memory;
+        let aborted = state.producers.aborted();
+        let entry = state.producers.producer(batch.id);
+        let begins_transaction = batch.transactional && entry.is_none_or(|entry| entry.txn_first_offset.is_none());
+        let has_aborted = || aborted.iter().rev().take(FEW).any(|aborted| aborted.producer_id == batch.id);
+        let adds_state = entry.is_none() || begins_transaction && has_aborted();
+
+        // Consumers need every aborted transaction, and an abort cannot be refused, so the transaction must be.
+        if begins_transaction && aborted.len() >= FEW {
+            let refusal = StateRefusal::AbortedTransactions;
+            let is_at_limit =
+                memory.aborted_have_reached(Level::Limit) || self.follower_shortage(state) == Some(refusal);
+            if memory.aborted_have_reached(Level::Closed) || adds_state && is_at_limit {
+                return Err(refusal);
+            }
+        }
+
+        // A producer that was forgotten while it was idle goes on with a later sequence number or epoch.
+        let is_new = batch.first_sequence == Sequence(0) && batch.epoch == ProducerEpoch(0);
+        if entry.is_none() && (memory.has_reached(Level::Closed) || is_new && self.is_crowded(state)) {
+            return Err(StateRefusal::Producers);
+        }
+        Ok(adds_state)
+    }
+
+    /// Whether memory is short on an in-sync replica, and this log has enough producers to be a cause.
+    fn is_crowded(&self, state: &LogState) -> bool {
+        let is_short = self.shared.producer_memory.has_reached(Level::Limit) || self.follower_shortage(state).is_some();
+        is_short && state.producers.len() >= FEW
+    }
+
+    fn follower_shortage(&self, state: &LogState) -> Option<StateRefusal> {
+        let (shortage, until) = state.producer_charge.follower_shortage?;
+        (self.shared.env.clock.now() < until).then_some(shortage)
+    }
+
+    /// Makes the log refuse, until this time, what it would at the limit of its own memory.
+    pub fn note_follower_shortage(&self, shortage: StateRefusal, until: Instant) {
+        self.state().producer_charge.follower_shortage = Some((shortage, until));
+    }
+
+    pub fn refuses_new_producers(&self) -> bool {
+        self.shared.producer_memory.has_reached(Level::Closed) || self.is_crowded(&self.state())
+    }
+
+    /// Whether the log cannot tell if the producer has an earlier batch that it must append first.
+    pub fn may_be_out_of_order(&self, batch: &ProducerBatch) -> bool {
+        batch.first_sequence > Sequence(0) && self.state().producers.producer(batch.id).is_none()
+    }
+}
+
+impl fmt::Display for StateRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            StateRefusal::AbortedTransactions => {
+                "A replica has no memory for more aborted transactions (ottla.client.state.bytes), so no transaction \
+                 can begin on this partition until retention has removed some."
+            }
+            StateRefusal::Producers => {
+                "A replica has no memory for more producers (ottla.client.state.bytes) until some have been idle for \
+                 10 minutes. Reuse producers instead of creating one for each task."
+            }
+        })
+    }
+}
