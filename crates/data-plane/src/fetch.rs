@@ -76,6 +76,12 @@ pub fn handle(call: Call) -> BoxFuture<RequestResult> {
 fn begin(call: &Call, now: Instant) -> Result<Result<(Reader, FetchContext, Instant), ErrorCode>, Close> {
     let request: FetchRequestView<'_> = call.request()?;
     let reader = Reader::of(call, &request);
+    if let Some(follower) = reader.follower
+        && !request.unknown_tagged_fields.is_empty()
+        && call.may(On::Cluster)
+    {
+        call.broker.replicas.learn_producer_shortage(follower.id, request.unknown_tagged_fields, now);
+    }
     let context = call.broker.fetch_sessions.begin(session_request(call, &request, &reader), &call.peer, now);
     let deadline = now + Duration::from_millis(request.max_wait_ms.max(0) as u64);
     Ok(context.map(|context| (reader, context, deadline)))

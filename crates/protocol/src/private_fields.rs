@@ -98,6 +98,8 @@ private_fields! {
     UNTIERED_BYTES = 0x0774_6cba in broker_heartbeat_request::BrokerHeartbeatRequest;
     /// It is empty, and marks a partition that `ottla quorum recover` has reset, until its next election.
     RESET_BY_RECOVERY = 0x0774_6cc0 in partition_record::PartitionRecord;
+    /// The follower lacks memory for more producers. Its byte is 1 if aborted transactions are the cause.
+    PRODUCER_SHORTAGE = 0x0774_6ce7 in fetch_request::FetchRequest;
 }
 
 /// The name and the purpose of each query in the field [`QUERY`]. `private-api` and `search` have their types. They do

@@ -46,6 +46,10 @@ impl UnknownTags<'_> {
         fields
     }
 
+    pub fn is_empty(self) -> bool {
+        self.section.is_empty()
+    }
+
     pub(crate) fn count(self) -> usize {
         self.count as usize
     }

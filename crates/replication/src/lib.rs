@@ -27,6 +27,7 @@ mod new_leaderships;
 mod outdated_logs;
 pub mod partition;
 mod planted_bugs;
+mod producer_shortages;
 pub mod purgatory;
 pub mod read_timeout;
 mod reassigned_logs;

@@ -34,6 +34,7 @@ use crate::log_dir_placement::{Placement, Replica};
 use crate::misplaced_logs;
 use crate::new_leaderships::NewLeaderships;
 use crate::partition::{FetchEffects, Location, Partition};
+use crate::producer_shortages::ProducerShortages;
 use crate::read_timeout::ReadTimeout;
 use crate::reassigned_logs::ReassignedLogs;
 use crate::refill::{self, Refills};
@@ -67,6 +68,7 @@ pub struct Replicas {
     topics: RwLock<FxHashMap<Arc<str>, ByIndex>>,
     permits: Arc<DecompressionPermits>,
     rules: SharedRules,
+    pub(crate) producer_shortages: ProducerShortages,
     traffic: TrafficByTopic,
     load_reporter: LoadReporter,
     reassigned: ReassignedLogs,
@@ -143,6 +145,7 @@ impl Replicas {
             topics: RwLock::default(),
             permits: Arc::default(),
             rules: SharedRules::default(),
+            producer_shortages: ProducerShortages::default(),
             traffic: TrafficByTopic::default(),
             is_replaced: AtomicBool::new(false),
             has_had_relaxed_logs: AtomicBool::new(false),

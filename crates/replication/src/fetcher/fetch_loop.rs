@@ -145,6 +145,7 @@ impl Fetcher {
         let broker_epoch = common.cluster.load().brokers.epoch_of(common.node);
         let mut request = empty_request(settings, common.node, broker_epoch, version);
         (request.max_bytes, request.max_wait_ms) = (plan.bytes_max, plan.max_wait_ms(common.env.clock.now()));
+        request.unknown_tagged_fields.extend(crate::producer_shortages::tagged_field(&common.directories, version));
         match self.lane {
             Lane::InSync => {
                 session.stamp(&mut request);

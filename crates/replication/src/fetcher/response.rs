@@ -152,6 +152,9 @@ impl Fetcher {
             {
                 return Err(FollowerError::SlowDirectory);
             }
+            if data.high_watermark > asked.from.0 {
+                partition.log().note_catch_up_to(Offset(data.high_watermark));
+            }
             end = self.append_records(partition, *asked, response.body().slice_ref(records)).await?;
             if let Some(writes) = writes {
                 writes.appended(partition, end, records.len());

@@ -200,6 +200,7 @@ impl Copier<'_> {
             copy = restarted.location;
         }
         let now = Timestamp(clock.wall_ms());
+        copy.log.note_catch_up_to(end);
         for bytes in read {
             copy.log.append_as_follower(&bytes, now).map_err(|error| Stop::Failed(error.to_string()))?;
         }
