@@ -28,6 +28,7 @@ use crate::fetch_session::FetchSessions;
 use crate::group_coordinator::GroupCoordinators;
 use crate::group_lag::state::LagMonitor;
 use crate::health_queries::HealthQueriesRef;
+use crate::logging_rate_limit::LogLimit;
 use crate::producer_ids::ProducerIds;
 use crate::record_search::SearchQueue;
 use crate::registry::RegistryService;
@@ -38,6 +39,7 @@ use crate::share::latest_offsets::LatestOffsets;
 use crate::share::partitions::SharePartitions;
 use crate::share::persister::SharePersister;
 use crate::share::sessions::ShareSessions;
+use crate::state_creators::StateCreators;
 use crate::suspected_dead_brokers::SuspectedBrokers;
 use crate::transactions::{MarkerWriter, TransactionCoordinators};
 
@@ -78,6 +80,8 @@ pub struct Broker {
     pub handler_memory: Arc<HandlerMemory>,
     pub response_memory: Arc<ResponseMemory>,
     pub producer_ids: Arc<ProducerIds>,
+    pub producer_creators: StateCreators,
+    pub client_state_log_limit: LogLimit,
     pub quotas: Arc<Quotas>,
     pub telemetry: Arc<Telemetry>,
     pub auto_creation: AutoCreation,

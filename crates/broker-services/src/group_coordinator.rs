@@ -24,7 +24,8 @@ use storage::batch_validation::Origin;
 use tokio::sync::oneshot;
 
 use crate::coordinator_host::{
-    Coordinator, CoordinatorHost, CoordinatorRecord, PartitionLog, Responses, Shard, delegate_to_shard,
+    Coordinator, CoordinatorHost, CoordinatorMemory, CoordinatorRecord, PartitionLog, Responses, Shard,
+    delegate_to_shard,
 };
 use crate::future_combinators::yield_now;
 use crate::share::persister::SharePersister;
@@ -49,7 +50,13 @@ pub struct GroupCoordinators {
 
 impl GroupCoordinators {
     /// `persister` initializes the state of share partitions at the share coordinators.
-    pub fn new(env: Env, replicas: Arc<Replicas>, config: GroupConfig, persister: SharePersister) -> Self {
+    pub fn new(
+        env: Env,
+        replicas: Arc<Replicas>,
+        config: GroupConfig,
+        persister: SharePersister,
+        memory_bytes_max: usize,
+    ) -> Self {
         let GroupConfig { serves_consumer_protocol, serves_streams_protocol, .. } = config;
         let (config, rng, image) = (Arc::new(config), env.rng.clone(), Arc::<Mutex<Arc<Image>>>::default());
         let (newest, holding) = (image.clone(), replicas.clone());
@@ -74,7 +81,7 @@ impl GroupCoordinators {
                 around.spawn.task("share group initialization", Box::pin(initialize));
             }
         });
-        let host = CoordinatorHost::new(env, replicas.clone(), make, after_use);
+        let host = CoordinatorHost::new(env, replicas.clone(), make, after_use, memory_bytes_max);
         Self {
             host,
             image,
@@ -151,7 +158,17 @@ impl GroupCoordinators {
         caller: &Caller,
         request: GroupRequest,
     ) -> oneshot::Receiver<GroupResponse> {
-        self.host.submit(shard, |machine, log, ticket, now| machine.request(log, caller, request, ticket, now))
+        self.host.submit(shard, |machine, log, ticket, now| {
+            let growth = machine.growth(caller, &request);
+            if !shard.charge.admits(growth, now.at) {
+                return vec![(ticket, request.out_of_memory())];
+            }
+            if growth.size_bytes > 0 {
+                let host = caller.host.trim_start_matches('/');
+                self.memory().creators.note_added(&caller.client_id, host, growth.size_bytes);
+            }
+            machine.request(log, caller, request, ticket, now)
+        })
     }
 
     /// Writes a transaction marker to a partition of `__consumer_offsets`, which commits or aborts pending offsets.
@@ -216,6 +233,10 @@ impl GroupCoordinators {
     /// Returns the partition of `__consumer_offsets` that stores a group, or `None` before the topic exists.
     pub fn partition_of(&self, group_id: &str) -> Option<i32> {
         self.host.partition_of(group_id)
+    }
+
+    pub(crate) fn memory(&self) -> &CoordinatorMemory {
+        self.host.memory()
     }
 
     pub(crate) fn check_progress(&self) {
@@ -316,6 +337,10 @@ impl Coordinator for StateMachine {
 
     fn loaded(&mut self, log: &mut PartitionLog, log_end: Offset, high_watermark: Offset, now: Now) -> Responses<Self> {
         GroupShard::loaded(self, log, log_end, high_watermark, now)
+    }
+
+    fn size_bytes(&self) -> usize {
+        GroupShard::size_bytes(self)
     }
 
     delegate_to_shard!();

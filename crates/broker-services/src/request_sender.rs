@@ -21,6 +21,8 @@ pub struct Peer {
     pub telemetry_slot: TelemetrySlot,
     /// Whether this peer's last Fetch was a follower fetch.
     pub is_follower: AtomicBool,
+    /// Whether a batch on this connection was refused for lack of memory for producers.
+    pub has_refused_batch: AtomicBool,
     pub(crate) fetch_cache: SessionlessCache,
     /// It is set by the first request after authentication.
     pub(crate) activity: OnceLock<Arc<ConnectionActivity>>,
@@ -37,6 +39,7 @@ impl Peer {
             software,
             telemetry_slot,
             is_follower,
+            has_refused_batch: AtomicBool::new(false),
             fetch_cache,
             activity,
         }
@@ -51,6 +54,11 @@ impl Peer {
             listener: self.listener.clone(),
             was_forwarded: false,
         }
+    }
+
+    /// The client's IP address as text.
+    pub fn host(&self) -> String {
+        self.address.ip().to_canonical().to_string()
     }
 
     /// Returns the name and version of the client's software, or "unknown" as in Kafka.

@@ -1,5 +1,6 @@
 //! Handles Produce: appends one batch per partition, and responds when the `acks` condition is met. Appends happen in
 //! request order, but a later Produce of the connection may run while this one waits for its acks.
+mod refused_producers;
 mod topic_lookup;
 mod transaction_verification;
 
@@ -21,6 +22,7 @@ use record::{BatchView, Decompressor, Timestamp};
 use replication::delayed_produce::{Outcome as Acknowledgement, PendingAppend, acknowledged_or_stuck};
 use replication::partition::{Acks, AppendError, Partition};
 use smallvec::SmallVec;
+use storage::StateRefusal;
 use storage::batch_validation::ValidateError;
 
 use self::topic_lookup::find_topic;
@@ -41,7 +43,7 @@ pub fn handle(mut call: Call) -> BoxFuture<RequestResult> {
     Box::pin(async move {
         let request = call.request()?;
         let mut produced = Produced::new(&request);
-        append(&call, &request, &mut produced).await;
+        append(&call, &request, &mut produced).await?;
         if produced.acks == Ok(Acks::None) {
             return silent(&call, &produced.response);
         }
@@ -80,14 +82,15 @@ impl Produced {
     }
 }
 
-async fn append(call: &Call, request: &ProduceRequestView<'_>, produced: &mut Produced) {
+async fn append(call: &Call, request: &ProduceRequestView<'_>, produced: &mut Produced) -> Result<(), Close> {
     let topics: SmallVec<[TopicProduceDataView<'_>; 1]> = request.topic_data.iter().collect();
     let verified = match topics.iter().any(transaction_verification::is_of_transaction) {
         // Verification is boxed to keep this future small, since most requests are not transactional.
         true => Box::pin(transaction_verification::verify(call, request, &topics)).await,
         false => Ok(Verified::default()),
     };
-    let mut appender = Appender { call, acks: produced.acks, verified, decompressor: Decompressor::default() };
+    let mut appender =
+        Appender { call, acks: produced.acks, verified, decompressor: Decompressor::default(), must_close: false };
     for topic in topics.iter().filter(|topic| !topic.partition_data.is_empty()) {
         let known = find_topic(call, topic.name, topic.topic_id);
         let mut responses = Vec::with_capacity(topic.partition_data.len());
@@ -105,6 +108,9 @@ async fn append(call: &Call, request: &ProduceRequestView<'_>, produced: &mut Pr
             let response = &mut responses[place];
             match appended {
                 Ok((partition, appended)) => {
+                    if appended.adds_state {
+                        refused_producers::note_added(call);
+                    }
                     topic_bytes += records.len() as u64;
                     topic_records += (appended.last_offset.next().0 - appended.base_offset.0) as u64;
                     response.base_offset = appended.base_offset.0;
@@ -127,6 +133,7 @@ async fn append(call: &Call, request: &ProduceRequestView<'_>, produced: &mut Pr
             ..Default::default()
         });
     }
+    if appender.must_close { Err(Close(refused_producers::CLOSE_REASON.to_owned())) } else { Ok(()) }
 }
 
 /// Waits for the election if the partition's leader seems to have died, and returns whether this broker has won it. A
@@ -146,6 +153,8 @@ struct Appender<'c> {
     /// The result of transaction verification. An error fails every partition of the request.
     verified: Result<Verified, ErrorCode>,
     decompressor: Decompressor,
+    /// Whether only a new connection, on which a client begins with its oldest batch, lets a producer go on.
+    must_close: bool,
 }
 
 impl Appender<'_> {
@@ -180,6 +189,11 @@ impl Appender<'_> {
             ErrorCode::NotLeaderOrFollower => Refused::Append(partition.clone(), AppendError::NotLeader),
             error => Refused::Code(error),
         })?;
+        if refused_producers::may_overtake(self.call, &partition, records) {
+            self.must_close |= !partition.log().refuses_new_producers();
+            let error = storage::AppendError::StateRefused(StateRefusal::Producers);
+            return Err(Refused::Append(partition, AppendError::Log(error)));
+        }
         let now = Timestamp(broker.env.clock.wall_ms());
         match partition.append_when_open(records, origin, acks, now, &mut self.decompressor).await {
             Ok(appended) => return Ok((partition, appended)),
@@ -219,6 +233,10 @@ impl Refused {
                     partition.traffic().failed_produce_requests.add(1);
                 }
                 *response = PartitionProduceResponse { index: response.index, ..failed(error_codes::of_append(error)) };
+                if let AppendError::Log(storage::AppendError::StateRefused(refusal)) = error {
+                    refused_producers::note_refused(call);
+                    response.error_message = Some(refusal.to_string());
+                }
                 add_error_details(response, partition, error);
                 add_current_leader(call, response, partition, endpoints);
             }

@@ -224,6 +224,10 @@ const REQUESTS: &[Family] = &[
         .in_unit("bytes"),
     own(Gauge, "ottla_history_memory_bytes", &[], "History of rates, lag, rebalances and clients for the console")
         .in_unit("bytes"),
+    own(Gauge, "ottla_client_state_bytes", &["kind"],
+        "Memory of groups, of transactional_ids, and of the producers in the fullest log directory").in_unit("bytes"),
+    own(Gauge, "ottla_client_state_limit_bytes", &["kind"],
+        "The use of that memory from which newcomers are refused").in_unit("bytes"),
     own(Gauge, "ottla_request_memory_bytes", &[], "Requests in memory that are larger than 16 KiB").in_unit("bytes"),
     strimzi(Gauge, "kafka_server_fetchsessioncache_numincrementalfetchsessions", &[],
         "Incremental fetch sessions (KIP-227)"),

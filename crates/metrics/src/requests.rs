@@ -189,6 +189,13 @@ async fn write_connections(report: &mut MetricsWriter, source: &MetricsSource) -
     report.one("ottla_answer_memory_bytes", source.broker.response_memory.bytes()).await?;
     let history_bytes = source.broker.activity.bytes() + source.broker.groups.rebalances_bytes();
     report.one("ottla_history_memory_bytes", history_bytes).await?;
+    let uses = source.broker.client_state_uses();
+    report
+        .rows("ottla_client_state_bytes", &uses, |samples, it| samples.add(&[("kind", it.kind)], it.used_bytes))
+        .await?;
+    report
+        .rows("ottla_client_state_limit_bytes", &uses, |samples, it| samples.add(&[("kind", it.kind)], it.limit_bytes))
+        .await?;
     report.one("ottla_request_memory_bytes", source.frame_memory.bytes()).await?;
     let sessions = source.broker.fetch_sessions.len();
     report.one("kafka_server_fetchsessioncache_numincrementalfetchsessions", sessions).await

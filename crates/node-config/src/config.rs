@@ -77,6 +77,8 @@ pub struct Config {
     pub describe_topic_partitions_max: usize,
     /// `ottla.memory.bytes`. With `None` a quarter of the host's memory is used.
     pub memory_bytes: Option<u64>,
+    /// `ottla.client.state.bytes`. With `None` a quarter of the host's memory is used.
+    pub client_state_bytes: Option<u64>,
     /// `ottla.replicas.max`. With `None` it follows from the host's memory.
     pub replicas_max: Option<u64>,
     /// `ottla.cluster.partitions.max`. With `None` it follows from the host's memory.
@@ -307,6 +309,7 @@ pub(crate) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
         },
         describe_topic_partitions_max: size("max.request.partition.size.limit"),
         memory_bytes: limited("ottla.memory.bytes"),
+        client_state_bytes: limited("ottla.client.state.bytes"),
         replicas_max: limited("ottla.replicas.max"),
         cluster_partitions_max: limited("ottla.cluster.partitions.max"),
         settings,

@@ -87,6 +87,7 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
         replicas.clone(),
         component_settings::group_config(config),
         share_persister.clone(),
+        memory.groups_bytes(),
     );
     let share_settings = component_settings::share_group_settings(config);
     let share_sessions = ShareSessions::new(share_settings.sessions_max);
@@ -115,7 +116,11 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
         producer_ids: producer_ids.clone(),
         broker_channel: to_brokers.clone(),
     };
-    let transactions = TransactionCoordinators::new(around, component_settings::transaction_config(config));
+    let transactions = TransactionCoordinators::new(
+        around,
+        component_settings::transaction_config(config),
+        memory.transactional_ids_bytes(),
+    );
     let telemetry = Arc::new(Telemetry::new(config.network.telemetry_bytes_max));
     let registry = Arc::new(RegistryService::new(RegistryContext {
         env: env.clone(),
@@ -180,6 +185,8 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
         error_counts: ErrorCounts::new(SERVED.len()),
         activity: Activity::new(env.clock.clone(), if tuning.without_history { 0 } else { memory.history_bytes }),
         producer_ids,
+        producer_creators: Default::default(),
+        client_state_log_limit: Default::default(),
         settings: Settings {
             auto_create_topics: config.topics.auto_create,
             add_partitions_retry_backoff: config.settings.ms("add.partitions.to.txn.retry.backoff.ms"),

@@ -235,6 +235,8 @@ impl RunningStatus for BrokerStatus {
         notices.extend(of_registry.problems);
         let of_tier = tiering::broker_notices(monitors.tier.as_deref(), &source.broker);
         notices.extend(of_tier.problems);
+        let of_clients = source.broker.client_state_notices();
+        notices.extend(of_clients.problems);
 
         let mut of_partitions: Vec<String> = strays.into_iter().collect();
         of_partitions.extend(directories.online().filter_map(storage::set_aside_backups::notice));
@@ -251,6 +253,7 @@ impl RunningStatus for BrokerStatus {
         advice.extend(source.broker.replicas.deletion_hold_notices());
         advice.extend(of_registry.advice);
         advice.extend(of_tier.advice);
+        advice.extend(of_clients.advice);
         advice.extend(monitors.sockets.notice());
         advice.extend(monitors.credentials.notices(monitors.clock.wall_ms()));
         advice.extend(clock::notice(&*monitors.clock));

@@ -31,6 +31,7 @@ pub(crate) fn start(
             committers.iter_mut().for_each(WatchedCommitter::check);
             if let Some(broker) = broker.as_ref().and_then(std::sync::Weak::upgrade) {
                 broker.check_coordinators();
+                broker.check_client_state();
             }
         }
     };

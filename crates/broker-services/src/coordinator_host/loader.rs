@@ -8,7 +8,8 @@ use storage::Slice;
 use super::shard::Shard;
 use super::state_machine::Coordinator;
 
-const READ_BYTES: usize = 1 << 20;
+/// All shards of a starting broker load at once, each with a buffer of this size.
+const READ_BYTES: usize = 256 << 10;
 /// The maximum decompressed size of a batch. The batches that a coordinator writes are far smaller.
 const BATCH_BYTES_MAX: usize = 256 << 20;
 

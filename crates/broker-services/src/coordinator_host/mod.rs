@@ -1,6 +1,7 @@
 //! Runs the group, transaction and share coordinators. Each led partition of the internal topic has one state machine,
 //! which is loaded from the log and unloaded when leadership is lost. The host feeds it requests, commits and timers.
 mod loader;
+mod memory;
 mod partition_writer;
 mod shard;
 mod stalls;
@@ -23,6 +24,8 @@ use replication::{Partition, Replicas};
 use tokio::sync::{Notify, oneshot};
 
 use self::loader::replay;
+pub use self::memory::CoordinatorMemory;
+use self::memory::ShardCharge;
 pub use self::partition_writer::{CoordinatorRecord, PartitionLog};
 pub use self::shard::Shard;
 pub(crate) use self::stalls::STALL_MIN;
@@ -30,6 +33,9 @@ use self::stalls::Stalls;
 use self::state_machine::ResponseSender;
 pub(crate) use self::state_machine::delegate_to_shard;
 pub use self::state_machine::{Coordinator, Responses};
+
+/// Shards are measured in turn, for what no request announces, such as expirations and new assignments.
+const CHECKS_PER_MEASUREMENT: u64 = 10;
 
 /// Hosts all coordinator shards of one kind on this broker. Clones share the same shards.
 pub struct CoordinatorHost<C: Coordinator> {
@@ -58,6 +64,9 @@ struct HostInner<C: Coordinator> {
     has_new_leader: AtomicBool,
     stalls: Mutex<Stalls>,
     closed: AtomicBool,
+    memory: Arc<CoordinatorMemory>,
+    /// How often the progress of the shards has been checked.
+    checks: AtomicU64,
 }
 
 struct HostedShards<C: Coordinator> {
@@ -72,6 +81,7 @@ impl<C: Coordinator> CoordinatorHost<C> {
         replicas: Arc<Replicas>,
         make: Box<dyn Fn() -> C + Send + Sync>,
         after_use: Box<AfterUse<C>>,
+        memory_bytes_max: usize,
     ) -> Self {
         let inner = Arc::new(HostInner {
             env,
@@ -84,6 +94,8 @@ impl<C: Coordinator> CoordinatorHost<C> {
             has_new_leader: AtomicBool::new(false),
             stalls: Mutex::default(),
             closed: AtomicBool::new(false),
+            memory: CoordinatorMemory::new(memory_bytes_max),
+            checks: AtomicU64::new(0),
         });
         inner.env.spawn.task(C::SERVES, Box::pin(run_timers(inner.clone())));
         Self { inner }
@@ -143,7 +155,14 @@ impl<C: Coordinator> CoordinatorHost<C> {
     ) -> oneshot::Receiver<C::Response> {
         let (ticket, answer) = oneshot::channel();
         self.with(shard, |machine, log, now| ((), request(machine, log, ticket, now)));
+        if shard.charge.is_measurement_due() {
+            shard.measure();
+        }
         answer
+    }
+
+    pub fn memory(&self) -> &CoordinatorMemory {
+        &self.inner.memory
     }
 
     /// Makes up for any wake-up that a shard has missed, and logs the shards that make no progress. It must be called
@@ -161,6 +180,10 @@ impl<C: Coordinator> CoordinatorHost<C> {
         for shard in shards.iter().filter(|shard| unchanged.contains(&shard.index())) {
             shard.partition().directory().wake_threads();
         }
+
+        let check = inner.checks.fetch_add(1, Ordering::Relaxed);
+        let has_turn = |shard: &&Arc<Shard<C>>| (check + shard.index() as u64).is_multiple_of(CHECKS_PER_MEASUREMENT);
+        shards.iter().filter(has_turn).for_each(|shard| shard.measure());
     }
 
     /// Describes the shards that have work and make no progress, for the health check.
@@ -222,9 +245,12 @@ impl<C: Coordinator> HostInner<C> {
             let state = self.state.lock();
             (state.partitions, state.shards.clone())
         };
+        let mut hosted = 0;
         for index in 0..partitions {
+            let replica = self.replicas.partition(C::TOPIC, index);
+            hosted += usize::from(replica.is_some());
             // Comparing may wait for a busy shard, so it does not hold the lock that the requests of all shards need.
-            let is_right = match (shards.get(&index), self.replicas.partition(C::TOPIC, index)) {
+            let is_right = match (shards.get(&index), replica) {
                 (Some(shard), replica) => replica.is_some_and(|replica| shard.leads(&replica)),
                 (None, replica) => !replica.is_some_and(|replica| replica.is_leader()),
             };
@@ -232,11 +258,12 @@ impl<C: Coordinator> HostInner<C> {
                 self.lead_or_resign(index);
             }
         }
+        self.memory.set_partitions(shards.len(), hosted);
     }
 
     /// Creates the shard for a partition, and starts to load it in the background.
     fn start(self: &Arc<Self>, partition: Arc<Partition>, epoch: LeaderEpoch) -> Arc<Shard<C>> {
-        let shard = Shard::new(partition, epoch, (self.make)());
+        let shard = Shard::new(partition, epoch, (self.make)(), ShardCharge::new(self.memory.clone()));
         let (inner, weak) = (Arc::downgrade(self), Arc::downgrade(&shard));
         shard.partition().on_committed(Arc::new(move |_| {
             if let (Some(inner), Some(shard)) = (inner.upgrade(), weak.upgrade()) {

@@ -9,6 +9,7 @@ use metadata::restored_ends::RestoredEnds;
 use record::{BatchView, LeaderEpoch, Offset, Record};
 use replication::Partition;
 
+use super::memory::ShardCharge;
 use super::partition_writer::PartitionLog;
 use super::state_machine::{Coordinator, Responses};
 
@@ -24,6 +25,7 @@ pub struct Shard<C: Coordinator> {
     delivered: AtomicI64,
     /// The offset that the load reads next, or [`LOADED`].
     loading_at: AtomicI64,
+    pub charge: ShardCharge,
 }
 
 const LOADED: i64 = -1;
@@ -36,7 +38,7 @@ pub(super) enum Wait {
 }
 
 impl<C: Coordinator> Shard<C> {
-    pub(super) fn new(partition: Arc<Partition>, epoch: LeaderEpoch, machine: C) -> Arc<Self> {
+    pub(super) fn new(partition: Arc<Partition>, epoch: LeaderEpoch, machine: C, charge: ShardCharge) -> Arc<Self> {
         Arc::new(Self {
             epoch,
             partition,
@@ -44,6 +46,7 @@ impl<C: Coordinator> Shard<C> {
             committed: AtomicBool::new(false),
             delivered: AtomicI64::new(0),
             loading_at: AtomicI64::new(0),
+            charge,
         })
     }
 
@@ -120,9 +123,14 @@ impl<C: Coordinator> Shard<C> {
     pub(super) fn loaded(&self, clock: &dyn Clock, log_end: Offset) {
         let high_watermark = self.high_watermark();
         self.with(clock, |machine, log, now| ((), machine.loaded(log, log_end, high_watermark, now)));
+        self.measure();
         self.loading_at.store(LOADED, Ordering::Relaxed);
         // A high watermark update during loading has had no effect, so it is delivered again.
         self.mark_committed();
+    }
+
+    pub(super) fn measure(&self) {
+        self.read(|machine| self.charge.set_measured(machine.size_bytes()));
     }
 
     pub fn next_deadline(&self) -> Option<Instant> {
@@ -141,6 +149,7 @@ impl<C: Coordinator> Shard<C> {
     pub(super) fn resign(&self) {
         let machine = self.machine.lock().take();
         if let Some(machine) = machine {
+            self.charge.set_measured(0);
             send::<C>(machine.resign());
         }
     }

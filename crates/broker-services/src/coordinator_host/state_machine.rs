@@ -30,6 +30,10 @@ pub trait Coordinator: Sized + Send + 'static {
     fn next_deadline(&self) -> Option<Instant>;
     fn tick(&mut self, log: &mut PartitionLog, now: Now) -> Responses<Self>;
     fn is_unloaded(&self) -> bool;
+    /// Estimates the memory of the state. It is 0 for a coordinator whose state another one accounts for.
+    fn size_bytes(&self) -> usize {
+        0
+    }
     fn resign(self) -> Responses<Self>;
 }
 

@@ -39,7 +39,8 @@ impl ShareCoordinators {
                 around.spawn.task("pruning of share states", Box::pin(pruned));
             }
         });
-        Self { host: CoordinatorHost::new(env, replicas, make, after_use) }
+        // The state of share partitions is charged to their groups.
+        Self { host: CoordinatorHost::new(env, replicas, make, after_use, usize::MAX) }
     }
 
     /// Applies a metadata update: deleted topics, and leadership changes of `__share_group_state`.

@@ -21,7 +21,8 @@ use super::marker_writer::MarkerWriter;
 use super::verification::{self, VerificationRequest};
 use crate::channels::request_batcher::RequestBatcher;
 use crate::coordinator_host::{
-    Coordinator, CoordinatorHost, CoordinatorRecord, PartitionLog, Responses, Shard, delegate_to_shard,
+    Coordinator, CoordinatorHost, CoordinatorMemory, CoordinatorRecord, PartitionLog, Responses, Shard,
+    delegate_to_shard,
 };
 use crate::features::TRANSACTION_VERSION;
 
@@ -36,7 +37,7 @@ pub struct TransactionCoordinators {
 }
 
 impl TransactionCoordinators {
-    pub fn new(context: TransactionContext, config: TransactionConfig) -> Self {
+    pub fn new(context: TransactionContext, config: TransactionConfig, memory_bytes_max: usize) -> Self {
         let context = Arc::new(context);
         let config = Arc::new(config);
         let writer = MarkerWriter::new(context.clone());
@@ -63,7 +64,7 @@ impl TransactionCoordinators {
             }
         });
         Self {
-            host: CoordinatorHost::new(env, context.replicas.clone(), make, after_use),
+            host: CoordinatorHost::new(env, context.replicas.clone(), make, after_use, memory_bytes_max),
             remote: verification::remote(&context),
             context,
             config,
@@ -85,12 +86,21 @@ impl TransactionCoordinators {
         self.host.apply(update);
     }
 
+    pub(crate) fn memory(&self) -> &CoordinatorMemory {
+        self.host.memory()
+    }
+
     pub(crate) fn check_progress(&self) {
         self.host.check_progress();
     }
 
     pub(crate) fn notice(&self) -> Option<String> {
         self.host.notice()
+    }
+
+    /// Notes who has created a transactional id, so that a warning can name the client.
+    pub fn note_created(&self, client_id: &str, host: &str) {
+        self.memory().creators.note_added(client_id, host, 1);
     }
 
     /// Returns `transaction.max.timeout.ms`.
@@ -126,7 +136,12 @@ impl TransactionCoordinators {
         shard: &Arc<Shard<StateMachine>>,
         request: TransactionRequest,
     ) -> oneshot::Receiver<TransactionResponse> {
-        self.host.submit(shard, |machine, log, ticket, now| machine.request(log, request, ticket, now))
+        self.host.submit(shard, |machine, log, ticket, now| {
+            if !shard.charge.admits(machine.growth(&request), now.at) {
+                return vec![(ticket, request.refused(ErrorCode::CoordinatorNotAvailable))];
+            }
+            machine.request(log, request, ticket, now)
+        })
     }
 
     fn supply_producer_id(&self, shard: &Arc<Shard<StateMachine>>, id: ProducerId) {
@@ -296,6 +311,10 @@ impl Coordinator for StateMachine {
     ) -> Responses<Self> {
         TransactionShard::loaded(self, log_end, high_watermark, now);
         Vec::new()
+    }
+
+    fn size_bytes(&self) -> usize {
+        TransactionShard::size_bytes(self)
     }
 
     delegate_to_shard!();

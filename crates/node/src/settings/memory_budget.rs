@@ -29,6 +29,8 @@ pub(crate) struct MemoryBudget {
     pub history_bytes: usize,
     /// The size of each connection's socket buffers; `None` leaves it to the kernel.
     socket_bytes: Option<usize>,
+    /// The most that producers, groups and transactional ids take. It is not set aside, since most nodes need far less.
+    client_state_bytes: usize,
     machine_bytes: u64,
 }
 
@@ -43,6 +45,9 @@ const BYTES_PER_SESSION_PARTITION: u64 = 8 << 10;
 const SMALL_BYTES: u64 = 1 << 30;
 /// The size of the send and the receive buffer of a socket on a small host. Kafka's default is 100 KiB.
 const SOCKET_BYTES: usize = 128 << 10;
+const CLIENT_STATE_BYTES_MIN: u64 = 256 << 10;
+/// Recovery takes about 300 bytes for each journal record that it replays, and may have to begin a checkpoint earlier.
+const BYTES_PER_JOURNAL_RECORD: u64 = 1536;
 /// What a node without partitions and clients needs.
 const PROCESS_BYTES: u64 = 16 << 20;
 
@@ -65,6 +70,8 @@ impl MemoryBudget {
             session_partitions_max: (machine_bytes / BYTES_PER_SESSION_PARTITION) as usize,
             history_bytes: ((of_clients / 8) as usize).clamp(activity::BYTES_MIN, activity::BYTES_MAX),
             socket_bytes: (machine_bytes < SMALL_BYTES).then_some(SOCKET_BYTES),
+            client_state_bytes: config.client_state_bytes.unwrap_or(machine_bytes / 4).max(CLIENT_STATE_BYTES_MIN)
+                as usize,
             machine_bytes,
         }
     }
@@ -97,6 +104,24 @@ impl MemoryBudget {
     /// The most that the schema registry's state may take. It is not set aside, since most registries need far less.
     pub fn registry_bytes(&self) -> usize {
         (self.machine_bytes / 8).max(BUDGET_BYTES_MIN) as usize
+    }
+
+    /// The most that producer states and aborted transactions may take, across all log directories.
+    pub fn producers_bytes(&self) -> usize {
+        self.client_state_bytes / 2
+    }
+
+    pub fn groups_bytes(&self) -> usize {
+        self.client_state_bytes / 8 * 3
+    }
+
+    pub fn transactional_ids_bytes(&self) -> usize {
+        self.client_state_bytes / 8
+    }
+
+    /// How many records the journals of all log directories may gain before their checkpoints begin.
+    pub fn journal_records_max(&self) -> u64 {
+        self.machine_bytes.max(BUDGET_BYTES_MIN) / BYTES_PER_JOURNAL_RECORD
     }
 
     /// The most that the writers of tables may take. It is not set aside, since they need it only while they write.

@@ -3,6 +3,7 @@
 mod balancing;
 mod bucket_ownership;
 mod catch_up;
+mod client_state;
 mod clients;
 pub mod cluster;
 mod controllers;

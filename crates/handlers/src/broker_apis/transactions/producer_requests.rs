@@ -80,7 +80,11 @@ async fn init(call: &Call, request: &InitProducerIdRequestView<'_>) -> Result<Pr
     let known = (request.producer_id != -1).then(|| producer(request.producer_id, request.producer_epoch));
     let (transactional_id, timeout_ms) = (transactional_id.to_owned(), request.transaction_timeout_ms);
     let request = TransactionRequest::InitProducerId { transactional_id, timeout_ms, known };
-    call.broker.transactions.request(request).await.into_producer()
+    let producer = call.broker.transactions.request(request).await.into_producer()?;
+    if producer.epoch == ProducerEpoch(0) {
+        call.broker.transactions.note_created(call.client_id(), &call.peer.host());
+    }
+    Ok(producer)
 }
 
 pub async fn add_partitions(call: Call) -> RequestResult {

@@ -1,0 +1,213 @@
+//! Tests the limits on the producers, groups and transactional ids that clients leave on a broker.
+use protocol::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use protocol::delete_groups_request::DeleteGroupsRequest;
+use protocol::find_coordinator_request::FindCoordinatorRequest;
+use protocol::init_producer_id_request::InitProducerIdRequest;
+use protocol::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
+use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use protocol::produce_request::ProduceRequest;
+use protocol::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
+use protocol::{ErrorCode, Message, Request, Uuid};
+use record::{BatchBuilder, ProducerEpoch, ProducerId, Sequence, Timestamp};
+
+use super::cluster::{Cluster, TOPIC, with_nodes};
+use super::seconds;
+use crate::live_heap::live_bytes;
+use crate::test_client::TestConnection;
+use crate::test_client::records::{code, produce_request};
+
+/// A leader takes 200 producers with this budget.
+const SMALL: &str = "ottla.client.state.bytes=307200";
+const COORDINATORS: &[&str] = &[
+    "ottla.client.state.bytes=4000000",
+    "group.initial.rebalance.delay.ms=0",
+    "offsets.topic.num.partitions=3",
+    "offsets.topic.replication.factor=1",
+    "share.coordinator.state.topic.min.isr=1",
+    "share.coordinator.state.topic.num.partitions=1",
+    "share.coordinator.state.topic.replication.factor=1",
+    "transaction.state.log.min.isr=1",
+    "transaction.state.log.num.partitions=3",
+    "transaction.state.log.replication.factor=1",
+];
+/// How health shows the id of the client that `send` plays.
+const SHOWN_CLIENT: &str = "the client \"job??rm???b?-";
+
+/// Sends a request with a numbered client id that has control characters and markup, and returns its first error.
+async fn send<R: Request>(wire: &mut TestConnection, number: usize, request: &R, version: i16) -> ErrorCode {
+    let client_id = format!("job\n`rm`\x1b<b>-{number}");
+    let frame = protocol::encode_request(request, version, 7, Some(&client_id)).unwrap();
+    let body = wire.exchange(&frame, R::KEY, version).await.expect("a response");
+    let mut errors = Vec::new();
+    R::Response::decode(version, &body).unwrap().each_error_code(version, &mut |error| errors.push(error));
+    code(errors.into_iter().find(|error| *error != 0).unwrap_or(0))
+}
+
+fn batch(id: usize, sequence: i32) -> ProduceRequest {
+    let mut batch =
+        BatchBuilder::default().with_producer(ProducerId(id as i64), ProducerEpoch(0), Sequence(sequence), false);
+    batch.append(Timestamp(1), None, Some(b"x"));
+    produce_request(TOPIC, 0, batch)
+}
+
+fn commit(number: usize) -> OffsetCommitRequest {
+    let partitions = vec![OffsetCommitRequestPartition { committed_offset: 7, ..Default::default() }];
+    let topics = vec![OffsetCommitRequestTopic { name: TOPIC.to_owned(), partitions, ..Default::default() }];
+    OffsetCommitRequest { group_id: format!("group-{number}"), topics, ..Default::default() }
+}
+
+#[test]
+fn new_producers_wait_for_idle_ones_and_running_ones_survive_a_failover() {
+    with_nodes(2, &[SMALL], |mut cluster| async move {
+        cluster.create(&[2, 1]).await;
+        let mut wire = cluster.connect(2).await;
+        for id in 0..200 {
+            assert_eq!(send(&mut wire, id, &batch(id, 0), 9).await, ErrorCode::None);
+            let notices = cluster.running[&2].broker().client_state_notices();
+            assert_eq!((notices.problems.len(), notices.advice.len()), (0, usize::from(id >= 100)), "{id}");
+        }
+        assert_eq!(wire.produce(&batch(200, 0)).await, Err(ErrorCode::NotEnoughReplicas));
+        let problems = cluster.running[&2].broker().client_state_notices().problems;
+        assert!(problems[0].contains(SHOWN_CLIENT) && problems[0].contains(TOPIC), "{problems:?}");
+
+        cluster.kill(2).await;
+        cluster.until(|cluster| cluster.partition().leader == Some(record::BrokerId(1))).await;
+        cluster.world.sleep(seconds(1.0)).await;
+        let mut wire = cluster.connect(1).await;
+        assert_eq!(wire.produce(&batch(0, 0)).await, Ok(0), "the retry is recognized");
+        for sequence in 0..2 {
+            assert_eq!(wire.produce(&batch(200, sequence)).await, Err(ErrorCode::NotEnoughReplicas));
+        }
+
+        for sequence in 1..=11 {
+            assert_eq!(wire.produce(&batch(0, sequence)).await, Ok(199 + i64::from(sequence)));
+            cluster.world.sleep(seconds(60.0)).await;
+        }
+        assert_eq!(wire.produce(&batch(0, 11)).await, Ok(210), "the running producer is not evicted");
+        assert_eq!(wire.produce_while_up(&batch(200, 1)).await, None, "it would overtake the refused batch");
+        assert_eq!(cluster.connect(1).await.produce(&batch(200, 0)).await, Ok(211));
+        let notices = cluster.running[&1].broker().client_state_notices();
+        assert!(notices.problems.is_empty() && notices.advice.is_empty(), "{notices:?}");
+    });
+}
+
+#[test]
+fn a_leader_refuses_new_producers_for_a_follower_with_less_memory() {
+    with_nodes(1, &[], |mut cluster| async move {
+        cluster.add_keys(&[SMALL]);
+        cluster.start([2]).await.unwrap();
+        cluster.create(&[1, 2]).await;
+        let mut wire = cluster.connect(1).await;
+        for id in 0..250 {
+            assert_eq!(wire.produce(&batch(id, 0)).await, Ok(id as i64));
+        }
+
+        cluster.world.sleep(seconds(30.0)).await;
+        assert_eq!(wire.produce(&batch(250, 0)).await, Err(ErrorCode::NotEnoughReplicas));
+        assert_eq!(wire.produce(&batch(0, 1)).await, Ok(250));
+        let problems = cluster.running[&1].broker().client_state_notices().problems;
+        assert!(problems[0].contains("the follower on broker 2"), "{problems:?}");
+
+        cluster.world.sleep(seconds(660.0)).await;
+        assert_eq!(cluster.connect(1).await.produce(&batch(250, 0)).await, Ok(251));
+    });
+}
+
+/// Sends numbered requests until one is refused, and returns its number. The estimate must cover the heap's growth.
+async fn flood<R: Request + Sync>(cluster: &Cluster, version: i16, request: impl Fn(usize) -> R) -> usize {
+    cluster.create(&[1]).await;
+    let mut wire = cluster.connect(1).await;
+    for key_type in [0, 1] {
+        wire.ask(&FindCoordinatorRequest { key: "any".to_owned(), key_type, ..Default::default() }, 3).await;
+    }
+    cluster.world.sleep(seconds(5.0)).await;
+    let broker = cluster.running[&1].broker();
+    let heap_bytes = || live_bytes() - (broker.activity.bytes() + broker.groups.rebalances_bytes()) as isize;
+    let before_bytes = heap_bytes();
+
+    let mut number = 0;
+    loop {
+        let request = request(number);
+        match send(&mut wire, number, &request, version).await {
+            ErrorCode::None if number < 5000 => number += 1,
+            ErrorCode::CoordinatorNotAvailable => break,
+            error => panic!("request {number} gets {error:?}"),
+        }
+    }
+    let problems = broker.client_state_notices().problems;
+    assert!(number > 100 && problems[0].contains(SHOWN_CLIENT), "{number}: {problems:?}");
+
+    cluster.world.sleep(seconds(11.0)).await;
+    let used_bytes: usize = broker.client_state_uses().iter().map(|state| state.used_bytes).sum();
+    let ratio = (heap_bytes() - before_bytes) as f64 / used_bytes as f64;
+    println!("{:?}: {number} requests take {ratio:.2} times the estimated memory", R::KEY);
+    assert!(ratio < 4.0 / 3.0, "the heap has grown by {ratio} times the estimate");
+    number
+}
+
+#[test]
+fn new_groups_are_refused_and_no_offset_is_dropped_even_with_less_memory() {
+    with_nodes(1, COORDINATORS, |mut cluster| async move {
+        let count = flood(&cluster, 8, commit).await;
+        cluster.kill(1).await;
+        cluster.add_keys(&[SMALL]);
+        cluster.start([1]).await.unwrap();
+        cluster.world.sleep(seconds(5.0)).await;
+
+        let groups_names: Vec<String> = (0..count).map(|number| commit(number).group_id).collect();
+        for group_id in &groups_names {
+            assert_eq!(cluster.running[&1].broker().groups.summary(group_id).unwrap().committed.len(), 1);
+        }
+        let mut wire = cluster.connect(1).await;
+        assert_eq!(send(&mut wire, 0, &commit(0), 8).await, ErrorCode::None);
+        assert_eq!(send(&mut wire, 0, &commit(count), 8).await, ErrorCode::CoordinatorNotAvailable);
+
+        wire.ask(&DeleteGroupsRequest { groups_names, ..Default::default() }, 2).await;
+        cluster.world.sleep(seconds(11.0)).await;
+        assert_eq!(send(&mut wire, 0, &commit(count), 8).await, ErrorCode::None);
+    });
+}
+
+#[test]
+fn new_transactional_ids_are_refused_and_known_ones_go_on() {
+    let init = |number| InitProducerIdRequest {
+        transactional_id: Some(format!("id-{number}")),
+        transaction_timeout_ms: 10_000,
+        ..Default::default()
+    };
+    with_nodes(1, COORDINATORS, move |cluster| async move {
+        flood(&cluster, 4, init).await;
+        assert_eq!(send(&mut cluster.connect(1).await, 0, &init(0), 4).await, ErrorCode::None);
+    });
+}
+
+#[test]
+fn groups_with_members_are_limited() {
+    let classic = |number| JoinGroupRequest {
+        group_id: format!("group-{number}"),
+        session_timeout_ms: 100_000,
+        rebalance_timeout_ms: 100_000,
+        protocol_type: "connect".to_owned(),
+        protocols: vec![JoinGroupRequestProtocol { name: "default".to_owned(), ..Default::default() }],
+        ..Default::default()
+    };
+    with_nodes(1, COORDINATORS, move |cluster| async move { flood(&cluster, 3, classic).await });
+
+    let consumer = |number| ConsumerGroupHeartbeatRequest {
+        group_id: format!("group-{number}"),
+        member_id: Uuid([7; 16]).to_string(),
+        rebalance_timeout_ms: 10_000,
+        subscribed_topic_names: Some(vec![TOPIC.to_owned()]),
+        topic_partitions: Some(Vec::new()),
+        ..Default::default()
+    };
+    with_nodes(1, COORDINATORS, move |cluster| async move { flood(&cluster, 1, consumer).await });
+
+    let share = |number| ShareGroupHeartbeatRequest {
+        group_id: format!("group-{number}"),
+        member_id: Uuid([7; 16]).to_string(),
+        subscribed_topic_names: Some(vec![TOPIC.to_owned()]),
+        ..Default::default()
+    };
+    with_nodes(1, COORDINATORS, move |cluster| async move { flood(&cluster, 1, share).await });
+}
