@@ -12,6 +12,11 @@ use std::sync::Arc;
 
 pub trait Disk: Send + Sync {
     fn open(&self, path: &Path, options: OpenOptions) -> io::Result<Arc<dyn File>>;
+    /// The size and identity of the file at this path (stat).
+    fn status(&self, path: &Path) -> io::Result<FileStatus> {
+        let file = self.open(path, OpenOptions::READ)?;
+        Ok(FileStatus { size_bytes: file.len()?, id: file.id() })
+    }
     /// Makes one directory. Its parent must exist. The error is AlreadyExists if the directory exists.
     fn create_dir(&self, path: &Path) -> io::Result<()>;
     /// Lists a directory, sorted by file name.
@@ -77,6 +82,11 @@ pub trait File: Send + Sync {
         Ok(())
     }
 
+    /// The inode number, which tells whether a path still leads to this file. This does not block.
+    fn id(&self) -> Option<u64> {
+        None
+    }
+
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
@@ -120,6 +130,13 @@ impl OpenOptions {
 pub struct DirEntry {
     pub name: String,
     pub is_dir: bool,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct FileStatus {
+    pub size_bytes: u64,
+    /// See [`File::id`].
+    pub id: Option<u64>,
 }
 
 /// Whether the error means that the process or the system has run out of file descriptors.

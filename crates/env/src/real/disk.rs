@@ -13,7 +13,7 @@ use rustix::fs::OFlags;
 use rustix::io::Errno;
 
 use crate::buffer::BLOCK;
-use crate::disk::{DirEntry, File, Lock, OpenOptions, Space};
+use crate::disk::{DirEntry, File, FileStatus, Lock, OpenOptions, Space};
 use crate::os;
 
 /// The maximum number of buffers in one pwritev call (Linux's IOV_MAX).
@@ -41,10 +41,19 @@ impl crate::disk::Disk for Disk {
         } else {
             open(options.create_new, 0)?
         };
-        if file.metadata()?.is_dir() {
+        let found = file.metadata()?;
+        if found.is_dir() {
             return Err(io::ErrorKind::IsADirectory.into());
         }
-        Ok(Arc::new(OpenFile { file, direct: options.direct }))
+        Ok(Arc::new(OpenFile { file, direct: options.direct, inode: found.ino() }))
+    }
+
+    fn status(&self, path: &Path) -> io::Result<FileStatus> {
+        let found = fs::metadata(path)?;
+        if found.is_dir() {
+            return Err(io::ErrorKind::IsADirectory.into());
+        }
+        Ok(FileStatus { size_bytes: found.len(), id: Some(found.ino()) })
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
@@ -164,6 +173,7 @@ impl Lock for HeldLock {}
 struct OpenFile {
     file: fs::File,
     direct: bool,
+    inode: u64,
 }
 
 impl OpenFile {
@@ -189,6 +199,10 @@ fn explain_sync_error(error: io::Error) -> io::Error {
 }
 
 impl File for OpenFile {
+    fn id(&self) -> Option<u64> {
+        Some(self.inode)
+    }
+
     fn len(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.len())
     }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use env::disk::{DirEntry, FileSystem, Lock, Space};
+use env::disk::{DirEntry, FileStatus, FileSystem, Lock, Space};
 use env::{Disk, File, OpenOptions};
 
 pub(super) fn counting_calls(disk: Arc<dyn Disk>, calls: &Arc<AtomicU64>) -> Arc<dyn Disk> {
@@ -35,6 +35,10 @@ impl Disk for Counting<Arc<dyn Disk>> {
             return Ok(file);
         }
         Ok(Arc::new(Counting { inner: file, calls: self.calls.clone() }))
+    }
+
+    fn status(&self, path: &Path) -> io::Result<FileStatus> {
+        self.count(self.inner.status(path))
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
@@ -133,6 +137,10 @@ impl File for Counting<Arc<dyn File>> {
 
     fn modified_ms(&self) -> io::Result<i64> {
         self.count(self.inner.modified_ms())
+    }
+
+    fn id(&self) -> Option<u64> {
+        self.inner.id()
     }
 
     fn raw_fd(&self) -> Option<RawFd> {

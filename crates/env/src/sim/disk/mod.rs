@@ -422,6 +422,10 @@ impl Drop for OpenFile {
 }
 
 impl File for OpenFile {
+    fn id(&self) -> Option<u64> {
+        Some(self.inode)
+    }
+
     fn len(&self) -> io::Result<u64> {
         let state = self.disk.state();
         state.check_power()?;
