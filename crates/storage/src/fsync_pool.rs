@@ -103,10 +103,10 @@ impl LogDirContext {
             }
             SyncTarget::Segment(segment) => {
                 self.counters.segment_syncs.add(1);
-                segment.sync().err().map(|error| ("a sync of a segment failed", error.to_string()))
+                segment.sync_unless_missing().err().map(|error| ("a sync of a segment failed", error.to_string()))
             }
             SyncTarget::Directory(path) => {
-                let synced = self.env.disk.sync_dir(&path);
+                let synced = self.sync_log_directory(&path);
                 synced.err().map(|error| ("a sync of a directory failed", error.to_string()))
             }
             SyncTarget::FileSystem(segments, directories) => {
@@ -142,10 +142,13 @@ impl LogDirContext {
             self.counters.file_system_syncs.add(1);
             Segment::sync_together(segments, file_system)?;
         } else {
-            segments.iter().try_for_each(|it| it.sync()).map_err(|error| io::Error::other(error.to_string()))?;
+            segments
+                .iter()
+                .try_for_each(|it| it.sync_unless_missing())
+                .map_err(|error| io::Error::other(error.to_string()))?;
         }
         let mut others = directories.iter().filter(|path| !file_system.is_some_and(|it| it.holds(path)));
-        others.try_for_each(|path| self.env.disk.sync_dir(path))
+        others.try_for_each(|path| self.sync_log_directory(path))
     }
 }
 

@@ -87,7 +87,7 @@ impl LogDir {
                 }
             }
             let disk = &*shared.env.disk;
-            disk.sync_dir(&log.directory()).and_then(|()| disk.sync_dir(&shared.path)).map_err(|error| {
+            shared.sync_log_directory(&log.directory()).and_then(|()| disk.sync_dir(&shared.path)).map_err(|error| {
                 shared.go_offline("a sync of a directory failed", &error);
                 Offline
             })

@@ -20,7 +20,7 @@ use crate::journal::record::{Body, SegmentPosition};
 use crate::log::Log;
 use crate::log::state::{AppendGate, LogState};
 use crate::log_dir_shared_state::LogDirContext;
-use crate::segment::Segment;
+use crate::segment::{FileCondition, Segment};
 
 /// The range of the number of segment files whose sync one group commit waits for. The limit begins low, and follows the
 /// time of the group commits, so that a disk with slow syncs never looks stuck.
@@ -62,6 +62,8 @@ impl DirectWrite {
 pub(crate) struct SegmentWrite {
     segment: Arc<Segment>,
     place: SegmentPosition,
+    /// How far the file had been written without a gap when this write was planned.
+    written_bytes: u32,
     parts: Vec<Bytes>,
     /// The checksum of `parts`, once they are written.
     crc: OnceLock<u32>,
@@ -74,6 +76,12 @@ impl SegmentWrite {
         if shared.is_offline() {
             return;
         }
+        // The journal takes the batches of a file that was removed or truncated, and the flusher marks the loss.
+        let is_as_written = self.segment.file_condition(self.written_bytes).is_ok_and(FileCondition::is_as_written);
+        if !is_as_written || self.segment.is_disturbed() {
+            return;
+        }
+
         let slices: Vec<IoSlice<'_>> = self.parts.iter().map(|part| IoSlice::new(part)).collect();
         let start = self.place.position;
         let end = start + self.parts.iter().map(Bytes::len).sum::<usize>() as u32;
@@ -264,6 +272,7 @@ fn plan(log: &Arc<Log>, state: &mut LogState, bytes_min: usize, batch_bytes_min:
         to,
         size_bytes: size_bytes as u32,
         data: Arc::new(SegmentWrite {
+            written_bytes: state.written_of(&segment).position,
             segment,
             place,
             parts: state.tail().from(from).take(count).map(|batch| batch.bytes.clone()).collect(),

@@ -45,6 +45,7 @@ mod flusher;
 mod fsync_pool;
 mod future_logs;
 mod group_commit_thread;
+mod hole_marker;
 mod in_memory_log_tail;
 mod initial_log;
 mod journal;

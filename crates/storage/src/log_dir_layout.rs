@@ -28,6 +28,8 @@ pub const JOURNAL: &str = "lane";
 pub(crate) const SPARE_MARKER: &str = "marker.new";
 /// The marker file of a future log, which is being copied from another log directory.
 pub(crate) const COPY: &str = "copy";
+/// The marker file of a log that was written to beyond the end of a truncated or lost segment file.
+pub(crate) const MAY_HAVE_HOLES: &str = "may-have-holes";
 /// The subdirectory for orphaned logs and for committed records removed by truncation. Only operators read it.
 pub(crate) const SET_ASIDE: &str = "set-aside";
 /// The directory of Kafka's metadata log. In a directory of Ottla's it is a regular file, which stops Kafka's start.

@@ -377,9 +377,18 @@ impl LogDirContext {
         self.failure.notify_waiters();
     }
 
-    /// Whether the log directory itself has disappeared. If so, it is taken offline.
+    /// Whether the log directory itself has disappeared, or was emptied. If so, it is taken offline.
     pub fn is_taken_away(&self) -> bool {
-        self.env.disk.space(&self.path).is_err_and(|error| self.leave_if_gone(&error))
+        let journal = self.path.join(crate::log_dir_layout::JOURNAL);
+        self.env.disk.space(&journal).is_err_and(|error| self.leave_if_gone(&error))
+    }
+
+    /// Syncs the directory of a log. If only that is missing, the disk has not failed: `Log::check_file` marks the loss.
+    pub fn sync_log_directory(&self, directory: &Path) -> std::io::Result<()> {
+        match self.env.disk.sync_dir(directory) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound && !self.is_taken_away() => Ok(()),
+            synced => synced,
+        }
     }
 
     /// Takes the log directory offline if `error` says that it no longer exists. Writes to open files would still

@@ -46,6 +46,9 @@ pub struct Settings {
     pub file_system_sync_min: usize,
     /// The number of threads that sync segment files in parallel, and remove the files of deleted logs.
     pub syncers: usize,
+    /// Whether a segment that is unlinked while it is open is copied back. That holds up the flusher, so it is only for
+    /// small segments, and it needs a directory without direct writes.
+    pub restores_unlinked_segments: bool,
     /// `log.retention.check.interval.ms`
     pub retention_check: Duration,
     /// `producer.id.expiration.check.interval.ms`
@@ -84,6 +87,7 @@ impl Default for Settings {
             segment_files_max: 10_000,
             file_system_sync_min: 1024,
             syncers: 8,
+            restores_unlinked_segments: false,
             retention_check: Duration::from_secs(300),
             producer_expiration_check: Duration::from_secs(600),
             compaction: CompactionSettings::default(),

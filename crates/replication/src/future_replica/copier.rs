@@ -240,6 +240,12 @@ impl Copier<'_> {
         if self.partition.is_paused() {
             copy.log.inherit_producers_of(&source.log);
             self.until(Obstacle::disk(&copy.directory), copy, || copy.log.has_durable_producers()).await?;
+
+            // The source is deleted after the switch, so the copy's files are looked at first.
+            let checked = copy.directory.has_whole_files(&copy.log);
+            if self.wait_for(Obstacle::disk(&copy.directory), checked).await?.map_err(|_| offline())? != Ok(true) {
+                return Err(Stop::Failed("files of the copy are missing or damaged".to_owned()));
+            }
         }
         let is_sealed = self.with_move(|running, is_assigned| {
             running.is_committing = is_assigned

@@ -219,7 +219,7 @@ impl Flusher {
                     log.state().end_file_creation(Some(durable_segment));
                     return Ok(None);
                 });
-                let synced = self.shared.env.disk.sync_dir(&log.directory());
+                let synced = self.shared.sync_log_directory(&log.directory());
                 synced.map_err(|error| fatal(what, &error))?;
                 CreateFileStage::SyncRoot { durable_segment }
             }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use record::Offset;
 
 use super::{FlushError, Flusher, StepResult, Work, fatal, io_error, segment_error};
+use crate::hole_marker;
 use crate::journal::record::SegmentPosition;
 use crate::log::Log;
 use crate::log::state::{LogPosition, LogState};
@@ -156,11 +157,13 @@ impl Flusher {
         let (segment, position, end, parts) = match next {
             NextWrite::Nothing => return Ok(Work::Idle),
             NextWrite::Index(segment, written) => {
-                return index_outcome(segment.write_indexes(written));
+                return index_outcome(
+                    segment.write_indexes(written).or_else(|error| self.skip_indexes(log, &segment, error)),
+                );
             }
             NextWrite::Seal(segment, next) => {
                 self.end_preallocation(&segment);
-                index_outcome(segment.seal())?;
+                index_outcome(segment.seal().or_else(|error| self.skip_indexes(log, &segment, error)))?;
                 log.state().segment_is_sealed(next);
                 self.dirty_directories.insert(log.directory());
                 return Ok(Work::Done);
@@ -179,11 +182,17 @@ impl Flusher {
         let slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
         // The segment is marked dirty first, because even a failed write may change the file.
         self.dirty.insert((log.log_id(), segment.base_offset()), segment.clone());
-        segment.write_at(&slices, position).map_err(|error| segment_error("a write to a segment failed", &error))?;
+        match segment.write_at(&slices, position) {
+            Err(error) if error.is_missing() => return Ok(Work::Done), // The next step creates the file again.
+            written => written.map_err(|error| segment_error("a write to a segment failed", &error))?,
+        }
         let reached = position + size_bytes as u32;
         self.preallocate_segment(&segment, reached);
-        if let Some(stripes) = completed_stripes(log.log_id(), position..reached) {
-            segment.start_writeback(stripes).map_err(|error| fatal("a write to a segment failed", &error))?;
+        if let Some(stripes) = completed_stripes(log.log_id(), position..reached)
+            && let Err(error) = segment.start_writeback(stripes)
+            && !error.is_missing()
+        {
+            return Err(fatal("a write to a segment failed", &error));
         }
         {
             let place = SegmentPosition { segment: segment.base_offset(), position: reached };
@@ -201,25 +210,67 @@ impl Flusher {
         self.dirty_directories.insert(self.shared.path.clone());
     }
 
-    /// Creates the log's directory and then the segment's file, one per step.
+    /// Creates the log's directory and then the segment's file, one per step. What an earlier file held is marked first.
     pub(super) fn make_file(&mut self, log: &Arc<Log>, segment: &Arc<Segment>) -> StepResult {
-        if !log.state().files().directory.is_made {
-            match self.shared.env.disk.create_dir(&log.directory()) {
-                Err(error) if error.kind() != ErrorKind::AlreadyExists => {
-                    return Err(io_error("a log's directory cannot be made", &error));
-                }
-                _ => {}
-            }
-            self.note_directory(log);
+        let leaves_hole = self.check_file(log, segment);
+        if self.shared.is_offline() {
             return Ok(Work::Done);
         }
-        // Even a segment that was written before may lack its file, if it was removed while the broker was down.
-        let is_new = segment.open_or_create().map_err(|error| segment_error("a segment cannot be made", &error))?;
-        if is_new {
-            self.dirty_directories.insert(log.directory());
-            return Ok(Work::Done);
+        if !log.state().files().directory.is_made {
+            return self.make_directory(log);
+        }
+
+        match segment.open_or_create() {
+            Ok(false) => {}
+            Ok(true) => {
+                self.dirty_directories.insert(log.directory());
+                return Ok(Work::Done);
+            }
+            Err(error) if error.is_missing() && !self.shared.is_taken_away() => {
+                self.make_directory(log)?;
+                // A link to a disk that is gone cannot be made again.
+                let found = self.shared.env.disk.real_path(&log.directory());
+                return found.map(|_| Work::Done).map_err(|error| fatal("a log's directory cannot be made", &error));
+            }
+            Err(error) => return Err(segment_error("a segment cannot be made", &error)),
+        }
+
+        if leaves_hole {
+            match hole_marker::create(&*self.shared.env.disk, &log.directory()) {
+                Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Work::Done),
+                created => created.map_err(|error| io_error("a damaged log cannot be marked", &error))?,
+            }
         }
         Ok(Work::Idle)
+    }
+
+    fn make_directory(&mut self, log: &Log) -> StepResult {
+        match self.shared.env.disk.create_dir(&log.directory()) {
+            Err(error) if error.kind() != ErrorKind::AlreadyExists => {
+                return Err(io_error("a log's directory cannot be made", &error));
+            }
+            _ => {}
+        }
+        self.note_directory(log);
+        Ok(Work::Done)
+    }
+
+    /// See [`Log::check_file`]. If the disk cannot tell, the next write or sync finds out whether it has failed.
+    pub(super) fn check_file(&self, log: &Log, segment: &Arc<Segment>) -> bool {
+        if self.shared.settings.restores_unlinked_segments {
+            log.restore_unlinked_files();
+        }
+        log.check_file(segment).unwrap_or(false)
+    }
+
+    /// Drops the index entries that cannot be written because the segment is missing. Any other error is passed on.
+    fn skip_indexes(&self, log: &Log, segment: &Arc<Segment>, error: SegmentError) -> Result<(), SegmentError> {
+        if !error.is_missing() {
+            return Err(error);
+        }
+        self.check_file(log, segment);
+        let written = log.state().written_of(segment);
+        segment.invalidate_indexes(written)
     }
 }
 

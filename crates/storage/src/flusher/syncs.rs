@@ -44,10 +44,15 @@ impl Flusher {
                 self.file_system_backoff_until = self.now() + FILE_SYSTEM_BACKOFF;
             }
             for SegmentSync { log, segment, written } in std::mem::take(&mut self.covered) {
+                // The sync of an unlinked file succeeds too, and the next checkpoint releases the journal's copy.
+                let synced = log.state().files().segment(segment).cloned();
+                if let Some(synced) = synced {
+                    self.check_file(&log, &synced);
+                }
                 log.state().segment_is_synced(segment, written);
             }
         }
-        progress
+        if self.shared.is_offline() { SyncProgress::Failed } else { progress }
     }
 
     pub(super) fn segments_to_sync(&self, max: usize) -> VecDeque<DirtySegment> {

@@ -121,8 +121,10 @@ impl Flusher {
             let unwritten = places_behind(&state, &segment, written);
             (segment, written, unwritten, state.ends().log_start)
         };
-        let left = segment
-            .plan_truncation(to.max(log_start), written, &mut unwritten.into_iter())
+        self.check_file(&log, &segment);
+        let plan = || segment.plan_truncation(to.max(log_start), written, &mut unwritten.iter().copied());
+        let left = log
+            .read_skipping_damage(&segment, plan)
             .map_err(|error| fatal("a truncation cannot be planned", &error))?;
         // A compacted segment takes no appends, so it cannot become the active one. The cleaner may have swapped one in
         // while this truncation was queued.
@@ -168,7 +170,10 @@ impl Flusher {
             let up_to = if is_last { written.position.min(left.size_bytes) } else { written.position };
             let start = FilePosition { position: 0, offset: segment.base_offset() };
             let start = if from > start.offset && written.position > 0 {
-                let next = segment.place_reaching(from, written);
+                let next = log.read_skipping_damage(&segment, || match segment.place_reaching(from, written) {
+                    Err(error) if error.is_missing() => Ok(None),
+                    found => found,
+                });
                 let next = next.map_err(|error| fatal("a truncation cannot be planned", &error))?;
                 next.map_or(written, |place| FilePosition { position: place.position, offset: place.base_offset })
             } else {
@@ -308,13 +313,13 @@ impl Flusher {
                 Err(error) => return Err(fatal(what, &error)),
             },
             TruncationStage::SyncFile => {
-                active.sync().map_err(|error| fatal(what, &error))?;
+                active.sync_unless_missing().map_err(|error| fatal(what, &error))?;
                 TruncationStage::SyncDirectory
             }
             TruncationStage::SyncDirectory => {
                 // A moved file must be durable in its new directory before its removal from the old one is.
                 for directory in truncation.backup_dir.iter().map(PathBuf::as_path).chain([&*log.directory()]) {
-                    disk.sync_dir(directory).map_err(|error| fatal(what, &error))?;
+                    self.shared.sync_log_directory(directory).map_err(|error| fatal(what, &error))?;
                 }
                 finish_truncation(truncation);
                 return Ok(None);
@@ -341,12 +346,14 @@ impl TruncationPlan {
         let TruncationOutcome::Truncation { producers, .. } = &mut self.outcome else { return Ok(false) };
         let Some((segment, from, up_to)) = self.files.pop_front() else { return Ok(false) };
         let enough = from.position.saturating_add(STEP_BYTES);
-        let scanned = segment
-            .scan(from, up_to, &mut |batch, place| {
-                producers.apply(batch, batch.body());
-                if place.end().position < enough { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-            })
-            .map_err(|error| fatal("producers cannot be rebuilt", &error))?;
+        let scanned = segment.scan(from, up_to, &mut |batch, place| {
+            producers.apply(batch, batch.body());
+            if place.end().position < enough { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
+        let scanned = match scanned {
+            Err(error) if error.is_missing() => return Ok(true),
+            scanned => scanned.map_err(|error| fatal("producers cannot be rebuilt", &error))?,
+        };
         match scanned.stop {
             // Producers that wrote to the damaged part of the segment are taken from the current producer state
             // instead.

@@ -152,17 +152,20 @@ impl Flusher {
                 let size_bytes = source.summary().size_bytes - *from;
                 if *copied < size_bytes {
                     let mut bytes = vec![0; COPIED_BYTES.min((size_bytes - *copied) as usize)];
-                    let segment = source.file().map_err(|error| segment_error(WHAT, &error))?;
-                    let read = segment.read_at(&mut bytes, (*from + *copied).into()).map_err(io)?;
-                    if read == 0 {
-                        return Err(fatal(WHAT, &"a segment is shorter than it was"));
+                    let read = match source.file() {
+                        Ok(segment) => segment.read_at(&mut bytes, (*from + *copied).into()).map_err(io)?,
+                        Err(error) if error.is_missing() => 0,
+                        Err(error) => return Err(segment_error(WHAT, &error)),
+                    };
+                    // A missing or short file has nothing more to keep.
+                    if read > 0 {
+                        file.write_all_at(&[IoSlice::new(&bytes[..read])], (*copied).into()).map_err(io)?;
+                        if ends_writeback_window(u64::from(*copied)..u64::from(*copied) + read as u64) {
+                            self.sync_copy(&**file)?;
+                        }
+                        *copied += read as u32;
+                        return Ok(Some(Work::Done));
                     }
-                    file.write_all_at(&[IoSlice::new(&bytes[..read])], (*copied).into()).map_err(io)?;
-                    if ends_writeback_window(u64::from(*copied)..u64::from(*copied) + read as u64) {
-                        self.sync_copy(&**file)?;
-                    }
-                    *copied += read as u32;
-                    return Ok(Some(Work::Done));
                 }
                 self.sync_copy(&**file)?;
                 let segments = log.state().files().segments.iter().filter(|it| is_lost(it)).cloned().collect();
@@ -187,7 +190,7 @@ impl Flusher {
             BackupStage::SyncNames { directories } => match directories.pop() {
                 None => return Ok(None),
                 Some(directory) => {
-                    disk.sync_dir(&directory).map_err(|error| fatal(WHAT, &error))?;
+                    self.shared.sync_log_directory(&directory).map_err(|error| fatal(WHAT, &error))?;
                     return Ok(Some(Work::Done));
                 }
             },

@@ -78,7 +78,8 @@ impl Log {
                 state.request(LogOperation::Faulty { range: offsets });
             }
         }
-        if is_new && self.shared.takes_appends() {
+        // A shutdown waits until the operation is journaled, so it is queued then too.
+        if is_new {
             self.enqueue(&mut state);
             drop(state);
             self.shared.wake_committer();

@@ -394,6 +394,7 @@ impl InspectedLog<'_> {
                     }
                 }
                 Some(_) => {}
+                None if entry.name == log_dir_layout::MAY_HAVE_HOLES => {}
                 None => findings.push(Finding::of(path, "not made by the broker", Remedy::Nothing)),
             }
         }

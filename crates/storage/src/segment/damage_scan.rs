@@ -56,6 +56,7 @@ impl Segment {
         let found = match file.map_or_else(|| self.file(), Ok) {
             Ok(file) => self.find_damage(&*file, written, epochs)?.into_iter().map(|(damage, _)| damage).collect(),
             Err(error) if error.io_kind() == Some(ErrorKind::NotFound) && written.position > 0 => vec![all],
+            Err(error) if error.is_missing() => Vec::new(),
             Err(error) => return Err(error),
         };
         if found != self.damage() {

@@ -41,6 +41,11 @@ impl SegmentError {
         }
     }
 
+    /// Whether the file or its directory does not exist.
+    pub fn is_missing(&self) -> bool {
+        self.io_kind() == Some(io::ErrorKind::NotFound)
+    }
+
     /// Whether disk space or file descriptors ran out, so that a later retry may succeed.
     pub fn is_out_of_space(&self) -> bool {
         matches!(&self.fault, Fault::Io(error) if is_exhausted(error))

@@ -75,6 +75,9 @@ impl Segment {
         self.change(&file, || file.write_all_at(parts, position.into()))
             .map_err(|error| self.error_at(position, error))?;
         self.verified.add(position..position + size_bytes);
+
+        let mut state = self.state.lock();
+        state.file_bytes_min = state.file_bytes_min.max(position + size_bytes);
         Ok(())
     }
 
@@ -115,6 +118,11 @@ impl Segment {
         Ok(())
     }
 
+    /// Like [`Self::sync`], but a missing file is no failure of the disk. `Log::check_file` marks its records.
+    pub(crate) fn sync_unless_missing(&self) -> Result<(), SegmentError> {
+        self.sync().or_else(|error| if error.is_missing() { Ok(()) } else { Err(error) })
+    }
+
     /// Like [`Self::sync`] for each of the segments, but with one sync of their file system.
     pub fn sync_together(segments: &[Arc<Segment>], file_system: &dyn FileSystem) -> io::Result<()> {
         let writes: Vec<u64> = segments.iter().map(|segment| segment.state.lock().writes).collect();
@@ -123,7 +131,7 @@ impl Segment {
             if file_system.holds(&segment.path(FileKind::Log)) {
                 segment.note_synced(writes);
             } else {
-                segment.sync().map_err(|error| io::Error::other(error.to_string()))?;
+                segment.sync_unless_missing().map_err(|error| io::Error::other(error.to_string()))?;
             }
         }
         Ok(())

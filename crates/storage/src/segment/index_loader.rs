@@ -80,7 +80,7 @@ impl Segment {
     }
 
     /// Deletes both index files after one proved wrong. The next `load` rebuilds them.
-    pub(super) fn invalidate_indexes(&self, written: FilePosition) -> Result<(), SegmentError> {
+    pub(crate) fn invalidate_indexes(&self, written: FilePosition) -> Result<(), SegmentError> {
         self.remove_file(FileKind::OffsetIndex)?;
         self.remove_file(FileKind::TimeIndex)?;
         let state = &mut *self.state.lock();

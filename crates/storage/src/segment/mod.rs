@@ -5,6 +5,7 @@
 mod checksum_verified_ranges;
 mod damage_scan;
 mod error;
+mod file_condition;
 mod file_names;
 mod files;
 mod header_scan;
@@ -33,6 +34,7 @@ pub(crate) use damage_scan::fault_of;
 use env::File;
 use env::sync::Mutex;
 pub use error::{Fault, SegmentError};
+pub(crate) use file_condition::FileCondition;
 pub use file_names::{FileKind, file_name, parse_file_name};
 pub(crate) use header_scan::REBUILD_STEP_BYTES;
 use index::SparseIndex;
@@ -79,6 +81,10 @@ struct SegmentState {
     truncations: u64,
     // Known damaged ranges, which scans skip.
     damage: Vec<Damage>,
+    // How far this process has written the file. A direct write may lie beyond the log's written position.
+    file_bytes_min: u32,
+    // Whether the file was ever found missing, short or replaced.
+    is_disturbed: bool,
 }
 
 /// Whether a read may block on the disk. Async runtime threads may not, and get only data in the page cache.
@@ -123,6 +129,8 @@ impl Segment {
             synced: 0,
             truncations: 0,
             damage: Vec::new(),
+            file_bytes_min: 0,
+            is_disturbed: false,
         };
         let SegmentSummary { base_offset, generation, .. } = summary;
         let verified = VerifiedRanges::default();

@@ -23,6 +23,10 @@ impl Segment {
         }
         let kept = if to >= written.offset {
             written
+        } else if let Some(damage) = self.damage().iter().find(|damage| damage.offsets.contains(&to)) {
+            // The batch boundaries in there are unknown. The offsets below `to` keep all the bytes, and stay faulty.
+            let position = if to == damage.offsets.start { damage.positions.start } else { damage.positions.end };
+            FilePosition { position, offset: to }
         } else {
             let first_gone = self.place_reaching(to, written)?;
             // The CRC does not cover a batch's base offset, so a damaged one may be above `to`. No batch
@@ -52,6 +56,16 @@ impl Segment {
         if before.max_timestamp_offset < kept.offset {
             return Ok(SegmentSummary { end_offset: kept.offset, size_bytes: kept.position, ..*before });
         }
+        if self.damage().iter().any(|damage| damage.positions.start < kept.position) {
+            // The timestamps of damaged batches are unknown. The old maximum makes retention delete nothing early.
+            let max_timestamp_offset = kept.offset - 1;
+            return Ok(SegmentSummary {
+                end_offset: kept.offset,
+                size_bytes: kept.position,
+                max_timestamp_offset,
+                ..*before
+            });
+        }
         // The batch with the max timestamp is removed. The time index gives the previous maximum, so only the batch
         // headers after that entry are read.
         let file = self.file()?;
@@ -74,6 +88,7 @@ impl Segment {
         let state = &mut *self.state.lock();
         assert!(left.size_bytes <= state.summary.size_bytes, "a truncation does not grow the segment");
         state.summary = left;
+        state.file_bytes_min = state.file_bytes_min.min(left.size_bytes);
         state.truncations += 1;
         self.verified.forget(left.size_bytes..u32::MAX);
         state.damage.retain_mut(|damage| {

@@ -58,6 +58,8 @@ pub fn settings() -> Settings {
         direct_bytes: usize::MAX,
         segment_files_max: 64,
         syncers: 0,
+        // Nothing else repairs this log while the node runs.
+        restores_unlinked_segments: true,
         compaction: CompactionSettings { is_enabled: false, ..CompactionSettings::default() },
         // A shortage is only reported. It refuses no append here.
         free_bytes_min: 64 << 10,

@@ -260,7 +260,12 @@ impl LogState {
             jitter_ms: self.config.segment_jitter_ms,
             index_bytes_max: self.config.segment_index_bytes,
         };
-        should_roll(&self.files.active().roll_state(), incoming, &rules, now).is_some()
+        let active = self.files.active();
+        let roll_state = active.roll_state();
+
+        // New records stay out of a lost file, so that it gets no hole, and a copy of it can be put back.
+        let is_lost = !self.faulty.is_empty() && roll_state.size_bytes > 0 && active.is_disturbed();
+        is_lost || should_roll(&roll_state, incoming, &rules, now).is_some()
     }
 
     /// How many bytes of the buffered batches are durable in the journal, and so may be written to segments.
@@ -542,7 +547,7 @@ impl LogState {
 /// Changes to the log's files and directory, which the flusher makes.
 impl LogState {
     pub fn directory_is_made(&mut self) {
-        self.files.directory.is_made = true;
+        self.files.directory = DirectoryState { is_made: true, is_synced: false };
     }
 
     /// Whether recovery may have created files without syncing the directory. Clears the flag: the caller must sync.
