@@ -23,7 +23,7 @@ pub(crate) fn end_at_torn_direct_write(
     let mut directories = LogDirectories::new(disk, root);
     for record in scanned.records.iter().filter(|record| record.commit > scanned.durable_commit) {
         let ScannedBody::DirectWrite { place, size_bytes, crc, .. } = &record.body else { continue };
-        if !is_direct_write_intact(&mut directories, record.log_id, place, *size_bytes, *crc)? {
+        if is_direct_write_torn(&mut directories, record.log_id, place, *size_bytes, *crc)? {
             torn = Some(record.commit);
             break;
         }
@@ -35,7 +35,9 @@ pub(crate) fn end_at_torn_direct_write(
     Ok(discarded.iter().filter(is_direct_write).map(|record| record.log_id).collect())
 }
 
-fn is_direct_write_intact(
+/// The file exists durably before a direct write, so no crash explains its absence: that is damage to one log, which must
+/// not cost the others their commit. Only a file that begins with a torn write is removed, by an earlier recovery.
+fn is_direct_write_torn(
     directories: &mut LogDirectories<'_>,
     log_id: u64,
     place: &SegmentPosition,
@@ -45,16 +47,16 @@ fn is_direct_write_intact(
     let Some(directory) = directories.of(log_id)? else { return Ok(false) };
     let path = directory.join(file_name(place.segment, 0, FileKind::Log));
     let file = match directories.disk.open(&path, OpenOptions::READ) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(place.position == 0),
         other => other.map_err(|error| io_error(&path, &error))?,
     };
     let len = file.len().map_err(|error| io_error(&path, &error))?;
     if len < u64::from(place.position) + u64::from(size_bytes) {
-        return Ok(false);
+        return Ok(true);
     }
     let mut bytes = vec![0; size_bytes as usize];
     let read = file.read_at(&mut bytes, place.position.into()).map_err(|error| io_error(&path, &error))?;
-    Ok(read == bytes.len() && record::crc32c(&bytes) == crc)
+    Ok(read < bytes.len() || record::crc32c(&bytes) != crc)
 }
 
 /// Finds the directories of logs by their ids. It lists the log directory at most once, since that may be large.

@@ -54,7 +54,10 @@ pub(super) fn make_durable(
         let Some(directory) = directories.of(record.log_id)? else { continue };
         let path = directory.join(file_name(place.segment, 0, FileKind::Log));
         let io = |error: std::io::Error| io_error(&path, &error);
-        let file = disk.open(&path, OpenOptions::WRITE).map_err(io)?;
+        let file = match disk.open(&path, OpenOptions::WRITE) {
+            Err(error) if error.kind() == ErrorKind::NotFound => continue, // The log's repair marks the loss.
+            opened => opened.map_err(io)?,
+        };
         let mut bytes = vec![0; *size_bytes as usize];
         let read = file.read_at(&mut bytes, place.position.into()).map_err(io)?;
         file.write_all_at(&[IoSlice::new(&bytes[..read])], place.position.into()).map_err(io)?;

@@ -8,6 +8,7 @@ use record::Offset;
 
 use super::plan::{self, RangeSource, RecoveryPlans};
 use super::repair::{LogRepair, RepairMode, RepairedLog};
+use super::segment_file_check::missing_ranges;
 use super::{OpenError, io_error};
 use crate::checkpoint::CheckpointEntry;
 use crate::coverage_counters::RareState;
@@ -44,7 +45,9 @@ pub(super) fn repair_all(
         let has_dropped = plan.drops_segments();
         if !plan.is_touched && !is_relaxed && !has_dropped {
             let entry = plan.entry.take().expect("a log without journal records has a checkpoint entry");
-            registry.insert_recovered(log_of(shared, &plan, untouched(&shared.files, &directory, entry)));
+            let mut log = untouched(&shared.files, &directory, entry);
+            log.faulty = missing_ranges(&plan, &log.segments, &log.epochs, false);
+            registry.insert_recovered(log_of(shared, &plan, log));
             continue;
         }
         let in_tail: usize = plan.ranges.iter().map(|range| range.size_bytes as usize).sum();
@@ -106,12 +109,6 @@ pub(super) fn repair_all(
                  named accept-loss in the log directory and start again"
             );
         }
-        for range in &repaired.faulty {
-            tracing::error!(
-                log = %plan.name, from = %range.start, to = %range.end,
-                "acknowledged records are lost: reads of this range are refused"
-            );
-        }
         registry.insert_recovered(log_of(shared, &plan, repaired));
     }
     Ok(())
@@ -144,6 +141,10 @@ fn log_of(shared: &Arc<LogDirContext>, plan: &plan::RecoveryPlan, repaired: Repa
         shared.settings.reached(RareState::DamageFound);
     }
     for range in repaired.faulty {
+        tracing::error!(
+            log = %plan.name, from = %range.start, to = %range.end,
+            "acknowledged records are lost: reads of this range are refused"
+        );
         mark(&mut faulty, range);
     }
     if plan.has_unknown_end {

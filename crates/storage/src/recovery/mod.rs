@@ -9,6 +9,7 @@ mod log_replay;
 mod orphan_directories;
 pub(crate) mod plan;
 mod repair;
+mod segment_file_check;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -6,23 +6,39 @@ use std::sync::Arc;
 use env::OpenOptions;
 use record::{Offset, Timestamp};
 
-use super::{LogInRepair, LogRepair, OpenError};
+use super::{LogInRepair, LogRepair, OpenError, RepairMode};
+use crate::hole_marker;
+use crate::log::damaged_offset_ranges::mark;
+use crate::recovery::plan::RecoveryPlan;
+use crate::recovery::segment_file_check::missing_ranges;
 use crate::segment::{FileKind, Segment, SegmentSummary, parse_file_name};
 
 impl LogRepair {
+    /// Marks what the files lack below the recovery point. This must precede any write, which would hide a short file.
+    pub(super) fn check_files(&mut self, log: &LogInRepair, plan: &RecoveryPlan) -> Result<(), OpenError> {
+        let disk = &*self.env.disk;
+        let may_have_holes = plan.synced.place.position > 0 && hole_marker::exists(disk, &self.directory);
+        let missing = missing_ranges(plan, &log.segments, &log.epochs, may_have_holes);
+        if missing.is_empty() && may_have_holes {
+            hole_marker::remove(disk, &self.directory);
+        }
+
+        if !missing.is_empty() && !plan.ranges.is_empty() && self.mode != RepairMode::Tail {
+            hole_marker::create(disk, &self.directory).map_err(|error| self.io(error))?;
+        }
+        for range in missing {
+            mark(&mut self.faulty, range);
+        }
+        Ok(())
+    }
+
     /// Truncates each segment file to its recovered size, and syncs the files and their directory.
     pub(super) fn settle_files(&self, log: &LogInRepair) -> Result<(), OpenError> {
         for segment in &log.segments {
             match segment.truncate_files() {
                 Ok(()) => {}
-                // The disk had no space for the file.
-                Err(error) if error.io_kind() == Some(ErrorKind::NotFound) && self.unwritten.is_some() => {}
-                // The segment is empty, and its file was never created.
-                Err(error) if error.io_kind() == Some(ErrorKind::NotFound) && segment.summary().size_bytes == 0 => {}
-                // The file is missing. It is recreated empty, and a later read marks its records as lost.
-                Err(error) if error.io_kind() == Some(ErrorKind::NotFound) => {
-                    segment.create()?;
-                }
+                // The segment is empty and never had a file, or its records are marked as faulty.
+                Err(error) if error.is_missing() => {}
                 Err(error) => return Err(error.into()),
             }
             // Unchanged files are synced too, since their content and even their length may be only in the page cache.
@@ -65,6 +81,7 @@ impl LogRepair {
     pub(super) fn remove_beyond(&self, log: &LogInRepair) -> Result<u64, OpenError> {
         let first = log.segments[0].base_offset();
         let last = log.segments.back().expect("a log has a segment").base_offset();
+        let lacks_files = log.segments.iter().any(|segment| segment.is_disturbed());
         let mut bytes = 0;
         for entry in self.env.disk.read_dir(&self.directory).map_err(|error| self.io(error))? {
             let parsed = parse_file_name(&entry.name).filter(|_| !entry.is_dir);
@@ -76,6 +93,10 @@ impl LogRepair {
                 continue;
             }
             let is_it = |segment: &Arc<Segment>| segment.base_offset() == base && segment.generation() == generation;
+            // A file that compaction has left or made may have the records that the listed segments lack.
+            if (base <= last || generation > 0) && lacks_files {
+                continue;
+            }
             // Also removes segments that compaction has replaced, and cleaned segments that were never swapped in.
             if base > last || base >= first && !log.segments.iter().any(is_it) {
                 let path = self.directory.join(&entry.name);

@@ -160,6 +160,7 @@ impl LogRepair {
             self.note_from_files(&mut log, plan.synced)?;
         }
         self.first = log.drop_below(plan.log_start, &plan.ranges);
+        self.check_files(&log, plan)?;
         self.log = log;
         Ok(())
     }

@@ -69,6 +69,15 @@ impl LogRepair {
             log.segments.push_back(self.segment(SegmentSummary { generation: summary.generation, ..empty }));
             let until = summary.end_offset.min(left);
             self.note_active(&mut log, until)?;
+
+            // A segment that the truncation has left whole keeps its recorded size, so that damage in it is noticed.
+            let scanned = log.segments.back_mut().expect("pushed above");
+            let is_kept = plan.log_start < summary.end_offset && summary.end_offset <= left;
+            if is_kept && scanned.summary().size_bytes < summary.size_bytes {
+                *scanned = self.segment(*summary);
+                log.noted = summary.end_offset;
+                log.producers.apply_nothing(log.noted.max(log.producers.end()));
+            }
         }
         log.producers.keep_below(left, producers);
         if plan.tiered_start.is_some() {
