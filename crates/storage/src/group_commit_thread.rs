@@ -293,6 +293,9 @@ impl Committer {
             let at = now + self.shared.settings.seal_after;
             self.seal = Seal::Needed { at };
             self.captured.clear();
+            if self.shared.unnoted_commit.swap(number, Ordering::AcqRel) == 0 {
+                self.shared.wake_flusher();
+            }
         }
         self.direct.clear();
         self.stage = CommitStage::Gather;

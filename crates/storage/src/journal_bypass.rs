@@ -31,7 +31,7 @@ const SLOW_COMMIT: Duration = Duration::from_millis(700);
 /// Unless bandwidth is scarce, a group commit writes this many times `commit_bytes_max` straight to segments.
 const FAST_DISK_COMMIT_FACTOR: usize = 4;
 /// The size limit of one write straight to a segment, which bounds the latency of its group commit.
-const WRITE_BYTES_MAX: usize = 16 << 20;
+pub(crate) const WRITE_BYTES_MAX: usize = 16 << 20;
 /// No segment file is requested while the flusher has this many jobs. They come before the journal files for which
 /// group commits wait.
 const FLUSHER_JOBS_MAX: usize = 16;

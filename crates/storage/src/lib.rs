@@ -53,6 +53,7 @@ mod journal_bypass;
 mod journal_reserve;
 pub mod kafka_logs;
 mod kept_strays;
+mod last_commit;
 pub mod leader_epochs;
 mod log;
 mod log_dir;

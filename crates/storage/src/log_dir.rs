@@ -660,6 +660,7 @@ pub(crate) fn format_with_logs(
     logs: &CheckpointBuilder,
     next_log_id: u64,
 ) -> Result<(), OpenError> {
+    crate::last_commit::remove(disk, path).map_err(|error| io_error(path, &error))?;
     let journal = path.join(log_dir_layout::JOURNAL);
     match disk.create_dir(&journal) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(io_error(&journal, &error)),

@@ -6,6 +6,8 @@ use record::TopicPartition;
 pub const LOCK: &str = ".lock";
 pub const META: &str = "meta.properties";
 pub(crate) const CHECKPOINTS: [&str; 2] = ["checkpoint-0", "checkpoint-1"];
+/// The file with the number of a recent commit, which the journal must reach.
+pub(crate) const LAST_COMMIT: &str = "last-commit";
 /// The file with the broker epoch under which the directory was last used.
 pub(crate) const BROKER_EPOCH: &str = "broker-epoch";
 /// The operator creates this file to let logs that may have lost their last records accept appends again.

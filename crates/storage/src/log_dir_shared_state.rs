@@ -1,7 +1,7 @@
 //! The state that the logs and background threads of one log directory share: work queues, the memory budget, counters,
 //! and whether the directory is online.
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use env::counters::{Counter, Distribution, Histogram};
@@ -47,6 +47,8 @@ pub(crate) struct LogDirContext {
     pub journal: Mutex<JournalFiles>,
     pub reserve: JournalReserve,
     pub demand: SpaceDemand,
+    /// The newest durable commit with records, or 0 once the flusher has taken it for the file `last-commit`.
+    pub unnoted_commit: AtomicU64,
     pub readers: ReadJobs,
     pub syncs: Syncs,
     pub removals: Removals,
@@ -204,6 +206,7 @@ impl LogDirContext {
             journal: Mutex::default(),
             reserve: JournalReserve::default(),
             demand: SpaceDemand::default(),
+            unnoted_commit: AtomicU64::new(0),
             readers: ReadJobs::default(),
             syncs: Syncs::default(),
             download_turns: DownloadTurns::default(),

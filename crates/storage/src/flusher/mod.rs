@@ -5,6 +5,7 @@ mod checkpoint_writer;
 mod file_operations;
 mod free_space;
 mod journal_files;
+mod last_commit_writer;
 mod producer_expiration;
 mod producer_snapshots;
 mod retention;
@@ -36,6 +37,7 @@ use checkpoint_writer::PendingCheckpoint;
 use file_operations::FileOperation;
 pub(crate) use free_space::SpaceDemand;
 use journal_files::NewJournalFile;
+use last_commit_writer::LastCommitWriter;
 use producer_expiration::ProducerExpiration;
 use retention::PeriodicPass;
 use shutdown::Shutdown;
@@ -113,6 +115,7 @@ pub(crate) struct Flusher {
     unlinks: VecDeque<file_operations::Unlink>,
     unlink_checkpoint_at: Option<Instant>,
     journal_file: Option<NewJournalFile>,
+    last_commit: LastCommitWriter,
     checkpoints: Checkpoints,
     checkpointing: Option<PendingCheckpoint>,
     /// The segment syncs in progress.
@@ -224,6 +227,7 @@ impl Flusher {
             unlinks,
             unlink_checkpoint_at,
             journal_file: None,
+            last_commit: LastCommitWriter::default(),
             checkpoints,
             checkpointing: None,
             covered: Vec::new(),
@@ -262,9 +266,10 @@ impl Flusher {
             SyncProgress::Running | SyncProgress::Failed => return Ok(Work::Idle),
         }
         self.turn = !self.turn;
-        let parts: [fn(&mut Self) -> StepResult; 10] = if self.turn {
+        let parts: [fn(&mut Self) -> StepResult; _] = if self.turn {
             [
                 Self::step_changes,
+                Self::step_last_commit,
                 Self::step_plans,
                 Self::step_journal_file,
                 Self::step_segment_writes,
@@ -278,6 +283,7 @@ impl Flusher {
         } else {
             [
                 Self::step_changes,
+                Self::step_last_commit,
                 Self::step_checkpoint,
                 Self::step_segment_writes,
                 Self::step_journal_file,

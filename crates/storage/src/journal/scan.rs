@@ -129,6 +129,11 @@ impl JournalScan {
         self.damage.push(JournalDamage { commit: header.number, place: header.place, is_unattributed });
     }
 
+    /// Takes note that the commits up to this one were durable, as far as the scan has found them.
+    pub fn confirm_up_to(&mut self, commit: u64) {
+        self.durable_commit = self.durable_commit.max(commit.min(self.end.number.saturating_sub(1)));
+    }
+
     /// Where the journal continues, according to the last commit's header.
     pub fn next_location(&self) -> NextLocation {
         self.commits.last().map_or(NextLocation::Unknown, |commit| commit.next_location)

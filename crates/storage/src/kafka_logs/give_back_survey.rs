@@ -94,6 +94,7 @@ impl OttlaSurvey {
         let may_lack_logs = disk.real_path(&path.join(log_dir_layout::MAY_LACK_LOGS)).is_ok();
         if may_lack_logs
             || !scanned.damage.is_empty()
+            || crate::last_commit::read(disk, path) >= scanned.end.number
             || scanner.may_be_truncated(&scanned, header.journal_file_bytes, commit_bytes_max)
         {
             self.findings.push(Finding::damaged(&journal, "the journal is damaged, so records may be lost", REPAIR));

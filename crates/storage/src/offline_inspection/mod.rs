@@ -32,6 +32,7 @@ use crate::meta_properties::{self, MetaProperties};
 use crate::recovery::checkpoint_loader::{open_journal, read_checkpoint};
 use crate::recovery::journal_bypass_verification::end_at_torn_direct_write;
 use crate::recovery::plan::{RangeSource, RecoveryPlans};
+use crate::recovery::unrecorded_batches::log_ahead_of_journal;
 use crate::recovery::{io_error, journal_error};
 use crate::settings::{Durability, Settings};
 
@@ -132,7 +133,13 @@ pub fn verify(disk: &Arc<dyn Disk>, path: &Path, _held: &InspectionLock) -> Resu
         let scanned = scan(&**disk, path, &journal_files, &mut scanner, &header, &mut report)?;
         let mut plans = RecoveryPlans::new(entries, header.next_log_id);
         match plans.replay(scanned.records.iter(), &scanned.damage) {
-            Ok(()) => log_check::verify(disk, path, &mut plans, &scanned, &mut scanner, &mut report)?,
+            Ok(()) => {
+                if let Some(ahead) = log_ahead_of_journal(disk, path, &plans) {
+                    let why = format!("the journal is older than the segments of {}", ahead.name);
+                    report.findings.push(Finding::of(path.join(log_dir_layout::JOURNAL), why, Remedy::AcceptLoss));
+                }
+                log_check::verify(disk, path, &mut plans, &scanned, &mut scanner, &mut report)?;
+            }
             Err(error) => report.findings.push(Finding::of(path.join(log_dir_layout::JOURNAL), error, Remedy::Refused)),
         }
         unknown_files::verify(&**disk, path, &plans, header.next_log_id, &mut report.findings)?;
@@ -241,6 +248,8 @@ fn scan(
         let why = format!("the file is truncated: {} bytes instead of {file_bytes}", slot.size_bytes);
         report.findings.push(Finding::of(journal_file_path(&journal, slot.number), why, Remedy::Start));
     }
+    let last_commit = crate::last_commit::read(disk, path);
+    scanned.confirm_up_to(last_commit);
     if scanner.may_be_truncated(&scanned, file_bytes, Settings::default().commit_bytes_max as u64) {
         let why = "the journal ends at a truncated or missing file: the newest commits may be lost";
         report.findings.push(Finding::of(
@@ -248,6 +257,10 @@ fn scan(
             why,
             Remedy::AcceptLoss,
         ));
+    } else if last_commit >= scanned.end.number {
+        let why =
+            format!("the journal ends before commit batch {last_commit}, which was durable: it may be an older copy");
+        report.findings.push(Finding::of(journal.clone(), why, Remedy::AcceptLoss));
     }
     let end = scanned.end;
     let discarded = end_at_torn_direct_write(disk, path, &mut scanned)?;

@@ -11,7 +11,7 @@ use crate::recovery::io_error;
 use crate::recovery::plan::RecoveryPlans;
 
 /// File names that are expected in a log directory or in the metadata log's directory.
-const KNOWN: [&str; 23] = [
+const KNOWN: [&str; 24] = [
     log_dir_layout::BROKER_EPOCH,
     log_dir_layout::KAFKA_METADATA_MOVED,
     log_dir_layout::KAFKA_METADATA,
@@ -19,6 +19,7 @@ const KNOWN: [&str; 23] = [
     log_dir_layout::META,
     log_dir_layout::CHECKPOINTS[0],
     log_dir_layout::CHECKPOINTS[1],
+    log_dir_layout::LAST_COMMIT,
     log_dir_layout::ACCEPT_LOSS,
     log_dir_layout::MAY_LACK_LOGS,
     log_dir_layout::DROP_STRAYS,

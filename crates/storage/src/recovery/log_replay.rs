@@ -9,6 +9,7 @@ use record::Offset;
 use super::plan::{self, RangeSource, RecoveryPlans};
 use super::repair::{LogRepair, RepairMode, RepairedLog};
 use super::segment_file_check::missing_ranges;
+use super::unrecorded_batches::may_have_lost_batches;
 use super::{OpenError, io_error};
 use crate::checkpoint::CheckpointEntry;
 use crate::coverage_counters::RareState;
@@ -43,7 +44,8 @@ pub(super) fn repair_all(
         let directory: Arc<Path> = shared.path.join(log_dir_layout::log_dir_name(&plan.name, plan.log_id)).into();
         let is_relaxed = plan.durability == Durability::Relaxed;
         let has_dropped = plan.drops_segments();
-        if !plan.is_touched && !is_relaxed && !has_dropped {
+        let salvages = may_have_lost_batches(&*shared.env.disk, &directory, &plan);
+        if !plan.is_touched && !is_relaxed && !has_dropped && !salvages {
             let entry = plan.entry.take().expect("a log without journal records has a checkpoint entry");
             let mut log = untouched(&shared.files, &directory, entry);
             log.faulty = missing_ranges(&plan, &log.segments, &log.epochs, false);
@@ -54,7 +56,7 @@ pub(super) fn repair_all(
         let has_direct = plan.ranges.iter().any(|range| !matches!(range.source, RangeSource::Journal(_)));
         let mode = if is_relaxed || plan.truncated_to.is_some() || plan.is_reset || discarded.contains(&log_id) {
             RepairMode::Synced
-        } else if has_direct || has_dropped || in_tail > tail_bytes_left {
+        } else if has_direct || has_dropped || salvages || in_tail > tail_bytes_left {
             if in_tail > tail_bytes_left {
                 shared.settings.reached(RareState::RecoveryBeyondMemory);
             }
@@ -65,6 +67,7 @@ pub(super) fn repair_all(
         };
         let mut repair = LogRepair::new(shared, directory, scanned.durable_commit, &plan, mode);
         repair.switch = shared.settings.switch();
+        repair.salvages = salvages;
         repair.begin(&mut plan)?;
         // A log's offset ranges within one journal commit get the same sort key, so that they stay in offset order.
         let (mut commit, mut journal_at) = (0, 0);

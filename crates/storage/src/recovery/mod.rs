@@ -10,6 +10,7 @@ mod orphan_directories;
 pub(crate) mod plan;
 mod repair;
 mod segment_file_check;
+pub(crate) mod unrecorded_batches;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -26,11 +27,13 @@ use log_replay::repair_all;
 use orphan_directories::set_orphans_aside;
 use plan::RecoveryPlans;
 use planted_bugs::planted;
+use unrecorded_batches::log_ahead_of_journal;
 
 use crate::coverage_counters::RareState;
 use crate::flusher::Checkpoints;
 use crate::journal::JournalWriter;
 use crate::journal::scan::{JournalDamage, JournalScanner, ScannedBody, ScannedRecord};
+use crate::last_commit;
 use crate::log_dir_layout;
 use crate::log_dir_shared_state::LogDirContext;
 use crate::log_registry::LogRegistry;
@@ -66,9 +69,12 @@ pub(crate) fn recover(env: &Env, path: &Path, settings: Settings) -> Result<Reco
     scanner.switch = shared.settings.switch();
     let mut scanned = scanner.scan(header.journal_start, header.durable_commit)?;
     let commit_bytes_max = shared.settings.commit_bytes_max as u64;
-    let is_truncated = scanner.may_be_truncated(&scanned, header.journal_file_bytes, commit_bytes_max);
+    let last_commit = last_commit::read(&*env.disk, path);
+    scanned.confirm_up_to(last_commit);
+    let mut is_truncated = last_commit >= scanned.end.number
+        || scanner.may_be_truncated(&scanned, header.journal_file_bytes, commit_bytes_max);
     // A log's entry may have been captured after commits that the journal has lost.
-    let lost_commit = found.entries.iter().map(|entry| entry.lsn).fold(scanned.end.number, u64::max);
+    let lost_commit = found.entries.iter().map(|entry| entry.lsn).fold(scanned.end.number.max(last_commit), u64::max);
     if is_truncated {
         scanned.damage.push(JournalDamage { commit: lost_commit, place: scanned.end.place, is_unattributed: true });
     }
@@ -96,6 +102,15 @@ pub(crate) fn recover(env: &Env, path: &Path, settings: Settings) -> Result<Reco
     let mut plans = RecoveryPlans::new(found.entries, header.next_log_id);
     let records = scanned.records.iter().filter(|record| is_replayed(&shared.settings, record));
     plans.replay(records, &scanned.damage).map_err(|error| journal_error(&shared.path, &error))?;
+    if let Some(ahead) = log_ahead_of_journal(&env.disk, path, &plans) {
+        tracing::error!(
+            directory = %shared.path.display(), log = %ahead.name,
+            "the journal is older than the segments of this log; acknowledged records may be lost"
+        );
+        scanned.damage.push(JournalDamage { commit: lost_commit, place: scanned.end.place, is_unattributed: true });
+        plans.lose_newest_commits();
+        is_truncated = true;
+    }
     if !plans.deleted.is_empty() {
         shared.settings.reached(RareState::DeletedLogInJournal);
     }

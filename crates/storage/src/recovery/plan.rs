@@ -57,6 +57,9 @@ pub(crate) struct RecoveryPlan {
     confirmed_commit: u64,
     /// Whether an unknown number of acknowledged records may have been lost from the end of the log.
     pub has_unknown_end: bool,
+    /// Whether the checkpoint has recorded such a loss, or the operator has just accepted one. The log may then go on
+    /// after batches that only its segments have.
+    pub had_unknown_end: bool,
     /// Everything below this offset has been compacted.
     pub compacted_end: Offset,
     /// Whether the replayed part of the journal has any record for this log.
@@ -143,6 +146,14 @@ impl RecoveryPlans {
         Self { logs, deleted: BTreeSet::new(), next_log_id, without_creation: BTreeSet::new(), may_lack_logs: false }
     }
 
+    /// Takes note that commits after the replayed ones are lost, which may have had records of any log.
+    pub fn lose_newest_commits(&mut self) {
+        self.may_lack_logs = true;
+        for plan in self.logs.values_mut() {
+            plan.has_unknown_end |= plan.durability == Durability::Flush;
+        }
+    }
+
     /// Applies the journal records. A gap after one of the places in `damage` counts as data loss, not as an error.
     pub fn replay<'a>(
         &mut self,
@@ -187,11 +198,11 @@ impl RecoveryPlans {
                 self.deleted.insert(log_id);
                 continue;
             }
-            plan.apply(record, &mut ends, commit >= first_damage)?;
+            plan.apply(record, &mut ends, commit >= first_damage || plan.had_unknown_end)?;
         }
         self.may_lack_logs = unattributed.is_some() || !self.without_creation.is_empty();
         for plan in self.logs.values_mut() {
-            plan.settle(!damage.is_empty())?;
+            plan.settle(!damage.is_empty() || plan.had_unknown_end)?;
             // Earlier releases did not journal `durability=relaxed` logs, so the end of such a log is found from its
             // files.
             let is_confirmed = unattributed.is_none_or(|commit| plan.confirmed_commit.max(plan.entry_lsn()) > commit);
@@ -224,6 +235,7 @@ impl RecoveryPlan {
             faulty: entry.faulty.clone(),
             confirmed_commit: 0,
             has_unknown_end: false,
+            had_unknown_end: entry.faulty.iter().any(|range| range.end == Offset(i64::MAX)),
             compacted_end: entry.compacted_end,
             is_touched: false,
             entry: Some(entry),
@@ -260,6 +272,7 @@ impl RecoveryPlan {
             faulty: Vec::new(),
             confirmed_commit: 0,
             has_unknown_end: false,
+            had_unknown_end: false,
             compacted_end: log_start,
             is_touched: true,
         }
@@ -267,9 +280,28 @@ impl RecoveryPlan {
 
     /// Clears `has_unknown_end`, because the operator accepts that records may be lost. Returns whether it was set.
     pub fn accept_loss(&mut self) -> bool {
+        self.had_unknown_end |= self.has_unknown_end;
         let marks = self.faulty.len();
         self.faulty.retain(|range| range.end < Offset(i64::MAX));
         std::mem::take(&mut self.has_unknown_end) || self.faulty.len() < marks
+    }
+
+    pub fn has_open_ended_range(&self) -> bool {
+        self.faulty.iter().any(|range| range.end == Offset(i64::MAX))
+    }
+
+    /// A record without batches names the log's end too, so the offsets up to there are not silently forgotten.
+    fn lose_gap_before(&mut self, record: &ScannedRecord, ends: &mut ReplayedEnds) {
+        let recorded = self.entry.as_ref().map_or(self.base, |entry| entry.end);
+        let known = ends.get(&self.log_id).copied().unwrap_or(recorded);
+
+        // Until a truncation is applied, records name the end from before it.
+        let may_be_stale = self.unsynced_truncation == Some(known) || self.is_reset && known == self.base;
+        let is_journaled = self.durability == Durability::Flush && self.is_behind_entry(record.commit);
+        if known < record.previous_end && is_journaled && !may_be_stale {
+            self.lost(record.commit, known, record.previous_end);
+            ends.insert(self.log_id, record.previous_end);
+        }
     }
 
     fn touch(&mut self, commit: u64) {
@@ -339,6 +371,9 @@ impl RecoveryPlan {
         let commit = record.commit;
         // A valid record carries the log's previous end offset, so the end is known again despite earlier losses.
         self.has_unknown_end = false;
+        if has_damage && !matches!(record.body, ScannedBody::Data { .. } | ScannedBody::DirectWrite { .. }) {
+            self.lose_gap_before(record, ends);
+        }
         let from = record.previous_end;
         let range = |to, place, size_bytes, source| JournaledRange {
             commit,

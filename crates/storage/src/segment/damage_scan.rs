@@ -70,6 +70,32 @@ impl Segment {
         Ok(found)
     }
 
+    /// Finds the first intact batch from `from` on, also beyond the segment's end. Returns its start and leader epoch.
+    pub(crate) fn first_intact_batch(
+        &self,
+        from: FilePosition,
+    ) -> Result<Option<(FilePosition, LeaderEpoch)>, SegmentError> {
+        let file = match self.file() {
+            Err(error) if error.is_missing() => return Ok(None),
+            file => file?,
+        };
+        let size_bytes = file.len().map_err(|error| self.error_at(from.position, error))?.min(i32::MAX as u64) as u32;
+        if size_bytes <= from.position {
+            return Ok(None);
+        }
+
+        // The indexes hold no offset beyond this one.
+        let written =
+            FilePosition { position: size_bytes, offset: Offset(self.base_offset.0.saturating_add(i32::MAX.into())) };
+        let scan = DamageScan { segment: self, file: &*file, written, epochs: &LeaderEpochs::default() };
+        let mut buffer = ScanBuffer::new(&*file, size_bytes);
+        let start = match scan.candidate(&mut buffer, from.position, from.offset, 1)? {
+            Some(start) => start,
+            None => scan.next_valid(&mut buffer, from)?,
+        };
+        Ok(buffer.header_at(start.position).ok().map(|header| (start, header.partition_leader_epoch())))
+    }
+
     pub fn damage(&self) -> Vec<Damage> {
         self.state.lock().damage.clone()
     }
@@ -213,6 +239,10 @@ impl DamageScan<'_> {
         for _ in 0..chain {
             match self.batch(buffer, at)? {
                 Ok(end) => at = end,
+                // Batches that lie exactly between two holes are a write of their own.
+                Err(_) if at.position > position && buffer.is_hole(at.position) && buffer.follows_hole(position) => {
+                    break;
+                }
                 Err(_) => return Ok(None),
             }
             if at.position >= self.written.position {
@@ -224,6 +254,15 @@ impl DamageScan<'_> {
 }
 
 impl ScanBuffer<'_> {
+    /// Whether the file has zeros here, for the length of the smallest batch.
+    fn is_hole(&mut self, position: u32) -> bool {
+        self.window(position).is_ok_and(|bytes| bytes.starts_with(&[0; HEADER_BYTES]))
+    }
+
+    fn follows_hole(&mut self, position: u32) -> bool {
+        position.checked_sub(HEADER_BYTES as u32).is_some_and(|before| self.is_hole(before))
+    }
+
     fn header_at(&mut self, position: u32) -> Result<BatchHeader, Fault> {
         self.fill(position, HEADER_BYTES)?;
         Ok(BatchHeader::parse(self.from(position))?)

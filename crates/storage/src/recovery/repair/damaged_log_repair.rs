@@ -6,9 +6,11 @@ use std::sync::Arc;
 use record::Offset;
 
 use super::{LogInRepair, LogRepair, OpenError, RepairMode};
+use crate::journal::record::SegmentPosition;
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::damaged_offset_ranges::mark;
 use crate::log::state::LogPosition;
+use crate::producer_snapshots::last_epoch;
 use crate::recovery::plan::JournaledRange;
 use crate::segment::{FilePosition, Segment};
 
@@ -16,10 +18,74 @@ impl LogRepair {
     /// Recovers as much as possible from the segments for offsets whose journal record is lost.
     pub(super) fn restore_lost(&mut self, log: &mut LogInRepair, range: &JournaledRange) -> Result<(), OpenError> {
         if self.mode != RepairMode::Tail && self.directory_is_made {
-            self.take_following(log, range.to)?;
+            self.take_intact(log, range.to)?;
         }
         self.give_up(log, range.to);
         Ok(())
+    }
+
+    /// Extends a log that may have lost its end by the batches that its files still have. They are synced at once, since
+    /// the journal has no copy.
+    pub(super) fn salvage_end(&mut self, log: &mut LogInRepair) -> Result<(), OpenError> {
+        self.require_written()?;
+        let recorded_end = log.noted;
+        self.take_intact(log, Offset(i64::MAX))?;
+        if log.noted > recorded_end {
+            tracing::warn!(
+                directory = %self.directory.display(), from = %recorded_end, to = %log.noted,
+                "records that the journal has lost were recovered from their segments"
+            );
+        }
+
+        for segment in log.segments.iter().filter(|segment| segment.base_offset() >= self.synced.place.segment) {
+            segment.sync_unless_missing()?;
+        }
+        self.env.disk.sync_dir(&self.directory).map_err(|error| self.io(error))?;
+
+        let last = log.segments.back().expect("a log has a segment").summary();
+        let place = SegmentPosition { segment: last.base_offset, position: last.size_bytes };
+        self.synced = LogPosition { offset: log.noted, place };
+        Ok(())
+    }
+
+    /// Recovers the further batches below `limit` from the files, and marks the gaps between them. A direct write lies
+    /// after such a gap if the batches before it were only in the journal.
+    fn take_intact(&mut self, log: &mut LogInRepair, limit: Offset) -> Result<(), OpenError> {
+        loop {
+            self.take_following(log, limit)?;
+            let Some((segment, start)) = self.find_after_gap(log, limit)? else { return Ok(()) };
+
+            if log.segments.back().is_some_and(|last| last.base_offset() < segment.base_offset()) {
+                log.segments.push_back(segment.clone());
+            }
+            segment.skip_to(start);
+            self.give_up(log, start.offset);
+        }
+    }
+
+    /// Finds the first intact batch after the log's end, if it can belong to the log and begins below `limit`.
+    fn find_after_gap(
+        &self,
+        log: &LogInRepair,
+        limit: Offset,
+    ) -> Result<Option<(Arc<Segment>, FilePosition)>, OpenError> {
+        if log.noted >= limit {
+            return Ok(None);
+        }
+        let last = log.segments.back().expect("a log has a segment").clone();
+        let later = self.segment_files()?.into_iter().filter(|base| log.noted < *base && *base < limit);
+        let epoch_min = last_epoch(&log.epochs, log.noted);
+
+        for segment in std::iter::once(last).chain(later.map(|base| self.empty_segment(base))) {
+            let from =
+                FilePosition { position: segment.summary().size_bytes, offset: log.noted.max(segment.base_offset()) };
+            let Some((start, epoch)) = segment.first_intact_batch(from)? else { continue };
+            // A batch of an older leader epoch is what an earlier crash has left.
+            if log.noted < start.offset && start.offset < limit && epoch >= epoch_min {
+                return Ok(Some((segment, start)));
+            }
+        }
+        Ok(None)
     }
 
     /// Marks the offsets from the end of what has been recovered so far up to `until` as lost.

@@ -37,7 +37,7 @@ impl LogRepair {
         for segment in &log.segments {
             match segment.truncate_files() {
                 Ok(()) => {}
-                // The segment is empty and never had a file, or its records are marked as faulty.
+                // The segment is empty, its batches are in the tail, or they are marked as faulty.
                 Err(error) if error.is_missing() => {}
                 Err(error) => return Err(error.into()),
             }

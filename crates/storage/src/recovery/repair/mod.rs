@@ -85,6 +85,8 @@ pub(crate) struct LogRepair {
     faulty: Vec<Range<Offset>>,
     /// Base offsets and generations of the segments that the checkpoint and the journal know.
     known: Vec<(Offset, u32)>,
+    /// Whether the journal may have lost the log's last records, so that batches beyond its recorded end are kept.
+    pub salvages: bool,
     pub switch: Switch,
 }
 
@@ -138,6 +140,7 @@ impl LogRepair {
                 .flat_map(|entry| &entry.segments)
                 .map(|it| (it.base_offset, it.generation))
                 .collect(),
+            salvages: false,
             switch: Switch::default(),
         }
     }
@@ -147,7 +150,7 @@ impl LogRepair {
         if self.mode != RepairMode::Tail {
             self.make_directory(!plan.ranges.is_empty())?;
         }
-        if plan.is_reset && plan.ranges.is_empty() && self.directory_is_made {
+        if plan.is_reset && plan.ranges.is_empty() && self.directory_is_made && !self.salvages {
             // A fully truncated log accepts appends only after its old files are gone. This log has had no appends
             // since, so old files may remain.
             self.clear_directory()?;
@@ -224,6 +227,9 @@ impl LogRepair {
         }
         if has_files && self.is_relaxed {
             (kept_bytes, dropped_bytes) = self.take_unsynced(&mut log)?;
+        }
+        if self.salvages && self.directory_is_made && self.mode != RepairMode::Tail {
+            self.salvage_end(&mut log)?;
         }
         if log.noted < self.log_start {
             self.reset(&mut log);
