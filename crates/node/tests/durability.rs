@@ -203,6 +203,47 @@ fn segment(home: &BrokerHost, topic: &str) -> String {
 }
 
 #[test]
+fn a_broker_removes_the_marker_of_lost_logs_once_it_has_accounted_for_them() {
+    const MARKERS: [&str; 2] = ["/data/may-lack-logs", "/data/metadata/may-lack-logs"];
+    scenario(|home| async move {
+        let (node, mut wire) = home.start_with_topics().await;
+        produce_all(&mut wire, FLUSH, 0..3).await;
+        home.killed(node).await;
+        for marker in MARKERS {
+            env::disk::replace_file(&home.machine.disk(), marker.as_ref(), &[]).expect("created");
+        }
+
+        let (node, mut wire) = home.again().await;
+        assert!(directory(&node).may_lack_logs());
+        home.settle().await;
+        assert_eq!(MARKERS.map(|marker| home.machine.disk().durable(marker)), [None, None]);
+        assert_eq!(read_all(&mut wire, FLUSH).await, values(0..3));
+        node.stop().await;
+    });
+}
+
+#[test]
+fn the_metadata_log_survives_the_removal_of_its_segments_under_a_running_node() {
+    scenario(|home| async move {
+        let (node, mut wire) = home.start_with_topics().await;
+        produce_all(&mut wire, FLUSH, 0..3).await;
+        home.settle().await;
+        let segments = "/data/metadata/__cluster_metadata-0.1";
+        env::disk::remove_dir_all(&home.machine.disk(), segments.as_ref()).expect("removed");
+        wire.create("late", 1, &[]).await;
+        home.settle().await;
+        node.stop().await;
+        home.machine.power_loss();
+        home.machine.down().await;
+
+        let (node, mut wire) = home.again().await;
+        assert_eq!(read_all(&mut wire, FLUSH).await, values(0..3));
+        produce_all(&mut wire, "late", 0..1).await;
+        node.stop().await;
+    });
+}
+
+#[test]
 fn bit_rot_is_never_served_and_everything_around_it_is() {
     scenario(|home| async move {
         sim_cluster::expect_errors(&["records on the disk are damaged"]);

@@ -324,7 +324,8 @@ fn the_older_of_two_logs_of_one_name_becomes_a_stray() {
 fn a_survey_refuses_what_kafka_cannot_use_and_changes_nothing() {
     use FindingKind::*;
     type Case = (FindingKind, fn(&Harness));
-    let cases: [Case; 6] = [
+    let cases: [Case; 7] = [
+        (Damaged, |test| put(&test.disk, "may-lack-logs", "")),
         (SetAside, |test| assert!(test.wait(test.log("t").reset_and_set_aside(Offset(9))).is_ok())),
         (Move, |test| test.wait(test.dir.mark_copy(&test.log("t"))).unwrap()),
         (UnknownFolder, |test| put(&test.disk, "lost+found/1", "")),

@@ -1,14 +1,16 @@
 //! Truncates and deletes journal files. Recovery must report each possible loss until an operator accepts it, and no other.
 use std::path::Path;
+use std::sync::Arc;
+use std::task::Wake;
 use std::time::Duration;
 
 use env::sim::Disk;
-use env::{Disk as _, OpenOptions};
+use env::{BoxFuture, Disk as _, OpenOptions, Spawn, Worker, WorkerHandle};
 use record::Offset;
 use storage::{AppendError, Settings};
 
 use crate::corruption_harness;
-use crate::harness::{self, Harness, append, batch};
+use crate::harness::{self, Harness, SimProcess, append, batch};
 
 fn accept_loss(disk: &Disk) {
     disk.open(&Path::new(harness::ROOT).join("accept-loss"), OpenOptions::CREATE_NEW).unwrap();
@@ -243,4 +245,50 @@ fn an_accepted_loss_stays_accepted_after_an_immediate_shutdown() {
     closed.try_recv().unwrap().unwrap();
 
     append(&restart(test, &settings).log("t0"), &batch(1, 1, 10)).unwrap();
+}
+
+/// Spawns a committer that does all its work as soon as it is woken, as on a core of its own.
+struct EagerSpawn(Arc<SimProcess>);
+
+struct EagerWaker(Arc<SimProcess>, WorkerHandle);
+
+impl Spawn for EagerSpawn {
+    fn task(&self, name: &'static str, future: BoxFuture<()>) {
+        self.0.task(name, future);
+    }
+
+    fn worker(&self, name: &'static str, worker: Box<dyn Worker>) -> WorkerHandle {
+        let handle = self.0.worker(name, worker);
+        WorkerHandle::new(Arc::new(EagerWaker(self.0.clone(), handle)).into()).0
+    }
+}
+
+impl Wake for EagerWaker {
+    fn wake(self: Arc<Self>) {
+        self.1.wake();
+        while self.0.step_named("committer") {}
+    }
+}
+
+#[test]
+fn no_crash_turns_the_placeholder_of_a_lost_log_into_an_empty_log() {
+    for step in 0.. {
+        let disk = Disk::new(1);
+        let process = SimProcess::new(1);
+        let env = env::Env { spawn: Arc::new(EagerSpawn(process.clone())), ..harness::env_on(&disk, &process) };
+        let dir =
+            storage::LogDir::open(&env, Path::new(harness::ROOT), &harness::identity(), harness::settings()).unwrap();
+
+        disk.crash_at(disk.operations() + step);
+        let name = record::TopicPartition::new("a", 0);
+        dir.create_lost_log(name, harness::topic_id("a"), storage::LogConfig::default(), None).unwrap();
+        process.end();
+
+        let test = Harness::on(disk.durable_image(), harness::settings()).unwrap();
+        assert_eq!(test.dir.faulty_ranges(), test.dir.logs_count(), "step {step}");
+        if !disk.is_off() {
+            assert_eq!(test.dir.logs_count(), 1);
+            break;
+        }
+    }
 }

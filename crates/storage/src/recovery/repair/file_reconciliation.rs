@@ -24,7 +24,11 @@ impl LogRepair {
         }
 
         if !missing.is_empty() && !plan.ranges.is_empty() && self.mode != RepairMode::Tail {
-            hole_marker::create(disk, &self.directory).map_err(|error| self.io(error))?;
+            match hole_marker::create(disk, &self.directory) {
+                // A full disk must not stop the start. It may have had no room for the directory either.
+                Err(error) if env::disk::is_exhausted(&error) || error.kind() == ErrorKind::NotFound => {}
+                created => created.map_err(|error| self.io(error))?,
+            }
         }
         for range in missing {
             mark(&mut self.faulty, range);

@@ -76,7 +76,7 @@ impl LogRepair {
             if is_kept && scanned.summary().size_bytes < summary.size_bytes {
                 *scanned = self.segment(*summary);
                 log.noted = summary.end_offset;
-                log.producers.apply_nothing(log.noted.max(log.producers.end()));
+                log.producers.apply_nothing(log.noted);
             }
         }
         log.producers.keep_below(left, producers);

@@ -1,0 +1,291 @@
+//! Removes, truncates and replaces segment files, under a stopped and under a running engine. The loss must be marked
+//! before anybody reads, must stay marked, and must cost no other record.
+use std::io::IoSlice;
+use std::path::Path;
+use std::time::Duration;
+
+use env::sim::{Disk, SeededRng};
+use env::{Disk as _, OpenOptions};
+use record::Offset;
+use storage::{Durability, LogConfig, ReadError};
+
+use crate::corruption_harness::{cut, open, remove, settings};
+use crate::harness::{self, Harness, append, batch, sized_idempotent_batch};
+
+const OLDEST: &str = "a-0.1/00000000000000000000.log";
+const ACTIVE: &str = "a-0.1/00000000000000000008.log";
+const END: i64 = 10;
+/// A segment takes four such batches, which go through the journal.
+const VALUE_BYTES: usize = 6000;
+const DIRECT_VALUE_BYTES: usize = 10_000;
+
+#[derive(Clone, Copy, Debug)]
+enum Loss {
+    Active,
+    Directory,
+    EndOfActive,
+    Oldest,
+    /// Another file, with only the first batch, takes the place of the active segment.
+    Replaced,
+}
+
+const LOSSES: [Loss; 5] = [Loss::Active, Loss::Directory, Loss::EndOfActive, Loss::Oldest, Loss::Replaced];
+
+impl Loss {
+    /// Returns the offsets that are lost.
+    fn inflict(self, disk: &Disk) -> Vec<i64> {
+        let active = disk.visible(format!("/data/{ACTIVE}")).unwrap();
+        let batch_bytes = sized_idempotent_batch(0, 7, 0, VALUE_BYTES).len();
+        let lost = match self {
+            Loss::Active => {
+                remove(disk, ACTIVE);
+                8..END
+            }
+            Loss::Directory => {
+                env::disk::remove_dir_all(disk, Path::new("/data/a-0.1")).unwrap();
+                disk.sync_dir(Path::new("/data")).unwrap();
+                0..END
+            }
+            Loss::EndOfActive => {
+                cut(disk, ACTIVE, batch_bytes as u64 + 100);
+                9..END
+            }
+            Loss::Oldest => {
+                remove(disk, OLDEST);
+                0..4
+            }
+            Loss::Replaced => {
+                env::disk::replace_file(disk, &Path::new("/data").join(ACTIVE), &active[..batch_bytes]).unwrap();
+                9..END
+            }
+        };
+        lost.collect()
+    }
+}
+
+fn populated(durability: Durability) -> Harness {
+    let test = Harness::new(settings());
+    for topic in ["a", "b"] {
+        let log = test.create_with(topic, LogConfig { segment_bytes: 26_000, durability, ..LogConfig::default() });
+        for sequence in 0..END {
+            append(&log, &sized_idempotent_batch(sequence as u64, 7, sequence as i32, VALUE_BYTES)).unwrap();
+            test.run();
+        }
+    }
+    checkpoint(&test);
+    test
+}
+
+fn checkpoint(test: &Harness) {
+    test.dir.checkpoint();
+    test.run_for(Duration::from_secs(2));
+    assert!(!test.dir.is_offline());
+}
+
+fn killed(test: Harness) -> Disk {
+    test.process.end();
+    test.disk.kill()
+}
+
+/// Asserts that exactly these offsets of the first log are marked before any read, and that all others can be read.
+fn assert_lacks(test: &Harness, lost: &[i64], end: i64, case: &str) {
+    let log = test.log("a");
+    let marked: Vec<i64> = log.faulty_ranges().iter().flat_map(|range| range.start.0..range.end.0).take(99).collect();
+    assert_eq!((&marked[..], log.ends().log_end), (lost, Offset(end)), "{case}");
+
+    for offset in 0..end {
+        match test.wait(test.dir.read_cold(&log, Offset(offset), 1, Offset(end), true)) {
+            Ok(read) => assert_eq!(read.end, Offset(offset + 1), "{case}"),
+            Err(ReadError::Faulty { .. }) if lost.contains(&offset) => {}
+            Err(error) => panic!("{case}, offset {offset}: {error}"),
+        }
+    }
+    assert!(!harness::contents(&test.log("b")).is_empty() && test.log("b").faulty_ranges().is_empty(), "{case}");
+    assert!(!test.dir.is_offline(), "{case}");
+}
+
+#[test]
+fn a_start_marks_what_is_missing_and_new_records_stay_out_of_the_lost_file() {
+    for loss in LOSSES {
+        for is_clean in [false, true] {
+            let case = format!("{loss:?}, clean: {is_clean}");
+            let test = populated(Durability::Flush);
+            if is_clean {
+                test.close();
+            }
+            let disk = killed(test);
+            let lost = loss.inflict(&disk);
+            let path = format!("/data/{}", if matches!(loss, Loss::Oldest) { OLDEST } else { ACTIVE });
+            let left = disk.visible(&path);
+
+            let test = open(disk).unwrap();
+            assert_lacks(&test, &lost, END, &case);
+            for value_bytes in [DIRECT_VALUE_BYTES, 10, DIRECT_VALUE_BYTES] {
+                append(&test.log("a"), &batch(1, 1, value_bytes)).unwrap();
+                checkpoint(&test);
+            }
+            test.close();
+            assert!(test.disk.visible(&path) == left, "{case}");
+            assert_lacks(&open(killed(test)).unwrap(), &lost, END + 3, &case);
+        }
+    }
+}
+
+#[test]
+fn an_idle_log_notices_the_loss_when_it_is_checked() {
+    for loss in LOSSES {
+        let test = populated(Durability::Flush);
+        assert_eq!(test.wait(test.dir.has_whole_files(&test.log("a"))), Ok(true));
+        let lost = loss.inflict(&test.disk);
+        assert_eq!(test.wait(test.dir.has_whole_files(&test.log("a"))), Ok(false));
+        assert_lacks(&test, &lost, END, &format!("{loss:?}"));
+        test.close();
+    }
+}
+
+#[test]
+fn no_record_goes_to_a_file_that_has_lost_its_name() {
+    for loss in LOSSES {
+        for durability in [Durability::Flush, Durability::Relaxed] {
+            for value_bytes in [10, DIRECT_VALUE_BYTES] {
+                let case = format!("{loss:?}, {durability:?}, {value_bytes} bytes");
+                // A start knows the active file to be durable, which a direct write needs. The read opens it.
+                let test = open(killed(populated(durability))).unwrap();
+                test.log("a").configure(LogConfig { durability, ..LogConfig::default() });
+                assert_lacks(&test, &[], END, &case);
+
+                let lost = loss.inflict(&test.disk);
+                for tag in 0..3 {
+                    append(&test.log("a"), &batch(tag, 1, value_bytes)).unwrap();
+                    checkpoint(&test);
+                }
+                assert_lacks(&open(killed(test)).unwrap(), &lost, END + 3, &case);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_checkpoint_does_not_believe_the_sync_of_an_unlinked_file() {
+    for loss in [Loss::Active, Loss::Directory, Loss::Replaced] {
+        let test = populated(Durability::Flush);
+        append(&test.log("a"), &batch(0, 1, VALUE_BYTES)).unwrap();
+        test.run();
+        loss.inflict(&test.disk);
+        checkpoint(&test);
+        assert!(test.log("a").faulty_ranges().iter().any(|range| range.contains(&Offset(END))), "{loss:?}");
+    }
+}
+
+#[test]
+fn an_equal_copy_in_the_place_of_an_open_file_is_synced_and_used() {
+    let test = populated(Durability::Flush);
+    let path = Path::new("/data").join(ACTIVE);
+    let content = test.disk.visible(&path).unwrap();
+    remove(&test.disk, ACTIVE);
+    test.disk.open(&path, OpenOptions::CREATE_NEW).unwrap().write_all_at(&[IoSlice::new(&content)], 0).unwrap();
+
+    test.log("a").check_files().unwrap();
+    assert_lacks(&open(killed(test).durable_image()).unwrap(), &[], END, "a copy");
+}
+
+/// The journal's batch goes beyond the end of the file, which then has the right size again. Without memory, recovery
+/// writes it, and otherwise the flusher.
+#[test]
+fn no_crash_hides_a_hole() {
+    for loss in [Loss::Directory, Loss::EndOfActive] {
+        for memory_bytes_max in [1 << 20, 100] {
+            let test = populated(Durability::Flush);
+            append(&test.log("a"), &batch(0, 1, 100)).unwrap();
+            test.run_for(Duration::from_millis(20));
+            let image = killed(test);
+            let lost = loss.inflict(&image);
+
+            for step in 0.. {
+                let disk = image.fork().kill();
+                disk.crash_at(disk.operations() + step);
+                if let Ok(test) = Harness::on(disk.clone(), storage::Settings { memory_bytes_max, ..settings() }) {
+                    test.dir.checkpoint();
+                    test.run_for(Duration::from_secs(2));
+                    test.process.end();
+                }
+
+                let all_survive = disk.durable_image_with(&vec![true; disk.unsynced_effects().len()]);
+                for after in [all_survive, disk.fork().power_loss(&mut SeededRng::new(step))] {
+                    assert_lacks(&open(after).unwrap(), &lost, END + 1, &format!("{loss:?}, step {step}"));
+                }
+                if !disk.is_off() {
+                    break;
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_log_is_truncated_into_and_around_what_it_has_lost() {
+    for loss in LOSSES {
+        for to in [0, 2, 4, 6, 8, 9] {
+            for sets_aside in [false, true] {
+                let case = format!("{loss:?}, to {to}, sets aside: {sets_aside}");
+                let test = open(killed(populated(Durability::Flush))).unwrap();
+                let mut lost = loss.inflict(&test.disk);
+                lost.retain(|offset| *offset < to);
+
+                let log = test.log("a");
+                let ticket =
+                    if sets_aside { log.truncate_and_set_aside(Offset(to)) } else { log.truncate_to(Offset(to)) };
+                assert_eq!(test.wait(ticket), Ok(Offset(to)), "{case}");
+                append(&log, &batch(0, 1, VALUE_BYTES)).unwrap();
+                log.check_files().unwrap();
+                assert_lacks(&test, &lost, to + 1, &case);
+
+                let test = open(killed(test)).unwrap();
+                assert_lacks(&test, &lost, to + 1, &case);
+                checkpoint(&test);
+                assert_lacks(&open(killed(test)).unwrap(), &lost, to + 1, &case);
+            }
+        }
+    }
+}
+
+#[test]
+fn the_replay_of_a_truncation_does_not_take_a_missing_segment_for_empty() {
+    let test = populated(Durability::Flush);
+    assert_eq!(test.wait(test.log("a").truncate_to(Offset(9))), Ok(Offset(9)));
+    let disk = killed(test);
+    let lost = Loss::Directory.inflict(&disk);
+
+    let test = open(disk).unwrap();
+    append(&test.log("a"), &batch(0, 1, 10)).unwrap();
+    checkpoint(&test);
+    assert_lacks(&test, &lost[..9], END, "a truncation");
+}
+
+/// No later commit confirms the last one, so a direct write that is not there could pass for torn.
+#[test]
+fn a_missing_direct_write_costs_no_other_log_its_commit() {
+    let test = open(killed(populated(Durability::Flush))).unwrap();
+    append(&test.log("a"), &batch(0, 1, DIRECT_VALUE_BYTES)).unwrap();
+    append(&test.log("b"), &batch(0, 1, 10)).unwrap();
+    test.run();
+    assert_eq!(test.dir.counters().direct_writes, 1);
+    let disk = killed(test);
+    let mut lost = Loss::Directory.inflict(&disk);
+    lost.push(END);
+
+    let test = open(disk).unwrap();
+    checkpoint(&test);
+    assert_lacks(&test, &lost, END + 1, "a direct write");
+    assert_eq!(test.log("b").ends().log_end, Offset(END + 1));
+}
+
+#[test]
+fn an_emptied_log_directory_goes_offline() {
+    let test = populated(Durability::Flush);
+    Loss::Directory.inflict(&test.disk);
+    env::disk::remove_dir_all(&test.disk, Path::new("/data/lane")).unwrap();
+    append(&test.log("a"), &batch(0, 1, VALUE_BYTES)).unwrap();
+    test.run();
+    assert!(test.dir.is_offline());
+}
