@@ -234,6 +234,20 @@ pub fn control_batch(
     builder.build()
 }
 
+/// Builds a batch that takes up all of `offsets` with one control record, which has no timestamp.
+pub fn spanning_control_batch(
+    offsets: std::ops::Range<Offset>,
+    epoch: LeaderEpoch,
+    kind: ControlKind,
+    value: &[u8],
+) -> Vec<u8> {
+    let base_offset = offsets.start;
+    let mut builder = BatchBuilder { base_offset, partition_leader_epoch: epoch, control: true, ..Default::default() };
+    builder.append(Timestamp::NONE, Some(&kind.key()), Some(value));
+    builder.skip_to(i32::try_from(offsets.end - offsets.start).expect("the offsets fit into one batch"));
+    builder.build()
+}
+
 fn put_bytes(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
     match bytes {
         None => put_i32(out, -1),

@@ -66,6 +66,7 @@ mod memory_budget;
 mod meta_properties;
 pub mod offline_inspection;
 pub mod outdated_logs;
+mod placeholder;
 mod planted_bugs;
 mod producer_memory;
 mod producer_snapshots;
@@ -99,6 +100,7 @@ pub use log_dir::{CreateError, LockedLogDir, LogDir, claim_without_logs, format_
 pub use log_dir_shared_state::{CommitTimes, Counters, Offline, Ticket};
 pub use log_dirs::{ConfiguredDir, LogDirs};
 pub use meta_properties::{MetaError, MetaProperties};
+pub use placeholder::is_placeholder;
 pub use producer_memory::{ProducerMemoryUse, StateRefusal};
 pub use recovery::OpenError;
 pub use removal_horizons::RemovalHorizon;

@@ -32,6 +32,7 @@ mod many_logs;
 mod mutation_testing;
 mod older_journal;
 mod orphan_directories;
+mod placeholders;
 mod producer_memory;
 mod refill;
 mod removal_horizons;

@@ -152,9 +152,16 @@ impl Log {
                 max_timestamp: batch.max_timestamp(),
                 parts: [batch.bytes(), &[]],
             };
-            self.put(&mut state, &new, now);
+            let is_placeholder = crate::is_placeholder(&batch);
+            match is_placeholder {
+                true => self.put_placeholder(&mut state, &new, now),
+                false => self.put(&mut state, &new, now),
+            }
             state.producers.apply(&batch, batch.body());
             state.epochs.assign(batch.partition_leader_epoch(), batch.base_offset());
+            if is_placeholder {
+                self.roll(&mut state, batch.next_offset(), now);
+            }
             self.shared.counters.appended_batches.add(1);
             self.shared.counters.appended_bytes.add(batch.size_bytes() as u64);
         }

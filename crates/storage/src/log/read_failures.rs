@@ -105,6 +105,16 @@ impl LogDir {
         logs
     }
 
+    /// The logs that have faulty ranges or a [`Log::lasting_read_failure`].
+    pub fn logs_with_unreadable_records(&self) -> Vec<Arc<Log>> {
+        let mut logs = self.logs_among(&self.shared().damaged);
+        logs.retain(|log| !log.state().faulty.is_empty());
+        logs.extend(self.unreadable_logs());
+        logs.sort_by_key(|log| log.log_id());
+        logs.dedup_by_key(|log| log.log_id());
+        logs
+    }
+
     /// Has the disk reader thread repeat the failed read of each log, unless its last probe is still waiting.
     pub fn probe_failed_reads(&self) {
         for log in self.logs_among(&self.shared().unreadable) {

@@ -5,6 +5,7 @@
 mod append_validation;
 mod entry;
 mod eviction;
+mod excerpt;
 mod kafka_snapshot;
 mod snapshot;
 #[cfg(test)]
@@ -187,6 +188,9 @@ impl ProducerState {
     pub fn apply(&mut self, batch: &BatchView<'_>, body: &[u8]) -> Option<CompletedTxn> {
         let next = batch.next_offset();
         let Some(producer) = ProducerBatch::of(batch) else {
+            if let Some(excerpt) = crate::placeholder::producers_of(batch) {
+                self.apply_excerpt(excerpt);
+            }
             self.apply_nothing(next);
             return None;
         };

@@ -116,6 +116,9 @@ pub(crate) fn fault_of(
     if last >= end {
         return Some(Fault::Offsets { expected_min, base, last });
     }
+    if crate::is_placeholder(batch) {
+        return Some(Fault::Placeholder);
+    }
     let found = batch.partition_leader_epoch();
     match epochs.epoch_for(base) {
         Some(expected) if expected != found && found != LeaderEpoch::NONE => Some(Fault::Epoch { expected, found }),

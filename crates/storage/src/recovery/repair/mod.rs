@@ -20,6 +20,7 @@ use crate::in_memory_log_tail::Tail;
 use crate::journal::record::SegmentPosition;
 use crate::journal::scan::JournalScanner;
 use crate::leader_epochs::LeaderEpochs;
+use crate::log::damaged_offset_ranges::mark;
 use crate::log::state::LogPosition;
 use crate::log_dir_layout;
 use crate::log_dir_shared_state::LogDirContext;
@@ -343,6 +344,9 @@ impl LogRepair {
                     segment.note(&place);
                 }
                 log.note(&batch);
+                if crate::is_placeholder(&batch) {
+                    mark(&mut self.faulty, batch.base_offset()..batch.next_offset());
+                }
             }
             position += batch.size_bytes() as u32;
             if batch.next_offset() >= range.to {
