@@ -96,6 +96,7 @@ impl ActiveController {
             heartbeats: Default::default(),
             attempts: Default::default(),
             leaderless: Default::default(),
+            damage: Default::default(),
             options,
         };
         let mut active = Self {

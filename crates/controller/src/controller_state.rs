@@ -15,7 +15,7 @@ use crate::api_error::ApiError;
 use crate::broker_sessions::BrokerSessions;
 use crate::controller_result::SoftStateUpdate;
 use crate::metadata_log_interface::Quorum;
-use crate::partitions::LeaderlessPartitions;
+use crate::partitions::{DamageReports, LeaderlessPartitions};
 use crate::startup_config::ControllerOptions;
 
 pub struct ControllerState {
@@ -41,6 +41,7 @@ pub struct ControllerState {
     /// The replica log reports for leaderless partitions. It is a `RefCell` because a heartbeat's reports are added
     /// while that heartbeat is handled.
     pub leaderless: RefCell<LeaderlessPartitions>,
+    pub damage: RefCell<DamageReports>,
 }
 
 /// The offset of each broker's registration record. A broker is unfenced only once it has replayed its own.
@@ -105,6 +106,7 @@ impl ControllerState {
             heartbeats: self.heartbeats.clone(),
             attempts: self.attempts.clone(),
             leaderless: RefCell::default(),
+            damage: self.damage.clone(),
             ..*self
         })
     }

@@ -12,6 +12,7 @@ mod config_resource;
 pub mod configs;
 mod controllers;
 mod copy_on_write_map;
+pub mod damage_report;
 mod deleted_topic_ids;
 mod delta;
 mod disk_rollback_detection;

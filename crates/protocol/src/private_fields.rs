@@ -98,6 +98,12 @@ private_fields! {
     UNTIERED_BYTES = 0x0774_6cba in broker_heartbeat_request::BrokerHeartbeatRequest;
     /// It is empty, and marks a partition that `ottla quorum recover` has reset, until its next election.
     RESET_BY_RECOVERY = 0x0774_6cc0 in partition_record::PartitionRecord;
+    /// The offsets that the broker's replicas cannot read. The response has those that no in-sync replica can read.
+    DAMAGE_REPORT = 0x0774_6cd4 in
+        broker_heartbeat_request::BrokerHeartbeatRequest,
+        broker_heartbeat_response::BrokerHeartbeatResponse;
+    /// The batch that a follower appends in place of records that its leader cannot read.
+    PLACEHOLDER = 0x0774_6cd5 in fetch_response::PartitionData;
     /// The follower lacks memory for more producers. Its byte is 1 if aborted transactions are the cause.
     PRODUCER_SHORTAGE = 0x0774_6ce7 in fetch_request::FetchRequest;
 }

@@ -1,6 +1,7 @@
 //! Handles BrokerHeartbeat, which moves a broker between the fenced, unfenced and shutdown states
 //! (`BrokerHeartbeatManager.calculateNextBrokerState`).
 
+use metadata::damage_report::DamageReport;
 use metadata::replica_log_comparison;
 use metadata::{Broker, JournalPositions, PartitionId};
 use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
@@ -13,7 +14,7 @@ use record::BrokerId;
 use super::fencing::fence;
 use crate::controller_result::{Decision, ImageDraft, SoftStateUpdate};
 use crate::controller_state::ControllerState;
-use crate::partitions::{ShutdownKind, demote, elect_leaderless, leave, take_reports};
+use crate::partitions::{ShutdownKind, demote, elect_leaderless, leave, take_damage_report, take_reports};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum ControlState {
@@ -52,6 +53,7 @@ pub fn heartbeat(state: &ControllerState, request: &BrokerHeartbeatRequest) -> D
         broker_epoch: request.broker_epoch,
         ..Default::default()
     };
+    take_damage_report(state, &mut draft, id, DamageReport::from_fields(&request.unknown_tagged_fields));
     // Handle failed log directories first, so that the broker is not elected for partitions in them.
     if state.image.metadata_version().has_directories() {
         take_offline(state, &mut draft, broker, &request.offline_log_dirs);
@@ -84,13 +86,14 @@ pub fn heartbeat(state: &ControllerState, request: &BrokerHeartbeatRequest) -> D
         positions.add_to(&mut record.unknown_tagged_fields);
         draft.push(record);
     }
-    let response = BrokerHeartbeatResponse {
+    let mut response = BrokerHeartbeatResponse {
         is_caught_up,
         is_fenced: matches!(next, ControlState::Fenced | ControlState::ShutdownNow),
         should_shut_down: next == ControlState::ShutdownNow,
         unknown_tagged_fields: FailingDisk::to_field(&state.sessions.disks.failing()).into_iter().collect(),
         ..Default::default()
     };
+    state.damage.borrow().lacked_by_isrs(draft.image()).add_to(&mut response.unknown_tagged_fields);
     let (offset, is_shutting_down) = (request.current_metadata_offset, next == ControlState::ControlledShutdown);
     let note = match next {
         // End the session now, so that the restarted broker can register without waiting for the timeout.

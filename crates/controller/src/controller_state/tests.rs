@@ -66,5 +66,6 @@ pub fn state(image: Image) -> ControllerState {
         heartbeats: BTreeMap::new(),
         attempts: BTreeMap::new(),
         leaderless: RefCell::default(),
+        damage: RefCell::default(),
     }
 }

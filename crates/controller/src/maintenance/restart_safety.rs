@@ -15,7 +15,7 @@ use record::BrokerId;
 use crate::address_reports;
 use crate::admin_refusals::PartitionList;
 use crate::controller_state::{ControllerState, TopicRulesCache};
-use crate::partitions::can_lead;
+use crate::partitions::{can_lead, yields_to_intact};
 
 /// What stopping a node would do to one partition, or to the quorum.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -212,6 +212,7 @@ fn unsafe_partitions(
         let stays_in_sync = |member: &BrokerId| {
             let is_disk_good = |directory| state.sessions.disks.is_good(*member, directory);
             alive.contains(member)
+                && !yields_to_intact(state, (topic.id, index), partition, *member)
                 && can_lead(image, partition, *member)
                 && partition.directory_of(*member).is_none_or(is_disk_good)
         };

@@ -9,6 +9,7 @@ use protocol::{ErrorCode, TaggedField};
 use record::{BrokerId, LeaderEpoch, TopicId};
 
 use super::PartitionUpdater;
+use super::damaged_replicas::adds_damaged;
 use super::unhealthy_disk_failover::adds_demoted;
 use crate::controller_result::{Decision, ImageDraft, SoftStateUpdate};
 use crate::controller_state::ControllerState;
@@ -79,7 +80,7 @@ fn alter_one(
     let topic = draft.image().topics.by_id(id.0).ok_or(ErrorCode::UnknownTopicId)?;
     let before = topic.partitions.find(id.1).ok_or(ErrorCode::UnknownTopicOrPartition)?.clone();
     let isr = check(updater.state, sender, &before, wanted)?;
-    if adds_demoted(updater, id, &before, &isr) {
+    if adds_demoted(updater, id, &before, &isr) || adds_damaged(updater.state, id, &before, &isr) {
         return Err(ErrorCode::IneligibleReplica);
     }
     let record = updater.change(draft, id, |change, rules| {
@@ -89,7 +90,8 @@ fn alter_one(
     });
     let after = draft.image().topics.partition(id).expect("it was there a moment ago");
     if record.is_some() && after.leader != Some(sender) {
-        // The change completed a reassignment that removed the leader. As in Kafka, it applies despite the error.
+        // The change completed a reassignment that removed the leader, or added an intact replica to a damaged
+        // leader. As in Kafka, it applies despite the error.
         return Err(ErrorCode::NewLeaderElected);
     }
     Ok(PartitionData {

@@ -34,6 +34,12 @@ pub struct ChangeRules<'a> {
     pub min_isr: usize,
     /// Whether a broker's replica could lead now: the broker is active, and the replica's log directory is online.
     pub can_lead: &'a dyn Fn(BrokerId) -> bool,
+    /// Whether a broker has reported that its replica cannot read some records.
+    pub is_damaged: &'a dyn Fn(BrokerId) -> bool,
+    /// Whether a broker's replica is known to be intact, and may take over from a damaged one.
+    pub is_intact: &'a dyn Fn(BrokerId) -> bool,
+    /// Whether a broker's replica may have records that none of these others can read.
+    pub has_more_than: &'a dyn Fn(BrokerId, &[BrokerId]) -> bool,
     /// Whether a broker is about to be stopped, so that it is elected only if no other replica can be.
     pub is_in_maintenance: &'a dyn Fn(BrokerId) -> bool,
     /// Whether the partition's reassignment is one that the controller looks after.
@@ -162,6 +168,10 @@ impl<'a> ChangeBuilder<'a> {
         if !is_complete || !self.removing.is_empty() && isr.is_empty() {
             return;
         }
+        // The remaining replicas are repaired from the old one first. A broker that is away keeps its log as a stray.
+        if self.removing.iter().any(|broker| (rules.can_lead)(*broker) && (rules.has_more_than)(*broker, &isr)) {
+            return;
+        }
         // Kafka completes even if the ISR falls below its minimum. The controller's own moves wait, as long as the old
         // replica has every acknowledged record.
         let has_records =
@@ -225,7 +235,9 @@ impl<'a> ChangeBuilder<'a> {
             true => elr.contains(broker),
             false => self.isr.contains(broker),
         };
-        let can_lead = |broker: &BrokerId| has_everything(broker) && (rules.can_lead)(*broker);
+        let is_electable = |broker: &BrokerId| has_everything(broker) && (rules.can_lead)(*broker);
+        let has_intact = || self.replicas.iter().any(|broker| is_electable(broker) && (rules.is_intact)(*broker));
+        let can_lead = |broker: &BrokerId| is_electable(broker) && !((rules.is_damaged)(*broker) && has_intact());
         let preferred = self.replicas.first().filter(|_| self.election == Election::Preferred);
         let stays = |broker: &&BrokerId| !(rules.is_in_maintenance)(**broker);
         let first = preferred.filter(stays).into_iter().chain(&self.before.leader);

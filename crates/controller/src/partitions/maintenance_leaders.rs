@@ -4,7 +4,7 @@ use metadata::{PartitionId, Replicas};
 use record::BrokerId;
 
 use super::unhealthy_disk_failover::prefers_demoted;
-use super::{Election, PartitionUpdater, can_lead};
+use super::{Election, PartitionUpdater, can_lead, yields_to_intact};
 use crate::controller_result::ImageDraft;
 use crate::controller_state::ControllerState;
 
@@ -20,6 +20,7 @@ pub fn move_leaders_off(state: &ControllerState, draft: &mut ImageDraft, broker:
         let is_successor = |member: &BrokerId| {
             let is_on_good_disk = |directory| state.sessions.disks.is_good(*member, directory);
             *member != broker
+                && !yields_to_intact(state, id, partition, *member)
                 && can_lead(&image, partition, *member)
                 && partition.directory_of(*member).is_some_and(is_on_good_disk)
         };

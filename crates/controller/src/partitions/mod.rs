@@ -4,6 +4,7 @@
 mod alter_partition;
 pub mod automatic_moves;
 mod change_builder;
+mod damaged_replicas;
 mod leader_and_isr_updates;
 mod leader_election;
 mod leaderless_log_reports;
@@ -20,6 +21,7 @@ use record::BrokerId;
 
 pub use self::alter_partition::{alter, alter_refused, attempt, set_attempt};
 use self::change_builder::{ChangeBuilder, ChangeRules, Election};
+pub use self::damaged_replicas::{DamageReports, take_damage_report, yields_to_intact};
 pub use self::leader_and_isr_updates::{ShutdownKind, elect_leaderless, leave};
 pub use self::leader_election::{elect, elect_preferred, elect_refused, elect_uncleanly};
 pub use self::leaderless_log_reports::{LeaderlessPartitions, take_reports};
@@ -60,6 +62,7 @@ impl<'m> PartitionUpdater<'m> {
         let topic = self.rules.of(self.state, id)?;
         let image = draft.image();
         let leaderless = self.state.leaderless.borrow();
+        let damage = self.state.damage.borrow();
         let rules = ChangeRules {
             comparison: &|| leaderless.comparison(self.state, image, id, &partition, self.gone),
             version: self.state.image.metadata_version(),
@@ -68,6 +71,9 @@ impl<'m> PartitionUpdater<'m> {
             can_lead: &|broker| {
                 self.gone != Some(broker) && !self.passed_over.contains(&broker) && can_lead(image, &partition, broker)
             },
+            is_damaged: &|broker| damage.is_damaged(id, broker),
+            is_intact: &|broker| damaged_replicas::is_intact(self.state, id, &partition, broker),
+            has_more_than: &|broker, others| damage.has_more_than(image, id, broker, others),
             is_in_maintenance: &|broker| image.operations.maintenance().is_some_and(|lease| lease.broker == broker),
             is_own_move: &|| OwnedMove::under_way(image, id).is_some(),
             default_directory: &|broker| default_directory(image, broker),

@@ -1,7 +1,7 @@
 //! Handles AssignReplicasToDirs, by which a broker reports the log directory of each replica. A replica in an offline
 //! directory leaves the ISR. The rules are those of Kafka's `ReplicationControlManager.handleAssignReplicasToDirs`.
 
-use metadata::PartitionId;
+use metadata::{PartitionId, directory_id};
 use protocol::assign_replicas_to_dirs_request::AssignReplicasToDirsRequest;
 use protocol::assign_replicas_to_dirs_response::{
     AssignReplicasToDirsResponse, DirectoryData, PartitionData, TopicData,
@@ -67,8 +67,13 @@ fn assign_one(
         return Err(ErrorCode::NotLeaderOrFollower);
     }
     let gone = updater.gone;
+    // A damaged follower is about to get an empty log, so it must leave the ELR.
+    let is_replaced = directory == directory_id::LOST
+        && partition.leader.is_some_and(|leader| leader != broker)
+        && updater.state.damage.borrow().is_damaged(id, broker);
     updater.change(draft, id, |change, rules| {
         change.moved = Some((broker, directory));
+        change.lost = is_replaced.then_some(broker);
         change.isr.retain(|member| gone != Some(*member));
         change.election = rules.election();
     });
