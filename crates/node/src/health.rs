@@ -231,6 +231,7 @@ impl RunningStatus for BrokerStatus {
         notices.extend(source.broker.replicas.bucket_election_notice());
         notices.extend(source.broker.replicas.old_format_notice());
         notices.extend(source.broker.replicas.follower_notices());
+        notices.extend(source.broker.replicas.copy_notices());
         let of_registry = source.broker.registry.notices();
         notices.extend(of_registry.problems);
         let of_tier = tiering::broker_notices(monitors.tier.as_deref(), &source.broker);
@@ -257,7 +258,8 @@ impl RunningStatus for BrokerStatus {
         advice.extend(monitors.sockets.notice());
         advice.extend(monitors.credentials.notices(monitors.clock.wall_ms()));
         advice.extend(clock::notice(&*monitors.clock));
-        let out_of_sync = out_of_sync(&source.broker.image(), source.broker.node_id);
+        let out_of_sync = out_of_sync(&source.broker.image(), source.broker.node_id)
+            .or_else(|| source.broker.replicas.damaged_replica_notice());
         NodeReport { is_dead: has_none, not_ready, problems: notices, advice, of_partitions, out_of_sync }
     }
 

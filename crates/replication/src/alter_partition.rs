@@ -125,7 +125,8 @@ pub(crate) async fn send_alter_partition(
             }
             None => true,
         });
-        if !changes.is_empty() {
+        // A follower that the controller refuses, as it does a damaged one, may be proposed again with each Fetch.
+        if !changes.is_empty() || outcomes.values().any(|outcome| *outcome == IsrOutcome::Refused) {
             env.clock.sleep_until(env.clock.now() + BACKOFF).await;
         }
     }

@@ -1,16 +1,18 @@
-//! Repairs replicas that are corrupt or cannot be read. If all other replicas are in sync, the broker reports its replica as lost, the controller
-//! removes it from the ISR, and [`Replicas::apply`] recreates it empty to be refetched from the leader. Otherwise the
-//! replica stays and serves its readable records.
+//! Has a replica copied again as a whole, if its damage cannot be repaired in place. The broker reports the replica as
+//! lost, the controller removes it from the ISR and the ELR, and [`Replicas::apply`] gives it an empty log. The old one
+//! stays among the `replaced_logs` until the new one is complete.
 use std::sync::Weak;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use env::Env;
+use metadata::damage_report::UNKNOWN_END;
 use metadata::{Image, Partition as Assignment, directory_id};
 use protocol::Uuid;
 use record::BrokerId;
 use storage::LogDir;
 
+use crate::damage_reports::{id_of, unreadable_ranges};
 use crate::partition::Partition;
 use crate::replica_manager::Replicas;
 
@@ -38,6 +40,7 @@ impl Replicas {
         }
         let (image, (node, _)) = (self.image(), self.node_and_epoch());
         let mut given_up = 0;
+        let mut given_up_bytes = 0;
         for partition in self.all().into_iter().filter(|partition| !partition.is_offline()) {
             let replica = (partition.topic_id(), partition.name().partition);
             let Some(wanted) = image.topics.partition(replica) else { continue };
@@ -47,23 +50,66 @@ impl Replicas {
                 // that it may have to lead. In both cases the controller needs its real directory again.
                 if wanted.leader.is_none() || !is_damaged(&partition) {
                     self.placement().assignments().tell(replica, Uuid(partition.directory().id().0));
+                } else if wanted.elr.contains(&node) {
+                    // The controller did not know of the damage yet.
+                    self.placement().assignments().tell(replica, directory_id::LOST);
                 }
                 continue;
             }
-            if !is_damaged(&partition) {
+            if given_up == GIVEN_UP_MAX || !self.needs_whole_copy(&partition) {
                 continue;
             }
-            let config = image.topic_config(&partition.name().topic, node, self.broker_configs());
-            if given_up < GIVEN_UP_MAX && others_have_all(&image, wanted, node, config.min_insync_replicas as usize) {
+            if self.obstacle_to_copy(&partition, &image, given_up_bytes).is_none() {
                 given_up += 1;
+                given_up_bytes += partition.log().size_bytes();
                 tracing::warn!(
                     partition = %partition.name(),
-                    "this replica is corrupt or cannot be read, and the others are in sync, so it will be deleted and refetched \
-                     from the leader"
+                    "this replica is corrupt or cannot be read, so it will be refetched from the leader. Its old log \
+                     stays until the new one is complete"
                 );
                 self.placement().assignments().tell(replica, directory_id::LOST);
             }
         }
+    }
+
+    fn needs_whole_copy(&self, partition: &Partition) -> bool {
+        let log = partition.log();
+        let has_unknown_end = log.faulty_ranges().last().is_some_and(|range| range.end == UNKNOWN_END);
+        let is_beyond_refill = log.lasting_read_failure().is_some();
+        has_unknown_end || is_beyond_refill && self.lacks_more_than_isr(partition)
+    }
+
+    /// Why a copy cannot begin now. Copies that are about to begin need `reserved_bytes`.
+    fn obstacle_to_copy(&self, partition: &Partition, image: &Image, reserved_bytes: u64) -> Option<&'static str> {
+        let (node, _) = self.node_and_epoch();
+        let log = partition.log();
+        let wanted = image.topics.partition(id_of(&log))?;
+        let config = image.topic_config(&partition.name().topic, node, self.broker_configs());
+        let is_outside_isr = wanted.leader.is_some() && !wanted.isr.contains(&node);
+        if !is_outside_isr && !others_have_all(image, wanted, node, config.min_insync_replicas as usize) {
+            return Some("too few other replicas are in sync; start their brokers, or add a replica");
+        }
+        if !self.replaced.has_room_for(id_of(&log)) {
+            return Some("its earlier copies were damaged too; move it to another broker");
+        }
+
+        let directory = partition.directory();
+        let needed_bytes = log.size_bytes() + reserved_bytes + self.replaced.bytes_to_copy(&directory);
+        let is_too_full = directory.space().is_some_and(|it| it.total_bytes > 0 && it.free_bytes < needed_bytes);
+        is_too_full.then_some("its disk has no room for a second log; free space, or move it to another broker")
+    }
+
+    /// The health notices about a copy that cannot begin, and about a stray that a repair needs.
+    pub fn copy_notices(&self) -> Vec<String> {
+        let image = self.image();
+        let is_replicated =
+            |it: &Partition| image.topics.partition(id_of(&it.log())).is_some_and(|it| it.replicas.len() > 1);
+        let mut due = self.damaged().into_iter().filter(|it| is_replicated(it) && self.needs_whole_copy(it));
+        let blocked = due.find_map(|partition| {
+            let obstacle = self.obstacle_to_copy(&partition, &image, 0)?;
+            Some(format!("the damaged replica of {} cannot be copied again: {obstacle}", partition.name()))
+        });
+        blocked.into_iter().chain(self.reassigned.notice()).collect()
     }
 
     /// Returns the health notice about replicas whose reads keep failing with an I/O error.
@@ -81,9 +127,8 @@ impl Replicas {
     }
 }
 
-fn is_damaged(partition: &Partition) -> bool {
-    let log = partition.log();
-    !log.faulty_ranges().is_empty() || log.lasting_read_failure().is_some()
+pub(crate) fn is_damaged(partition: &Partition) -> bool {
+    !unreadable_ranges(&partition.log()).is_empty()
 }
 
 /// Replicas that a reassignment adds, and offline ones during it, are not waited for: the new ones cannot copy
@@ -98,7 +143,7 @@ fn others_have_all(image: &Image, wanted: &Assignment, node: BrokerId, in_sync_m
     in_sync > 0 && in_sync >= in_sync_min && in_sync == others.count()
 }
 
-/// Whether this corrupt replica may be deleted: it is marked as lost, and is neither the leader nor in the ISR or ELR.
+/// Whether this corrupt replica may be replaced: it is marked as lost, and is not the leader or in the ISR or ELR.
 pub(crate) fn is_given_up(partition: &Partition, wanted: &Assignment, node: BrokerId) -> bool {
     wanted.directory_of(node) == Some(directory_id::LOST)
         && wanted.leader.is_some_and(|leader| leader != node)

@@ -87,6 +87,6 @@ fn describe(replica: &Partition, assignment: &Assignment) -> Option<ReplicaLog> 
         high_watermark: log.high_watermark_learned().min(end),
         epochs,
         kept_running: replica.was_in_isr(),
-        is_damaged: !log.faulty_ranges().is_empty(),
+        is_damaged: crate::damaged_replicas::is_damaged(replica),
     })
 }

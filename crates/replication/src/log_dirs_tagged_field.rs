@@ -11,8 +11,9 @@ pub const VERSION_MIN: i16 = 2;
 pub fn write(directory: &LogDir, version: i16) -> Vec<TaggedField> {
     let strays = (directory.strays_count() > 0).then(|| {
         format!(
-            "{} logs in {} are strays that no partition uses: those of moved partitions go by themselves once the ISR is \
-             full; read the others with `ottla log dump`, and delete them with a file `drop-strays`",
+            "{} logs in {} are strays that no partition uses: those of moved or damaged replicas go by themselves \
+             once the ISR is full and has their records; read the others with `ottla log dump`, and \
+             delete them with a file `drop-strays`",
             directory.strays_count(),
             directory.path().display()
         )

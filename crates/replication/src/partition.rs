@@ -1,6 +1,6 @@
 //! One partition's replica on this broker, as leader or follower. The rules are those of `kafka.cluster.Partition`. The
 //! log is called directly, under a short lock.
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
@@ -65,6 +65,8 @@ pub struct Partition {
     pub(crate) load: load::PartitionLoad,
     role: Mutex<Role>,
     pub(crate) fetcher: FetcherLink,
+    /// The follower does not fetch while this is above 0, since the controller has yet to learn of a faulty range.
+    pub(crate) fetch_holds: AtomicU8,
     /// Only a replica that has been without a leader, in a cluster with a bucket, has this. It is locked after `role`.
     election: Mutex<Option<Box<ElectionState>>>,
     elections: truncation_safety::Elections,
@@ -142,6 +144,7 @@ impl Partition {
             load: load::PartitionLoad::default(),
             role: Mutex::new(Role::Follower(Follower::of(None, LeaderEpoch::NONE))),
             fetcher: FetcherLink::default(),
+            fetch_holds: AtomicU8::new(0),
             election: Mutex::default(),
             elections: truncation_safety::Elections::default(),
             tier: tiering::TierLink::default(),

@@ -1,14 +1,19 @@
 //! The logs of partitions that were reassigned away from this broker. If that happened in its absence, a log stays as a
 //! stray until the partition has a full ISR in a later leader epoch. A log that may have acknowledged records which the
-//! other replicas lack stays for the operator.
+//! other replicas lack stays for the operator. One with records that are damaged on all of them waits for their repair.
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use arc_swap::ArcSwap;
 use env::sync::Mutex;
+use metadata::damage_report::DamageReport;
 use metadata::{Image, Partition as Assignment, PartitionId};
 use planted_bugs::planted;
 use record::{BrokerId, LeaderEpoch, TopicId};
 use storage::Log;
 
+use crate::damage_reports::{has_any_of, id_of};
 use crate::partition::{Location, last_record_epoch};
 use crate::stray_logs;
 
@@ -17,10 +22,14 @@ pub(crate) const LEADER_MAY_LACK_RECORDS: &str =
 
 #[derive(Default)]
 pub(crate) struct ReassignedLogs {
-    /// The strays that wait for their partitions' ISRs. They are looked at only when their partitions change.
+    /// The strays that wait for their partitions' ISRs.
     waiting: Mutex<BTreeMap<PartitionId, Vec<ReassignedLog>>>,
     /// The former strays that are replicas again, and not yet in sync. If their moves are cancelled, they wait again.
     restored: Mutex<BTreeSet<PartitionId>>,
+    /// The offsets that no in-sync replica can read, according to the last heartbeat response.
+    lacked: ArcSwap<DamageReport>,
+    /// Whether a waiting log is deleted only with a heartbeat response, since `lacked` may be older than the ISR.
+    consults_controller: AtomicBool,
 }
 
 pub(crate) struct ReassignedLog {
@@ -40,7 +49,7 @@ pub(crate) enum Verdict {
 impl ReassignedLogs {
     /// Deletes the log, or makes it a stray, and returns which.
     pub fn add(&self, log: ReassignedLog, assignment: &Assignment) -> Verdict {
-        let verdict = log.settle(assignment);
+        let verdict = log.settle(assignment, self.awaits_controller(&log));
         if verdict == Verdict::Wait {
             let Location { directory, log: stray } = &log.location;
             directory.keep_stray(stray);
@@ -68,10 +77,59 @@ impl ReassignedLogs {
             };
             self.restored.lock().extend(logs.pop_if(restores).map(|_| id));
         }
-        logs.retain(|log| log.settle(assignment) == Verdict::Wait);
+        logs.retain(|log| log.settle(assignment, self.awaits_controller(log)) == Verdict::Wait);
         if !logs.is_empty() {
             waiting.insert(id, logs);
         }
+    }
+
+    pub fn consult_controller(&self) {
+        self.consults_controller.store(true, Ordering::Relaxed);
+    }
+
+    fn awaits_controller(&self, log: &ReassignedLog) -> bool {
+        self.consults_controller.load(Ordering::Relaxed) && last_record_epoch(&log.location.log).is_some()
+    }
+
+    /// Judges all waiting logs after a heartbeat response.
+    pub fn judge_all(&self, lacked: DamageReport, newest_image: impl FnOnce() -> Arc<Image>, node: BrokerId) {
+        let is_partial = lacked.is_partial;
+        self.lacked.store(Arc::new(lacked));
+
+        let mut waiting = self.waiting.lock();
+        let image = newest_image();
+        waiting.retain(|id, logs| {
+            if let Some(assignment) = image.topics.partition(*id).filter(|it| !it.replicas.contains(&node)) {
+                logs.retain(|log| {
+                    log.settle(assignment, is_partial || self.is_needed(&log.location.log)) == Verdict::Wait
+                });
+            }
+            !logs.is_empty()
+        });
+    }
+
+    pub fn waiting_logs(&self, id: PartitionId) -> Vec<Arc<Log>> {
+        self.waiting.lock().get(&id).into_iter().flatten().map(|it| it.location.log.clone()).collect()
+    }
+
+    pub fn lacked(&self) -> Arc<DamageReport> {
+        self.lacked.load_full()
+    }
+
+    /// Whether the log has records that no in-sync replica can read.
+    pub fn is_needed(&self, log: &Log) -> bool {
+        has_any_of(log, self.lacked.load().of(id_of(log)))
+    }
+
+    /// The health notice about a waiting log that [`Self::is_needed`].
+    pub fn notice(&self) -> Option<String> {
+        let waiting = self.waiting.lock();
+        let log = waiting.values().flatten().map(|it| &it.location.log).find(|log| self.is_needed(log))?;
+        Some(format!(
+            "the stray log of {} has records that no in-sync replica can read; do not delete it or give them up, \
+             but add this broker to the partition's replicas again",
+            log.name()
+        ))
     }
 
     /// Returns whether the replica's log was a waiting stray, and has not been in sync since.
@@ -95,9 +153,10 @@ impl ReassignedLog {
         verdict(&self.location.log, self.matched_epoch, assignment)
     }
 
-    fn settle(&self, assignment: &Assignment) -> Verdict {
+    fn settle(&self, assignment: &Assignment, must_stay: bool) -> Verdict {
         let (Location { directory, log }, verdict) = (&self.location, self.verdict(assignment));
         match verdict {
+            Verdict::Delete if must_stay => return Verdict::Wait,
             Verdict::Delete => {
                 tracing::info!(partition = %log.name(), "a log is deleted: its partition has a full ISR elsewhere");
                 drop(directory.delete_log(log));

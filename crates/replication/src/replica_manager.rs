@@ -38,6 +38,7 @@ use crate::producer_shortages::ProducerShortages;
 use crate::read_timeout::ReadTimeout;
 use crate::reassigned_logs::ReassignedLogs;
 use crate::refill::{self, Refills};
+use crate::replaced_logs::ReplacedLogs;
 use crate::stalled_followers;
 use crate::stray_logs;
 use crate::throttle::QuotaWindows;
@@ -49,7 +50,7 @@ pub struct Replicas {
     node_id: BrokerId,
     settings: ReplicationSettings,
     placement: Placement,
-    fetchers: Fetchers,
+    pub(crate) fetchers: Fetchers,
     limits: Arc<ReplicationLimits>,
     read_timeout: ReadTimeout,
     refills: Refills,
@@ -71,7 +72,8 @@ pub struct Replicas {
     pub(crate) producer_shortages: ProducerShortages,
     traffic: TrafficByTopic,
     load_reporter: LoadReporter,
-    reassigned: ReassignedLogs,
+    pub(crate) reassigned: ReassignedLogs,
+    pub(crate) replaced: ReplacedLogs,
     moves: Arc<Moves>,
     tier: OnceLock<Arc<Tier>>,
     /// The future logs of directory moves that were in progress when the broker last stopped.
@@ -151,6 +153,7 @@ impl Replicas {
             has_had_relaxed_logs: AtomicBool::new(false),
             load_reporter: LoadReporter::default(),
             reassigned: ReassignedLogs::default(),
+            replaced: ReplacedLogs::default(),
             moves,
             tier: OnceLock::new(),
             interrupted_moves: Mutex::default(),
@@ -289,6 +292,10 @@ impl Replicas {
         self.image.load_full()
     }
 
+    pub(crate) fn has_applied_metadata(&self) -> bool {
+        !self.expects_logs.load(Ordering::Acquire)
+    }
+
     pub(crate) fn all(&self) -> Vec<Arc<Partition>> {
         self.topics.read().values().flat_map(BTreeMap::values).cloned().collect()
     }
@@ -409,7 +416,8 @@ impl Replicas {
         let reassigned = (!has_replaced_metadata).then_some(&self.reassigned);
         let misplaced = misplaced_logs::find(image, self.node_id, &self.placement);
         self.placement.set_misplaced(misplaced.clone());
-        let interrupted_moves = stray_logs::settle(image, self.node_id, self.directories(), reassigned, misplaced);
+        let interrupted_moves =
+            stray_logs::settle(image, self.node_id, self.directories(), reassigned, &self.replaced, misplaced);
         self.interrupted_moves.lock().extend(interrupted_moves);
         let lost = self.lost_with_directories(image);
         if lost > 0 {

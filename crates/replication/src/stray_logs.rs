@@ -7,11 +7,13 @@ use std::sync::Arc;
 
 use metadata::log_classifier::{FoundLog, LogClassifier, MisplacedLogs, StrayAction};
 use metadata::{Image, MissingReplica};
-use record::{BrokerId, Offset, TopicId};
+use record::{BrokerId, LeaderEpoch, Offset, TopicId};
 use storage::{Log, LogDir, LogDirs};
 
+use crate::damage_reports::has_any_of;
 use crate::partition::{Location, last_record_epoch};
 use crate::reassigned_logs::{ReassignedLog, ReassignedLogs, Verdict};
+use crate::replaced_logs::ReplacedLogs;
 
 /// Keeps or deletes all stray logs, and returns the future logs of interrupted directory moves. Without `reassigned`,
 /// the logs of partitions that are on other brokers are kept too.
@@ -20,6 +22,7 @@ pub(crate) fn settle(
     node_id: BrokerId,
     directories: &LogDirs,
     reassigned: Option<&ReassignedLogs>,
+    replaced: &ReplacedLogs,
     misplaced: MisplacedLogs,
 ) -> Vec<Location> {
     let logs_of = |directory: &LogDir| [directory.strays(), directory.logs()].concat();
@@ -43,6 +46,7 @@ pub(crate) fn settle(
         let drops = directory.is_to_drop_strays();
         let (kept_before, mut kept) = (read_kept(directory), BTreeSet::new());
         for (found, log) in logs {
+            let is_new = kept_before.as_ref().is_some_and(|kept| !kept.contains(&found.log_id));
             let fate = match judge.fate(&found) {
                 Some(StrayAction::Deleted(_)) if !found.is_copy && diverges_from_replica(&judge, directories, &log) => {
                     Some(StrayAction::Kept("its replica is in another log directory, and has other records"))
@@ -55,13 +59,18 @@ pub(crate) fn settle(
                     interrupted_moves.push(Location { directory: directory.clone(), log });
                     continue;
                 }
+                Some(StrayAction::Kept(_))
+                    if is_new && reassigned.is_some() && is_replaced(&judge, directory, &log) =>
+                {
+                    replaced.add(Arc::new(Location { directory: directory.clone(), log }), LeaderEpoch::NONE);
+                    continue;
+                }
                 Some(StrayAction::Kept(reason)) if !drops => {
                     keep(directory, &log, reason);
                     kept.insert(found.log_id);
                     continue;
                 }
                 Some(StrayAction::Reassigned) if !drops => {
-                    let is_new = kept_before.as_ref().is_some_and(|kept| !kept.contains(&found.log_id));
                     let location = Location { directory: directory.clone(), log };
                     if settle_reassigned(image, location, reassigned.filter(|_| is_new)) == Verdict::Keep {
                         kept.insert(found.log_id);
@@ -120,12 +129,20 @@ pub(crate) fn keep(directory: &LogDir, log: &Log, reason: &str) {
     );
 }
 
+/// Whether this is a damaged log whose replica has a newer log beside it.
+fn is_replaced(judge: &LogClassifier<'_>, directory: &LogDir, log: &Log) -> bool {
+    let index = log.name().partition;
+    !log.faulty_ranges().is_empty()
+        && judge.directory_of(log.topic_id(), index).is_ok()
+        && directory.log(log.topic_id(), index).is_some_and(|newer| newer.log_id() > log.log_id())
+}
+
 /// Whether the local replica has a different leader epoch at this log's last offset. That happens if the replica was
-/// refetched from a leader that lacked this log's records.
+/// refetched from a leader that lacked this log's records. A replica that cannot read some of them counts too.
 fn diverges_from_replica(judge: &LogClassifier<'_>, directories: &LogDirs, log: &Log) -> bool {
     let (topic_id, index) = (log.topic_id(), log.name().partition);
     let replica = judge.directory_of(topic_id, index).ok().and_then(|id| directories.by_id(id)?.log(topic_id, index));
-    replica.is_some_and(|replica| has_other_records(log, &replica))
+    replica.is_some_and(|replica| has_other_records(log, &replica) || has_any_of(log, &replica.faulty_ranges()))
 }
 
 /// Whether the last record of `log` has another leader epoch in `longer`.

@@ -1,4 +1,4 @@
-//! Tests that a corrupt replica is deleted and recreated only if the other replicas are in sync.
+//! Tests that a corrupt replica gets a new log only if the other replicas are in sync, and keeps its old one meanwhile.
 use std::sync::Arc;
 
 use env::sim::{Settings, World, simulate};
@@ -68,6 +68,14 @@ fn a_damaged_replica_is_recreated_if_the_others_are_in_sync() {
         let ends = replicas.partition("letters", 0).expect("it is here").log().ends();
         assert_eq!((ends.log_start, ends.log_end), (Offset(0), Offset(0)), "to be filled by the other");
         assert_eq!(assignments.next(10).await, [((TOPIC, 0), here)]);
+
+        world.sleep(std::time::Duration::from_secs(1)).await;
+        let strays = || replicas.directories().online().map(LogDir::strays_count).sum::<usize>();
+        replicas.damage_reported(Default::default());
+        assert_eq!(strays(), 1, "the old log stays during the copy");
+        apply(&replicas, &mut image, here, &[NODE, OTHER], OTHER, 4);
+        replicas.damage_reported(Default::default());
+        assert_eq!(strays(), 0);
     });
 }
 

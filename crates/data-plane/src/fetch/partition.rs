@@ -212,6 +212,7 @@ impl PartitionFetch {
     pub fn data(&self, call: &Call, reader: &Reader, endpoints: &mut Vec<NodeEndpoint>) -> PartitionData {
         match &self.read {
             Ok(fetched) => self.of_fetched(fetched, call.version),
+            Err(ErrorCode::CorruptMessage) if reader.follower.is_some() => self.of_faulty_range(call, endpoints),
             Err(error) if reader.selection.is_some() => self.of_error_with_way_back(call, *error, endpoints),
             Err(error) => self.of_error(call, *error, endpoints),
         }
@@ -239,6 +240,14 @@ impl PartitionFetch {
             unknown_tagged_fields: tagged_field::write(self.follower_read.is_awaited, fetched.removal_horizon, version),
             ..Default::default()
         }
+    }
+
+    /// Builds the error for a follower, with the placeholder that lets it go on behind the damage.
+    fn of_faulty_range(&self, call: &Call, endpoints: &mut Vec<NodeEndpoint>) -> PartitionData {
+        let epoch = LeaderEpoch(self.request.current_leader_epoch);
+        let placeholder = self.partition.as_ref().ok().and_then(|it| it.placeholder_at(self.from(), epoch));
+        let unknown_tagged_fields = tagged_field::write_placeholder(placeholder, call.version);
+        PartitionData { unknown_tagged_fields, ..self.of_error(call, ErrorCode::CorruptMessage, endpoints) }
     }
 
     /// Builds the error for a consumer that may have come here to read from a follower.

@@ -185,6 +185,7 @@ impl BrokerLifecycle {
             let at: Instant = self.env.clock.now() + next;
             tokio::select! { biased;
                 () = self.wake.notified() => {}
+                () = self.log_reports.until_urgent() => {}
                 () = self.env.clock.sleep_until(at) => {}
             }
         }

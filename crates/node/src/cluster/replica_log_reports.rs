@@ -1,11 +1,12 @@
 //! The reports about its logs that a broker sends to the controller, so that leader elections can pick the replica with
 //! the most data. The registration describes the previous run. Heartbeats carry the position of each journal
-//! (write-ahead log), the log ends of leaderless partitions, and the load report for balancing.
+//! (write-ahead log), the log ends of leaderless partitions, damaged replicas, and the load report for balancing.
 use std::sync::Arc;
 use std::time::Duration;
 
 use env::sync::Mutex;
 use env::{Env, Instant};
+use metadata::damage_report::DamageReport;
 use metadata::load_report::{LoadReceipt, LoadReport};
 use metadata::ottla_version;
 use metadata::replica_log_comparison::{self, REPORTS_MAX};
@@ -73,6 +74,7 @@ impl LogReports {
             max_supported_version: *ottla_version::LEVELS.end(),
             ..Default::default()
         });
+        replicas.expect_damage_reports();
         let sent = ReportProgress { noted, positions_due: env.clock.now(), cursor: None };
         Arc::new(Self { env, replicas, reached, sent: Mutex::new(sent) })
     }
@@ -104,6 +106,7 @@ impl LogReports {
         if let Some(written) = self.note_epoch(request.broker_epoch) {
             self.env.spawn.task("broker epoch", Box::pin(written));
         }
+        self.replicas.damage_report().add_to(&mut request.unknown_tagged_fields);
         let (mut sent, now) = (self.sent.lock(), self.env.clock.now());
         if sent.positions_due <= now || request.want_shut_down {
             sent.positions_due = now + POSITIONS_INTERVAL;
@@ -117,6 +120,11 @@ impl LogReports {
         sent.cursor.is_some()
     }
 
+    /// Returns when a report should not wait for the heartbeat interval.
+    pub async fn until_urgent(&self) {
+        self.replicas.until_damage_report_is_due().await;
+    }
+
     /// Handles the outcome of a heartbeat. Returns whether more of the load report is waiting for the next one.
     pub fn answered(&self, response: Option<&BrokerHeartbeatResponse>) -> bool {
         let reporter = self.replicas.load_reporter();
@@ -124,6 +132,7 @@ impl LogReports {
             reporter.lost();
             return false;
         };
+        self.replicas.damage_reported(DamageReport::from_fields(&response.unknown_tagged_fields));
         reporter.answered(LoadReceipt::from_fields(&response.unknown_tagged_fields))
     }
 }

@@ -36,7 +36,7 @@ impl Cluster {
         self.alter(&mut self.connect(1).await, BROKER, broker, &[&config]).await;
     }
 
-    async fn move_to(&self, path: &str) {
+    pub async fn move_to(&self, path: &str) {
         let topics =
             vec![AlterReplicaLogDirTopic { name: TOPIC.to_owned(), partitions: vec![0], ..Default::default() }];
         let dirs = vec![AlterReplicaLogDir { path: path.to_owned(), topics, ..Default::default() }];
@@ -48,7 +48,7 @@ impl Cluster {
         self.running[&1].broker().replica(TOPIC, 0).unwrap().directory().path().ends_with(path)
     }
 
-    async fn until_in(&self, path: &str) -> Duration {
+    pub async fn until_in(&self, path: &str) -> Duration {
         self.until(|cluster| cluster.is_in(path)).await
     }
 }

@@ -1,10 +1,10 @@
 //! The tagged fields in the partitions of a Fetch response, by which a leader tells a follower that is behind whether
-//! the high watermark waits for it, and that it fetches below the removal horizon. Kafka's followers skip them, and
-//! Kafka's leaders do not send them.
+//! the high watermark waits for it, that it fetches below the removal horizon, and how to pass a faulty range.
+//! Kafka's followers skip them, and Kafka's leaders do not send them.
 use bytes::Bytes;
 use protocol::TaggedField;
 use protocol::fetch_response::PartitionDataView;
-use protocol::private_fields::{IS_AWAITED, REMOVAL_HORIZON};
+use protocol::private_fields::{IS_AWAITED, PLACEHOLDER, REMOVAL_HORIZON};
 use record::Offset;
 use storage::RemovalHorizon;
 
@@ -22,6 +22,14 @@ pub fn write(is_awaited: Option<bool>, horizon: Option<RemovalHorizon>, version:
         fields.push(TaggedField { tag: REMOVAL_HORIZON, value });
     }
     fields
+}
+
+pub fn write_placeholder(batch: Option<Bytes>, version: i16) -> Vec<TaggedField> {
+    batch.filter(|_| version >= VERSION_MIN).map(|value| TaggedField { tag: PLACEHOLDER, value }).into_iter().collect()
+}
+
+pub(crate) fn read_placeholder(data: &PartitionDataView<'_>) -> Option<Bytes> {
+    find(data, PLACEHOLDER)
 }
 
 pub(crate) fn read_is_awaited(data: &PartitionDataView<'_>) -> Option<bool> {

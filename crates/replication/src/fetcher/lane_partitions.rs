@@ -56,6 +56,8 @@ pub(super) struct FollowedPartition {
     pub lag: Option<Box<Lag>>,
     /// If the log was empty in this leader epoch: the `removals` of the leader's removal horizon at that time.
     pub copy_began_after: Option<u64>,
+    /// When the follower began to wait for another leader, since this one cannot read the next records.
+    pub met_damage_at: Option<Instant>,
     pub start_query: StartQuery,
 }
 
@@ -208,6 +210,7 @@ impl FollowedPartition {
             position: None,
             lag: None,
             copy_began_after: None,
+            met_damage_at: None,
             start_query: StartQuery::NotSent,
         };
         followed.set_standing(standing, now);

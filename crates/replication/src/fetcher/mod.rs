@@ -4,6 +4,7 @@
 mod catch_up_queue;
 mod catch_up_writes;
 mod failing_partitions;
+mod faulty_ranges;
 mod fetch_loop;
 mod lag;
 mod lane_partitions;
@@ -32,6 +33,7 @@ use storage::LogDirs;
 use tokio::sync::Notify;
 
 use self::catch_up_writes::CatchUpWrites;
+use self::faulty_ranges::UnreportedRanges;
 use self::lane_partitions::LanePartitions;
 pub(crate) use self::lanes::Standing;
 use self::lanes::{CATCH_UP, IN_SYNC_LANES_MAX, Lane, Lanes};
@@ -100,6 +102,7 @@ struct FetcherContext {
     limits: Arc<ReplicationLimits>,
     catch_up_writes: CatchUpWrites,
     old_formats: OldFormats,
+    unreported: UnreportedRanges,
 }
 
 /// The part of the cluster metadata that replica fetchers need.
@@ -152,6 +155,7 @@ impl Fetchers {
             limits,
             catch_up_writes: CatchUpWrites::default(),
             old_formats: OldFormats::default(),
+            unreported: UnreportedRanges::default(),
         };
         let in_sync_count = AtomicUsize::new(settings.fetch.fetchers.clamp(1, IN_SYNC_LANES_MAX));
         Self { common: Arc::new(common), by_leader: Mutex::default(), in_sync_count }
@@ -204,6 +208,10 @@ impl Fetchers {
     /// Stops fetching the partition.
     pub fn forget(&self, partition: &Partition) {
         partition.relink(Weak::new());
+    }
+
+    pub fn unreported(&self) -> &UnreportedRanges {
+        &self.common.unreported
     }
 
     pub fn old_format_notice(&self) -> Option<String> {

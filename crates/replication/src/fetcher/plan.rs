@@ -2,6 +2,7 @@
 //! fetch offset as durable on this follower.
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use env::Instant;
@@ -175,6 +176,9 @@ fn readiness(followed: &FollowedPartition, slow: &DirectoryStates, lane: Lane, n
     let state = if slow.is_empty() { None } else { slow.get(&partition.directory().id()).copied() };
     let position = partition.position(followed.epoch).filter(|_| state != Some(DirectoryState::Stuck));
     let Some(position) = position else { return Readiness::NotBefore(Instant::NEVER) };
+    if partition.fetch_holds.load(Ordering::Acquire) > 0 {
+        return Readiness::NotBefore(Instant::NEVER);
+    }
     // An offset below the leader's high watermark can neither advance it nor bring a replica into the ISR. So a replica
     // that is far behind fetches its next records while its disk takes the previous ones.
     let may_count = lane == Lane::InSync || Some(position.from) >= followed.lag().high_watermark;

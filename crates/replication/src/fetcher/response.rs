@@ -81,6 +81,9 @@ impl Fetcher {
                         Err(Obstacle::Outdated(repair)) => repairs.push((asked, repair)),
                         Err(Obstacle::Wait(reason)) => self.delay_for(&asked, reason),
                     },
+                    Some(ErrorCode::CorruptMessage) => {
+                        Box::pin(self.pass_faulty_range(&asked, tagged_field::read_placeholder(&data))).await
+                    }
                     Some(ErrorCode::OffsetOutOfRange) => out_of_range.push(asked),
                     Some(ErrorCode::FencedLeaderEpoch) => self.await_new_epoch(&asked),
                     error => {
@@ -234,7 +237,7 @@ impl Fetcher {
             // The replica has been removed since the request.
             FollowerError::Append(storage::AppendError::Deleted)
             | FollowerError::Truncate(storage::TruncateError::Deleted) => self.delay(key, asked.leader_epoch),
-            FollowerError::Append(storage::AppendError::Paused)
+            FollowerError::Append(storage::AppendError::Paused | storage::AppendError::UnknownEnd { .. })
             | FollowerError::OutOfSpace
             | FollowerError::SlowDirectory
             | FollowerError::Truncate(storage::TruncateError::Paused) => self.delay_for(failed, error),

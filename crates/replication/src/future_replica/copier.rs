@@ -15,6 +15,7 @@ use storage::{LogDir, ReadError, Slice};
 use tokio::sync::Semaphore;
 
 use super::{FutureLog, Move, id_of};
+use crate::damage_reports::has_any_of;
 use crate::directory_moves::{Moves, Obstacle, Turn, UnmarkedMove};
 use crate::log_dir_placement::Replica;
 use crate::partition::{Location, Partition};
@@ -80,6 +81,10 @@ impl Copier<'_> {
             if !is_in_service(&source.directory) || !is_in_service(&copy.directory) {
                 return Err(offline());
             }
+            if source.log.is_faulty_at(Offset(i64::MAX - 1)) {
+                // The copy would take appends at offsets that may have been acknowledged before.
+                return Err(Stop::Failed("records may be lost after the end of its log".to_owned()));
+            }
             if !future.is_marked {
                 self.mark(copy).await?;
                 continue;
@@ -92,7 +97,7 @@ impl Copier<'_> {
                 self.until(Obstacle::Controller, copy, || partition.directory_state.lock().assigned == here).await?;
             } else if self.turn.is_none() {
                 self.turn = Some(self.moves.take_turn([&source.directory, &copy.directory]).await);
-            } else if end < ends.log_start || source.log.rewrites() != future.rewrites {
+            } else if end < ends.log_start || source.log.rewrites() != future.rewrites || lacks_records(copy, &source) {
                 self.restart_copy(ends.log_start)?;
             } else if ends.tiered_start < copy.log.ends().tiered_start {
                 self.inherit_tiered_state(copy).await?;
@@ -176,6 +181,7 @@ impl Copier<'_> {
             match self.wait_for(Obstacle::disk(&source.directory), read).await?.unwrap_or(Err(ReadError::Offline)) {
                 Err(ReadError::OutOfRange { .. }) => return Ok(()), // Retention has deleted the records.
                 _ if source.log.rewrites() != future.rewrites => return Ok(()),
+                Err(ReadError::Faulty { range, .. }) => return self.pass_faulty_range(&copy, range.start.max(from)),
                 read => read.map_err(|error| Stop::Failed(error.to_string()))?,
             };
         if read.slices.is_empty() {
@@ -205,6 +211,14 @@ impl Copier<'_> {
             copy.log.append_as_follower(&bytes, now).map_err(|error| Stop::Failed(error.to_string()))?;
         }
         Ok(())
+    }
+
+    /// Goes on behind records that the source cannot read. They become a faulty range of the copy.
+    fn pass_faulty_range(&self, copy: &Location, from: Offset) -> Result<(), Stop> {
+        let unreadable = || Stop::Failed(format!("nothing can be read at offset {from}"));
+        let placeholder = self.source.log.placeholder_at(from).ok_or_else(unreadable)?;
+        let now = Timestamp(self.moves.env.clock.wall_ms());
+        copy.log.append_as_follower(&placeholder, now).map(drop).map_err(|error| Stop::Failed(error.to_string()))
     }
 
     /// Waits until a full window is durable, so that the copy fills neither the write buffer nor the group commits of
@@ -252,6 +266,7 @@ impl Copier<'_> {
                 && self.partition.is_paused()
                 && is_in_service(&copy.directory)
                 && is_in_service(&source.directory)
+                && !lacks_records(copy, &source)
                 && source.log.seal(future.rewrites);
             running.is_committing
         })?;
@@ -335,6 +350,11 @@ impl Copier<'_> {
 
 fn is_in_service(directory: &LogDir) -> bool {
     !directory.is_offline() && !directory.is_closed()
+}
+
+/// Whether the copy is damaged where the source is not, or has been repaired since.
+fn lacks_records(copy: &Location, source: &Location) -> bool {
+    has_any_of(&source.log, &copy.log.faulty_ranges())
 }
 
 fn is_durable(copy: &Location) -> bool {

@@ -333,6 +333,8 @@ impl Partition {
             Acks::None => Ok(true),
             Acks::Leader => Ok(self.safe_end_of(&location.log) >= end),
             Acks::All if leader.high_watermark() < end => Ok(false),
+            // The followers may have passed these records without getting them.
+            Acks::All if location.log.is_faulty_at(end - 1) => Err(AppendError::NotEnoughReplicasAfterAppend),
             Acks::All if leader.was_enough_in_sync() => Ok(true),
             Acks::All => Err(AppendError::NotEnoughReplicasAfterAppend),
         }

@@ -236,8 +236,14 @@ impl Partition {
     fn horizon_for(&self, follower: BrokerId, from: Offset, log: &Log, ends: &ReplicaEnds) -> Option<RemovalHorizon> {
         let horizon = Some(log.removal_horizon()).filter(|horizon| from < horizon.end)?;
         let is_in_sync = from >= ends.high_watermark && self.has_in_sync(|member| member == follower);
-        // The follower may have the only intact copy of records that are damaged here, and could not copy past them.
+        // The follower may have the only intact copy of records that are damaged here.
         (!is_in_sync && log.faulty_ranges().is_empty()).then_some(horizon)
+    }
+
+    /// The placeholder for a follower whose Fetch in this leader epoch has met a faulty range.
+    pub fn placeholder_at(&self, from: Offset, leader_epoch: LeaderEpoch) -> Option<Bytes> {
+        // A leader's log is not truncated, so it is still the one that has passed the divergence check.
+        self.log().placeholder_at(from).filter(|_| self.led_epoch() == Some(leader_epoch))
     }
 
     /// Returns the leader's offsets, if this broker is the leader and `leader_epoch` is current.

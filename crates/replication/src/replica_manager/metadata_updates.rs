@@ -16,7 +16,7 @@ use crate::fetcher::{ClusterView, Standing};
 use crate::live_brokers::LiveBrokers;
 use crate::log_dir_placement::{MissingLog, ReplicaPlace};
 use crate::partition::{Leadership, Location, Partition};
-use crate::reassigned_logs::{LEADER_MAY_LACK_RECORDS, ReassignedLog, has_witnessed_removal};
+use crate::reassigned_logs::{ReassignedLog, has_witnessed_removal};
 use crate::topic_config::TopicConfigs;
 use crate::{damaged_replicas, stray_logs, topic_config};
 
@@ -59,7 +59,7 @@ impl Replicas {
             self.partition_changed(&before, image, topic, index, configs.of(&topic.name));
         }
         self.new_leaderships.announce();
-        self.expects_logs.store(false, Ordering::Relaxed);
+        self.expects_logs.store(false, Ordering::Release);
         // A lost log of a leaderless partition gets its placeholder only with a later update.
         if self.not_found.lock().is_empty() {
             self.directories().online().for_each(LogDir::note_logs_accounted_for);
@@ -108,7 +108,8 @@ impl Replicas {
         }
         let Some(partition) = self.take_replica(topic, index) else { return };
         let has_witnessed = has_witnessed_removal(before, image, id, self.node_id);
-        if !self.reassigned.forget_restored(id) && has_witnessed && !partition.may_have_only_copy(wanted) {
+        let is_needed = partition.may_have_only_copy(wanted) || self.reassigned.is_needed(&partition.log());
+        if !self.reassigned.forget_restored(id) && has_witnessed && !is_needed {
             return self.delete(&partition, None);
         }
         self.stop(&partition);
@@ -241,9 +242,14 @@ impl Replicas {
         if let Some(partition) = self.partition(&topic.name, index)
             && partition.topic_id() == topic.id
         {
-            if damaged_replicas::is_given_up(&partition, wanted, self.node_id) {
+            if damaged_replicas::is_given_up(&partition, wanted, self.node_id)
+                && self.replaced.has_room_for((topic.id, index))
+            {
                 self.take_replica(topic, index);
-                self.delete(&partition, partition.may_have_only_copy(wanted).then_some(LEADER_MAY_LACK_RECORDS));
+                self.stop(&partition);
+                self.replaced.add(partition.location(), partition.matched_epoch());
+                // A newer log hides a stray only within its directory.
+                self.placement.prefer(partition.name().clone(), &partition.directory());
                 return self.replica(topic, index, wanted, config);
             }
             if wanted.directory_of(self.node_id) == Some(metadata::directory_id::LOST) {

@@ -1,0 +1,217 @@
+//! Tests who leads and is in sync while replicas are damaged, and that no copy or move destroys the last intact records.
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+
+use env::Disk;
+use env::sim::disk::{Call, Fault};
+use protocol::ErrorCode;
+use record::{BrokerId, Timestamp};
+use storage::{Log, LogDir};
+
+use super::cluster::{Cluster, TOPIC, with_nodes};
+use super::seconds;
+use crate::test_client::records::produce_request;
+
+/// Each record gets a segment of its own.
+const KEYS: [&str; 2] = ["log.roll.ms=100", "min.insync.replicas=2"];
+const RECORDS: i64 = 6;
+
+async fn create_filled(cluster: &Cluster, replicas: &[i32]) {
+    sim_cluster::fault_errors::CORRUPTION.expect();
+    cluster.create(replicas).await;
+    for _ in 0..RECORDS {
+        write(cluster).await;
+    }
+    cluster.world.sleep(seconds(3.0)).await;
+}
+
+async fn write(cluster: &Cluster) {
+    cluster.world.sleep(seconds(0.5)).await;
+    let mut batch = record::BatchBuilder::default();
+    batch.append(Timestamp(cluster.client.wall_ms()), None, Some(b"value"));
+    cluster.connect(leader(cluster)).await.produce(&produce_request(TOPIC, 0, batch)).await.unwrap();
+}
+
+fn leader(cluster: &Cluster) -> i32 {
+    cluster.partition().leader.expect("it has a leader").0
+}
+
+fn is_in_isr(cluster: &Cluster, broker: i32) -> bool {
+    cluster.partition().isr.contains(&BrokerId(broker))
+}
+
+fn log(cluster: &Cluster, broker: i32) -> Arc<Log> {
+    cluster.running[&broker].broker().replicas.partition(TOPIC, 0).expect("it has a replica").log()
+}
+
+fn faulty(cluster: &Cluster, broker: i32) -> Vec<i64> {
+    log(cluster, broker).faulty_ranges().iter().flat_map(|range| range.start.0..range.end.0).collect()
+}
+
+fn strays(cluster: &Cluster, broker: i32) -> usize {
+    cluster.running[&broker].broker().replicas.directories().online().map(LogDir::strays_count).sum()
+}
+
+/// Flips a bit in each of these records, and lets the broker find that.
+fn damage(cluster: &Cluster, broker: i32, offsets: Range<i64>) {
+    let log = log(cluster, broker);
+    let disk = cluster.machines[&broker].disk();
+    for offset in offsets {
+        let path = log.directory().join(format!("{offset:020}.log"));
+        disk.rot(&path, 68, 1);
+        disk.evict(&path);
+        let read = log.read_blocking(record::Offset(offset), 1000, log.ends().log_end, true);
+        if let Some(storage::Slice::File(slice)) = read.iter().flat_map(|read| &read.slices).next() {
+            slice.read_checked().unwrap_err();
+        }
+    }
+}
+
+/// Stops the broker, and deletes the files of its log whose paths are wanted.
+async fn delete_files(cluster: &mut Cluster, broker: i32, is_wanted: fn(&str) -> bool) {
+    cluster.stop(broker).await;
+    cluster.kill_process(broker).await;
+    let disk = cluster.machines[&broker].disk();
+    for (path, _) in disk.files().into_iter().filter(|(path, _)| path.contains(TOPIC) && is_wanted(path)) {
+        disk.remove_file(Path::new(&path)).unwrap();
+    }
+}
+
+async fn assert_reads(cluster: &Cluster, lost: Range<i64>) {
+    cluster.world.sleep(seconds(3.0)).await;
+    let mut wire = cluster.connect(leader(cluster)).await;
+    for offset in 0..RECORDS {
+        let expected = if lost.contains(&offset) { Err(ErrorCode::CorruptMessage) } else { Ok(offset) };
+        assert_eq!(wire.fetch(TOPIC, 0, offset).await.map(|records| records[0].0), expected);
+    }
+}
+
+#[test]
+fn a_replica_without_its_files_joins_the_isr_only_once_it_has_the_records() {
+    with_nodes(3, &KEYS, |mut cluster| async move {
+        create_filled(&cluster, &[1, 2, 3]).await;
+        for broker in [3, 2, 1] {
+            delete_files(&mut cluster, broker, |_| true).await;
+            cluster.start([broker]).await.unwrap();
+            cluster.until(|it| is_in_isr(it, broker)).await;
+            assert!(faulty(&cluster, broker).is_empty());
+        }
+        assert_reads(&cluster, 0..0).await;
+    });
+}
+
+#[test]
+fn the_intact_replica_leads_and_the_isr_keeps_its_minimum() {
+    with_nodes(3, &KEYS, |mut cluster| async move {
+        cluster.add_machine(4);
+        cluster.start([4]).await.unwrap();
+        create_filled(&cluster, &[2, 3, 4]).await;
+        for broker in [2, 3] {
+            // This prevents the repair.
+            cluster.disconnect(broker, 4);
+            damage(&cluster, broker, 1..2);
+        }
+        cluster.world.sleep(seconds(6.0)).await;
+        assert_eq!((leader(&cluster), cluster.partition().isr.len()), (4, 2));
+        for broker in [2, 3] {
+            assert!(cluster.running[&broker].broker().replicas.damaged_replica_notice().is_some());
+        }
+    });
+}
+
+#[test]
+fn without_the_oldest_segments_on_all_brokers_the_isr_becomes_full() {
+    with_nodes(3, &KEYS, |mut cluster| async move {
+        create_filled(&cluster, &[1, 2, 3]).await;
+        for broker in [3, 2, 1] {
+            delete_files(&mut cluster, broker, |path| path.ends_with("0.log") || path.ends_with("1.log")).await;
+        }
+        cluster.start(1..=3).await.unwrap();
+        cluster.until(|it| it.partition().isr.len() == 3).await;
+        write(&cluster).await;
+        assert_reads(&cluster, 0..2).await;
+        assert_eq!(cluster.running[&2].broker().replicas.damaged_replica_notice(), None);
+    });
+}
+
+#[test]
+fn a_range_that_nobody_has_blocks_no_move_and_stays_faulty() {
+    with_nodes(3, &[KEYS[0], "log.dirs=/a,/b"], |mut cluster| async move {
+        create_filled(&cluster, &[1]).await;
+        damage(&cluster, 1, 4..RECORDS);
+        for path in ["/a", "/b", "/a"] {
+            cluster.move_to(path).await;
+            cluster.until_in(path).await;
+        }
+        assert_eq!(faulty(&cluster, 1), [4, 5]);
+
+        cluster.reassign(1, &[2, 3]).await;
+        cluster.until(|it| it.partition().replicas.len() == 2 && strays(it, 1) == 0).await;
+        write(&cluster).await;
+        cluster.cut_power(3).await;
+        cluster.start([3]).await.unwrap();
+        cluster.until(|it| is_in_isr(it, 3)).await;
+        assert_eq!(faulty(&cluster, 3), [4, 5]);
+        assert_reads(&cluster, 4..RECORDS).await;
+    });
+}
+
+#[test]
+fn a_reassignment_waits_until_the_remaining_replica_has_the_records_of_the_removed_one() {
+    with_nodes(3, &KEYS, |cluster| async move {
+        create_filled(&cluster, &[2, 3]).await;
+        cluster.disconnect(2, 3);
+        damage(&cluster, 2, 1..2);
+        damage(&cluster, 3, 3..4);
+        cluster.world.sleep(seconds(3.0)).await;
+        cluster.reassign(1, &[2]).await;
+        cluster.world.sleep(seconds(5.0)).await;
+        assert_eq!(cluster.partition().replicas.len(), 2);
+
+        cluster.world.heal();
+        cluster.until(|it| it.partition().replicas.len() == 1).await;
+        assert_reads(&cluster, 0..0).await;
+    });
+}
+
+#[test]
+fn a_stray_with_the_last_intact_copy_stays_and_repairs_the_others_as_a_replica() {
+    with_nodes(3, &KEYS, |mut cluster| async move {
+        create_filled(&cluster, &[1, 3]).await;
+        cluster.stop(3).await;
+        damage(&cluster, 1, 1..2);
+        cluster.reassign(1, &[1, 2]).await;
+        cluster.until(|it| is_in_isr(it, 2)).await;
+        cluster.start([3]).await.unwrap();
+        cluster.world.sleep(seconds(10.0)).await;
+        assert_eq!(strays(&cluster, 3), 1);
+        assert!(cluster.running[&3].broker().replicas.copy_notices()[0].contains("add this broker"));
+
+        cluster.reassign(1, &[1, 2, 3]).await;
+        cluster.until(|it| faulty(it, 1).is_empty() && faulty(it, 2).is_empty()).await;
+        assert_reads(&cluster, 0..0).await;
+    });
+}
+
+#[test]
+fn a_log_that_is_copied_again_stays_across_a_restart_until_the_copy_is_in_sync() {
+    with_nodes(3, &KEYS, |mut cluster| async move {
+        create_filled(&cluster, &[3, 2, 1]).await;
+        // No file of this directory can be read, not even a new one, so there is no repair in place.
+        let directory = format!("{}/", log(&cluster, 3).directory().display());
+        let fault = Fault::input_output(Call::Read).on_path(&directory).on_path(".log");
+        cluster.machines[&3].disk().inject(fault.times(u64::MAX));
+        cluster.connect(3).await.fetch(TOPIC, 0, 0).await.unwrap_err();
+
+        cluster.until(|it| strays(it, 3) == 1).await;
+        cluster.disconnect(2, 3);
+        cluster.stop(3).await;
+        cluster.start([3]).await.unwrap();
+        cluster.world.sleep(seconds(10.0)).await;
+        assert_eq!((strays(&cluster, 3), is_in_isr(&cluster, 3)), (1, false));
+
+        cluster.world.heal();
+        cluster.until(|it| is_in_isr(it, 3) && strays(it, 3) == 0).await;
+    });
+}
