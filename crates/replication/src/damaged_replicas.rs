@@ -75,7 +75,7 @@ impl Replicas {
     fn needs_whole_copy(&self, partition: &Partition) -> bool {
         let log = partition.log();
         let has_unknown_end = log.faulty_ranges().last().is_some_and(|range| range.end == UNKNOWN_END);
-        let is_beyond_refill = log.lasting_read_failure().is_some();
+        let is_beyond_refill = log.lasting_read_failure().is_some() || self.refills().needs_copy(partition);
         has_unknown_end || is_beyond_refill && self.lacks_more_than_isr(partition)
     }
 

@@ -126,8 +126,8 @@ impl ReassignedLogs {
         let waiting = self.waiting.lock();
         let log = waiting.values().flatten().map(|it| &it.location.log).find(|log| self.is_needed(log))?;
         Some(format!(
-            "the stray log of {} has records that no in-sync replica can read; do not delete it or give them up, \
-             but add this broker to the partition's replicas again",
+            "the stray log of {} has records that no in-sync replica can read; do not delete it, since they \
+             are repaired from it",
             log.name()
         ))
     }

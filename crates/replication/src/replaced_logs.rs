@@ -64,7 +64,7 @@ impl ReplacedLogs {
 
 impl Replicas {
     /// The strays of a partition that wait until its replicas have their records. A repair may read them.
-    pub fn kept_logs(&self, id: PartitionId) -> Vec<Arc<Log>> {
+    pub(crate) fn kept_logs(&self, id: PartitionId) -> Vec<Arc<Log>> {
         let mut logs = self.reassigned.waiting_logs(id);
         logs.extend(self.replaced.0.lock().get(&id).into_iter().flatten().map(|old| old.location.log.clone()));
         logs

@@ -176,20 +176,20 @@ fn a_reassignment_waits_until_the_remaining_replica_has_the_records_of_the_remov
 }
 
 #[test]
-fn a_stray_with_the_last_intact_copy_stays_and_repairs_the_others_as_a_replica() {
+fn a_stray_with_the_last_intact_copy_stays_until_it_has_repaired_the_replicas() {
     with_nodes(3, &KEYS, |mut cluster| async move {
-        create_filled(&cluster, &[1, 3]).await;
+        create_filled(&cluster, &[2, 3]).await;
         cluster.stop(3).await;
-        damage(&cluster, 1, 1..2);
-        cluster.reassign(1, &[1, 2]).await;
-        cluster.until(|it| is_in_isr(it, 2)).await;
+        damage(&cluster, 2, 1..2);
+        cluster.reassign(1, &[2]).await;
+        cluster.disconnect(2, 3);
         cluster.start([3]).await.unwrap();
         cluster.world.sleep(seconds(10.0)).await;
         assert_eq!(strays(&cluster, 3), 1);
-        assert!(cluster.running[&3].broker().replicas.copy_notices()[0].contains("add this broker"));
+        assert!(cluster.running[&3].broker().replicas.copy_notices()[0].contains("do not delete it"));
 
-        cluster.reassign(1, &[1, 2, 3]).await;
-        cluster.until(|it| faulty(it, 1).is_empty() && faulty(it, 2).is_empty()).await;
+        cluster.world.heal();
+        cluster.until(|it| strays(it, 3) == 0).await;
         assert_reads(&cluster, 0..0).await;
     });
 }

@@ -7,6 +7,7 @@ use private_api::repair::{ReadReplica, ReplicaExcerpt, ReplicaRead};
 use record::{Offset, TopicId};
 use storage::{Excerpt, Log, ReadError};
 
+use crate::log_dir_placement::Replica;
 use crate::{Partition, Replicas};
 
 /// A follower has not diverged if its leader has accepted a Fetch within this time.
@@ -15,17 +16,34 @@ const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Replicas {
     pub async fn read_replica(&self, query: &ReadReplica) -> ReplicaRead {
-        let topic_id = TopicId(query.topic_id);
-        let partition = self.image().topics.by_id(topic_id).and_then(|it| self.partition(&it.name, query.partition));
-        let Some(partition) = partition.filter(|it| it.topic_id() == topic_id && !it.is_offline()) else {
-            return unavailable("has its replica offline");
-        };
-
         let clock = &self.refills().clock;
         tokio::select! { biased;
-            read = self.read_partition(&partition, Offset(query.offset)) => read,
+            read = self.read_any_log((TopicId(query.topic_id), query.partition), Offset(query.offset)) => read,
             () = clock.sleep_until(clock.now() + READ_TIMEOUT) => unavailable("waits for its disk"),
         }
+    }
+
+    async fn read_any_log(&self, id: Replica, from: Offset) -> ReplicaRead {
+        let node = self.node_and_epoch().0;
+        let is_elsewhere = self.image().topics.partition(id).is_some_and(|it| !it.replicas.contains(&node));
+        let read = match self.served(id).filter(|partition| !partition.is_offline()) {
+            Some(partition) => self.read_partition(&partition, from).await,
+            None if is_elsewhere => ReplicaRead::Lacking { end: i64::MAX },
+            None => unavailable("has its replica offline"),
+        };
+        let ReplicaRead::Lacking { end } = read else { return read };
+        self.read_strays(id, from, end).await
+    }
+
+    /// Reads the strays that are kept for a repair. The leader epochs of their batches show whether they have diverged.
+    pub(super) async fn read_strays(&self, id: Replica, from: Offset, mut lacking_end: i64) -> ReplicaRead {
+        for log in self.kept_logs(id) {
+            match read_log(&log, from, true).await {
+                ReplicaRead::Lacking { end } => lacking_end = lacking_end.min(end),
+                read => return read,
+            }
+        }
+        ReplicaRead::Lacking { end: lacking_end }
     }
 
     async fn read_partition(&self, partition: &Partition, from: Offset) -> ReplicaRead {

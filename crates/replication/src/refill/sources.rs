@@ -1,4 +1,4 @@
-//! Looks for the records of a faulty range on each other replica, and then in the bucket.
+//! Looks for the records of a faulty range on each other replica, then in the bucket, and then in strays.
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
@@ -46,6 +46,8 @@ pub(super) struct MissingRange {
 enum Source {
     Broker(BrokerId),
     Bucket,
+    /// This broker or one that is no replica. It may still have an earlier log of the partition.
+    Strays(BrokerId),
 }
 
 enum Response {
@@ -78,6 +80,9 @@ impl Sources {
 
         let mut candidates = Vec::new();
         for source in sources {
+            if matches!(source, Source::Strays(_)) && !candidates.is_empty() {
+                break;
+            }
             let (end, mismatch) = match self.ask(source, wanted).await {
                 Response::Found(excerpt) => {
                     let end = excerpt.offsets.end;
@@ -100,6 +105,7 @@ impl Sources {
                     missing.unavailable.get_or_insert(format!("{source} {cause}"));
                     continue;
                 }
+                Response::Unsupported if matches!(source, Source::Strays(_)) => continue,
                 Response::Unsupported => (wanted.offsets.end, Some("runs Kafka or an older release")),
             };
             missing.offsets.end = end.clamp(missing.offsets.start.next(), missing.offsets.end);
@@ -117,7 +123,11 @@ impl Sources {
 
         let asking = Box::pin(async {
             match (source, wanted.replicas.tier()) {
-                (Source::Broker(id), _) => self.ask_broker(id, wanted).await,
+                (Source::Strays(id), _) if id == wanted.replicas.node_and_epoch().0 => {
+                    let from = wanted.offsets.start;
+                    Ok(decode(wanted.replicas.read_strays(super::replica_of(wanted.log), from, i64::MAX).await, from))
+                }
+                (Source::Broker(id) | Source::Strays(id), _) => self.ask_broker(id, wanted).await,
                 (Source::Bucket, Some(tier)) => {
                     let read = read_bucket(tier, wanted.partition.tier_key(), &wanted.offsets).await;
                     read.map_err(|error| format!("cannot be read: {error}"))
@@ -173,7 +183,9 @@ fn sources_of(Wanted { replicas, log, .. }: &Wanted<'_>) -> Option<Vec<Source>> 
     let topic = &log.name().topic;
     let config = image.topic_config(topic, node, replicas.broker_configs());
     let is_uploaded = log.is_tiered() || replicas.tier().is_some() && bucket_purpose(topic, &config).is_some();
-    Some(others.chain(is_uploaded.then_some(Source::Bucket)).collect())
+    let active = image.brokers.iter().filter(|broker| broker.is_active()).map(|broker| broker.id);
+    let strays = [node].into_iter().chain(active.filter(|id| !assignment.replicas.contains(id))).map(Source::Strays);
+    Some(others.chain(is_uploaded.then_some(Source::Bucket)).chain(strays).collect())
 }
 
 async fn read_bucket(tier: &Tier, key: PartitionKey, offsets: &Range<Offset>) -> Result<Response, TierError> {
@@ -222,7 +234,7 @@ fn decode(read: ReplicaRead, from: Offset) -> Response {
 impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Broker(id) => write!(f, "broker {id}"),
+            Self::Broker(id) | Self::Strays(id) => write!(f, "broker {id}"),
             Self::Bucket => f.write_str("the bucket"),
         }
     }
