@@ -7,7 +7,7 @@ use env::Next;
 use record::Offset;
 
 use super::{CleanerStage, LogCleaner};
-use crate::log::Log;
+use crate::log::{Log, LogState};
 use crate::segment::{FileKind, parse_file_name};
 
 impl LogCleaner {
@@ -16,8 +16,7 @@ impl LogCleaner {
             return false;
         }
         let state = log.state();
-        // A refill, which pauses the cleaner, has files that are not listed yet.
-        if state.compaction.pauses > 0 {
+        if needs_unlisted_files(&state) {
             return false;
         }
         state.is_configured && state.config().compacts
@@ -31,7 +30,7 @@ impl LogCleaner {
         let Ok(entries) = self.shared.env.disk.read_dir(&log.directory()) else { return Next::Again };
         let (listed, compacted) = {
             let state = log.state();
-            if state.compaction.pauses > 0 {
+            if needs_unlisted_files(&state) {
                 self.swept.remove(&log.log_id());
                 return Next::Again;
             }
@@ -67,4 +66,9 @@ impl LogCleaner {
         self.stage = CleanerStage::Sweep { orphans };
         Next::Again
     }
+}
+
+/// An unlisted file may be the last copy of a faulty range, or be written by a refill, which pauses the cleaner.
+fn needs_unlisted_files(state: &LogState) -> bool {
+    !state.faulty.is_empty() || state.compaction.pauses > 0
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::ops::{ControlFlow, Range};
+use std::sync::Arc;
 
 use env::OpenOptions;
 use env::collections::Collect;
@@ -28,7 +29,7 @@ impl DamagedSegment {
     pub fn verify(&self) -> Result<(), RefillError> {
         let Self { log, segment } = self;
         let rewrites = log.rewrites();
-        segment.close_if_idle();
+        log.check_file(segment)?;
         let file = match segment.file() {
             Err(error) if error.io_kind() == Some(ErrorKind::NotFound) => return Ok(()),
             file => file?,
@@ -38,7 +39,7 @@ impl DamagedSegment {
         let mut candidates = self.faulty_ranges();
         segment.sync()?;
         file.evict_cached(0..segment.summary().size_bytes.into())?;
-        log.scan_for_damage(segment)?;
+        log.scan_file_for_damage(segment, Some(Arc::new(segment.open_uncached()?)))?;
         for damage in segment.damage() {
             subtract(&mut candidates, &damage.offsets);
         }

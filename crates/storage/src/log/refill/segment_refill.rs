@@ -4,6 +4,7 @@ use std::io::{ErrorKind, IoSlice};
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
+use env::disk::ends_writeback_window;
 use record::{Batches, Offset};
 
 use super::filler::OpenTransactions;
@@ -213,7 +214,7 @@ impl SegmentRefill {
         if !batches.is_empty() {
             self.target.write_at(&[IoSlice::new(batches)], start)?;
         }
-        if self.target.summary().size_bytes - self.verified.position >= 2 << 20 {
+        if ends_writeback_window(start.into()..self.target.summary().size_bytes.into()) {
             self.sync_and_read_back()?;
         }
         Ok(())
