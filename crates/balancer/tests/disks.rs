@@ -153,7 +153,7 @@ fn a_broker_is_not_emptied_because_other_files_fill_its_disk() {
 fn nothing_moves_between_brokers_on_one_full_file_system() {
     let mut cluster = with_full_disk();
     cluster.model.brokers.iter_mut().for_each(|broker| broker.directories = vec![directory(88 * GIB, 100 * GIB)]);
-    assert_eq!(outcome(cluster.plan()), (0, vec![Cause::NoSpace; 3]));
+    assert_eq!(outcome(cluster.plan()), (0, vec![Cause::NoSpace]), "only the broker with replicas needs relief");
     cluster.goals.disk_percent_max = 100;
     assert_eq!(cluster.plan(), Plan::default());
 }
