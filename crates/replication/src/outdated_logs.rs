@@ -1,5 +1,5 @@
 //! Decides what becomes of the old log of a replica that is copied again because it has missed tombstones
-//! ([`storage::outdated_logs`]). It is deleted once its copy is whole, and reported if an election may have lost records.
+//! ([`storage::outdated_logs`]). It is deleted once its copy is whole, and reported if the partition may lack records.
 use metadata::Image;
 use storage::LogDir;
 use storage::outdated_logs::{OutdatedLog, Verdict};
@@ -47,9 +47,17 @@ impl Replicas {
             return Verdict::Report;
         }
 
+        // The operator must learn of this log before giving up records that no in-sync replica can read.
+        let lacked = self.reassigned.lacked();
+        if !lacked.of((old.topic_id, old.partition)).is_empty() {
+            return Verdict::Report;
+        }
+
         let is_replaced = if assignment.isr.contains(&node) {
             let replica = self.partition(&topic.name, old.partition);
             replica.is_some_and(|replica| is_whole(&replica, old))
+        } else if lacked.is_partial {
+            false
         } else if assignment.replicas.contains(&node) {
             directory.refuses_produce() && assignment.isr.len() >= OTHER_COPIES_MIN && !assignment.elr.contains(&node)
         } else {

@@ -197,6 +197,25 @@ fn an_outdated_log_stays_and_is_reported_if_the_leader_is_lost_during_the_copy()
 }
 
 #[test]
+fn an_outdated_log_stays_and_is_reported_if_the_leader_is_damaged() {
+    with_nodes(3, &COMPACTED, |mut cluster| async move {
+        cluster.begin_slow_copy(&[2, 3]).await;
+        sim_cluster::expect_errors(&["are still set aside"]);
+        sim_cluster::fault_errors::CORRUPTION.expect();
+        cluster.replica_on(2).directory().checkpoint();
+        cluster.world.sleep(seconds(2.0)).await;
+
+        let disk = cluster.machines[&2].disk();
+        let segments = disk.files().into_iter().filter(|(path, _)| path.contains(TOPIC) && path.ends_with(".log"));
+        let (path, _) = segments.max_by_key(|(_, size_bytes)| *size_bytes).unwrap();
+        disk.rot(&path, 1_900_000, 1);
+        disk.evict(&path);
+        cluster.throttle_leaders("100000000").await;
+        cluster.until(|cluster| cluster.keeps_and_reports_old_log() == (true, true)).await;
+    });
+}
+
+#[test]
 fn an_outdated_log_goes_once_the_partition_has_moved_away() {
     with_nodes(3, &COMPACTED, |mut cluster| async move {
         cluster.begin_slow_copy(&[2, 3]).await;
