@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 
-use env::disk::{read_file, replace_file};
+use env::OpenOptions;
+use env::disk::{is_exhausted, read_file, replace_file};
 
 use crate::{LogDir, log_dir_layout};
 
@@ -28,6 +29,23 @@ impl LogDir {
             return disk.remove_file(&path);
         }
         let lines: Vec<String> = log_ids.iter().map(|id| format!("{id:x}\n")).collect();
-        replace_file(disk, &path, lines.concat().as_bytes())
+        match replace_file(disk, &path, lines.concat().as_bytes()) {
+            Err(error) if is_exhausted(&error) => self.keep_all_strays().map_err(|_| error),
+            replaced => replaced,
+        }
+    }
+
+    /// Makes the file unreadable by a zero byte at its end, which needs no space. The next start then keeps all strays.
+    fn keep_all_strays(&self) -> io::Result<()> {
+        let disk = &*self.shared().env.disk;
+        let path = self.path().join(log_dir_layout::KEPT_STRAYS);
+        if disk.real_path(&path).is_err_and(|error| error.kind() == ErrorKind::NotFound) {
+            disk.rename(&self.path().join(log_dir_layout::JOURNAL).join(log_dir_layout::SPARE_MARKER), &path)?;
+        }
+
+        let file = disk.open(&path, OpenOptions::WRITE)?;
+        file.set_len(file.len()? + 1)?;
+        file.sync_data()?;
+        disk.sync_dir(self.path())
     }
 }

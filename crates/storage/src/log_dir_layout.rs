@@ -26,7 +26,7 @@ pub(crate) const REMOVAL_HORIZONS_NEXT: &str = "removal-horizons.tmp";
 pub(crate) const SCRUB_POSITION: &str = "scrub-position";
 /// The subdirectory with the files of the journal, the write-ahead log shared by all partitions.
 pub const JOURNAL: &str = "lane";
-/// An empty file in the journal's directory, which becomes `may-lack-logs` if no file can be created.
+/// An empty file in the journal's directory, which becomes `may-lack-logs` or `kept-strays` if no file can be created.
 pub(crate) const SPARE_MARKER: &str = "marker.new";
 /// The marker file of a future log, which is being copied from another log directory.
 pub(crate) const COPY: &str = "copy";

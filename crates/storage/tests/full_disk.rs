@@ -339,6 +339,20 @@ fn lost_logs_are_remembered_and_their_files_are_kept() {
 }
 
 #[test]
+fn a_list_of_kept_strays_that_cannot_be_written_keeps_all() {
+    for has_list in [false, true] {
+        let test = Harness::new(settings());
+        if has_list {
+            test.dir.write_kept_strays(&[1].into()).unwrap();
+        }
+
+        test.disk.exhaust(Exhausted::Both);
+        test.dir.write_kept_strays(&[1, 2].into()).unwrap();
+        assert!(Harness::on(test.disk.durable_image(), settings()).unwrap().dir.read_kept_strays().is_err());
+    }
+}
+
+#[test]
 fn the_broker_epoch_is_replaced() {
     let test = Harness::new(settings());
     for (epoch, has_relaxed_logs) in [(9, false), (1000, false), (1001, true)] {
