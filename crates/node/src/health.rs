@@ -226,6 +226,7 @@ impl RunningStatus for BrokerStatus {
         let mut notices: Vec<String> = faulty.into_iter().chain(lost).collect();
         notices.extend(source.broker.replicas.unreadable_notice());
         notices.extend(self.lifecycle.contact_problem());
+        notices.extend(directories.online().filter_map(LogDir::uncleanable_notice));
         notices.extend(monitors.listeners.problems());
         notices.extend(source.broker.coordinator_notices());
         notices.extend(source.broker.replicas.bucket_election_notice());
@@ -258,6 +259,7 @@ impl RunningStatus for BrokerStatus {
         advice.extend(monitors.sockets.notice());
         advice.extend(monitors.credentials.notices(monitors.clock.wall_ms()));
         advice.extend(clock::notice(&*monitors.clock));
+        advice.extend(directories.online().filter_map(LogDir::scrubber_notice));
         let out_of_sync = out_of_sync(&source.broker.image(), source.broker.node_id)
             .or_else(|| source.broker.replicas.damaged_replica_notice());
         NodeReport { is_dead: has_none, not_ready, problems: notices, advice, of_partitions, out_of_sync }

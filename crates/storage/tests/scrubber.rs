@@ -196,6 +196,39 @@ fn a_read_error_of_the_cleaner_is_reported_and_retried_and_the_directory_stays_o
 }
 
 #[test]
+fn a_cleaned_segment_whose_file_was_removed_replaces_nothing() {
+    let test = Harness::new(settings());
+    let log = filled(&test, "a", 11, 45_000);
+    for _ in 0..3 {
+        test.dir.checkpoint();
+        pass_seconds(&test, 1);
+    }
+    let before = crate::harness::contents(&log);
+
+    compact(&log);
+    test.dir.compact();
+    let cleaned = log.directory().join(file_name(Offset(0), 1, FileKind::Log));
+    while test.disk.remove_file(&cleaned).is_err() {
+        assert!(test.process.step_any(), "the cleaner creates its file");
+    }
+    pass_seconds(&test, 5);
+    assert!(crate::harness::contents(&log) == before);
+}
+
+#[test]
+fn a_very_large_batch_is_verified_in_parts() {
+    let test = Harness::new(storage::Settings::default());
+    let log = test.create("a");
+    log.append_as_follower(&batch(1, 1, 17 << 20), NOW).unwrap();
+    pass_seconds(&test, 2);
+    let verify = || test.wait(log.verify_later(storage::VerifyCursor::at(Offset(0)))).unwrap().batches.len();
+    assert_eq!(verify(), 1);
+
+    test.disk.rot(segment(&log, 0), 17 << 20, 1);
+    assert_eq!((verify(), faulty(&log)), (0, vec![(0, 1)]));
+}
+
+#[test]
 fn log_verify_takes_unsynced_files_for_no_damage_but_the_marker_of_lost_logs() {
     let test = Harness::new(settings());
     let log = filled(&test, "a", 11, 45_000);

@@ -146,7 +146,7 @@ impl LogCleaner {
 
     fn sync_directory(&self, log: &Log) -> io::Result<()> {
         planted!(ReplaceBeforeDirectorySync in self.shared.settings => return Ok(()));
-        self.shared.env.disk.sync_dir(&log.directory())
+        self.shared.sync_log_directory(&log.directory())
     }
 
     /// Syncs the directory of the cleaned segment, then asks the committer thread to record the swap in the journal.
@@ -161,6 +161,14 @@ impl LogCleaner {
             self.shared.go_offline("a sync of a directory failed", &error);
             return Next::Stop;
         }
+
+        // The old segments are about to be deleted, and another program may have removed the new file meanwhile.
+        let condition = finished.target.file_condition(finished.target.summary().size_bytes);
+        if !condition.is_ok_and(|condition| condition.is_as_written()) {
+            log.note_cleaner_failure("the new segment's file is missing or short".to_owned(), self.settings().backoff);
+            return self.discard(Some(finished.target));
+        }
+
         let CleanedSegment { sources, target, compacted_end, removed_end, findings } = finished;
         let bytes = |segment: &Arc<Segment>| u64::from(segment.summary().size_bytes);
         let compacted_end = compacted_end.unwrap_or(Offset::ZERO);

@@ -11,7 +11,7 @@ use crate::recovery::io_error;
 use crate::recovery::plan::RecoveryPlans;
 
 /// File names that are expected in a log directory or in the metadata log's directory.
-const KNOWN: [&str; 24] = [
+const KNOWN: [&str; 25] = [
     log_dir_layout::BROKER_EPOCH,
     log_dir_layout::KAFKA_METADATA_MOVED,
     log_dir_layout::KAFKA_METADATA,
@@ -27,6 +27,7 @@ const KNOWN: [&str; 24] = [
     log_dir_layout::REMOVAL_HORIZONS,
     log_dir_layout::REMOVAL_HORIZONS_NEXT,
     log_dir_layout::JOURNAL,
+    log_dir_layout::SCRUB_POSITION,
     log_dir_layout::SET_ASIDE,
     "bucket", // The object store of `ottla dev`.
     METADATA,

@@ -32,6 +32,10 @@ impl FileSweep {
                 *self = Self { total_bytes: self.counted_bytes, ..Self::new(now + backoff) };
                 return;
             };
+            if let Err(error) = log.check_files() {
+                // If the error lasts, the reads of the pass meet it too, and take it to health.
+                tracing::debug!(log = %log.name(), "the files of a log cannot be checked: {error}");
+            }
             segments += log.segments();
             self.counted_bytes += log.size_bytes();
             self.log_id = Some(log.log_id());
