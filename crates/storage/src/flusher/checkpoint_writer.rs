@@ -292,6 +292,9 @@ impl Flusher {
                     self.checkpointing = Some(PendingCheckpoint { plan, stage: CheckpointStage::Write { bytes, at } });
                     return self.retry_checkpoint(&error);
                 }
+                if env::disk::ends_writeback_window(at as u64..end as u64) {
+                    file.sync_data().map_err(|error| fatal("a sync of a checkpoint failed", &error))?;
+                }
                 if end < bytes.len() { CheckpointStage::Write { bytes, at: end } } else { CheckpointStage::SyncFile }
             }
             CheckpointStage::SyncFile => {

@@ -1,6 +1,6 @@
 //! The flusher thread. It writes the logs' in-memory tails (their newest batches) to segments, truncates and removes
-//! files, creates journal files, and takes checkpoints. It does one thing at a time, with at most one write or sync per
-//! step, so its parts need no locks between them.
+//! files, creates journal files, and takes checkpoints. It does one thing at a time, with at most one write and one sync
+//! per step, so its parts need no locks between them.
 mod checkpoint_writer;
 mod file_operations;
 mod free_space;
