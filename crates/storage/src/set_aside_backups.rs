@@ -81,7 +81,9 @@ impl SetAsideCount {
 pub fn notice(log_dir: &LogDir) -> Option<String> {
     (log_dir.set_aside_count() > 0).then(|| {
         let path = path(log_dir.path());
-        format!("records that may have been acknowledged are set aside in {}: {REMEDY}", path.display())
+        let exception =
+            if log_dir.has_outdated_logs() { ". Leave the directories with a file named outdated" } else { "" };
+        format!("records that may have been acknowledged are set aside in {}: {REMEDY}{exception}", path.display())
     })
 }
 
