@@ -273,8 +273,8 @@ impl LogDir {
             let summary = SegmentSummary::empty(start, now);
             let segment = Segment::new(&shared.files, directory, summary, index_settings(&config));
             let mut state = LogState::empty(start, segment, config);
-            prepare(&mut state);
             state.request(LogOperation::Create);
+            prepare(&mut state);
             Log::new(shared.clone(), name, topic_id, log_id, start, state)
         });
         let log = made.map_err(|()| CreateError::Exists)?;
@@ -291,8 +291,14 @@ impl LogDir {
         config: LogConfig,
         listener: Option<Arc<dyn LogListener>>,
     ) -> Result<Arc<Log>, CreateError> {
-        let log = self.create_log(name, topic_id, config, listener)?;
-        log.mark_lost();
+        // The mark is there before any worker sees the log, so no commit or checkpoint has the log without it.
+        let prepare = |state: &mut LogState| {
+            state.listener = listener;
+            state.is_configured = true;
+            state.mark_lost();
+        };
+        let log = self.create_at(name, topic_id, Offset::ZERO, prepare, config)?;
+        tracing::error!(log = %log.name(), "this log is lost: reads and appends are refused");
         Ok(log)
     }
 

@@ -20,19 +20,6 @@ impl Log {
         self.state().faulty.clone()
     }
 
-    /// Marks all offsets of the log as damaged, because its former content is unknown.
-    pub(crate) fn mark_lost(&self) {
-        let mut state = self.state();
-        let range = state.ends().log_start..Offset(i64::MAX);
-        mark(&mut state.faulty, range.clone());
-        self.shared.damaged.insert(self.log_id());
-        state.request(LogOperation::Faulty { range });
-        self.enqueue(&mut state);
-        drop(state);
-        tracing::error!(log = %self.name(), "this log is lost: reads and appends are refused");
-        self.shared.wake_committer();
-    }
-
     /// Scans a segment after a read error, and marks and logs the damaged ranges (blocking). Returns false if there are
     /// none, because the segment was replaced or the error was transient.
     pub(crate) fn scan_for_damage(&self, segment: &Arc<Segment>) -> Result<bool, ReadError> {
@@ -106,6 +93,13 @@ pub(super) fn is_damage(error: &SegmentError) -> bool {
 }
 
 impl LogState {
+    /// Marks all offsets of a new log as damaged, because its former content is unknown.
+    pub(crate) fn mark_lost(&mut self) {
+        let range = self.ends().log_start..Offset(i64::MAX);
+        mark(&mut self.faulty, range.clone());
+        self.request(LogOperation::Faulty { range });
+    }
+
     /// Whether acknowledged records may have been lost from the end of the log. Producers then cannot append.
     pub(super) fn has_unknown_end(&self) -> bool {
         self.faulty.last().is_some_and(|range| range.end == Offset(i64::MAX))
