@@ -129,7 +129,8 @@ def fill_topics(cluster, replicas):
 def a_producer_fills_the_disk(cluster, kind):
     cluster.voters = [1]
     mount(cluster[1], kind)
-    cluster.start_all(ALONE)
+    # After the restart, the disk may be just above the limit below which retention is checked early.
+    cluster.start_all(ALONE | {"log.retention.check.interval.ms": 1000})
     cluster.create_topic("retention", [[1]])
     acknowledged = []
     while not cluster[1].metric("ottla_log_directory_full"):
