@@ -96,7 +96,7 @@ fn announce(lost: &[FaultyReplicaRange], is_forced: bool, console: &mut Console)
 
     console.say(
         "warning: transactions may lose some of their records, and in a compacted topic older values and deleted keys \
-         may come back. Your backups, stray logs and set-aside/ were not searched",
+         may come back. Your backups, set-aside/ and some stray logs were not searched",
     );
     if is_forced {
         console

@@ -1,4 +1,5 @@
 //! Tests the backup of compacted topics.
+use env::{Disk, OpenOptions};
 use protocol::Records;
 use record::{BatchBuilder, Batches, Offset, Timestamp};
 
@@ -103,7 +104,10 @@ fn the_only_replica_refills_a_damaged_batch_from_its_backup_once_the_store_respo
 
         cluster.store.set_down(true);
         let log = cluster.log(2, TOPIC);
-        cluster.machines[&2].disk().rot(log.directory().join("00000000000000000000.log"), 1500, 1);
+        let disk = cluster.machines[&2].disk();
+        let path = log.directory().join("00000000000000000000.log");
+        disk.open(&path, OpenOptions::WRITE).unwrap().sync_data().unwrap();
+        disk.rot(&path, 1500, 1);
         assert!(log.read_excerpt(Offset(1)..Offset(3)).await.unwrap().is_err());
         cluster.sleep(20.0).await;
         assert_eq!(log.faulty_ranges().len(), 1);

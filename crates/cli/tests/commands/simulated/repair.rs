@@ -1,4 +1,6 @@
 //! Tests that damaged replicas refill each other, what health says meanwhile, and `ottla topic repair`.
+use env::{Disk, OpenOptions};
+
 use super::cluster::{Cluster, User, with_brokers};
 
 const CONSUME: &str = "consume orders --offset start:end -f %o,";
@@ -18,6 +20,8 @@ fn segment_of(cluster: &Cluster, id: i32) -> String {
 fn damage(cluster: &Cluster, id: i32, offsets: impl IntoIterator<Item = i32>) {
     let disk = cluster.hosts[&id].disk();
     let path = segment_of(cluster, id);
+    // A later sync would write the pages again.
+    disk.open(path.as_ref(), OpenOptions::WRITE).unwrap().sync_data().unwrap();
     for offset in offsets {
         disk.rot(&path, offset as u64 * 16_450 + 8000, 1);
     }
@@ -38,7 +42,7 @@ fn replicas_become_whole_if_each_batch_is_intact_on_one_of_them() {
             damage(&cluster, id, [1, 2, 3].into_iter().filter(|other| *other != id).map(|other| 2 * other));
         }
 
-        cluster.expect(CONSUME, 1, "damaged").await;
+        cluster.expect("topic verify orders", 10, "").await;
         cluster.until("health", async || cluster.run("cluster health").await.code == 0).await;
         cluster.expect(CONSUME, 0, "0,1,2,3,4,5,6,7,").await;
         cluster.expect("topic repair orders --give-up", 0, "no damaged records").await;
