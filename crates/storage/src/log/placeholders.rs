@@ -61,6 +61,7 @@ impl Log {
             self.roll(state, new.base, now);
         }
         state.append(new, &self.shared.budget);
+        self.shared.reserve.appended(new.size_bytes());
         self.request_faulty(state, new.base..new.last.next());
     }
 
