@@ -59,12 +59,15 @@ fn damage(cluster: &Cluster, broker: i32, offsets: Range<i64>) {
     let disk = cluster.machines[&broker].disk();
     for offset in offsets {
         let path = log.directory().join(format!("{offset:020}.log"));
+        // A later sync would write the page again.
+        disk.open(&path, env::OpenOptions::WRITE).unwrap().sync_data().unwrap();
         disk.rot(&path, 68, 1);
         disk.evict(&path);
         let read = log.read_blocking(record::Offset(offset), 1000, log.ends().log_end, true);
         if let Some(storage::Slice::File(slice)) = read.iter().flat_map(|read| &read.slices).next() {
             slice.read_checked().unwrap_err();
         }
+        assert!(log.is_faulty_at(record::Offset(offset)));
     }
 }
 
