@@ -15,6 +15,11 @@ fn first_segment(cluster: &Cluster, broker: i32, topic: &str) -> String {
     paths.find(|path| path.contains(&format!("/{topic}-0.")) && path.ends_with(".log")).expect("it has a segment")
 }
 
+fn overwrite(cluster: &Cluster, broker: i32, topic: &str, at: u64, bytes: &[u8]) {
+    let file = cluster.hosts[&broker].disk().open(first_segment(cluster, broker, topic).as_ref(), OpenOptions::WRITE);
+    file.unwrap().write_all_at(&[IoSlice::new(bytes)], at).unwrap();
+}
+
 #[test]
 fn verify_finds_damage_and_differences_and_says_what_it_could_not_read() {
     with_brokers(3, &[], async |cluster| {
@@ -25,7 +30,7 @@ fn verify_finds_damage_and_differences_and_says_what_it_could_not_read() {
         cluster.run_as(&user, "topic verify --all").await.expect(0, AGREE).expect(0, "2 partitions left");
         cluster.expect("topic verify missing", 3, "").await;
 
-        cluster.hosts[&2].disk().rot(first_segment(&cluster, 2, "rotten"), 20_000, 1);
+        overwrite(&cluster, 2, "rotten", 20_000, b"damage");
         let reports = cluster.expect("topic verify rotten -o json", 10, "records are damaged").await.json();
         assert_eq!(row(&reports, "broker", 2)["faulty_ranges"], json!([{"start": 1, "end": 2}]));
         assert_eq!(row(&reports, "broker", 2)["differences"], json!([]));
@@ -35,8 +40,7 @@ fn verify_finds_damage_and_differences_and_says_what_it_could_not_read() {
         let disk = cluster.hosts[&3].disk();
         let foreign = disk.visible(first_segment(&cluster, 3, "rotten")).unwrap();
         let foreign = record::BatchView::parse(&foreign).unwrap();
-        let file = disk.open(first_segment(&cluster, 3, "other").as_ref(), OpenOptions::WRITE).unwrap();
-        file.write_all_at(&[IoSlice::new(foreign.bytes())], 0).unwrap();
+        overwrite(&cluster, 3, "other", 0, foreign.bytes());
         cluster.expect("topic verify other", 10, "differs from broker 3 at offsets 0 to 0").await;
 
         cluster.kill(3).await;
@@ -68,7 +72,7 @@ fn the_scrubber_takes_damage_that_nobody_reads_to_health() {
         fault_errors::CORRUPTION.expect();
         cluster.fill("cold", "-p 1 -r 1", 64).await;
         let broker = cluster.replicas("cold").await[0][0].as_i64().unwrap() as i32;
-        cluster.hosts[&broker].disk().rot(first_segment(&cluster, broker, "cold"), 20_000, 1);
+        overwrite(&cluster, broker, "cold", 20_000, b"damage");
         cluster.sleep(30).await;
         cluster.expect("cluster health", 0, "healthy").await;
 
