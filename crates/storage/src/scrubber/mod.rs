@@ -40,6 +40,7 @@ struct Scrubber {
     paused_until: Instant,
     /// The sum of the directory's commits and blocking reads at the last step.
     seen_activity: u64,
+    busy_until: Instant,
     saved: Option<ScrubPosition>,
     save_at: Instant,
     has_save_failed: bool,
@@ -56,6 +57,8 @@ const FAILURE_BACKOFF: Duration = Duration::from_secs(10);
 
 /// While clients use the disk, a pause is this many times as long as the read before it. Otherwise it is as long.
 const BUSY_PAUSE_FACTOR: u32 = 9;
+/// The disk counts as in use for this long after a commit or a blocking read.
+const BUSY_TIME: Duration = Duration::from_secs(1);
 /// A read counts as no faster than this, since a cloud's volume serves a burst at once and then throttles everybody.
 const READ_BYTES_PER_SECOND_MAX: f64 = (250 << 20) as f64;
 const PAUSE_MAX: Duration = Duration::from_secs(60);
@@ -83,6 +86,7 @@ impl LogDir {
                 pass: None,
                 paused_until: first_at,
                 seen_activity: 0,
+                busy_until: now,
                 saved: None,
                 save_at: now + SAVE_INTERVAL,
                 has_save_failed: false,
@@ -131,6 +135,7 @@ impl Worker for Scrubber {
         }
         let Some(interval) = interval else { return Next::At(self.sweep.due_at) };
 
+        self.watch_clients(now);
         let due_at = if now < self.paused_until { self.paused_until } else { self.scrub(interval) };
         if now >= self.save_at {
             self.save_at = now + SAVE_INTERVAL;
@@ -141,6 +146,14 @@ impl Worker for Scrubber {
 }
 
 impl Scrubber {
+    fn watch_clients(&mut self, now: Instant) {
+        let activity = self.shared.counters.commits.value() + self.shared.readers.progress();
+        if activity != self.seen_activity || self.shared.readers.busy_since().is_some() {
+            self.seen_activity = activity;
+            self.busy_until = now + BUSY_TIME;
+        }
+    }
+
     /// Takes a step of the pass if one is due. Returns when to call again.
     fn scrub(&mut self, interval: Duration) -> Instant {
         let shared = &*self.shared;
@@ -163,9 +176,7 @@ impl Scrubber {
 
         let read_bytes = pass.step(shared, &self.registry);
         let ended = shared.env.clock.now();
-        let activity = shared.counters.commits.value() + shared.readers.progress();
-        let is_busy = activity != self.seen_activity || shared.readers.busy_since().is_some();
-        self.seen_activity = activity;
+        let is_busy = began < self.busy_until;
         self.paused_until = ended + read_bytes.map_or(FAILURE_BACKOFF, |bytes| pause(ended - began, bytes, is_busy));
         self.paused_until
     }
