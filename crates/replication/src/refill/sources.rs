@@ -199,7 +199,15 @@ async fn read_bucket(tier: &Tier, key: PartitionKey, offsets: &Range<Offset>) ->
         Ok(Some(chunk)) if chunk.offsets.start <= offsets.start => chunk,
         Ok(Some(chunk)) => return Ok(Response::Lacking { end: chunk.offsets.start }),
         Ok(None) => return Ok(LACKS_ALL),
-        Err(error) if error.is_lost_object() => return Ok(Response::Lacking { end: entry.end }),
+        Err(error) if error.is_lost_object() => {
+            // The object's other chunks may be intact.
+            let chunk_end = match tier.footer(key, &entry).await {
+                Ok(footer) => footer.chunk_at(offsets.start).map(|chunk| chunk.end),
+                Err(error) if error.is_lost_object() => None,
+                Err(error) => return Err(error),
+            };
+            return Ok(Response::Lacking { end: chunk_end.unwrap_or(entry.end) });
+        }
         Err(error) => return Err(error),
     };
     Ok(Response::Found(Excerpt {

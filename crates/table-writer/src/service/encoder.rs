@@ -223,7 +223,7 @@ fn schema_id<'a>(record: &Record<'a>) -> Option<(SchemaId, Cow<'a, [u8]>)> {
 fn damaged(partition: i32, batch: &BatchView<'_>, why: &dyn std::fmt::Display) -> Stop {
     Stop::Damaged(format!(
         "The batch at offset {} of partition {partition} cannot be read: {why}. If that lasts, `ottla topic trim` removes \
-         it, and the table records a gap.",
+         it with all earlier records, and the table records a gap.",
         batch.base_offset()
     ))
 }
