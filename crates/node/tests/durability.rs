@@ -33,7 +33,8 @@ impl BrokerHost {
         let node = self.start_node().await;
         let mut wire = self.connect().await;
         for name in [FLUSH, RELAXED] {
-            wire.create(name, 1, &[("durability", name)]).await;
+            // The records' timestamps are from 1970, and a full disk has retention checked early.
+            wire.create(name, 1, &[("durability", name), ("retention.ms", "-1")]).await;
         }
         (node, wire)
     }

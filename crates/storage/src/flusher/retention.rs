@@ -25,6 +25,8 @@ pub(super) struct PeriodicPass {
 const VISITED_MAX: usize = 512;
 /// On a full disk, retention is checked at least this often.
 const FULL_DISK_INTERVAL: Duration = Duration::from_secs(5);
+/// An interval above Kafka's default may be meant to suspend retention, so it holds on a full disk too.
+const SHORTENED_INTERVAL_MAX: Duration = Duration::from_secs(300);
 
 impl PeriodicPass {
     pub fn new(now: Instant, interval: Duration) -> Self {
@@ -51,7 +53,7 @@ impl Flusher {
         if self.closing.is_some() {
             return Ok(Work::Idle);
         }
-        if self.shared.is_full() {
+        if self.shared.is_full() && self.retention.interval <= SHORTENED_INTERVAL_MAX {
             self.retention.due_at = self.retention.due_at.min(now + FULL_DISK_INTERVAL);
         }
         let due = self.retention.due_at.min(self.producer_expiration.due_at(&self.shared));
