@@ -1,6 +1,7 @@
 //! Clients, groups, transactional ids and topics come and go on three nodes. Once they have expired, the live heap must
 //! be as large as it was after the earlier ones. `OTTLA_CHURN_ROUNDS` makes the phases longer.
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use env::sim::World;
@@ -53,6 +54,11 @@ fn the_live_heap_levels_off() {
                 Box::pin(churn(&cluster, round)).await;
             }
             cluster.world.sleep(EXPIRY).await;
+            // A simulated disk lists its unsynced writes, which are no heap of a node.
+            for machine in cluster.machines.values() {
+                let file_system = machine.env().disk.file_system(Path::new("/"));
+                file_system.expect("it is simulated").sync().expect("the disk works");
+            }
             // History counts its own bytes, and drops the oldest at its limit.
             let history: usize = cluster.running.values().map(|node| node.broker().activity.bytes()).sum();
             println!("after {} rounds: {} live bytes, {history} of them history", (phase + 1) * rounds, live_bytes());
