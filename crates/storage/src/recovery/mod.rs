@@ -3,6 +3,7 @@
 //! marks this startup. Recovery is idempotent: after a crash in it, the next one reaches the same state.
 pub(crate) mod checkpoint_loader;
 mod error;
+mod inode_prefetch;
 pub(crate) mod journal_bypass_verification;
 mod journal_restart;
 mod log_replay;
@@ -60,6 +61,7 @@ pub(crate) struct RecoveredDirectory {
 pub(crate) fn recover(env: &Env, path: &Path, settings: Settings) -> Result<RecoveredDirectory, OpenError> {
     let found = read_checkpoints(&*env.disk, path, settings.producer_bytes_max)?;
     let header = found.header.clone();
+    inode_prefetch::prefetch_inodes(env, path, &found.entries);
 
     let settings = settings.for_existing_journal(header.journal_file_bytes);
     let shared = &Arc::new(LogDirContext::new(env, path.into(), settings));
