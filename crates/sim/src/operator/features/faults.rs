@@ -41,26 +41,29 @@ pub enum Fault {
     /// A replaced leader's delayed requests reach the store.
     Zombie,
 
-    /// Open: a leader's disk is full to the last byte, and its broker is killed and must start on it.
+    /// A leader's disk is full to the last byte, and its broker is killed and must start on it.
     StartOnFullDisk,
-    /// Open: the directory of an idle partition is deleted on each stopped broker in turn.
+    /// The directory of an idle partition is deleted on each stopped broker in turn.
     DeletedDirectories,
-    /// Open: the directory of a partition that is written to is deleted on one stopped broker.
+    /// The directory of a partition that is written to is deleted on one stopped broker.
     DeletedBusyDirectory,
-    /// Open: the oldest segment is deleted on one stopped follower.
+    /// The oldest segment is deleted on one stopped follower.
     DeletedSegment,
-    /// Open: each replica has a flipped bit in another segment.
+    /// Each replica has a flipped bit in another segment.
     DamagedSegments,
-    /// Open: the directories of all partitions are deleted on one broker, which may be running.
+    /// The directories of all partitions are deleted on one broker, which may be running.
     DeletedAllDirectories,
-    /// Open: a stopped broker loses its journal, and has the only intact copy of a batch.
+    /// A stopped broker loses its journal, and has the only intact copy of a batch.
     DamagedJournal,
-    /// Open: all replicas lose files or parts of them, on stopped and running brokers, and each record keeps a copy.
+    /// All replicas lose files or parts of them, on stopped and running brokers, and each record keeps a copy.
     ScatteredDamage,
-    /// Open: all replicas lose the same batch, each in its own way.
+    /// All replicas lose the same batch, each in its own way.
     DamageOnAllReplicas,
-    /// Open: one disk or all of them have no free byte or inode, while brokers restart and records are deleted.
+    /// One disk or all of them have no free byte or inode, while brokers restart and records are deleted.
     FullDisks,
+
+    /// Open: all replicas of a compacted partition lose the same batch, and its backup is compacted less than they are.
+    OnlyInBackup,
     /// Open: a broker gets a new disk, tiering is switched off while all records are local, and that broker leads.
     SwitchOffAfterNewDisk,
     /// Open: the store loses an old object whose records are still local, and all replicas move.
@@ -106,7 +109,7 @@ struct Row(Status, &'static [Need], fn(&mut Run) -> Step<'_>);
 impl Fault {
     #[rustfmt::skip]
     fn row(self) -> Row {
-        use Feature::{Acls, Moves, PlainRecords, Quotas, Tables, Tiering};
+        use Feature::{Acls, Compaction, Moves, PlainRecords, Quotas, Tables, Tiering};
         use Need::{DefaultTimers, Only, ShortTimers, With, Without};
         use Status::{Drawn, Open, SelfTest};
         const LOCAL: &[Need] = &[Without(Tiering), ShortTimers];
@@ -131,16 +134,18 @@ impl Fault {
             Self::DeletedTopic => Row(Drawn, REMOTE, |run| run.inject(tiering::Fault::DeletedTopic)),
             Self::Zombie => Row(Drawn, REMOTE, |run| run.inject(tiering::Fault::Zombie)),
 
-            Self::StartOnFullDisk => Row(Open, &[], |run| Box::pin(run.start_on_full_disk())),
-            Self::DeletedDirectories => Row(Open, LOCAL, |run| Box::pin(run.delete_idle_directories())),
-            Self::DeletedBusyDirectory => Row(Open, LOCAL, |run| Box::pin(run.delete_busy_directory())),
-            Self::DeletedSegment => Row(Open, LOCAL, |run| Box::pin(run.delete_segment())),
-            Self::DamagedSegments => Row(Open, LOCAL, |run| Box::pin(run.damage_segments())),
-            Self::DeletedAllDirectories => Row(Open, &[ShortTimers], |run| Box::pin(run.delete_all_directories())),
-            Self::DamagedJournal => Row(Open, LOCAL, |run| Box::pin(run.damage_journal())),
-            Self::ScatteredDamage => Row(Open, &[ShortTimers], |run| Box::pin(run.scatter_damage())),
-            Self::DamageOnAllReplicas => Row(Open, &[Without(Tables), ShortTimers], |run| Box::pin(run.damage_all_replicas())),
-            Self::FullDisks => Row(Open, &[With(PlainRecords), ShortTimers], |run| Box::pin(run.fill_disks())),
+            Self::StartOnFullDisk => Row(Drawn, &[], |run| Box::pin(run.start_on_full_disk())),
+            Self::DeletedDirectories => Row(Drawn, LOCAL, |run| Box::pin(run.delete_idle_directories())),
+            Self::DeletedBusyDirectory => Row(Drawn, LOCAL, |run| Box::pin(run.delete_busy_directory())),
+            Self::DeletedSegment => Row(Drawn, LOCAL, |run| Box::pin(run.delete_segment())),
+            Self::DamagedSegments => Row(Drawn, LOCAL, |run| Box::pin(run.damage_segments())),
+            Self::DeletedAllDirectories => Row(Drawn, &[ShortTimers], |run| Box::pin(run.delete_all_directories())),
+            Self::DamagedJournal => Row(Drawn, LOCAL, |run| Box::pin(run.damage_journal())),
+            Self::ScatteredDamage => Row(Drawn, &[ShortTimers], |run| Box::pin(run.scatter_damage())),
+            Self::DamageOnAllReplicas => Row(Drawn, &[Without(Tables), ShortTimers], |run| Box::pin(run.damage_all_replicas())),
+            Self::FullDisks => Row(Drawn, &[With(PlainRecords), ShortTimers], |run| Box::pin(run.fill_disks())),
+
+            Self::OnlyInBackup => Row(Open, &[With(Compaction), With(Tiering), Without(Tables), ShortTimers], |run| Box::pin(run.leave_batch_to_backup())),
             Self::SwitchOffAfterNewDisk => Row(Open, &[With(Tiering), Without(PlainRecords), ShortTimers], |run| Box::pin(run.switch_off_after_new_disk())),
             Self::MoveAfterLostObject => Row(Open, &[With(Tiering), With(Moves), Without(PlainRecords), ShortTimers], |run| Box::pin(run.move_after_lost_object())),
             Self::RestoreWithoutHead => Row(Open, &[Only(Tiering), ShortTimers], |run| Box::pin(run.restore_without_head())),

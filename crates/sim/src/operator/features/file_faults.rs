@@ -104,6 +104,11 @@ impl Run {
             let damage = FileDamage::flipped_bit(&self.batches(other)[0], &mut self.scenario.operator.chance);
             self.damage(other.broker, &damage);
         }
+
+        if self.scenario.operator.chance.happens(0.5) {
+            // Only the copy of the log then finds the damage of the others.
+            return self.repair().await;
+        }
         self.repair_by_scrubbing(BUSY[0]).await
     }
 
@@ -134,9 +139,19 @@ impl Run {
         self.set_local_retention(place, LOCAL_RETENTION).await
     }
 
-    /// The batch comes back if the bucket has it. Otherwise health must name the command that gives it up.
     pub(super) async fn damage_all_replicas(&mut self) -> Result<(), Failure> {
         let place = self.draw_partition().await?;
+        self.damage_same_batch(place).await
+    }
+
+    pub(super) async fn leave_batch_to_backup(&mut self) -> Result<(), Failure> {
+        self.scenario.bucket.store.heal();
+        self.write_segments().await?;
+        self.damage_same_batch(COMPACTED).await
+    }
+
+    /// The batch comes back if the bucket has it. Otherwise health must name the command that gives it up.
+    async fn damage_same_batch(&mut self, place: PartitionName) -> Result<(), Failure> {
         self.rest().await?;
         self.scenario.check_records().await?;
         if self.plan.has(Feature::Tiering) {
@@ -261,7 +276,8 @@ impl Run {
     /// Draws a partition that gets records, and lets it grow by some segments, which also a tiered one keeps locally.
     async fn draw_partition(&mut self) -> Result<PartitionName, Failure> {
         let mut places = vec![BUSY[0]];
-        places.extend(self.plan.has(Feature::Compaction).then_some(COMPACTED));
+        // A compacted partition with a backup is left to the fault `OnlyInBackup`.
+        places.extend((self.plan.has(Feature::Compaction) && !self.plan.has_bucket()).then_some(COMPACTED));
         places.extend(self.plan.has(Feature::PlainRecords).then_some(EXPIRING));
         places.extend(self.plan.has(Feature::Transactions).then_some(TRANSACTIONAL));
         let place = *self.scenario.operator.chance.pick(&places);

@@ -46,6 +46,10 @@ impl Run {
             tracing::info!("HEALTH: {output}");
 
             for remedy in Remedy::all_in(output) {
+                // A restart in each round would let no copy finish.
+                if matches!(remedy, Remedy::CreateFile { .. }) && obeyed.contains(&remedy) {
+                    continue;
+                }
                 Box::pin(self.obey(&remedy)).await?;
                 census.check(&self.scenario, &format!("the remedy {remedy:?}"))?;
                 if obeyed.insert(remedy) {
@@ -74,7 +78,7 @@ impl Run {
                 operator.note(format!("remedy: {name}"), format!("node {broker}"));
                 operator.stop(broker, StopMethod::Sigterm).await;
                 for log_dir in log_dirs {
-                    // On a full disk this fails, and health repeats its advice.
+                    // On a full disk the operator cannot create the file.
                     drop(env::disk::replace_file(&self.disk(broker), &Path::new(log_dir).join(name), b""));
                 }
                 self.start_stopped_brokers().await?;
