@@ -22,6 +22,7 @@ const DELETING_CALLS: &[&str] = &[
     ".remove_files(",
     ".reset_and_discard(",
     ".reset_and_set_aside(",
+    ".reset_outdated(",
     ".reset_to(",
     ".reset_to_tiered(",
     ".truncate_and_set_aside(",

@@ -124,6 +124,22 @@ fn only_the_current_leader_moves_a_follower_s_log_start() {
 }
 
 #[test]
+fn a_diverging_follower_deletes_only_what_it_shares_with_its_leader() {
+    simulate(|world| async move {
+        let partition = follower(&world);
+        take(&partition, &batch_in(LeaderEpoch(1), 0, 5)).await;
+        let asked = partition.position(EPOCH).expect("it follows");
+
+        // The follower has no record of epoch 2, so that response does not show where the logs diverge.
+        for (epoch, log_start) in [(LeaderEpoch(2), Offset(0)), (LeaderEpoch(1), Offset(2))] {
+            partition.follow_log_start(&asked, Offset(4), Some((epoch, Offset(2))));
+            world.sleep(Duration::from_secs(1)).await;
+            assert_eq!(partition.log().ends().log_start, log_start);
+        }
+    });
+}
+
+#[test]
 fn a_follower_begins_with_the_batch_within_which_the_leader_s_log_begins() {
     simulate(|world| async move {
         let partition = follower(&world);
