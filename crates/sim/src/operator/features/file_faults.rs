@@ -106,8 +106,11 @@ impl Run {
         }
 
         if self.scenario.operator.chance.happens(0.5) {
-            // Only the copy of the log then finds the damage of the others.
-            return self.repair().await;
+            // The copy of the log then begins before anybody knows of the others' damage.
+            let census = RecordCensus::take(&self.scenario);
+            self.start_stopped_brokers().await?;
+            self.scenario.operator.pause(12_000..30_000).await;
+            census.check(&self.scenario, "the copy of a log")?;
         }
         self.repair_by_scrubbing(BUSY[0]).await
     }

@@ -36,6 +36,9 @@ pub enum Remedy {
 impl Run {
     /// Goes on until health passes, and each replica has each record of the census.
     pub(super) async fn obey_health(&mut self, census: &RecordCensus) -> Result<(), Failure> {
+        // No remedy helps against the random errors of the store.
+        self.scenario.bucket.store.heal();
+
         let world = self.scenario.operator.world.clone();
         let mut deadline = world.now() + REPAIR_MAX;
         let mut obeyed = BTreeSet::new();
