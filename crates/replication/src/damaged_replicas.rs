@@ -87,7 +87,7 @@ impl Replicas {
         let config = image.topic_config(&partition.name().topic, node, self.broker_configs());
         let is_outside_isr = wanted.leader.is_some() && !wanted.isr.contains(&node);
         if !is_outside_isr && !others_have_all(image, wanted, node, config.min_insync_replicas as usize) {
-            return Some("too few other replicas are in sync; start their brokers, or add a replica");
+            return Some("too few other replicas are in sync; wait until they are, or add a replica");
         }
         if !self.replaced.has_room_for(id_of(&log)) {
             return Some("its earlier copies were damaged too; move it to another broker");

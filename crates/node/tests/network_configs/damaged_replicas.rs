@@ -184,6 +184,7 @@ fn a_stray_with_the_last_intact_copy_stays_until_it_has_repaired_the_replicas() 
         create_filled(&cluster, &[2, 3]).await;
         cluster.stop(3).await;
         damage(&cluster, 2, 1..2);
+        cluster.world.sleep(seconds(3.0)).await;
         cluster.reassign(1, &[2]).await;
         cluster.disconnect(2, 3);
         cluster.start([3]).await.unwrap();
@@ -192,6 +193,22 @@ fn a_stray_with_the_last_intact_copy_stays_until_it_has_repaired_the_replicas() 
         assert!(cluster.running[&3].broker().replicas.copy_notices()[0].contains("do not delete it"));
 
         cluster.world.heal();
+        cluster.until(|it| strays(it, 3) == 0).await;
+        assert_reads(&cluster, 0..0).await;
+    });
+}
+
+#[test]
+fn a_range_that_a_copy_has_passed_is_refilled_when_its_records_come_back() {
+    with_nodes(3, &KEYS, |mut cluster| async move {
+        create_filled(&cluster, &[2, 3]).await;
+        cluster.stop(3).await;
+        damage(&cluster, 2, 0..2);
+        cluster.reassign(1, &[1]).await;
+        cluster.until(|it| it.partition().replicas.len() == 1).await;
+        assert_reads(&cluster, 0..2).await;
+
+        cluster.start([3]).await.unwrap();
         cluster.until(|it| strays(it, 3) == 0).await;
         assert_reads(&cluster, 0..0).await;
     });

@@ -257,7 +257,8 @@ impl Copier<'_> {
 
             // The source is deleted after the switch, so the copy's files are looked at first.
             let checked = copy.directory.has_whole_files(&copy.log);
-            if self.wait_for(Obstacle::disk(&copy.directory), checked).await?.map_err(|_| offline())? != Ok(true) {
+            let is_whole = self.wait_for(Obstacle::disk(&copy.directory), checked).await?.map_err(|_| offline())?;
+            if !is_whole.is_ok_and(|is_whole| is_whole || !lacks_records(copy, &source)) {
                 return Err(Stop::Failed("files of the copy are missing or damaged".to_owned()));
             }
         }
