@@ -40,7 +40,6 @@ mod coverage_counters;
 pub mod directory_state;
 mod disk_health_readings;
 mod disk_reader;
-mod download_turns;
 mod flusher;
 mod fsync_pool;
 mod future_logs;

@@ -13,7 +13,6 @@ use tokio::sync::Notify;
 use crate::coverage_counters::RareState;
 use crate::disk_health_readings::DiskObservations;
 use crate::disk_reader::ReadJobs;
-use crate::download_turns::DownloadTurns;
 use crate::flusher::{FlusherWork, SpaceDemand};
 use crate::fsync_pool::Syncs;
 use crate::journal::JournalFiles;
@@ -52,7 +51,6 @@ pub(crate) struct LogDirContext {
     pub readers: ReadJobs,
     pub syncs: Syncs,
     pub removals: Removals,
-    pub download_turns: DownloadTurns,
     pub horizons: RemovalHorizons,
     /// The logs that the log cleaner has to look at.
     pub cleanable: LogIds,
@@ -209,7 +207,6 @@ impl LogDirContext {
             unnoted_commit: AtomicU64::new(0),
             readers: ReadJobs::default(),
             syncs: Syncs::default(),
-            download_turns: DownloadTurns::default(),
             removals: Removals::default(),
             horizons: RemovalHorizons::default(),
             cleanable: LogIds::default(),

@@ -8,6 +8,7 @@ use record::{Batches, LeaderEpoch, Offset, Timestamp};
 use storage::Log;
 use tier::format::{BatchMark, Head, LogFacts, Purpose};
 use tier::{HeadWriter, Ownership, Tier, TierError};
+use tokio::sync::Semaphore;
 
 use super::lost_markers;
 use super::rules::{Action, Comparison, Need};
@@ -23,6 +24,7 @@ pub(super) async fn consult(
     purpose: Purpose,
     epoch: LeaderEpoch,
     need: Need,
+    download_turns: &Semaphore,
 ) -> Result<(), TierError> {
     let (key, ownership) = (replica.tier_key(), tier.permit.ownership());
     let is_owner = matches!(ownership, Ownership::Owner { .. });
@@ -50,7 +52,7 @@ pub(super) async fn consult(
         Action::Replace { sets_aside } => {
             match purpose {
                 Purpose::Tiered => reset(tier, replica, &head, &position, need, sets_aside).await?,
-                Purpose::Backup => download(tier, replica, &head, &position).await?,
+                Purpose::Backup => download(tier, replica, &head, &position, download_turns).await?,
             }
             tracing::info!(
                 partition = %replica.name(), old_end = position.from.0, log_end = head.tiered_end.0,
@@ -139,7 +141,13 @@ async fn reset(
 }
 
 /// The high watermark rises only once the whole backup is durable, so an interrupted download begins again.
-async fn download(tier: &Tier, replica: &Partition, head: &Head, position: &FetchPosition) -> Result<(), TierError> {
+async fn download(
+    tier: &Tier,
+    replica: &Partition,
+    head: &Head,
+    position: &FetchPosition,
+    turns: &Semaphore,
+) -> Result<(), TierError> {
     let (key, epoch, clock) = (replica.tier_key(), position.leader_epoch, &tier.env.clock);
     let mut next = tier.download_chunk(key, head, head.log_start).await?;
     // The log start may lie inside the first batch.
@@ -151,9 +159,8 @@ async fn download(tier: &Tier, replica: &Partition, head: &Head, position: &Fetc
         replica.with_election(|election| election.consultation.is_resetting = false);
     }
 
-    let directory = replica.directory();
     while let Some(chunk) = next {
-        let turn = directory.download_turn().await;
+        let turn = turns.acquire().await.expect("this semaphore is never closed");
         replica.wait_for_space(chunk.bytes.len()).await.map_err(|error| failed(FollowerError::of_no_space(error)))?;
         if replica.with_election(|election| election.consultation.is_reported) {
             return Err(TierError::Changed);

@@ -5,16 +5,17 @@ mod head_consultation;
 mod lost_markers;
 mod rules;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, OnceLock};
 
 use env::Instant;
 use env::sync::Mutex;
 use metadata::configs::TopicConfig;
 use metadata::{Image, Partition as Assignment, Resource};
-use record::BrokerId;
+use record::{BrokerId, TopicId};
 use tier::format::Purpose;
 use tier::{Ownership, Tier};
+use tokio::sync::Semaphore;
 
 #[cfg(test)]
 pub(crate) use self::head_consultation::compare;
@@ -26,6 +27,8 @@ use crate::{Partition, Replicas};
 
 /// The most partitions that consult the bucket at the same time. Each has at most one chunk in memory.
 const WORKERS_MAX: usize = 32;
+/// The most downloads that append to one log directory at the same time. Their chunks fill one writeback window.
+const DOWNLOAD_TURNS: usize = 2;
 
 #[derive(Default)]
 pub(crate) struct BucketElections {
@@ -39,6 +42,8 @@ struct Queue {
     workers: usize,
     succeeded_at: Instant,
     has_new_reports: bool,
+    /// By the id of a log directory. A download keeps its turn until its chunk is durable.
+    download_turns: BTreeMap<TopicId, Arc<Semaphore>>,
 }
 
 /// The state of a replica that has been without a leader.
@@ -148,6 +153,11 @@ impl BucketElections {
         }
     }
 
+    fn download_turns(&self, directory: TopicId) -> Arc<Semaphore> {
+        let mut queue = self.queue.lock();
+        queue.download_turns.entry(directory).or_insert_with(|| Arc::new(Semaphore::new(DOWNLOAD_TURNS))).clone()
+    }
+
     async fn work(self: Arc<Self>, tier: Arc<Tier>) {
         while let Some((replica, purpose)) = self.next() {
             let wanted = replica.with_election(|ElectionState { consultation, .. }| {
@@ -155,7 +165,8 @@ impl BucketElections {
                 Some((consultation.epoch?, consultation.need)).filter(|_| consultation.is_queued)
             });
             let Some((epoch, need)) = wanted else { continue };
-            let outcome = Box::pin(head_consultation::consult(&tier, &replica, purpose, epoch, need)).await;
+            let turns = self.download_turns(replica.directory().id());
+            let outcome = Box::pin(head_consultation::consult(&tier, &replica, purpose, epoch, need, &turns)).await;
             tracing::debug!(partition = %replica.name(), epoch = epoch.0, ?need, ?outcome, "consulted the bucket");
             if outcome.is_ok() {
                 let mut queue = self.queue.lock();
