@@ -37,6 +37,7 @@ impl Replicas {
     pub fn damage_reported(&self, lacked: DamageReport) {
         self.fetchers.unreported().end_report();
         self.reassigned.judge_all(lacked, || self.image(), self.node_and_epoch().0);
+        self.fetchers.note_lacked(self.reassigned.lacked());
         self.settle_replaced_logs();
     }
 

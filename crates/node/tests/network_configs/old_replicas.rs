@@ -106,6 +106,30 @@ impl Cluster {
         (keeps, self.running[&3].broker().replicas.directories().online().any(|it| it.set_aside_count() > 0))
     }
 
+    /// Flips a bit near the end of each broker's largest segment, and lets the broker find that.
+    async fn damage_last_batch(&self, brokers: &[i32]) {
+        brokers.iter().for_each(|id| self.replica_on(*id).directory().checkpoint());
+        self.world.sleep(seconds(2.0)).await;
+
+        for id in brokers {
+            let disk = self.machines[id].disk();
+            let segments = disk.files().into_iter().filter(|(path, _)| path.contains(TOPIC) && path.ends_with(".log"));
+            let (path, size_bytes) = segments.max_by_key(|(_, size_bytes)| *size_bytes).unwrap();
+            disk.rot(&path, size_bytes - 5000, 1);
+            disk.evict(&path);
+
+            let log = self.replica_on(*id).log();
+            let end = log.ends().log_end;
+            for slice in log.read_blocking(Offset(end.0 - 1), 1 << 20, end, true).into_iter().flat_map(|it| it.slices) {
+                if let Slice::File(slice) = slice {
+                    assert!(slice.read_checked().is_err());
+                }
+            }
+        }
+        self.until(|cluster| brokers.iter().all(|id| !cluster.replica_on(*id).log().faulty_ranges().is_empty())).await;
+        self.world.sleep(seconds(5.0)).await;
+    }
+
     /// Leaves broker 3 in the middle of a slow copy.
     async fn begin_slow_copy(&mut self, replicas: &[i32]) {
         self.create(replicas).await;
@@ -202,15 +226,7 @@ fn an_outdated_log_stays_and_is_reported_if_the_leader_is_damaged() {
         cluster.begin_slow_copy(&[2, 3]).await;
         sim_cluster::expect_errors(&["are still set aside"]);
         sim_cluster::fault_errors::CORRUPTION.expect();
-        cluster.replica_on(2).directory().checkpoint();
-        cluster.world.sleep(seconds(2.0)).await;
-
-        let disk = cluster.machines[&2].disk();
-        let segments = disk.files().into_iter().filter(|(path, _)| path.contains(TOPIC) && path.ends_with(".log"));
-        let (path, _) = segments.max_by_key(|(_, size_bytes)| *size_bytes).unwrap();
-        disk.rot(&path, 1_900_000, 1);
-        disk.evict(&path);
-        cluster.throttle_leaders("100000000").await;
+        cluster.damage_last_batch(&[2]).await;
         cluster.until(|cluster| cluster.keeps_and_reports_old_log() == (true, true)).await;
     });
 }
@@ -235,6 +251,27 @@ fn a_full_disk_gives_an_outdated_log_up_only_if_two_other_replicas_are_in_sync()
             cluster.world.sleep(seconds(15.0)).await;
             assert_eq!(cluster.keeps_and_reports_old_log(), (keeps, false));
             assert_eq!(cluster.running[&3].broker().replicas.outdated_logs_notice().is_some(), keeps);
+        });
+    }
+}
+
+#[test]
+fn a_replica_that_returns_on_a_full_disk_keeps_its_outdated_log_if_the_whole_isr_is_damaged() {
+    let keys = [&COMPACTED[..], &["metadata.log.dir=/metadata"]].concat();
+    for damaged in [&[][..], &[1, 2]] {
+        with_nodes(3, &keys, move |mut cluster| async move {
+            sim_cluster::fault_errors::CORRUPTION.expect();
+            sim_cluster::fault_errors::FULL_DISK.expect();
+            cluster.create(&[2, 3, 1]).await;
+            cluster.outdate_broker_3().await;
+            cluster.put(BatchBuilder::default(), "large", Some(100_000));
+            cluster.world.sleep(seconds(5.0)).await;
+            cluster.damage_last_batch(damaged).await;
+
+            cluster.machines[&3].disk().mount("/data", 1 << 30, 1 << 30);
+            cluster.start([3]).await.unwrap();
+            cluster.world.sleep(seconds(15.0)).await;
+            assert_eq!(cluster.live_keys(3).contains("deleted"), !damaged.is_empty(), "damaged: {damaged:?}");
         });
     }
 }

@@ -23,10 +23,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use connections::Links;
 use env::sync::{MappedMutexGuard, Mutex};
 use env::{Env, Instant};
+use metadata::damage_report::DamageReport;
 use metadata::{Image, MetadataVersion};
 use record::{BrokerId, LeaderEpoch, TopicId};
 use storage::LogDirs;
@@ -103,6 +104,8 @@ struct FetcherContext {
     catch_up_writes: CatchUpWrites,
     old_formats: OldFormats,
     unreported: UnreportedRanges,
+    /// The offsets that no in-sync replica can read, once a heartbeat response has named them.
+    lacked: ArcSwapOption<DamageReport>,
 }
 
 /// The part of the cluster metadata that replica fetchers need.
@@ -144,6 +147,7 @@ impl Fetchers {
     ) -> Self {
         let cluster = ClusterView { brokers: Arc::default(), metadata_version: MetadataVersion::OLDEST };
         let common = FetcherContext {
+            lacked: ArcSwapOption::empty(),
             env,
             node,
             settings: settings.fetch.clone(),

@@ -5,10 +5,13 @@
 //! A copy that began with an empty log misses nothing while the same leader removes nothing more, and the leader's
 //! cleaner waits for it (`Leader::is_copied_below`). Each replica cleans on its own, so a copy that is still below the
 //! horizon begins again in a new leader epoch.
+use std::sync::Arc;
+
+use metadata::damage_report::DamageReport;
 use storage::RemovalHorizon;
 
 use super::truncation::{Asked, Repair};
-use super::{Fetcher, key_of};
+use super::{Fetcher, Fetchers, key_of};
 
 /// Why the records of a response are not appended.
 #[derive(Debug, Eq, PartialEq)]
@@ -17,6 +20,12 @@ pub(super) enum Obstacle {
     Outdated(Repair),
     /// The records are fetched again after a backoff, for this reason.
     Wait(&'static str),
+}
+
+impl Fetchers {
+    pub fn note_lacked(&self, lacked: Arc<DamageReport>) {
+        self.common.lacked.store(Some(lacked));
+    }
 }
 
 impl Fetcher {
@@ -50,7 +59,9 @@ impl Fetcher {
         }
         let is_unfinished_copy = standing.is_adding || log.removal_horizon().end > position.from;
         let is_full = partition.directory().refuses_produce();
-        if is_full && standing.may_be_last_copy && !is_unfinished_copy {
+        let lacked = self.common.lacked.load_full();
+        let is_isr_whole = lacked.is_some_and(|it| !it.is_partial && it.of(key_of(partition)).is_empty());
+        if is_full && (standing.may_be_last_copy || !is_isr_whole) && !is_unfinished_copy {
             return Err(Obstacle::Wait("its log is outdated, and its log directory has no space for a new copy"));
         }
 
