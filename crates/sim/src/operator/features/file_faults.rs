@@ -226,7 +226,13 @@ impl Run {
 
         self.disturb_repair(place).await?;
         self.obey_health(&census).await?;
-        self.command(&verify).await
+
+        // The census does not wait for the scrubber to find a batch that is superseded, or damaged on all replicas.
+        if self.scenario.operator.command(&verify).await.is_err() {
+            self.obey_health(&census).await?;
+            self.command(&verify).await?;
+        }
+        Ok(())
     }
 
     async fn disturb_repair(&mut self, place: PartitionName) -> Result<(), Failure> {
