@@ -54,11 +54,19 @@ fn a_node_alone_comes_back_from_a_power_loss_at_any_moment() {
 fn full_disks_do_not_end_it() {
     simulate(Settings::seed(5), |world| async move {
         let nodes = three(&world).await;
-        nodes.iter().for_each(|node| node.host.disk().set_free_bytes(0));
-        for number in 0..3_000 {
-            assert!(leader(&nodes).write(&format!("{number}")).await, "{number}");
+        // A new directory allocates its second journal file and its segment in the background.
+        world.sleep(std::time::Duration::from_secs(2)).await;
+        nodes.iter().for_each(|node| node.host.disk().exhaust(env::sim::disk::Exhausted::Both));
+
+        // Those two files take 4,096 commits, so they must be recycled.
+        for number in 0..5_000 {
+            let name = number.to_string();
+            tokio::select! { biased;
+                is_committed = leader(&nodes).write(&name) => assert!(is_committed, "{number}"),
+                () = world.sleep(std::time::Duration::from_secs(10)) => panic!("record {number} is not committed"),
+            }
         }
-        all_have(&world, &nodes, "2999").await;
+        all_have(&world, &nodes, "4999").await;
         nodes.iter().for_each(|node| node.host.disk().set_free_bytes(1 << 40));
         world.sleep(std::time::Duration::from_secs(5)).await;
         assert!(leader(&nodes).write("there is space again").await);
