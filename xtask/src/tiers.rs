@@ -201,6 +201,9 @@ const CI: &[Step] = &[
     Step("features", "a simulated cluster with all features, with short and with default timers", &[
         Simulate("features --count 1 --all --timers short --faults crash --shape plain"),
         Simulate("features --count 1 --all --timers default --minutes 0 --faults partition --shape plain"),
+        Simulate("features --count 1 --only idempotent-records --timers short --faults scattered-damage"),
+        Simulate("features --count 1 --only idempotent-records --timers short --faults damage-on-all-replicas"),
+        Simulate("features --count 1 --only idempotent-records --timers short --faults full-disks"),
     ]),
     Step("idle-partitions", "a replicated produce takes no more instructions beside 10,000 idle partitions", &[
         CountInstructions("bench/idle_instructions.py --ottla-binary"),
