@@ -111,15 +111,20 @@ def spoil_disk(victim, hosts):
         byte = file.read(1)[0]
         file.seek(-1, 1)
         file.write(bytes([byte ^ 1]))
+
+    def reports():
+        return (victim.home / "broker.log").read_text(errors="replace").count("records on the disk are damaged")
+
+    reported = reports()
     victim.start()
     hosts.wait_until_whole()
     admin.elect_leaders(ElectionType.PREFERRED, None).result()
     reader = Consumer({"bootstrap.servers": hosts.bootstrap, "group.id": "finds-damage", "enable.auto.commit": False})
     reader.assign([TopicPartition(TOPIC, preferred, 0)])
-    for is_damaged in (True, False):
+    for is_done, failure in ((lambda: reports() > reported, "found"), (lambda: faulty_ranges(victim) == 0, "mended")):
         deadline = time.monotonic() + GO_ON_SECONDS_MAX
-        while (faulty_ranges(victim) > 0) != is_damaged:
-            assert time.monotonic() < deadline, "damage was not found" if is_damaged else "damage was not mended"
+        while not is_done():
+            assert time.monotonic() < deadline, f"damage was not {failure}"
             reader.consume(500, 0.1)
             time.sleep(0.1)  # librdkafka repeats the fetch at once.
     reader.close()
