@@ -157,7 +157,10 @@ impl HeaderScan<'_> {
             return Ok(true);
         }
         let wanted = self.step_bytes.min((self.limit - self.position) as usize);
-        self.bytes.resize(wanted.max(self.bytes.len()), 0);
+        if self.bytes.len() < wanted {
+            self.bytes = vec![0; wanted];
+        }
+
         self.start = self.position;
         let at = u64::from(self.position);
         let bytes = &mut self.bytes[..wanted];
