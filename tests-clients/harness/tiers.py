@@ -55,7 +55,7 @@ LONG = {
     # These are upgrades and migrations.
     "takeover-aged-3.9", "takeover-aged-4.4", "takeover-beside_kafka", "takeover-untouched", "takeover-untouched-older",
     "handover", "handover-to-kafka", "new-levels", "new-levels-formatted", "operations-upgrade", "operations-upgrade_671052f8",
-    "takeover-4.0", "takeover-4.1", "takeover-4.4", "takeover-empty-dynamic", "takeover-empty-static",
+    "takeover-3.9", "takeover-4.0", "takeover-4.1", "takeover-4.4", "takeover-empty-dynamic", "takeover-empty-static",
     "takeover-finish", "takeover-killed", "takeover-mirror_maker", "takeover-older_releases", "takeover-secured",
     "takeover-tiered",
 }

@@ -156,18 +156,17 @@ const CI: &[Step] = &[
         FindBug("operators --from 100 --count 20 --shape colocated --bug ClockMajorityOfResponders"),
     ]),
     Step("simulation", "more brokers and clusters", &[
-        Simulate("seeds --from 2 --count 5"),
+        Simulate("seeds --from 2 --count 1"),
         Simulate("clusters --from 2 --count 1 --share-groups --streams-groups"),
         Simulate("operators --from 5 --count 4"),
-        Simulate("clusters --count 2 --transactions"),
+        Simulate("clusters --count 1 --transactions"),
         Simulate("clusters --count 2 --failovers"),
         Simulate("clusters --from 3 --count 2 --failovers --idle-partitions --strikes 5"),
         Simulate("clusters --count 1 --brokers 20 --strikes 8"),
-        Simulate("operators --from 100 --count 16"),
+        Simulate("operators --from 100 --count 6"),
         FailedSeeds,
     ]),
     Step("balancing", "clusters that grow, shrink and heal, and the quickest planted bugs of that", &[
-        Simulate("balancing --count 1"),
         Simulate("operators --count 4 --moves"),
         FindBug("balancing --count 4 --scenario followers-die --shape plain --bug CompleteBelowMinIsr"),
         FindBug("balancing --count 4 --scenario wrong-clock --shape plain --bug HealByWallClock"),
@@ -214,6 +213,12 @@ const CI: &[Step] = &[
 #[rustfmt::skip]
 pub const LONG: &[Part] = &[
     Part(2, Step("failed-seeds", "the seeds that have failed before", &[FailedSeeds])),
+    Part(1, Step("fixed-seeds", "seeds that take minutes in the build of `ci`", &[
+        Simulate("seeds --from 3 --count 4"),
+        Simulate("clusters --from 2 --count 1 --transactions"),
+        Simulate("operators --from 106 --count 10"),
+        Simulate("balancing --count 1"),
+    ])),
     Part(5, Step("features/short-timers", "new seeds that each draw a subset of all features", &[NewSeeds(300, "features --timers short")])),
     Part(6, Step("features/hours", "the same with default timers, for simulated hours", &[
         NewSeeds(360, "features --timers default --minutes-max 180"),
@@ -251,7 +256,7 @@ pub const LONG: &[Part] = &[
     ])),
     Part(3, Step("tiering/seeds", "new seeds of clusters with tiered storage", &[NewSeeds(180, "tiering")])),
     // A test of `controller` finds `SpaceOfNewReplica`.
-    Part(2, Step("tiering/upload-bugs", "they find the other planted bugs of uploads and remote reads", &[
+    Part(1, Step("tiering/upload-bugs", "they find the other planted bugs of uploads and remote reads", &[
         FindBug("tiering --count 20 --incidents 1 --only store-outage --shape plain --bug AbortedByMarker"),
         FindBug("tiering --count 20 --incidents 1 --only lost-responses --shape plain --bug DeleteAfterUnknownOutcome"),
         FindBug("tiering --count 40 --incidents 2 --only store-errors --shape plain --bug EntryBeforeObject"),
@@ -262,7 +267,7 @@ pub const LONG: &[Part] = &[
         FindBug("tiering --count 30 --incidents 1 --only zombie --shape plain --bug SweepIgnoresEpochs"),
         FindBug("tiering --count 20 --incidents 1 --only crash --shape plain --bug SweepIgnoresPages"),
     ])),
-    Part(2, Step("tiering/restore-bugs", "the same for the planted bugs of ownership, rollbacks and restores", &[
+    Part(1, Step("tiering/restore-bugs", "the same for the planted bugs of ownership, rollbacks and restores", &[
         FindBug("tiering --count 30 --incidents 1 --only conflict --shape plain --bug DeleteLocalWithoutFit"),
         FindBug("tiering --count 30 --incidents 1 --only conflict --shape plain --bug FitByEpochsAlone"),
         FindBug("tiering --count 30 --incidents 1 --only restore --shape plain --bug KeepOffsetsOverRestore"),
@@ -273,7 +278,7 @@ pub const LONG: &[Part] = &[
     ])),
     Part(2, Step("tables/upkeep", "a table stays small through 10,000 commits", &[RustTests(Group::TableUpkeep)])),
     Part(2, Step("tables/seeds", "new seeds of clusters with Iceberg tables", &[NewSeeds(120, "tiering --tables --incidents 1")])),
-    Part(2, Step("tables/bugs", "they find the other planted bugs of the table writer", &[
+    Part(1, Step("tables/bugs", "they find the other planted bugs of the table writer", &[
         FindBug("tiering --tables --count 30 --incidents 2 --only store-errors --shape plain --bug DeleteFilesAfterTimeout"),
         FindBug("tiering --tables --count 20 --incidents 5 --only store-errors --without store-errors --shape plain --bug ExpiryDeletesSharedFile"),
         FindBug("tiering --tables --count 20 --incidents 1 --only store-errors --shape plain --bug PositionsInSecondCommit"),
@@ -296,7 +301,7 @@ pub const LONG: &[Part] = &[
         FindBug("balancing --count 20 --scenario throttle --shape plain --bug ThrottleCountingFollower"),
     ])),
     Part(3, Step("test-bugs", "the Rust tests find their planted bugs", &[RustTests(Group::PlantedBugs)])),
-    Part(9, Step("bugs", "the simulation of one broker finds every planted bug", &[Simulate("bugs --count 20")])),
+    Part(7, Step("bugs", "the simulation of one broker finds every planted bug", &[Simulate("bugs --count 20")])),
     Part(1, Step("group-bugs", "the simulation of clusters finds every planted bug of groups", &[
         FindBug("clusters --count 40 --share-groups --shape plain --group-bug AcknowledgedUnwritten"),
         FindBug("clusters --count 40 --share-groups --shape plain --group-bug AcquiredIsFree"),
@@ -306,13 +311,13 @@ pub const LONG: &[Part] = &[
     ])),
     // The other bugs of `sim clusters --bug` need rare timing, and no seed is known to find them. Each has a direct
     // test in `replication` or `controller`, and a `planted_bug` test that shows that it fails with the bug.
-    Part(2, Step("cluster-bugs/leaders", "the simulation of clusters finds the other planted bugs of leaders", &[
+    Part(1, Step("cluster-bugs/leaders", "the simulation of clusters finds the other planted bugs of leaders", &[
         FindBug("clusters --count 200 --failovers --shape plain --bug IgnoreJoiningFollower"),
         FindBug("clusters --count 200 --failovers --shape plain --bug KeepLeadershipOverRestart"),
         FindBug("clusters --count 200 --failovers --shape plain --bug KeepPendingIsr"),
         FindBug("clusters --count 200 --failovers --shape plain --bug TrustRestoredDisk"),
     ])),
-    Part(2, Step("cluster-bugs/followers", "the same for the planted bugs of followers", &[
+    Part(1, Step("cluster-bugs/followers", "the same for the planted bugs of followers", &[
         FindBug("clusters --count 200 --failovers --shape plain --bug KeepEmptyEpochs"),
         FindBug("clusters --count 200 --failovers --shape plain --bug OmitLastFetchedEpoch"),
         FindBug("clusters --count 200 --shape plain --bug ServeFollowerLogEnd"),
@@ -355,6 +360,7 @@ pub const LONG: &[Part] = &[
     ])),
     Part(5, Step("clients/flights", "real data through four clients", &[SomeClients(&["flights"])])),
     Part(5, Step("clients/load", "memory and speed under load", &[SomeClients(&["churn", "events", "growth", "hostile"])])),
+    Part(3, Step("clients/full-disks", "full disks on ext4 and XFS", &[SomeClients(&["operations-full_disks"])])),
     Part(7, Step("clients/handover", "handovers to and from Kafka, and new feature levels", &[SomeClients(&["handover", "new-levels"])])),
     Part(2, Step("clients/upgrade-671052f8", "the upgrade from 671052f8", &[SomeClients(&["operations-upgrade_671052f8"])])),
     Part(2, Step("clients/upgrade", "the upgrade from c9a428c", &[SomeClients(&["operations-upgrade"])])),
@@ -367,6 +373,7 @@ pub const LONG: &[Part] = &[
     Part(12, Step("runtimes/arm64", "the portable binary for arm64 under qemu", &[SomeClients(&["packages-arm64"])])),
     Part(12, Step("clients/portable", "the portable binary", &[SomeClients(&["packages-portable"])])),
     Part(10, Step("clients/cargo", "`cargo install`", &[SomeClients(&["packages-cargo"])])),
+    Part(3, Step("clients/takeover-3.9", "a takeover from Kafka 3.9 under load, and the way back", &[SomeClients(&["takeover-3.9"])])),
     Part(9, Step("clients/takeover-releases", "takeovers from Kafka 4.0, 4.1 and 4.4", &[SomeClients(&["takeover-4."])])),
     Part(10, Step("clients/takeover-faults", "takeovers with security, and with killed controllers", &[
         SomeClients(&["takeover-secured", "takeover-killed"]),
