@@ -8,6 +8,7 @@ use crate::broker::Broker;
 use crate::state_creators::StateCreators;
 
 const MORE_MEMORY: &str = "give the broker more memory (ottla.client.state.bytes)";
+const REUSE_PRODUCERS: &str = "make the application reuse its producers";
 
 /// The use of the memory for one kind of state.
 #[derive(Clone, Copy, Debug)]
@@ -59,7 +60,7 @@ impl Broker {
                 true => {
                     ("aborted transactions", "stop the aborts, which stay as long as the topic retains their records")
                 }
-                false => ("producer states", "make the application reuse its producers"),
+                false => ("producer states", REUSE_PRODUCERS),
             };
             let what = format!("{what}, most of all those of the topic {},", heaviest_topic(directory));
             report(producers, &self.producer_creators, &what, remedy);
@@ -81,10 +82,11 @@ impl Broker {
                  names the topic and the remedy"
             ));
         }
-        if self.replicas.directories().online().any(|directory| directory.producer_memory().has_forgotten_recent) {
+        if let Some(directory) = self.refusing_directory() {
             notices.problems.push(format!(
-                "followers lack the memory for all producers of their leaders, so a retry after a failover may be \
-                 appended twice: {MORE_MEMORY}"
+                "batches that may be retries are refused for 10 minutes, since their producers had to be forgotten; \
+                 the topic {} has the most: {REUSE_PRODUCERS}, or {MORE_MEMORY}",
+                heaviest_topic(directory)
             ));
         }
         notices
@@ -100,10 +102,15 @@ impl Broker {
             }
         }
 
-        if uses.iter().any(StateUse::is_high) && self.client_state_log_limit.allow(self.env.clock.now()).is_some() {
+        let has_notice = uses.iter().any(StateUse::is_high) || self.refusing_directory().is_some();
+        if has_notice && self.client_state_log_limit.allow(self.env.clock.now()).is_some() {
             let StateNotices { problems, advice } = self.client_state_notices();
             problems.iter().chain(&advice).for_each(|notice| tracing::warn!("{notice}"));
         }
+    }
+
+    fn refusing_directory(&self) -> Option<&LogDir> {
+        self.replicas.directories().online().find(|directory| directory.producer_memory().refuses_evicted)
     }
 
     fn fullest_directory(&self) -> Option<&LogDir> {

@@ -2,7 +2,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use record::{LeaderEpoch, Offset};
+use record::{BatchBuilder, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use storage::producer_state::{ABORTED_BYTES, PRODUCER_BYTES};
 use storage::{AppendError, Log, LogConfig, Settings, StateRefusal};
 
@@ -26,11 +26,25 @@ fn produce(test: &Harness, log: &Log, ids: Range<i64>) {
 
 fn follow(test: &Harness, log: &Log, ids: Range<i64>) {
     for id in ids {
-        let mut bytes = idempotent_batch(0, id, 0).to_vec();
-        record::BatchMut::parse(&mut bytes).unwrap().set_base_offset(log.ends().log_end);
-        log.append_as_follower(&bytes.into(), NOW).unwrap();
+        follow_batch(log, id, 0);
         assert!(test.dir.producer_memory().used_bytes <= BYTES_MAX);
     }
+}
+
+fn follow_batch(log: &Log, id: i64, sequence: i32) {
+    let mut bytes = idempotent_batch(0, id, sequence).to_vec();
+    record::BatchMut::parse(&mut bytes).unwrap().set_base_offset(log.ends().log_end);
+    log.append_as_follower(&bytes.into(), NOW).unwrap();
+}
+
+/// Retries the first batch of each producer, which must be recognized or refused, and returns how many were refused.
+fn retry(log: &Log, ids: Range<i64>) -> usize {
+    let is_refused = |id: &i64| match append(log, &idempotent_batch(0, *id, 0)) {
+        Ok(appended) if appended.is_duplicate => false,
+        Err(AppendError::StateRefused(StateRefusal::EvictedProducer)) => true,
+        other => panic!("the retry of producer {id} gets {other:?}"),
+    };
+    ids.filter(is_refused).count()
 }
 
 fn ids(log: &Log) -> Vec<i64> {
@@ -85,8 +99,32 @@ fn a_follower_keeps_the_budget_at_the_cost_of_its_largest_log() {
 
         assert_eq!((ids(&led).len(), ids(&quiet).len()), (190, 10));
         assert!(ids(&flooded).ends_with(&Vec::from_iter(1940..2000)));
-        assert_eq!(test.dir.producer_memory().has_forgotten_recent, !is_history);
+        assert!(retry(&flooded, 0..2000) > 1000);
     }
+}
+
+#[test]
+fn no_retry_with_old_timestamps_is_appended_after_a_catch_up() {
+    let test = Harness::new(settings());
+    let log = test.create("mirror");
+    test.process.set_wall_ms(NOW.0 + DAY_MS);
+    log.note_catch_up_to(Offset(190));
+    follow(&test, &log, 0..190);
+    test.run_for(MINUTE);
+    follow_batch(&log, 0, 1);
+
+    test.run_for(5 * MINUTE);
+    assert_eq!(retry(&log, 0..190), 190 - 64);
+    assert!(test.dir.producer_memory().refuses_evicted);
+
+    append(&log, &idempotent_batch(0, 190, 0)).expect("no producer with so high an id was evicted");
+    let mut newer = BatchBuilder::default().with_producer(ProducerId(1), ProducerEpoch(0), Sequence(1), false);
+    newer.append(Timestamp(NOW.0 + 1000), None, Some(b"x"));
+    append(&log, &newer.build().into()).expect("no batch with so high a timestamp was evicted");
+
+    test.run_for(10 * MINUTE);
+    append(&log, &idempotent_batch(0, 2, 1)).expect("every retry has been given up");
+    assert!(!test.dir.producer_memory().refuses_evicted);
 }
 
 #[test]
@@ -105,6 +143,13 @@ fn a_directory_opens_with_more_producers_than_its_budget_holds() {
         assert_eq!(ids(&test.log("quiet")).len(), 10);
         assert_eq!(ids(&test.log("jobs"))[0], 0, "its transaction is open");
         assert!(append(&test.log("jobs"), &idempotent_batch(0, 999, 0)).unwrap().is_duplicate);
+        assert!(retry(&test.log("jobs"), 1..1000) > 500);
+
+        // More memory does not bring back what a checkpoint lacks.
+        append(&test.log("jobs"), &batch(0, 1, 8)).unwrap();
+        test.close();
+        let test = restart(&test, harness::settings());
+        assert!(retry(&test.log("jobs"), 1..1000) > 500);
     }
 }
 

@@ -113,7 +113,9 @@ impl Source for LogSource {
     }
 
     fn producer_ids(&self) -> Option<BTreeSet<ProducerId>> {
-        Some(self.log().ok()?.active_producers().into_iter().map(|(id, _)| id).collect())
+        // A replica that begins with the uploaded state must know the evicted producers while they may retry.
+        let log = self.log().ok().filter(|log| !log.has_evicted_producers())?;
+        Some(log.active_producers().into_iter().map(|(id, _)| id).collect())
     }
 }
 

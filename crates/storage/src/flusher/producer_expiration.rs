@@ -9,7 +9,7 @@ use crate::log::state::AppendGate;
 use crate::log_dir_shared_state::LogDirContext;
 use crate::log_registry::LogRegistry;
 use crate::producer_memory::{FEW, IDLE_MIN, Level};
-use crate::producer_state::OldWrites;
+use crate::producer_state::{OldWrites, PRODUCERS_MAX};
 
 /// A producer from before the start expires by its timestamps, as in Kafka, but has this long to show that it runs.
 const GRACE: Duration = Duration::from_secs(3600);
@@ -89,8 +89,16 @@ fn expire(log: &Log, now: Instant, expiry_ms: Option<i64>) {
     let old = OldWrites::new(state.producer_charge.history_end, expiry_ms, expiration);
     state.producers.remove_expired(now, expiration);
     state.producers.remove_old(&old, now, GRACE);
+    state.producers.expire_eviction_bound(now, IDLE_MIN);
     state.verifications.remove_idle(now, expiration.max(IDLE_MIN));
     state.producer_charge.follower_shortage.take_if(|(_, until)| *until <= now);
+
+    // At its limit a partition evicts without regard to idle times, so those that are known to be idle go before.
+    for idle in EVICTION_IDLE_TIMES {
+        if state.producers.len() > PRODUCERS_MAX / 4 * 3 {
+            state.producers.remove_expired(now, idle);
+        }
+    }
 }
 
 fn evict(log: &Log, now: Instant, expiry_ms: Option<i64>, idle: Duration) {

@@ -75,7 +75,12 @@ impl Log {
         if last_offset.0 == i64::MAX {
             return Err(AppendError::Overflow);
         }
-        if let Some(mut original) = check_producer(&state, batch, base_offset)? {
+        let checked = check_producer(&state, batch, base_offset);
+        if state.producers.has_eviction_bound() {
+            let is_out_of_order = matches!(checked, Err(AppendError::Producer(ProducerError::OutOfOrder { .. })));
+            self.check_evicted(&mut state, batch, is_out_of_order).map_err(AppendError::StateRefused)?;
+        }
+        if let Some(mut original) = checked? {
             if original.end > state.ends().durable_end {
                 self.shared.settings.reached(RareState::DuplicateInFlight);
             }

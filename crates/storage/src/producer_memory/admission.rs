@@ -1,11 +1,13 @@
 //! Decides whether a leader takes a batch that adds producer state while memory is short. Markers, coordinators' batches
 //! and the batches of an open transaction are always taken, and so are those of a known idempotent producer.
 use std::fmt;
+use std::sync::atomic::Ordering;
 
 use env::Instant;
-use record::{ProducerEpoch, Sequence};
+use record::{ProducerEpoch, Sequence, Timestamp};
 
-use super::{FEW, Level};
+use super::{FEW, IDLE_MIN, Level};
+use crate::batch_validation::Validated;
 use crate::log::{Log, LogState};
 use crate::producer_state::ProducerBatch;
 
@@ -13,6 +15,8 @@ use crate::producer_state::ProducerBatch;
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum StateRefusal {
     AbortedTransactions,
+    /// The log may have the batch already, and has evicted the state that would tell.
+    EvictedProducer,
     Producers,
 }
 
@@ -60,6 +64,42 @@ impl Log {
         Ok(adds_state)
     }
 
+    /// Refuses what may be the retry of an evicted producer, until that has given the batch up. The retry is out of order
+    /// if a later batch has made the producer known again, and that error would make it resend under a new epoch.
+    #[cold]
+    pub(crate) fn check_evicted(
+        &self,
+        state: &mut LogState,
+        batch: &Validated,
+        is_out_of_order: bool,
+    ) -> Result<(), StateRefusal> {
+        let now = self.shared.env.clock.now();
+        state.producers.expire_eviction_bound(now, IDLE_MIN);
+
+        // A transactional batch is retried only while its transaction is open, and then its producer is not evicted.
+        let Some(producer) = batch.producer.filter(|producer| !producer.transactional) else { return Ok(()) };
+        if !is_out_of_order && state.producers.producer(producer.id).is_some() {
+            return Ok(());
+        }
+
+        // A retry gets a later LogAppendTime, and compaction may have removed the original's newest records.
+        let may_be_later = batch.log_append_time.is_some() || state.config().compacts;
+        let margin_ms = if may_be_later { IDLE_MIN.as_millis() as i64 } else { 0 };
+        if !state.producers.may_have_evicted(producer.id, Timestamp(batch.max_timestamp.0.saturating_sub(margin_ms))) {
+            return Ok(());
+        }
+
+        self.shared.producer_memory.refused_evicted_at.store(now.0, Ordering::Relaxed);
+        Err(StateRefusal::EvictedProducer)
+    }
+
+    /// Whether the log has evicted producers that may still retry.
+    pub fn has_evicted_producers(&self) -> bool {
+        let mut state = self.state();
+        state.producers.expire_eviction_bound(self.shared.env.clock.now(), IDLE_MIN);
+        state.producers.has_eviction_bound()
+    }
+
     /// Whether memory is short on an in-sync replica, and this log has enough producers to be a cause.
     fn is_crowded(&self, state: &LogState) -> bool {
         let is_short = self.shared.producer_memory.has_reached(Level::Limit) || self.follower_shortage(state).is_some();
@@ -77,7 +117,9 @@ impl Log {
     }
 
     pub fn refuses_new_producers(&self) -> bool {
-        self.shared.producer_memory.has_reached(Level::Closed) || self.is_crowded(&self.state())
+        self.shared.producer_memory.has_reached(Level::Closed)
+            || self.has_evicted_producers()
+            || self.is_crowded(&self.state())
     }
 
     /// Whether the log cannot tell if the producer has an earlier batch that it must append first.
@@ -92,6 +134,10 @@ impl fmt::Display for StateRefusal {
             StateRefusal::AbortedTransactions => {
                 "A replica has no memory for more aborted transactions (ottla.client.state.bytes), so no transaction \
                  can begin on this partition until retention has removed some."
+            }
+            StateRefusal::EvictedProducer => {
+                "The partition had more producers than it could keep (ottla.client.state.bytes), so it cannot tell \
+                 whether it has this batch already. It refuses such batches for 10 minutes."
             }
             StateRefusal::Producers => {
                 "A replica has no memory for more producers (ottla.client.state.bytes) until some have been idle for \

@@ -5,14 +5,13 @@ mod admission;
 mod charge;
 mod shedding;
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 pub use admission::StateRefusal;
 pub(crate) use charge::ProducerCharge;
 use env::Instant;
-use env::sync::Mutex;
 pub(crate) use shedding::RecoveryBudget;
 
 use crate::log::Log;
@@ -24,6 +23,8 @@ use crate::log_registry::LogRegistry;
 pub(crate) const IDLE_MIN: Duration = Duration::from_secs(600);
 /// A partition with fewer producers or aborted transactions than this is not the cause of a shortage.
 pub(crate) const FEW: usize = 64;
+/// How long a refusal is reported.
+const REFUSAL_REPORTED: Duration = Duration::from_secs(60);
 
 pub(crate) struct ProducerMemory {
     bytes_max: usize,
@@ -32,8 +33,8 @@ pub(crate) struct ProducerMemory {
     aborted_bytes: AtomicUsize,
     /// The next shedding begins above this use. It exceeds `bytes_max` while too much state cannot be shed.
     shed_above_bytes: AtomicUsize,
-    /// When producers that may still retry were last forgotten.
-    forgot_recent_at: Mutex<Option<Instant>>,
+    /// The [`Instant`] at which a possible retry of an evicted producer was last refused, or 0.
+    refused_evicted_at: AtomicU64,
     registry: OnceLock<Weak<LogRegistry>>,
 }
 
@@ -64,8 +65,8 @@ pub struct ProducerMemoryUse {
     pub aborted_bytes: usize,
     /// The use from which new producers are refused.
     pub limit_bytes: usize,
-    /// Whether a follower has forgotten producers so recently that they may still retry.
-    pub has_forgotten_recent: bool,
+    /// Whether a possible retry of an evicted producer was refused within the last minute.
+    pub refuses_evicted: bool,
 }
 
 impl ProducerMemory {
@@ -75,7 +76,7 @@ impl ProducerMemory {
             used_bytes: AtomicUsize::new(0),
             aborted_bytes: AtomicUsize::new(0),
             shed_above_bytes: AtomicUsize::new(bytes_max),
-            forgot_recent_at: Mutex::default(),
+            refused_evicted_at: AtomicU64::new(0),
             registry: OnceLock::new(),
         })
     }
@@ -115,12 +116,12 @@ impl LogDir {
 
     pub fn producer_memory(&self) -> ProducerMemoryUse {
         let memory = &self.shared().producer_memory;
-        let forgot_at = *memory.forgot_recent_at.lock();
+        let refused_at = Instant(memory.refused_evicted_at.load(Ordering::Relaxed));
         ProducerMemoryUse {
             used_bytes: memory.used_bytes(),
             aborted_bytes: memory.aborted_bytes.load(Ordering::Relaxed),
             limit_bytes: Level::Limit.of(memory.bytes_max),
-            has_forgotten_recent: forgot_at.is_some_and(|at| self.shared().env.clock.now() < at + IDLE_MIN),
+            refuses_evicted: refused_at.0 > 0 && self.shared().env.clock.now() < refused_at + REFUSAL_REPORTED,
         }
     }
 }

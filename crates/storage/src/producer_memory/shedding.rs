@@ -1,5 +1,5 @@
-//! Keeps the budget where state cannot be refused: on followers, for markers, and in recovery. Producers that have
-//! nothing to retry go first. Only then do the partitions with the most producers lose those that wrote longest ago.
+//! Keeps the budget where state cannot be refused: on followers, for markers, and in recovery. Producers that seem to
+//! be idle go first. Only then do the partitions with the most producers lose those that wrote longest ago.
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
@@ -34,20 +34,20 @@ impl LogDirContext {
             let old = OldWrites::new(state.producer_charge.history_end, expiry_ms, IDLE_MIN);
             state.producers.keep_newest(FEW, &|entry| entry.batches().is_empty() || old.include_last_of(entry));
         }
-        if memory.has_reached(Level::Shed) && self.shed_followers(logs) > 0 {
-            let now = self.env.clock.now();
-            *memory.forgot_recent_at.lock() = Some(now);
+        if memory.has_reached(Level::Shed) {
+            self.shed_followers(logs);
         }
 
         memory.shed_above_bytes.store(next_shedding_bytes(memory.used_bytes(), memory.bytes_max), Ordering::Relaxed);
     }
 
-    /// Returns how many producers were forgotten.
-    fn shed_followers(&self, mut logs: Vec<Arc<Log>>) -> usize {
+    fn shed_followers(&self, mut logs: Vec<Arc<Log>>) {
         logs.retain(|log| !log.state().producer_charge.is_leader);
         let counts = logs.iter().map(|log| log.state().producers.len()).collect();
         let kept = kept_per_log(counts, self.producer_memory.used_bytes(), self.producer_memory.bytes_max);
-        logs.iter().map(|log| log.state().producers.keep_newest(kept, &|_| true)).sum()
+        for log in &logs {
+            log.state().producers.keep_newest(kept, &|_| true);
+        }
     }
 }
 
@@ -82,7 +82,7 @@ impl RecoveryBudget {
             );
         }
 
-        self.used_bytes = used_bytes - forgotten * PRODUCER_BYTES;
+        self.used_bytes = states.iter().map(|state| state.size_bytes()).sum();
         self.shed_above_bytes = next_shedding_bytes(self.used_bytes, self.bytes_max);
     }
 }

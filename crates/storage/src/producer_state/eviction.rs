@@ -1,5 +1,5 @@
 //! The memory that a partition's producer state takes, and which producers it forgets first. A forgotten producer may
-//! go on at any sequence number, but a retry of one of its earlier batches would be appended twice.
+//! go on at any sequence number, so one that may still retry leaves an `eviction_bound`.
 use std::time::Duration;
 
 use env::Instant;
@@ -45,7 +45,7 @@ impl ProducerState {
     }
 
     /// Of the producers that `is_candidate` accepts, removes all but the `kept` that have written last. No producer with
-    /// an open transaction is a candidate. Returns how many were removed.
+    /// an open transaction is a candidate. The eviction bound covers their batches. Returns how many were removed.
     pub(crate) fn keep_newest(&mut self, kept: usize, is_candidate: &dyn Fn(&ProducerEntry) -> bool) -> usize {
         if self.producers.len() <= kept {
             return 0;
@@ -61,7 +61,10 @@ impl ProducerState {
         candidates.truncate(candidates.len().saturating_sub(kept));
 
         for (_, _, id) in &candidates {
-            self.producers.remove(id);
+            let entry = self.producers.remove(id).expect("each candidate has an entry");
+            if let Some(timestamp) = entry.batches().iter().map(|batch| batch.timestamp).max() {
+                self.raise_eviction_bound(*id, timestamp);
+            }
         }
         candidates.len()
     }

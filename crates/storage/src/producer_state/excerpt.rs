@@ -6,11 +6,11 @@ use std::ops::Range;
 
 use record::Offset;
 
-use super::{AbortedTransaction, ProducerState};
+use super::{AbortedTransaction, FIRST_PRODUCER, ProducerState};
 
 /// An excerpt ends early if it would have more aborted transactions than this.
 const ABORTED_MAX: usize = 1000;
-/// Beside those with an open transaction, an excerpt has this many producers at most. The others count as expired.
+/// Beside those with an open transaction, an excerpt has this many producers at most. The others are evicted.
 const IDLE_PRODUCERS_MAX: usize = 1000;
 
 impl ProducerState {
@@ -26,22 +26,18 @@ impl ProducerState {
         excerpt.set_aborted(aborted);
 
         // An entry without batches has its epoch from a marker, which may be in the range.
-        let mut changed: Vec<_> = excerpt
-            .producers()
-            .map(|(id, entry)| (entry.batches().last().map(|batch| batch.last_offset), id))
-            .filter(|(last, _)| last.is_none_or(|last| last >= offsets.start))
-            .collect();
-        changed.sort_unstable();
-        let mut newest: Vec<_> = changed.iter().rev().take(IDLE_PRODUCERS_MAX).map(|(_, id)| *id).collect();
-        newest.sort_unstable();
-        excerpt.remove_idle_unless(&|id| newest.binary_search(&id).is_ok());
+        excerpt.producers.retain(|_, entry| {
+            entry.txn_first_offset.is_some() || entry.batches().is_empty() || entry.last_offset() >= offsets.start
+        });
+        excerpt.keep_newest(IDLE_PRODUCERS_MAX, &|_| true);
         excerpt
     }
 
     /// Applies the excerpt of a range that begins at this state's end.
-    pub(super) fn apply_excerpt(&mut self, excerpt: ProducerState) {
+    pub(super) fn apply_excerpt(&mut self, mut excerpt: ProducerState) {
         self.forget_open_transactions();
-        for (id, entry) in excerpt.producers {
+        self.merge_eviction_bound(&excerpt);
+        for (id, entry) in excerpt.producers.split_off(&FIRST_PRODUCER) {
             self.evict_for(id);
             self.producers.insert(id, entry);
         }

@@ -43,8 +43,8 @@ impl ProducerState {
     }
 
     pub(crate) fn to_kafka_snapshot(&self) -> Vec<u8> {
-        let mut entries = (self.producers.len() as u32).to_be_bytes().to_vec();
-        for (id, entry) in &self.producers {
+        let mut entries = (self.len() as u32).to_be_bytes().to_vec();
+        for (id, entry) in self.producers() {
             let last = entry.batches().last();
             entries.extend(id.0.to_be_bytes());
             entries.extend(entry.epoch.0.to_be_bytes());

@@ -5,6 +5,7 @@
 mod append_validation;
 mod entry;
 mod eviction;
+mod eviction_bound;
 mod excerpt;
 mod kafka_snapshot;
 mod snapshot;
@@ -21,6 +22,7 @@ pub use entry::{BATCHES_MAX, BatchMetadata, ProducerEntry};
 use env::Instant;
 pub(crate) use eviction::OldWrites;
 pub use eviction::{ABORTED_BYTES, PRODUCER_BYTES};
+use eviction_bound::FIRST_PRODUCER;
 use record::control_records::EndTxnMarker;
 use record::{BatchView, Offset, ProducerEpoch, ProducerId, Records, Sequence, Timestamp};
 pub use snapshot::{Snapshot, SnapshotError, SnapshotInfo};
@@ -48,8 +50,8 @@ pub struct ProducerState {
     end: Offset,
 }
 
-/// The limit on producers per partition. Beyond it, the longest idle ones are evicted as if they had expired, and may
-/// then begin at any sequence. Kafka has no such limit and can run out of memory.
+/// The limit on producers per partition. Beyond it, those that wrote longest ago are evicted.
+/// Kafka has no such limit and can run out of memory.
 pub const PRODUCERS_MAX: usize = 100_000;
 
 /// How many producers are evicted at a time, to amortize the cost of finding them.
@@ -79,7 +81,7 @@ impl ProducerState {
     }
 
     pub fn len(&self) -> usize {
-        self.producers.len()
+        self.producers.len() - self.producers.range(..FIRST_PRODUCER).count()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -92,7 +94,7 @@ impl ProducerState {
 
     /// All producers in the order of their ids, for DescribeProducers.
     pub fn producers(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
-        self.producers.iter().map(|(id, entry)| (*id, &**entry))
+        self.producers.range(FIRST_PRODUCER..).map(|(id, entry)| (*id, &**entry))
     }
 
     pub fn producer(&self, id: ProducerId) -> Option<&ProducerEntry> {
@@ -150,7 +152,7 @@ impl ProducerState {
     /// batches were deleted or compacted, are taken from the state `before` the truncation. Producers that it had
     /// forgotten stay forgotten.
     pub fn keep_below(&mut self, end: Offset, before: &ProducerState) {
-        self.remove_idle_unless(&|id| before.producers.contains_key(&id));
+        self.remove_idle_unless(&|id| id >= FIRST_PRODUCER && before.producers.contains_key(&id));
         for (id, entry) in &before.producers {
             let Some(left) = entry.below(end) else { continue };
             if let Some(found) = self.producers.get_mut(id) {

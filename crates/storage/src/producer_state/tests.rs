@@ -217,6 +217,28 @@ fn producers_beyond_the_limit_evict_those_idle_longest() {
     assert!(state.producer(ProducerId(0)).is_some(), "its transaction is open");
     assert!(state.producer(ProducerId(1)).is_none());
     assert!(state.producer(ProducerId(PRODUCERS_MAX as i64)).is_some());
+    assert!(state.may_have_evicted(ProducerId(1), Timestamp(1)));
+}
+
+#[test]
+fn the_eviction_bound_outlasts_excerpts_and_truncations_and_is_no_producer() {
+    let mut state = ProducerState::default();
+    for id in 0..1010 {
+        let batch = ProducerBatch { id: ProducerId(id), ..batch(0, 0, 1) };
+        state.apply_batch(&batch, Offset(id), Offset(id), Timestamp(5000 - id));
+    }
+
+    let mut copy = ProducerState::default();
+    copy.apply_excerpt(state.excerpt(Offset(0)..Offset(1010)));
+    let mut truncated = ProducerState::new(Offset(20));
+    truncated.keep_below(Offset(20), &copy);
+
+    assert!(truncated.may_have_evicted(ProducerId(9), Timestamp(5000)));
+    assert!(!truncated.may_have_evicted(ProducerId(10), Timestamp(5000)));
+    assert!(!truncated.may_have_evicted(ProducerId(9), Timestamp(5001)));
+    assert_eq!((truncated.len(), truncated.producers().count()), (10, 10));
+    let of_kafka = ProducerState::from_kafka_snapshot(&truncated.to_kafka_snapshot(), Offset(20)).unwrap();
+    assert_eq!((of_kafka.len(), of_kafka.has_eviction_bound()), (10, false));
 }
 
 #[test]
