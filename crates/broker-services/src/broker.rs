@@ -41,7 +41,7 @@ use crate::share::persister::SharePersister;
 use crate::share::sessions::ShareSessions;
 use crate::state_creators::StateCreators;
 use crate::suspected_dead_brokers::SuspectedBrokers;
-use crate::transactions::{MarkerWriter, TransactionCoordinators};
+use crate::transactions::{LateTransactions, MarkerWriter, TransactionCoordinators};
 
 pub struct Broker {
     pub env: Env,
@@ -80,6 +80,7 @@ pub struct Broker {
     pub handler_memory: Arc<HandlerMemory>,
     pub response_memory: Arc<ResponseMemory>,
     pub producer_ids: Arc<ProducerIds>,
+    pub late_transactions: LateTransactions,
     pub producer_creators: StateCreators,
     pub client_state_log_limit: LogLimit,
     pub quotas: Arc<Quotas>,

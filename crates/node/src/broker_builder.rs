@@ -185,6 +185,7 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
         error_counts: ErrorCounts::new(SERVED.len()),
         activity: Activity::new(env.clock.clone(), if tuning.without_history { 0 } else { memory.history_bytes }),
         producer_ids,
+        late_transactions: Default::default(),
         producer_creators: Default::default(),
         client_state_log_limit: Default::default(),
         settings: Settings {

@@ -246,6 +246,7 @@ impl RunningStatus for BrokerStatus {
             0 => None,
             count => Some(format!("{count} partitions of this broker have no leader; `ottla cluster health` says why")),
         });
+        of_partitions.extend(source.broker.late_transaction_notice());
 
         // The active controller judges whether a disk is failing, and whether a throttle has stalled a move.
         let mut advice: Vec<String> = monitors.disks.notice().into_iter().collect();

@@ -32,6 +32,7 @@ pub(crate) fn start(
             if let Some(broker) = broker.as_ref().and_then(std::sync::Weak::upgrade) {
                 broker.check_coordinators();
                 broker.check_client_state();
+                broker.check_late_transactions();
             }
         }
     };

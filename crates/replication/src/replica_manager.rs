@@ -296,7 +296,7 @@ impl Replicas {
         !self.expects_logs.load(Ordering::Acquire)
     }
 
-    pub(crate) fn all(&self) -> Vec<Arc<Partition>> {
+    pub fn all(&self) -> Vec<Arc<Partition>> {
         self.topics.read().values().flat_map(BTreeMap::values).cloned().collect()
     }
 

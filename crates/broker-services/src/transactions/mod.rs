@@ -1,9 +1,11 @@
 //! The transaction coordinators of this broker, the writer of transaction markers, and partition verification.
 mod coordinator;
 mod coordinator_context;
+mod late_transactions;
 mod marker_writer;
 mod verification;
 
 pub use self::coordinator::TransactionCoordinators;
 pub use self::coordinator_context::{PartitionErrors, TransactionContext, each, same_for_all};
+pub use self::late_transactions::LateTransactions;
 pub use self::marker_writer::MarkerWriter;

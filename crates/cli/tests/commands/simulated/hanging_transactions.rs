@@ -11,6 +11,7 @@ use record::{BatchBuilder, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use serde_json::json;
 
 use super::cluster::{Cluster, with_brokers};
+use super::health::{HTTP, get};
 
 const ID: &str = "payments";
 const TOPIC: &str = "orders";
@@ -77,6 +78,7 @@ fn a_transaction_hangs_only_if_no_coordinator_will_end_it_and_the_remedy_frees_c
             .map(|key| format!("transaction.state.log.{key}=1"))
             .to_vec();
         keys.push(format!("transaction.max.timeout.ms={TIMEOUT_MS}"));
+        keys.push(HTTP.to_owned());
         cluster.overrides.replace(keys);
         cluster.start(1..=4).await;
         cluster.expect("topic create orders -p 1 -r 2", 0, "").await;
@@ -106,8 +108,14 @@ fn a_transaction_hangs_only_if_no_coordinator_will_end_it_and_the_remedy_frees_c
         assert_eq!(cluster.json("transaction list --hanging").await[0]["start_offset"], 0);
         let health = cluster.run("cluster health").await;
         assert!(health.code != 0 && health.out.contains("repair.md#hanging-transactions"), "{}", health.out);
+        let has_notice = async || get(&cluster, 3, "/health/ready").await.contains("at offset 0 of orders-0 is open");
+        assert!(!has_notice().await, "the new leader has only just seen the transaction");
+        cluster.sleep(120 + TIMEOUT_MS as u64 / 1000).await;
+        assert!(has_notice().await);
+
         cluster.obey(&health.out, "transaction abort").await;
         cluster.sleep(15).await;
+        assert!(!has_notice().await);
         cluster.expect("cluster health", 0, "healthy").await;
         assert_eq!(cluster.run(consume).await.out, "1,");
     });

@@ -6,7 +6,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::cluster::{Cluster, with_brokers};
 
-const HTTP: &str = "ottla.http.listener=0.0.0.0:9644";
+pub(super) const HTTP: &str = "ottla.http.listener=0.0.0.0:9644";
 
 async fn restart_with(cluster: &Cluster, id: i32, settings: &[&str]) {
     cluster.kill(id).await;
@@ -14,7 +14,7 @@ async fn restart_with(cluster: &Cluster, id: i32, settings: &[&str]) {
     cluster.start([id]).await;
 }
 
-async fn get(cluster: &Cluster, id: i32, path: &str) -> String {
+pub(super) async fn get(cluster: &Cluster, id: i32, path: &str) -> String {
     let mut http = cluster.env.net.connect(SocketAddr::new(cluster.hosts[&id].ip(), 9644)).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nHost: ottla\r\nConnection: close\r\n\r\n");
     http.sender.write_all(request.as_bytes()).await.unwrap();
