@@ -291,7 +291,8 @@ impl Service for StallWatchdog {
     fn start(&self, shared: &SharedServer) {
         let ClusterMetadata { controller, quorum, .. } = &shared.metadata;
         let broker = self.0.as_ref().and_then(Weak::upgrade);
-        stall_watchdog::start(&shared.env, controller, quorum.directory(), broker.as_ref());
+        let producer_budget = shared.memory.producer_budget(shared.config());
+        stall_watchdog::start(&shared.env, controller, quorum.directory(), broker.as_ref(), producer_budget);
     }
 }
 

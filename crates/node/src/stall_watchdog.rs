@@ -1,6 +1,7 @@
 //! Bounds the waits of the committers and the coordinators. Once a second it wakes those that have work and have made
 //! no progress, so that a lost wake-up costs seconds and not a restart. It wakes nothing on an idle node. The disk
-//! monitor reports a committer that stays stalled, and the coordinators report their own stalls.
+//! monitor reports a committer that stays stalled, and the coordinators report their own stalls. The checks of
+//! clients' state share its timer.
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +9,8 @@ use broker_services::Broker;
 use controller::ControllerHandle;
 use env::Env;
 use storage::{CommitterWait, DiskActivity, LogDir};
+
+use crate::settings::producer_budget::ProducerBudget;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -17,6 +20,7 @@ pub(crate) fn start(
     controller: &ControllerHandle,
     metadata_directory: &LogDir,
     broker: Option<&Arc<Broker>>,
+    producer_budget: Option<ProducerBudget>,
 ) {
     let directories =
         broker.iter().flat_map(|broker| broker.replicas.directories().online()).chain([metadata_directory]);
@@ -31,6 +35,9 @@ pub(crate) fn start(
             committers.iter_mut().for_each(WatchedCommitter::check);
             if let Some(broker) = broker.as_ref().and_then(std::sync::Weak::upgrade) {
                 broker.check_coordinators();
+                if let Some(budget) = &producer_budget {
+                    budget.apply(&broker);
+                }
                 broker.check_client_state();
                 broker.check_late_transactions();
             }

@@ -154,6 +154,23 @@ fn a_directory_opens_with_more_producers_than_its_budget_holds() {
 }
 
 #[test]
+fn a_budget_that_shrinks_refuses_newcomers_and_keeps_running_producers() {
+    let test = Harness::new(settings());
+    let log = test.create("jobs");
+    log.assign_epoch(LeaderEpoch(1), Offset::ZERO);
+    produce(&test, &log, 0..150);
+
+    test.dir.limit_producer_memory(BYTES_MAX / 4);
+    follow(&test, &test.create("followed"), 0..1);
+    test.run_for(5 * MINUTE);
+    assert_eq!(retry(&log, 0..150), 0);
+    assert_eq!(append(&log, &idempotent_batch(0, 150, 0)), Err(AppendError::StateRefused(StateRefusal::Producers)));
+
+    test.dir.limit_producer_memory(BYTES_MAX);
+    produce(&test, &log, 150..151);
+}
+
+#[test]
 fn a_start_does_not_begin_the_expiration_again() {
     let test = Harness::new(settings());
     produce(&test, &test.create("jobs"), 0..3);

@@ -5,6 +5,7 @@ use network::handler_memory::HandlerLimits;
 use node_config::Config;
 
 use super::partition_limits::PartitionLimits;
+use super::producer_budget::ProducerBudget;
 
 /// The memory budgets. They also cap the size of one request or response, possibly below the configured limit.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -29,7 +30,7 @@ pub(crate) struct MemoryBudget {
     pub history_bytes: usize,
     /// The size of each connection's socket buffers; `None` leaves it to the kernel.
     socket_bytes: Option<usize>,
-    /// The most that producers, groups and transactional ids take. It is not set aside, since most nodes need far less.
+    /// The most that producers, groups and transactional ids take. [`ProducerBudget`] fits it beside the partitions.
     client_state_bytes: usize,
     machine_bytes: u64,
 }
@@ -129,10 +130,23 @@ impl MemoryBudget {
         2 * self.tier_bytes
     }
 
-    /// Gives partitions the memory that the budgets leave, and at least an eighth if those are configured too high.
     pub fn partition_limits(&self, config: &Config) -> PartitionLimits {
+        PartitionLimits::of(config, self.partitions_bytes(config))
+    }
+
+    /// Returns `None` if `ottla.client.state.bytes` is set, since a configured budget does not shrink.
+    pub fn producer_budget(&self, config: &Config) -> Option<ProducerBudget> {
+        config.client_state_bytes.is_none().then(|| ProducerBudget {
+            bytes_max: self.producers_bytes(),
+            shared_bytes: (self.partitions_bytes(config) + self.machine_bytes / 8) as usize,
+            directories: config.log_dirs.len().max(1),
+        })
+    }
+
+    /// Partitions get the memory that the budgets leave, and at least an eighth if those are configured too high.
+    fn partitions_bytes(&self, config: &Config) -> u64 {
         let left = (self.machine_bytes / 8 * 7).saturating_sub(PROCESS_BYTES.saturating_add(self.held_bytes(config)));
-        PartitionLimits::of(config, left.max(self.machine_bytes / 8))
+        left.max(self.machine_bytes / 8)
     }
 
     /// The most client data that may be held at once, including one maximum-size request beyond the request budget.
@@ -185,6 +199,25 @@ mod tests {
         for machine_mib in [128, 192, 256, 512, 1024, 4096, 24_000] {
             let held = MemoryBudget::of(&config(&[]), machine_mib * MIB).held_bytes(&config(&[]));
             assert!(held <= machine_mib * MIB * 5 / 8, "{} of {machine_mib} MiB", held / MIB);
+        }
+    }
+
+    #[test]
+    fn the_state_of_clients_fits_beside_the_other_budgets() {
+        let config = config(&[]);
+        for machine_bytes in [128, 256, 1024, 24_000].map(|mib| mib * MIB) {
+            let memory = MemoryBudget::of(&config, machine_bytes);
+            let producers = memory.producer_budget(&config).unwrap();
+            let partitions_bytes = memory.partitions_bytes(&config) as usize;
+            // Coordinators refuse newcomers from three quarters of their parts.
+            let coordinators_bytes = (memory.groups_bytes() + memory.transactional_ids_bytes()) / 4 * 3;
+            for alone_bytes in [partitions_bytes, coordinators_bytes] {
+                assert_eq!(producers.left_beside(alone_bytes), memory.producers_bytes());
+            }
+
+            let both_bytes = partitions_bytes + coordinators_bytes;
+            let state_bytes = (both_bytes + producers.left_beside(both_bytes)) as u64;
+            assert!(PROCESS_BYTES + memory.held_bytes(&config) + state_bytes <= machine_bytes);
         }
     }
 

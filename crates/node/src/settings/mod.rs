@@ -7,5 +7,6 @@ pub(crate) mod ignored_configs;
 pub(crate) mod log_cleaner;
 pub(crate) mod memory_budget;
 pub(crate) mod partition_limits;
+pub(crate) mod producer_budget;
 pub(crate) mod stated_configs;
 pub(crate) mod unsupported_classes;

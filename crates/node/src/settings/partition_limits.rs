@@ -74,6 +74,12 @@ impl PartitionLimits {
     }
 }
 
+/// The memory that a broker's replicas and the cluster's partitions take.
+pub(super) fn used_bytes(node: BrokerId, image: &Image) -> usize {
+    let replicas_bytes = image.topics.replica_count(node) * REPLICA_BYTES as usize;
+    replicas_bytes + image.topics.partitions_count() * PARTITION_BYTES as usize
+}
+
 /// The health notice of a node that is above one of its limits.
 #[derive(Default)]
 pub(crate) struct LimitNotice(Mutex<Option<String>>);

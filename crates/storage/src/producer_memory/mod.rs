@@ -27,7 +27,7 @@ pub(crate) const FEW: usize = 64;
 const REFUSAL_REPORTED: Duration = Duration::from_secs(60);
 
 pub(crate) struct ProducerMemory {
-    bytes_max: usize,
+    bytes_max: AtomicUsize,
     used_bytes: AtomicUsize,
     /// The part of `used_bytes` that aborted transactions take.
     aborted_bytes: AtomicUsize,
@@ -72,7 +72,7 @@ pub struct ProducerMemoryUse {
 impl ProducerMemory {
     pub fn new(bytes_max: usize) -> Arc<Self> {
         Arc::new(Self {
-            bytes_max,
+            bytes_max: AtomicUsize::new(bytes_max),
             used_bytes: AtomicUsize::new(0),
             aborted_bytes: AtomicUsize::new(0),
             shed_above_bytes: AtomicUsize::new(bytes_max),
@@ -85,16 +85,20 @@ impl ProducerMemory {
         assert!(self.registry.set(Arc::downgrade(registry)).is_ok(), "a directory is opened once");
     }
 
+    fn bytes_max(&self) -> usize {
+        self.bytes_max.load(Ordering::Relaxed)
+    }
+
     pub fn used_bytes(&self) -> usize {
         self.used_bytes.load(Ordering::Relaxed)
     }
 
     pub fn has_reached(&self, level: Level) -> bool {
-        self.used_bytes() >= level.of(self.bytes_max)
+        self.used_bytes() >= level.of(self.bytes_max())
     }
 
     fn aborted_have_reached(&self, level: Level) -> bool {
-        self.aborted_bytes.load(Ordering::Relaxed) >= level.of(self.bytes_max)
+        self.aborted_bytes.load(Ordering::Relaxed) >= level.of(self.bytes_max())
     }
 }
 
@@ -105,6 +109,15 @@ impl Level {
 }
 
 impl LogDir {
+    /// Changes the budget, up to that of the settings.
+    pub fn limit_producer_memory(&self, bytes_max: usize) {
+        let memory = &self.shared().producer_memory;
+        let bytes_max = bytes_max.min(self.shared().settings.producer_bytes_max);
+        if memory.bytes_max.swap(bytes_max, Ordering::Relaxed) != bytes_max {
+            memory.shed_above_bytes.store(bytes_max, Ordering::Relaxed);
+        }
+    }
+
     /// What the leaders of this directory's followers should refuse.
     pub fn producer_shortage(&self) -> Option<StateRefusal> {
         let memory = &self.shared().producer_memory;
@@ -120,7 +133,7 @@ impl LogDir {
         ProducerMemoryUse {
             used_bytes: memory.used_bytes(),
             aborted_bytes: memory.aborted_bytes.load(Ordering::Relaxed),
-            limit_bytes: Level::Limit.of(memory.bytes_max),
+            limit_bytes: Level::Limit.of(memory.bytes_max()),
             refuses_evicted: refused_at.0 > 0 && self.shared().env.clock.now() < refused_at + REFUSAL_REPORTED,
         }
     }

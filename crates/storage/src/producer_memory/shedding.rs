@@ -38,13 +38,13 @@ impl LogDirContext {
             self.shed_followers(logs);
         }
 
-        memory.shed_above_bytes.store(next_shedding_bytes(memory.used_bytes(), memory.bytes_max), Ordering::Relaxed);
+        memory.shed_above_bytes.store(next_shedding_bytes(memory.used_bytes(), memory.bytes_max()), Ordering::Relaxed);
     }
 
     fn shed_followers(&self, mut logs: Vec<Arc<Log>>) {
         logs.retain(|log| !log.state().producer_charge.is_leader);
         let counts = logs.iter().map(|log| log.state().producers.len()).collect();
-        let kept = kept_per_log(counts, self.producer_memory.used_bytes(), self.producer_memory.bytes_max);
+        let kept = kept_per_log(counts, self.producer_memory.used_bytes(), self.producer_memory.bytes_max());
         for log in &logs {
             log.state().producers.keep_newest(kept, &|_| true);
         }
