@@ -192,23 +192,27 @@ fn a_start_does_not_begin_the_expiration_again() {
 fn a_producer_that_aborts_too_much_is_refused_and_no_aborted_transaction_is_dropped() {
     let test = Harness::new(settings());
     let log = test.create("jobs");
-    let transact = |id, epoch, commits| {
-        consumer::append(&log, transactional(id, epoch, 0, None, None), CLIENT)?;
-        consumer::append(&log, end(id, epoch + 1, commits), MARKER).map(drop)
+    let transact = |log: &Log, id, epoch, commits| {
+        consumer::append(log, transactional(id, epoch, 0, None, None), CLIENT)?;
+        consumer::append(log, end(id, epoch + 1, commits), MARKER).map(drop)
     };
     let count = (BYTES_MAX / 2 / ABORTED_BYTES) as i16;
-    transact(1, 0, true).unwrap();
-    (0..count).for_each(|epoch| transact(2, epoch, false).unwrap());
+    transact(&log, 1, 0, true).unwrap();
+    (0..count).for_each(|epoch| transact(&log, 2, epoch, false).unwrap());
     test.run_for(MINUTE);
 
-    assert_eq!(transact(2, count, false), Err(AppendError::StateRefused(StateRefusal::AbortedTransactions)));
-    transact(1, 1, true).expect("a producer that commits goes on");
+    assert_eq!(transact(&log, 2, count, false), Err(AppendError::StateRefused(StateRefusal::AbortedTransactions)));
+    transact(&log, 1, 1, true).expect("a producer that commits goes on");
     let log_end = log.ends().log_end;
+    test.run();
+
+    let test = restart(&test, Settings { producer_bytes_max: BYTES_MAX / 4, ..settings() });
+    let log = test.log("jobs");
     assert_eq!(log.aborted_transactions(Offset::ZERO..log_end).unwrap().len(), count as usize);
 
     log.learn_high_watermark(log_end);
     test.wait(log.advance_log_start(log_end)).unwrap();
-    transact(2, count, false).expect("the memory is free again");
+    transact(&log, 2, count, false).expect("the memory is free again");
 }
 
 #[test]

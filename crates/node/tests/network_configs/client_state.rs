@@ -169,6 +169,37 @@ fn new_groups_are_refused_and_no_offset_is_dropped_even_with_less_memory() {
 }
 
 #[test]
+fn the_groups_of_three_full_coordinators_fit_on_one() {
+    with_nodes(3, &[SMALL, "offsets.topic.num.partitions=3"], |mut cluster| async move {
+        cluster.create(&[1]).await;
+        cluster.connect(1).await.ask(&FindCoordinatorRequest { key: "any".to_owned(), ..Default::default() }, 3).await;
+        cluster.world.sleep(seconds(5.0)).await;
+        let mut committed = Vec::new();
+        for id in 1..=3 {
+            let mut wire = cluster.connect(id).await;
+            for number in 0.. {
+                match send(&mut wire, number, &commit(number), 8).await {
+                    ErrorCode::None => committed.push(commit(number).group_id),
+                    ErrorCode::NotCoordinator if number < 1000 => {}
+                    ErrorCode::CoordinatorNotAvailable => break,
+                    error => panic!("commit {number} gets {error:?}"),
+                }
+            }
+        }
+
+        cluster.kill(2).await;
+        cluster.kill(3).await;
+        cluster.world.sleep(seconds(30.0)).await;
+        let broker = cluster.running[&1].broker();
+        let [_, groups, _] = broker.client_state_uses();
+        assert!((groups.limit_bytes * 3 / 4..groups.limit_bytes * 4 / 3).contains(&groups.used_bytes), "{groups:?}");
+        for group_id in &committed {
+            assert_eq!(broker.groups.summary(group_id).unwrap().committed.len(), 1);
+        }
+    });
+}
+
+#[test]
 fn new_transactional_ids_are_refused_and_known_ones_go_on() {
     let init = |number| InitProducerIdRequest {
         transactional_id: Some(format!("id-{number}")),
