@@ -43,6 +43,10 @@ impl DamageReport {
         self.ranges.get(&id).map_or(&[], Vec::as_slice)
     }
 
+    pub fn has_unknown_end(&self, id: PartitionId) -> bool {
+        self.of(id).last().is_some_and(|last| last.end == UNKNOWN_END)
+    }
+
     pub fn partitions(&self) -> impl Iterator<Item = PartitionId> + '_ {
         self.ranges.keys().copied()
     }

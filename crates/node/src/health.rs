@@ -224,6 +224,7 @@ impl RunningStatus for BrokerStatus {
         };
         // Each of `notices` makes `ottla cluster health` fail. What should not do so belongs in `advice`.
         let mut notices: Vec<String> = faulty.into_iter().chain(lost).collect();
+        notices.extend(source.broker.replicas.unknown_end_notices());
         notices.extend(source.broker.replicas.unreadable_notice());
         notices.extend(self.lifecycle.contact_problem());
         notices.extend(directories.online().filter_map(LogDir::uncleanable_notice));

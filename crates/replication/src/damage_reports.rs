@@ -25,8 +25,13 @@ impl Replicas {
         }
 
         // Until a new log has fetched, its leader may take it to be as long as the one that it replaces.
+        let (node, _) = self.node_and_epoch();
+        let has_yet_to_fetch = |partition: Arc<Partition>| {
+            let (leader, _) = partition.leader(node);
+            leader.is_some_and(|leader| leader != node) && partition.matched_epoch() == LeaderEpoch::NONE
+        };
         for id in self.replaced.partitions() {
-            if self.served(id).is_some_and(|partition| partition.matched_epoch() == LeaderEpoch::NONE) {
+            if self.served(id).is_some_and(has_yet_to_fetch) {
                 report.insert(id, Vec::from([Offset::ZERO..UNKNOWN_END]));
             }
         }

@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use env::Env;
-use metadata::damage_report::UNKNOWN_END;
 use metadata::{Image, Partition as Assignment, directory_id};
 use protocol::Uuid;
 use record::BrokerId;
@@ -74,9 +73,13 @@ impl Replicas {
 
     fn needs_whole_copy(&self, partition: &Partition) -> bool {
         let log = partition.log();
-        let has_unknown_end = log.faulty_ranges().last().is_some_and(|range| range.end == UNKNOWN_END);
+        if log.has_unknown_end() {
+            // A leader with the same damage cannot give this log an end.
+            return !self.reassigned.lacked().has_unknown_end(id_of(&log));
+        }
+
         let is_beyond_refill = log.lasting_read_failure().is_some() || self.refills().needs_copy(partition);
-        has_unknown_end || is_beyond_refill && self.lacks_more_than_isr(partition)
+        is_beyond_refill && self.lacks_more_than_isr(partition)
     }
 
     /// Why a copy cannot begin now. Copies that are about to begin need `reserved_bytes`.
@@ -87,7 +90,14 @@ impl Replicas {
         let config = image.topic_config(&partition.name().topic, node, self.broker_configs());
         let is_outside_isr = wanted.leader.is_some() && !wanted.isr.contains(&node);
         if !is_outside_isr && !others_have_all(image, wanted, node, config.min_insync_replicas as usize) {
-            return Some("too few other replicas are in sync; wait until they are, or add a replica");
+            let is_needed_follower = wanted.isr.len() == wanted.replicas.len() && !partition.is_leader();
+            return Some(match is_needed_follower {
+                true => {
+                    "the other replicas are fewer than min.insync.replicas. Add a replica, or restart this broker, after \
+                     which the partition refuses acks=all until the copy is complete"
+                }
+                false => "it waits until an intact replica leads and all others are in sync",
+            });
         }
         if !self.replaced.has_room_for(id_of(&log)) {
             return Some("its earlier copies were damaged too; move it to another broker");
@@ -112,6 +122,30 @@ impl Replicas {
         blocked.into_iter().chain(self.reassigned.notice()).collect()
     }
 
+    /// The health notices about leaders that may have lost their last records: one for each log directory.
+    pub fn unknown_end_notices(&self) -> Vec<String> {
+        let mut leaders = self.damaged();
+        leaders.retain(|partition| partition.is_leader() && partition.log().has_unknown_end());
+
+        let notice = |directory: &LogDir| {
+            let mut here = leaders.iter().filter(|partition| partition.directory().id() == directory.id());
+            let first = here.next()?;
+            let others = match here.count() {
+                0 => String::new(),
+                count => format!(" (nor do {count} more partitions)"),
+            };
+            Some(format!(
+                "{} takes no writes{others}: acknowledged records from offset {} on may be lost, and no other replica is \
+                 known to have them. To give up such records of all logs in {}, create the file accept-loss there and \
+                 restart this broker",
+                first.name(),
+                first.log().ends().log_end,
+                directory.path().display()
+            ))
+        };
+        self.directories().online().filter_map(notice).collect()
+    }
+
     /// Returns the health notice about replicas whose reads keep failing with an I/O error.
     pub fn unreadable_notice(&self) -> Option<String> {
         let logs: Vec<_> = self.placement().directories().online().flat_map(LogDir::unreadable_logs).collect();
@@ -119,8 +153,8 @@ impl Replicas {
         let others =
             if logs.len() > 1 { format!(" ({} replicas have such errors)", logs.len()) } else { String::new() };
         Some(format!(
-            "{} cannot be read from offset {offset} in {}: {error}{others}; check the disk. The replica is copied again \
-             once all others are in sync",
+            "{} cannot be read from offset {offset} in {}: {error}{others}; check the disk. If another replica is \
+             intact, this one is repaired from it",
             log.name(),
             log.directory().display()
         ))
@@ -131,8 +165,8 @@ pub(crate) fn is_damaged(partition: &Partition) -> bool {
     !unreadable_ranges(&partition.log()).is_empty()
 }
 
-/// Replicas that a reassignment adds, and offline ones during it, are not waited for: the new ones cannot copy
-/// past the damage while this replica leads, so the reassignment would never end.
+/// Replicas that a reassignment adds, and offline ones during it, are not waited for, since the reassignment may itself
+/// wait for this repair.
 fn others_have_all(image: &Image, wanted: &Assignment, node: BrokerId, in_sync_min: usize) -> bool {
     let is_awaited = |replica: BrokerId| {
         let is_away = wanted.is_reassigning() && image.is_offline(wanted, replica);

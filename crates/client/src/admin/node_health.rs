@@ -186,7 +186,12 @@ impl std::fmt::Display for FaultyReplicaRange {
                 " The replica is copied again once an intact one leads{detail}. If none is intact, docs/repair.md says \
                  how to save the records and give the range up with --force."
             ),
-            Some(RepairState::NeedsCopy) => write!(f, " The replica is copied again once an intact one leads{detail}."),
+            Some(RepairState::NeedsCopy) => {
+                write!(
+                    f,
+                    " It may have lost its last records. A follower is copied again once its leader takes writes."
+                )
+            }
             Some(RepairState::Repairing) => write!(f, " It is being repaired."),
             Some(RepairState::Waiting) => write!(f, " Its repair waits{detail}."),
         }

@@ -27,6 +27,10 @@ impl DamageReports {
         !self.ranges(id, broker).is_empty()
     }
 
+    pub(super) fn has_unknown_end(&self, id: PartitionId, broker: BrokerId) -> bool {
+        self.0.get(&broker).is_some_and(|report| report.has_unknown_end(id))
+    }
+
     /// Whether the broker may have damage that this controller has yet to learn of. Kafka's brokers never report any.
     fn is_unknown(&self, image: &Image, broker: BrokerId) -> bool {
         match self.0.get(&broker) {
@@ -108,7 +112,7 @@ pub fn take_damage_report(state: &ControllerState, draft: &mut ImageDraft, broke
         if (yields || partition.is_reassigning()) && draft.has_capacity_for(1) {
             updater.change(draft, id, |change, rules| {
                 // Damage to old records is no reason to stop writes.
-                let takes_appends = report.of(id).last().is_none_or(|last| last.end < UNKNOWN_END);
+                let takes_appends = !report.has_unknown_end(id);
                 let is_needed = takes_appends && change.isr.len() <= rules.min_isr.min(change.replicas.len());
                 if yields && !is_needed {
                     change.isr.retain(|member| *member != broker);

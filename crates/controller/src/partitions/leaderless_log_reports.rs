@@ -66,7 +66,8 @@ impl LeaderlessPartitions {
             // feature later moves it to the ELR.
             let is_eligible = is_listed && (log.kept_running || !broker.has_lost_records);
             let is_in_place = log.kept_running || can_lead(image, partition, broker.id);
-            candidates.push(Candidate { broker: broker.id, log, is_eligible, is_in_place });
+            let has_unknown_end = log.is_damaged && state.damage.borrow().has_unknown_end(id, broker.id);
+            candidates.push(Candidate { broker: broker.id, log, is_eligible, is_in_place, has_unknown_end });
         }
         // The ISR comes first, since the last known leader is not kept up to date without the ELR feature.
         let last_leader = partition.isr.first().or(partition.last_known_elr.first()).copied();

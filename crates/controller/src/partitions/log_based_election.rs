@@ -18,6 +18,8 @@ pub struct Candidate<'a> {
     pub is_eligible: bool,
     /// Whether the log is in the directory that the metadata names, and not on a replacement disk.
     pub is_in_place: bool,
+    /// Whether the log may have lost its last records. As a leader it takes no writes until an operator accepts that.
+    pub has_unknown_end: bool,
 }
 
 pub struct LogComparison<'a> {
@@ -100,6 +102,13 @@ impl<'a> LogComparison<'a> {
         // paper).
         let base = trusted.or_else(|| self.best_untrusted(unclean))?;
         let candidate = self.best(|it| self.may_lead(it, unclean) && it.log.contains(base.log)).unwrap_or(base);
+
+        // No log is known to have what the last leader may have lost, so writes go on only with an operator's consent.
+        let has_lost_end = |it: &Candidate<'_>| Some(it.broker) == self.last_leader && it.has_unknown_end;
+        let hides_loss = trusted.is_none() && !candidate.has_unknown_end && self.candidates.iter().any(has_lost_end);
+        if hides_loss && unclean == Unclean::Forbidden {
+            return None;
+        }
         Some(Winner { candidate, is_clean: trusted.is_some() })
     }
 
@@ -110,7 +119,7 @@ impl<'a> LogComparison<'a> {
     }
 
     fn is_trusted(&self, candidate: &Candidate<'_>) -> bool {
-        candidate.is_eligible && candidate.is_in_place && !self.is_behind(candidate.log)
+        candidate.is_eligible && candidate.is_in_place && !candidate.has_unknown_end && !self.is_behind(candidate.log)
     }
 
     /// Whether a newer log has committed records that `log` lacks. Older logs are ignored, since an unclean election

@@ -15,7 +15,6 @@ use protocol::Uuid;
 use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
 use protocol::broker_heartbeat_response::BrokerHeartbeatResponse;
 use protocol::broker_registration_request::{BrokerRegistrationRequest, Feature};
-use record::Offset;
 use replication::Replicas;
 use storage::{BrokerEpoch, LogDir};
 
@@ -144,6 +143,7 @@ fn positions(replicas: &Replicas, position: fn(&LogDir) -> u64) -> JournalPositi
 
 /// Whether damage to the journal may have destroyed the newest records of a log, or a whole log.
 fn may_have_lost_an_end(directory: &LogDir) -> bool {
-    let is_open_ended = |log: &Arc<storage::Log>| log.faulty_ranges().iter().any(|range| range.end == Offset(i64::MAX));
-    directory.may_lack_logs() || directory.has_accepted_loss() || directory.logs().iter().any(is_open_ended)
+    directory.may_lack_logs()
+        || directory.has_accepted_loss()
+        || directory.logs().iter().any(|log| log.has_unknown_end())
 }

@@ -87,6 +87,8 @@ impl Partition {
     /// Returns the next ISR change to propose to the controller.
     pub(crate) fn next_isr_change(&self) -> Option<IsrChange> {
         match &mut *self.role.lock() {
+            // A copy of such a log looks intact. In the ISR it would take over, and the loss would pass unnoticed.
+            Role::Leader(leader) if leader.isr().len() == 1 && self.log().has_unknown_end() => None,
             Role::Leader(leader) => leader.next_isr_change(),
             Role::Follower(_) => None,
         }

@@ -43,6 +43,11 @@ impl Log {
         self.state().faulty_at(offset).is_some()
     }
 
+    /// Whether acknowledged records may have been lost after the log end offset. The log then takes no appends.
+    pub fn has_unknown_end(&self) -> bool {
+        self.state().has_unknown_end()
+    }
+
     /// Turns a lasting read failure into a faulty range, so that a later start knows that this log is damaged.
     pub fn mark_read_failure(&self) {
         let Some((offset, _)) = self.lasting_read_failure() else { return };

@@ -28,6 +28,13 @@ const CASES: &[Case] = &[
     ("or all replicas are back", Complete, Forbidden, "", &["0@0 ..5", "0@0 ..9"], "2 unclean"),
     ("nobody has a log", Waiting, Requested, "", &[], "none"),
 
+    // The last leader may have lost its last records.
+    ("an eligible replica has them", Complete, Forbidden, "", &["0@0 ..5 unknown-end", "0@0 ..9 elr"], "2"),
+    ("another one may not", Complete, Forbidden, "", &["0@0 ..5 unknown-end", "0@0 ..9"], "none"),
+    ("nor does a copy", Complete, Forbidden, "", &["0@0 ..5 unknown-end elr running", "0@0 ..5"], "none"),
+    ("which leads on request", Complete, Requested, "", &["0@0 ..5 unknown-end", "0@0 ..5"], "2 unclean"),
+    ("a log that takes no writes leads", Complete, Forbidden, "", &["0@0 ..5 unknown-end", "0@0 ..9 unknown-end"], "2 unclean"),
+
     // With an eligible replica.
     ("among equal logs the eligible one wins", Complete, Forbidden, "", &["0@0 ..9", "0@0 ..9 elr"], "2"),
     ("and then the first", Complete, Forbidden, "", &["0@0 ..9 elr", "0@0 ..9 elr"], "1"),
@@ -80,7 +87,7 @@ fn parse_log(text: &str) -> ReplicaLog {
         end: Offset(number_after(text, "..").into()),
         high_watermark: Offset(number_after(text, "hw=").into()),
         kept_running: has_word(text, "running"),
-        is_damaged: has_word(text, "damaged"),
+        is_damaged: has_word(text, "damaged") || has_word(text, "unknown-end"),
         ..ReplicaLog::default()
     }
 }
@@ -94,6 +101,7 @@ fn the_winner_of_each_case_is_as_the_table_says() {
             log,
             is_eligible: has_word(text, "elr"),
             is_in_place: !has_word(text, "replaced"),
+            has_unknown_end: has_word(text, "unknown-end"),
         });
         let comparison = LogComparison {
             candidates: candidates.collect(),
