@@ -18,6 +18,11 @@ const BATCH_BYTES_MAX: usize = 256 << 20;
 pub(super) async fn replay<C: Coordinator>(shard: &Shard<C>, image: &Image) -> Result<Offset, String> {
     let partition = shard.partition();
     let ends = partition.ends(Some(shard.epoch())).map_err(|error| format!("{error:?}"))?;
+    if partition.log().has_unknown_end() {
+        shard.set_loading_at(ends.log_end);
+        return Err(format!("acknowledged records from offset {} on may be lost", ends.log_end));
+    }
+
     let mut decompressor = Decompressor::default();
     let mut from = ends.log_start;
     // The leader epochs of a partition that was created after a restore begin at 0, and say nothing about that restore.

@@ -21,7 +21,7 @@ pub struct Shard<C: Coordinator> {
     machine: Mutex<Option<C>>,
     /// Whether the high watermark has advanced since it was last passed to the state machine.
     committed: AtomicBool,
-    /// The high watermark that was last passed to the state machine.
+    /// The high watermark that was last passed to the state machine, or that from before the load.
     delivered: AtomicI64,
     /// The offset that the load reads next, or [`LOADED`].
     loading_at: AtomicI64,
@@ -39,12 +39,13 @@ pub(super) enum Wait {
 
 impl<C: Coordinator> Shard<C> {
     pub(super) fn new(partition: Arc<Partition>, epoch: LeaderEpoch, machine: C, charge: ShardCharge) -> Arc<Self> {
+        let high_watermark = partition.ends(Some(epoch)).map_or(Offset::ZERO, |ends| ends.high_watermark);
         Arc::new(Self {
             epoch,
             partition,
             machine: Mutex::new(Some(machine)),
             committed: AtomicBool::new(false),
-            delivered: AtomicI64::new(0),
+            delivered: AtomicI64::new(high_watermark.0),
             loading_at: AtomicI64::new(0),
             charge,
         })
@@ -99,6 +100,7 @@ impl<C: Coordinator> Shard<C> {
         let has_committed = self.committed.swap(false, Ordering::AcqRel);
         if has_committed {
             let high_watermark = self.high_watermark();
+            self.resign_if_faulty_below(high_watermark);
             self.with(clock, |machine, _, _| ((), machine.committed(high_watermark)));
             self.delivered.store(high_watermark.0, Ordering::Relaxed);
         }
@@ -122,6 +124,7 @@ impl<C: Coordinator> Shard<C> {
 
     pub(super) fn loaded(&self, clock: &dyn Clock, log_end: Offset) {
         let high_watermark = self.high_watermark();
+        self.resign_if_faulty_below(high_watermark);
         self.with(clock, |machine, log, now| ((), machine.loaded(log, log_end, high_watermark, now)));
         self.measure();
         self.loading_at.store(LOADED, Ordering::Relaxed);
@@ -151,6 +154,16 @@ impl<C: Coordinator> Shard<C> {
         if let Some(machine) = machine {
             self.charge.set_measured(0);
             send::<C>(machine.resign());
+        }
+    }
+
+    /// Followers pass a faulty range without getting its records, so the high watermark does not commit those. The state
+    /// machine has applied them already, and must be loaded again.
+    fn resign_if_faulty_below(&self, high_watermark: Offset) {
+        let delivered = Offset(self.delivered.load(Ordering::Relaxed));
+        let faulty = self.partition.log().faulty_ranges();
+        if faulty.iter().any(|range| range.start.max(delivered) < range.end.min(high_watermark)) {
+            self.resign();
         }
     }
 

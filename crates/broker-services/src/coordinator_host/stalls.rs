@@ -64,7 +64,10 @@ pub(super) fn notice<C: Coordinator>(stalled: &[(i32, Wait)]) -> Option<String> 
             "its records from offset {high_watermark} on are not committed; `ottla topic describe {}` shows the ISR",
             C::TOPIC
         ),
-        Wait::Load { at } => format!("its load cannot read on from offset {at}; check the disk and the broker's log"),
+        Wait::Load { at } => format!(
+            "its load cannot read on from offset {at}; check the disk and the broker's log. If records are damaged, it \
+             loads once they are repaired or given up"
+        ),
     };
     let others = if others.is_empty() { String::new() } else { format!(" (as are {} more)", others.len()) };
     let (serves, topic, seconds) = (C::SERVES, C::TOPIC, STALL_MIN.as_secs());

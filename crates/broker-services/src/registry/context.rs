@@ -91,6 +91,7 @@ impl RegistryContext {
     pub(super) fn refused(&self, broker: BrokerId, code: i16) -> String {
         let error = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
         let remedy = match error {
+            ErrorCode::CorruptMessage => " The registry goes on once the damaged records are repaired or given up.",
             ErrorCode::TopicAuthorizationFailed => " Allow the brokers' principal to read that topic.",
             _ => "",
         };
