@@ -8,6 +8,7 @@ use metadata::damage_report::{DamageReport, UNKNOWN_END, covers, intersection};
 use record::{LeaderEpoch, Offset};
 use storage::Log;
 
+use crate::leader::lacks_replica;
 use crate::{Partition, Replicas};
 
 impl Replicas {
@@ -53,7 +54,11 @@ impl Replicas {
 
     /// Names a replica that lacks records which another may have. It is not in sync, even if the ISR still lists it.
     pub fn damaged_replica_notice(&self) -> Option<String> {
-        let partition = self.damaged().into_iter().find(|partition| self.lacks_more_than_isr(partition))?;
+        let image = self.image();
+        let is_under_replicated =
+            |it: &Partition| image.topics.partition(id_of(&it.log())).is_some_and(|it| lacks_replica(it));
+        let partition =
+            self.damaged().into_iter().find(|it| self.lacks_more_than_isr(it) || is_under_replicated(it))?;
         Some(format!("its replica of {} is damaged, and not repaired yet", partition.name()))
     }
 

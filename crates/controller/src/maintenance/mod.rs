@@ -165,6 +165,7 @@ fn has_caught_up(state: &ControllerState, node: BrokerId, timer: LeaseTimer) -> 
     !state.sessions.addresses.current(state.now).contains_key(&node)
         && (!timer.was_voter || state.quorum.voters.contains(&node) && is_voter_ready(state, node, Some(restarted_at)))
         && (broker_in_use(&state.image, node).is_none() || is_in_all_isrs(&state.image, node))
+        && state.damage.borrow().is_repaired(&state.image, node)
 }
 
 /// Whether the broker is active and in sync wherever it can be. It cannot catch up with a partition without a leader.

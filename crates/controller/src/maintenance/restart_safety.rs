@@ -15,7 +15,7 @@ use record::BrokerId;
 use crate::address_reports;
 use crate::admin_refusals::PartitionList;
 use crate::controller_state::{ControllerState, TopicRulesCache};
-use crate::partitions::{can_lead, yields_to_intact};
+use crate::partitions::can_lead;
 
 /// What stopping a node would do to one partition, or to the quorum.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -48,7 +48,7 @@ pub fn check(
         waits.extend(not_yet.text().map(|partitions| {
             format!(
                 "Without broker {node}, these partitions have fewer live in-sync replicas than min.insync.replicas: \
-                 {partitions}. Wait until their other replicas are in sync."
+                 {partitions}. Wait until their other replicas are in sync and undamaged."
             )
         }));
         lasting.extend(never.text().map(|partitions| {
@@ -208,11 +208,12 @@ fn unsafe_partitions(
     for (topic, index) in hosted {
         let Some(partition) = topic.partitions.find(index) else { continue };
         let min_isr = rules.of(state, (topic.id, index)).map_or(1, |rules| rules.min_isr);
+        let holders: Replicas = partition.isr.iter().copied().chain([node]).collect();
         // A replica on a failing disk is about to leave the ISR.
         let stays_in_sync = |member: &BrokerId| {
             let is_disk_good = |directory| state.sessions.disks.is_good(*member, directory);
             alive.contains(member)
-                && !yields_to_intact(state, (topic.id, index), partition, *member)
+                && state.damage.borrow().is_copy_of((topic.id, index), *member, &holders)
                 && can_lead(image, partition, *member)
                 && partition.directory_of(*member).is_none_or(is_disk_good)
         };

@@ -80,7 +80,7 @@ fn alter_one(
     let topic = draft.image().topics.by_id(id.0).ok_or(ErrorCode::UnknownTopicId)?;
     let before = topic.partitions.find(id.1).ok_or(ErrorCode::UnknownTopicOrPartition)?.clone();
     let isr = check(updater.state, sender, &before, wanted)?;
-    if adds_demoted(updater, id, &before, &isr) || adds_damaged(updater.state, id, &before, &isr) {
+    if adds_demoted(updater, id, &before, &isr) || adds_damaged(updater, id, &before, &isr) {
         return Err(ErrorCode::IneligibleReplica);
     }
     let record = updater.change(draft, id, |change, rules| {

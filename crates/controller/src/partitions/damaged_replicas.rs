@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use metadata::damage_report::{DamageReport, UNKNOWN_END, covers, intersection};
+use metadata::damage_report::{DamageReport, covers, intersection};
 use metadata::{Image, Partition, PartitionId, Replicas, directory_id};
 use record::{BrokerId, Offset};
 
@@ -37,6 +37,24 @@ impl DamageReports {
             Some(report) => report.is_partial,
             None => image.brokers.find(broker).is_some_and(|known| known.reports_logs()),
         }
+    }
+
+    /// Whether the broker's replica has damage that the other's has not.
+    fn lacks_more_than(&self, id: PartitionId, broker: BrokerId, other: BrokerId) -> bool {
+        !covers(self.ranges(id, other), self.ranges(id, broker))
+    }
+
+    /// Whether the broker's replica can read all that any of `others` can. Being in the ISR does not show that, since a
+    /// damaged replica may be there for the sake of `min.insync.replicas`.
+    pub fn is_copy_of(&self, id: PartitionId, broker: BrokerId, others: &[BrokerId]) -> bool {
+        let is_partial = self.0.get(&broker).is_some_and(|report| report.is_partial);
+        !is_partial && !others.iter().any(|other| self.lacks_more_than(id, broker, *other))
+    }
+
+    /// Whether each replica of the broker can read all that its ISR can.
+    pub fn is_repaired(&self, image: &Image, broker: BrokerId) -> bool {
+        let is_copy = |id| image.topics.partition(id).is_none_or(|it| self.is_copy_of(id, broker, &it.isr));
+        self.0.get(&broker).is_none_or(|report| report.partitions().all(is_copy))
     }
 
     fn lacked_by_all(&self, id: PartitionId, brokers: &[BrokerId]) -> Vec<Range<Offset>> {
@@ -78,20 +96,39 @@ pub(super) fn is_intact(state: &ControllerState, id: PartitionId, partition: &Pa
 }
 
 /// Whether a replica is damaged while an intact one is in sync.
-pub fn yields_to_intact(state: &ControllerState, id: PartitionId, partition: &Partition, broker: BrokerId) -> bool {
+pub(super) fn yields_to_intact(
+    state: &ControllerState,
+    id: PartitionId,
+    partition: &Partition,
+    broker: BrokerId,
+) -> bool {
     let takes_over = |it: &BrokerId| is_intact(state, id, partition, *it) && can_lead(&state.image, partition, *it);
     state.damage.borrow().is_damaged(id, broker) && partition.isr.iter().any(takes_over)
 }
 
 /// Whether the `wanted` ISR adds a replica that must be repaired first, or whose broker has not reported yet.
-pub(super) fn adds_damaged(state: &ControllerState, id: PartitionId, partition: &Partition, wanted: &Replicas) -> bool {
+pub(super) fn adds_damaged(
+    updater: &mut PartitionUpdater<'_>,
+    id: PartitionId,
+    partition: &Partition,
+    wanted: &Replicas,
+) -> bool {
+    let state = updater.state;
+    let min_isr = updater.rules.of(state, id).map_or(1, |rules| rules.min_isr);
+    let is_needed = partition.isr.len() < min_isr;
+
     let reports = state.damage.borrow();
     let may_be_intact = |it: &BrokerId| !reports.is_damaged(id, *it) && !is_demoted(state, partition, *it);
-    let must_wait = |broker: &BrokerId| match reports.ranges(id, *broker).last() {
-        None => reports.is_unknown(&state.image, *broker),
+    let must_wait = |broker: &BrokerId| {
+        if !reports.is_damaged(id, *broker) {
+            return reports.is_unknown(&state.image, *broker);
+        }
         // Such a log takes no appends, or is about to be replaced with an empty one.
-        Some(last) if last.end == UNKNOWN_END || partition.directory_of(*broker) == Some(directory_id::LOST) => true,
-        Some(_) => partition.isr.iter().any(may_be_intact),
+        if reports.has_unknown_end(id, *broker) || partition.directory_of(*broker) == Some(directory_id::LOST) {
+            return true;
+        }
+        let lacks_more = partition.leader.is_some_and(|leader| reports.lacks_more_than(id, *broker, leader));
+        partition.isr.iter().any(may_be_intact) || lacks_more && !is_needed
     };
     wanted.iter().filter(|broker| !partition.isr.contains(broker)).any(must_wait)
 }

@@ -3,8 +3,9 @@
 use metadata::{PartitionId, Replicas};
 use record::BrokerId;
 
+use super::damaged_replicas::yields_to_intact;
 use super::unhealthy_disk_failover::prefers_demoted;
-use super::{Election, PartitionUpdater, can_lead, yields_to_intact};
+use super::{Election, PartitionUpdater, can_lead};
 use crate::controller_result::ImageDraft;
 use crate::controller_state::ControllerState;
 

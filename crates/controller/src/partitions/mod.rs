@@ -21,7 +21,7 @@ use record::BrokerId;
 
 pub use self::alter_partition::{alter, alter_refused, attempt, set_attempt};
 use self::change_builder::{ChangeBuilder, ChangeRules, Election};
-pub use self::damaged_replicas::{DamageReports, take_damage_report, yields_to_intact};
+pub use self::damaged_replicas::{DamageReports, take_damage_report};
 pub use self::leader_and_isr_updates::{ShutdownKind, elect_leaderless, leave};
 pub use self::leader_election::{elect, elect_preferred, elect_refused, elect_uncleanly};
 pub use self::leaderless_log_reports::{LeaderlessPartitions, take_reports};
