@@ -58,10 +58,6 @@ impl fmt::Display for TierError {
                 f.write_str("The log or its head in the bucket has changed, so the work will be repeated.")
             }
             Self::Conflict(how) => write!(f, "{how} Choose the records to keep with `ottla tier resolve`."),
-            Self::Damaged { key, error } if self.is_damaged_head() => write!(
-                f,
-                "The object {key} cannot be read, because {error}. Repair it with `ottla tier resolve TOPIC --rebuild-head`."
-            ),
             Self::Damaged { key, error } => write!(f, "The object {key} cannot be read, because {error}."),
             Self::Faulty(range) => {
                 let (first, last) = (range.start.0, range.end.0 - 1);

@@ -35,7 +35,7 @@ fn health_names_the_command_that_rebuilds_a_damaged_head_and_the_history_returns
         damage_head(&cluster);
         cluster.kill_process(2).await;
         cluster.until_it_is(true, |it| problems(it, 3).contains("letters-0 has a damaged head")).await;
-        assert!(problems(&cluster, 3).contains("`ottla tier resolve TOPIC --rebuild-head`"));
+        assert!(problems(&cluster, 3).contains("`ottla tier resolve letters --rebuild-head`"));
         cluster.write(TOPIC, 3).await;
         cluster.tier(3).heads.forget(cluster.key(TOPIC));
         assert_eq!(offsets_in(&cluster.fetch(3, &fetch_request(&[(TOPIC, 0)])).await), Ok(vec![]));

@@ -248,7 +248,12 @@ impl TieredReplica {
             return because(TierState::Blocked, reason);
         }
         if let Some(failure) = &self.failure {
-            return (TierState::Blocked, Some(failure.to_string()));
+            let topic = &self.partition.name().topic;
+            let reason = match failure.is_damaged_head() {
+                true => format!("{failure} Repair it with `ottla tier resolve {topic} --rebuild-head`."),
+                false => failure.to_string(),
+            };
+            return (TierState::Blocked, Some(reason));
         }
         let (state, reason) = match (mode, open) {
             _ if self.epoch.is_none() => (TierState::UpToDate, None),

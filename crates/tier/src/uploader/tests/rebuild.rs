@@ -49,7 +49,7 @@ fn a_rebuilt_head_has_the_same_entries_in_pages_and_the_damaged_bytes_outlast_a_
         let (old, bytes) = (cluster.head(), damage_head(&cluster));
         let (_, mut next) = cluster.leader(2);
         let error = next.check(&log).await.unwrap_err();
-        assert!(error.is_damaged_head() && error.to_string().contains("--rebuild-head"), "{error}");
+        assert!(error.is_damaged_head(), "{error}");
 
         cluster.store.set_faults(Faults { has_short_pages: true, ..Faults::default() });
         let rebuilt = next.rebuild_head(&log).await.unwrap().unwrap();
