@@ -226,6 +226,7 @@ impl RunningStatus for BrokerStatus {
         let mut notices: Vec<String> = faulty.into_iter().chain(lost).collect();
         notices.extend(source.broker.replicas.unknown_end_notices());
         notices.extend(source.broker.replicas.unreadable_notice());
+        notices.extend(source.broker.replicas.difference_notice());
         notices.extend(self.lifecycle.contact_problem());
         notices.extend(directories.online().filter_map(LogDir::uncleanable_notice));
         notices.extend(monitors.listeners.problems());

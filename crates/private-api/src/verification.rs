@@ -1,4 +1,4 @@
-//! The query of `ottla topic verify`. A broker keeps nothing between two of them, so a verification ends with its command.
+//! The query of `ottla topic verify`. A broker keeps no position between two of them, so the work ends with the command.
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
@@ -16,6 +16,16 @@ pub struct VerifyReplica {
     pub topic_id: [u8; 16],
     pub partition: i32,
     pub offsets: Range<i64>,
+    /// The outcome of a finished comparison, for the broker's log and health. It replaces the last one.
+    pub differences: Option<Vec<Difference>>,
+}
+
+/// The offsets from the first to the last batch in which another broker's replica differs.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct Difference {
+    pub broker: i32,
+    pub start: i64,
+    pub end: i64,
 }
 
 impl Query for VerifyReplica {
@@ -31,6 +41,8 @@ pub struct VerifiedPart {
     /// The size of the whole replica.
     pub size_bytes: u64,
     pub may_be_compacted: bool,
+    /// Whether the broker still reports the differences of an earlier comparison.
+    pub has_differences: bool,
     /// Where the next query begins.
     pub next_offset: i64,
     pub verified_bytes: u64,

@@ -34,6 +34,7 @@ pub mod read_timeout;
 mod reassigned_logs;
 pub mod refill;
 mod replaced_logs;
+mod replica_differences;
 pub mod replica_manager;
 mod stalled_followers;
 mod stray_logs;

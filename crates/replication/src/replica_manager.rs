@@ -39,6 +39,7 @@ use crate::read_timeout::ReadTimeout;
 use crate::reassigned_logs::ReassignedLogs;
 use crate::refill::{self, Refills};
 use crate::replaced_logs::ReplacedLogs;
+use crate::replica_differences::ReplicaDifferences;
 use crate::stalled_followers;
 use crate::stray_logs;
 use crate::throttle::QuotaWindows;
@@ -74,6 +75,7 @@ pub struct Replicas {
     load_reporter: LoadReporter,
     pub(crate) reassigned: ReassignedLogs,
     pub(crate) replaced: ReplacedLogs,
+    pub(crate) differences: ReplicaDifferences,
     moves: Arc<Moves>,
     tier: OnceLock<Arc<Tier>>,
     /// The future logs of directory moves that were in progress when the broker last stopped.
@@ -154,6 +156,7 @@ impl Replicas {
             load_reporter: LoadReporter::default(),
             reassigned: ReassignedLogs::default(),
             replaced: ReplacedLogs::default(),
+            differences: ReplicaDifferences::default(),
             moves,
             tier: OnceLock::new(),
             interrupted_moves: Mutex::default(),

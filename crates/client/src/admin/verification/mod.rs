@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use env::join::{BoxedFuture, join_all};
 use private_api::health::FAULTY_RANGES_MAX;
-use private_api::verification::{SPANS_MAX, VerifiedPart, VerifyReplica};
+use private_api::verification::{Difference, SPANS_MAX, VerifiedPart, VerifyReplica};
 use protocol::ErrorCode;
 use record::TopicPartition;
 use serde::Serialize;
@@ -28,14 +28,6 @@ pub struct ReplicaReport {
     pub differences: Vec<Difference>,
     /// Why the replica was not verified to its end.
     pub error: Option<String>,
-}
-
-/// The offsets from the first to the last batch in which another broker's replica differs.
-#[derive(Debug, Serialize)]
-pub struct Difference {
-    pub broker: i32,
-    pub start: i64,
-    pub end: i64,
 }
 
 /// Is told how many partitions and bytes are left.
@@ -58,6 +50,8 @@ struct ReplicaCheck {
     high_watermark: i64,
     /// The log end offset in the last response.
     log_end: i64,
+    /// Whether its broker reports the differences of an earlier comparison.
+    had_differences: bool,
 }
 
 struct Brokers<'a> {
@@ -96,7 +90,7 @@ pub async fn verify(
             progress((partitions.len() - done) as u64, later_bytes + check.bytes_left());
             asked = check.advance(&mut brokers, &asked).await?;
         }
-        reports.extend(check.finish(session).await?);
+        reports.extend(check.finish(&brokers).await?);
     }
     Ok(reports)
 }
@@ -114,7 +108,7 @@ impl PartitionCheck {
                 differences: Vec::new(),
                 error: partition.offline.contains(broker).then(|| "its broker or log directory is offline".to_owned()),
             };
-            ReplicaCheck { report, left: 0..0, size_bytes: 0, high_watermark: 0, log_end: 0 }
+            ReplicaCheck { report, left: 0..0, size_bytes: 0, high_watermark: 0, log_end: 0, had_differences: false }
         };
         Self {
             name: name.clone(),
@@ -132,6 +126,7 @@ impl PartitionCheck {
             replica.left = 0..part.log_end;
             replica.size_bytes = part.size_bytes;
             replica.high_watermark = part.high_watermark;
+            replica.had_differences = part.has_differences;
         }
         Ok(())
     }
@@ -168,16 +163,39 @@ impl PartitionCheck {
         }))
     }
 
-    async fn finish(mut self, session: &Session) -> Result<Vec<ReplicaReport>, Error> {
+    async fn finish(mut self, brokers: &Brokers<'_>) -> Result<Vec<ReplicaReport>, Error> {
         self.compare_ends();
         if !self.comparison.differences.is_empty() {
-            let cluster = session.topics(&[self.name.topic.to_string()]).await?;
+            let cluster = brokers.session.topics(&[self.name.topic.to_string()]).await?;
             let partitions = cluster.topic(&self.name.topic).map(|topic| &topic.partitions[..]).unwrap_or_default();
             let now =
                 partitions.iter().find(|it| it.index == self.name.partition && it.leader_epoch == self.leader_epoch);
             self.report_differences(now.map(|it| &it.isr[..]).unwrap_or_default());
         }
+        self.tell_differences(brokers).await;
         Ok(self.replicas.into_iter().map(|replica| replica.report).collect())
+    }
+
+    /// Brings differences to the brokers' logs and health. Only a comparison of all replicas withdraws earlier ones.
+    async fn tell_differences(&mut self, brokers: &Brokers<'_>) {
+        let is_compared = |it: &ReplicaReport| it.in_sync && it.error.is_none() && it.faulty_ranges.is_empty();
+        let is_complete = self.replicas.iter().all(|replica| is_compared(&replica.report));
+        for index in self.select(|it| !it.report.differences.is_empty() || it.had_differences && is_complete) {
+            let report = &self.replicas[index].report;
+            let query = VerifyReplica { differences: Some(report.differences.clone()), ..self.query(0..0) };
+            let outcome = brokers.ask(report.broker, query).await;
+            self.replicas[index].report.error = outcome.err().map(|error| error.message);
+        }
+    }
+
+    fn query(&self, offsets: Range<i64>) -> VerifyReplica {
+        VerifyReplica {
+            topic: self.name.topic.to_string(),
+            topic_id: self.topic_id,
+            partition: self.name.partition,
+            offsets,
+            differences: None,
+        }
     }
 
     /// An in-sync replica must reach every high watermark that was read before its log end offset.
@@ -214,12 +232,7 @@ impl PartitionCheck {
         let mut calls: Vec<BoxedFuture<'_, _>> = Vec::new();
         for index in asked {
             let replica = &self.replicas[*index];
-            let query = VerifyReplica {
-                topic: self.name.topic.to_string(),
-                topic_id: self.topic_id,
-                partition: self.name.partition,
-                offsets: replica.left.clone(),
-            };
+            let query = self.query(replica.left.clone());
             calls.push(Box::pin(brokers.ask(replica.report.broker, query)));
         }
         let outcomes = join_all(calls).await;

@@ -24,6 +24,9 @@ pub(super) async fn verify_replica(call: &Call, query: VerifyReplica) -> Result<
     if partition.topic_id().0 != query.topic_id {
         return Err(ErrorCode::UnknownTopicId.into());
     }
+    if let Some(differences) = &query.differences {
+        call.broker.replicas.note_differences(&partition, differences);
+    }
 
     // The high watermark comes before the reads, since a truncation may replace what lies above it.
     let log = partition.log();
@@ -70,6 +73,7 @@ pub(super) async fn verify_replica(call: &Call, query: VerifyReplica) -> Result<
         high_watermark: high_watermark.0,
         size_bytes: log.size_bytes(),
         may_be_compacted: log.may_be_compacted(),
+        has_differences: call.broker.replicas.has_differences(&partition),
         faulty_ranges: faulty.iter().take(FAULTY_RANGES_MAX).map(|range| range.start.0..range.end.0).collect(),
         ..part
     })

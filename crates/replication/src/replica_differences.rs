@@ -1,0 +1,66 @@
+//! Keeps the differences between in-sync replicas that `ottla topic verify` has found, for the log and for health. Nothing
+//! repairs them, since the batches on both sides are valid. They are in memory only.
+use std::collections::BTreeMap;
+
+use env::sync::Mutex;
+use metadata::PartitionId;
+use private_api::verification::Difference;
+use record::BrokerId;
+
+use crate::damage_reports::id_of;
+use crate::{Partition, Replicas};
+
+/// It has at most one entry for each local replica and each other replica of that partition.
+#[derive(Default)]
+pub(crate) struct ReplicaDifferences(Mutex<BTreeMap<(PartitionId, BrokerId), Difference>>);
+
+impl Replicas {
+    /// Replaces the differences of a replica with those of a new comparison.
+    pub fn note_differences(&self, partition: &Partition, differences: &[Difference]) {
+        let id = id_of(&partition.log());
+        let current = differences.iter().filter(|it| self.describe_difference(id, it).is_some());
+        let found: BTreeMap<_, _> = current.map(|it| ((id, BrokerId(it.broker)), it.clone())).collect();
+        for description in found.values().filter_map(|it| self.describe_difference(id, it)) {
+            tracing::warn!("{description}");
+        }
+
+        let mut all = self.differences.0.lock();
+        all.retain(|(other, _), _| *other != id);
+        all.extend(found);
+    }
+
+    pub fn has_differences(&self, partition: &Partition) -> bool {
+        let id = id_of(&partition.log());
+        self.differences.0.lock().keys().any(|(other, _)| *other == id)
+    }
+
+    /// The health notice about the first difference that still exists.
+    pub fn difference_notice(&self) -> Option<String> {
+        loop {
+            let (key, difference) = self.differences.0.lock().first_key_value().map(|(key, it)| (*key, it.clone()))?;
+            if let Some(description) = self.describe_difference(key.0, &difference) {
+                return Some(description);
+            }
+            self.differences.0.lock().remove(&key);
+        }
+    }
+
+    /// Returns `None` once one of the two replicas has moved away, or the records are deleted.
+    fn describe_difference(&self, id: PartitionId, &Difference { broker, start, end }: &Difference) -> Option<String> {
+        let partition = self.served(id)?;
+        let is_replica = self.image().topics.partition(id)?.replicas.contains(&BrokerId(broker));
+        if !is_replica || end <= partition.log().ends().log_start.0 {
+            return None;
+        }
+
+        let name = partition.name();
+        Some(format!(
+            "the replica of {name} differs from that of broker {broker} at offsets {start} to {}, and no checksum tells \
+             which is right. Save the records of both, and move the wrong replica to another broker while a right one \
+             leads. `ottla topic verify {} --partition {}` compares them again",
+            end - 1,
+            name.topic,
+            name.partition
+        ))
+    }
+}
