@@ -5,16 +5,27 @@ use std::sync::Arc;
 
 use env::Disk;
 use env::sim::disk::{Call, Fault};
+use private_api::Query;
+use private_api::health::DescribeHealth;
+use private_api::repair::{ReadReplica, RepairTopic};
+use private_api::verification::VerifyReplica;
 use protocol::ErrorCode;
+use protocol::create_acls_request::{AclCreation, CreateAclsRequest};
 use record::{BrokerId, Timestamp};
 use storage::{Log, LogDir};
 
 use super::cluster::{Cluster, TOPIC, with_nodes};
+use super::maintenance::lease;
+use super::schema_registry::{allow, ask};
 use super::seconds;
+use crate::sasl_authentication::{authenticate, handshake};
+use crate::test_client::TestConnection;
 use crate::test_client::records::produce_request;
 
 /// Each record gets a segment of its own.
 const KEYS: [&str; 2] = ["log.roll.ms=100", "min.insync.replicas=2"];
+/// The log directory is small, and can go back in time without the metadata log.
+pub const RESTORABLE: [&str; 2] = ["metadata.log.dir=/metadata", "ottla.journal.file.bytes=1048576"];
 const RECORDS: i64 = 6;
 
 async fn create_filled(cluster: &Cluster, replicas: &[i32]) {
@@ -81,6 +92,42 @@ async fn delete_files(cluster: &mut Cluster, broker: i32, is_wanted: fn(&str) ->
     }
 }
 
+/// Copies the broker's disk during a restart.
+pub async fn back_up(cluster: &mut Cluster, broker: i32) -> env::sim::disk::Disk {
+    cluster.stop(broker).await;
+    let backup = cluster.machines[&broker].disk().fork();
+    cluster.start([broker]).await.unwrap();
+    backup
+}
+
+/// Stops the broker, and puts the older files of its log directory back. Only `last-commit` shows that there was more.
+pub async fn restore(cluster: &mut Cluster, broker: i32, backup: &env::sim::disk::Disk) {
+    sim_cluster::fault_errors::CORRUPTION.expect();
+    cluster.world.sleep(seconds(1.0)).await;
+    cluster.stop(broker).await;
+    cluster.kill_process(broker).await;
+
+    let disk = cluster.machines[&broker].disk();
+    let is_restored = |(path, _): &(String, u64)| path.starts_with("/data/") && !path.ends_with("last-commit");
+    for (path, _) in disk.files().into_iter().filter(is_restored) {
+        disk.remove_file(Path::new(&path)).unwrap();
+    }
+    for (path, _) in backup.files().into_iter().filter(is_restored) {
+        env::disk::replace_file(&disk, Path::new(&path), &backup.visible(&path).unwrap()).unwrap();
+    }
+}
+
+pub async fn accept_loss(cluster: &mut Cluster, broker: i32) {
+    env::disk::replace_file(&cluster.machines[&broker].disk(), Path::new("/data/accept-loss"), b"").unwrap();
+    cluster.stop(broker).await;
+    cluster.start([broker]).await.unwrap();
+}
+
+async fn refusal_of<Q: Query>(wire: &mut TestConnection, query: &Q) -> Option<ErrorCode> {
+    let response = wire.ask(&client::inspect::request(query).unwrap(), 1).await.unwrap();
+    client::inspect::result::<Q>(0, response).err().map(|failure| failure.code.unwrap())
+}
+
 async fn assert_reads(cluster: &Cluster, lost: Range<i64>) {
     cluster.world.sleep(seconds(3.0)).await;
     let mut wire = cluster.connect(leader(cluster)).await;
@@ -120,6 +167,142 @@ fn the_intact_replica_leads_and_the_isr_keeps_its_minimum() {
         for broker in [2, 3] {
             assert!(cluster.running[&broker].broker().replicas.damaged_replica_notice().is_some());
         }
+    });
+}
+
+#[test]
+fn a_damaged_member_of_the_isr_stores_new_records_and_its_election_loses_no_old_one() {
+    with_nodes(3, &KEYS, |mut cluster| async move {
+        create_filled(&cluster, &[2, 3]).await;
+        // The first attempts at a repair cannot read the new segment back.
+        let fault = Fault::input_output(Call::Read).on_path(TOPIC).on_path(".2.log");
+        cluster.machines[&3].disk().inject(fault.times(3));
+        damage(&cluster, 3, 1..2);
+        cluster.world.sleep(seconds(3.0)).await;
+        write(&cluster).await;
+
+        cluster.stop(2).await;
+        assert_reads(&cluster, 1..2).await;
+        assert_eq!(log(&cluster, 3).ends().durable_end.0, RECORDS + 1);
+        assert!(cluster.running[&3].broker().replicas.damaged_replica_notice().is_some());
+
+        cluster.start([2]).await.unwrap();
+        cluster.until(|it| is_in_isr(it, 2) && faulty(it, 3).is_empty()).await;
+        assert_reads(&cluster, 0..0).await;
+    });
+}
+
+#[test]
+fn a_member_of_the_isr_that_lacks_more_than_another_does_not_let_that_one_stop() {
+    with_nodes(3, &KEYS[..1], |mut cluster| async move {
+        create_filled(&cluster, &[2, 3]).await;
+        damage(&cluster, 2, 0..1);
+        damage(&cluster, 3, 0..1);
+        cluster.world.sleep(seconds(5.0)).await;
+        cluster.until(|it| it.partition().isr.len() == 2).await;
+
+        cluster.disconnect(2, 3);
+        damage(&cluster, 3, 1..RECORDS);
+        cluster.world.sleep(seconds(3.0)).await;
+        assert!(is_in_isr(&cluster, 3));
+        assert!(lease(&cluster, 1, 2).await.unwrap_err().contains("letters-0"));
+
+        // A range that nobody has is no obstacle.
+        cluster.world.heal();
+        cluster.until(|it| faulty(it, 3) == [0]).await;
+        cluster.world.sleep(seconds(3.0)).await;
+        assert_eq!(lease(&cluster, 1, 2).await, Ok(()));
+
+        delete_files(&mut cluster, 2, |_| true).await;
+        cluster.start([2]).await.unwrap();
+        cluster.until(|it| is_in_isr(it, 2) || it.image().operations.maintenance().is_none()).await;
+        assert_eq!(faulty(&cluster, 2), [0]);
+    });
+}
+
+#[test]
+fn if_all_replicas_have_an_unknown_end_writes_wait_for_accept_loss_on_the_leader() {
+    with_nodes(3, &RESTORABLE, |mut cluster| async move {
+        create_filled(&cluster, &[2, 3]).await;
+        let mut backups = Vec::new();
+        for broker in [2, 3] {
+            backups.push((broker, back_up(&mut cluster, broker).await));
+            cluster.until(|it| is_in_isr(it, broker)).await;
+        }
+        write(&cluster).await;
+        for (broker, backup) in &backups {
+            restore(&mut cluster, *broker, backup).await;
+        }
+        cluster.start([2, 3]).await.unwrap();
+
+        // Not even a new replica, whose copy has no damage, takes over.
+        cluster.until(|it| it.partition().leader.is_some()).await;
+        cluster.reassign(1, &[2, 3, 1]).await;
+        cluster.world.sleep(seconds(40.0)).await;
+        let leader = leader(&cluster);
+        assert!(log(&cluster, leader).has_unknown_end() && cluster.partition().isr.len() == 1);
+        for broker in 1..=3 {
+            let problems = ask(&cluster, broker, &DescribeHealth {}).await.problems.join("\n");
+            assert_eq!(problems.contains("in /data, create the file accept-loss"), broker == leader, "{problems}");
+        }
+
+        accept_loss(&mut cluster, leader).await;
+        cluster.until(|it| it.partition().isr.len() == 3 && strays(it, 2) + strays(it, 3) == 0).await;
+        write(&cluster).await;
+        assert_reads(&cluster, 0..0).await;
+    });
+}
+
+#[test]
+fn cluster_action_suffices_for_a_repair_and_a_user_of_the_topic_is_refused() {
+    let keys = [
+        KEYS[0],
+        "listeners=PLAINTEXT://{ip}:9092,SASL_PLAINTEXT://{ip}:9094",
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+        "security.inter.broker.protocol=SASL_PLAINTEXT",
+        "sasl.enabled.mechanisms=PLAIN",
+        "sasl.mechanism.inter.broker.protocol=PLAIN",
+        "listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule \
+         required username=\"broker\" password=\"b-secret\" user_broker=\"b-secret\" user_alice=\"a-secret\";",
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users=User:ANONYMOUS",
+    ];
+    with_nodes(2, &keys, |cluster| async move {
+        let creations = vec![AclCreation {
+            resource_type: 4,
+            resource_name: "kafka-cluster".to_owned(),
+            resource_pattern_type: 3,
+            principal: "User:broker".to_owned(),
+            host: "*".to_owned(),
+            operation: metadata::Operation::ClusterAction.code(),
+            permission_type: 3,
+            ..Default::default()
+        }];
+        cluster.connect(1).await.ask(&CreateAclsRequest { creations, ..Default::default() }, 3).await.unwrap();
+        allow(&cluster, "alice", metadata::Operation::Read, TOPIC).await;
+        allow(&cluster, "alice", metadata::Operation::Write, TOPIC).await;
+
+        create_filled(&cluster, &[1, 2]).await;
+        damage(&cluster, 1, 1..2);
+        damage(&cluster, 2, 3..4);
+        cluster.until(|it| faulty(it, 1).is_empty() && faulty(it, 2).is_empty()).await;
+        assert_reads(&cluster, 0..0).await;
+
+        let mut wire = TestConnection::open(&cluster.client, cluster.address(1, 9094)).await;
+        handshake(&mut wire, "PLAIN").await;
+        assert_eq!(authenticate(&mut wire, "\0alice\0a-secret").await.error_code, 0);
+
+        let topic_id = log(&cluster, 1).topic_id().0;
+        let read = ReadReplica { topic_id, partition: 0, offset: 0 };
+        assert_eq!(refusal_of(&mut wire, &read).await, Some(ErrorCode::ClusterAuthorizationFailed));
+        let verify =
+            VerifyReplica { topic: TOPIC.to_owned(), topic_id, partition: 0, offsets: 0..1, differences: None };
+        assert_eq!(refusal_of(&mut wire, &verify).await, Some(ErrorCode::ClusterAuthorizationFailed));
+
+        let list = RepairTopic { topic: TOPIC.to_owned(), ..RepairTopic::default() };
+        assert_eq!(refusal_of(&mut wire, &list).await, None);
+        let give_up = RepairTopic { give_up: vec![(0, 0..RECORDS)], ..list };
+        assert_eq!(refusal_of(&mut wire, &give_up).await, Some(ErrorCode::TopicAuthorizationFailed));
     });
 }
 

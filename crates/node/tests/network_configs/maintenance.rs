@@ -43,7 +43,7 @@ fn begin(broker: i32) -> Request {
 }
 
 /// Asks a node for the lease of `broker`. The error has the reasons.
-async fn lease(cluster: &Cluster, through: i32, broker: i32) -> Result<(), String> {
+pub async fn lease(cluster: &Cluster, through: i32, broker: i32) -> Result<(), String> {
     match alter(&mut cluster.connect(through).await, begin(broker).to_json()).await {
         (0, Response::Accepted(_)) => Ok(()),
         (0, Response::Refused { reasons, is_retriable: true }) => Err(reasons.join("\n")),

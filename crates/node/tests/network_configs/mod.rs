@@ -7,6 +7,7 @@ mod client_state;
 mod clients;
 pub mod cluster;
 mod controllers;
+mod damaged_coordinators;
 mod damaged_replicas;
 mod directory_moves;
 mod disk_warning;

@@ -48,7 +48,7 @@ fn assert_refused(body: &Value, code: u16, words: &str) {
     assert!(body["error_code"] == code && body["message"].as_str().is_some_and(|it| it.contains(words)), "{body}");
 }
 
-async fn ask<Q: Query>(cluster: &Cluster, id: i32, query: &Q) -> Q::Result {
+pub async fn ask<Q: Query>(cluster: &Cluster, id: i32, query: &Q) -> Q::Result {
     let request = client::inspect::request(query).unwrap();
     let response = cluster.connect(id).await.ask(&request, 1).await;
     client::inspect::result::<Q>(id, response.expect("a response")).unwrap()
@@ -93,7 +93,7 @@ async fn operate(cluster: &Cluster, operation: RegistryOperation) {
     assert!(matches!(response, Response::Accepted(_)), "{response:?}");
 }
 
-async fn allow(cluster: &Cluster, user: &str, operation: metadata::Operation, topic: &str) {
+pub async fn allow(cluster: &Cluster, user: &str, operation: metadata::Operation, topic: &str) {
     let creations = vec![AclCreation {
         resource_type: 2,
         resource_name: topic.to_owned(),
