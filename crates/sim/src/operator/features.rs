@@ -18,6 +18,7 @@ mod plan;
 mod quotas;
 mod record_census;
 mod remedies;
+mod remedy_table;
 mod setup;
 mod table_faults;
 #[cfg(test)]

@@ -55,7 +55,6 @@ impl Run {
 
     /// This remedy says that it deletes records, so the operator chooses a topic that can spare them.
     pub(super) async fn lower_retention(&mut self) -> Result<(), Failure> {
-        self.scenario.operator.note("remedy: lower the retention", "");
         self.free_space(&format!("ottla config set topic {} retention.ms=2000", SWITCHED.0)).await?;
         self.scenario.configure(SWITCHED, "retention.ms=-1").await
     }

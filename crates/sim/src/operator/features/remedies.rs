@@ -1,35 +1,39 @@
-//! An operator who does at once whatever the output of `ottla cluster health` says, and replies yes to every question.
-//! After each step the census must find every record that it found after the fault.
+//! An operator who does at once whatever `ottla cluster health` and `/health/ready` say, and replies yes to every
+//! question. After each step the census must find every record that it found after the fault. Output that is not in
+//! `remedy_table` fails the seed.
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
 use env::Disk as _;
+use env::sim::World;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::Run;
 use super::record_census::RecordCensus;
+use super::remedy_table::{ACTIONS, Action, MISLEADING, STATEMENTS, WITHOUT_ACTION};
+use crate::operator::hosts::Hosts;
 use crate::operator::incident_fault_selection::StopMethod;
+use crate::operator::tiering::PLACES;
+use crate::operator::write_history::PartitionName;
 use crate::operator::{Failure, cli_commands};
 
 pub const QUESTIONS: &str = "reached: a remedy asks before it acts";
+/// Nodes may share a machine, so the port of each one's HTTP listener ends with its id.
+pub const HTTP_PORT_PREFIX: &str = "8";
+const HTTP_TIMEOUT: Duration = Duration::from_secs(2);
 const REPAIR_MAX: Duration = Duration::from_secs(180);
-/// The commands that read a stopped broker's files or print help.
-const READING: [&str; 2] = ["ottla log ", " --help"];
+const CLAUSE_SEPARATORS: [&str; 3] = [". ", "; ", ", or "];
 
 #[derive(Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Remedy {
     Command(String),
-    /// The broker is started again with a file of this name in its log directories.
-    CreateFile {
-        broker: i32,
-        name: &'static str,
-    },
-    LowerRetention,
-    EnlargeDisk {
-        broker: i32,
-    },
-    RemoveSetAside {
-        broker: i32,
+    /// It is about the node with which its line begins, or else about all brokers.
+    Action {
+        action: Action,
+        node: Option<i32>,
+        place: Option<PartitionName>,
     },
 }
 
@@ -46,11 +50,10 @@ impl Run {
             census.check(&self.scenario, "the brokers' own repairs")?;
             let health = cli_commands::run(&world, &self.scenario.operator.hosts, "ottla cluster health").await;
             let (Ok(output) | Err(output)) = &health;
-            tracing::info!("HEALTH: {output}");
 
-            for remedy in Remedy::all_in(output) {
+            for remedy in self.read_remedies(output).await? {
                 // A restart in each round would let no copy finish.
-                if matches!(remedy, Remedy::CreateFile { .. }) && obeyed.contains(&remedy) {
+                if matches!(remedy, Remedy::Action { action: Action::CreateFile(_), .. }) && obeyed.contains(&remedy) {
                     continue;
                 }
                 Box::pin(self.obey(&remedy)).await?;
@@ -72,36 +75,86 @@ impl Run {
         }
     }
 
-    async fn obey(&mut self, remedy: &Remedy) -> Result<(), Failure> {
+    /// Returns the remedies in the output of `ottla cluster health`, and those of each node's `/health/ready`.
+    async fn read_remedies(&mut self, health: &str) -> Result<BTreeSet<Remedy>, Failure> {
         let operator = &self.scenario.operator;
-        let log_dirs = operator.hosts.shape.log_dirs();
+
+        // The first paragraph is the table of problems, the line "healthy", or the error of the command itself.
+        let mut text = health.split_once("\n\n").map_or("", |(_, rest)| rest).to_owned();
+        for node in operator.hosts.all() {
+            let notices = tokio::select! { biased;
+                notices = readiness_notices(&operator.world, &operator.hosts, node) => notices,
+                () = operator.world.sleep(HTTP_TIMEOUT) => None,
+            };
+            operator.event_log.count("notices read from /health/ready", notices.is_some().into());
+            text.extend(notices.map(|notices| format!("\nNode {node}: {notices}")));
+        }
+
+        tracing::info!("HEALTH: {text}");
+        Remedy::all_in(&text).map_err(|why| operator.failure("the operator cannot obey health", &why))
+    }
+
+    async fn obey(&mut self, remedy: &Remedy) -> Result<(), Failure> {
         match *remedy {
             Remedy::Command(ref line) => self.run_printed_command(line).await,
-            Remedy::CreateFile { broker, name } => {
-                operator.note(format!("remedy: {name}"), format!("node {broker}"));
-                operator.stop(broker, StopMethod::Sigterm).await;
-                for log_dir in log_dirs {
-                    // On a full disk the operator cannot create the file.
-                    drop(env::disk::replace_file(&self.disk(broker), &Path::new(log_dir).join(name), b""));
-                }
-                self.start_stopped_brokers().await?;
-            }
-            Remedy::LowerRetention => self.lower_retention().await?,
-            Remedy::EnlargeDisk { broker } => {
-                operator.note("remedy: enlarge the disk", format!("node {broker}"));
-                operator.hosts.repair_disk(broker);
-            }
-            Remedy::RemoveSetAside { broker } => {
-                operator.note("remedy: remove what is set aside", format!("node {broker}"));
-                let disk = self.disk(broker);
-                for path in log_dirs.iter().map(|log_dir| Path::new(log_dir).join("set-aside")) {
-                    for entry in disk.read_dir(&path).unwrap_or_default() {
-                        env::disk::remove_dir_all(&disk, &path.join(entry.name)).expect("it was listed");
-                    }
+            Remedy::Action { action, node, place } => {
+                for node in node.map_or(self.scenario.operator.hosts.brokers(), |node| vec![node]) {
+                    self.carry_out(action, node, place).await?;
                 }
             }
         }
         Ok(())
+    }
+
+    async fn carry_out(&mut self, action: Action, node: i32, place: Option<PartitionName>) -> Result<(), Failure> {
+        let operator = &self.scenario.operator;
+        operator.note(format!("remedy: {action:?}"), format!("node {node}"));
+
+        match action {
+            Action::CreateFile(name) => {
+                operator.stop(node, StopMethod::Sigterm).await;
+                for log_dir in operator.hosts.shape.log_dirs() {
+                    // On a full disk the operator cannot create the file.
+                    drop(env::disk::replace_file(&self.disk(node), &Path::new(log_dir).join(name), b""));
+                }
+                self.start_stopped_brokers().await?;
+            }
+            Action::LowerRetention => self.lower_retention().await?,
+            Action::MoveReplica => self.move_replica(node, place).await?,
+            Action::RemoveSetAside => self.remove_set_aside(node),
+            Action::RepairDisk => operator.hosts.repair_disk(node),
+            Action::SetClock => _ = operator.hosts.set_clock(node, 0),
+            Action::StartBrokers => self.start_stopped_brokers().await?,
+        }
+        Ok(())
+    }
+
+    /// Moves a replica of the workloads' partitions, if some broker has none. The cluster may refuse that.
+    async fn move_replica(&mut self, broker: i32, place: Option<PartitionName>) -> Result<(), Failure> {
+        let Some(place) = place else { return Ok(()) };
+        let operator = &self.scenario.operator;
+        let mut replicas = self.scenario.replicas(place)?;
+        let newcomer = operator.hosts.brokers().into_iter().find(|it| !replicas.contains(it));
+
+        if let Some((index, newcomer)) = replicas.iter().position(|it| *it == broker).zip(newcomer) {
+            replicas[index] = newcomer;
+            drop(operator.reassign(place, &replicas).await);
+        }
+        Ok(())
+    }
+
+    /// The operator produces nothing again, so the census notices an acknowledged record that was only there.
+    fn remove_set_aside(&self, broker: i32) {
+        let disk = self.disk(broker);
+        for log_dir in self.scenario.operator.hosts.shape.log_dirs() {
+            let set_aside = Path::new(log_dir).join("set-aside");
+            for entry in disk.read_dir(&set_aside).unwrap_or_default() {
+                let path = set_aside.join(entry.name);
+                if disk.visible(path.join("outdated")).is_none() {
+                    env::disk::remove_dir_all(&disk, &path).expect("it was listed");
+                }
+            }
+        }
     }
 
     /// The command may fail, since its problem may have passed.
@@ -117,25 +170,63 @@ impl Run {
 }
 
 impl Remedy {
-    /// A command is in backticks or on a line of its own. Other advice is about the node with which its line begins.
-    pub fn all_in(health: &str) -> BTreeSet<Self> {
+    /// The error lists the clauses that are unknown or misleading.
+    pub fn all_in(text: &str) -> Result<BTreeSet<Self>, String> {
         let mut remedies = BTreeSet::new();
-        for line in health.lines() {
-            let spans = line.split('`').skip(1).step_by(2).chain([line.trim()]);
-            let commands = spans.filter(|it| it.starts_with("ottla ") && !READING.iter().any(|part| it.contains(part)));
-            remedies.extend(commands.map(|command| Self::Command(command.to_owned())));
-
-            let about = line.strip_prefix("Node ").or(line.strip_prefix("On broker "));
-            let Some(broker) = about.and_then(|rest| rest.split([':', ',']).next()?.parse().ok()) else { continue };
-            let phrases = [
-                ("accept-loss", Self::CreateFile { broker, name: "accept-loss" }),
-                ("drop-strays", Self::CreateFile { broker, name: "drop-strays" }),
-                ("enlarge it", Self::EnlargeDisk { broker }),
-                ("lower the retention", Self::LowerRetention),
-                ("remove their directory", Self::RemoveSetAside { broker }),
-            ];
-            remedies.extend(phrases.into_iter().filter(|(phrase, _)| line.contains(phrase)).map(|(_, remedy)| remedy));
+        let mut errors = String::new();
+        for line in text.lines() {
+            let clauses = CLAUSE_SEPARATORS.iter().fold(line.to_owned(), |line, it| line.replace(it, "\n"));
+            for clause in clauses.lines().map(str::trim) {
+                match Self::in_clause(clause, line) {
+                    Ok(found) => remedies.extend(found),
+                    Err(why) => errors += &format!("\n  {clause:?} {why}, in: {line}"),
+                }
+            }
         }
-        remedies
+        if errors.is_empty() { Ok(remedies) } else { Err(errors) }
     }
+
+    fn in_clause(clause: &str, line: &str) -> Result<Vec<Self>, String> {
+        if let Some(fact) = matching_rows(MISLEADING, clause).first() {
+            return Err(format!("is printed although {fact}"));
+        }
+
+        let about = line.strip_prefix("Node ").or(line.strip_prefix("On broker "));
+        let node = about.and_then(|rest| rest.split([':', ',']).next()?.parse().ok());
+        let place = PLACES.into_iter().find(|place| line.contains(&format!("replica of {place} ")));
+        let with_subject = |action| match action {
+            Action::MoveReplica => Self::Action { action, node, place },
+            _ => Self::Action { action, node, place: None },
+        };
+        let mut remedies: Vec<Self> = matching_rows(ACTIONS, clause).into_iter().map(with_subject).collect();
+        if !matching_rows(WITHOUT_ACTION, clause).is_empty() {
+            return Ok(remedies);
+        }
+
+        // A command is in backticks or on a line of its own.
+        let spans = clause.split('`').skip(1).step_by(2).chain([clause]);
+        remedies.extend(spans.filter(|it| it.starts_with("ottla ")).map(|it| Self::Command(it.to_owned())));
+
+        let is_known = !remedies.is_empty() || STATEMENTS.iter().any(|phrase| clause.contains(phrase));
+        if is_known { Ok(remedies) } else { Err("is not in remedy_table.rs".to_owned()) }
+    }
+}
+
+fn matching_rows<T: Copy>(table: &[(T, &[&str])], clause: &str) -> Vec<T> {
+    let rows = table.iter().filter(|(_, phrases)| phrases.iter().any(|phrase| clause.contains(phrase)));
+    rows.map(|(key, _)| *key).collect()
+}
+
+/// Returns what a node's `/health/ready` says besides "ready" or "not ready".
+async fn readiness_notices(world: &World, hosts: &Hosts, node: i32) -> Option<String> {
+    let port = format!("{HTTP_PORT_PREFIX}{node}").parse().expect("a node's id has at most three digits");
+    let address = SocketAddr::new(hosts.machine(node).ip(), port);
+    let mut http = world.env().net.connect(address).await.ok()?;
+    http.sender.write_all(b"GET /health/ready HTTP/1.1\r\nHost: ottla\r\nConnection: close\r\n\r\n").await.ok()?;
+
+    let mut response = String::new();
+    http.receiver.read_to_string(&mut response).await.ok()?;
+    let (_, body) = response.split_once("\r\n\r\n")?;
+    let notices = body.strip_prefix("ready, but ").or(body.strip_prefix("not ready: "))?;
+    Some(notices.trim().to_owned())
 }

@@ -9,6 +9,7 @@ use super::applications;
 use super::coordinator_moves::CoordinatorMoves;
 use super::health_check::HealthCheck;
 use super::quotas::{self, GreedyProducer};
+use super::remedies::HTTP_PORT_PREFIX;
 use super::{Feature, Run, Timers};
 use crate::clients::consumer_groups::GroupProtocol;
 use crate::clients::transactions::INTERNAL_PARTITIONS;
@@ -80,6 +81,7 @@ impl Run {
         scenario.has_short_tier_timers = plan.has(Feature::Tiering) && plan.timers == Timers::Short;
 
         hosts.configure("share.coordinator.state.topic.num.partitions", INTERNAL_PARTITIONS);
+        hosts.configure("ottla.http.listener", format!("{{ip}}:{HTTP_PORT_PREFIX}{{id}}"));
         if plan.has(Feature::Moves) {
             hosts.install(FOURTH_BROKER, Hardware::default());
         }

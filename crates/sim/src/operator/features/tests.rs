@@ -1,6 +1,8 @@
 //! Shows that seeds draw everything, and that the checks of health, recoverable records, ACLs and quotas can fail.
 use clap::{Parser, ValueEnum};
 
+use super::remedies::Remedy;
+use super::remedy_table::Action;
 use super::*;
 
 #[derive(Parser)]
@@ -64,6 +66,20 @@ fn an_unreadable_record_that_health_reports_passes() {
 #[test]
 fn a_repair_that_deletes_the_last_intact_copy_fails_the_seed() {
     assert_eq!(run_fault("deleted-last-copy").0.unwrap_err().kind, record_census::FEWER_RECORDS);
+}
+
+#[test]
+fn a_remedy_that_is_unknown_or_misleading_is_refused() {
+    let full = storage::Shortage::Bytes.describe("/data");
+    let on_node = |action| Remedy::Action { action, node: Some(2), place: None };
+    let expected = [Action::LowerRetention, Action::RepairDisk].map(on_node);
+    assert_eq!(Remedy::all_in(&format!("Node 2: {full}.")), Ok(expected.into()));
+
+    let unknown = Remedy::all_in(&format!("Node 2: {full}, or delete some segments."));
+    assert!(unknown.unwrap_err().contains("\"delete some segments.\" is not in"));
+
+    let misleading = Remedy::all_in(&storage::Shortage::Descriptors.describe("/data"));
+    assert!(misleading.unwrap_err().contains("although no limit is reached"));
 }
 
 #[test]
