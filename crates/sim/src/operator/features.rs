@@ -13,6 +13,7 @@ mod file_damage;
 mod file_faults;
 mod full_disks;
 mod health_check;
+mod last_copies;
 mod node_faults;
 mod plan;
 mod quotas;

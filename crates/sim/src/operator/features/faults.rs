@@ -16,6 +16,8 @@ pub enum Fault {
     ReplacedDisk,
     /// The clock of one machine is wrong.
     WrongClock,
+    /// A broker is down, its disk is frozen or slow, or its clock is wrong, until health tells the operator what to do.
+    UnattendedNode,
     /// Each node is stopped and started in turn.
     RollingRestart,
     /// A leader's process is paused.
@@ -55,6 +57,12 @@ pub enum Fault {
     DeletedAllDirectories,
     /// A stopped broker loses its journal, and has the only intact copy of a batch.
     DamagedJournal,
+    /// All replicas of a partition lose their journals.
+    DamagedJournals,
+    /// The replication factor is lowered, and the replicas that stay have a flipped bit that nobody has found.
+    RemovedIntactReplicas,
+    /// All segments of a partition are deleted on all brokers, which run and have them open.
+    DeletedOpenFiles,
     /// All replicas lose files or parts of them, on stopped and running brokers, and each record keeps a copy.
     ScatteredDamage,
     /// All replicas lose the same batch, each in its own way.
@@ -121,6 +129,7 @@ impl Fault {
             Self::Partition => Row(Drawn, &[], |run| run.inject(tiering::Fault::Partition)),
             Self::ReplacedDisk => Row(Drawn, &[], |run| run.inject(tiering::Fault::ReplacedDisk)),
             Self::WrongClock => Row(Drawn, &[], |run| run.inject(tiering::Fault::WrongClock)),
+            Self::UnattendedNode => Row(Drawn, &[ShortTimers], |run| Box::pin(run.leave_node_to_health())),
             Self::RollingRestart => Row(Drawn, &[], |run| Box::pin(run.restart_in_turn())),
             Self::Pause => Row(Drawn, &[], |run| Box::pin(run.pause_leader())),
             Self::FaultyDisk => Row(Drawn, &[], |run| Box::pin(run.break_disk())),
@@ -141,6 +150,9 @@ impl Fault {
             Self::DamagedSegments => Row(Drawn, LOCAL, |run| Box::pin(run.damage_segments())),
             Self::DeletedAllDirectories => Row(Drawn, &[ShortTimers], |run| Box::pin(run.delete_all_directories())),
             Self::DamagedJournal => Row(Drawn, LOCAL, |run| Box::pin(run.damage_journal())),
+            Self::DamagedJournals => Row(Drawn, LOCAL, |run| Box::pin(run.damage_all_journals())),
+            Self::RemovedIntactReplicas => Row(Drawn, &[ShortTimers], |run| Box::pin(run.remove_intact_replicas())),
+            Self::DeletedOpenFiles => Row(Drawn, &[ShortTimers], |run| Box::pin(run.delete_open_files())),
             Self::ScatteredDamage => Row(Drawn, &[ShortTimers], |run| Box::pin(run.scatter_damage())),
             Self::DamageOnAllReplicas => Row(Drawn, &[Without(Tables), ShortTimers], |run| Box::pin(run.damage_all_replicas())),
             Self::FullDisks => Row(Drawn, &[With(PlainRecords), ShortTimers], |run| Box::pin(run.fill_disks())),

@@ -20,9 +20,9 @@ use crate::operator::{Failure, HEALTHY_MAX, within};
 /// How often each replica draws damage. A draw that would destroy the last copy of a record is skipped.
 const DRAWS: usize = 3;
 
-struct Replica {
-    broker: i32,
-    directory: PathBuf,
+pub(super) struct Replica {
+    pub broker: i32,
+    pub directory: PathBuf,
 }
 
 impl Run {
@@ -90,17 +90,11 @@ impl Run {
     pub(super) async fn damage_journal(&mut self) -> Result<(), Failure> {
         self.rest().await?;
         let replicas = self.replicas(BUSY[0])?;
-        let Replica { broker, directory } = self.scenario.operator.chance.pick(&replicas);
-        self.scenario.operator.stop(*broker, StopMethod::Sigterm).await;
+        let replica = self.scenario.operator.chance.pick(&replicas);
+        self.scenario.operator.stop(replica.broker, StopMethod::Sigterm).await;
 
-        fault_errors::LOST_LOGS.expect();
-        let journal = directory.with_file_name("lane");
-        for (path, _) in self.disk(*broker).files() {
-            if Path::new(&path).starts_with(&journal) {
-                self.damage(*broker, &FileDamage::Truncated { path: path.into(), size_bytes: 0 });
-            }
-        }
-        for other in replicas.iter().filter(|other| other.broker != *broker) {
+        self.empty_journal(replica);
+        for other in replicas.iter().filter(|other| other.broker != replica.broker) {
             let damage = FileDamage::flipped_bit(&self.batches(other)[0], &mut self.scenario.operator.chance);
             self.damage(other.broker, &damage);
         }
@@ -165,8 +159,7 @@ impl Run {
             self.maybe_stop(replica.broker).await;
         }
 
-        let offsets: Vec<i64> = self.batches(&replicas[0]).iter().map(|batch| batch.base_offset).collect();
-        let offset = (!offsets.is_empty()).then(|| *self.scenario.operator.chance.pick(&offsets));
+        let offset = self.draw_offset(&replicas[0]);
         for replica in &replicas {
             if let Some(batch) = self.batches(replica).iter().find(|batch| Some(batch.base_offset) == offset) {
                 let damage = self.draw_damage(replica, batch);
@@ -206,7 +199,7 @@ impl Run {
     }
 
     /// Nobody tells the brokers of the damage.
-    async fn repair(&mut self) -> Result<(), Failure> {
+    pub(super) async fn repair(&mut self) -> Result<(), Failure> {
         let census = RecordCensus::take(&self.scenario);
         self.start_stopped_brokers().await?;
         self.obey_health(&census).await
@@ -225,11 +218,20 @@ impl Run {
         }
 
         self.disturb_repair(place).await?;
-        self.obey_health(&census).await?;
+        self.obey_until_verified(place, &census).await
+    }
+
+    pub(super) async fn obey_until_verified(
+        &mut self,
+        place: PartitionName,
+        census: &RecordCensus,
+    ) -> Result<(), Failure> {
+        let verify = format!("ottla topic verify {}", place.0);
+        self.obey_health(census).await?;
 
         // The census does not wait for the scrubber to find a batch that is superseded, or damaged on all replicas.
         if self.scenario.operator.command(&verify).await.is_err() {
-            self.obey_health(&census).await?;
+            self.obey_health(census).await?;
             self.command(&verify).await?;
         }
         Ok(())
@@ -254,8 +256,6 @@ impl Run {
                 operator.hosts.repair_disk(broker);
             }
             (_, Some(newcomer)) => {
-                // A move looks only at the damage that the brokers know of.
-                drop(operator.command(&format!("ottla topic verify {}", place.0)).await);
                 replicas.push(newcomer);
                 within!(operator, HEALTHY_MAX, operator.reassign(place, &replicas).await)?;
             }
@@ -283,7 +283,7 @@ impl Run {
     }
 
     /// Draws a partition that gets records, and lets it grow by some segments, which also a tiered one keeps locally.
-    async fn draw_partition(&mut self) -> Result<PartitionName, Failure> {
+    pub(super) async fn draw_partition(&mut self) -> Result<PartitionName, Failure> {
         let mut places = vec![BUSY[0]];
         // A compacted partition with a backup is left to the fault `OnlyInBackup`.
         places.extend((self.plan.has(Feature::Compaction) && !self.plan.has_bucket()).then_some(COMPACTED));
@@ -298,7 +298,7 @@ impl Run {
         Ok(place)
     }
 
-    async fn set_local_retention(&mut self, place: PartitionName, config: &str) -> Result<(), Failure> {
+    pub(super) async fn set_local_retention(&mut self, place: PartitionName, config: &str) -> Result<(), Failure> {
         if self.plan.has(Feature::Tiering) && place != COMPACTED {
             self.scenario.configure(place, config).await?;
         }
@@ -334,12 +334,27 @@ impl Run {
         operator.until("a broker does not start", HEALTHY_MAX, |it| it.hosts.serving() == brokers).await
     }
 
+    pub(super) fn empty_journal(&self, Replica { broker, directory }: &Replica) {
+        fault_errors::LOST_LOGS.expect();
+        let journal = directory.with_file_name("lane");
+        for (path, _) in self.disk(*broker).files() {
+            if Path::new(&path).starts_with(&journal) {
+                self.damage(*broker, &FileDamage::Truncated { path: path.into(), size_bytes: 0 });
+            }
+        }
+    }
+
+    pub(super) fn draw_offset(&mut self, replica: &Replica) -> Option<i64> {
+        let batches = self.batches(replica);
+        (!batches.is_empty()).then(|| self.scenario.operator.chance.pick(&batches).base_offset)
+    }
+
     fn draw_damage(&mut self, replica: &Replica, batch: &StoredBatch) -> FileDamage {
         let operator = &mut self.scenario.operator;
         FileDamage::draw(batch, !operator.hosts.is_active(replica.broker), &mut operator.chance)
     }
 
-    fn damage(&self, broker: i32, damage: &FileDamage) {
+    pub(super) fn damage(&self, broker: i32, damage: &FileDamage) {
         let operator = &self.scenario.operator;
         let state = if operator.hosts.is_active(broker) { "running" } else { "stopped" };
         operator.note(format!("fault: {} on a {state} broker", damage.name()), format!("node {broker}: {damage:?}"));
@@ -361,7 +376,7 @@ impl Run {
         copies
     }
 
-    fn replicas(&self, place: PartitionName) -> Result<Vec<Replica>, Failure> {
+    pub(super) fn replicas(&self, place: PartitionName) -> Result<Vec<Replica>, Failure> {
         let replica = |broker| {
             let log = self.scenario.operator.hosts.monitor.log(BrokerId(broker), place);
             Replica { broker, directory: log.expect("a healthy broker has its replicas").directory().to_path_buf() }
@@ -369,7 +384,7 @@ impl Run {
         Ok(self.scenario.replicas(place)?.into_iter().map(replica).collect())
     }
 
-    fn batches(&self, replica: &Replica) -> Vec<StoredBatch> {
+    pub(super) fn batches(&self, replica: &Replica) -> Vec<StoredBatch> {
         stored_batches(&self.disk(replica.broker), &replica.directory)
     }
 

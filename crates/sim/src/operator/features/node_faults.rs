@@ -1,4 +1,5 @@
 //! The faults of whole nodes that the incidents of tiered storage lack: restarts, pauses, faulty disks and long absences.
+use super::record_census::RecordCensus;
 use super::{MINUTE, Run, health_check};
 use crate::operator::incident_fault_selection::{DiskFault, StopMethod};
 use crate::operator::{Failure, HEALTHY_MAX};
@@ -32,6 +33,34 @@ impl Run {
         operator.hosts.break_disk(node, fault);
         operator.pause(3_000..20_000).await;
         operator.hosts.repair_disk(node);
+        Ok(())
+    }
+
+    pub(super) async fn leave_node_to_health(&mut self) -> Result<(), Failure> {
+        self.rest().await?;
+        let census = RecordCensus::take(&self.scenario);
+        self.scenario.workloads.resume();
+
+        let node = self.scenario.leader();
+        let operator = &mut self.scenario.operator;
+        match operator.chance.index(3) {
+            0 => operator.crash(node).await,
+            1 => {
+                operator.note("fault: wrong clock", format!("node {node}"));
+                operator.hosts.set_clock(node, (20 * MINUTE).as_millis() as i64);
+            }
+            _ => {
+                let fault = *operator.chance.pick(&[DiskFault::Frozen, DiskFault::Slow]);
+                operator.note(format!("fault: disk {fault:?}"), format!("node {node}"));
+                operator.hosts.break_disk(node, fault);
+            }
+        }
+        operator.pause(10_000..35_000).await;
+        self.obey_health(&census).await?;
+
+        // Health may not have noticed a slow disk yet.
+        self.scenario.operator.hosts.repair_disk(node);
+        self.scenario.operator.hosts.set_clock(node, 0);
         Ok(())
     }
 
