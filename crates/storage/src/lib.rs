@@ -81,6 +81,7 @@ pub mod set_aside_backups;
 mod settings;
 mod shortage;
 mod tiered_state;
+mod writeback_pacer;
 
 pub use self::planted_bugs::Mutant;
 pub use broker_epoch::BrokerEpoch;
@@ -107,3 +108,4 @@ pub use segment::TimestampOffset;
 pub use settings::{CompactionSettings, Durability, Identity, LogConfig, Settings};
 pub use shortage::Shortage;
 pub use tiered_state::TieredState;
+pub use writeback_pacer::WritebackPacer;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use planted_bugs::planted;
 use record::{Batches, LeaderEpoch, Offset, Timestamp};
 use storage::Log;
+use storage::WritebackPacer;
 use tier::format::{BatchMark, Head, LogFacts, Purpose};
 use tier::{HeadWriter, Ownership, Tier, TierError};
 use tokio::sync::Semaphore;
@@ -159,17 +160,23 @@ async fn download(
         replica.with_election(|election| election.consultation.is_resetting = false);
     }
 
+    let mut pacer = WritebackPacer::default();
     while let Some(chunk) = next {
         let turn = turns.acquire().await.expect("this semaphore is never closed");
         replica.wait_for_space(chunk.bytes.len()).await.map_err(|error| failed(FollowerError::of_no_space(error)))?;
         if replica.with_election(|election| election.consultation.is_reported) {
             return Err(TierError::Changed);
         }
+
+        let began = clock.now();
         replica.append_from_backup(epoch, &chunk.bytes, Timestamp(clock.wall_ms())).map_err(failed)?;
         while !replica.is_safe_up_to(replica.log().ends().log_end) {
             replica.position(epoch).ok_or(TierError::Changed)?;
             clock.sleep_until(clock.now() + SYNC_POLL_INTERVAL).await;
         }
+
+        let now = clock.now();
+        clock.sleep_until(now + pacer.pause_after(chunk.bytes.len() as u64, began, now)).await;
         drop(turn);
 
         next = tier.download_chunk(key, head, chunk.offsets.end).await?;

@@ -24,6 +24,7 @@ use crate::log_registry::LogRegistry;
 use crate::producer_snapshots;
 use crate::segment::{FileKind, Segment};
 use crate::settings::CompactionSettings;
+use crate::writeback_pacer::WritebackPacer;
 
 pub(crate) struct LogCleaner {
     shared: Arc<LogDirContext>,
@@ -41,6 +42,7 @@ pub(crate) struct LogCleaner {
     forgotten_at: BTreeMap<u64, Offset>,
     /// How many consecutive checks found segments due for compaction that had to wait for a checkpoint.
     blocked_checks: u32,
+    pacer: WritebackPacer,
 }
 
 enum CleanerStage {
@@ -65,6 +67,7 @@ impl LogCleaner {
             unswept: Vec::new(),
             forgotten_at: BTreeMap::new(),
             blocked_checks: 0,
+            pacer: WritebackPacer::default(),
         }
     }
 
@@ -111,6 +114,7 @@ impl LogCleaner {
             return self.discard(run.unfinished().cloned());
         }
 
+        let began = self.now();
         let progress = run.step();
         let io_bytes = run.take_io_bytes();
         match progress {
@@ -123,7 +127,7 @@ impl LogCleaner {
             }
             Err(error) => return self.fail(&log, &run, &error),
         }
-        self.after(io_bytes)
+        self.after(io_bytes, began)
     }
 
     /// Waits until the log's removal horizon durably covers what the cleaned segment lacks.
@@ -246,11 +250,14 @@ impl LogCleaner {
         self.discard(run.unfinished().cloned())
     }
 
-    /// Throttles the cleaner to `log.cleaner.io.max.bytes.per.second`.
-    fn after(&self, io_bytes: u64) -> Next {
+    /// Throttles the cleaner to `log.cleaner.io.max.bytes.per.second`, and below the limit of the volume.
+    fn after(&mut self, io_bytes: u64, began: Instant) -> Next {
+        let now = self.now();
         let seconds = (io_bytes as f64 / self.settings().bytes_per_second_max).max(0.0);
-        let pause = Duration::try_from_secs_f64(seconds).unwrap_or(PAUSE_MAX).min(PAUSE_MAX);
-        if pause < PAUSE_MIN { Next::Again } else { Next::At(self.now() + pause) }
+        let throttle = Duration::try_from_secs_f64(seconds).unwrap_or(PAUSE_MAX).min(PAUSE_MAX);
+
+        let pause = throttle.max(self.pacer.pause_after(io_bytes, began, now));
+        if pause < PAUSE_MIN { Next::Again } else { Next::At(now + pause) }
     }
 
     /// Forgets the ids of deleted logs. All ids are visited only once there are more of them than logs.

@@ -54,7 +54,7 @@ impl Flusher {
         let Some(mut new) = self.journal_file.take() else { return self.begin_journal_file() };
         let what = "a journal file cannot be made";
         if new.written_bytes < new.slot.size_bytes {
-            if self.now() < new.next_chunk_at && !self.needs_journal_file_soon() {
+            if self.now() < new.next_chunk_at && !self.needs_journal_file_soon(&new) {
                 return Ok(Work::Later(self.journal_file.insert(new).next_chunk_at));
             }
             new.next_chunk_at = self.now() + CHUNK_PAUSE;
@@ -89,10 +89,12 @@ impl Flusher {
         Ok(Work::Done)
     }
 
-    fn needs_journal_file_soon(&self) -> bool {
+    /// The new file is to be ready when three quarters of the current one are full.
+    fn needs_journal_file_soon(&self, new: &NewJournalFile) -> bool {
         let journal = self.shared.journal.lock();
-        let is_filling = journal.published.place.at > self.shared.settings.journal_file_bytes / 4;
-        is_filling || journal.wanted_bytes.is_some() || self.shared.reserve.wants_file() || self.closing.is_some()
+        let is_behind =
+            journal.published.place.at > self.shared.settings.journal_file_bytes / 4 + new.written_bytes / 2;
+        is_behind || journal.wanted_bytes.is_some() || self.shared.reserve.wants_file() || self.closing.is_some()
     }
 
     fn begin_journal_file(&mut self) -> StepResult {
