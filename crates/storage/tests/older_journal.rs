@@ -197,3 +197,47 @@ fn no_crash_after_accept_loss_gives_up_what_the_segment_has() {
         }
     }
 }
+
+/// Returns an engine whose log has two records and an unknown end, which no checkpoint has recorded yet.
+fn with_unknown_end() -> Harness {
+    let (test, backup) = with_backup();
+    append_each(&test, &[100]);
+    test.run_for(Duration::from_secs(2));
+    let disk = killed(test);
+    restore(&disk, &backup, JOURNAL);
+    start(disk)
+}
+
+fn damage_last_record(test: &Harness) {
+    let path = test.log("a").directory().join("00000000000000000000.log");
+    test.disk.rot(&path, test.log("a").size_bytes() - 5, 1);
+    let mut read = test.dir.read_cold(&test.log("a"), Offset(1), 1, Offset(2), true);
+    while test.process.step_named("reader") {}
+    assert!(read.try_recv().unwrap().is_err());
+}
+
+#[test]
+fn a_new_log_start_or_faulty_range_does_not_make_an_unknown_end_known() {
+    let changes: [fn(&Harness); 2] = [damage_last_record, |test| drop(test.log("a").advance_log_start(Offset(1)))];
+    for change in changes {
+        let test = with_unknown_end();
+        change(&test);
+        while test.process.step_named("committer") {}
+        assert_eq!((test.dir.counters().commits, test.dir.counters().checkpoints), (1, 0));
+
+        let test = start(killed(test));
+        assert!(matches!(append(&test.log("a"), &batch(2, 1, 10)), Err(AppendError::UnknownEnd { .. })));
+    }
+}
+
+#[test]
+fn accept_loss_does_not_forget_the_damage_just_below_the_unknown_end() {
+    let test = with_unknown_end();
+    damage_last_record(&test);
+    test.close();
+    let disk = killed(test);
+    accept_loss(&disk);
+
+    let log = start(disk).log("a");
+    assert!(log.is_faulty_at(Offset(1)) && !log.is_faulty_at(Offset(2)));
+}

@@ -53,7 +53,7 @@ pub(crate) struct RecoveryPlan {
     pub lsn: u64,
     /// Offset ranges that are known to be damaged.
     pub faulty: Vec<Range<Offset>>,
-    /// The newest journal commit with a valid record for this log, which confirms the log's end offset at that point.
+    /// The newest journal commit with a record that confirms the log's end offset.
     confirmed_commit: u64,
     /// Whether an unknown number of acknowledged records may have been lost from the end of the log.
     pub has_unknown_end: bool,
@@ -177,7 +177,7 @@ impl RecoveryPlans {
             if let ScannedBody::Create { topic_id, name, durability, log_start } = &record.body {
                 if !self.deleted.contains(&log_id) {
                     let new = || RecoveryPlan::created(log_id, *topic_id, name.clone(), *durability, *log_start);
-                    self.logs.entry(log_id).or_insert_with(new).touch(commit);
+                    self.logs.entry(log_id).or_insert_with(new).touch(record);
                 }
                 continue;
             }
@@ -192,7 +192,7 @@ impl RecoveryPlans {
                 }
                 return Err(ReplayError::UnknownLog { log_id, commit });
             };
-            plan.touch(commit);
+            plan.touch(record);
             if let ScannedBody::Delete = record.body {
                 self.logs.remove(&log_id);
                 self.deleted.insert(log_id);
@@ -281,9 +281,15 @@ impl RecoveryPlan {
     /// Clears `has_unknown_end`, because the operator accepts that records may be lost. Returns whether it was set.
     pub fn accept_loss(&mut self) -> bool {
         self.had_unknown_end |= self.has_unknown_end;
-        let marks = self.faulty.len();
-        self.faulty.retain(|range| range.end < Offset(i64::MAX));
-        std::mem::take(&mut self.has_unknown_end) || self.faulty.len() < marks
+        let Some(range) = self.faulty.pop_if(|range| range.end == Offset(i64::MAX)) else {
+            return std::mem::take(&mut self.has_unknown_end);
+        };
+
+        // Damage just below the log's end is a part of the same range, and may still be refilled.
+        let end = self.entry.as_ref().map_or(self.base, |entry| entry.end);
+        mark(&mut self.faulty, range.start..end);
+        self.has_unknown_end = false;
+        true
     }
 
     pub fn has_open_ended_range(&self) -> bool {
@@ -304,10 +310,15 @@ impl RecoveryPlan {
         }
     }
 
-    fn touch(&mut self, commit: u64) {
+    fn touch(&mut self, record: &ScannedRecord) {
         self.is_touched = true;
-        self.lsn = self.lsn.max(commit);
-        self.confirmed_commit = commit;
+        self.lsn = self.lsn.max(record.commit);
+
+        // Each record names the log's end. But a log whose end is unknown writes these too, so they do not confirm it.
+        if !matches!(record.body, ScannedBody::Faulty { .. } | ScannedBody::Replace { .. } | ScannedBody::Start(_)) {
+            self.confirmed_commit = record.commit;
+            self.has_unknown_end = false;
+        }
     }
 
     fn entry_lsn(&self) -> u64 {
@@ -369,8 +380,6 @@ impl RecoveryPlan {
 
     fn apply(&mut self, record: &ScannedRecord, ends: &mut ReplayedEnds, has_damage: bool) -> Result<(), ReplayError> {
         let commit = record.commit;
-        // A valid record carries the log's previous end offset, so the end is known again despite earlier losses.
-        self.has_unknown_end = false;
         if has_damage && !matches!(record.body, ScannedBody::Data { .. } | ScannedBody::DirectWrite { .. }) {
             self.lose_gap_before(record, ends);
         }
