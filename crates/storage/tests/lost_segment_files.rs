@@ -4,6 +4,7 @@ use std::io::IoSlice;
 use std::path::Path;
 use std::time::Duration;
 
+use env::sim::disk::Exhausted;
 use env::sim::{Disk, SeededRng};
 use env::{Disk as _, OpenOptions};
 use record::Offset;
@@ -288,4 +289,22 @@ fn an_emptied_log_directory_goes_offline() {
     append(&test.log("a"), &batch(0, 1, VALUE_BYTES)).unwrap();
     test.run();
     assert!(test.dir.is_offline());
+}
+
+#[test]
+fn no_hole_is_left_while_its_marker_cannot_be_created() {
+    let test = populated(Durability::Flush);
+    append(&test.log("a"), &batch(0, 1, 100)).unwrap();
+    test.run_for(Duration::from_millis(20));
+    let disk = killed(test);
+    let lost = Loss::EndOfActive.inflict(&disk);
+    disk.exhaust(Exhausted::Inodes);
+
+    let test = Harness::on(disk, storage::Settings { memory_bytes_max: 100, ..settings() }).unwrap();
+    let test = open(killed(test)).unwrap();
+    assert_lacks(&test, &lost, END + 1, "without inodes");
+
+    test.disk.set_free_bytes(1 << 30);
+    checkpoint(&test);
+    assert_lacks(&open(killed(test)).unwrap(), &lost, END + 1, "with inodes");
 }

@@ -26,7 +26,9 @@ impl LogRepair {
         if !missing.is_empty() && !plan.ranges.is_empty() && self.mode != RepairMode::Tail {
             match hole_marker::create(disk, &self.directory) {
                 // A full disk must not stop the start. It may have had no room for the directory either.
-                Err(error) if env::disk::is_exhausted(&error) || error.kind() == ErrorKind::NotFound => {}
+                Err(error) if env::disk::is_exhausted(&error) || error.kind() == ErrorKind::NotFound => {
+                    self.lacks_hole_marker = true;
+                }
                 created => created.map_err(|error| self.io(error))?,
             }
         }

@@ -78,6 +78,8 @@ pub(crate) struct LogRepair {
     tail: Tail,
     /// Where the files end, if the disk had no space for the batches from there on.
     unwritten: Option<LogPosition>,
+    /// Whether a write could leave a hole, and the disk had no space for the marker that must precede it.
+    lacks_hole_marker: bool,
     directory_is_made: bool,
     is_relaxed: bool,
     unsynced_truncation: Option<Offset>,
@@ -131,6 +133,7 @@ impl LogRepair {
             },
             tail: Tail::default(),
             unwritten: None,
+            lacks_hole_marker: false,
             directory_is_made: is_known,
             is_relaxed: plan.durability == Durability::Relaxed,
             unsynced_truncation: plan.unsynced_truncation,

@@ -42,9 +42,9 @@ impl LogRepair {
         Ok(())
     }
 
-    /// Returns false if the disk has no space for the batches, their file or its directory.
+    /// Returns false if the disk has no space for the batches, their file, its directory or the marker of a hole.
     fn try_write(&self, segment: &Segment, position: u32, bytes: &[u8]) -> Result<bool, OpenError> {
-        if !self.directory_is_made {
+        if !self.directory_is_made || self.lacks_hole_marker {
             return Ok(false);
         }
         match segment.open_or_create().and_then(|_| segment.write_at(&[IoSlice::new(bytes)], position)) {
