@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use env::OpenOptions;
 
+use crate::dangling_links::create_log_directory;
 use crate::log::state::AppendGate;
 use crate::log::{Log, LogListener};
 use crate::log_dir::LogDir;
@@ -28,7 +29,7 @@ impl LogDir {
             let disk = &*shared.env.disk;
             let is_there = |error: &io::Error| error.kind() == ErrorKind::AlreadyExists;
             // The flusher would create the log's directory only with the first segment, and does not mind if it exists.
-            disk.create_dir(&log.directory()).or_else(|error| if is_there(&error) { Ok(()) } else { Err(error) })?;
+            create_log_directory(disk, &log.directory())?;
             match disk.open(&log.directory().join(log_dir_layout::COPY), OpenOptions::CREATE_NEW) {
                 Err(error) if !is_there(&error) => Err(error),
                 _ => Ok(true),

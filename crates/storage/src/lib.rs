@@ -37,6 +37,7 @@ mod checkpoint;
 mod cleaner;
 mod compaction;
 mod coverage_counters;
+mod dangling_links;
 pub mod directory_state;
 mod disk_health_readings;
 mod disk_reader;

@@ -1,12 +1,12 @@
-//! Tests that deleting a log removes symbolic links in its directory without following them. The simulated disk has no
-//! links, so these tests use the real disk.
+//! Tests that deleting a log follows no symbolic link, and that a dangling one costs only its target. The simulated disk
+//! has no links, so these tests use the real disk.
 
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use record::TopicPartition;
+use record::{Offset, TopicPartition};
 use storage::{LogConfig, LogDir};
 
 use crate::harness;
@@ -108,4 +108,31 @@ fn a_link_with_the_name_of_a_deleted_log_costs_nobody_a_file() {
     place.wait_for(|| fs::symlink_metadata(&path).err());
     place.assert_nothing_of_others_is_gone();
     place.runtime.block_on(directory.close()).unwrap().unwrap();
+}
+
+#[test]
+fn a_dangling_link_counts_as_a_missing_file_or_directory() {
+    for name in ["flights-0.1", "flights-0.1/00000000000000000000.log"] {
+        let place = TestDirs::new("links-dangling");
+        let close = |directory: LogDir| place.runtime.block_on(directory.close()).unwrap().unwrap();
+        let directory = place.open();
+        let id = harness::topic_id(TOPIC);
+        let log = directory.create_log(TopicPartition::new(TOPIC, 0), id, LogConfig::default(), None).unwrap();
+        let write = || {
+            harness::append(&log, &harness::batch(1, 1, 10_000)).unwrap();
+            place.wait_for(|| (directory.memory_in_use() == 0 || directory.is_offline()).then_some(()));
+        };
+        write();
+
+        let path = place.root().join(name);
+        fs::rename(&path, place.others().join("moved")).unwrap();
+        symlink(place.home.0.join("nowhere"), &path).unwrap();
+        write();
+        assert!(log.is_faulty_at(Offset(0)) && path.with_added_extension("dangling").is_symlink());
+        close(directory);
+
+        let directory = place.open();
+        assert!(!harness::contents_from(&directory.log(id, 0).unwrap(), Offset(1)).is_empty());
+        close(directory);
+    }
 }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use record::Offset;
 
 use super::{FlushError, Flusher, StepResult, Work, fatal, io_error, segment_error};
+use crate::dangling_links::create_log_directory;
 use crate::hole_marker;
 use crate::journal::record::SegmentPosition;
 use crate::log::Log;
@@ -227,10 +228,7 @@ impl Flusher {
                 return Ok(Work::Done);
             }
             Err(error) if error.is_missing() && !self.shared.is_taken_away() => {
-                self.make_directory(log)?;
-                // A link to a disk that is gone cannot be made again.
-                let found = self.shared.env.disk.real_path(&log.directory());
-                return found.map(|_| Work::Done).map_err(|error| fatal("a log's directory cannot be made", &error));
+                return self.make_directory(log);
             }
             Err(error) => return Err(segment_error("a segment cannot be made", &error)),
         }
@@ -245,12 +243,8 @@ impl Flusher {
     }
 
     fn make_directory(&mut self, log: &Log) -> StepResult {
-        match self.shared.env.disk.create_dir(&log.directory()) {
-            Err(error) if error.kind() != ErrorKind::AlreadyExists => {
-                return Err(io_error("a log's directory cannot be made", &error));
-            }
-            _ => {}
-        }
+        let created = create_log_directory(&*self.shared.env.disk, &log.directory());
+        created.map_err(|error| io_error("a log's directory cannot be made", &error))?;
         self.note_directory(log);
         Ok(Work::Done)
     }

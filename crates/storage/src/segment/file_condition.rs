@@ -6,6 +6,7 @@ use env::OpenOptions;
 use env::disk::WRITEBACK_WINDOW_BYTES;
 
 use super::{FileKind, Segment, SegmentError};
+use crate::dangling_links::create_log_directory;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct FileCondition {
@@ -67,7 +68,7 @@ impl Segment {
         let path = self.path(FileKind::Log);
         let beside = path.with_extension("log.tmp");
 
-        env::disk::create_dir_all(disk, &self.directory)?;
+        create_log_directory(disk, &self.directory)?;
         let copy = disk.open(&beside, OpenOptions::CREATE_NEW).or_else(|_| disk.open(&beside, OpenOptions::WRITE))?;
         copy.set_len(0)?;
 

@@ -11,6 +11,7 @@ use env::sync::Mutex;
 use env::{Disk, File, OpenOptions};
 
 use super::Segment;
+use crate::dangling_links;
 
 pub struct OpenFiles {
     pub(super) disk: Arc<dyn Disk>,
@@ -62,10 +63,11 @@ impl OpenFiles {
 
     /// Opens a file. If file descriptors have run out, closes the files of idle segments and retries.
     pub(super) fn open(&self, path: &Path, options: OpenOptions) -> io::Result<Arc<dyn File>> {
-        match self.disk.open(path, options) {
+        let open = || dangling_links::displace(&*self.disk, path, || self.disk.open(path, options));
+        match open() {
             Err(error) if is_out_of_descriptors(&error) => {
                 self.close_idle(0, usize::MAX);
-                self.disk.open(path, options)
+                open()
             }
             other => other,
         }

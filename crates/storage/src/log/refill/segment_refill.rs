@@ -1,6 +1,6 @@
 //! Writes the segment that replaces a damaged one, in the order of offsets. Its methods block on the disk, unless they
 //! say otherwise. Until the replacement it changes only its own new files.
-use std::io::{ErrorKind, IoSlice};
+use std::io::IoSlice;
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
@@ -10,6 +10,7 @@ use record::{Batches, Offset};
 use super::filler::OpenTransactions;
 use super::{CheckedExcerpt, DamagedSegment, LOG_CHANGED, NO_SPACE, RefillError};
 use crate::Ticket;
+use crate::dangling_links::create_log_directory;
 use crate::log::{CleanerPause, ReadError};
 use crate::segment::{BatchPosition, FileKind, FilePosition, Segment, SegmentSummary, fault_of};
 
@@ -70,10 +71,8 @@ impl SegmentRefill {
         if log.shared.is_taken_away() {
             return Err(LOG_CHANGED);
         }
-        match disk.create_dir(&log.directory) {
-            Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error.into()),
-            _ => log.state().directory_is_made(),
-        }
+        create_log_directory(disk, &log.directory)?;
+        log.state().directory_is_made();
         // A crash may have left the files of an earlier attempt.
         refill.target.remove_files()?;
         refill.target.create()?;

@@ -16,6 +16,7 @@ use record::{BatchView, Batches, Offset, Timestamp};
 
 use super::OpenError;
 use super::plan::{JournaledRange, RangeSource, RecoveryPlan};
+use crate::dangling_links::create_log_directory;
 use crate::in_memory_log_tail::Tail;
 use crate::journal::record::SegmentPosition;
 use crate::journal::scan::JournalScanner;
@@ -176,7 +177,7 @@ impl LogRepair {
         self.directory_is_made = match self.env.disk.read_dir(&self.directory) {
             Ok(_) => true,
             Err(error) if error.kind() == ErrorKind::NotFound && is_needed => {
-                match self.env.disk.create_dir(&self.directory) {
+                match create_log_directory(&*self.env.disk, &self.directory) {
                     Err(error) if !env::disk::is_exhausted(&error) => return Err(self.io(error)),
                     created => created.is_ok(),
                 }
