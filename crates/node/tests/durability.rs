@@ -245,6 +245,27 @@ fn the_metadata_log_survives_the_removal_of_its_segments_under_a_running_node() 
 }
 
 #[test]
+fn the_only_replica_survives_the_removal_of_its_open_segments() {
+    scenario(|home| async move {
+        sim_cluster::expect_errors(&["records on the disk are damaged"]);
+        let (node, mut wire) = home.start_with_topics().await;
+        produce_all(&mut wire, FLUSH, 0..3).await;
+        directory(&node).checkpoint();
+        home.settle().await;
+        let log = node.broker().replicas.partition(FLUSH, 0).expect("it is served").log();
+        env::disk::remove_dir_all(&home.machine.disk(), &log.directory()).expect("removed");
+        home.sleep(Duration::from_secs(30)).await;
+        node.stop().await;
+        home.machine.power_loss();
+        home.machine.down().await;
+
+        let (node, mut wire) = home.again().await;
+        assert_eq!(read_all(&mut wire, FLUSH).await, values(0..3));
+        node.stop().await;
+    });
+}
+
+#[test]
 fn bit_rot_is_never_served_and_everything_around_it_is() {
     scenario(|home| async move {
         sim_cluster::expect_errors(&["records on the disk are damaged"]);

@@ -547,7 +547,7 @@ fn apply(log: &Arc<Log>, state: &mut LogState, operation: LogOperation) {
             log.shared.give(FlusherJob::RemoveLog { log: log.clone() });
         }
         // The damaged offset range was already marked in memory when the damage was found.
-        LogOperation::Faulty { .. } => {}
+        LogOperation::Faulty { .. } => state.unrecorded_faults -= 1,
         LogOperation::Start(change) => {
             state.move_log_start(change);
             log.shared.give(FlusherJob::DropSegments { log: log.clone() });

@@ -308,3 +308,66 @@ fn no_hole_is_left_while_its_marker_cannot_be_created() {
     checkpoint(&test);
     assert_lacks(&open(killed(test)).unwrap(), &lost, END + 1, "with inodes");
 }
+
+/// Takes the first steps of a repair, which need no other copy.
+fn restore(test: &Harness) -> Result<(), storage::RefillError> {
+    test.log("a").damaged_segments().iter().try_for_each(|segment| segment.restore().and_then(|_| segment.verify()))
+}
+
+fn inflict_and_check(test: &Harness, loss: Loss) {
+    loss.inflict(&test.disk);
+    assert_eq!(test.wait(test.dir.has_whole_files(&test.log("a"))), Ok(false));
+}
+
+#[test]
+fn a_removed_file_stays_open_until_it_is_copied_back() {
+    for loss in [Loss::Active, Loss::Directory, Loss::Oldest, Loss::Replaced] {
+        let test = populated(Durability::Flush);
+        append(&test.log("a"), &batch(0, 1, 100)).unwrap();
+        let expected = harness::contents(&test.log("a"));
+        inflict_and_check(&test, loss);
+        checkpoint(&test);
+        // The active segment's second file has only the last batch.
+        inflict_and_check(&test, Loss::Active);
+
+        test.disk.exhaust(Exhausted::Both);
+        assert!(restore(&test).is_err() && test.log("a").may_restore(&(Offset(0)..Offset(END))));
+        test.disk.set_free_bytes(1 << 30);
+        restore(&test).unwrap();
+        assert!(!test.log("a").may_restore(&(Offset(0)..Offset(END))));
+        assert_lacks(&test, &[], END + 1, &format!("{loss:?}"));
+
+        let test = open(killed(test).durable_image()).unwrap();
+        restore(&test).unwrap();
+        assert!(harness::contents(&test.log("a")) == expected, "{loss:?}");
+    }
+}
+
+#[test]
+fn a_removed_file_brings_no_truncated_record_back() {
+    for to in [4, 6, 8, 9] {
+        let test = populated(Durability::Flush);
+        let log = test.log("a");
+        let mut expected = harness::contents(&log);
+        expected.truncate(expected.len() / END as usize * to as usize);
+        inflict_and_check(&test, Loss::Directory);
+
+        assert_eq!(test.wait(log.truncate_to(Offset(to))), Ok(Offset(to)));
+        append(&log, &batch(99, 1, VALUE_BYTES)).unwrap();
+        expected.extend(harness::contents_from(&log, Offset(to)));
+        checkpoint(&test);
+        restore(&test).unwrap();
+        assert!(harness::contents(&log) == expected, "{to}");
+    }
+}
+
+#[test]
+fn a_deletion_frees_the_space_of_removed_files() {
+    let test = populated(Durability::Flush);
+    inflict_and_check(&test, Loss::Directory);
+    let log = test.log("a");
+    let used_bytes = test.disk.used_bytes();
+
+    test.wait(test.dir.delete_log(&log)).unwrap();
+    assert!(test.disk.used_bytes() + 4 * VALUE_BYTES as u64 <= used_bytes);
+}

@@ -69,6 +69,9 @@ async fn read_log(log: &Arc<Log>, from: Offset, is_current: bool) -> ReplicaRead
 
     let up_to = if is_current { ends.log_end } else { log.high_watermark_learned() };
     match log.read_excerpt(from..up_to.max(from.next())).await.unwrap_or(Err(ReadError::Offline)) {
+        Err(ReadError::Faulty { range, .. }) if log.may_restore(&(from..range.end)) => {
+            unavailable("has yet to restore a removed segment from its open file")
+        }
         Err(ReadError::Faulty { range, .. }) => ReplicaRead::Lacking { end: range.end.0 },
         _ if from >= up_to => unavailable("has not yet compared its log with a leader's"),
         Ok(excerpt) => ReplicaRead::Found(encode(excerpt)),

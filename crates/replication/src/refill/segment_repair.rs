@@ -67,6 +67,7 @@ impl Attempt<'_> {
     }
 
     async fn repair(&mut self) -> Result<Outcome, RefillError> {
+        self.restore_file().await?;
         self.verify_file().await?;
         let faulty = self.segment.faulty_ranges();
         self.status.follow(&faulty);
@@ -98,6 +99,18 @@ impl Attempt<'_> {
             return Err(RefillError::Postponed("no checkpoint covers the segment yet"));
         }
         Ok(Outcome::Preparing)
+    }
+
+    /// Copies the segment back if another program has removed it while it was open.
+    async fn restore_file(&mut self) -> Result<(), RefillError> {
+        let segment = self.segment.clone();
+        match self.blocking(move || segment.restore()).await? {
+            Ok(true) => self.status.verified_file = None,
+            // Other copies may have what cannot be read here.
+            Ok(false) | Err(RefillError::Failed(_)) => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
     }
 
     /// Verifies the segment's own file at first, and then whenever it has changed.

@@ -156,8 +156,9 @@ impl Flusher {
         self.dirty_directories.remove(&log.directory());
         log.state().forget_tail(&self.shared.budget);
         // A removed file keeps its space while it is open.
-        log.state().files().segments.iter().for_each(|segment| segment.close_for_good());
-        log.state().files().dropped.iter().for_each(|segment| segment.close_for_good());
+        let segments = log.state().files().segments.clone();
+        let dropped = log.state().files().dropped.clone();
+        segments.iter().chain(&dropped).for_each(|segment| segment.close_for_good());
         self.shared.remove_later(log.directory(), RemovalStage::List);
     }
 

@@ -30,14 +30,21 @@ impl Log {
             return Err(ReadError::Offline);
         }
 
-        segment.note_disturbed(condition);
+        segment.note_disturbed(condition, written.position);
         if condition.is_unlinked {
             self.sync_replacement(segment, written)?;
         }
-        if !self.has_marked(segment, written, condition)
-            && let Err(error) = self.scan_for_damage(segment)
-        {
-            self.mark_segment(segment, written, &error);
+        if !self.has_marked(segment, written, condition) {
+            let unlinked = segment.unlinked_files();
+            match self.scan_for_damage(segment) {
+                // An intact copy has taken the file's place, and is synced.
+                Ok(false) if condition.is_unlinked && !condition.is_short => {
+                    let replaced = unlinked.into_iter().filter(|file| file.size_bytes <= written.position);
+                    replaced.for_each(|file| segment.close_unlinked(file));
+                }
+                Ok(_) => {}
+                Err(error) => self.mark_segment(segment, written, &error),
+            }
         }
         Ok(condition.size_bytes < written.position.into())
     }

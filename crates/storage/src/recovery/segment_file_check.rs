@@ -50,7 +50,7 @@ fn missing_in(segment: &Segment, end: FilePosition, epochs: &LeaderEpochs, is_su
                 path = %segment.path(FileKind::Log).display(), size_bytes = condition.size_bytes,
                 recorded_bytes = end.position, "a segment file is missing or too short"
             );
-            segment.note_disturbed(condition);
+            segment.note_disturbed(condition, end.position);
         }
         if condition.is_short || is_suspect { segment.scan_for_damage(end, epochs) } else { Ok(Vec::new()) }
     });

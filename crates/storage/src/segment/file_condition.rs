@@ -48,16 +48,16 @@ impl Segment {
     }
 
     /// Forgets what this process has assumed about the file.
-    pub(crate) fn note_disturbed(&self, condition: FileCondition) {
+    pub(crate) fn note_disturbed(&self, condition: FileCondition, written_bytes: u32) {
         self.verified.forget_all();
 
         let state = &mut *self.state.lock();
-        state.is_disturbed = true;
-        state.file_bytes_min = 0;
         if condition.is_unlinked {
-            state.log = None;
+            state.keep_unlinked(written_bytes);
             state.synced = state.writes;
         }
+        state.is_disturbed = true;
+        state.file_bytes_min = 0;
     }
 
     /// Copies the open file back to the segment's path, whose directory the caller must sync. Nobody may write to the

@@ -33,7 +33,11 @@ impl Segment {
     pub fn open_or_create(&self) -> Result<bool, SegmentError> {
         match self.file() {
             Ok(_) => Ok(false),
-            Err(error) if error.io_kind() == Some(ErrorKind::NotFound) => self.create().map(|()| true),
+            Err(error) if error.io_kind() == Some(ErrorKind::NotFound) => match self.create() {
+                // The flusher and a repair may both create a file that was removed.
+                Err(error) if error.io_kind() == Some(ErrorKind::AlreadyExists) => self.file().map(|_| true),
+                created => created.map(|()| true),
+            },
             Err(error) => Err(error),
         }
     }
@@ -218,7 +222,9 @@ impl Segment {
 
     /// Closes the files permanently. Readers that already have them open can continue.
     pub fn close_for_good(&self) {
+        let _restoring = self.restoring.lock();
         let state = &mut *self.state.lock();
+        state.unlinked.clear();
         state.log = None;
         (state.offsets, state.times) = (SparseIndex::without_file(), SparseIndex::without_file());
         state.synced = state.writes;

@@ -22,6 +22,7 @@ mod tests;
 mod timestamp_search;
 mod truncation;
 mod uncached_file;
+mod unlinked_files;
 mod verification;
 
 use std::io;
@@ -47,6 +48,7 @@ pub(crate) use scan::{STEP_BYTES, check_next};
 pub use scan::{ScanResult, ScanStop};
 pub use segment_metadata::{BatchPosition, FilePosition, SegmentSummary};
 pub use timestamp_search::TimestampOffset;
+pub(crate) use unlinked_files::UnlinkedFile;
 
 use crate::segment_roll::RollState;
 
@@ -62,6 +64,8 @@ pub struct Segment {
     /// Held during a sync. Linux reports a writeback error to only one of several syncs, so they take turns, and all
     /// after a failed one fail too.
     has_sync_failed: Mutex<bool>,
+    /// Held while bytes of an unlinked file are written back, so that none lands after a truncation or a removal.
+    restoring: Mutex<()>,
 }
 
 struct SegmentState {
@@ -85,6 +89,7 @@ struct SegmentState {
     file_bytes_min: u32,
     // Whether the file was ever found missing, short or replaced.
     is_disturbed: bool,
+    unlinked: Vec<UnlinkedFile>,
 }
 
 /// Whether a read may block on the disk. Async runtime threads may not, and get only data in the page cache.
@@ -131,6 +136,7 @@ impl Segment {
             damage: Vec::new(),
             file_bytes_min: 0,
             is_disturbed: false,
+            unlinked: Vec::new(),
         };
         let SegmentSummary { base_offset, generation, .. } = summary;
         let verified = VerifiedRanges::default();
@@ -143,6 +149,7 @@ impl Segment {
             verified,
             state: Mutex::new(state),
             has_sync_failed: Mutex::new(false),
+            restoring: Mutex::new(()),
         })
     }
 

@@ -89,6 +89,10 @@ impl Segment {
         assert!(left.size_bytes <= state.summary.size_bytes, "a truncation does not grow the segment");
         state.summary = left;
         state.file_bytes_min = state.file_bytes_min.min(left.size_bytes);
+        state.unlinked.retain_mut(|file| {
+            file.size_bytes = file.size_bytes.min(left.size_bytes);
+            file.size_bytes > 0
+        });
         state.truncations += 1;
         self.verified.forget(left.size_bytes..u32::MAX);
         state.damage.retain_mut(|damage| {
@@ -104,6 +108,7 @@ impl Segment {
 
     /// Truncates the files to the segment's current size (blocking). The next `sync` makes this durable.
     pub fn truncate_files(&self) -> Result<(), SegmentError> {
+        let _restoring = self.restoring.lock();
         let size_bytes = self.summary().size_bytes;
         let file = self.file()?;
         let error = |error| self.error_at(size_bytes, error);

@@ -6,6 +6,7 @@
 mod excerpt;
 mod filler;
 mod local_verification;
+mod restoration;
 mod segment_refill;
 mod source_checks;
 

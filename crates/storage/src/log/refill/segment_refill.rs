@@ -117,6 +117,9 @@ impl SegmentRefill {
         if log.state().faulty_at(lost.start).is_none_or(|faulty| faulty.end < end) {
             return Err(RefillError::Postponed("an I/O error may pass, so its records are not given up"));
         }
+        if log.may_restore(&lost) {
+            return Err(RefillError::Postponed("a removed file that is still open may have the records"));
+        }
 
         let transactions = self.transactions.as_ref().expect("the refill was begun to give offsets up");
         let filler = transactions.filler(log, &lost, segment.summary().largest_timestamp())?;

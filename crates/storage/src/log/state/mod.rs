@@ -59,6 +59,8 @@ pub(crate) struct LogState {
     pub verifications: Verifications,
     snapshots: SnapshotSchedule,
     pub faulty: Vec<Range<Offset>>,
+    /// How many journal records of faulty ranges are not durable yet.
+    pub unrecorded_faults: u32,
     pub(super) read_failure: Option<Box<ReadFailure>>,
     pub queues: QueueMembership,
     /// This log's share of the estimated size of the next checkpoint.
@@ -126,6 +128,7 @@ impl LogState {
             verifications: Verifications::default(),
             snapshots: SnapshotSchedule::new(&ProducerState::new(start)),
             faulty: Vec::new(),
+            unrecorded_faults: 0,
             read_failure: None,
             queues: QueueMembership::default(),
             checkpoint_bytes: 0,
@@ -292,6 +295,7 @@ impl LogState {
 impl LogState {
     /// Queues an operation for the committer, which journals it after all earlier appends.
     pub fn request(&mut self, operation: LogOperation) {
+        self.unrecorded_faults += u32::from(matches!(operation, LogOperation::Faulty { .. }));
         self.operations.push(operation);
     }
 

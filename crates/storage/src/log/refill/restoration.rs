@@ -1,0 +1,77 @@
+//! Copies the batches of a segment's unlinked files back to its path, as an operator would put a backup there. It
+//! overwrites only damaged bytes, and clears no faulty range: the verification that follows does that.
+use std::ops::Range;
+
+use env::disk::WRITEBACK_WINDOW_BYTES;
+use record::Offset;
+
+use super::{DamagedSegment, LOG_CHANGED, NO_SPACE, RefillError};
+use crate::log::Log;
+use crate::segment::{FileKind, UnlinkedFile};
+
+impl Log {
+    /// Whether a removed file that is still open may have some of these offsets, so that they must not be given up.
+    pub fn may_restore(&self, offsets: &Range<Offset>) -> bool {
+        let state = self.state();
+        let from_first = state.files().segments.iter().skip(state.files().index_of(offsets.start));
+        let mut segments = from_first.take_while(|segment| segment.base_offset() < offsets.end);
+        segments.any(|segment| !segment.unlinked_files().is_empty())
+    }
+}
+
+impl DamagedSegment {
+    /// Copies the unlinked files back and closes them (blocking). Returns whether there were any.
+    pub fn restore(&self) -> Result<bool, RefillError> {
+        let Self { log, segment } = self;
+        log.check_file(segment)?;
+        let sources = segment.unlinked_files();
+        if sources.is_empty() {
+            return Ok(false);
+        }
+
+        for source in sources {
+            self.copy_back(&source)?;
+            segment.close_unlinked(source);
+        }
+        let path = segment.path(FileKind::Log);
+        tracing::warn!(path = %path.display(), "a removed segment was restored from its open file");
+        Ok(true)
+    }
+
+    fn copy_back(&self, source: &UnlinkedFile) -> Result<(), RefillError> {
+        const WINDOW_BYTES: u32 = WRITEBACK_WINDOW_BYTES as u32;
+        let Self { log, segment } = self;
+        let shared = &log.shared;
+
+        // A power loss may leave a copy of the right size without its content, so the range must be durably faulty.
+        let state = log.state();
+        let written = state.written_of(segment);
+        if state.unrecorded_faults > 0 || written.position < source.size_bytes {
+            return Err(RefillError::Postponed("the log's latest writes are not on the disk yet"));
+        }
+        drop(state);
+
+        let positions = segment.restorable_positions(source, written, &log.epochs())?;
+        let size_bytes = positions.iter().map(|range| range.len() as u64).sum::<u64>();
+        let space = shared.env.disk.space(&shared.path)?;
+        if size_bytes > 0 && space.total_bytes > 0 && space.free_bytes < size_bytes {
+            return Err(NO_SPACE);
+        }
+
+        for range in positions {
+            for start in range.clone().step_by(WINDOW_BYTES as usize) {
+                if !shared.takes_appends() || !segment.restore(source, start..range.end.min(start + WINDOW_BYTES))? {
+                    return Err(LOG_CHANGED);
+                }
+                segment.sync()?;
+            }
+        }
+
+        // The batches that were at the path already may be only in the page cache.
+        match segment.sync() {
+            Err(error) if error.is_missing() && size_bytes == 0 => return Ok(()),
+            synced => synced?,
+        }
+        self.sync_names()
+    }
+}
