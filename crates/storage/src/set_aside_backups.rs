@@ -6,8 +6,8 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use env::Disk;
-use env::disk::read_file;
+use env::disk::{is_exhausted, read_file};
+use env::{Disk, OpenOptions};
 use record::{Batches, TopicPartition};
 
 use crate::kafka_logs::is_stray_folder;
@@ -21,6 +21,8 @@ pub(crate) const REMEDY: &str = "read them with `ottla log dump`, produce again 
      topic produce only values that you know to be current, since their keys may have been deleted or changed since";
 /// Startup logs at most this many backup directories.
 const NAMED_MAX: usize = 20;
+/// The extension of the empty file that reserves a directory entry for a segment.
+const RESERVED: &str = "reserved";
 
 /// The number of backup directories in `set-aside/`. It is cached, so that health checks need no disk I/O.
 #[derive(Default)]
@@ -44,6 +46,7 @@ impl SetAsideCount {
             tracing::warn!(directory = %path(log_dir).display(), %error, "records that were set aside cannot be listed");
             Vec::new()
         });
+        found.iter().for_each(|directory| remove_reservations(disk, directory));
         // A crash can leave an empty directory, and `remove_dir` removes no other.
         let is_of_truncation =
             |directory: &Path| directory.extension().is_some_and(|it| it.as_encoded_bytes().starts_with(b"cut-"));
@@ -123,4 +126,36 @@ pub fn batches(disk: &dyn Disk, log_dir: &Path, partition: &TopicPartition) -> i
         }
     }
     Ok(found)
+}
+
+/// Makes sure that [`move_file`] to this path needs no space. A truncation cannot be refused once it is in the journal.
+pub(crate) fn reserve(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    match disk.open(&path.with_added_extension(RESERVED), OpenOptions::CREATE_NEW) {
+        // The operator may remove `set-aside/` at any time.
+        Err(error) if !matches!(error.kind(), ErrorKind::AlreadyExists | ErrorKind::NotFound) => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Moves a segment's file into a backup directory. If that has no space for another name, the file gets the reserved one.
+pub(crate) fn move_file(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {
+    match disk.rename(from, to) {
+        Err(error) if is_exhausted(&error) => {}
+        moved => return moved,
+    }
+
+    let kept = to.with_added_extension(RESERVED);
+    disk.rename(from, &kept)?;
+    tracing::warn!(kept = %kept.display(), "the disk is full, so a segment is set aside with a suffix; rename it to read it");
+    Ok(())
+}
+
+/// Removes the reserved files that are still empty. One that stays does no harm.
+pub(crate) fn remove_reservations(disk: &dyn Disk, directory: &Path) {
+    for entry in disk.read_dir(directory).unwrap_or_default() {
+        let path = directory.join(&entry.name);
+        if entry.name.ends_with(RESERVED) && disk.status(&path).is_ok_and(|status| status.size_bytes == 0) {
+            drop(disk.remove_file(&path));
+        }
+    }
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use env::sim::disk::{Exhausted, Tearing};
+use env::sim::disk::{Call, Exhausted, Fault, Tearing};
 use env::sim::{Disk, SeededRng};
 use env::{Clock as _, Disk as _};
 use record::Offset;
@@ -300,6 +300,21 @@ fn a_truncation_without_space_for_its_backup_changes_nothing_and_blocks_no_delet
     begin(Deletion::SomeRecords, &test, end);
     test.run_for(4 * SECOND);
     check_freed(&test, Deletion::SomeRecords);
+}
+
+#[test]
+fn a_segment_is_set_aside_although_its_new_name_finds_no_space() {
+    let test = Harness::new(settings());
+    let log = test.create_with("kept", config());
+    append(&log, &batch_at(Offset(0))).unwrap();
+    test.run_for(2 * SECOND);
+    let expected = contents(&log);
+
+    test.disk.inject(Fault::no_space(Call::Rename).on_path(".log"));
+    assert_eq!(test.wait(log.reset_and_set_aside(Offset(5))), Ok(Offset(5)));
+    let test = restart(test);
+    assert!(test.disk.files().iter().any(|(path, _)| path.ends_with(".log.reserved")));
+    assert_eq!((harness::set_aside(&test.disk), test.dir.set_aside_count()), (vec![expected], 1));
 }
 
 #[test]

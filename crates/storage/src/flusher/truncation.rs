@@ -21,6 +21,7 @@ use crate::outdated_logs::OutdatedLog;
 use crate::producer_snapshots;
 use crate::producer_state::ProducerState;
 use crate::segment::{BatchPosition, FilePosition, Segment, SegmentSummary};
+use crate::set_aside_backups::remove_reservations;
 
 pub(crate) type TruncationSender = TicketSender<Result<Offset, TruncateError>>;
 
@@ -284,7 +285,10 @@ impl Flusher {
                     removed.map_err(|error| fatal(what, &error))?;
                     TruncationStage::Remove
                 }
-                None => TruncationStage::RemoveSnapshots,
+                None => {
+                    truncation.backup_dir.iter().for_each(|directory| remove_reservations(disk, directory));
+                    TruncationStage::RemoveSnapshots
+                }
             },
             TruncationStage::RemoveSnapshots => {
                 let end = log.state().ends().log_end;

@@ -16,7 +16,7 @@ use crate::log::Log;
 use crate::log_dir_layout;
 use crate::outdated_logs::OutdatedLog;
 use crate::segment::{FileKind, Segment, SegmentSummary, file_name};
-use crate::set_aside_backups::REMEDY;
+use crate::set_aside_backups::{REMEDY, reserve};
 
 pub(super) struct TruncationBackup {
     /// The number in the backup directory's name, which the journal record also carries.
@@ -34,7 +34,7 @@ enum BackupStage {
     MakeDirectory,
     /// Copying the part of the last segment that will be truncated, from position `from` on.
     Copy { file: Arc<dyn File>, source: Arc<Segment>, from: u32, copied: u32 },
-    /// Syncing the segments that will be moved to the backup directory.
+    /// Syncing the segments that will be moved to the backup directory, and reserving their names there.
     SyncSegments { segments: Vec<Arc<Segment>> },
     /// Syncing the directories that the backup has changed.
     SyncNames { directories: Vec<PathBuf> },
@@ -111,7 +111,11 @@ impl Flusher {
     ) -> Result<Option<Work>, FlushError> {
         let disk = self.shared.env.disk.clone();
         let io = |error: std::io::Error| io_error(WHAT, &error);
-        let is_lost = |segment: &Arc<Segment>| left.is_none_or(|left| segment.base_offset() > left.base_offset);
+        let lost = || -> Vec<Arc<Segment>> {
+            let state = log.state();
+            let all = state.files().dropped.iter().chain(&state.files().segments);
+            all.filter(|segment| left.is_none_or(|left| segment.base_offset() > left.base_offset)).cloned().collect()
+        };
         backup.stage = match &mut backup.stage {
             BackupStage::WriteOut => {
                 let mut state = log.state();
@@ -134,7 +138,6 @@ impl Flusher {
                 if let Some(outdated) = &backup.outdated {
                     outdated.mark(&*disk, &backup.directory);
                 }
-                let lost = || log.state().files().segments.iter().filter(|it| is_lost(it)).cloned().collect();
                 let truncation =
                     left.and_then(|left| log.state().files().segment(left.base_offset).cloned().zip(Some(left)));
                 match truncation.filter(|(segment, left)| segment.summary().size_bytes > left.size_bytes) {
@@ -168,15 +171,16 @@ impl Flusher {
                     }
                 }
                 self.sync_copy(&**file)?;
-                let segments = log.state().files().segments.iter().filter(|it| is_lost(it)).cloned().collect();
-                BackupStage::SyncSegments { segments }
+                BackupStage::SyncSegments { segments: lost() }
             }
-            BackupStage::SyncSegments { segments } => match segments.pop() {
-                Some(segment) if segment.summary().size_bytes == 0 => return Ok(Some(Work::Done)),
-                Some(segment) => match segment.sync() {
-                    Err(error) if error.io_kind() != Some(ErrorKind::NotFound) => return Err(fatal(WHAT, &error)),
-                    _ => return Ok(Some(Work::Done)),
-                },
+            BackupStage::SyncSegments { segments } => match segments.last() {
+                Some(segment) => {
+                    let name = file_name(segment.base_offset(), segment.generation(), FileKind::Log);
+                    reserve(&*disk, &backup.directory.join(name)).map_err(io)?;
+                    segment.sync_unless_missing().map_err(|error| fatal(WHAT, &error))?;
+                    segments.pop();
+                    return Ok(Some(Work::Done));
+                }
                 None => {
                     let aside = backup.directory.parent().expect("the path has a parent");
                     let root = self.shared.path.to_path_buf();

@@ -12,6 +12,7 @@ use env::{File, OpenOptions};
 use super::index::{self, SparseIndex, StoredEntries};
 use super::index_entry::IndexEntry;
 use super::{FileKind, FilePosition, Segment, SegmentError, SegmentState, file_name};
+use crate::set_aside_backups;
 
 /// Index entries are written once this many are pending. At 4 KiB apart, they cover 256 KiB of the log.
 const ENTRIES_DUE: usize = 64;
@@ -233,7 +234,7 @@ impl Segment {
     /// Moves the `.log` file to a backup directory and deletes the indexes. Syncs neither directory.
     pub fn set_aside(&self, directory: &Path) -> Result<(), SegmentError> {
         let name = file_name(self.base_offset, self.generation, FileKind::Log);
-        match self.files.disk.rename(&self.path(FileKind::Log), &directory.join(name)) {
+        match set_aside_backups::move_file(&*self.files.disk, &self.path(FileKind::Log), &directory.join(name)) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(self.error(FileKind::Log, error)),
             _ => self.remove_files(),
         }

@@ -12,6 +12,7 @@ use crate::log::damaged_offset_ranges::mark;
 use crate::recovery::plan::RecoveryPlan;
 use crate::recovery::segment_file_check::missing_ranges;
 use crate::segment::{FileKind, Segment, SegmentSummary, parse_file_name};
+use crate::set_aside_backups::move_file;
 
 impl LogRepair {
     /// Marks what the files lack below the recovery point. This must precede any write, which would hide a short file.
@@ -78,7 +79,7 @@ impl LogRepair {
         // The operator may have removed all of `set-aside` since the truncation.
         env::disk::create_dir_all(disk, directory).map_err(|error| self.io(error))?;
         env::disk::sync_parents(disk, directory);
-        disk.rename(&path, &directory.join(name)).map_err(|error| self.io(error))?;
+        move_file(disk, &path, &directory.join(name)).map_err(|error| self.io(error))?;
         disk.sync_dir(directory).map_err(|error| self.io(error))
     }
 
