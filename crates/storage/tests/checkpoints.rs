@@ -62,3 +62,16 @@ fn planted_bugs_of_checkpoints_are_found() {
         assert!((0..60).any(is_found), "not found: {mutant:?}");
     }
 }
+
+#[test]
+fn verify_takes_one_torn_checkpoint_for_a_note_and_two_for_damage() {
+    let test = Harness::new(harness::settings());
+    test.close();
+    let disk = test.disk.kill();
+    for (which, is_damage) in [(0, false), (1, true)] {
+        disk.rot(format!("{}/checkpoint-{which}", harness::ROOT), 30, 1);
+        let findings = crate::corruption_harness::verify(&disk).findings;
+        assert_eq!(findings.len(), which + 1);
+        assert!(findings.iter().all(|finding| finding.is_damage() == is_damage));
+    }
+}

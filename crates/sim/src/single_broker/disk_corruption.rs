@@ -13,7 +13,7 @@ use env::sim::{Disk, Host};
 use protocol::{ErrorCode, Uuid};
 use sim_cluster::{BROKER_PORT, fault_errors};
 use storage::RareStateCounts;
-use storage::offline_inspection::{self, Finding, Remedy};
+use storage::offline_inspection::{self, Finding};
 
 use super::log_dir_failures::partitions_of;
 use super::{CheckerCopy, SingleBrokerRun, connect};
@@ -82,10 +82,7 @@ impl SingleBrokerRun {
     pub(super) fn corrupt_checkpoint(&mut self, image: &Disk) -> bool {
         let directory = Path::new(*self.chance.pick(self.setup.log_dirs));
         let disk: Arc<dyn env::Disk> = Arc::new(image.fork());
-        let harms = |finding: &Finding| {
-            let is_made_anew = finding.remedy == Remedy::Rebuilt && !is_checkpoint(&finding.path);
-            finding.is_damage() && !is_made_anew
-        };
+        let harms = |finding: &Finding| finding.is_damage() || is_checkpoint(&finding.path);
         let is_sound = offline_inspection::lock(&*disk, directory)
             .and_then(|held| offline_inspection::verify(&disk, directory, &held))
             .is_ok_and(|report| !report.findings.iter().any(harms));

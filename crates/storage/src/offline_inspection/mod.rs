@@ -202,8 +202,8 @@ pub(crate) fn newest_checkpoint(
     for name in log_dir_layout::CHECKPOINTS {
         let path = path.join(name);
         let found = match read_checkpoint(disk, &path, OpenOptions::READ) {
-            Ok((_, bytes)) => checkpoint::decode(&bytes).map_err(|error| error.to_string()),
-            Err(error) if error.kind() == ErrorKind::NotFound => Err("the file is lost".to_owned()),
+            Ok((_, bytes)) => checkpoint::decode(&bytes).map_err(|error| (error.to_string(), Remedy::Unsynced)),
+            Err(error) if error.kind() == ErrorKind::NotFound => Err(("the file is lost".to_owned(), Remedy::Rebuilt)),
             Err(error) => return Err(io_error(&path, &error)),
         };
         match found {
@@ -214,9 +214,10 @@ pub(crate) fn newest_checkpoint(
             Err(error) => wrong.push((path, error)),
         }
     }
-    // A checkpoint that was torn by a crash looks damaged too, and is harmless if the other one is valid.
-    let remedy = if newest.is_some() { Remedy::Rebuilt } else { Remedy::Refused };
-    findings.extend(wrong.into_iter().map(|(path, error)| Finding::of(path, error, remedy)));
+    // A checkpoint is overwritten in place, so any power loss can tear one. That is harmless if the other one is valid.
+    for (path, (reason, remedy)) in wrong {
+        findings.push(Finding::of(path, reason, if newest.is_some() { remedy } else { Remedy::Refused }));
+    }
     Ok(newest)
 }
 
