@@ -280,3 +280,40 @@ fn a_quorum_recovery_reads_the_kept_log_until_the_node_has_caught_up() {
         assert_eq!(current_and_recoverable(&nodes[0]).1, ["before", "after"].map(record));
     });
 }
+
+#[test]
+fn the_only_voter_refuses_to_start_until_its_segments_are_back() {
+    simulate(Settings::seed(4), |world| async move {
+        let mut nodes = nodes(&world, 1);
+        let members = initial_voters(&nodes);
+        nodes[0].start(members.clone()).await;
+        until(&world, "it leads", || nodes[0].leads()).await;
+        assert!(nodes[0].write("0").await);
+        nodes[0].quorum().close().await;
+
+        let directory = std::path::Path::new("/data/metadata");
+        let segments = directory.join("__cluster_metadata-0.1");
+        let elsewhere = std::path::Path::new("/data/elsewhere");
+        nodes[0].host.env().disk.rename(&segments, elsewhere).expect("it exists");
+        for accepts_loss in [false, true, false] {
+            nodes[0].host.kill();
+            nodes[0].host.boot();
+            let env = nodes[0].host.env();
+            if accepts_loss {
+                env::disk::replace_file(&*env.disk, &directory.join("accept-loss"), b"").expect("there is space");
+            }
+
+            let opened = Quorum::open(&env, directory, nodes[0].settings(members.clone())).await;
+            let Err(error @ OpenError::Damaged { .. }) = opened.map(drop) else { panic!("it starts without them") };
+            assert!(error.to_string().contains("missing in /data/metadata/__cluster_metadata-0.1"), "{error}");
+            // The refused start has time to record the faulty range in a checkpoint.
+            world.sleep(std::time::Duration::from_secs(1)).await;
+        }
+
+        nodes[0].host.env().disk.rename(elsewhere, &segments).expect("no start has made it again");
+        nodes[0].host.kill();
+        nodes[0].start(members).await;
+        until(&world, "it leads", || nodes[0].leads()).await;
+        assert_eq!(nodes[0].seen.lock().unwrap().values, [record("0")]);
+    });
+}

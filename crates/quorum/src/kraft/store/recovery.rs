@@ -213,6 +213,13 @@ fn scan_snapshots(files: &SnapshotFiles, snapshots: &mut BTreeSet<OffsetAndEpoch
 const READ_BYTES: usize = 4 << 20;
 
 fn read_log(log: &Arc<Log>, newest: Option<OffsetAndEpoch>, changes: &mut Changes, losses: &mut Losses) -> LogView {
+    // The operator may have put back what an earlier start has missed.
+    for segment in log.damaged_segments() {
+        if let Err(error) = segment.verify() {
+            tracing::warn!(%error, "a damaged segment of the metadata log cannot be verified");
+        }
+    }
+
     let ends = log.ends();
     let mut view = LogView {
         start: ends.log_start,
@@ -228,7 +235,7 @@ fn read_log(log: &Arc<Log>, newest: Option<OffsetAndEpoch>, changes: &mut Change
         return view;
     }
     if log.faulty_ranges().iter().any(|range| range.end > at) {
-        losses.note("records that were acknowledged are damaged");
+        losses.note(format!("records that were acknowledged are damaged or missing in {}", log.directory().display()));
     }
     while at < ends.log_end {
         match read_batches(log, at, changes, &mut view) {

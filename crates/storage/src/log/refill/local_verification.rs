@@ -103,7 +103,7 @@ impl DamagedSegment {
                 };
                 transactions.apply(batch);
 
-                let is_placeholder = batch.is_control() && !batch.has_producer_id();
+                let is_placeholder = crate::is_placeholder(batch);
                 let is_known = batch.max_timestamp() <= max_timestamp && has_epoch_of(&epochs, batch, &served);
                 if is_known && !is_placeholder && intact.len() < INTACT_RANGES_MAX {
                     for cleared in candidates.iter().filter_map(|range| overlap(range, &(start..next))) {
