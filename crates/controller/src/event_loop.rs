@@ -107,6 +107,8 @@ impl Controller {
             if self.closes_at.is_some() && self.active.as_ref().is_none_or(ActiveController::is_idle) {
                 return ExitReason::Closed;
             }
+            self.loader.take_snapshot_if_damaged(&*self.log, self.env.clock.now());
+
             let is_closing = self.closes_at.is_some();
             let has_capacity = self.active.as_ref().is_none_or(ActiveController::has_capacity);
             let next_tick =

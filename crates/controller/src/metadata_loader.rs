@@ -2,6 +2,7 @@
 //! `MetadataLoader` and `SnapshotGenerator`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use env::Instant;
@@ -23,6 +24,8 @@ pub type OnUpdate = Box<dyn FnMut(&Update) + Send>;
 const RECOVERING: i8 = 1;
 /// The approximate size of a record in the log beyond its value.
 const RECORD_OVERHEAD_BYTES: u64 = 10;
+/// The time between two snapshots while the log is damaged.
+const DAMAGED_SNAPSHOT_INTERVAL: Duration = Duration::from_secs(30);
 
 pub struct MetadataLoader {
     loader: Loader,
@@ -146,7 +149,20 @@ impl MetadataLoader {
     pub fn take_snapshot_if_due(&mut self, log: &dyn MetadataLog, now: Instant) {
         let is_late = self.snapshots.after.is_some_and(|after| now >= self.last_snapshot_at + after);
         let is_due = self.bytes_since_snapshot >= self.snapshots.after_bytes || is_late;
-        if is_due && self.bytes_since_snapshot > 0 && !self.loader.is_in_transaction() {
+        if is_due && self.bytes_since_snapshot > 0 {
+            self.take_snapshot(log, now);
+        }
+    }
+
+    /// Takes a snapshot if the log is damaged, since the image may be the last copy of those records.
+    pub fn take_snapshot_if_damaged(&mut self, log: &dyn MetadataLog, now: Instant) {
+        if now >= self.last_snapshot_at + DAMAGED_SNAPSHOT_INTERVAL && log.is_damaged() {
+            self.take_snapshot(log, now);
+        }
+    }
+
+    fn take_snapshot(&mut self, log: &dyn MetadataLog, now: Instant) {
+        if !self.loader.is_in_transaction() {
             let image = self.loader.image().clone();
             log.take_snapshot(image.position, Box::new(metadata::batches(image)));
             (self.bytes_since_snapshot, self.last_snapshot_at) = (0, now);

@@ -21,6 +21,10 @@ pub trait MetadataLog: Send + Sync {
     fn upgrade_kraft_version(&self, epoch: LeaderEpoch) -> Result<(), ProposeError>;
     /// Writes a snapshot of all records below `at` in the background. While one is being written, further calls do nothing.
     fn take_snapshot(&self, at: OffsetAndEpoch, batches: Batches);
+    /// Whether records are damaged on this node's disk, so that snapshots should replace them.
+    fn is_damaged(&self) -> bool {
+        false
+    }
     /// Rejects further proposals, and waits until the log has finished its pending work.
     fn close(&self) -> BoxFuture<()>;
 }

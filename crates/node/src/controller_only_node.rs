@@ -69,7 +69,7 @@ impl ControllerOnlyNode {
         };
         shared.start_tier(&cluster_id);
         let metadata = &shared.metadata;
-        let services = Arc::new(Services::of_controller());
+        let services = Arc::new(Services::of_controller(&shared));
         let subscribed = services.clone();
         metadata.subscribers.subscribe(Box::new(move |update| subscribed.apply(update)));
         services.start(&shared);

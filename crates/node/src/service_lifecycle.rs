@@ -17,6 +17,7 @@ use metadata::{Resource, Update};
 use protocol::Uuid;
 use replication::Replicas;
 use replication::tiering::Tiering;
+use storage::LogDir;
 use table_writer::Tables;
 use tokio::sync::Semaphore;
 
@@ -69,7 +70,7 @@ impl Services {
                 replicas: replicas.clone(),
                 key_bytes_max: shared.memory.keys_bytes_max,
             }),
-            Arc::new(Scrubbers { configs: configs.clone(), replicas: replicas.clone() }),
+            Arc::new(Scrubbers::new(shared, replicas.directories().online().cloned().collect())),
             Arc::new(Mutex::new(IgnoredConfigWarnings::new(broker.node_id))),
             Arc::new(Replication { replicas: replicas.clone(), lifecycle: lifecycle.clone() }),
             Arc::new(Coordinators {
@@ -105,8 +106,12 @@ impl Services {
         Self(tier.into_iter().chain(always).chain(tiering).chain(tables).collect())
     }
 
-    pub fn of_controller() -> Self {
-        Self(vec![Arc::new(DiskMonitoring(None)), Arc::new(StallWatchdog(None))])
+    pub fn of_controller(shared: &SharedServer) -> Self {
+        Self(vec![
+            Arc::new(Scrubbers::new(shared, Vec::new())),
+            Arc::new(DiskMonitoring(None)),
+            Arc::new(StallWatchdog(None)),
+        ])
     }
 
     pub fn start(&self, shared: &SharedServer) {
@@ -153,10 +158,17 @@ impl Service for LogCleaner {
     }
 }
 
-/// Starts the scrubber of each log directory, and passes `ottla.scrub.interval.ms` to it.
+/// Starts the scrubbers of the log directories and of the metadata log, and passes `ottla.scrub.interval.ms` to them.
 struct Scrubbers {
     configs: Arc<NodeConfigs>,
-    replicas: Arc<Replicas>,
+    directories: Vec<LogDir>,
+}
+
+impl Scrubbers {
+    fn new(shared: &SharedServer, mut directories: Vec<LogDir>) -> Self {
+        directories.push(shared.metadata.quorum.directory().clone());
+        Self { configs: shared.configs.clone(), directories }
+    }
 }
 
 impl Service for Scrubbers {
@@ -168,7 +180,7 @@ impl Service for Scrubbers {
         };
 
         let interval = u64::try_from(interval_ms).ok().map(Duration::from_millis);
-        self.replicas.directories().online().for_each(|directory| directory.configure_scrubber(interval));
+        self.directories.iter().for_each(|directory| directory.configure_scrubber(interval));
     }
 }
 

@@ -151,15 +151,8 @@ impl LogRegistry {
     /// Returns up to `max` logs with ids above `log_id`, including stray logs and those being deleted.
     pub fn after(&self, log_id: Option<u64>, max: usize) -> Vec<Arc<Log>> {
         let state = self.state.lock();
-        let from = log_id.map_or(0, |id| id + 1);
-        state.by_id.range(from..).take(max).map(|(_, log)| log.clone()).collect()
-    }
-
-    /// Returns the first of [`Self::logs`] with an id above `log_id`.
-    pub fn next_served(&self, log_id: Option<u64>) -> Option<Arc<Log>> {
-        let state = self.state.lock();
         let from = log_id.map_or(0, |id| id.saturating_add(1));
-        state.by_id.range(from..).map(|(_, log)| log).find(|log| state.is_served(log)).cloned()
+        state.by_id.range(from..).take(max).map(|(_, log)| log.clone()).collect()
     }
 
     pub fn next_log_id(&self) -> u64 {

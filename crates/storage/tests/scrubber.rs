@@ -89,6 +89,17 @@ fn a_flipped_bit_in_any_field_becomes_a_faulty_range() {
 }
 
 #[test]
+fn strays_are_verified_too() {
+    let test = Harness::new(settings());
+    let log = filled(&test, "a", 3, 1 << 30);
+    test.dir.keep_stray(&log);
+    test.disk.rot(segment(&log, 0), 5000, 1);
+    test.dir.configure_scrubber(Some(INTERVAL));
+    pass_seconds(&test, 600);
+    assert_eq!(faulty(&log), [(0, 1)]);
+}
+
+#[test]
 fn damage_that_the_page_cache_hides_is_found() {
     let test = Harness::new(settings());
     let log = filled(&test, "a", 3, 1 << 30);

@@ -107,6 +107,10 @@ impl MetadataLog for QuorumLog {
         self.quorum.propose(epoch, expected, records).map(drop).map_err(propose_error)
     }
 
+    fn is_damaged(&self) -> bool {
+        self.quorum.is_log_damaged()
+    }
+
     fn take_snapshot(&self, at: OffsetAndEpoch, batches: Batches) {
         // There is no image until the log has been replayed, so this snapshot is skipped.
         let Some(image) = self.subscribers.newest() else { return };

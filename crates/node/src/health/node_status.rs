@@ -63,6 +63,7 @@ impl StartingStatus {
             Some(started) => {
                 let mut report = started.health();
                 report.problems.extend(self.quorum.notice());
+                report.problems.extend(self.quorum.damage_notice());
                 report.advice.extend(self.unsupported_classes.clone().into_iter().chain(self.limit_notice.text()));
                 report
             }

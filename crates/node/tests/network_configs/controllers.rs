@@ -1,6 +1,7 @@
 //! Tests the configs of broker sessions, of the KRaft quorum, and of the metadata log.
 use std::time::Duration;
 
+use env::Disk;
 use protocol::ApiKey;
 use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
@@ -169,6 +170,33 @@ fn an_idle_controller_writes_a_record_at_its_interval() {
         let written = cluster.image().position.offset.0 - before;
         assert!((9..=11).contains(&written), "{written} records in 30 s");
     });
+}
+
+#[test]
+fn the_scrubber_saves_the_metadata_of_an_idle_node_from_damage_and_removal() {
+    for damage in ["flipped", "removed", "truncated"] {
+        with_nodes(1, &["ottla.scrub.interval.ms=20000"], move |mut cluster| async move {
+            sim_cluster::fault_errors::CORRUPTION.expect();
+            cluster.create(&[1]).await;
+            cluster.world.sleep(seconds(5.0)).await;
+            cluster.running[&1].broker().quorum.directory().checkpoint();
+            cluster.world.sleep(seconds(2.0)).await;
+
+            let disk = cluster.machines[&1].disk();
+            let path = std::path::Path::new("/data/metadata/__cluster_metadata-0.1/00000000000000000000.log");
+            match damage {
+                "flipped" => disk.rot(path, 70, 1),
+                "removed" => disk.remove_file(path).unwrap(),
+                _ => disk.open(path, env::OpenOptions::WRITE).unwrap().set_len(0).unwrap(),
+            }
+            cluster.world.sleep(seconds(60.0)).await;
+            assert_eq!(cluster.running[&1].broker().quorum.damage_notice(), None, "{damage}");
+
+            cluster.kill_process(1).await;
+            cluster.start([1]).await.unwrap();
+            assert_eq!(cluster.partition().replicas.len(), 1, "{damage}");
+        });
+    }
 }
 
 #[test]

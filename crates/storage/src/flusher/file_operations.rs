@@ -76,6 +76,7 @@ impl Flusher {
             FlusherJob::PlanTruncation { log, goal, sets_aside, sender } => {
                 self.begin_plan(log, goal, sets_aside, sender)?
             }
+            FlusherJob::RestoreFiles { log } => log.restore_unlinked_files(),
             FlusherJob::RemoveLog { log } => self.begin_remove(log),
             FlusherJob::RemoveSegments { log, removed } => {
                 for segment in &removed {

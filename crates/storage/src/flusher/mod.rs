@@ -72,6 +72,8 @@ pub(crate) enum FlusherJob {
     RemoveLog { log: Arc<Log> },
     /// Remove the files of segments that compaction has replaced.
     RemoveSegments { log: Arc<Log>, removed: VecDeque<Arc<Segment>> },
+    /// Copy the removed segments of the metadata log back from their open files.
+    RestoreFiles { log: Arc<Log> },
 }
 
 impl FlusherJob {
@@ -83,7 +85,8 @@ impl FlusherJob {
             | FlusherJob::CreateFile { log }
             | FlusherJob::PlanTruncation { log, .. }
             | FlusherJob::RemoveLog { log }
-            | FlusherJob::RemoveSegments { log, .. } => log,
+            | FlusherJob::RemoveSegments { log, .. }
+            | FlusherJob::RestoreFiles { log } => log,
         }
     }
 }

@@ -1,18 +1,38 @@
 //! Notices segment files that another program has removed, truncated or replaced while the log is open. What they lack
 //! becomes a faulty range. Only names and sizes are compared, and a file is read only if they are wrong.
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::damaged_offset_ranges::mark;
 use super::{AppendGate, Log, LogOperation, ReadError};
 use crate::LogDir;
+use crate::flusher::FlusherJob;
 use crate::log_dir_shared_state::Ticket;
 use crate::segment::{FileCondition, FileKind, FilePosition, Segment};
 
 impl Log {
     /// Compares each segment's file with what was written to it, and marks what is missing as faulty (blocking).
     pub fn check_files(&self) -> Result<(), ReadError> {
+        if self.leave_check_to_flusher() {
+            return Ok(());
+        }
         let segments = self.state().files().segments.clone();
         segments.iter().try_for_each(|segment| self.check_file(segment).map(drop))
+    }
+
+    /// Returns true if the flusher restores this log's unlinked files, and has been asked to since there are some.
+    pub(super) fn leave_check_to_flusher(&self) -> bool {
+        let is_due = self.shared.settings.restores_unlinked_segments && !self.unlinked_segments().is_empty();
+        if is_due && let Some(log) = self.me.upgrade() {
+            self.shared.give(FlusherJob::RestoreFiles { log });
+        }
+        is_due
+    }
+
+    fn unlinked_segments(&self) -> VecDeque<Arc<Segment>> {
+        let mut segments = self.state().files().segments.clone();
+        segments.retain(|segment| segment.file_condition(0).is_ok_and(|found| found.is_unlinked));
+        segments
     }
 
     /// Like [`Self::check_files`] for one segment. Returns whether its file ends before its written position.
@@ -51,11 +71,9 @@ impl Log {
 
     /// Copies the segments that are unlinked but still open back to their paths. Only the flusher may call this.
     pub(crate) fn restore_unlinked_files(&self) {
-        let segments = self.state().files().segments.clone();
-        for segment in &segments {
+        for segment in &self.unlinked_segments() {
             let Some(written) = self.written_if_held(segment) else { continue };
-            let is_unlinked = segment.file_condition(written.position).is_ok_and(|found| found.is_unlinked);
-            if !is_unlinked || self.shared.is_taken_away() {
+            if self.shared.is_taken_away() {
                 continue;
             }
 

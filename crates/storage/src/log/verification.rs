@@ -105,7 +105,7 @@ impl Log {
         };
 
         // A truncation or a replacement changes the files on purpose.
-        if self.is_paused() || self.rewrites() != rewrites {
+        if self.is_paused() || self.rewrites() != rewrites || self.leave_check_to_flusher() {
             return Err(error.into());
         }
         if is_damage(&error) {

@@ -28,7 +28,7 @@ impl FileSweep {
     pub fn step(&mut self, registry: &LogRegistry, now: Instant, backoff: Duration) {
         let mut segments = 0;
         while segments < STEP_SEGMENTS {
-            let Some(log) = registry.next_served(self.log_id) else {
+            let Some(log) = registry.after(self.log_id, 1).pop() else {
                 *self = Self { total_bytes: self.counted_bytes, ..Self::new(now + backoff) };
                 return;
             };

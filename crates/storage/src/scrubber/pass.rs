@@ -46,7 +46,7 @@ impl ScrubPass {
             return self.verify(&log);
         }
 
-        match registry.next_served(Some(log_id)) {
+        match registry.after(Some(log_id), 1).pop() {
             Some(log) => {
                 let end = log.state().ends().written.offset;
                 *self = Self::at(ScrubPosition { log_id: log.log_id(), offset: Offset::ZERO, end, ..self.position });

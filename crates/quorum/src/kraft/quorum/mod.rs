@@ -259,6 +259,24 @@ impl Quorum {
         stall.or_else(|| state.machine.notice(now).map(|notice| notice.to_string()))
     }
 
+    /// Whether records of this node's log are damaged. Two snapshots beyond them delete them.
+    pub fn is_log_damaged(&self) -> bool {
+        !self.driver.store.log().faulty_ranges().is_empty()
+    }
+
+    /// A message for the operator while the log has damaged records that the next start would need.
+    pub fn damage_notice(&self) -> Option<String> {
+        let damaged_end = self.driver.store.log().faulty_ranges().pop()?.end;
+        let snapshot = self.driver.state.lock().machine.log().snapshots.last().copied();
+        snapshot.is_none_or(|id| id.offset < damaged_end).then(|| {
+            format!(
+                "the metadata log in {} is damaged; keep this node running until a snapshot has replaced those \
+                 records, which needs free space there",
+                self.directory().path().display()
+            )
+        })
+    }
+
     /// The fatal error after which this node has left the quorum, if there was one.
     pub fn failure(&self) -> Option<String> {
         match &self.driver.state.lock().phase {
@@ -348,7 +366,11 @@ impl Quorum {
 /// The timestamp of the last record before `at`, which must be the end of a batch.
 fn last_record(driver: &Driver, at: OffsetAndEpoch) -> std::io::Result<Timestamp> {
     let invalid = |reason: String| std::io::Error::new(std::io::ErrorKind::InvalidInput, reason);
-    let read = driver.store.read_blocking(at.offset - 1, at.offset).map_err(|error| invalid(error.to_string()))?;
+    let read = match driver.store.read_blocking(at.offset - 1, at.offset) {
+        // The snapshot is what repairs the log, and the time in its header is only informational.
+        Err(storage::ReadError::Faulty { .. }) => return Ok(Timestamp(driver.env.clock.wall_ms())),
+        read => read.map_err(|error| invalid(error.to_string()))?,
+    };
     let batch = BatchView::parse(&read).map_err(|error| invalid(error.to_string()))?;
     match batch.next_offset() == at.offset {
         true => Ok(batch.max_timestamp()),
