@@ -134,6 +134,13 @@ impl DiskHealth {
         failing.map(describe).collect()
     }
 
+    /// Whether any broker reports a disk without free bytes or inodes.
+    pub fn is_any_full(&self) -> bool {
+        let is_full =
+            |disk: &Disk| matches!(disk.state, DiskState::Full | DiskState::OutOfInodes | DiskState::OverQuota);
+        self.brokers().values().any(|known| known.disks.iter().any(is_full))
+    }
+
     pub fn stuck(&self) -> Vec<StuckDisk> {
         let brokers = self.brokers();
         let all = brokers.iter().flat_map(|(broker, known)| known.disks.iter().map(move |disk| (*broker, disk)));

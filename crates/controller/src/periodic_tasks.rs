@@ -26,6 +26,10 @@ pub enum PeriodicTask {
 pub const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// The delay before a long task continues, so that requests are handled in between.
 const CONTINUE_DELAY: Duration = Duration::from_millis(10);
+/// On a full disk the metadata log has only its preallocated space, which must last until a deletion arrives. So once a
+/// broker's disk has been full for `FULL_DISK_GRACE`, NoOpRecords are at least this far apart.
+const FULL_DISK_NO_OP_INTERVAL: Duration = Duration::from_secs(30);
+const FULL_DISK_GRACE: Duration = Duration::from_secs(300);
 
 pub struct PeriodicTasks {
     supervise_maintenance_at: Instant,
@@ -35,6 +39,8 @@ pub struct PeriodicTasks {
     expire_durability_at: Instant,
     elect_preferred_at: Instant,
     proposed_at: Instant,
+    /// Since when each NoOpRecord has found a broker with a full disk.
+    full_disk_since: Option<Instant>,
 }
 
 impl PeriodicTasks {
@@ -48,6 +54,7 @@ impl PeriodicTasks {
             expire_durability_at: next_durability_sweep(state),
             elect_preferred_at: times.rebalance_interval.map_or(Instant::NEVER, |interval| state.now + interval),
             proposed_at: state.now,
+            full_disk_since: None,
         }
     }
 
@@ -63,6 +70,9 @@ impl PeriodicTasks {
 
     pub fn next(&self, state: &ControllerState, balancing: &Balancing) -> (PeriodicTask, Instant) {
         let idle_max = state.options.times.idle_max.filter(|_| !is_alone(state));
+        let saves_space = self.full_disk_since.is_some_and(|since| since + FULL_DISK_GRACE <= self.proposed_at);
+        let idle_max = idle_max.map(|idle| if saves_space { idle.max(FULL_DISK_NO_OP_INTERVAL) } else { idle });
+
         let tasks = [
             (PeriodicTask::FenceStaleBrokers, self.fence_stale_at),
             (PeriodicTask::SuperviseMaintenance, self.supervise_maintenance_at),
@@ -95,7 +105,11 @@ impl PeriodicTasks {
             PeriodicTask::ElectPreferred => {
                 self.elect_preferred_at = next(times.rebalance_interval.unwrap_or(Duration::MAX));
             }
-            PeriodicTask::NoOp => self.proposed_at = state.now,
+            PeriodicTask::NoOp => {
+                self.proposed_at = state.now;
+                let since = self.full_disk_since.unwrap_or(state.now);
+                self.full_disk_since = state.sessions.disks.is_any_full().then_some(since);
+            }
         }
     }
 

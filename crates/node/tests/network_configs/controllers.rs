@@ -173,6 +173,25 @@ fn an_idle_controller_writes_a_record_at_its_interval() {
 }
 
 #[test]
+fn an_idle_controller_spares_the_metadata_log_of_a_full_disk() {
+    with_nodes(0, &[], |mut cluster| async move {
+        sim_cluster::fault_errors::FULL_DISK.expect();
+        let (_, follower) = cluster.start_quorum().await;
+        let disk = cluster.machines[&follower].disk();
+        disk.exhaust(env::sim::disk::Exhausted::Both);
+        cluster.world.sleep(seconds(320.0)).await;
+
+        for expected in [1..=3, 50..=130] {
+            let before = cluster.image().position.offset.0;
+            cluster.world.sleep(seconds(60.0)).await;
+            let written = cluster.image().position.offset.0 - before;
+            assert!(expected.contains(&written), "{written} records in a minute");
+            disk.set_free_bytes(1 << 40);
+        }
+    });
+}
+
+#[test]
 fn the_scrubber_saves_the_metadata_of_an_idle_node_from_damage_and_removal() {
     for damage in ["flipped", "removed", "truncated"] {
         with_nodes(1, &["ottla.scrub.interval.ms=20000"], move |mut cluster| async move {
