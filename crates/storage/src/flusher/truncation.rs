@@ -97,15 +97,24 @@ impl Flusher {
         sets_aside: bool,
         sender: TruncationSender,
     ) -> Result<(), FlushError> {
+        // A shortage of space or descriptors passes, so it must not leave the log paused.
+        let refuse = |sender: TruncationSender, error: FlushError| {
+            if matches!(error, FlushError::Full(_)) {
+                log.open_gate(&mut log.state());
+                resolve(sender, Err(TruncateError::Paused));
+            }
+            Err(error)
+        };
         if matches!(goal, TruncationTarget::Reset { tiered: Some(_), .. })
             && let Err(error) = self.raise_format()
         {
-            log.open_gate(&mut log.state());
-            resolve(sender, Err(TruncateError::Paused));
-            return Err(error);
+            return refuse(sender, error);
         }
         let outdated = if let TruncationTarget::Reset { outdated, .. } = goal { outdated } else { None };
-        let backup = if sets_aside { Some(self.begin_backup(&log, outdated)?) } else { None };
+        let backup = match sets_aside.then(|| self.begin_backup(&log, outdated)).transpose() {
+            Ok(backup) => backup,
+            Err(error) => return refuse(sender, error),
+        };
         let (files, tail) = (VecDeque::new(), Vec::new());
         let to = match goal {
             TruncationTarget::Truncate { to } => to,
@@ -134,7 +143,10 @@ impl Flusher {
             resolve(sender, Err(TruncateError::ResetRequired));
             return Ok(());
         }
-        let (producers, files, tail) = self.find_producers(&log, &left)?;
+        let (producers, files, tail) = match self.find_producers(&log, &left) {
+            Ok(replay) => replay,
+            Err(error) => return refuse(sender, error),
+        };
         let outcome = TruncationOutcome::Truncation { left, producers };
         self.plans.push_back(TruncationPlan { log, sender, outcome, files, tail, backup });
         Ok(())
