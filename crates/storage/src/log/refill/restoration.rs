@@ -5,9 +5,13 @@ use std::ops::Range;
 use env::disk::WRITEBACK_WINDOW_BYTES;
 use record::Offset;
 
-use super::{DamagedSegment, LOG_CHANGED, NO_SPACE, RefillError};
+use super::{DamagedSegment, LOG_CHANGED, RefillError};
 use crate::log::Log;
 use crate::segment::{FileKind, UnlinkedFile};
+
+const NO_SPACE: RefillError = RefillError::Postponed(
+    "the disk has no space to restore a removed segment, whose open file keeps its space until its records are deleted",
+);
 
 impl Log {
     /// Whether a removed file that is still open may have some of these offsets, so that they must not be given up.
