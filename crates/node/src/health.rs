@@ -209,7 +209,7 @@ impl RunningStatus for BrokerStatus {
             1 => Some("a range of records is damaged; the broker's log names it".to_owned()),
             count => Some(format!("{count} ranges of records are damaged; the broker's log names them")),
         };
-        let strays = match directories.online().map(LogDir::strays_count).sum() {
+        let strays = match directories.online().map(|it| source.broker.replicas.kept_strays_count(it)).sum() {
             0 => None,
             1 => Some("a partition's log is a stray, kept and not served; the broker's log names it".to_owned()),
             count => {

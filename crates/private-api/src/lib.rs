@@ -8,6 +8,7 @@ pub mod base64_bytes;
 pub mod bucket_status;
 pub mod catalog_endpoint;
 pub mod clients;
+pub mod confirmation;
 pub mod console_logins;
 pub mod follower_starts;
 pub mod groups;

@@ -12,11 +12,6 @@ use crate::leader::lacks_replica;
 use crate::{Partition, Replicas};
 
 impl Replicas {
-    /// Announces that heartbeats will be sent. From now on a stray is deleted only with a response to one.
-    pub fn expect_damage_reports(&self) {
-        self.reassigned.consult_controller();
-    }
-
     /// The report for the next heartbeat. Its response must be passed to [`Self::damage_reported`].
     pub fn damage_report(&self) -> DamageReport {
         self.fetchers.unreported().begin_report();
@@ -42,8 +37,7 @@ impl Replicas {
     /// `lacked` has the offsets that no in-sync replica can read.
     pub fn damage_reported(&self, lacked: DamageReport) {
         self.fetchers.unreported().end_report();
-        self.reassigned.judge_all(lacked, || self.image(), self.node_and_epoch().0);
-        self.fetchers.note_lacked(self.reassigned.lacked());
+        self.reassigned.set_lacked(lacked);
         self.settle_replaced_logs();
     }
 

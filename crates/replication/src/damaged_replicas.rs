@@ -119,7 +119,7 @@ impl Replicas {
             let obstacle = self.obstacle_to_copy(&partition, &image, 0)?;
             Some(format!("the damaged replica of {} cannot be copied again: {obstacle}", partition.name()))
         });
-        blocked.into_iter().chain(self.reassigned.notice()).collect()
+        blocked.into_iter().chain(self.reassigned.notice()).chain(self.fetchers.confirmations().notice()).collect()
     }
 
     /// The health notices about leaders that may have lost their last records: one for each log directory.

@@ -15,6 +15,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use crate::Partition;
 use crate::future_replica::MoveError;
 use crate::log_dir_placement::Assignments;
+use crate::reassigned_logs::ReassignedLogs;
 use crate::throttle::{QuotaWindows, Throttle};
 
 const RATE_KEY: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
@@ -32,6 +33,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
 pub struct Moves {
     pub(crate) env: Env,
     pub(crate) assignments: Arc<Assignments>,
+    /// These take the copies of abandoned moves.
+    pub(crate) strays: Arc<ReassignedLogs>,
     pub(crate) throttle: Throttle,
     /// The one permit to copy, which moves get in the order in which they ask.
     turns: Semaphore,
@@ -66,10 +69,11 @@ pub(crate) struct Turn<'a> {
 }
 
 impl Moves {
-    pub(crate) fn new(env: Env, assignments: Arc<Assignments>) -> Self {
+    pub(crate) fn new(env: Env, assignments: Arc<Assignments>, strays: Arc<ReassignedLogs>) -> Self {
         Self {
             env,
             assignments,
+            strays,
             throttle: Throttle::new(QuotaWindows::default()),
             turns: Semaphore::new(1),
             unmarked: Arc::default(),

@@ -29,6 +29,7 @@ struct Move {
     is_committing: bool,
     /// Closed when the move has ended, in whatever way. It also tells this move from a later one.
     ended: Arc<Semaphore>,
+    moves: Arc<Moves>,
 }
 
 /// A future replica: the copy of a log that is being moved to another log directory.
@@ -40,9 +41,9 @@ struct FutureLog {
     rewrites: u64,
     /// Whether the log is marked on disk as a future log, so that the broker recognizes it after a restart.
     is_marked: bool,
-    /// The previous future log. It is deleted only once this one is marked on disk, so that a restart never forgets the
-    /// move.
-    replaces: Option<Arc<Log>>,
+    /// The previous future log. It is abandoned only once this one is marked on disk, so that a restart never forgets
+    /// the move.
+    replaces: Option<Location>,
 }
 
 /// The reason why a replica cannot be moved to another log directory.
@@ -108,7 +109,7 @@ impl Partition {
         let mut state = self.directory_state.lock();
         let (source, Location { directory, log }) = (self.log(), &found);
         if state.running.is_some() || self.directory().id() == directory.id() {
-            drop(directory.delete_log(log));
+            self.discard(&found, moves);
             return Ok(());
         }
         // If the directory has two future logs, the older one merely shows that a move was in progress.
@@ -116,7 +117,7 @@ impl Partition {
         let future = if is_newest && directory.adopt_copy(log, &source, Arc::new(NoListener)) {
             FutureLog { location: Arc::new(found), rewrites: source.begin_copy(), is_marked: true, replaces: None }
         } else {
-            self.begin_copy_instead(&found, source.ends().log_start).inspect_err(|_| drop(directory.delete_log(log)))?
+            self.begin_copy_instead(&found, source.ends().log_start).inspect_err(|_| self.discard(&found, moves))?
         };
         self.start_move(&mut state, future, moves);
         Ok(())
@@ -124,14 +125,15 @@ impl Partition {
 
     fn start_move(self: &Arc<Self>, state: &mut DirectoryState, future: FutureLog, moves: &Arc<Moves>) {
         let ended = Arc::new(Semaphore::new(0));
-        state.running = Some(Box::new(Move { future, is_committing: false, ended: ended.clone() }));
+        state.running =
+            Some(Box::new(Move { future, is_committing: false, ended: ended.clone(), moves: moves.clone() }));
         copier::start(self.clone(), ended, moves.clone());
     }
 
     /// Creates a new future log to replace an unusable one that is marked on disk.
     fn begin_copy_instead(&self, before: &Location, start: Offset) -> Result<FutureLog, CreateError> {
         before.directory.keep_stray(&before.log);
-        Ok(FutureLog { replaces: Some(before.log.clone()), ..self.begin_copy(&before.directory, start)? })
+        Ok(FutureLog { replaces: Some(before.clone()), ..self.begin_copy(&before.directory, start)? })
     }
 
     fn begin_copy(&self, wanted: &LogDir, start: Offset) -> Result<FutureLog, CreateError> {
@@ -142,15 +144,26 @@ impl Partition {
         Ok(FutureLog { location, rewrites, is_marked: false, replaces: None })
     }
 
-    /// Deletes the future log, if there is one, and resumes appends to the source log.
+    /// Discards the future log, if there is one, and resumes appends to the source log.
     fn abandon(&self, state: &mut DirectoryState) {
         let Some(running) = state.running.take() else { return };
-        let FutureLog { location, replaces, .. } = &running.future;
+        let FutureLog { location, replaces, is_marked, .. } = &running.future;
         self.log().end_copy();
-        for log in replaces.iter().chain([&location.log]) {
-            drop(location.directory.delete_log(log));
+        if let Some(before) = replaces {
+            self.discard(before, &running.moves);
+        }
+        if *is_marked {
+            self.discard(location, &running.moves);
+        } else {
+            // A restart could take this log for the replica. It has at most what one read of the source has just returned.
+            drop(location.directory.delete_log(&location.log));
         }
         self.resume();
+    }
+
+    /// Makes a marked future log a stray. It may have records that the source has lost since they were copied.
+    fn discard(&self, copy: &Location, moves: &Moves) {
+        moves.strays.add_duplicate(copy.clone(), self.matched_epoch());
     }
 
     /// Cancels a move at any stage and refuses later ones, because the replica is removed from this broker.

@@ -4,17 +4,18 @@ use protocol::TaggedField;
 use protocol::private_fields::LOG_DIR_NOTICE;
 use storage::LogDir;
 
+use crate::Replicas;
+
 /// The first version of DescribeLogDirs with tagged fields.
 pub const VERSION_MIN: i16 = 2;
 
 /// Returns the tagged field that tells the administrator about stray logs and saved records in this directory, if any.
-pub fn write(directory: &LogDir, version: i16) -> Vec<TaggedField> {
-    let strays = (directory.strays_count() > 0).then(|| {
+pub fn write(replicas: &Replicas, directory: &LogDir, version: i16) -> Vec<TaggedField> {
+    let count = replicas.kept_strays_count(directory);
+    let strays = (count > 0).then(|| {
         format!(
-            "{} logs in {} are strays that no partition uses: those of moved or damaged replicas go by themselves \
-             once the ISR is full and has their records; read the others with `ottla log dump`, and \
-             delete them with a file `drop-strays`",
-            directory.strays_count(),
+            "{count} logs in {} are strays that no partition uses, and may have the only copy of records: read them \
+             with `ottla log dump`. To give those records up for good, create a file `drop-strays` there and restart",
             directory.path().display()
         )
     });

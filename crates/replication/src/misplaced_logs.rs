@@ -5,15 +5,16 @@ use std::collections::BTreeSet;
 
 use metadata::log_classifier::MisplacedLogs;
 use metadata::{Image, directory_id};
-use record::{BrokerId, TopicId};
+use record::{BrokerId, LeaderEpoch, TopicId};
 use storage::LogDir;
 
 use crate::log_dir_placement::{Placement, holds_nothing};
 use crate::partition::Location;
+use crate::reassigned_logs::ReassignedLogs;
 use crate::stray_logs::{self, has_other_records};
 
 /// Compares the logs on disk with the metadata (blocking).
-pub(crate) fn find(image: &Image, node: BrokerId, placement: &Placement) -> MisplacedLogs {
+pub(crate) fn find(image: &Image, node: BrokerId, placement: &Placement, strays: &ReassignedLogs) -> MisplacedLogs {
     let directories = placement.directories();
     let mut suspects = BTreeSet::new();
     for directory in directories.online() {
@@ -37,7 +38,7 @@ pub(crate) fn find(image: &Image, node: BrokerId, placement: &Placement) -> Misp
                 if !logs.iter().any(|other| is_outdated_copy(&own, other)) {
                     continue;
                 }
-                drop(own.directory.delete_log(&own.log));
+                strays.add_duplicate(own, LeaderEpoch::NONE);
             }
             tracing::warn!(
                 partition = logs.first().map(|found| found.log.name().to_string()), assigned = %known.path().display(),

@@ -48,20 +48,22 @@ impl Replicas {
         }
 
         // The operator must learn of this log before giving up records that no in-sync replica can read.
-        let lacked = self.reassigned.lacked();
-        if !lacked.of((old.topic_id, old.partition)).is_empty() {
+        let id = (old.topic_id, old.partition);
+        if !self.reassigned.lacked().of(id).is_empty() {
             return Verdict::Report;
         }
 
+        let is_confirmed = || self.fetchers.confirmations().poll(id, assignment.leader_epoch, self.now());
         let is_replaced = if assignment.isr.contains(&node) {
             let replica = self.partition(&topic.name, old.partition);
             replica.is_some_and(|replica| is_whole(&replica, old))
-        } else if lacked.is_partial {
-            false
         } else if assignment.replicas.contains(&node) {
-            directory.refuses_produce() && assignment.isr.len() >= OTHER_COPIES_MIN && !assignment.elr.contains(&node)
+            directory.refuses_produce()
+                && assignment.isr.len() >= OTHER_COPIES_MIN
+                && !assignment.elr.contains(&node)
+                && is_confirmed()
         } else {
-            assignment.isr.len() == assignment.replicas.len()
+            assignment.isr.len() == assignment.replicas.len() && is_confirmed()
         };
         if is_replaced { Verdict::Delete } else { Verdict::Keep }
     }

@@ -67,6 +67,8 @@ pub struct Partition {
     pub(crate) fetcher: FetcherLink,
     /// The follower does not fetch while this is above 0, since the controller has yet to learn of a faulty range.
     pub(crate) fetch_holds: AtomicU8,
+    /// Whether this process has created the log for a reassignment, and so has checked each batch as it arrived.
+    pub(crate) is_new_copy: AtomicBool,
     /// Only a replica that has been without a leader, in a cluster with a bucket, has this. It is locked after `role`.
     election: Mutex<Option<Box<ElectionState>>>,
     elections: truncation_safety::Elections,
@@ -83,6 +85,7 @@ pub struct Partition {
 pub type CommittedListener = dyn Fn(Offset) + Send + Sync;
 
 /// A replica's log and the log directory that contains it.
+#[derive(Clone)]
 pub(crate) struct Location {
     pub directory: LogDir,
     pub log: Arc<Log>,
@@ -145,6 +148,7 @@ impl Partition {
             role: Mutex::new(Role::Follower(Follower::of(None, LeaderEpoch::NONE))),
             fetcher: FetcherLink::default(),
             fetch_holds: AtomicU8::new(0),
+            is_new_copy: AtomicBool::new(false),
             election: Mutex::default(),
             elections: truncation_safety::Elections::default(),
             tier: tiering::TierLink::default(),

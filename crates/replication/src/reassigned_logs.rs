@@ -1,9 +1,8 @@
-//! The logs of partitions that were reassigned away from this broker. If that happened in its absence, a log stays as a
-//! stray until the partition has a full ISR in a later leader epoch. A log that may have acknowledged records which the
-//! other replicas lack stays for the operator. One with records that are damaged on all of them waits for their repair.
+//! The strays that go by themselves: the logs of partitions that were reassigned away from this broker, and what moves
+//! between log directories leave behind. Each is deleted once a `confirmation` has found its records on the replicas,
+//! and repairs may read it until then. A log that may have acknowledged records which they lack stays for the operator.
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
 use env::sync::Mutex;
@@ -12,7 +11,9 @@ use metadata::{Image, Partition as Assignment, PartitionId};
 use planted_bugs::planted;
 use record::{BrokerId, LeaderEpoch, TopicId};
 use storage::Log;
+use tokio::sync::Notify;
 
+use crate::confirmation::{Confirmation, Confirmers};
 use crate::damage_reports::{has_any_of, id_of};
 use crate::partition::{Location, last_record_epoch};
 use crate::stray_logs;
@@ -20,22 +21,33 @@ use crate::stray_logs;
 pub(crate) const LEADER_MAY_LACK_RECORDS: &str =
     "it is no replica any more, but the partition's leader may lack acknowledged records that it has";
 
-#[derive(Default)]
 pub(crate) struct ReassignedLogs {
-    /// The strays that wait for their partitions' ISRs.
+    node: BrokerId,
     waiting: Mutex<BTreeMap<PartitionId, Vec<ReassignedLog>>>,
     /// The former strays that are replicas again, and not yet in sync. If their moves are cancelled, they wait again.
     restored: Mutex<BTreeSet<PartitionId>>,
     /// The offsets that no in-sync replica can read, according to the last heartbeat response.
     lacked: ArcSwap<DamageReport>,
-    /// Whether a waiting log is deleted only with a heartbeat response, since `lacked` may be older than the ISR.
-    consults_controller: AtomicBool,
+    changed: Notify,
 }
 
 pub(crate) struct ReassignedLog {
-    pub location: Location,
+    location: Location,
+    origin: Origin,
     /// The last leader epoch in which the log is known to have been a prefix of the leader's.
-    pub matched_epoch: LeaderEpoch,
+    matched_epoch: LeaderEpoch,
+    confirmation: Arc<Confirmation>,
+}
+
+/// Why a log is no longer needed.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(crate) enum Origin {
+    /// It is the copy of an abandoned move between log directories, or the source of a completed one.
+    DirectoryMove,
+    /// The operator has created the file `drop-strays`. The log may be of another history, so no repair reads it.
+    Dropped,
+    /// A reassignment has removed the replica, and may have added another. See [`has_witnessed_removal`].
+    Reassignment { is_witnessed: bool, added: Option<BrokerId> },
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -46,89 +58,161 @@ pub(crate) enum Verdict {
     Keep,
 }
 
+impl Origin {
+    pub const MISSED_REASSIGNMENT: Self = Self::Reassignment { is_witnessed: false, added: None };
+}
+
 impl ReassignedLogs {
-    /// Deletes the log, or makes it a stray, and returns which.
-    pub fn add(&self, log: ReassignedLog, assignment: &Assignment) -> Verdict {
-        let verdict = log.settle(assignment, self.awaits_controller(&log));
-        if verdict == Verdict::Wait {
-            let Location { directory, log: stray } = &log.location;
-            directory.keep_stray(stray);
-            tracing::info!(
-                partition = %stray.name(), directory = %stray.directory().display(),
-                "this broker is no replica any more, and keeps the log as a stray until the partition has a full ISR"
-            );
-            self.waiting.lock().entry((stray.topic_id(), stray.name().partition)).or_default().push(log);
+    pub fn new(node: BrokerId) -> Self {
+        Self {
+            node,
+            waiting: Mutex::default(),
+            restored: Mutex::default(),
+            lacked: ArcSwap::default(),
+            changed: Notify::new(),
+        }
+    }
+
+    /// Makes the log a stray, unless it can be deleted at once.
+    pub fn add(&self, log: ReassignedLog, assignment: &Assignment) {
+        if self.settle(&log, assignment) == Verdict::Wait {
+            self.insert(log);
+        }
+    }
+
+    /// Takes a log of a replica that is in another log directory.
+    pub fn add_duplicate(&self, location: Location, matched_epoch: LeaderEpoch) {
+        let Location { directory, log } = &location;
+        if last_record_epoch(log).is_none() {
+            return drop(directory.delete_log(log));
+        }
+        // The mark is not awaited: without it a restart resumes the move.
+        drop(directory.abandon_copy(log));
+        self.insert(ReassignedLog::new(location, Origin::DirectoryMove, matched_epoch));
+    }
+
+    fn insert(&self, stray: ReassignedLog) {
+        let Location { directory, log } = &stray.location;
+        tracing::info!(
+            partition = %log.name(), directory = %log.directory().display(),
+            "this log is no replica, and stays as a stray until the replicas have confirmed its records"
+        );
+
+        let mut waiting = self.waiting.lock();
+        directory.keep_stray(log);
+        waiting.entry(id_of(log)).or_default().push(stray);
+        self.changed.notify_one();
+    }
+
+    /// Judges the waiting logs of a partition that has changed. If it is assigned to this broker again, the longest
+    /// former replica becomes the replica's log, as it would at a start.
+    pub fn partition_changed(&self, id: PartitionId, assignment: &Assignment, is_served: impl FnOnce() -> bool) {
+        if assignment.isr.contains(&self.node) {
+            self.forget_restored(id);
+        }
+        if !self.waiting.lock().contains_key(&id) {
+            return;
+        }
+
+        let needs_log = assignment.replicas.contains(&self.node) && !is_served();
+        let mut waiting = self.waiting.lock();
+        let Some(mut logs) = waiting.remove(&id) else { return };
+        if needs_log {
+            let was_replica = |log: &ReassignedLog| matches!(log.origin, Origin::Reassignment { .. });
+            logs.sort_by_key(|log| (was_replica(log), log.location.log.ends().log_end));
+            let restores = |log: &mut ReassignedLog| {
+                was_replica(log)
+                    && log.verdict(assignment, self.node) != Verdict::Keep
+                    && log.location.directory.restore_stray(&log.location.log)
+            };
+            self.restored.lock().extend(logs.pop_if(restores).map(|_| id));
+        }
+        logs.retain(|log| self.settle(log, assignment) == Verdict::Wait);
+        if !logs.is_empty() {
+            waiting.insert(id, logs);
+            self.changed.notify_one();
+        }
+    }
+
+    /// Deletes the logs that are confirmed. Returns the confirmations of those that wait for nothing else.
+    pub fn settle_all(&self, newest_image: impl FnOnce() -> Arc<Image>) -> Vec<Arc<Confirmation>> {
+        let mut pending = Vec::new();
+        let mut waiting = self.waiting.lock();
+        let image = newest_image();
+        waiting.retain(|id, logs| {
+            if let Some(assignment) = image.topics.partition(*id) {
+                logs.retain(|log| self.settle(log, assignment) == Verdict::Wait);
+                let due = logs.iter().filter(|log| log.verdict(assignment, self.node) == Verdict::Delete);
+                pending.extend(due.map(|log| log.confirmation.clone()).filter(|it| !it.is_complete()));
+            }
+            !logs.is_empty()
+        });
+        pending
+    }
+
+    fn settle(&self, stray: &ReassignedLog, assignment: &Assignment) -> Verdict {
+        let Location { directory, log } = &stray.location;
+        let verdict = self.final_verdict(stray, assignment);
+        match verdict {
+            Verdict::Delete => {
+                tracing::info!(partition = %log.name(), "a log is deleted: the replicas have its records");
+                drop(directory.delete_log(log));
+            }
+            Verdict::Keep => stray_logs::keep(directory, log, LEADER_MAY_LACK_RECORDS),
+            Verdict::Wait => {}
         }
         verdict
     }
 
-    /// Judges the waiting logs of a partition that has changed. If it is assigned to this broker again, the longest
-    /// becomes the replica's log, as it would at a start.
-    pub fn partition_changed(&self, id: PartitionId, assignment: &Assignment, node: BrokerId) {
-        if assignment.isr.contains(&node) {
-            self.forget_restored(id);
-        }
-        let mut waiting = self.waiting.lock();
-        let Some(mut logs) = waiting.remove(&id) else { return };
-        if assignment.replicas.contains(&node) {
-            logs.sort_by_key(|log| log.location.log.ends().log_end);
-            let restores = |log: &mut ReassignedLog| {
-                log.verdict(assignment) != Verdict::Keep && log.location.directory.restore_stray(&log.location.log)
-            };
-            self.restored.lock().extend(logs.pop_if(restores).map(|_| id));
-        }
-        logs.retain(|log| log.settle(assignment, self.awaits_controller(log)) == Verdict::Wait);
-        if !logs.is_empty() {
-            waiting.insert(id, logs);
-        }
-    }
-
-    pub fn consult_controller(&self) {
-        self.consults_controller.store(true, Ordering::Relaxed);
-    }
-
-    fn awaits_controller(&self, log: &ReassignedLog) -> bool {
-        self.consults_controller.load(Ordering::Relaxed) && last_record_epoch(&log.location.log).is_some()
-    }
-
-    /// Judges all waiting logs after a heartbeat response.
-    pub fn judge_all(&self, lacked: DamageReport, newest_image: impl FnOnce() -> Arc<Image>, node: BrokerId) {
-        let is_partial = lacked.is_partial;
-        self.lacked.store(Arc::new(lacked));
-
-        let mut waiting = self.waiting.lock();
-        let image = newest_image();
-        waiting.retain(|id, logs| {
-            if let Some(assignment) = image.topics.partition(*id).filter(|it| !it.replicas.contains(&node)) {
-                logs.retain(|log| {
-                    log.settle(assignment, is_partial || self.is_needed(&log.location.log)) == Verdict::Wait
-                });
+    fn final_verdict(&self, stray: &ReassignedLog, assignment: &Assignment) -> Verdict {
+        planted!(DropStrayAtOnce => return Verdict::Delete);
+        match stray.verdict(assignment, self.node) {
+            Verdict::Delete if !stray.confirmation.is_complete() || self.is_needed(&stray.location.log) => {
+                Verdict::Wait
             }
-            !logs.is_empty()
-        });
+            verdict => verdict,
+        }
     }
 
+    /// Returns when [`Self::settle_all`] may have something new to do.
+    pub async fn changed(&self) {
+        self.changed.notified().await;
+    }
+
+    pub fn contains(&self, log: &Arc<Log>) -> bool {
+        self.waiting.lock().get(&id_of(log)).into_iter().flatten().any(|it| Arc::ptr_eq(&it.location.log, log))
+    }
+
+    /// The logs that a repair may read.
     pub fn waiting_logs(&self, id: PartitionId) -> Vec<Arc<Log>> {
-        self.waiting.lock().get(&id).into_iter().flatten().map(|it| it.location.log.clone()).collect()
+        let waiting = self.waiting.lock();
+        let sources = waiting.get(&id).into_iter().flatten().filter(|it| it.origin != Origin::Dropped);
+        sources.map(|it| it.location.log.clone()).collect()
     }
 
     pub fn lacked(&self) -> Arc<DamageReport> {
         self.lacked.load_full()
     }
 
+    pub fn set_lacked(&self, lacked: DamageReport) {
+        self.lacked.store(Arc::new(lacked));
+    }
+
     /// Whether the log has records that no in-sync replica can read.
-    pub fn is_needed(&self, log: &Log) -> bool {
+    fn is_needed(&self, log: &Log) -> bool {
         has_any_of(log, self.lacked.load().of(id_of(log)))
     }
 
-    /// The health notice about a waiting log that [`Self::is_needed`].
+    /// The health notice about a log that [`Self::is_needed`], or whose confirmation keeps failing.
     pub fn notice(&self) -> Option<String> {
         let waiting = self.waiting.lock();
-        let log = waiting.values().flatten().map(|it| &it.location.log).find(|log| self.is_needed(log))?;
+        let Some(needed) = waiting.values().flatten().find(|it| self.is_needed(&it.location.log)) else {
+            return waiting.values().flatten().find_map(|it| it.confirmation.notice());
+        };
         Some(format!(
-            "the stray log of {} has records that no in-sync replica can read; do not delete it, since they \
-             are repaired from it",
-            log.name()
+            "the stray log of {} has records that no in-sync replica can read; do not delete it, since it goes by itself \
+             once they are repaired",
+            needed.location.log.name()
         ))
     }
 
@@ -144,49 +228,49 @@ impl ReassignedLogs {
 }
 
 impl ReassignedLog {
+    pub fn new(location: Location, origin: Origin, matched_epoch: LeaderEpoch) -> Self {
+        let confirmers = match origin {
+            Origin::DirectoryMove => Confirmers::LocalReplica,
+            Origin::Dropped => Confirmers::Isr,
+            Origin::Reassignment { added, .. } => added.map_or(Confirmers::Isr, Confirmers::IsrWithAdded),
+        };
+        Self { confirmation: Confirmation::of_log(&location.log, confirmers), location, origin, matched_epoch }
+    }
+
     /// A log that was found at startup. Its latest epoch has no records if this broker led in it.
-    pub fn found(location: Location) -> Self {
-        Self { matched_epoch: location.log.latest_epoch().unwrap_or(LeaderEpoch::NONE), location }
+    pub fn found(location: Location, origin: Origin) -> Self {
+        let matched_epoch = location.log.latest_epoch().unwrap_or(LeaderEpoch::NONE);
+        Self::new(location, origin, matched_epoch)
     }
 
-    fn verdict(&self, assignment: &Assignment) -> Verdict {
-        verdict(&self.location.log, self.matched_epoch, assignment)
-    }
+    /// What the metadata allows. A deletion also needs the confirmation.
+    pub fn verdict(&self, assignment: &Assignment, node: BrokerId) -> Verdict {
+        let is_witnessed = match self.origin {
+            Origin::DirectoryMove if assignment.replicas.contains(&node) => return Verdict::Delete,
+            Origin::DirectoryMove => false,
+            Origin::Dropped if assignment.leader.is_some() => return Verdict::Delete,
+            Origin::Dropped => return Verdict::Wait,
+            Origin::Reassignment { is_witnessed, .. } => is_witnessed,
+        };
 
-    fn settle(&self, assignment: &Assignment, must_stay: bool) -> Verdict {
-        let (Location { directory, log }, verdict) = (&self.location, self.verdict(assignment));
-        match verdict {
-            Verdict::Delete if must_stay => return Verdict::Wait,
-            Verdict::Delete => {
-                tracing::info!(partition = %log.name(), "a log is deleted: its partition has a full ISR elsewhere");
-                drop(directory.delete_log(log));
-            }
-            Verdict::Keep => stray_logs::keep(directory, log, LEADER_MAY_LACK_RECORDS),
-            Verdict::Wait => {}
+        let may_have_only_copy = |last: LeaderEpoch| {
+            // The removal of a replica begins a leader epoch. If the log has reached it, the metadata has gone back.
+            let has_gone_back = last >= assignment.leader_epoch && !is_witnessed;
+            has_gone_back || !(assignment.lossy_epoch..=assignment.leader_epoch).contains(&last.max(self.matched_epoch))
+        };
+        let is_present = |replica| assignment.isr.contains(replica) || assignment.adding.contains(replica);
+        if last_record_epoch(&self.location.log).is_some_and(may_have_only_copy) {
+            Verdict::Keep
+        } else if assignment.leader.is_some() && (is_witnessed || assignment.replicas.iter().all(is_present)) {
+            Verdict::Delete
+        } else {
+            Verdict::Wait
         }
-        verdict
-    }
-}
-
-fn verdict(log: &Log, matched_epoch: LeaderEpoch, assignment: &Assignment) -> Verdict {
-    planted!(DropStrayAtOnce => return Verdict::Delete);
-    // The removal of a replica begins a leader epoch. If the log has reached that epoch, the metadata has gone back.
-    let may_have_only_copy = |last: LeaderEpoch| {
-        let matched = last.max(matched_epoch);
-        last >= assignment.leader_epoch || matched > assignment.leader_epoch || matched < assignment.lossy_epoch
-    };
-    let is_present = |replica| assignment.isr.contains(replica) || assignment.adding.contains(replica);
-    if last_record_epoch(log).is_some_and(may_have_only_copy) {
-        Verdict::Keep
-    } else if assignment.leader.is_some() && assignment.replicas.iter().all(is_present) {
-        Verdict::Delete
-    } else {
-        Verdict::Wait
     }
 }
 
 /// Whether the broker has taken part in the change that removes its replica: a reassignment has completed while it was
-/// in sync, or was cancelled while it was copying. Then the log is deleted at once, as in Kafka, since the point of
+/// in sync, or was cancelled while it was copying. Then the log does not wait for a full ISR, since the point of
 /// either may be to free the disk. A broker that has skipped changes, or is fenced, may have been away.
 pub(crate) fn has_witnessed_removal(before: &Image, after: &Image, id: PartitionId, node: BrokerId) -> bool {
     /// A batch may cancel a reassignment and begin the next.

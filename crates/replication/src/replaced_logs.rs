@@ -10,7 +10,7 @@ use storage::{Log, LogDir};
 
 use crate::damage_reports::{has_any_of, id_of, unreadable_ranges};
 use crate::partition::{Location, last_record_epoch};
-use crate::reassigned_logs::{LEADER_MAY_LACK_RECORDS, ReassignedLog, Verdict};
+use crate::reassigned_logs::{LEADER_MAY_LACK_RECORDS, Origin, ReassignedLog, Verdict};
 use crate::{Partition, Replicas, stray_logs};
 
 #[derive(Default)]
@@ -31,6 +31,10 @@ impl ReplacedLogs {
         location.log.mark_read_failure();
         location.directory.keep_stray(&location.log);
         self.0.lock().entry(id_of(&location.log)).or_default().push(ReplacedLog { location, matched_epoch });
+    }
+
+    pub fn contains(&self, log: &Arc<Log>) -> bool {
+        self.0.lock().get(&id_of(log)).into_iter().flatten().any(|old| Arc::ptr_eq(&old.location.log, log))
     }
 
     pub fn has_room_for(&self, id: PartitionId) -> bool {
@@ -88,7 +92,8 @@ impl Replicas {
                 None => {}
                 Some(assignment) if !assignment.replicas.contains(&node) => {
                     let location = Location { directory: directory.clone(), log: log.clone() };
-                    self.reassigned.add(ReassignedLog { location, matched_epoch: old.matched_epoch }, assignment);
+                    let stray = ReassignedLog::new(location, Origin::MISSED_REASSIGNMENT, old.matched_epoch);
+                    self.reassigned.add(stray, assignment);
                 }
                 Some(assignment) => match replica.map_or(Verdict::Wait, |it| old.verdict(&it, assignment, node)) {
                     Verdict::Delete => {

@@ -12,7 +12,7 @@ use env::{Env, Instant};
 use metadata::Image;
 use metadata::configs::BrokerConfigs;
 use metadata::load_report::LoadReport;
-use record::BrokerId;
+use record::{BrokerId, LeaderEpoch};
 use rustc_hash::FxHashMap;
 use storage::{LogDir, LogDirs};
 use tier::Tier;
@@ -21,6 +21,7 @@ use crate::alter_partition::{self, Controller, IsrChanges, PartitionQueue};
 use crate::batch_validation::DecompressionPermits;
 use crate::bucket_election::BucketElections;
 use crate::catch_up::ReplicationLimits;
+use crate::confirmation;
 use crate::damaged_replicas;
 use crate::deletion_hold::DeletionHold;
 use crate::directory_moves::Moves;
@@ -73,7 +74,7 @@ pub struct Replicas {
     pub(crate) producer_shortages: ProducerShortages,
     traffic: TrafficByTopic,
     load_reporter: LoadReporter,
-    pub(crate) reassigned: ReassignedLogs,
+    pub(crate) reassigned: Arc<ReassignedLogs>,
     pub(crate) replaced: ReplacedLogs,
     pub(crate) differences: ReplicaDifferences,
     moves: Arc<Moves>,
@@ -126,7 +127,8 @@ impl Replicas {
     ) -> Self {
         let limits = Arc::new(ReplicationLimits::new(env.clock.clone(), settings.quota_windows));
         let placement = Placement::new(directories.clone());
-        let moves = Arc::new(Moves::new(env.clone(), placement.assignments().clone()));
+        let reassigned = Arc::new(ReassignedLogs::new(node_id));
+        let moves = Arc::new(Moves::new(env.clone(), placement.assignments().clone(), reassigned.clone()));
         Self {
             fetchers: Fetchers::new(env.clone(), node_id, &settings, directories.clone(), limits.clone()),
             limits,
@@ -154,7 +156,7 @@ impl Replicas {
             is_replaced: AtomicBool::new(false),
             has_had_relaxed_logs: AtomicBool::new(false),
             load_reporter: LoadReporter::default(),
-            reassigned: ReassignedLogs::default(),
+            reassigned,
             replaced: ReplacedLogs::default(),
             differences: ReplicaDifferences::default(),
             moves,
@@ -176,6 +178,7 @@ impl Replicas {
         env.clone().spawn.task("alter partition", Box::pin(told));
         env.spawn
             .task("damaged replicas", Box::pin(damaged_replicas::check_periodically(env.clone(), replicas.clone())));
+        env.spawn.task("confirmation", Box::pin(confirmation::run(env.clone(), replicas.clone())));
         env.spawn.task("refill", Box::pin(refill::run(env.clone(), replicas.clone())));
         if let Some(timeout) = self.settings.lag_max.stall {
             let watch = stalled_followers::watch(env.clone(), replicas.clone(), self.waiting.clone(), timeout);
@@ -194,6 +197,10 @@ impl Replicas {
 
     pub fn tier(&self) -> Option<&Arc<Tier>> {
         self.tier.get()
+    }
+
+    pub(crate) fn now(&self) -> Instant {
+        self.env.clock.now()
     }
 
     pub(crate) fn isr_checks(&self) -> Arc<PartitionQueue> {
@@ -416,11 +423,9 @@ impl Replicas {
     /// Uses the first metadata image after startup to keep or delete stray logs, which belong to no assigned replica.
     /// If `has_replaced_metadata`, the logs may stem from metadata that the cluster has lost, and none counts as moved.
     pub fn settle_strays(&self, image: &Image, has_replaced_metadata: bool) {
-        let reassigned = (!has_replaced_metadata).then_some(&self.reassigned);
-        let misplaced = misplaced_logs::find(image, self.node_id, &self.placement);
+        let misplaced = misplaced_logs::find(image, self.node_id, &self.placement, &self.reassigned);
         self.placement.set_misplaced(misplaced.clone());
-        let interrupted_moves =
-            stray_logs::settle(image, self.node_id, self.directories(), reassigned, &self.replaced, misplaced);
+        let interrupted_moves = stray_logs::settle(self, image, misplaced, has_replaced_metadata);
         self.interrupted_moves.lock().extend(interrupted_moves);
         let lost = self.lost_with_directories(image);
         if lost > 0 {
@@ -437,7 +442,7 @@ impl Replicas {
             let topic = image.topics.by_id(copy.log.topic_id());
             let partition = topic.and_then(|topic| self.partition(&topic.name, copy.log.name().partition));
             let Some(partition) = partition else {
-                drop(copy.directory.delete_log(&copy.log));
+                self.reassigned.add_duplicate(copy, LeaderEpoch::NONE);
                 continue;
             };
             tracing::info!(

@@ -1,30 +1,43 @@
 //! Handles stray logs: logs found at startup that the metadata does not assign to this broker or directory. Such a log
-//! is deleted only if its topic is known to be deleted, if it is the leftover of a completed move, or by the rule of
-//! `reassigned_logs`. Any other is kept for the administrator, like Kafka's `-stray` directories, since the metadata may
-//! be an older copy or another cluster's.
+//! is deleted only if its topic is known to be deleted, or by the rules of `reassigned_logs`. Any other is kept for the
+//! administrator, like Kafka's `-stray` directories, since the metadata may be an older copy or another cluster's.
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use metadata::Image;
 use metadata::log_classifier::{FoundLog, LogClassifier, MisplacedLogs, StrayAction};
-use metadata::{Image, MissingReplica};
-use record::{BrokerId, LeaderEpoch, Offset, TopicId};
+use record::{LeaderEpoch, Offset, TopicId};
 use storage::{Log, LogDir, LogDirs};
 
-use crate::damage_reports::has_any_of;
+use crate::Replicas;
 use crate::partition::{Location, last_record_epoch};
-use crate::reassigned_logs::{ReassignedLog, ReassignedLogs, Verdict};
-use crate::replaced_logs::ReplacedLogs;
+use crate::reassigned_logs::{Origin, ReassignedLog, Verdict};
 
-/// Keeps or deletes all stray logs, and returns the future logs of interrupted directory moves. Without `reassigned`,
-/// the logs of partitions that are on other brokers are kept too.
+const REPLICAS_MAY_LACK_RECORDS: &str =
+    "the partition has no replica on this broker, and its replicas may lack records of this log";
+
+impl Replicas {
+    /// Counts the strays that only the operator may delete. The others go by themselves.
+    pub fn kept_strays_count(&self, directory: &LogDir) -> usize {
+        let mut kept = directory.strays();
+        kept.retain(|log| !self.replaced.contains(log) && !self.reassigned.contains(log));
+        // One of them may have been deleted since it was listed.
+        let remaining: BTreeSet<u64> = directory.strays().iter().map(|log| log.log_id()).collect();
+        kept.iter().filter(|log| remaining.contains(&log.log_id())).count()
+    }
+}
+
+/// Keeps or deletes all stray logs, and returns the future logs of interrupted directory moves. If
+/// `has_replaced_metadata`, the logs of partitions that are on other brokers are kept too.
 pub(crate) fn settle(
+    replicas: &Replicas,
     image: &Image,
-    node_id: BrokerId,
-    directories: &LogDirs,
-    reassigned: Option<&ReassignedLogs>,
-    replaced: &ReplacedLogs,
     misplaced: MisplacedLogs,
+    has_replaced_metadata: bool,
 ) -> Vec<Location> {
+    let node_id = replicas.node_and_epoch().0;
+    let directories = replicas.directories();
+    let waiting = &replicas.reassigned;
     let logs_of = |directory: &LogDir| [directory.strays(), directory.logs()].concat();
     let logs_by_directory: Vec<(&LogDir, Vec<Arc<Log>>)> =
         directories.online().map(|directory| (directory, logs_of(directory))).collect();
@@ -46,43 +59,56 @@ pub(crate) fn settle(
         let drops = directory.is_to_drop_strays();
         let (kept_before, mut kept) = (read_kept(directory), BTreeSet::new());
         for (found, log) in logs {
-            let is_new = kept_before.as_ref().is_some_and(|kept| !kept.contains(&found.log_id));
-            let fate = match judge.fate(&found) {
-                Some(StrayAction::Deleted(_)) if !found.is_copy && diverges_from_replica(&judge, directories, &log) => {
-                    Some(StrayAction::Kept("its replica is in another log directory, and has other records"))
-                }
-                fate => fate,
-            };
+            let Some(fate) = judge.fate(&found).filter(|_| !waiting.contains(&log)) else { continue };
+            let location = Location { directory: directory.clone(), log: log.clone() };
+            let assignment = image.topics.partition((found.topic_id, found.partition));
+            let was_kept = kept_before.as_ref().is_none_or(|kept| kept.contains(&found.log_id));
+            let may_wait = !was_kept && !has_replaced_metadata;
+            let is_abandoned = found.is_copy && directory.is_abandoned_copy(&log);
+
             let reason = match fate {
-                None => continue,
-                Some(StrayAction::Copy) => {
-                    interrupted_moves.push(Location { directory: directory.clone(), log });
+                StrayAction::Deleted(reason) if assignment.is_none() => {
+                    delete(directory, &log, reason);
                     continue;
                 }
-                Some(StrayAction::Kept(_))
-                    if is_new && reassigned.is_some() && is_replaced(&judge, directory, &log) =>
-                {
-                    replaced.add(Arc::new(Location { directory: directory.clone(), log }), LeaderEpoch::NONE);
+                StrayAction::Deleted(_) if !found.is_copy && diverges_from_replica(&judge, directories, &log) => {
+                    "its replica is in another log directory, and has other records"
+                }
+                StrayAction::Copy if !is_abandoned => {
+                    interrupted_moves.push(location);
                     continue;
                 }
-                Some(StrayAction::Kept(reason)) if !drops => {
-                    keep(directory, &log, reason);
-                    kept.insert(found.log_id);
+                StrayAction::Copy | StrayAction::Deleted(_) => {
+                    waiting.add_duplicate(location, LeaderEpoch::NONE);
                     continue;
                 }
-                Some(StrayAction::Reassigned) if !drops => {
-                    let location = Location { directory: directory.clone(), log };
-                    if settle_reassigned(image, location, reassigned.filter(|_| is_new)) == Verdict::Keep {
-                        kept.insert(found.log_id);
+                StrayAction::Kept(_) if may_wait && is_replaced(&judge, directory, &log) => {
+                    replicas.replaced.add(Arc::new(location), LeaderEpoch::NONE);
+                    continue;
+                }
+                StrayAction::Kept(reason) => reason,
+                StrayAction::Reassigned => {
+                    let stray = ReassignedLog::found(location.clone(), Origin::MISSED_REASSIGNMENT);
+                    if let Some(assignment) = assignment
+                        && may_wait
+                        && stray.verdict(assignment, node_id) != Verdict::Keep
+                    {
+                        waiting.add(stray, assignment);
+                        continue;
                     }
+                    REPLICAS_MAY_LACK_RECORDS
+                }
+            };
+
+            match assignment {
+                _ if !drops => keep(directory, &log, reason),
+                Some(assignment) => waiting.add(ReassignedLog::found(location, Origin::Dropped), assignment),
+                None => {
+                    delete(directory, &log, reason);
                     continue;
                 }
-                Some(StrayAction::Reassigned) => MissingReplica::Replica.reason(),
-                Some(StrayAction::Deleted(reason) | StrayAction::Kept(reason)) => reason,
-            };
-            tracing::info!(partition = %log.name(), topic_id = %log.topic_id(), "a stray log is deleted: {reason}");
-            // The deletion is not awaited: after a crash the next startup makes the same decision.
-            drop(directory.delete_log(&log));
+            }
+            kept.insert(found.log_id);
         }
         if kept_before.as_ref() != Some(&kept)
             && let Err(error) = directory.write_kept_strays(&kept)
@@ -107,14 +133,10 @@ fn read_kept(directory: &LogDir) -> Option<BTreeSet<u64>> {
     directory.read_kept_strays().inspect_err(warn).ok()
 }
 
-fn settle_reassigned(image: &Image, location: Location, reassigned: Option<&ReassignedLogs>) -> Verdict {
-    let assignment = image.topics.partition((location.log.topic_id(), location.log.name().partition));
-    if let Some((reassigned, assignment)) = reassigned.zip(assignment) {
-        return reassigned.add(ReassignedLog::found(location), assignment);
-    }
-    let reason = "the partition has no replica on this broker, and its replicas may lack records of this log";
-    keep(&location.directory, &location.log, reason);
-    Verdict::Keep
+fn delete(directory: &LogDir, log: &Log, reason: &str) {
+    tracing::info!(partition = %log.name(), topic_id = %log.topic_id(), "a stray log is deleted: {reason}");
+    // The deletion is not awaited: after a crash the next startup makes the same decision.
+    drop(directory.delete_log(log));
 }
 
 /// Keeps the log on disk as a stray log, and logs an error for the administrator.
@@ -125,7 +147,8 @@ pub(crate) fn keep(directory: &LogDir, log: &Log, reason: &str) {
         partition = %log.name(), topic_id = %log.topic_id(), directory = %log.directory().display(),
         log_start = ends.log_start.0, log_end = ends.log_end.0,
         "a stray log is kept and not served: {reason}. `ottla log dump` reads it, and a start with metadata that counts it \
-         as the replica serves it again; to delete it, make a file named drop-strays in the log directory and start again"
+         as the replica serves it again; to give its records up for good, make a file named drop-strays in the log \
+         directory and start again"
     );
 }
 
@@ -138,11 +161,11 @@ fn is_replaced(judge: &LogClassifier<'_>, directory: &LogDir, log: &Log) -> bool
 }
 
 /// Whether the local replica has a different leader epoch at this log's last offset. That happens if the replica was
-/// refetched from a leader that lacked this log's records. A replica that cannot read some of them counts too.
+/// refetched from a leader that lacked this log's records.
 fn diverges_from_replica(judge: &LogClassifier<'_>, directories: &LogDirs, log: &Log) -> bool {
     let (topic_id, index) = (log.topic_id(), log.name().partition);
     let replica = judge.directory_of(topic_id, index).ok().and_then(|id| directories.by_id(id)?.log(topic_id, index));
-    replica.is_some_and(|replica| has_other_records(log, &replica) || has_any_of(log, &replica.faulty_ranges()))
+    replica.is_some_and(|replica| has_other_records(log, &replica))
 }
 
 /// Whether the last record of `log` has another leader epoch in `longer`.

@@ -37,6 +37,23 @@ impl LogDir {
         })
     }
 
+    /// Whether this is a future log whose move was cancelled or has failed.
+    pub fn is_abandoned_copy(&self, log: &Log) -> bool {
+        let marker = self.shared().env.disk.open(&log.directory().join(log_dir_layout::COPY), OpenOptions::READ);
+        marker.and_then(|marker| marker.len()).is_ok_and(|len| len > 0)
+    }
+
+    /// Keeps a restart from resuming the move of a marked log. The marker only gets a length, which needs no space.
+    pub fn abandon_copy(&self, log: &Arc<Log>) -> Ticket<Result<(), Offline>> {
+        self.change_mark(log, |shared, log| {
+            match shared.env.disk.open(&log.directory().join(log_dir_layout::COPY), OpenOptions::WRITE) {
+                Ok(marker) => marker.set_len(1).and_then(|()| marker.sync_data()).map(|()| false),
+                Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+                Err(error) => Err(error),
+            }
+        })
+    }
+
     /// Removes the marker file when the future log has become the replica.
     pub fn unmark_copy(&self, log: &Arc<Log>) -> Ticket<Result<(), Offline>> {
         self.change_mark(log, |shared, log| {

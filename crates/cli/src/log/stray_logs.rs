@@ -32,9 +32,8 @@ fn finding(report: &Report, log: &LogReport, fate: StrayAction) -> Option<Findin
     let (reason, remedy) = match fate {
         StrayAction::Copy => return None,
         StrayAction::Deleted(why) => (format!("the next start deletes it: {why}"), Remedy::Nothing),
-        StrayAction::Reassigned if report.drops_strays => return finding(report, log, StrayAction::Kept(elsewhere)),
         StrayAction::Reassigned => {
-            let rule = "the broker deletes the log once the partition has a full ISR, unless it may have the only copy of records";
+            let rule = "the broker deletes the log once a full ISR has confirmed its records, unless it may have the only copy of some";
             (format!("{elsewhere}; {rule}"), Remedy::Stray)
         }
         StrayAction::Kept(why) if report.drops_strays => {

@@ -73,7 +73,6 @@ impl LogReports {
             max_supported_version: *ottla_version::LEVELS.end(),
             ..Default::default()
         });
-        replicas.expect_damage_reports();
         let sent = ReportProgress { noted, positions_due: env.clock.now(), cursor: None };
         Arc::new(Self { env, replicas, reached, sent: Mutex::new(sent) })
     }

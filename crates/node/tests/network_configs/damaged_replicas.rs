@@ -23,12 +23,12 @@ use crate::test_client::TestConnection;
 use crate::test_client::records::produce_request;
 
 /// Each record gets a segment of its own.
-const KEYS: [&str; 2] = ["log.roll.ms=100", "min.insync.replicas=2"];
+pub const KEYS: [&str; 2] = ["log.roll.ms=100", "min.insync.replicas=2"];
 /// The log directory is small, and can go back in time without the metadata log.
 pub const RESTORABLE: [&str; 2] = ["metadata.log.dir=/metadata", "ottla.journal.file.bytes=1048576"];
 const RECORDS: i64 = 6;
 
-async fn create_filled(cluster: &Cluster, replicas: &[i32]) {
+pub async fn create_filled(cluster: &Cluster, replicas: &[i32]) {
     sim_cluster::fault_errors::CORRUPTION.expect();
     cluster.create(replicas).await;
     for _ in 0..RECORDS {
@@ -52,7 +52,7 @@ fn is_in_isr(cluster: &Cluster, broker: i32) -> bool {
     cluster.partition().isr.contains(&BrokerId(broker))
 }
 
-fn log(cluster: &Cluster, broker: i32) -> Arc<Log> {
+pub fn log(cluster: &Cluster, broker: i32) -> Arc<Log> {
     cluster.running[&broker].broker().replicas.partition(TOPIC, 0).expect("it has a replica").log()
 }
 
@@ -60,7 +60,7 @@ fn faulty(cluster: &Cluster, broker: i32) -> Vec<i64> {
     log(cluster, broker).faulty_ranges().iter().flat_map(|range| range.start.0..range.end.0).collect()
 }
 
-fn strays(cluster: &Cluster, broker: i32) -> usize {
+pub fn strays(cluster: &Cluster, broker: i32) -> usize {
     cluster.running[&broker].broker().replicas.directories().online().map(LogDir::strays_count).sum()
 }
 
@@ -128,7 +128,7 @@ async fn refusal_of<Q: Query>(wire: &mut TestConnection, query: &Q) -> Option<Er
     client::inspect::result::<Q>(0, response).err().map(|failure| failure.code.unwrap())
 }
 
-async fn assert_reads(cluster: &Cluster, lost: Range<i64>) {
+pub async fn assert_reads(cluster: &Cluster, lost: Range<i64>) {
     cluster.world.sleep(seconds(3.0)).await;
     let mut wire = cluster.connect(leader(cluster)).await;
     for offset in 0..RECORDS {

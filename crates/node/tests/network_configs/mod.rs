@@ -26,6 +26,7 @@ mod move_speed;
 mod old_replicas;
 mod older_kafka;
 mod partition_limits;
+mod removed_logs;
 mod replication;
 mod request_recorder;
 mod schema_registry;

@@ -106,8 +106,8 @@ impl Cluster {
         (keeps, self.running[&3].broker().replicas.directories().online().any(|it| it.set_aside_count() > 0))
     }
 
-    /// Flips a bit near the end of each broker's largest segment, and lets the broker find that.
-    async fn damage_last_batch(&self, brokers: &[i32]) {
+    /// Flips a bit near the end of each broker's largest segment.
+    async fn flip_last_batch(&self, brokers: &[i32]) {
         brokers.iter().for_each(|id| self.replica_on(*id).directory().checkpoint());
         self.world.sleep(seconds(2.0)).await;
 
@@ -117,7 +117,13 @@ impl Cluster {
             let (path, size_bytes) = segments.max_by_key(|(_, size_bytes)| *size_bytes).unwrap();
             disk.rot(&path, size_bytes - 5000, 1);
             disk.evict(&path);
+        }
+    }
 
+    /// Also lets the brokers find the flipped bit.
+    async fn damage_last_batch(&self, brokers: &[i32]) {
+        self.flip_last_batch(brokers).await;
+        for id in brokers {
             let log = self.replica_on(*id).log();
             let end = log.ends().log_end;
             for slice in log.read_blocking(Offset(end.0 - 1), 1 << 20, end, true).into_iter().flat_map(|it| it.slices) {
@@ -256,6 +262,20 @@ fn a_full_disk_gives_an_outdated_log_up_only_if_two_other_replicas_are_in_sync()
 }
 
 #[test]
+fn a_full_disk_keeps_an_outdated_log_if_the_other_replicas_have_unknown_damage() {
+    let keys = [&COMPACTED[..], &["metadata.log.dir=/metadata"]].concat();
+    with_nodes(3, &keys, |mut cluster| async move {
+        cluster.begin_slow_copy(&[2, 3, 1]).await;
+        sim_cluster::expect_errors(&["are still set aside"]);
+        sim_cluster::fault_errors::CORRUPTION.expect();
+        sim_cluster::fault_errors::FULL_DISK.expect();
+        cluster.flip_last_batch(&[1, 2]).await;
+        cluster.machines[&3].disk().mount("/data", 1 << 30, 1 << 30);
+        cluster.until(|cluster| cluster.keeps_and_reports_old_log() == (true, true)).await;
+    });
+}
+
+#[test]
 fn a_replica_that_returns_on_a_full_disk_keeps_its_outdated_log_if_the_whole_isr_is_damaged() {
     let keys = [&COMPACTED[..], &["metadata.log.dir=/metadata"]].concat();
     for damaged in [&[][..], &[1, 2]] {
@@ -266,7 +286,7 @@ fn a_replica_that_returns_on_a_full_disk_keeps_its_outdated_log_if_the_whole_isr
             cluster.outdate_broker_3().await;
             cluster.put(BatchBuilder::default(), "large", Some(100_000));
             cluster.world.sleep(seconds(5.0)).await;
-            cluster.damage_last_batch(damaged).await;
+            cluster.flip_last_batch(damaged).await;
 
             cluster.machines[&3].disk().mount("/data", 1 << 30, 1 << 30);
             cluster.start([3]).await.unwrap();

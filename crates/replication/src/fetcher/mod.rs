@@ -23,11 +23,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use arc_swap::{ArcSwap, ArcSwapOption};
+use arc_swap::ArcSwap;
 use connections::Links;
 use env::sync::{MappedMutexGuard, Mutex};
 use env::{Env, Instant};
-use metadata::damage_report::DamageReport;
 use metadata::{Image, MetadataVersion};
 use record::{BrokerId, LeaderEpoch, TopicId};
 use storage::LogDirs;
@@ -42,6 +41,7 @@ use self::old_formats::OldFormats;
 use self::slow_directories::SlowDirectories;
 use self::truncation::Asked;
 use crate::catch_up::ReplicationLimits;
+use crate::confirmation::PartitionConfirmations;
 use crate::live_brokers::LiveBrokers;
 use crate::{Partition, ReplicationSettings};
 
@@ -104,8 +104,7 @@ struct FetcherContext {
     catch_up_writes: CatchUpWrites,
     old_formats: OldFormats,
     unreported: UnreportedRanges,
-    /// The offsets that no in-sync replica can read, once a heartbeat response has named them.
-    lacked: ArcSwapOption<DamageReport>,
+    confirmations: PartitionConfirmations,
 }
 
 /// The part of the cluster metadata that replica fetchers need.
@@ -147,7 +146,7 @@ impl Fetchers {
     ) -> Self {
         let cluster = ClusterView { brokers: Arc::default(), metadata_version: MetadataVersion::OLDEST };
         let common = FetcherContext {
-            lacked: ArcSwapOption::empty(),
+            confirmations: PartitionConfirmations::default(),
             env,
             node,
             settings: settings.fetch.clone(),

@@ -5,13 +5,11 @@
 //! A copy that began with an empty log misses nothing while the same leader removes nothing more, and the leader's
 //! cleaner waits for it (`Leader::is_copied_below`). Each replica cleans on its own, so a copy that is still below the
 //! horizon begins again in a new leader epoch.
-use std::sync::Arc;
-
-use metadata::damage_report::DamageReport;
 use storage::RemovalHorizon;
 
 use super::truncation::{Asked, Repair};
 use super::{Fetcher, Fetchers, key_of};
+use crate::confirmation::PartitionConfirmations;
 
 /// Why the records of a response are not appended.
 #[derive(Debug, Eq, PartialEq)]
@@ -23,8 +21,9 @@ pub(super) enum Obstacle {
 }
 
 impl Fetchers {
-    pub fn note_lacked(&self, lacked: Arc<DamageReport>) {
-        self.common.lacked.store(Some(lacked));
+    /// The confirmations that outdated logs wait for.
+    pub(crate) fn confirmations(&self) -> &PartitionConfirmations {
+        &self.common.confirmations
     }
 }
 
@@ -59,9 +58,9 @@ impl Fetcher {
         }
         let is_unfinished_copy = standing.is_adding || log.removal_horizon().end > position.from;
         let is_full = partition.directory().refuses_produce();
-        let lacked = self.common.lacked.load_full();
-        let is_isr_whole = lacked.is_some_and(|it| !it.is_partial && it.of(key_of(partition)).is_empty());
-        if is_full && (standing.may_be_last_copy || !is_isr_whole) && !is_unfinished_copy {
+        let now = self.common.env.clock.now();
+        let is_confirmed = || self.common.confirmations.poll(key_of(partition), position.leader_epoch, now);
+        if is_full && !is_unfinished_copy && (standing.may_be_last_copy || !is_confirmed()) {
             return Err(Obstacle::Wait("its log is outdated, and its log directory has no space for a new copy"));
         }
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use env::Backoff;
 use env::disk::WRITEBACK_WINDOW_BYTES;
 use record::{Batches, Offset, Timestamp};
-use storage::{LogDir, ReadError, Slice};
+use storage::{LogDir, ReadError, Slice, VerifyCursor};
 use tokio::sync::Semaphore;
 
 use super::{FutureLog, Move, id_of};
@@ -38,6 +38,8 @@ struct Copier<'a> {
     turn: Option<Turn<'a>>,
     stall_timeout: Duration,
     window: WritebackWindow,
+    /// Whether the present future log has been verified on its disk, as far as it went when it first caught up.
+    is_read_back: bool,
 }
 
 /// What the copier has appended since it last waited for the new disk.
@@ -61,7 +63,17 @@ pub(super) fn start(partition: Arc<Partition>, ended: Arc<Semaphore>, moves: Arc
     let task = async move {
         let (partition, ended, moves, stall_timeout) = (&*partition, &ended, &*moves, STALL_TIMEOUT.first());
         let window = WritebackWindow::default();
-        let mut copier = Copier { partition, source, ended, moves, unmarked, turn: None, stall_timeout, window };
+        let mut copier = Copier {
+            partition,
+            source,
+            ended,
+            moves,
+            unmarked,
+            turn: None,
+            stall_timeout,
+            window,
+            is_read_back: false,
+        };
         let Err(stop) = tokio::select! { biased;
             _ = ended.acquire() => return,
             stopped = copier.run() => stopped,
@@ -105,6 +117,8 @@ impl Copier<'_> {
                 // Only durable records are copied: after a power loss the source could reuse the offsets of others.
                 self.copy_some(&future, end..ends.durable_end).await?;
                 self.pace().await?;
+            } else if !self.partition.is_paused() && !self.is_read_back && self.is_only_replica() {
+                self.read_back(copy).await?;
             } else if !self.partition.is_paused() {
                 self.pause(copy).await?;
             } else if end < ends.log_end {
@@ -139,7 +153,7 @@ impl Copier<'_> {
         self.with_move(|running, _| {
             running.future.is_marked = true;
             if let Some(before) = running.future.replaces.take() {
-                drop(copy.directory.delete_log(&before));
+                self.partition.discard(&before, self.moves);
             }
         })
     }
@@ -147,6 +161,7 @@ impl Copier<'_> {
     /// Restarts the copy at offset `start`, because the future log no longer matches the source.
     fn restart_copy(&mut self, start: Offset) -> Result<FutureLog, Stop> {
         self.window = WritebackWindow::default();
+        self.is_read_back = false;
         let restarted = self.with_move(|running, _| {
             self.partition.resume();
             running.future = self.partition.begin_copy_instead(&running.future.location, start)?;
@@ -232,6 +247,25 @@ impl Copier<'_> {
 
         self.window = WritebackWindow { size_bytes: 0, lag: Some(lag) };
         self.until(Obstacle::disk(&copy.directory), copy, || is_durable(copy)).await
+    }
+
+    fn is_only_replica(&self) -> bool {
+        self.partition.is_leader() && !self.partition.has_followers()
+    }
+
+    /// Verifies the copy on its disk. Damage becomes a faulty range, which restarts the copy.
+    async fn read_back(&mut self, copy: &Location) -> Result<(), Stop> {
+        let mut cursor = VerifyCursor::at(copy.log.ends().log_start);
+        while cursor.offset() < copy.log.ends().log_end {
+            let from = cursor.offset();
+            let step = self.wait_for(Obstacle::disk(&copy.directory), copy.log.verify_later(cursor)).await?;
+            cursor = step.map_err(|_| offline())?.map_err(|error| Stop::Failed(error.to_string()))?.next;
+            if cursor.offset() <= from {
+                return Err(Stop::Failed(format!("its copy cannot be read at offset {from}")));
+            }
+        }
+        self.is_read_back = true;
+        Ok(())
     }
 
     /// Pauses appends, once the new disk and the controller have both just shown that they respond.

@@ -43,14 +43,6 @@ impl Partition {
         // If the leader lacks records of its own leader epoch or a later one, its disk or its metadata was rolled back.
         first.0 < self.elections.lossy_epoch.load(Ordering::Acquire) || last >= leader_epoch
     }
-
-    /// Whether this replica may have acknowledged records that the leader of this assignment lacks, so that its log must
-    /// not be deleted.
-    pub(crate) fn may_have_only_copy(&self, assignment: &metadata::Partition) -> bool {
-        let Some(last) = last_record_epoch(&self.log()) else { return false };
-        let matched = last.max(self.matched_epoch());
-        assignment.leader.is_none() || matched < assignment.lossy_epoch || matched > assignment.leader_epoch
-    }
 }
 
 /// The leader epoch of the last record, or `None` for an empty log. [`Log::latest_epoch`] also counts epochs without

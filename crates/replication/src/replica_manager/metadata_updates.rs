@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use metadata::configs::{Durability, TopicConfig};
 use metadata::{Image, MissingReplica, Resource, Topic, Update};
 use protocol::Uuid;
-use record::TopicPartition;
+use record::{BrokerId, TopicPartition};
 use storage::{CreateError, Log, LogConfig, LogDir};
 
 use super::Replicas;
@@ -16,7 +16,7 @@ use crate::fetcher::{ClusterView, Standing};
 use crate::live_brokers::LiveBrokers;
 use crate::log_dir_placement::{MissingLog, ReplicaPlace};
 use crate::partition::{Leadership, Location, Partition};
-use crate::reassigned_logs::{ReassignedLog, has_witnessed_removal};
+use crate::reassigned_logs::{Origin, ReassignedLog, has_witnessed_removal};
 use crate::topic_config::TopicConfigs;
 use crate::{damaged_replicas, stray_logs, topic_config};
 
@@ -102,19 +102,19 @@ impl Replicas {
 
     fn partition_changed(&self, before: &Image, image: &Image, topic: &Topic, index: i32, config: &TopicConfig) {
         let (id, Some(wanted)) = ((topic.id, index), topic.partitions.find(index)) else { return };
-        self.reassigned.partition_changed(id, wanted, self.node_id);
+        self.reassigned.partition_changed(id, wanted, || self.served(id).is_some());
         if wanted.replicas.contains(&self.node_id) {
             return self.apply_partition(image, topic, index, config);
         }
         let Some(partition) = self.take_replica(topic, index) else { return };
-        let has_witnessed = has_witnessed_removal(before, image, id, self.node_id);
-        let is_needed = partition.may_have_only_copy(wanted) || self.reassigned.is_needed(&partition.log());
-        if !self.reassigned.forget_restored(id) && has_witnessed && !is_needed {
-            return self.delete(&partition, None);
-        }
         self.stop(&partition);
+
+        let is_witnessed =
+            !self.reassigned.forget_restored(id) && has_witnessed_removal(before, image, id, self.node_id);
+        let was_adding = |broker: &BrokerId| before.topics.partition(id).is_some_and(|it| it.adding.contains(broker));
+        let origin = Origin::Reassignment { is_witnessed, added: wanted.isr.iter().copied().rfind(was_adding) };
         let location = Location { directory: partition.directory(), log: partition.log() };
-        self.reassigned.add(ReassignedLog { location, matched_epoch: partition.matched_epoch() }, wanted);
+        self.reassigned.add(ReassignedLog::new(location, origin, partition.matched_epoch()), wanted);
     }
 
     /// Removes a replica that was reassigned to other brokers or is corrupt from the served ones.
@@ -150,11 +150,16 @@ impl Replicas {
     /// Removes a topic that is no longer in the metadata. Its logs are deleted only if the metadata proves that the
     /// topic was deleted.
     fn delete_topic(&self, topic: &Topic, is_proven: bool) {
+        // The replicas come first, since their moves between log directories leave strays.
+        self.delete_replicas(topic, is_proven);
         for directory in self.directories().online().filter(|_| is_proven) {
             let strays = directory.strays().into_iter().filter(|log| log.topic_id() == topic.id);
             strays.for_each(|log| drop(directory.delete_log(&log)));
         }
         self.reassigned.forget_topic(topic.id);
+    }
+
+    fn delete_replicas(&self, topic: &Topic, is_proven: bool) {
         self.not_found.lock().retain(|(topic_id, _)| *topic_id != topic.id);
         let mut topics = self.topics.write();
         // The topic may have been recreated under the same name.
@@ -281,7 +286,9 @@ impl Replicas {
         let is_gone = self.placement.is_gone(assigned);
         let is_incoming = wanted.adding.contains(&self.node_id);
         let choose = || is_incoming.then(|| self.placement.for_incoming((topic.id, index), &self.load_reporter))?;
-        let (directory, log) = match self.placement.place(&name, topic.id, assigned, missing, choose) {
+        let place = self.placement.place(&name, topic.id, assigned, missing, choose);
+        let is_new_copy = is_incoming && matches!(place, ReplicaPlace::New(_));
+        let (directory, log) = match place {
             ReplicaPlace::Here(directory, log) => {
                 log.configure(log_config);
                 (directory, log)
@@ -306,6 +313,7 @@ impl Replicas {
         let partition =
             Partition::new(directory, log, self.rules.of(config), self.permits.clone(), self.traffic.of(&topic.name));
         partition.set_owned_by_registry(self.image.load().operations.registry_owner() == Some(topic.id));
+        partition.is_new_copy.store(is_new_copy, Ordering::Relaxed);
         self.lag_checks.attach(&partition);
         if let Some(tier) = self.tier() {
             partition.set_tier(tier);

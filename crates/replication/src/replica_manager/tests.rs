@@ -85,8 +85,12 @@ impl Broker {
         self.apply(assignment.to_record(TOPIC, 0, MetadataVersion::NEWEST));
     }
 
-    /// Returns the numbers of served logs and of stray logs.
+    /// Returns the numbers of served logs and of stray logs, once the replicas have confirmed all that they are asked.
     fn logs(&self) -> (usize, usize) {
+        let settle = || self.replicas.reassigned.settle_all(|| Arc::new(self.image.clone()));
+        settle().iter().for_each(|confirmation| confirmation.advance(Offset(i64::MAX), OTHER));
+        settle();
+
         let sum = |count: fn(&LogDir) -> usize| self.directories.iter().map(count).sum();
         (sum(LogDir::logs_count), sum(LogDir::strays_count))
     }
@@ -169,7 +173,13 @@ fn a_log_in_another_directory_stays_if_the_replica_is_damaged() {
         let record = broker.assignment(&[NODE, OTHER], 2, 2).to_record(TOPIC, 0, MetadataVersion::NEWEST);
         broker.image.apply(record.into(), &mut Delta::default()).unwrap();
         broker.replicas.settle_strays(&broker.image, false);
-        assert_eq!(broker.logs(), (1, 1));
+        broker.replicas.apply(&Update { delta: Delta::of_all(&broker.image), image: Arc::new(broker.image.clone()) });
+
+        let replicas = Arc::new(broker.replicas);
+        host.env().spawn.task("confirmation", Box::pin(confirmation::run(host.env(), Arc::downgrade(&replicas))));
+        world.sleep(Duration::from_secs(70)).await;
+        assert_eq!(broker.directories[1].strays_count(), 1);
+        assert!(replicas.reassigned.notice().unwrap().contains("broker 1 cannot read offset 0"));
     });
 }
 

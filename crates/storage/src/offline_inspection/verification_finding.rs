@@ -72,10 +72,12 @@ impl fmt::Display for Remedy {
         f.write_str(match self {
             Remedy::Nothing => "nothing to do",
             Remedy::Stray => {
-                "the log is kept and not served. With the metadata that knows it, it is served again; to delete it, make \
-                 a file named drop-strays in the directory and start the broker"
+                "the log is kept and not served. With the metadata that knows it, it is served again; to give its \
+                 records up for good, make a file named drop-strays in the directory and start the broker"
             }
-            Remedy::Unsynced => "nothing is lost: a power loss can leave this, and the broker rebuilds it when it needs it",
+            Remedy::Unsynced => {
+                "nothing is lost: a power loss can leave this, and the broker rebuilds it when it needs it"
+            }
             Remedy::Rebuilt => "nothing is lost: the broker rebuilds it",
             Remedy::Start => {
                 "start the broker: it serves everything else, and returns CORRUPT_MESSAGE for what is lost; \

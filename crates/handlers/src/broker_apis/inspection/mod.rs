@@ -21,6 +21,7 @@ use data_plane::admission::UNKNOWN_RESPONSE_BYTES;
 use data_plane::request_context::{Call, RequestResult};
 use network::connection::Handled;
 use private_api::advertised_addresses::{IdentifyEndpoint, ProbeAddresses};
+use private_api::confirmation::ConfirmRecords;
 use private_api::console_logins::FindConsoleLogin;
 use private_api::follower_starts::ReadFollowerStarts;
 use private_api::groups::{ReadLogBounds, ReadRecordTimes};
@@ -74,6 +75,7 @@ handlers! {
     registry::call,
     registry::describe_topic,
     registry::write,
+    repair::confirm_records,
     repair::read_replica,
     repair::topic,
     tables::commit_positions,
@@ -92,8 +94,9 @@ handlers! {
 /// These queries do not wait for handler memory. A coordinator holds memory while it asks for logs, scans have the budget
 /// of fetched records, and a busy node must not look unreachable. The schema registry bounds its forwarded writes itself,
 /// whose senders hold memory. Healing and tables must not wait for clients, and a flush waits without memory.
-const URGENT: [&str; 14] = [
+const URGENT: [&str; 15] = [
     CommitTablePositions::NAME,
+    ConfirmRecords::NAME,
     FlushTable::NAME,
     ReadTableEnds::NAME,
     ReadFollowerStarts::NAME,

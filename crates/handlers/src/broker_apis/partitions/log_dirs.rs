@@ -76,7 +76,11 @@ fn describe_one(
         topics: topics.collect(),
         total_bytes: i64::try_from(space.total_bytes).unwrap_or(i64::MAX),
         usable_bytes: i64::try_from(space.free_bytes).unwrap_or(i64::MAX),
-        unknown_tagged_fields: replication::log_dirs_tagged_field::write(directory, call.version),
+        unknown_tagged_fields: replication::log_dirs_tagged_field::write(
+            &call.broker.replicas,
+            directory,
+            call.version,
+        ),
         ..Default::default()
     }
 }

@@ -74,7 +74,10 @@ fn a_log_that_may_have_the_only_copy_stays_whatever_the_epochs_become() {
             assert_eq!(broker.logs(), STRAY, "after a restart: {case}");
             replace_file(&*broker.replicas.env.disk, "/a/drop-strays".as_ref(), b"").unwrap();
             broker.start_with(&later, false);
-            assert_eq!((broker.logs(), broker.directories[0].read_kept_strays().unwrap()), (GONE, BTreeSet::new()));
+            assert_eq!(broker.directories[0].strays_count(), 1, "nobody has confirmed its records: {case}");
+            assert_eq!(broker.logs(), GONE, "{case}");
+            broker.start_with(&later, false);
+            assert_eq!(broker.directories[0].read_kept_strays().unwrap(), BTreeSet::new());
         });
     }
 }
@@ -93,7 +96,7 @@ fn a_waiting_log_stays_after_an_unclean_election_and_if_the_list_of_kept_logs_is
 }
 
 #[test]
-fn a_running_broker_drops_its_log_at_once_only_if_it_has_taken_part_in_the_move() {
+fn a_log_goes_without_a_full_isr_only_if_its_broker_has_taken_part_in_the_move() {
     for (case, is_in_sync, is_adding, is_fenced, changes, expected) in [
         ("the move has completed", true, false, false, 1, GONE),
         ("the move was cancelled", false, true, false, 1, GONE),

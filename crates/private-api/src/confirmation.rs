@@ -1,0 +1,25 @@
+//! The query with which a broker learns that another replica has the records of a log that it is about to delete.
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+use crate::Query;
+
+/// Makes a replica verify the first records at `offsets` on its disk. It needs ClusterAction.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct ConfirmRecords {
+    pub topic_id: [u8; 16],
+    pub partition: i32,
+    /// The caller knows of no later election.
+    pub leader_epoch: i32,
+    pub offsets: Range<i64>,
+    /// Whether a replica that a reassignment has copied may check its files without reading them.
+    pub trusts_new_copy: bool,
+}
+
+impl Query for ConfirmRecords {
+    const NAME: &'static str = "ConfirmRecords";
+    /// The end of the offsets of which the replica lacks no record. An error says why not even the first is among them,
+    /// and continues a sentence that begins with the broker's name.
+    type Result = Result<i64, String>;
+}

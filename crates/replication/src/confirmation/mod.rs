@@ -1,0 +1,117 @@
+//! Before a broker deletes a log that is no longer needed, the replicas that stay confirm its records: each offset is
+//! verified on the disk of one of them. Damage that they find is repaired as usual, and the confirmation waits for that.
+//! Whether the log may go at all is up to `reassigned_logs` and `outdated_logs`.
+mod replica_check;
+mod task;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::Instant;
+use env::sync::Mutex;
+use metadata::PartitionId;
+use record::{BrokerId, LeaderEpoch, Offset};
+use storage::Log;
+
+pub(crate) use self::task::run;
+use crate::damage_reports::id_of;
+
+pub(crate) struct Confirmation {
+    id: PartitionId,
+    /// The log whose readable records are to be confirmed. Without one, all records of the partition are.
+    log: Option<Arc<Log>>,
+    confirmers: Confirmers,
+    progress: Mutex<Progress>,
+}
+
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(crate) enum Confirmers {
+    Isr,
+    /// The ISR, beginning with this replica, which the reassignment has just added.
+    IsrWithAdded(BrokerId),
+    /// This broker's replica, or the ISR once there is none.
+    LocalReplica,
+}
+
+struct Progress {
+    confirmed_end: Offset,
+    /// The broker that has confirmed the last offsets, which is asked first.
+    confirmer: Option<BrokerId>,
+    failure: Option<Failure>,
+}
+
+struct Failure {
+    since: Instant,
+    retry_at: Instant,
+    /// The health notice, once the failure has lasted.
+    notice: Option<String>,
+}
+
+/// The confirmations of whole partitions by their ISRs, each with the time when it was last asked for.
+#[derive(Default)]
+pub(crate) struct PartitionConfirmations(Mutex<BTreeMap<(PartitionId, LeaderEpoch), Requested>>);
+
+type Requested = (Arc<Confirmation>, Instant);
+
+/// A confirmation of a whole partition ends if nobody has asked for it for this long.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+impl Confirmation {
+    pub fn of_log(log: &Arc<Log>, confirmers: Confirmers) -> Arc<Self> {
+        Self::begin(id_of(log), Some(log.clone()), confirmers)
+    }
+
+    fn begin(id: PartitionId, log: Option<Arc<Log>>, confirmers: Confirmers) -> Arc<Self> {
+        let confirmer = if let Confirmers::IsrWithAdded(added) = confirmers { Some(added) } else { None };
+        let progress = Mutex::new(Progress { confirmed_end: Offset::ZERO, confirmer, failure: None });
+        Arc::new(Self { id, log, confirmers, progress })
+    }
+
+    pub fn is_complete(&self) -> bool {
+        self.unconfirmed().is_empty()
+    }
+
+    pub fn notice(&self) -> Option<String> {
+        self.progress.lock().failure.as_ref()?.notice.clone()
+    }
+
+    pub fn advance(&self, confirmed_end: Offset, confirmer: BrokerId) {
+        *self.progress.lock() = Progress { confirmed_end, confirmer: Some(confirmer), failure: None };
+    }
+
+    fn unconfirmed(&self) -> Range<Offset> {
+        let confirmed_end = self.progress.lock().confirmed_end;
+        let Some(log) = &self.log else { return confirmed_end..Offset(i64::MAX) };
+
+        let ends = log.ends();
+        let skip = |from: Offset, faulty: Range<Offset>| if faulty.contains(&from) { faulty.end } else { from };
+        log.faulty_ranges().into_iter().fold(confirmed_end.max(ends.log_start), skip)..ends.log_end
+    }
+
+    fn retry_at(&self) -> Option<Instant> {
+        self.progress.lock().failure.as_ref().map(|failure| failure.retry_at)
+    }
+}
+
+impl PartitionConfirmations {
+    /// Whether the ISR has confirmed all of the partition in this leader epoch. If not, it is asked to.
+    pub fn poll(&self, id: PartitionId, leader_epoch: LeaderEpoch, now: Instant) -> bool {
+        let mut all = self.0.lock();
+        let begin = || (Confirmation::begin(id, None, Confirmers::Isr), now);
+        let (confirmation, requested_at) = all.entry((id, leader_epoch)).or_insert_with(begin);
+        *requested_at = now;
+        confirmation.is_complete()
+    }
+
+    pub fn notice(&self) -> Option<String> {
+        self.0.lock().values().find_map(|(confirmation, _)| confirmation.notice())
+    }
+
+    fn pending(&self, now: Instant) -> Vec<Arc<Confirmation>> {
+        let mut all = self.0.lock();
+        all.retain(|_, (_, requested_at)| now < *requested_at + REQUEST_TIMEOUT);
+        all.values().map(|(confirmation, _)| confirmation.clone()).filter(|it| !it.is_complete()).collect()
+    }
+}

@@ -1,0 +1,72 @@
+//! Confirms the records of this broker's replica. Its steps take turns with the disk reads of clients.
+use std::ops::Range;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use private_api::confirmation::ConfirmRecords;
+use record::{Offset, TopicId};
+use storage::{LogDir, ReadError, VerifyCursor};
+
+use crate::Replicas;
+use crate::damage_reports::unreadable_ranges;
+use crate::partition::Location;
+
+/// A query ends with the step that reaches this time.
+const TIME_MAX: Duration = Duration::from_millis(100);
+
+impl Replicas {
+    pub async fn confirm_records(&self, query: &ConfirmRecords) -> Result<i64, String> {
+        let id = (TopicId(query.topic_id), query.partition);
+        let partition = self.served(id).filter(|it| !it.is_offline()).ok_or("has its replica offline")?;
+        let location = partition.location();
+        let ends = location.log.ends();
+
+        // The image is read after the replica, so its ISR cannot be one from before that log was created.
+        let image = self.image();
+        let assignment = image.topics.partition(id).filter(|it| it.lossy_epoch.0 <= query.leader_epoch);
+        let assignment = assignment.ok_or("has newer metadata")?;
+        let is_in_sync = assignment.leader.is_some() && assignment.isr.contains(&self.node_and_epoch().0);
+
+        let wanted = Offset(query.offsets.start)..Offset(query.offsets.end);
+        let stored = wanted.start..wanted.end.min(ends.log_end);
+        let checked_end = if query.trusts_new_copy && partition.is_new_copy.load(Ordering::Relaxed) {
+            self.await_read(&location.directory, || location.directory.has_whole_files(&location.log)).await?;
+            stored.end
+        } else {
+            self.verify_some(&location, stored.clone()).await?
+        };
+
+        // What lies beyond the end of an in-sync replica was never committed.
+        let end = if is_in_sync && checked_end >= stored.end { wanted.end } else { checked_end.min(stored.end) };
+        let damage = unreadable_ranges(&location.log).into_iter().find(|range| range.end > wanted.start);
+        let end = damage.map_or(end, |range| range.start.min(end));
+        if end <= wanted.start {
+            return Err(format!("cannot read offset {}", wanted.start));
+        }
+        Ok(end.0)
+    }
+
+    /// Returns how far it has come. Damage becomes a faulty range.
+    async fn verify_some(&self, location: &Location, offsets: Range<Offset>) -> Result<Offset, String> {
+        let deadline = self.now() + TIME_MAX;
+        let mut cursor = VerifyCursor::at(offsets.start);
+        while cursor.offset() < offsets.end && !location.log.is_faulty_at(cursor.offset()) {
+            let from = cursor.offset();
+            cursor = self.await_read(&location.directory, || location.log.verify_later(cursor.clone())).await?.next;
+            if cursor.offset() <= from || self.now() >= deadline {
+                break;
+            }
+        }
+        Ok(cursor.offset())
+    }
+
+    async fn await_read<T>(
+        &self,
+        directory: &LogDir,
+        begin: impl FnOnce() -> storage::Ticket<Result<T, ReadError>>,
+    ) -> Result<T, String> {
+        let read = async { begin().await.unwrap_or(Err(ReadError::Offline)) };
+        let result = self.read_timeout().run(directory, read).await.ok_or("waits for its disk")?;
+        result.map_err(|error| format!("cannot read its replica: {error}"))
+    }
+}

@@ -1,0 +1,152 @@
+//! The task that asks for a broker's confirmations. It sends one query at a time, and pauses for as long as each took.
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use env::collections::ColdSort;
+use env::{Env, Instant};
+use private_api::confirmation::ConfirmRecords;
+use record::{BrokerId, Offset};
+
+use super::{Confirmation, Confirmers, Failure};
+use crate::Replicas;
+use crate::peer_connections::PeerConnections;
+
+struct Requester {
+    env: Env,
+    connections: PeerConnections,
+    /// Until when a broker that has not responded is not asked, and why. It would hold up each log again.
+    backoffs: BTreeMap<BrokerId, (Instant, String)>,
+}
+
+/// A round ends with the query that reaches this time, and the next one deletes the logs that are confirmed.
+const ROUND_TIME_MAX: Duration = Duration::from_secs(1);
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+/// A confirmation is retried after as long as it has been failing, within these limits.
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_secs(5);
+const REPORT_AFTER: Duration = Duration::from_secs(60);
+
+pub(crate) async fn run(env: Env, replicas: Weak<Replicas>) {
+    let clock = env.clock.clone();
+    let connections = PeerConnections::new(&env, "confirmation");
+    let mut requester = Requester { env, connections, backoffs: BTreeMap::new() };
+    loop {
+        let Some(replicas) = replicas.upgrade() else { return };
+        let strays = replicas.reassigned.clone();
+        let mut pending = strays.settle_all(|| replicas.image());
+        pending.extend(replicas.fetchers.confirmations().pending(clock.now()));
+        let due_at = Box::pin(requester.round(&replicas, pending)).await;
+        drop(replicas);
+
+        clock.sleep_until(clock.now() + BACKOFF_MIN).await;
+        tokio::select! { biased;
+            () = strays.changed() => {}
+            () = clock.sleep_until(due_at) => {}
+        }
+    }
+}
+
+impl Requester {
+    /// Returns when the next round is due.
+    async fn round(&mut self, replicas: &Replicas, mut pending: Vec<Arc<Confirmation>>) -> Instant {
+        let clock = self.env.clock.clone();
+        let began = clock.now();
+        if pending.is_empty() {
+            self.connections.clear();
+            self.backoffs.clear();
+        }
+
+        // Completed moves come first, since they mostly need no reads.
+        pending.cold_sort_by_key(|it| (!matches!(it.confirmers, Confirmers::IsrWithAdded(_)), it.retry_at()));
+        let mut due_at = began + IDLE_INTERVAL;
+        for confirmation in pending {
+            while !confirmation.is_complete() && confirmation.retry_at().is_none_or(|at| at <= began) {
+                let asked_at = clock.now();
+                if asked_at >= began + ROUND_TIME_MAX {
+                    return asked_at;
+                }
+                match self.confirm_some(replicas, &confirmation).await {
+                    Ok((end, confirmer)) => confirmation.advance(end, confirmer),
+                    Err(cause) => note_failure(replicas, &confirmation, &cause),
+                }
+                clock.sleep_until(clock.now() + clock.now().since(asked_at).min(ROUND_TIME_MAX)).await;
+            }
+            due_at = due_at.min(confirmation.retry_at().unwrap_or(began));
+        }
+        due_at
+    }
+
+    /// Asks one replica after the other, until one confirms the next offsets. Returns their end, and its broker.
+    async fn confirm_some(
+        &mut self,
+        replicas: &Replicas,
+        confirmation: &Confirmation,
+    ) -> Result<(Offset, BrokerId), String> {
+        let image = replicas.image();
+        let node = replicas.node_and_epoch().0;
+        let assignment = image.topics.partition(confirmation.id).ok_or("the partition is being deleted")?;
+        let is_local = confirmation.confirmers == Confirmers::LocalReplica && assignment.replicas.contains(&node);
+        let mut brokers = if is_local { vec![node] } else { assignment.isr.to_vec() };
+        let first = confirmation.progress.lock().confirmer;
+        brokers.cold_sort_by_key(|broker| (Some(*broker) != first, Some(*broker) == assignment.leader));
+
+        let offsets = confirmation.unconfirmed();
+        let mut outcome = None;
+        for broker in brokers {
+            let is_added = confirmation.confirmers == Confirmers::IsrWithAdded(broker);
+            let query = ConfirmRecords {
+                topic_id: confirmation.id.0.0,
+                partition: confirmation.id.1,
+                leader_epoch: assignment.leader_epoch.0,
+                offsets: offsets.start.0..offsets.end.0,
+                trusts_new_copy: is_added && assignment.isr.len() > 1,
+            };
+            match self.ask(replicas, broker, &query).await {
+                Some(Ok(end)) => return Ok((Offset(end), broker)),
+                Some(Err(cause)) => outcome = Some(Err(format!("broker {broker} {cause}"))),
+                // Kafka and older releases cannot verify. If the ISR has no others, their place in it must do.
+                None => outcome = outcome.or(Some(Ok((offsets.end, broker)))),
+            }
+        }
+        outcome.unwrap_or_else(|| Err("no replica is in sync".to_owned()))
+    }
+
+    /// Returns `None` if the broker does not know the query.
+    async fn ask(&mut self, replicas: &Replicas, id: BrokerId, query: &ConfirmRecords) -> Option<Result<i64, String>> {
+        if id == replicas.node_and_epoch().0 {
+            return Some(replicas.confirm_records(query).await);
+        }
+        let began = replicas.now();
+        if let Some((_, cause)) = self.backoffs.get(&id).filter(|(until, _)| began < *until) {
+            return Some(Err(cause.clone()));
+        }
+
+        let response = self.connections.ask(replicas, id, query).await;
+        response.unwrap_or_else(|cause| {
+            let now = replicas.now();
+            self.backoffs.insert(id, (now + now.since(began).max(ROUND_TIME_MAX), cause.clone()));
+            Some(Err(cause))
+        })
+    }
+}
+
+fn note_failure(replicas: &Replicas, confirmation: &Confirmation, cause: &str) {
+    let now = replicas.now();
+    let image = replicas.image();
+    let (topic_id, index) = confirmation.id;
+    let mut progress = confirmation.progress.lock();
+    let failure = progress.failure.get_or_insert(Failure { since: now, retry_at: now, notice: None });
+    let lasted = now.since(failure.since);
+    failure.retry_at = now + lasted.clamp(BACKOFF_MIN, BACKOFF_MAX);
+
+    let Some(topic) = image.topics.by_id(topic_id).filter(|_| lasted >= REPORT_AFTER) else { return };
+    let notice = format!(
+        "an old log of {}-{index} stays until a replica has confirmed its records, but {cause}; do not delete it, and \
+         check that replica",
+        topic.name
+    );
+    if failure.notice.replace(notice.clone()).is_none() {
+        tracing::warn!("{notice}");
+    }
+}
