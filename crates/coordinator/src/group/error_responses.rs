@@ -101,14 +101,7 @@ impl GroupRequest {
     pub fn out_of_memory(&self) -> GroupResponse {
         let message = "The coordinator has no memory for more groups, members or offsets (ottla.client.state.bytes).";
         let message = Some(message.to_owned());
-
-        // After COORDINATOR_NOT_AVAILABLE, Java's consumers send these heartbeats again without any backoff.
-        let mut response = self.refused(match self {
-            GroupRequest::ConsumerGroupHeartbeat(_)
-            | GroupRequest::ShareGroupHeartbeat(_)
-            | GroupRequest::StreamsGroupHeartbeat(_) => ErrorCode::CoordinatorLoadInProgress,
-            _ => ErrorCode::CoordinatorNotAvailable,
-        });
+        let mut response = self.refused(ErrorCode::CoordinatorNotAvailable);
         match &mut response {
             GroupResponse::ConsumerGroupHeartbeat(heartbeat) => heartbeat.error_message = message,
             GroupResponse::ShareGroupHeartbeat(heartbeat) => heartbeat.error_message = message,

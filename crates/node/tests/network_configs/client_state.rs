@@ -7,7 +7,7 @@ use protocol::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::produce_request::ProduceRequest;
 use protocol::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
-use protocol::{ApiKey, ErrorCode, Message, Request, Uuid};
+use protocol::{ErrorCode, Message, Request, Uuid};
 use record::{BatchBuilder, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 use super::cluster::{Cluster, TOPIC, with_nodes};
@@ -125,16 +125,12 @@ async fn flood<R: Request + Sync>(cluster: &Cluster, version: i16, request: impl
     let heap_bytes = || live_bytes() - (broker.activity.bytes() + broker.groups.rebalances_bytes()) as isize;
     let before_bytes = heap_bytes();
 
-    let refusal = match R::KEY {
-        ApiKey::ConsumerGroupHeartbeat | ApiKey::ShareGroupHeartbeat => ErrorCode::CoordinatorLoadInProgress,
-        _ => ErrorCode::CoordinatorNotAvailable,
-    };
     let mut number = 0;
     loop {
         let request = request(number);
         match send(&mut wire, number, &request, version).await {
             ErrorCode::None if number < 5000 => number += 1,
-            error if error == refusal => break,
+            ErrorCode::CoordinatorNotAvailable => break,
             error => panic!("request {number} gets {error:?}"),
         }
     }
