@@ -37,6 +37,7 @@ pub struct BrokerLoad {
     /// The sum of the sizes in `replicas`.
     pub replica_bytes: u64,
     pub reachability: Option<Reachability>,
+    pub unconfirmed_logs: u64,
     sequence: u64,
     /// The replicas of a series that is not complete yet. They replace `replicas` once it is.
     relisted: Option<PersistentMap<PartitionId, ReplicaLoad>>,
@@ -121,6 +122,7 @@ impl BrokerLoad {
         let continues = has_series && self.epoch == epoch && self.sequence + 1 == report.sequence;
         (self.epoch, self.sequence, self.reported_at) = (epoch, report.sequence, now);
         (self.directories, self.reachability) = (report.directories, report.reachability);
+        self.unconfirmed_logs = report.unconfirmed_logs;
         if self.replicas.len() > replicas_max {
             (self.replicas, self.replica_bytes) = (PersistentMap::default(), 0);
             return self.end_series();

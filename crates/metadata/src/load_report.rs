@@ -2,7 +2,7 @@
 //! of BrokerHeartbeat. Reports form a series: the first ones list every replica, and later ones only those that have
 //! changed. None of this is in the metadata log.
 
-use protocol::private_fields::{LOAD_REPORT, REACHABILITY, RECENT_WRITE_RATES, UNTIERED_BYTES};
+use protocol::private_fields::{LOAD_REPORT, REACHABILITY, RECENT_WRITE_RATES, UNCONFIRMED_LOGS, UNTIERED_BYTES};
 use protocol::{Reader, TaggedField, Uuid, Writer};
 use record::{BrokerId, TopicId};
 
@@ -31,6 +31,8 @@ pub struct LoadReport {
     pub replicas: Vec<(PartitionId, Option<ReplicaLoad>)>,
     /// Older releases do not report this.
     pub reachability: Option<Reachability>,
+    /// How many logs of removed replicas wait for the confirmation of their records.
+    pub unconfirmed_logs: u64,
 }
 
 /// Which of the other brokers this one has reached at their advertised address. Only the exceptions are listed.
@@ -104,6 +106,9 @@ impl LoadReport {
         let untiered =
             (0..).zip(&self.replicas).filter_map(|(place, (_, load))| Some((place, (*load)?.untiered_bytes?)));
         add_amounts(fields, UNTIERED_BYTES, untiered.collect());
+        if self.unconfirmed_logs > 0 {
+            tagged_fields::set(fields, UNCONFIRMED_LOGS, |to| write_amount(to, self.unconfirmed_logs));
+        }
         if let Some(Reachability { newest_epoch, unreached }) = &self.reachability {
             tagged_fields::set(fields, REACHABILITY, |to| {
                 to.i64(*newest_epoch);
@@ -126,6 +131,7 @@ impl LoadReport {
             fenced_fetchers: tagged_fields::list(from, FETCHERS_MAX, |from| BrokerId(from.i32())),
             replicas: tagged_fields::list(from, REPLICAS_MAX, read_replica),
             reachability,
+            unconfirmed_logs: tagged_fields::read(fields, UNCONFIRMED_LOGS, read_amount).unwrap_or(0),
         })?;
         for (place, peak) in amounts(fields, RECENT_WRITE_RATES) {
             if let Some((_, Some(ReplicaLoad { rates: Some(rates), .. }))) = report.replicas.get_mut(place) {
@@ -249,6 +255,7 @@ mod tests {
             fenced_fetchers: vec![BrokerId(5)],
             replicas: vec![((topic, 0), Some(LEADER)), ((topic, 1), None), ((topic, 2), Some(follower))],
             reachability: Some(Reachability { newest_epoch: 40, unreached: vec![BrokerId(6)] }),
+            unconfirmed_logs: 2,
         };
         let mut fields = Vec::new();
         report.add_to(&mut fields);

@@ -199,6 +199,8 @@ pub struct BrokerStatus {
     pub is_removing: bool,
     pub is_in_maintenance: bool,
     pub replicas: u64,
+    /// The logs of removed replicas that the running broker keeps until other replicas have confirmed their records.
+    pub unconfirmed_logs: u64,
     pub leaders: u64,
     /// The size of its replicas. This and the next two are `None` without a report from the broker.
     pub replica_bytes: Option<u64>,

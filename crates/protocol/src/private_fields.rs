@@ -96,6 +96,8 @@ private_fields! {
     RECENT_WRITE_RATES = 0x0774_6cb9 in broker_heartbeat_request::BrokerHeartbeatRequest;
     /// What the bucket lacks of each tiered replica in the load report.
     UNTIERED_BYTES = 0x0774_6cba in broker_heartbeat_request::BrokerHeartbeatRequest;
+    /// How many logs of removed replicas wait for the confirmation of their records.
+    UNCONFIRMED_LOGS = 0x0774_6cbb in broker_heartbeat_request::BrokerHeartbeatRequest;
     /// It is empty, and marks a partition that `ottla quorum recover` has reset, until its next election.
     RESET_BY_RECOVERY = 0x0774_6cc0 in partition_record::PartitionRecord;
     /// The offsets that the broker's replicas cannot read. The response has those that no in-sync replica can read.

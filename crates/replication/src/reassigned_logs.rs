@@ -183,6 +183,12 @@ impl ReassignedLogs {
         self.waiting.lock().get(&id_of(log)).into_iter().flatten().any(|it| Arc::ptr_eq(&it.location.log, log))
     }
 
+    /// Counts the logs of removed replicas that wait for no ISR, but only for their confirmation.
+    pub fn unconfirmed_count(&self) -> u64 {
+        let is_witnessed = |it: &&ReassignedLog| matches!(it.origin, Origin::Reassignment { is_witnessed: true, .. });
+        self.waiting.lock().values().flatten().filter(is_witnessed).count() as u64
+    }
+
     /// The logs that a repair may read.
     pub fn waiting_logs(&self, id: PartitionId) -> Vec<Arc<Log>> {
         let waiting = self.waiting.lock();

@@ -330,7 +330,8 @@ impl Replicas {
     /// Returns the load report for the next heartbeat. The [`LoadReporter`] must be told what became of it.
     pub fn load_report(&self) -> LoadReport {
         let directories = self.placement.directory_loads();
-        LoadReport { directories, ..self.load_reporter.next_report(self.env.clock.now()) }
+        let report = self.load_reporter.next_report(self.env.clock.now());
+        LoadReport { directories, unconfirmed_logs: self.reassigned.unconfirmed_count(), ..report }
     }
 
     /// The replication throttles and the pace of catch-up.

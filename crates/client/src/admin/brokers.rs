@@ -95,7 +95,7 @@ fn listing(broker: &BrokerStatus, address: Option<String>) -> BrokerListing {
 pub(super) fn operations(broker: &BrokerStatus) -> Vec<&'static str> {
     let drain = match broker {
         BrokerStatus { is_removing: true, .. } => Some("removing"),
-        BrokerStatus { is_draining: true, replicas: 0, .. } => Some("drained"),
+        BrokerStatus { is_draining: true, replicas: 0, unconfirmed_logs: 0, .. } => Some("drained"),
         BrokerStatus { is_draining: true, .. } => Some("draining"),
         _ => None,
     };

@@ -76,7 +76,8 @@ pub async fn of_drain(session: &Session, ids: &[i32]) -> Result<Progress, Error>
         return Ok(Progress::Unfinished(format!("somebody has cancelled the drain of broker {}", broker.id)));
     }
     let unregistered = replicas_of_unregistered(session, &status, ids).await?;
-    let left = brokers.iter().map(|broker| broker.replicas).chain(unregistered.values().copied()).sum();
+    let logs = brokers.iter().map(|broker| broker.replicas + broker.unconfirmed_logs);
+    let left = logs.chain(unregistered.values().copied()).sum();
     if left == 0 {
         return Ok(Progress::Done);
     }

@@ -21,6 +21,8 @@ const CANCELLED_FOR: Duration = Duration::from_secs(3600);
 const FUTILE_FOR: Duration = Duration::from_secs(3600);
 /// By this time after the end of a move, the reports of its brokers show the space that it has taken and freed.
 const REPORTED_WITHIN: Duration = Duration::from_secs(10);
+/// The longest that the relief of a disk waits for the space of logs whose records are being confirmed.
+const CONFIRMATION_WAIT_MAX: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Debug, Default)]
 pub struct MoveHistory {
@@ -33,6 +35,8 @@ pub struct MoveHistory {
     excluded_until: BTreeMap<(PartitionId, BrokerId), Instant>,
     /// The moves that have just ended, with the brokers that they have left.
     ended: BTreeMap<PartitionId, (Instant, Replicas)>,
+    /// When each broker that has just had unconfirmed logs was first and last seen with some.
+    confirming: BTreeMap<BrokerId, (Instant, Instant)>,
     reliefs: BTreeMap<BrokerId, Relief>,
     /// When relieving a broker's disk was found to free no space.
     futile_at: BTreeMap<BrokerId, Instant>,
@@ -83,6 +87,12 @@ impl MoveHistory {
         self.excluded_until.retain(|_, until| now < *until);
         self.ended.retain(|_, (at, _)| now - *at < REPORTED_WITHIN);
         self.copied_at.retain(|broker, _| image.brokers.find(*broker).is_some());
+        for broker in
+            image.brokers.unfenced().filter(|it| loads.of(it.id).is_some_and(|load| load.unconfirmed_logs > 0))
+        {
+            self.confirming.entry(broker.id).or_insert((now, now)).1 = now;
+        }
+        self.confirming.retain(|_, (_, last)| now - *last < REPORTED_WITHIN);
         self.judge_reliefs(loads, now);
     }
 
@@ -174,7 +184,8 @@ impl MoveHistory {
 
     /// The brokers whose reported disk use may still include a replica that has moved away.
     pub fn just_relieved(&self) -> BTreeSet<BrokerId> {
-        self.ended.values().flat_map(|(_, left)| left.iter().copied()).collect()
+        let confirming = self.confirming.iter().filter(|(_, (first, last))| *last - *first < CONFIRMATION_WAIT_MAX);
+        self.ended.values().flat_map(|(_, left)| left.iter().copied()).chain(confirming.map(|(id, _)| *id)).collect()
     }
 
     pub fn note_balancing_move(&mut self, id: PartitionId) {

@@ -204,6 +204,10 @@ fn broker_status(
             load.directories.iter().map(|it| (it.file_system, it.free_bytes)).collect();
         by_file_system.into_values().fold(0, u64::saturating_add)
     });
+    // The last report may be from before the end of a move.
+    let unconfirmed_logs = load.filter(|load| !broker.fenced && load.epoch == broker.epoch).map_or(0, |load| {
+        load.unconfirmed_logs.saturating_add((load.replicas.len() as u64).saturating_sub(counts.replicas(id)))
+    });
     BrokerStatus {
         id: id.value(),
         rack: broker.rack.clone(),
@@ -215,6 +219,7 @@ fn broker_status(
         is_removing: operations.drain_of(id) == Some(Drain::Remove),
         is_in_maintenance: operations.maintenance().is_some_and(|lease| lease.broker == id),
         replicas: counts.replicas(id),
+        unconfirmed_logs,
         leaders: counts.leaders(id),
         replica_bytes: load.map(|load| load.replica_bytes),
         disk_percent: disk_percent(loads, id),

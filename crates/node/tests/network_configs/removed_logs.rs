@@ -69,6 +69,7 @@ fn a_lower_replication_factor_loses_nothing_to_unknown_damage() {
             create_filled(&cluster, &[2, 3]).await;
             harm(&cluster, 2, &log(&cluster, 2));
             cluster.reassign(1, &[2]).await;
+            cluster.until(|it| it.running[&3].broker().replicas.load_report().unconfirmed_logs == 1).await;
             cluster.until(|it| has_no_log(it, 3)).await;
             assert_reads(&cluster, 0..0).await;
         });

@@ -137,6 +137,20 @@ fn a_full_disk_is_relieved_and_no_more_than_that() {
 }
 
 #[test]
+fn relief_waits_for_the_space_of_unconfirmed_logs() {
+    let mut cluster = uneven();
+    cluster.unconfirmed_logs = 1;
+    cluster.pass(30);
+    cluster.other_bytes.insert(1, 750 * GIB);
+    cluster.pass(120);
+    assert_eq!((cluster.started, cluster.status().brokers[0].unconfirmed_logs), (0, 1));
+
+    cluster.unconfirmed_logs = 0;
+    cluster.pass(120);
+    assert!(cluster.started > 0 && cluster.blocked().is_empty());
+}
+
+#[test]
 fn relief_stops_when_moves_free_no_space() {
     let mut cluster = TestCluster::new(4, &on_three_brokers(30));
     for _ in 0..60 {

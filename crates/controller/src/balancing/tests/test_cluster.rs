@@ -43,6 +43,7 @@ pub struct TestCluster {
     pub copied_bytes: u64,
     /// What producers have written in the last seconds, after a long pause.
     pub write_rate: u64,
+    pub unconfirmed_logs: u64,
     /// Whether brokers have new logs for the replicas of their directories that are gone.
     pub has_replaced_disks: bool,
     /// The fenced brokers that the running ones report as fetching.
@@ -76,6 +77,7 @@ impl TestCluster {
             copies: true,
             copied_bytes: 0,
             write_rate: 0,
+            unconfirmed_logs: 0,
             has_replaced_disks: false,
             fetchers: Vec::new(),
             files: BTreeMap::new(),
@@ -184,6 +186,7 @@ impl TestCluster {
             |id: &Uuid| DirectoryLoad { id: *id, used_bytes, free_bytes, file_system: 0, takes_replicas: true };
         LoadReport {
             sequence: self.sequence,
+            unconfirmed_logs: self.unconfirmed_logs,
             is_first: true,
             is_complete: true,
             directories: broker.directories.iter().map(directory).collect(),
