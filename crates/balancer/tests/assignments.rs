@@ -52,6 +52,17 @@ fn impossible_assignments_are_refused() {
 }
 
 #[test]
+fn a_burst_of_writes_refuses_no_move() {
+    let mut cluster = cluster();
+    cluster.model.partitions[0].write_rate = GIB;
+    for (used_bytes, warnings) in [(50 * GIB, 0), (85 * GIB, 1)] {
+        cluster.broker(4).directories = vec![directory(used_bytes, 100 * GIB)];
+        let checked = check(&cluster, &[(0, &[1, 2, 4])]);
+        assert_eq!((checked.refusals.len(), checked.warnings.len()), (0, warnings));
+    }
+}
+
+#[test]
 fn the_space_of_all_assignments_adds_up() {
     let mut cluster = cluster();
     cluster.broker(4).directories = vec![directory(82 * GIB, 100 * GIB)];

@@ -22,6 +22,14 @@ pub struct CheckedAssignments {
     pub reductions: Vec<String>,
 }
 
+/// What the assignments move to one broker.
+#[derive(Default)]
+struct Incoming {
+    size_bytes: u64,
+    /// This includes what producers may write meanwhile. A forecast is a reason to warn, but not to refuse.
+    forecast_bytes: u64,
+}
+
 pub fn check_assignments(model: &ClusterModel, assignments: &[Assignment], disk_percent_max: u8) -> CheckedAssignments {
     let goals = Goals { relieve_disks: false, balance: Balance::Off, disk_percent_max, moves_max: 0 };
     // The moves all begin at once, as those of one round do.
@@ -30,7 +38,7 @@ pub fn check_assignments(model: &ClusterModel, assignments: &[Assignment], disk_
     let number = |id: i32| registered.binary_search_by_key(&id, |broker| broker.id).ok();
     let mut checked = CheckedAssignments::default();
     let mut seen = BTreeSet::new();
-    let mut incoming_bytes: BTreeMap<usize, u64> = BTreeMap::new();
+    let mut incoming: BTreeMap<usize, Incoming> = BTreeMap::new();
 
     for assignment in assignments {
         let name = format!("{}-{}", assignment.topic, assignment.partition);
@@ -75,8 +83,9 @@ pub fn check_assignments(model: &ClusterModel, assignments: &[Assignment], disk_
             }
         }
         for broker in added.iter().filter_map(|&id| number(id)) {
-            let bytes = incoming_bytes.entry(broker).or_default();
-            *bytes = bytes.saturating_add(bytes_needed(partition, 0));
+            let sum = incoming.entry(broker).or_default();
+            sum.size_bytes = sum.size_bytes.saturating_add(partition.size_bytes);
+            sum.forecast_bytes = sum.forecast_bytes.saturating_add(bytes_needed(partition, 0));
         }
         checked.moves.push(Move {
             topic: assignment.topic.clone(),
@@ -87,7 +96,7 @@ pub fn check_assignments(model: &ClusterModel, assignments: &[Assignment], disk_
             reason: Reason::Requested,
         });
     }
-    incoming_bytes.into_iter().for_each(|(broker, bytes)| check_target(&draft, broker, bytes, &mut checked));
+    incoming.into_iter().for_each(|(broker, sum)| check_target(&draft, broker, &sum, &mut checked));
     checked
 }
 
@@ -109,14 +118,16 @@ fn refusal(partition: &Partition, new: &[i32]) -> Option<&'static str> {
     }
 }
 
-fn check_target(draft: &Draft, broker: usize, bytes: u64, checked: &mut CheckedAssignments) {
+fn check_target(draft: &Draft, broker: usize, incoming: &Incoming, checked: &mut CheckedAssignments) {
     let broker = &draft.brokers[broker];
-    let (id, mebibytes) = (broker.id, bytes.div_ceil(1 << 20));
+    let id = broker.id;
+    let mebibytes = incoming.size_bytes.div_ceil(1 << 20);
+    let forecast = incoming.forecast_bytes;
     let percent = fill_percent_max(draft.goals.disk_percent_max);
     let has_directory = broker.space.next_directory().is_some();
     if broker.is_draining {
         checked.refusals.push(format!("Broker {id} is being drained. Choose another broker, or cancel the drain."));
-    } else if has_directory && !broker.space.has_room(bytes, 100) {
+    } else if has_directory && !broker.space.has_room(incoming.size_bytes, 100) {
         checked.refusals.push(format!(
             "Broker {id} has no space for {mebibytes} MiB in its emptiest log directory. Choose another broker, or \
              move fewer partitions at a time."
@@ -132,9 +143,11 @@ fn check_target(draft: &Draft, broker: usize, bytes: u64, checked: &mut CheckedA
         ));
     } else if !broker.is_target {
         checked.warnings.push(format!("Broker {id} is in maintenance or shutting down."));
-    } else if !broker.space.has_room(bytes, percent) && !broker.space.is_ample_for_job(bytes, bytes) {
-        let warning =
-            format!("With {mebibytes} MiB more, a log directory of broker {id} would be over {percent} % full.");
+    } else if !broker.space.has_room(forecast, percent) && !broker.space.is_ample_for_job(forecast, forecast) {
+        let growth = if forecast > incoming.size_bytes { " and what producers write meanwhile" } else { "" };
+        let warning = format!(
+            "With {mebibytes} MiB more{growth}, a log directory of broker {id} would be over {percent} % full."
+        );
         checked.warnings.push(warning);
     }
 }

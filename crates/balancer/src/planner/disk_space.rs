@@ -27,7 +27,8 @@ pub fn heal_percent_max(disk_percent_max: u8) -> u8 {
 pub fn bytes_needed(partition: &Partition, copied_bytes: u64) -> u64 {
     let missing = partition.size_bytes.saturating_sub(copied_bytes);
     let seconds = missing.div_ceil(COPY_BYTES_PER_SECOND).min(GROWTH_SECONDS_MAX);
-    missing.saturating_add(partition.write_rate.saturating_mul(seconds))
+    // A write rate above the rate of copying is a burst, or else the copy is faster too.
+    missing.saturating_add(partition.write_rate.min(COPY_BYTES_PER_SECOND).saturating_mul(seconds))
 }
 
 #[derive(Clone, Copy)]
