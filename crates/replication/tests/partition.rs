@@ -343,9 +343,12 @@ fn a_new_leader_lets_delete_records_be_retried_until_its_high_watermark_is_curre
         let partition = replica.partition();
         append(&partition, &batch(0), Acks::Leader).expect("it leads");
         replica.apply(vec![assigned(TOPIC, OTHER, 1)]);
+        assert!(matches!(partition.delete_records(Offset(0)).await, Err(DeleteRecordsError::NotLeader)), "it follows");
         replica.apply(vec![assigned(TOPIC, NODE, 2)]);
         assert!(matches!(partition.delete_records(Offset(1)).await, Err(DeleteRecordsError::NotLeader)));
+        append(&partition, &batch(1), Acks::Leader).expect("it leads");
         assert!(matches!(partition.delete_records(Offset(2)).await, Err(DeleteRecordsError::OutOfRange { .. })));
+        assert_eq!(partition.log().ends().log_start, Offset(0));
     });
 }
 

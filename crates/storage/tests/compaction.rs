@@ -270,10 +270,13 @@ fn what_a_crash_has_left_of_a_compaction_is_removed() {
     let log: Arc<Log> = test.log("a");
     assert!(names(&test, &log).iter().any(|name| name.ends_with(".1.log")), "left behind");
     assert!(contents(&log) == before);
+    let foreign = log.directory().join("00000000000000009999.log");
+    env::disk::replace_file(&test.disk, &foreign, b"not of a compaction").unwrap();
     // The dirty ratio prevents compaction, so the cleaner only removes the leftover files.
     log.configure(LogConfig { dirty_ratio_min: 1.0, ..config() });
     test.run_for(Duration::from_secs(1));
     assert!(names(&test, &log).iter().all(|name| !name.ends_with(".1.log")), "{:?}", names(&test, &log));
+    assert!(test.disk.visible(&foreign).is_some());
     assert!(contents(&log) == before);
     log.configure(config());
     test.run_for(Duration::from_secs(1));

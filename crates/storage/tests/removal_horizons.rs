@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use env::Disk as _;
 use env::sim::SeededRng;
+use env::sim::disk::{Call, Fault};
 use record::{Batches, Offset};
 use storage::{Log, LogListener, Settings};
 
@@ -72,6 +73,16 @@ fn a_log_that_was_compacted_without_the_file_may_have_lost_anything_that_was_com
     test.disk.remove_file(&std::path::Path::new(ROOT).join("removal-horizons")).unwrap();
     test.disk.sync_dir(ROOT.as_ref()).unwrap();
     assert!(after_power_loss(&test).log("t").removal_horizon().end > Offset(40));
+}
+
+#[test]
+fn tombstones_and_markers_stay_while_the_horizon_cannot_be_written() {
+    let test = Harness::new(quick());
+    let log = with_tombstone_and_marker(&test);
+    compact(&test, &log, 0);
+    test.disk.inject(Fault::no_space(Call::Write).on_path("removal-horizons").times(u64::MAX));
+    (1..8).for_each(|pass| compact(&test, &log, pass));
+    assert_eq!([1, 3].map(|offset| has(&log, offset)), [true; 2]);
 }
 
 #[test]

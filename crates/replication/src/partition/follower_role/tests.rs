@@ -124,6 +124,19 @@ fn only_the_current_leader_moves_a_follower_s_log_start() {
 }
 
 #[test]
+fn a_former_leader_truncates_nothing() {
+    simulate(|world| async move {
+        let partition = follower(&world);
+        take(&partition, &batch(0, 5)).await;
+        let outdated = partition.position(EPOCH).expect("it follows");
+        partition.follow(Some(BrokerId(3)), LeaderEpoch(4));
+
+        partition.truncate_to_leader(&outdated, EPOCH, Offset(0)).await.unwrap_err();
+        assert_eq!(partition.log().ends().log_end, Offset(5));
+    });
+}
+
+#[test]
 fn a_diverging_follower_deletes_only_what_it_shares_with_its_leader() {
     simulate(|world| async move {
         let partition = follower(&world);
