@@ -5,6 +5,8 @@
 //! A copy that began with an empty log misses nothing while the same leader removes nothing more, and the leader's
 //! cleaner waits for it (`Leader::is_copied_below`). Each replica cleans on its own, so a copy that is still below the
 //! horizon begins again in a new leader epoch.
+use std::sync::atomic::Ordering;
+
 use storage::RemovalHorizon;
 
 use super::truncation::{Asked, Repair};
@@ -56,7 +58,9 @@ impl Fetcher {
             // records.
             return Err(Obstacle::Wait("its log is outdated, and is emptied once it has left the ISR"));
         }
-        let is_unfinished_copy = standing.is_adding || log.removal_horizon().end > position.from;
+        // A replica that is being added may have its earlier log back, which is no mere copy.
+        let is_new_copy = standing.is_adding && partition.is_new_copy.load(Ordering::Relaxed);
+        let is_unfinished_copy = is_new_copy || log.removal_horizon().end > position.from;
         let is_full = partition.directory().refuses_produce();
         let now = self.common.env.clock.now();
         let is_confirmed = || self.common.confirmations.poll(key_of(partition), position.leader_epoch, now);
