@@ -91,6 +91,11 @@ impl Replica {
         self.test.run_for(Duration::from_millis(10));
     }
 
+    fn faulty(&self) -> Vec<i64> {
+        self.readable();
+        self.log.faulty_ranges().iter().flat_map(|range| range.start.0..range.end.0).collect()
+    }
+
     fn excerpt(&self, from: Offset) -> Result<Excerpt, Range<Offset>> {
         self.test.wait(self.log.read_excerpt(from..self.log.ends().log_end)).map_err(|error| match error {
             ReadError::Faulty { range, .. } => range,
@@ -264,6 +269,45 @@ fn a_file_that_is_put_back_needs_no_other_copy() {
         assert_eq!(replica.readable(), readable);
     }
     assert_eq!(disk.durable(path), Some(saved));
+}
+
+#[test]
+fn the_batches_between_nearby_faults_are_intact() {
+    // The bytes are in the length, the magic and the records.
+    for byte in [10, 16, 100] {
+        for damaged in [&[1, 3][..], &[0, 4, 9], &[2, 3, 5, 6, 8]] {
+            let replica = Replica::plain(1);
+            let path = &replica.segment_files()[0];
+            let batch_bytes = replica.test.disk.visible(path).unwrap().len() as u64 / 10;
+            for offset in damaged {
+                replica.test.disk.rot(path, *offset as u64 * batch_bytes + byte, 4);
+            }
+            assert_eq!(replica.faulty(), damaged, "byte {byte}");
+
+            assert_eq!(replica.refill(&[], true), Ok(()));
+            assert_eq!(replica.committed().len(), 25 - damaged.len());
+        }
+    }
+}
+
+#[test]
+fn batches_in_the_payload_of_damaged_records_are_not_served() {
+    let original = contents(&Replica::plain(1).log);
+    for shift in 0..3 {
+        let replica = Replica::with(LogConfig::default(), |_, log| {
+            append(log, plain(None, None), CLIENT).unwrap();
+            for inner in Batches::new(&original).skip(shift).take(8) {
+                append(log, plain(None, Some(inner.unwrap().bytes())), CLIENT).unwrap();
+            }
+        });
+        let path = &replica.segment_files()[0];
+        let bytes = replica.test.disk.visible(path).unwrap();
+        let sizes: Vec<u64> = Batches::new(&bytes).map(|batch| batch.unwrap().size_bytes() as u64).collect();
+        for offset in 2..6 {
+            replica.test.disk.rot(path, sizes[..offset].iter().sum::<u64>() + 16, 4);
+        }
+        assert_eq!(replica.faulty(), [2, 3, 4, 5], "shifted by {shift}");
+    }
 }
 
 /// Producers 1 and 2 each have three transactions with one record, of which the second has this outcome.

@@ -21,7 +21,8 @@ pub struct Damage {
     pub offsets: Range<Offset>,
 }
 
-/// A damaged range ends where this many valid batches follow in a row. Fewer could be a record's payload.
+/// A damaged range ends where this many valid batches follow in a row. Fewer could be a record's payload, and need the
+/// evidence of [`DamageScan::intact_between`].
 const CHAIN_BATCHES: usize = 16;
 /// The position of the magic byte in a batch header.
 const MAGIC_AT: usize = 16;
@@ -147,11 +148,72 @@ impl DamageScan<'_> {
                 Err(fault) => fault,
             };
             let next = self.next_valid(&mut buffer, at)?;
-            let found = Damage { positions: at.position..next.position, offsets: at.offset..next.offset };
-            damage.push((found, fault));
-            at = next;
+            let mut first_fault = Some(fault);
+            for intact in self.intact_between(&mut buffer, at, next)?.into_iter().chain(std::iter::once(next..next)) {
+                let fault = first_fault.take();
+                if at.position < intact.start.position {
+                    let fault = match fault {
+                        Some(fault) => fault,
+                        None => self.batch(&mut buffer, at)?.err().unwrap_or(Fault::Offsets {
+                            expected_min: at.offset,
+                            base: intact.start.offset,
+                            last: intact.start.offset,
+                        }),
+                    };
+                    let positions = at.position..intact.start.position;
+                    damage.push((Damage { positions, offsets: at.offset..intact.start.offset }, fault));
+                }
+                at = intact.end;
+            }
         }
         Ok(damage)
+    }
+
+    /// Finds the short runs of intact batches between nearby faults. Each has the log's leader epoch, and leaves offsets
+    /// and bytes for a damaged batch on either side. Batches in the payload of records lie closer together or have other
+    /// offsets, so if one run does not fit between the others, none counts.
+    fn intact_between(
+        &self,
+        buffer: &mut ScanBuffer<'_>,
+        from: FilePosition,
+        to: FilePosition,
+    ) -> Result<Vec<Range<FilePosition>>, SegmentError> {
+        let size_bytes = (to.position - from.position) as usize;
+        let offset_min = match buffer.header_at(from.position) {
+            // Unless its length is what is damaged, all these bytes are one batch.
+            Ok(header) if header.size_bytes() == size_bytes => {
+                from.offset.next() + i64::from(header.last_offset_delta().max(0))
+            }
+            _ => from.offset,
+        };
+
+        let mut runs: Vec<Range<FilePosition>> = Vec::new();
+        let mut search_from = from.position;
+        while let Some(position) = self.next_magic(buffer, search_from..to.position)? {
+            search_from = position + 1;
+            let Ok(header) = buffer.header_at(position) else { continue };
+            let start = FilePosition { position, offset: header.base_offset() };
+            let is_inside = (offset_min..=to.offset).contains(&start.offset)
+                && header.size_bytes() <= (to.position - position) as usize;
+            if !is_inside || self.epochs.epoch_for(start.offset) != Some(header.partition_leader_epoch()) {
+                continue;
+            }
+            let end = match buffer.batch_at(position) {
+                Ok(batch) if fault_of(&batch, start.offset, Offset(i64::MAX), self.epochs).is_none() => {
+                    FilePosition { position: position + batch.size_bytes() as u32, offset: batch.next_offset() }
+                }
+                Err(Fault::Io(error)) => return Err(self.segment.error_at(position, error)),
+                _ => continue,
+            };
+
+            if !may_follow(runs.last().map_or(from, |run| run.end), start) || !may_follow(end, to) {
+                return Ok(Vec::new());
+            }
+            let continued = runs.pop_if(|run| run.end.position == position);
+            runs.push(continued.map_or(start, |run| run.start)..end);
+            search_from = end.position;
+        }
+        Ok(runs)
     }
 
     /// Returns the end of the batch at `at` if it is valid. The inner error says why it is not.
@@ -201,28 +263,27 @@ impl DamageScan<'_> {
                 return Ok(found);
             }
         }
-        let mut position = at.position + 1;
-        while position as usize + HEADER_BYTES <= limit as usize {
-            let window = match buffer.window(position) {
-                Ok(window) => window,
-                Err(error) => return Err(self.segment.error_at(position, error)),
-            };
-            if window.len() < HEADER_BYTES {
-                break;
+        let mut search_from = at.position + 1;
+        while let Some(position) = self.next_magic(buffer, search_from..limit)? {
+            if let Some(found) = self.candidate(buffer, position, at.offset, CHAIN_BATCHES)? {
+                return Ok(found);
             }
-            let last = window.len() - HEADER_BYTES;
-            match (0..=last).find(|index| window[index + MAGIC_AT] == MAGIC) {
-                None => position += last as u32 + 1,
-                Some(index) => {
-                    position += index as u32;
-                    if let Some(found) = self.candidate(buffer, position, at.offset, CHAIN_BATCHES)? {
-                        return Ok(found);
-                    }
-                    position += 1;
-                }
-            }
+            search_from = position + 1;
         }
         Ok(self.written)
+    }
+
+    /// Finds the first place within these bytes that has room for a batch header, and its magic.
+    fn next_magic(&self, buffer: &mut ScanBuffer<'_>, mut within: Range<u32>) -> Result<Option<u32>, SegmentError> {
+        while within.len() >= HEADER_BYTES {
+            let window = buffer.window(within.start).map_err(|error| self.segment.error_at(within.start, error))?;
+            let Some(last) = window.len().min(within.len()).checked_sub(HEADER_BYTES) else { break };
+            match (0..=last).find(|index| window[index + MAGIC_AT] == MAGIC) {
+                Some(index) => return Ok(Some(within.start + index as u32)),
+                None => within.start += last as u32 + 1,
+            }
+        }
+        Ok(None)
     }
 
     /// Returns the start of the batch at `position`, if `chain` consecutive batches from there are valid.
@@ -253,6 +314,14 @@ impl DamageScan<'_> {
             }
         }
         Ok(Some(FilePosition { position, offset: base }))
+    }
+}
+
+/// Whether a batch may begin at `start` after one that ends at `end`: at once, or behind at least one other.
+fn may_follow(end: FilePosition, start: FilePosition) -> bool {
+    match (start.position - end.position) as usize {
+        0 => end.offset <= start.offset,
+        between_bytes => between_bytes >= HEADER_BYTES && end.offset < start.offset,
     }
 }
 
