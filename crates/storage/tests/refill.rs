@@ -8,10 +8,12 @@ use std::time::Duration;
 use env::sim::{Disk, SeededRng};
 use env::{Disk as _, OpenOptions};
 use record::{Batches, LeaderEpoch, Offset};
+use storage::batch_validation::Origin;
+use storage::producer_state::TransactionVersion;
 use storage::{DamagedSegment, Excerpt, Log, LogConfig, Mismatch, ReadError, RefillError, SegmentRefill, Settings};
 
 use crate::consumer::{CLIENT, MARKER, append, end, fetch, plain, transactional};
-use crate::harness::{Harness, NOW, batch, checked, contents, settings};
+use crate::harness::{Harness, NOW, batch, checked, contents, idempotent_batch, settings};
 use crate::transaction_model::{DELETE_RETENTION_MS, config};
 
 struct Replica {
@@ -348,6 +350,34 @@ fn whichever_range_is_given_up_each_transaction_keeps_its_outcome_on_every_copy(
         for copy in [replica.copy(uncompacted()), Replica::on(replica.test.disk.durable_image()), follower, replica] {
             assert_eq!(copy.committed(), expected, "{lost:?}");
         }
+    }
+}
+
+#[test]
+fn whichever_range_is_given_up_its_producers_go_on_with_a_new_replica() {
+    let legacy = Origin::Marker(TransactionVersion::Legacy);
+    for lost in (0..8).flat_map(|start| (start + 1..=8).map(move |end| start..end)) {
+        let replica = Replica::with(uncompacted(), |_, log| {
+            for sequence in 0..2 {
+                append(log, idempotent_batch(0, 7, sequence).to_vec(), CLIENT).unwrap();
+                append(log, transactional(8, 3, sequence, None, None), CLIENT).unwrap();
+                append(log, transactional(9, 3, sequence, None, None), CLIENT).unwrap();
+                append(log, end(8, 3, sequence == 0), legacy).unwrap();
+            }
+        });
+        replica.damage(lost.clone());
+        assert_eq!(replica.refill(&[], true), Ok(()), "{lost:?}");
+
+        let copy = replica.copy(uncompacted());
+        assert!(append(&copy.log, idempotent_batch(0, 7, 1).to_vec(), CLIENT).unwrap().is_duplicate, "{lost:?}");
+        append(&copy.log, idempotent_batch(0, 7, 2).to_vec(), CLIENT).unwrap();
+        for id in [8, 9] {
+            append(&copy.log, transactional(id, 3, 2, None, None), CLIENT).unwrap();
+            append(&copy.log, end(id, 3, id == 8), legacy).unwrap();
+        }
+        copy.test.run();
+        let expected: Vec<i64> = [0, 1, 4, 8, 9].into_iter().filter(|offset| !lost.contains(offset)).collect();
+        assert_eq!(copy.committed(), expected, "{lost:?}");
     }
 }
 

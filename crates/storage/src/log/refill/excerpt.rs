@@ -116,6 +116,12 @@ impl LogState {
     }
 }
 
+impl UncommittedTransaction {
+    pub(super) fn contains(&self, id: ProducerId, offset: Offset) -> bool {
+        self.producer_id == id && (self.first_offset..self.marker).contains(&offset)
+    }
+}
+
 impl From<&AbortedTransaction> for UncommittedTransaction {
     fn from(aborted: &AbortedTransaction) -> Self {
         Self { producer_id: aborted.producer_id, first_offset: aborted.first_offset, marker: aborted.last_offset }

@@ -13,12 +13,19 @@ use super::excerpt::{NO_MARKER, UncommittedTransaction};
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::{Log, ReadError};
 use crate::producer_snapshots;
+use crate::producer_state::BatchMetadata;
 
 /// The transactions that are open at some offset, as a replica that copies the log finds them.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct OpenTransactions {
     /// The producer's epoch, and an offset within its transaction.
     by_producer: BTreeMap<ProducerId, (ProducerEpoch, Offset)>,
+}
+
+/// A lost batch without which a copy of the log would get another producer state.
+enum LostBatch {
+    Data(BatchMetadata, ProducerEpoch),
+    Marker { committed: bool },
 }
 
 /// How much of the log before and after a lost range is searched for the transactions that reach into it.
@@ -55,45 +62,73 @@ impl OpenTransactions {
     }
 
     /// Returns the batches for the `lost` offsets, at whose start these transactions are open (blocking). Each
-    /// transaction keeps the outcome that the log knows.
-    pub fn filler(&self, log: &Log, lost: &Range<Offset>, timestamp: Timestamp) -> Result<Vec<u8>, RefillError> {
+    /// transaction keeps the outcome that the log knows, and each producer its sequence.
+    pub fn filler(&self, log: &Log, lost: &Range<Offset>) -> Result<Vec<u8>, RefillError> {
         let uncommitted = log.state().uncommitted_within(lost);
-        let mut markers = BTreeMap::new();
+        let mut needed = last_batches_within(log, lost);
         for aborted in uncommitted.iter().filter(|it| lost.contains(&it.marker)) {
-            markers.insert(aborted.marker, (aborted.producer_id, false));
+            needed.insert(aborted.marker, (aborted.producer_id, LostBatch::Marker { committed: false }));
         }
-        let mut offsets = (lost.start.0..lost.end.0).map(Offset);
-        for id in self.lost_commits(log, lost, &uncommitted)? {
-            let free = offsets.find(|offset| !markers.contains_key(offset));
-            markers.extend(free.map(|offset| (offset, (id, true))));
+        let mut free = lost.start;
+        for (_, id) in self.lost_commits(log, lost, &uncommitted)? {
+            while let Some((_, taken)) = needed.get(&free) {
+                free = if let LostBatch::Data(batch, _) = taken { batch.last_offset.next() } else { free.next() };
+            }
+            if free < lost.end {
+                needed.insert(free, (id, LostBatch::Marker { committed: true }));
+            }
         }
 
         let epochs = log.epochs();
+        let mut open = self.clone();
         let mut batches = Vec::new();
         let mut next = lost.start;
-        for (offset, (id, committed)) in markers {
+        for (offset, (id, lost_batch)) in needed {
+            let mut bytes = match lost_batch {
+                LostBatch::Data(batch, epoch) => {
+                    let is_transactional =
+                        open.by_producer.contains_key(&id) || uncommitted.iter().any(|it| it.contains(id, offset));
+                    let delta = (batch.last_offset - offset) as i32;
+                    let sequence = batch.last_sequence.retreat(delta);
+                    let mut builder = BatchBuilder::default().with_producer(id, epoch, sequence, is_transactional);
+                    builder.skip_to(delta + 1);
+                    builder.build()
+                }
+                LostBatch::Marker { committed } => {
+                    let marker = EndTxnMarker { committed, coordinator_epoch: 0 };
+                    end_txn_marker(Timestamp::NONE, id, open.epoch_of_marker(log, id, offset), marker)
+                }
+            };
+            let mut header = BatchMut::parse(&mut bytes).expect("a batch that was just built");
+            header.set_base_offset(offset);
+            header.set_partition_leader_epoch(epochs.epoch_for(offset).unwrap_or(LeaderEpoch::NONE));
+
+            let batch = BatchView::parse(&bytes).expect("a batch that was just built");
+            open.apply(&batch);
             put_empty_batches(next..offset, &epochs, &mut batches);
-            // The true epochs are unknown, and these fence nobody.
-            let epoch = self.by_producer.get(&id).map_or(ProducerEpoch(0), |(epoch, _)| *epoch);
-            let mut bytes = end_txn_marker(timestamp, id, epoch, EndTxnMarker { committed, coordinator_epoch: 0 });
-            let mut marker = BatchMut::parse(&mut bytes).expect("a batch that was just built");
-            marker.set_base_offset(offset);
-            marker.set_partition_leader_epoch(epochs.epoch_for(offset).unwrap_or(LeaderEpoch::NONE));
-            batches.extend(bytes);
-            next = offset.next();
+            batches.extend_from_slice(&bytes);
+            next = batch.next_offset();
         }
         put_empty_batches(next..lost.end, &epochs, &mut batches);
         Ok(batches)
     }
 
+    /// A marker sets its producer's epoch. Before a later batch, which sets it again, one that fences nobody is enough.
+    fn epoch_of_marker(&self, log: &Log, id: ProducerId, offset: Offset) -> ProducerEpoch {
+        match log.state().producers.producer(id) {
+            Some(known) if known.batches().first().is_none_or(|first| first.last_offset < offset) => known.epoch,
+            _ => self.by_producer.get(&id).map_or(ProducerEpoch(0), |(epoch, _)| *epoch),
+        }
+    }
+
     /// The producers whose transactions were committed, and would stay open or be aborted by a later marker without a
-    /// new one. Those come first whose marker must come first.
+    /// new one. They are in the order of the offsets before which they need it, which is [`NO_MARKER`] for the former.
     fn lost_commits(
         &self,
         log: &Log,
         lost: &Range<Offset>,
         uncommitted: &[UncommittedTransaction],
-    ) -> Result<Vec<ProducerId>, RefillError> {
+    ) -> Result<Vec<(Offset, ProducerId)>, RefillError> {
         let mut needed = Vec::new();
         let mut undecided = Vec::new();
         for (id, (_, offset)) in &self.by_producer {
@@ -130,8 +165,19 @@ impl OpenTransactions {
 
         needed.extend(undecided.into_iter().map(|id| (NO_MARKER, id)));
         needed.cold_sort();
-        Ok(needed.into_iter().map(|(_, id)| id).collect())
+        Ok(needed)
     }
+}
+
+/// The lost batches that the producer state remembers, by their first lost offsets.
+fn last_batches_within(log: &Log, lost: &Range<Offset>) -> BTreeMap<Offset, (ProducerId, LostBatch)> {
+    let mut found = BTreeMap::new();
+    for (id, entry) in log.state().producers.producers() {
+        for batch in entry.batches().iter().filter(|it| lost.contains(&it.last_offset) && !it.last_sequence.is_none()) {
+            found.insert(batch.first_offset().max(lost.start), (id, LostBatch::Data(*batch, entry.epoch)));
+        }
+    }
+    found
 }
 
 fn search_start(log: &Log, offset: Offset) -> Offset {
@@ -166,6 +212,11 @@ pub(super) fn empty_batch(offsets: &Range<Offset>, epoch: LeaderEpoch) -> Vec<u8
 
 pub(super) fn is_empty_batch(batch: &BatchView<'_>) -> bool {
     batch.record_count() == 0 && !batch.has_producer_id() && !batch.is_control()
+}
+
+/// Compaction leaves such a batch only at the start of a leader epoch.
+pub(super) fn is_given_up(batch: &BatchView<'_>) -> bool {
+    batch.max_timestamp().is_none() && (batch.record_count() == 0 || batch.is_control())
 }
 
 pub(super) fn marker_of(batch: &BatchView<'_>) -> Option<EndTxnMarker> {

@@ -112,7 +112,7 @@ impl SegmentRefill {
 
     /// Continues at `end` without the records before it. The caller must know that no other copy has them.
     pub fn give_up(&mut self, end: Offset) -> Result<(), RefillError> {
-        let DamagedSegment { log, segment } = &self.damaged;
+        let log = &self.damaged.log;
         let lost = self.remaining.start..end;
         if log.state().faulty_at(lost.start).is_none_or(|faulty| faulty.end < end) {
             return Err(RefillError::Postponed("an I/O error may pass, so its records are not given up"));
@@ -122,7 +122,7 @@ impl SegmentRefill {
         }
 
         let transactions = self.transactions.as_ref().expect("the refill was begun to give offsets up");
-        let filler = transactions.filler(log, &lost, segment.summary().largest_timestamp())?;
+        let filler = transactions.filler(log, &lost)?;
         self.write(&filler, end)
     }
 

@@ -7,7 +7,7 @@ use env::collections::Collect;
 use record::{BatchView, Batches, Offset};
 
 use super::excerpt::{Excerpt, NO_MARKER, UncommittedTransaction};
-use super::filler::{empty_batch, is_empty_batch};
+use super::filler::{empty_batch, is_empty_batch, is_given_up};
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::{Log, LogState};
 use crate::segment::check_next;
@@ -38,7 +38,7 @@ impl CheckedExcerpt {
 
     /// The first offset that the other copy may have given up, or the excerpt's end.
     pub fn records_end(&self) -> Offset {
-        self.excerpt.views().find(is_empty_batch).map_or(self.end(), |batch| batch.base_offset())
+        self.excerpt.views().find(is_given_up).map_or(self.end(), |batch| batch.base_offset())
     }
 
     /// Whether the copies may be compacted too differently. The refill then succeeds only if the new segment gets
