@@ -56,7 +56,7 @@ pub struct RepairTopic {
     pub partitions: Vec<i32>,
     /// For a short time the broker may give up these offsets of these partitions, as far as it finds no copy of them.
     pub give_up: Vec<(i32, Range<i64>)>,
-    /// A leader then disregards the copies that do not fit its log.
+    /// A leader then takes a copy that is compacted differently, and disregards the others that do not fit its log.
     pub is_forced: bool,
 }
 

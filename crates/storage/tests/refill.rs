@@ -7,10 +7,13 @@ use std::time::Duration;
 
 use env::sim::{Disk, SeededRng};
 use env::{Disk as _, OpenOptions};
-use record::{Batches, LeaderEpoch, Offset};
+use record::{BatchBuilder, Batches, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
 use storage::batch_validation::Origin;
 use storage::producer_state::TransactionVersion;
-use storage::{DamagedSegment, Excerpt, Log, LogConfig, Mismatch, ReadError, RefillError, SegmentRefill, Settings};
+use storage::{
+    CheckedExcerpt, DamagedSegment, Excerpt, KeyScan, Log, LogConfig, Mismatch, ReadError, RefillError, SegmentRefill,
+    Settings,
+};
 
 use crate::consumer::{CLIENT, MARKER, append, end, fetch, plain, transactional};
 use crate::harness::{Harness, NOW, batch, checked, contents, idempotent_batch, settings};
@@ -23,6 +26,7 @@ struct Replica {
 
 #[derive(Debug, PartialEq)]
 enum Stop {
+    LacksTombstones,
     Mismatch(Mismatch),
     Missing(Range<Offset>),
     PowerLoss,
@@ -145,13 +149,33 @@ impl Replica {
     fn write(&self, refill: &mut SegmentRefill, sources: &[&Replica], gives_up: bool) -> Result<(), Stop> {
         while !refill.is_whole() {
             let Some(wanted) = refill.copy_own()? else { continue };
-            match sources.iter().find_map(|source| source.excerpt(wanted.start).ok()) {
-                Some(excerpt) => refill.add(&self.log.check_excerpt(excerpt, &wanted).map_err(Stop::Mismatch)?)?,
+            match sources.iter().find(|source| source.excerpt(wanted.start).is_ok()) {
+                Some(source) => refill.add(&self.take(source, &wanted)?)?,
                 None if gives_up => refill.give_up(wanted.end)?,
                 None => return Err(Stop::Missing(wanted)),
             }
         }
+        refill.check_markers()?;
         Ok(refill.finish()?)
+    }
+
+    fn take(&self, source: &Replica, wanted: &Range<Offset>) -> Result<CheckedExcerpt, Stop> {
+        let read = |offsets: &Range<Offset>| {
+            self.log.check_excerpt(source.excerpt(offsets.start).unwrap(), offsets).map_err(Stop::Mismatch)
+        };
+        let excerpt = read(wanted)?;
+        if excerpt.lacks_needed_tombstones() {
+            return Err(Stop::LacksTombstones);
+        }
+        if !excerpt.needs_compaction() {
+            return Ok(excerpt);
+        }
+
+        let mut scan = KeyScan::begin(&self.log, &excerpt, wanted.end)?;
+        while let Some(rest) = scan.remaining() {
+            scan.add(&read(&rest)?)?;
+        }
+        Ok(scan.compact(&self.log, excerpt)?)
     }
 
     /// The offsets that a `read_committed` consumer gets. It must reach the log's end.
@@ -389,13 +413,20 @@ fn a_range_that_is_given_up_keeps_its_leader_epochs() {
     assert_eq!(replica.copy(uncompacted()).log.epochs(), replica.log.epochs());
 }
 
-/// A key is written at offset 0, and deleted at offset 31. The cleaner runs in the first `passes` of four rounds.
+/// A key is written at offset 0, and deleted at offset 31.
 fn compacted(passes: i64) -> Replica {
+    compacted_with(passes, 4, |round, log| {
+        let key = if round < 2 { b"gone" } else { b"kept" };
+        append(log, plain(Some(key), (round != 1).then_some(b"value")), CLIENT).unwrap();
+    })
+}
+
+/// Each round ends with 30 records of other keys. The cleaner runs in the first `passes` rounds.
+fn compacted_with(passes: i64, rounds: i64, begin_round: impl Fn(i64, &Log)) -> Replica {
     Replica::with(config(), |test, log| {
-        for round in 0..4 {
+        for round in 0..rounds {
             test.process.set_wall_ms(NOW.0 + round * 2 * DELETE_RETENTION_MS);
-            let key = if round < 2 { b"gone" } else { b"kept" };
-            append(log, plain(Some(key), (round != 1).then_some(b"value")), CLIENT).unwrap();
+            begin_round(round, log);
             for index in 0..30 {
                 append(log, plain(Some(&[round as u8, index]), Some(&[0; 200])), CLIENT).unwrap();
                 test.run();
@@ -411,21 +442,65 @@ fn compacted(passes: i64) -> Replica {
 #[test]
 fn copies_that_are_compacted_differently_bring_no_deleted_key_back() {
     // Two passes remove the value, and four the tombstone too.
-    let refused = [(0, 4, 31), (2, 0, 0), (4, 0, 0), (4, 0, 31)];
+    let refused = [(0, 4, 31)];
+    let filtered = [(2, 0, 0), (4, 0, 0), (4, 0, 31), (4, 2, 31)];
     let accepted = [(0, 0, 0), (0, 2, 0), (0, 2, 31), (2, 4, 31), (4, 4, 31), (4, 0, 5), (0, 4, 5)];
-    for case @ (own_passes, source_passes, offset) in refused.into_iter().chain(accepted) {
+    for case @ (own_passes, source_passes, offset) in refused.into_iter().chain(filtered).chain(accepted) {
         let replica = compacted(own_passes);
         replica.damage([offset]);
         let result = replica.refill(&[&compacted(source_passes)], false);
         if refused.contains(&case) {
-            assert_eq!(result, Err(Stop::Refill(RefillError::OtherSize)), "{case:?}");
+            assert_eq!(result, Err(Stop::LacksTombstones), "{case:?}");
             continue;
         }
 
         assert_eq!(result, Ok(()), "{case:?}");
         let offsets = replica.committed();
+        assert!(own_passes == 0 || !offsets.contains(&0), "{case:?}");
         let has_applied_tombstone = !offsets.contains(&0) && replica.log.removal_horizon().end > Offset(31);
         assert!(offsets.contains(&31) || has_applied_tombstone, "{case:?}");
         assert!((1..31).chain(32..62).all(|offset| offsets.contains(&offset)), "{case:?}");
     }
+}
+
+#[test]
+fn an_aborted_record_of_a_less_compacted_source_supersedes_nothing() {
+    let [replica, source] = [4, 0].map(|passes| {
+        compacted_with(passes, 4, |round, log| {
+            append(log, transactional(1, round as i16, 0, Some(b"key"), Some(b"value")), CLIENT).unwrap();
+            append(log, end(1, round as i16 + 1, round < 2), MARKER).unwrap();
+        })
+    });
+    let before = replica.committed();
+    assert!(before.contains(&32) && !before.contains(&0));
+
+    remove_directory(&replica.test.disk, &replica.log.directory());
+    replica.log.check_files().unwrap();
+    assert_eq!(replica.refill(&[&source], false), Ok(()));
+    assert_eq!(replica.committed(), before);
+    assert_eq!(replica.copy(config()).committed(), before);
+}
+
+#[test]
+fn a_source_that_has_removed_a_marker_is_refused_while_the_log_has_its_transaction() {
+    let [replica, source] = [2, 9].map(|passes| {
+        compacted_with(passes, 9, |round, log| {
+            let (bytes, origin) = match round {
+                0 => (transactional(1, 0, 0, Some(b"key"), Some(b"old")), CLIENT),
+                1 => (end(1, 1, true), MARKER),
+                // The producer's last batch would keep the marker.
+                2 => {
+                    let producer = (ProducerId(1), ProducerEpoch(1));
+                    let mut batch = BatchBuilder::default().with_producer(producer.0, producer.1, Sequence(0), false);
+                    batch.append(NOW, Some(b"key"), Some(b"new"));
+                    (batch.build(), CLIENT)
+                }
+                _ => return,
+            };
+            append(log, bytes, origin).unwrap();
+        })
+    });
+    replica.damage([31]);
+    let result = replica.refill(&[&source], false);
+    assert!(matches!(&result, Err(Stop::Refill(error)) if error.to_string().contains("its marker")), "{result:?}");
 }

@@ -24,7 +24,7 @@ pub struct Repair {
     #[arg(long)]
     give_up: bool,
 
-    /// Also give up the records of a leader whose only copies do not fit its log
+    /// Let a leader take a copy that may bring deleted keys back, and give up records whose copies do not fit at all
     #[arg(long, requires = "give_up")]
     force: bool,
 
@@ -74,7 +74,8 @@ impl Repair {
         console.confirm(&env, self.yes, &format!("give up {offsets} permanently?"), REFUSED).await?;
         match repair.give_up(&lost).await? {
             GiveUpOutcome::Done => {
-                console.say(&format!("gave up {offsets}"));
+                let verb = if self.force { "copied or gave up" } else { "gave up" };
+                console.say(&format!("{verb} {offsets}"));
                 Ok(())
             }
             GiveUpOutcome::Refused(range) => Err(refusal(&range)),
@@ -91,7 +92,8 @@ fn announce(lost: &[FaultyReplicaRange], is_forced: bool, console: &mut Console)
         let end = range.end.unwrap_or(range.start);
         total += end.abs_diff(range.start);
         let name = format!("{}-{}", range.topic, range.partition);
-        console.say(&format!("{name} loses the records from offset {} to {}", range.start, end - 1));
+        let verb = if is_forced { "may lose" } else { "loses" };
+        console.say(&format!("{name} {verb} the records from offset {} to {}", range.start, end - 1));
     }
 
     console.say(
@@ -99,8 +101,10 @@ fn announce(lost: &[FaultyReplicaRange], is_forced: bool, console: &mut Console)
          may come back. Your backups, set-aside/ and some stray logs were not searched",
     );
     if is_forced {
-        console
-            .say("warning: the ranges marked needs-copy still exist elsewhere; save them first with `ottla log dump`");
+        console.say(
+            "warning: the ranges marked needs-copy still exist elsewhere. A copy that is only compacted differently \
+             is taken; save any other first with `ottla log dump`",
+        );
     }
     counted(total, "offset")
 }

@@ -17,7 +17,7 @@ pub struct TopicRepair<'a> {
     pub topic: String,
     /// An empty list stands for all partitions.
     pub partitions: Vec<i32>,
-    /// Whether a leader also gives up the ranges of which only copies exist that do not fit its log.
+    /// See [`RepairTopic::is_forced`].
     pub is_forced: bool,
 }
 

@@ -2,6 +2,7 @@
 //! One task repairs one segment at a time, and the damaged partitions take turns. It decides nothing about the ISR.
 mod replica_reads;
 mod segment_repair;
+mod source_selection;
 mod sources;
 mod status;
 
@@ -11,11 +12,12 @@ use std::time::Duration;
 
 use env::collections::{ColdSort, Collect};
 use env::{Env, Instant};
-use storage::{Log, LogDir};
+use storage::LogDir;
 
 use self::segment_repair::{Attempt, Outcome};
 use self::sources::Sources;
 pub use self::status::Refills;
+use crate::damage_reports::id_of;
 use crate::log_dir_placement::Replica;
 use crate::{Partition, Replicas};
 
@@ -58,7 +60,8 @@ async fn take_turn(env: &Env, replicas: &Replicas, partition: &Partition, source
         }
 
         let consent = refills.consent(segment.log(), now);
-        let mut attempt = Attempt { env, replicas, partition, sources, segment, status, consent };
+        let mut attempt =
+            Attempt { env, replicas, partition, sources, segment, status, consent, key_scans: BTreeMap::new() };
         let outcome = attempt.run().await;
         refills.record(&attempt.segment, attempt.status);
         if outcome == Outcome::Repaired {
@@ -71,14 +74,10 @@ async fn take_turn(env: &Env, replicas: &Replicas, partition: &Partition, source
 impl Replicas {
     fn to_refill(&self) -> BTreeMap<Replica, Arc<Partition>> {
         let open = self.directories().online().filter(|directory| !directory.is_closed());
-        let served = open.flat_map(LogDir::logs_to_refill).filter_map(|log| {
+        let served = open.flat_map(LogDir::logs_with_unreadable_records).filter_map(|log| {
             let partition = self.partition(&log.name().topic, log.name().partition)?;
-            Arc::ptr_eq(&partition.log(), &log).then(|| (replica_of(&log), partition))
+            Arc::ptr_eq(&partition.log(), &log).then(|| (id_of(&log), partition))
         });
         served.collect_map()
     }
-}
-
-fn replica_of(log: &Log) -> Replica {
-    (log.topic_id(), log.name().partition)
 }

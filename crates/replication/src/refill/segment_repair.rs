@@ -1,5 +1,6 @@
 //! One attempt to repair one segment: it verifies the file, looks for the faulty offsets elsewhere, and writes the segment
 //! again if all of them can be had. Disk calls run on short-lived threads, so that they hold up no consumer's read.
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,9 +8,10 @@ use std::time::Duration;
 use env::spawn::run_blocking;
 use env::{Env, Instant};
 use record::Offset;
-use storage::{CheckedExcerpt, DamagedSegment, RefillError, SegmentRefill, Ticket};
+use storage::{DamagedSegment, KeyScan, RefillError, SegmentRefill, Ticket};
 
-use super::sources::{MissingRange, Sources, Wanted};
+use super::source_selection::MissingRange;
+use super::sources::{Source, SourceVersion, Sources};
 use super::status::{Consent, SegmentStatus};
 use crate::{Partition, Replicas};
 
@@ -21,6 +23,7 @@ pub(super) struct Attempt<'a> {
     pub segment: DamagedSegment,
     pub status: SegmentStatus,
     pub consent: Option<Arc<Consent>>,
+    pub key_scans: BTreeMap<(Source, SourceVersion), Arc<KeyScan>>,
 }
 
 #[derive(Clone, Copy, Eq, PartialEq)]
@@ -174,10 +177,8 @@ impl Attempt<'_> {
             other => other.err(),
         };
         self.blocking(move || refill.discard()).await??;
-        match failure {
-            Some(RefillError::OtherSize) => self.status.is_strict = true,
-            Some(error) => return Err(error),
-            None => {}
+        if let Some(error) = failure {
+            return Err(error);
         }
 
         let faulty = self.segment.faulty_ranges();
@@ -207,6 +208,9 @@ impl Attempt<'_> {
             }
             self.pause(began).await;
         }
+        if !self.segment.faulty_ranges().iter().any(|range| self.is_forced_at(range.start)) {
+            self.step(refill, |refill| refill.check_markers()).await?;
+        }
         self.step(refill, SegmentRefill::finish).await?;
 
         let clock = &self.env.clock;
@@ -231,23 +235,18 @@ impl Attempt<'_> {
     fn may_give_up(&self, missing: &MissingRange) -> bool {
         let Some(consent) = &self.consent else { return false };
         let covers = |range: &Range<Offset>| range.start <= missing.offsets.start && missing.offsets.end <= range.end;
-        let has_no_copy = missing.mismatch.is_none() || consent.is_forced && self.partition.is_leader();
+        let has_no_copy = missing.mismatch.is_none() || self.is_forced_at(missing.offsets.start);
         has_no_copy && missing.unavailable.is_none() && consent.ranges.iter().any(covers)
     }
 
-    async fn find(&mut self, offsets: Range<Offset>) -> Result<CheckedExcerpt, MissingRange> {
-        let wanted = Wanted {
-            replicas: self.replicas,
-            partition: self.partition,
-            log: self.segment.log(),
-            offsets,
-            is_strict: self.status.is_strict,
-        };
-        self.sources.find(&wanted).await
+    /// Whether the operator lets this replica take a copy that is compacted differently, and pass over any other.
+    pub fn is_forced_at(&self, offset: Offset) -> bool {
+        let Some(consent) = &self.consent else { return false };
+        consent.is_forced && self.partition.is_leader() && consent.ranges.iter().any(|range| range.contains(&offset))
     }
 
     /// Waits for as long as the last step has taken, which leaves half of the disks' and the network's time to clients.
-    async fn pause(&self, began: Instant) {
+    pub async fn pause(&self, began: Instant) {
         let now = self.env.clock.now();
         self.env.clock.sleep_until(now + (now - began).min(BACKOFF_MIN)).await;
     }
@@ -264,15 +263,10 @@ impl Attempt<'_> {
         result
     }
 
-    async fn blocking<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> Result<T, RefillError> {
+    pub async fn blocking<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, RefillError> {
         run_blocking(&*self.env.spawn, "refill", job).await.map_err(|_| STOPPING)
-    }
-}
-
-impl MissingRange {
-    fn continues(&self, before: &MissingRange) -> bool {
-        before.offsets.end == self.offsets.start
-            && before.unavailable == self.unavailable
-            && before.mismatch == self.mismatch
     }
 }

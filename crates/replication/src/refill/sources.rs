@@ -1,4 +1,4 @@
-//! Looks for the records of a faulty range on each other replica, then in the bucket, and then in strays.
+//! Reads the records of a faulty range from one source: another replica, the bucket, or the strays of a broker.
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
@@ -9,10 +9,11 @@ use env::{Env, Instant};
 use private_api::repair::{ReadReplica, ReplicaRead};
 use protocol::ErrorCode;
 use record::{BrokerId, Offset, ProducerId};
-use storage::{CheckedExcerpt, Excerpt, Log, Mismatch, UncommittedTransaction};
+use storage::{Excerpt, Log, UncommittedTransaction};
 use tier::format::{PartitionKey, Purpose};
 use tier::{Tier, TierError};
 
+use crate::damage_reports::id_of;
 use crate::{Partition, Replicas, bucket_purpose};
 
 pub(super) struct Sources {
@@ -28,30 +29,21 @@ pub(super) struct Wanted<'a> {
     pub partition: &'a Partition,
     pub log: &'a Log,
     pub offsets: Range<Offset>,
-    /// Whether to refuse excerpts that [need the same size](CheckedExcerpt::needs_same_size).
-    pub is_strict: bool,
-}
-
-/// Offsets that no source has delivered. Without either cause, each source has said that it lacks them.
-#[derive(Clone, Debug, Eq, PartialEq)]
-pub(super) struct MissingRange {
-    pub offsets: Range<Offset>,
-    /// Why a source that may have them cannot be read now.
-    pub unavailable: Option<String>,
-    /// Why the records of a source cannot be mixed into this log.
-    pub mismatch: Option<String>,
 }
 
 #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
-enum Source {
+pub(super) enum Source {
     Broker(BrokerId),
     Bucket,
     /// This broker or one that is no replica. It may still have an earlier log of the partition.
     Strays(BrokerId),
 }
 
-enum Response {
-    Found(Excerpt),
+/// It changes when a source is compacted, or responds from another log or backup.
+pub(super) type SourceVersion = [i64; 2];
+
+pub(super) enum Response {
+    Found(Excerpt, SourceVersion),
     Lacking { end: Offset },
     Unavailable(String),
     Unsupported,
@@ -71,50 +63,7 @@ impl Sources {
         self.backoffs.clear();
     }
 
-    /// Returns the beginning of the wanted offsets, or how far they are missing.
-    pub async fn find(&mut self, wanted: &Wanted<'_>) -> Result<CheckedExcerpt, MissingRange> {
-        let mut missing = MissingRange { offsets: wanted.offsets.clone(), unavailable: None, mismatch: None };
-        let Some(sources) = sources_of(wanted) else {
-            return Err(MissingRange { unavailable: Some("the partition is being deleted".to_owned()), ..missing });
-        };
-
-        let mut candidates = Vec::new();
-        for source in sources {
-            if matches!(source, Source::Strays(_)) && !candidates.is_empty() {
-                break;
-            }
-            let (end, mismatch) = match self.ask(source, wanted).await {
-                Response::Found(excerpt) => {
-                    let end = excerpt.offsets.end;
-                    match wanted.log.check_excerpt(excerpt, &wanted.offsets) {
-                        Ok(it) if it.needs_same_size() && wanted.is_strict => (end, Some("is compacted differently")),
-                        // Another source may still have the records that this one has given up.
-                        Ok(it) if it.needs_same_size() || it.records_end() < it.end() => {
-                            candidates.push(it);
-                            continue;
-                        }
-                        Ok(it) => return Ok(it),
-                        Err(Mismatch::Batches) => (end, Some("has other batches there")),
-                        Err(Mismatch::Epochs) => (end, Some("has other leader epochs there")),
-                        Err(Mismatch::Gap { end }) => (end, None),
-                        Err(Mismatch::Transactions) => (end, Some("has other transactions there")),
-                    }
-                }
-                Response::Lacking { end } => (end, None),
-                Response::Unavailable(cause) => {
-                    missing.unavailable.get_or_insert(format!("{source} {cause}"));
-                    continue;
-                }
-                Response::Unsupported if matches!(source, Source::Strays(_)) => continue,
-                Response::Unsupported => (wanted.offsets.end, Some("runs Kafka or an older release")),
-            };
-            missing.offsets.end = end.clamp(missing.offsets.start.next(), missing.offsets.end);
-            missing.mismatch = missing.mismatch.or(mismatch.map(|cause| format!("{source} {cause}")));
-        }
-        candidates.into_iter().max_by_key(|it| (!it.needs_same_size(), it.records_end())).ok_or(missing)
-    }
-
-    async fn ask(&mut self, source: Source, wanted: &Wanted<'_>) -> Response {
+    pub async fn ask(&mut self, source: Source, wanted: &Wanted<'_>) -> Response {
         let clock = self.env.clock.clone();
         let began = clock.now();
         if let Some((_, cause)) = self.backoffs.get(&source).filter(|(until, _)| began < *until) {
@@ -125,7 +74,7 @@ impl Sources {
             match (source, wanted.replicas.tier()) {
                 (Source::Strays(id), _) if id == wanted.replicas.node_and_epoch().0 => {
                     let from = wanted.offsets.start;
-                    Ok(decode(wanted.replicas.read_strays(super::replica_of(wanted.log), from, i64::MAX).await, from))
+                    Ok(decode(wanted.replicas.read_strays(id_of(wanted.log), from, i64::MAX).await, from))
                 }
                 (Source::Broker(id) | Source::Strays(id), _) => self.ask_broker(id, wanted).await,
                 (Source::Bucket, Some(tier)) => {
@@ -174,10 +123,11 @@ impl Sources {
     }
 }
 
-fn sources_of(Wanted { replicas, log, .. }: &Wanted<'_>) -> Option<Vec<Source>> {
+/// The sources in the order in which they are asked, or `None` if the partition is being deleted.
+pub(super) fn sources_of(Wanted { replicas, log, .. }: &Wanted<'_>) -> Option<Vec<Source>> {
     let image = replicas.image();
     let node = replicas.node_and_epoch().0;
-    let assignment = image.topics.partition(super::replica_of(log))?;
+    let assignment = image.topics.partition(id_of(log))?;
     let others = assignment.replicas.iter().filter(|id| **id != node).map(|id| Source::Broker(*id));
 
     let topic = &log.name().topic;
@@ -210,14 +160,15 @@ async fn read_bucket(tier: &Tier, key: PartitionKey, offsets: &Range<Offset>) ->
         }
         Err(error) => return Err(error),
     };
-    Ok(Response::Found(Excerpt {
+    let excerpt = Excerpt {
         offsets: chunk.offsets,
         batches: chunk.bytes,
         uncommitted: chunk.aborted.iter().map(UncommittedTransaction::from).collect(),
         // A backup does not say how far it is compacted.
         compacted_end: Offset::ZERO,
         removal_horizon: if head.purpose == Purpose::Backup { Offset(i64::MAX) } else { Offset::ZERO },
-    }))
+    };
+    Ok(Response::Found(excerpt, [head.replaced_ms, 0]))
 }
 
 fn decode(read: ReplicaRead, from: Offset) -> Response {
@@ -227,13 +178,16 @@ fn decode(read: ReplicaRead, from: Offset) -> Response {
         marker: Offset(marker),
     };
     match read {
-        ReplicaRead::Found(excerpt) => Response::Found(Excerpt {
-            offsets: from..Offset(excerpt.end),
-            batches: excerpt.batches.into(),
-            uncommitted: excerpt.uncommitted.into_iter().map(transaction).collect(),
-            compacted_end: Offset(excerpt.compacted_end),
-            removal_horizon: Offset(excerpt.removal_horizon),
-        }),
+        ReplicaRead::Found(excerpt) => Response::Found(
+            Excerpt {
+                offsets: from..Offset(excerpt.end),
+                batches: excerpt.batches.into(),
+                uncommitted: excerpt.uncommitted.into_iter().map(transaction).collect(),
+                compacted_end: Offset(excerpt.compacted_end),
+                removal_horizon: Offset(excerpt.removal_horizon),
+            },
+            [excerpt.compacted_end, excerpt.removal_horizon],
+        ),
         ReplicaRead::Lacking { end } => Response::Lacking { end: Offset(end) },
         ReplicaRead::Unavailable(cause) => Response::Unavailable(cause),
     }

@@ -13,8 +13,8 @@ use private_api::repair::{RANGES_MAX, RepairTopic};
 use record::Offset;
 use storage::{DamagedSegment, Log, RefillError};
 
-use super::replica_of;
-use super::sources::MissingRange;
+use super::source_selection::MissingRange;
+use crate::damage_reports::id_of;
 use crate::log_dir_placement::Replica;
 use crate::{Partition, Replicas};
 
@@ -43,8 +43,6 @@ pub(super) struct SegmentStatus {
     /// The [`DamagedSegment::file_version`] that was verified last.
     pub verified_file: Option<(i64, u64)>,
     pub preparing_since: Option<Instant>,
-    /// Whether a source has proved to be compacted differently.
-    pub is_strict: bool,
     /// Since when each attempt has failed, or has found only copies that do not fit.
     stuck_since: Option<Instant>,
 }
@@ -120,7 +118,7 @@ impl Refills {
         let bases = statuses.iter().map(|(segment, _)| segment.base_offset()).collect_set();
 
         let mut logs = self.logs.lock();
-        let known = logs.entry(replica_of(log)).or_default();
+        let known = logs.entry(id_of(log)).or_default();
         if known.log_id != log.log_id() {
             *known = LogStatus { log_id: log.log_id(), ..LogStatus::default() };
         }
@@ -167,7 +165,7 @@ impl Refills {
     }
 
     fn with_log<T>(&self, log: &Log, act: impl FnOnce(&mut LogStatus) -> T) -> Option<T> {
-        self.logs.lock().get_mut(&replica_of(log)).filter(|known| known.log_id == log.log_id()).map(act)
+        self.logs.lock().get_mut(&id_of(log)).filter(|known| known.log_id == log.log_id()).map(act)
     }
 }
 

@@ -118,8 +118,7 @@ impl LogCleaner {
         let rules = CompactionRules {
             delete_retention_ms,
             keeps_expired: log.is_copied_below(choice.end.max(log.removal_horizon().end)),
-            avoids_empty_batches: is_transaction_state(log.name())
-                && self.shared.is_takeover_open.load(Ordering::Relaxed),
+            avoids_empty_batches: avoids_empty_batches(log),
             key_bytes_max: self.settings().key_bytes_max,
             segment_bytes_max: config.segment_bytes,
         };
@@ -168,7 +167,12 @@ fn choice(log: &Log, state: &LogState, now: Timestamp) -> Option<CleanableRange>
     Some(find_cleanable(&cleanable, &rules, now))
 }
 
-fn last_batches(state: &LogState) -> LastBatches {
+pub(crate) fn last_batches(state: &LogState) -> LastBatches {
     let last = |entry: &crate::producer_state::ProducerEntry| entry.batches().last().map(|batch| batch.last_offset);
     state.producers.producers().map(|(id, entry)| (id, (last(entry), entry.epoch))).collect()
+}
+
+/// See [`CompactionRules::avoids_empty_batches`].
+pub(crate) fn avoids_empty_batches(log: &Log) -> bool {
+    is_transaction_state(log.name()) && log.shared.is_takeover_open.load(Ordering::Relaxed)
 }

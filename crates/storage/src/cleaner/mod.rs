@@ -1,7 +1,7 @@
 //! The log cleaner thread. It picks the dirtiest log, writes cleaned segments beside the old ones, syncs their
 //! directory, and records the swap in the journal. It goes on to the next group of segments once the swap is durable.
 //! Each step does at most one write and one sync. The flusher removes the old segments.
-mod log_selection;
+pub(crate) mod log_selection;
 mod orphan_files;
 mod uncleanable_logs;
 

@@ -395,7 +395,10 @@ fn position_after(start: u32, bytes: usize) -> Result<u32, CompactionError> {
 }
 
 /// Returns the batch's decompressed records, or `None` if they are too large.
-fn body<'a>(decompressor: &'a mut Decompressor, batch: &BatchView<'a>) -> Result<Option<&'a [u8]>, CompactionError> {
+pub(crate) fn body<'a>(
+    decompressor: &'a mut Decompressor,
+    batch: &BatchView<'a>,
+) -> Result<Option<&'a [u8]>, CompactionError> {
     match decompressor.body(batch, BODY_BYTES_MAX) {
         Ok(body) => Ok(Some(body)),
         Err(CompressionError::TooLarge { .. }) => Ok(None),

@@ -20,7 +20,9 @@ mod transactions;
 
 use std::collections::BTreeMap;
 
+pub(crate) use batch_filter::{RetainRules, clear, rewrite};
 pub use cleanable_range::{CleanableRange, CleanableRules, LogToClean, by_dirty_ratio, find_cleanable};
+pub(crate) use cleaner_run::body;
 pub use cleaner_run::{CleanedSegment, CleanerInput, CleanerProgress, CleanerRun, CompactionError, SegmentFactory};
 pub use offset_map::OffsetMap;
 use record::{Offset, ProducerEpoch, ProducerId};

@@ -50,6 +50,17 @@ impl OffsetMap {
         Ok(true)
     }
 
+    /// Notes the records of a later batch whose keys the map has already. The map's end stays.
+    pub fn update(&mut self, batch: &BatchView<'_>, body: &[u8]) -> Result<(), RecordError> {
+        for record in Records::new(batch, body)? {
+            let record = record?;
+            if let Some(newest) = record.key.and_then(|key| self.newest.get_mut(key)) {
+                *newest = record.offset;
+            }
+        }
+        Ok(())
+    }
+
     /// Raises the offset at which the map ends to `end`, without adding keys.
     pub fn reach(&mut self, end: Offset) {
         self.end = self.end.max(end);

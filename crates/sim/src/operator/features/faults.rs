@@ -69,9 +69,9 @@ pub enum Fault {
     DamageOnAllReplicas,
     /// One disk or all of them have no free byte or inode, while brokers restart and records are deleted.
     FullDisks,
-
-    /// Open: all replicas of a compacted partition lose the same batch, and its backup is compacted less than they are.
+    /// All replicas of a compacted partition lose the same batch, and its backup is compacted less than they are.
     OnlyInBackup,
+
     /// Open: a broker gets a new disk, tiering is switched off while all records are local, and that broker leads.
     SwitchOffAfterNewDisk,
     /// Open: the store loses an old object whose records are still local, and all replicas move.
@@ -156,8 +156,8 @@ impl Fault {
             Self::ScatteredDamage => Row(Drawn, &[ShortTimers], |run| Box::pin(run.scatter_damage())),
             Self::DamageOnAllReplicas => Row(Drawn, &[Without(Tables), ShortTimers], |run| Box::pin(run.damage_all_replicas())),
             Self::FullDisks => Row(Drawn, &[With(PlainRecords), ShortTimers], |run| Box::pin(run.fill_disks())),
+            Self::OnlyInBackup => Row(Drawn, &[With(Compaction), With(Tiering), Without(Tables), ShortTimers], |run| Box::pin(run.leave_batch_to_backup())),
 
-            Self::OnlyInBackup => Row(Open, &[With(Compaction), With(Tiering), Without(Tables), ShortTimers], |run| Box::pin(run.leave_batch_to_backup())),
             Self::SwitchOffAfterNewDisk => Row(Open, &[With(Tiering), Without(PlainRecords), ShortTimers], |run| Box::pin(run.switch_off_after_new_disk())),
             Self::MoveAfterLostObject => Row(Open, &[With(Tiering), With(Moves), Without(PlainRecords), ShortTimers], |run| Box::pin(run.move_after_lost_object())),
             Self::RestoreWithoutHead => Row(Open, &[Only(Tiering), ShortTimers], |run| Box::pin(run.restore_without_head())),

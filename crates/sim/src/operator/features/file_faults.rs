@@ -285,8 +285,7 @@ impl Run {
     /// Draws a partition that gets records, and lets it grow by some segments, which also a tiered one keeps locally.
     pub(super) async fn draw_partition(&mut self) -> Result<PartitionName, Failure> {
         let mut places = vec![BUSY[0]];
-        // A compacted partition with a backup is left to the fault `OnlyInBackup`.
-        places.extend((self.plan.has(Feature::Compaction) && !self.plan.has_bucket()).then_some(COMPACTED));
+        places.extend(self.plan.has(Feature::Compaction).then_some(COMPACTED));
         places.extend(self.plan.has(Feature::PlainRecords).then_some(EXPIRING));
         places.extend(self.plan.has(Feature::Transactions).then_some(TRANSACTIONAL));
         let place = *self.scenario.operator.chance.pick(&places);

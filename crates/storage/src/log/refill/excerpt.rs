@@ -42,6 +42,21 @@ impl Excerpt {
     pub(super) fn views(&self) -> impl Iterator<Item = BatchView<'_>> {
         Batches::new(&self.batches).map_while(Result::ok)
     }
+
+    /// The offset from which the excerpt has a record at each offset, and so has lost nothing to compaction.
+    pub(super) fn last_gap_end(&self) -> Offset {
+        let mut gap_end = self.offsets.start;
+        let mut next = self.offsets.start;
+        for batch in self.views() {
+            if i64::from(batch.record_count()) < batch.next_offset() - batch.base_offset() {
+                gap_end = batch.next_offset();
+            } else if batch.base_offset() > next {
+                gap_end = batch.base_offset();
+            }
+            next = batch.next_offset();
+        }
+        if next < self.offsets.end { self.offsets.end } else { gap_end }
+    }
 }
 
 impl Log {

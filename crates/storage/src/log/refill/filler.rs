@@ -32,10 +32,18 @@ enum LostBatch {
 const SEARCH_BYTES_MAX: u64 = 2 << 30;
 
 impl OpenTransactions {
-    /// Reads the log from the last producer snapshot up to `offset` (blocking).
-    pub fn at(log: &Log, offset: Offset) -> Result<Self, RefillError> {
+    /// Reads the log from the last producer snapshot up to `offset` (blocking). With `skips_damage` it leaves out the
+    /// transactions that reach into a faulty range.
+    pub fn at(log: &Log, offset: Offset, skips_damage: bool) -> Result<Self, RefillError> {
         let mut open = Self::default();
         let mut from = search_start(log, offset);
+        if let Some(faulty) = log.faulty_ranges().iter().rfind(|range| skips_damage && range.start < offset) {
+            from = from.max(faulty.end.min(offset));
+        }
+        if from >= offset && skips_damage {
+            return Ok(open);
+        }
+
         let disk = &*log.shared.env.disk;
         if let Some(snapshot) =
             producer_snapshots::newest(disk, &log.directory, log.log_id(), &log.epochs(), (from, offset))?
@@ -111,6 +119,17 @@ impl OpenTransactions {
         }
         put_empty_batches(next..lost.end, &epochs, &mut batches);
         Ok(batches)
+    }
+
+    /// Whether one of these transactions, which are open at `offset`, would stay open in a copy of the log although it has
+    /// ended (blocking). If a later range is faulty, its refill decides that.
+    pub fn lack_marker(&self, log: &Log, offset: Offset) -> Result<bool, RefillError> {
+        if log.faulty_ranges().last().is_some_and(|range| range.end > offset) {
+            return Ok(false);
+        }
+        let before = offset - 1..offset;
+        let uncommitted = log.state().uncommitted_within(&before);
+        Ok(self.lost_commits(log, &before, &uncommitted)?.iter().any(|(deadline, _)| *deadline == NO_MARKER))
     }
 
     /// A marker sets its producer's epoch. Before a later batch, which sets it again, one that fences nobody is enough.

@@ -5,6 +5,7 @@
 //! No journal record clears a range. One that returns after a crash is found intact, and is cleared again.
 mod excerpt;
 mod filler;
+mod key_scan;
 mod local_verification;
 mod restoration;
 mod segment_refill;
@@ -16,6 +17,7 @@ use std::{fmt, io};
 
 use env::disk::is_exhausted;
 pub use excerpt::{Excerpt, UncommittedTransaction};
+pub use key_scan::KeyScan;
 use record::{BatchView, Offset, Timestamp};
 pub use segment_refill::SegmentRefill;
 pub use source_checks::{CheckedExcerpt, Mismatch};
@@ -23,7 +25,6 @@ pub use source_checks::{CheckedExcerpt, Mismatch};
 use super::damaged_offset_ranges::mark;
 use super::segment_replacement::may_replace;
 use super::{AppendGate, Log, LogState, ReadError};
-use crate::LogDir;
 use crate::producer_state::ProducerBatch;
 use crate::range_set::subtract;
 use crate::segment::{Segment, SegmentError};
@@ -39,8 +40,6 @@ pub struct DamagedSegment {
 pub enum RefillError {
     /// A read or a write has failed.
     Failed(String),
-    /// An excerpt that [needs the same size](CheckedExcerpt::needs_same_size) has proved to be compacted differently.
-    OtherSize,
     /// The refill may be repeated once this cause has passed.
     Postponed(&'static str),
 }
@@ -50,16 +49,6 @@ const NO_SPACE: RefillError = RefillError::Postponed("the disk has no space for 
 
 /// No producer is expected to retry a batch that is older than this.
 const RETRY_MS_MAX: i64 = 15 * 60_000;
-
-impl LogDir {
-    /// The logs that may have [`Log::damaged_segments`].
-    pub fn logs_to_refill(&self) -> Vec<Arc<Log>> {
-        let mut logs = self.logs_among(&self.shared().damaged);
-        logs.retain(|log| !log.state().faulty.is_empty());
-        logs.extend(self.unreadable_logs().into_iter().filter(|log| log.state().faulty.is_empty()));
-        logs
-    }
-}
 
 impl Log {
     /// The segments that need a refill, oldest first.
@@ -227,7 +216,6 @@ impl fmt::Display for RefillError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Failed(error) => write!(f, "the segment cannot be written again: {error}"),
-            Self::OtherSize => f.write_str("the other copy is compacted differently"),
             Self::Postponed(cause) => f.write_str(cause),
         }
     }

@@ -23,11 +23,10 @@ pub struct SegmentRefill {
     verified: FilePosition,
     /// The log's count of rewrites when the refill began.
     rewrites: u64,
-    /// They are known only if offsets may be given up.
+    /// They are known only if offsets may be given up, or compaction may have removed markers.
     transactions: Option<OpenTransactions>,
     /// The excerpts may lack tombstones or transaction markers below this offset.
     removed_end: Option<Offset>,
-    needs_same_size: bool,
     /// It also keeps the cleaner from taking the new files for leftovers.
     _pause: CleanerPause,
 }
@@ -58,13 +57,13 @@ impl SegmentRefill {
             rewrites: state.compaction.rewrites(),
             transactions: None,
             removed_end: None,
-            needs_same_size: false,
             _pause: pause,
             damaged,
         };
+        let is_compacted = state.applied_end() > refill.remaining.start;
         drop(state);
-        if may_give_up {
-            refill.transactions = Some(OpenTransactions::at(&log, refill.remaining.start)?);
+        if may_give_up || is_compacted {
+            refill.transactions = Some(OpenTransactions::at(&log, refill.remaining.start, !may_give_up)?);
         }
 
         refill.check_log()?;
@@ -99,9 +98,8 @@ impl SegmentRefill {
     pub fn add(&mut self, checked: &CheckedExcerpt) -> Result<(), RefillError> {
         let excerpt = &checked.excerpt;
         assert_eq!(excerpt.offsets.start, self.remaining.start, "an excerpt continues the new segment");
-        if checked.needs_same_size() {
-            self.needs_same_size = true;
-        } else if excerpt.removal_horizon > excerpt.offsets.start {
+        assert!(!checked.needs_compaction(), "an excerpt is compacted as far as the log");
+        if !checked.has_all_tombstones() {
             self.removed_end = Some(excerpt.removal_horizon.min(excerpt.offsets.end));
         }
 
@@ -126,13 +124,21 @@ impl SegmentRefill {
         self.write(&filler, end)
     }
 
+    /// Fails if the whole new segment mixes a batch of one copy with the gap that its marker has left in another.
+    pub fn check_markers(&self) -> Result<(), RefillError> {
+        let log = &self.damaged.log;
+        let has_lost_markers = self.removed_end.is_some() || log.removal_horizon().end > self.target.base_offset();
+        match &self.transactions {
+            Some(open) if has_lost_markers && open.lack_marker(log, self.remaining.end)? => Err(RefillError::Failed(
+                "the other copy is compacted differently, and a transaction would lack its marker".to_owned(),
+            )),
+            _ => Ok(()),
+        }
+    }
+
     /// Makes the whole new segment durable.
     pub fn finish(&mut self) -> Result<(), RefillError> {
         assert!(self.is_whole(), "only a whole segment replaces a damaged one");
-        if self.needs_same_size && self.target.summary().size_bytes != self.damaged.segment.summary().size_bytes {
-            return Err(RefillError::OtherSize);
-        }
-
         self.check_log()?;
         self.target.seal()?;
         self.sync_and_read_back()?;

@@ -16,7 +16,9 @@ use crate::segment::check_next;
 #[derive(Debug)]
 pub struct CheckedExcerpt {
     pub(super) excerpt: Excerpt,
-    needs_same_size: bool,
+    /// How far this log is compacted, if the excerpt may have records that its cleaner has removed.
+    pub(super) compact_up_to: Option<Offset>,
+    lacks_needed_tombstones: bool,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -36,15 +38,27 @@ impl CheckedExcerpt {
         self.excerpt.offsets.end
     }
 
-    /// The first offset that the other copy may have given up, or the excerpt's end.
-    pub fn records_end(&self) -> Offset {
-        self.excerpt.views().find(is_given_up).map_or(self.end(), |batch| batch.base_offset())
+    pub fn size_bytes(&self) -> usize {
+        self.excerpt.batches.len()
     }
 
-    /// Whether the copies may be compacted too differently. The refill then succeeds only if the new segment gets
-    /// exactly the size of the old one, which shows that both had kept the same records.
-    pub fn needs_same_size(&self) -> bool {
-        self.needs_same_size
+    /// Whether the other copy has given these offsets up. That holds for all batches of the excerpt, or for none.
+    pub fn is_given_up(&self) -> bool {
+        self.excerpt.views().next().is_some_and(|batch| is_given_up(&batch))
+    }
+
+    /// Whether the excerpt must pass a [`super::KeyScan`], since it could bring deleted keys back.
+    pub fn needs_compaction(&self) -> bool {
+        self.compact_up_to.is_some()
+    }
+
+    pub fn has_all_tombstones(&self) -> bool {
+        self.excerpt.removal_horizon <= self.excerpt.offsets.start
+    }
+
+    /// Whether the excerpt may have lost the tombstone of a value that this log still has.
+    pub fn lacks_needed_tombstones(&self) -> bool {
+        self.lacks_needed_tombstones
     }
 }
 
@@ -55,23 +69,26 @@ impl Log {
             return Err(Mismatch::Batches);
         }
         let mut excerpt = self.clip(excerpt, wanted)?;
-        // An excerpt with a record at each offset has lost nothing to compaction.
-        let inside = excerpt.views().filter(|batch| batch.base_offset() >= wanted.start);
-        let records: i64 = inside.map(|batch| i64::from(batch.record_count())).sum();
-        if records == excerpt.offsets.end - wanted.start {
-            excerpt.removal_horizon = Offset::ZERO;
-        }
+        excerpt.removal_horizon = excerpt.removal_horizon.min(excerpt.last_gap_end());
         let markers = excerpt.views().filter(BatchView::is_control).map(|batch| batch.base_offset()).collect_set();
 
         let state = self.state();
         if !has_same_transactions(&state, &excerpt, &markers) {
             return Err(Mismatch::Transactions);
         }
-        let needs_same_size = !is_compacted_alike(&state, &excerpt);
-        Ok(CheckedExcerpt { excerpt, needs_same_size })
+
+        let from = excerpt.offsets.start;
+        let applied_end = state.applied_end();
+        let has_values = excerpt.views().any(|batch| !batch.is_control() && batch.record_count() > 0);
+        let is_compacted_less = has_values && from.max(excerpt.compacted_end) < applied_end;
+        Ok(CheckedExcerpt {
+            compact_up_to: is_compacted_less.then_some(applied_end),
+            lacks_needed_tombstones: excerpt.removal_horizon > from.max(state.compaction.compacted_end()),
+            excerpt,
+        })
     }
 
-    /// Verifies the batches within `wanted`, and drops the others.
+    /// Verifies the batches within `wanted`, and drops the others. It ends where given-up offsets begin or end.
     fn clip(&self, excerpt: Excerpt, wanted: &Range<Offset>) -> Result<Excerpt, Mismatch> {
         let (log_start, config) = self.start_and_config();
         let epochs = self.epochs();
@@ -82,6 +99,7 @@ impl Log {
         let mut next = wanted.start;
         let mut end = wanted.end.min(excerpt.offsets.end);
         let mut expected_min = Offset::ZERO;
+        let mut are_given_up = None;
         for batch in Batches::new(&excerpt.batches) {
             let batch = batch.map_err(|_| Mismatch::Batches)?;
             check_next(&batch, expected_min).map_err(|_| Mismatch::Batches)?;
@@ -89,7 +107,8 @@ impl Log {
             if batch.next_offset() <= next {
                 continue;
             }
-            if batch.base_offset() >= end || batch.base_offset() > next && !may_be_gap(next) {
+            let is_other_kind = *are_given_up.get_or_insert(is_given_up(&batch)) != is_given_up(&batch);
+            if is_other_kind || batch.base_offset() >= end || batch.base_offset() > next && !may_be_gap(next) {
                 end = end.min(batch.base_offset());
                 break;
             }
@@ -149,18 +168,11 @@ fn has_same_transactions(state: &LogState, excerpt: &Excerpt, markers: &BTreeSet
         && are_among(&excerpt.uncommitted, &ours, state.compaction.compacted_end())
 }
 
-fn is_compacted_alike(state: &LogState, excerpt: &Excerpt) -> bool {
-    let from = excerpt.offsets.start;
-    let compacted_end = state.compaction.compacted_end();
-
-    // The excerpt must have no value whose tombstone this log's cleaner has already applied.
-    let applied_end = compacted_end.max(state.compaction.horizon.end);
-    if from < applied_end && excerpt.compacted_end < applied_end {
-        return false;
+impl LogState {
+    /// The records below this offset may have removed older ones, here or in the log from which this one was copied.
+    pub(super) fn applied_end(&self) -> Offset {
+        // After the loss of its file, the horizon also covers the refilled segments of a log that was never compacted.
+        let horizon = if self.config().compacts { self.compaction.horizon.end } else { Offset::ZERO };
+        self.compaction.compacted_end().max(horizon)
     }
-
-    // This log must have no value whose tombstone the excerpt has lost, and no batch whose marker it has lost.
-    let removed_end = excerpt.removal_horizon.min(excerpt.offsets.end);
-    let has_markers = || state.producers.producers().any(|(_, entry)| entry.coordinator_epoch >= 0);
-    removed_end <= from || removed_end <= compacted_end && (excerpt.compacted_end <= compacted_end || !has_markers())
 }

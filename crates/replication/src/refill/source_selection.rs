@@ -1,0 +1,225 @@
+//! Chooses the source of a faulty range. Records that fit as they are come first, then those that must be compacted. What
+//! another replica has given up is copied only once every source has said that it has nothing better.
+use std::ops::Range;
+use std::sync::Arc;
+
+use record::Offset;
+use storage::{CheckedExcerpt, KeyScan, Mismatch, RefillError};
+
+use super::segment_repair::Attempt;
+use super::sources::{Response, Source, SourceVersion, Wanted, sources_of};
+
+/// Offsets that no source has delivered. Without either cause, each source has said that it lacks them.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(super) struct MissingRange {
+    pub offsets: Range<Offset>,
+    /// Why a source that may have them cannot be read now.
+    pub unavailable: Option<String>,
+    /// Why the records of a source cannot be mixed into this log.
+    pub mismatch: Option<String>,
+}
+
+/// An attempt keeps the key scans of this many sources.
+const KEY_SCANS_MAX: usize = 3;
+
+impl Attempt<'_> {
+    /// Returns the beginning of these offsets, or how far they are missing.
+    pub async fn find(&mut self, offsets: Range<Offset>) -> Result<CheckedExcerpt, MissingRange> {
+        let mut missing = MissingRange::new(&offsets);
+        let log = self.segment.log();
+        let wanted = Wanted { replicas: self.replicas, partition: self.partition, log, offsets: offsets.clone() };
+        let Some(sources) = sources_of(&wanted) else {
+            return Err(MissingRange { unavailable: Some("the partition is being deleted".to_owned()), ..missing });
+        };
+
+        let is_forced = self.is_forced_at(offsets.start);
+        let mut compacted_less = Vec::new();
+        let mut compacted_more = Vec::new();
+        let mut given_up = None;
+        for &source in &sources {
+            let Some((excerpt, _)) = self.read(source, &offsets, &mut missing).await else { continue };
+            if excerpt.lacks_needed_tombstones() {
+                missing.add_mismatch(source, excerpt.end(), "may lack tombstones that this replica still needs");
+                compacted_more.push(source);
+            } else if excerpt.is_given_up() {
+                given_up = Some(source);
+            } else if excerpt.needs_compaction() {
+                compacted_less.push(source);
+            } else {
+                return Ok(excerpt);
+            }
+        }
+
+        let mut inexact = None;
+        for source in compacted_less.into_iter().chain(compacted_more.into_iter().filter(|_| is_forced)) {
+            match Box::pin(self.read_compacted(source, &sources, &offsets, &mut missing)).await {
+                Ok(Some((excerpt, None))) if !excerpt.lacks_needed_tombstones() => return Ok(excerpt),
+                Ok(Some((excerpt, skipped))) => {
+                    let from = skipped.unwrap_or(offsets.start);
+                    let cause = format!("has the records, but their keys may have been deleted from offset {from} on");
+                    missing.add_mismatch(source, excerpt.end(), &cause);
+                    inexact.get_or_insert(excerpt);
+                }
+                Ok(None) => missing.add_unavailable(source, "is changing its log"),
+                Err(error) => missing.add_mismatch(source, offsets.end, &format!("has the records, but {error}")),
+            }
+        }
+
+        if missing.unavailable.is_some() {
+            return Err(missing);
+        }
+        if let Some(excerpt) = inexact.filter(|_| is_forced) {
+            return Ok(excerpt);
+        }
+
+        // Another source may have records from the end of the missing offsets on.
+        let Some(source) = given_up else { return Err(missing) };
+        let lacking = missing.offsets.clone();
+        let excerpt = self.read(source, &lacking, &mut missing).await.map(|(excerpt, _)| excerpt);
+        excerpt.filter(CheckedExcerpt::is_given_up).ok_or(missing)
+    }
+
+    /// Asks one source, and checks its response against the log. Without an excerpt, `missing` gets the reason.
+    async fn read(
+        &mut self,
+        source: Source,
+        offsets: &Range<Offset>,
+        missing: &mut MissingRange,
+    ) -> Option<(CheckedExcerpt, SourceVersion)> {
+        let log = self.segment.log();
+        let wanted = Wanted { replicas: self.replicas, partition: self.partition, log, offsets: offsets.clone() };
+        match self.sources.ask(source, &wanted).await {
+            Response::Found(excerpt, version) => {
+                let end = excerpt.offsets.end;
+                match log.check_excerpt(excerpt, offsets) {
+                    Ok(checked) => return Some((checked, version)),
+                    Err(Mismatch::Batches) => missing.add_mismatch(source, end, "has other batches there"),
+                    Err(Mismatch::Epochs) => missing.add_mismatch(source, end, "has other leader epochs there"),
+                    Err(Mismatch::Gap { end }) => missing.limit(end),
+                    Err(Mismatch::Transactions) => missing.add_mismatch(source, end, "has other transactions there"),
+                }
+            }
+            Response::Lacking { end } => missing.limit(end),
+            Response::Unavailable(cause) => missing.add_unavailable(source, &cause),
+            Response::Unsupported if matches!(source, Source::Strays(_)) => {}
+            Response::Unsupported => missing.add_mismatch(source, offsets.end, "runs Kafka or an older release"),
+        }
+        None
+    }
+
+    /// Returns an excerpt that is compacted as far as this log, and the [`KeyScan::first_skipped`].
+    async fn read_compacted(
+        &mut self,
+        source: Source,
+        all: &[Source],
+        offsets: &Range<Offset>,
+        missing: &mut MissingRange,
+    ) -> Result<Option<(CheckedExcerpt, Option<Offset>)>, RefillError> {
+        for may_scan in [true, false] {
+            let Some((excerpt, version)) = self.read(source, offsets, missing).await else { break };
+            if !excerpt.needs_compaction() {
+                return Ok(Some((excerpt, None)));
+            }
+
+            let log = self.segment.log().clone();
+            if let Some(scan) = self.key_scans.get(&(source, version)).filter(|scan| scan.covers(&excerpt)).cloned() {
+                let skipped = scan.first_skipped();
+                return Ok(Some((self.blocking(move || scan.compact(&log, excerpt)).await??, skipped)));
+            }
+            if !may_scan {
+                break;
+            }
+
+            self.key_scans.retain(|(scanned, _), _| *scanned != source);
+            if self.key_scans.len() == KEY_SCANS_MAX {
+                self.key_scans.pop_last();
+            }
+            let wanted_end = offsets.end;
+            let scan = self.blocking(move || KeyScan::begin(&log, &excerpt, wanted_end)).await??;
+            let Some(scan) = self.scan_keys(scan, (source, version), all, missing).await? else { break };
+            self.key_scans.insert((source, version), Arc::new(scan));
+        }
+        Ok(None)
+    }
+
+    /// Reads the source, and other copies where it has nothing. Returns `None` if the scan must wait for one of them.
+    async fn scan_keys(
+        &mut self,
+        mut scan: KeyScan,
+        (source, version): (Source, SourceVersion),
+        all: &[Source],
+        missing: &mut MissingRange,
+    ) -> Result<Option<KeyScan>, RefillError> {
+        while let Some(rest) = scan.remaining() {
+            let began = self.env.clock.now();
+            let mut lacking = MissingRange::new(&rest);
+            let excerpt = match self.read(source, &rest, &mut lacking).await {
+                Some((excerpt, current)) if current == version => Some(excerpt),
+                _ => {
+                    scan.stop_collecting();
+                    if scan.remaining() != Some(rest) {
+                        continue;
+                    }
+                    self.read_tombstones(all, &mut lacking).await
+                }
+            };
+
+            match (excerpt, lacking.unavailable) {
+                (Some(excerpt), _) => scan = self.blocking(move || scan.add(&excerpt).map(|()| scan)).await??,
+                (None, None) => scan.skip_to(lacking.offsets.end),
+                (None, Some(cause)) => {
+                    missing.unavailable.get_or_insert(cause);
+                    return Ok(None);
+                }
+            }
+            self.pause(began).await;
+        }
+        Ok(Some(scan))
+    }
+
+    /// Reads the beginning of the lacking offsets from this log or any other that has lost no tombstone there.
+    async fn read_tombstones(&mut self, all: &[Source], lacking: &mut MissingRange) -> Option<CheckedExcerpt> {
+        let offsets = lacking.offsets.clone();
+        let log = self.segment.log();
+        let own = log.read_excerpt(offsets.clone()).await.ok().and_then(Result::ok);
+        match own.and_then(|excerpt| log.check_excerpt(excerpt, &offsets).ok()) {
+            Some(excerpt) if excerpt.has_all_tombstones() => return Some(excerpt),
+            Some(excerpt) => lacking.limit(excerpt.end()),
+            None => {}
+        }
+
+        for &source in all {
+            match self.read(source, &offsets, lacking).await {
+                Some((excerpt, _)) if excerpt.has_all_tombstones() => return Some(excerpt),
+                _ => {}
+            }
+        }
+        None
+    }
+}
+
+impl MissingRange {
+    fn new(offsets: &Range<Offset>) -> Self {
+        Self { offsets: offsets.clone(), unavailable: None, mismatch: None }
+    }
+
+    pub fn continues(&self, before: &MissingRange) -> bool {
+        before.offsets.end == self.offsets.start
+            && before.unavailable == self.unavailable
+            && before.mismatch == self.mismatch
+    }
+
+    /// Ends the range where a source may respond differently.
+    fn limit(&mut self, end: Offset) {
+        self.offsets.end = end.clamp(self.offsets.start.next(), self.offsets.end);
+    }
+
+    fn add_mismatch(&mut self, source: Source, end: Offset, cause: &str) {
+        self.limit(end);
+        self.mismatch.get_or_insert_with(|| format!("{source} {cause}"));
+    }
+
+    fn add_unavailable(&mut self, source: Source, cause: &str) {
+        self.unavailable.get_or_insert_with(|| format!("{source} {cause}"));
+    }
+}
