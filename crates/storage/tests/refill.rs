@@ -406,11 +406,17 @@ fn whichever_range_is_given_up_its_producers_go_on_with_a_new_replica() {
 }
 
 #[test]
-fn a_range_that_is_given_up_keeps_its_leader_epochs() {
+fn a_range_that_is_given_up_keeps_its_leader_epochs_and_its_bytes_are_set_aside() {
     let replica = Replica::plain(1);
     replica.damage(11..16);
+    let disk = &replica.test.disk;
+    let damaged = env::disk::read_file(disk, &replica.segment_files()[1], 1 << 20).unwrap();
     assert_eq!(replica.refill(&[], true), Ok(()));
     assert_eq!(replica.copy(uncompacted()).log.epochs(), replica.log.epochs());
+
+    let (kept, _) = disk.files().into_iter().find(|(path, _)| path.ends_with(".11.0.damaged")).unwrap();
+    let batch_bytes = damaged.len() / 10;
+    assert_eq!(disk.durable_image().visible(kept).unwrap(), damaged[batch_bytes..6 * batch_bytes]);
 }
 
 /// A key is written at offset 0, and deleted at offset 31.

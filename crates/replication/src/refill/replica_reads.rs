@@ -53,7 +53,19 @@ impl Replicas {
         }
 
         let is_current = partition.is_leader() || self.has_heard_from_leader(partition, SILENCE_MAX);
-        read_log(&log, from, is_current).await
+        let read = read_log(&log, from, is_current).await;
+        let ReplicaRead::Lacking { end } = read else { return read };
+
+        // The operator may have put a file back since the range was found faulty.
+        let Some(segment) = log.damaged_segments().into_iter().find(|it| it.offsets().contains(&from)) else {
+            let is_in_log = (log.ends().log_start..log.ends().log_end).contains(&from);
+            return if is_in_log { unavailable("is changing its log") } else { read };
+        };
+        let version = segment.file_version_later().await.ok();
+        if version != Some(self.refills().verified_file(&segment)) || !log.is_faulty_at(from) {
+            return unavailable("has yet to verify its own file");
+        }
+        ReplicaRead::Lacking { end: end.min(segment.offsets().end.0) }
     }
 }
 

@@ -131,6 +131,9 @@ impl Attempt<'_> {
             Err(error) => return Err(error),
         }
 
+        // Other replicas wait for this result.
+        self.replicas.refills().record(&self.segment, self.status.clone());
+
         // Appends would have the file verified again and again.
         self.segment.roll_if_active();
         Ok(())
@@ -162,8 +165,7 @@ impl Attempt<'_> {
         let segment = self.segment.clone();
         let may_give_up = self.consent.is_some();
         let mut refill = Some(self.blocking(move || SegmentRefill::begin(segment, may_give_up)).await??);
-        let mut given_up = Vec::new();
-        let written = self.write(&mut refill, &mut given_up).await;
+        let written = self.write(&mut refill).await;
         let refill = refill.ok_or(STOPPING)?;
 
         let failure = match written {
@@ -171,7 +173,7 @@ impl Attempt<'_> {
                 ticket.await.map_err(|_| STOPPING)?;
                 refill.complete();
                 self.status = SegmentStatus::default();
-                self.log_repair(&given_up);
+                self.log_repair(refill.given_up());
                 return Ok(Outcome::Repaired);
             }
             other => other.err(),
@@ -188,11 +190,7 @@ impl Attempt<'_> {
     }
 
     /// Returns the ticket of the replacement, or `None` if some offsets are missing.
-    async fn write(
-        &mut self,
-        refill: &mut Option<SegmentRefill>,
-        given_up: &mut Vec<Range<Offset>>,
-    ) -> Result<Option<Ticket<()>>, RefillError> {
+    async fn write(&mut self, refill: &mut Option<SegmentRefill>) -> Result<Option<Ticket<()>>, RefillError> {
         while refill.as_ref().is_some_and(|refill| !refill.is_whole()) {
             let began = self.env.clock.now();
             if let Some(offsets) = self.step(refill, SegmentRefill::copy_own).await? {
@@ -201,7 +199,6 @@ impl Attempt<'_> {
                     Err(missing) if self.may_give_up(&missing) => {
                         let end = missing.offsets.end;
                         self.step(refill, move |refill| refill.give_up(end)).await?;
-                        given_up.push(missing.offsets);
                     }
                     Err(_) => return Ok(None),
                 }
@@ -212,6 +209,13 @@ impl Attempt<'_> {
             self.step(refill, |refill| refill.check_markers()).await?;
         }
         self.step(refill, SegmentRefill::finish).await?;
+
+        // The operator may have put the file back meanwhile.
+        let segment = self.segment.clone();
+        let gives_up = refill.as_ref().is_some_and(|refill| !refill.given_up().is_empty());
+        if gives_up && self.blocking(move || segment.file_version()).await? != self.status.verified_file {
+            return Ok(None);
+        }
 
         let clock = &self.env.clock;
         let deadline = clock.now() + PREPARATION_MAX;
@@ -227,7 +231,7 @@ impl Attempt<'_> {
     fn log_repair(&self, given_up: &[Range<Offset>]) {
         let partition = self.partition.name();
         for lost in given_up {
-            tracing::warn!(%partition, from = %lost.start, to = %lost.end, "an operator has given up damaged records");
+            tracing::warn!(%partition, from = %lost.start, to = %lost.end, "damaged records are given up");
         }
         tracing::info!(%partition, segment = %self.segment.base_offset(), "a damaged segment is repaired");
     }

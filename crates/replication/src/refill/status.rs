@@ -133,6 +133,10 @@ impl Refills {
         self.with_log(segment.log(), |log| log.segments.insert(segment.base_offset(), status));
     }
 
+    pub(super) fn verified_file(&self, segment: &DamagedSegment) -> Option<(i64, u64)> {
+        self.with_log(segment.log(), |log| log.segments.get(&segment.base_offset())?.verified_file)?
+    }
+
     pub(super) fn due_at(&self, log: &Log) -> Option<Instant> {
         self.with_log(log, |log| log.segments.values().map(|segment| segment.due_at).min())?
     }

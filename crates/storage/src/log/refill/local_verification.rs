@@ -12,6 +12,7 @@ use record::{BatchView, Offset, ProducerId};
 use super::filler::marker_of;
 use super::source_checks::has_epoch_of;
 use super::{DamagedSegment, LOG_CHANGED, RefillError, overlap};
+use crate::Ticket;
 use crate::range_set::{subtract, unite};
 use crate::segment::{FileKind, FilePosition};
 
@@ -23,6 +24,12 @@ impl DamagedSegment {
     pub fn file_version(&self) -> Option<(i64, u64)> {
         let file = self.log.shared.env.disk.open(&self.segment.path(FileKind::Log), OpenOptions::READ).ok()?;
         Some((file.modified_ms().ok()?, file.len().ok()?))
+    }
+
+    /// Like [`Self::file_version`], but on the disk reader thread.
+    pub fn file_version_later(&self) -> Ticket<Option<(i64, u64)>> {
+        let segment = self.clone();
+        self.log.shared.read_later(move || segment.file_version())
     }
 
     /// Reads the file from the disk (blocking), marks all of its damage, and clears the offsets that are intact.

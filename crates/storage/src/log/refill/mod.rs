@@ -3,6 +3,7 @@
 //! read back, so nothing is overwritten. The caller finds the other copies, and sets the pace.
 //!
 //! No journal record clears a range. One that returns after a crash is found intact, and is cleared again.
+mod damaged_bytes;
 mod excerpt;
 mod filler;
 mod key_scan;
@@ -25,6 +26,7 @@ pub use source_checks::{CheckedExcerpt, Mismatch};
 use super::damaged_offset_ranges::mark;
 use super::segment_replacement::may_replace;
 use super::{AppendGate, Log, LogState, ReadError};
+use crate::dangling_links::create_log_directory;
 use crate::producer_state::ProducerBatch;
 use crate::range_set::subtract;
 use crate::segment::{Segment, SegmentError};
@@ -47,6 +49,8 @@ pub enum RefillError {
 const LOG_CHANGED: RefillError = RefillError::Postponed("the log has changed during the repair");
 const NO_SPACE: RefillError = RefillError::Postponed("the disk has no space for a second copy of the segment");
 
+/// A refill leaves this much space to producers, or a twentieth of a small disk.
+const SPARE_BYTES: u64 = 128 << 20;
 /// No producer is expected to retry a batch that is older than this.
 const RETRY_MS_MAX: i64 = 15 * 60_000;
 
@@ -164,6 +168,23 @@ impl DamagedSegment {
 
         log.shared.want_checkpoint();
         false
+    }
+
+    fn check_space(&self, needed_bytes: u64) -> Result<(), RefillError> {
+        let shared = &self.log.shared;
+        let space = shared.env.disk.space(&shared.path)?;
+        if space.free_bytes < needed_bytes + SPARE_BYTES.min(space.total_bytes / 20) { Err(NO_SPACE) } else { Ok(()) }
+    }
+
+    /// Creates the log's directory, which the operator may have removed (blocking).
+    fn create_directory(&self) -> Result<(), RefillError> {
+        let log = &self.log;
+        if log.shared.is_taken_away() {
+            return Err(LOG_CHANGED);
+        }
+        create_log_directory(&*log.shared.env.disk, &log.directory)?;
+        log.state().directory_is_made();
+        Ok(())
     }
 }
 

@@ -10,8 +10,8 @@ use record::{Batches, Offset};
 use super::filler::OpenTransactions;
 use super::{CheckedExcerpt, DamagedSegment, LOG_CHANGED, NO_SPACE, RefillError};
 use crate::Ticket;
-use crate::dangling_links::create_log_directory;
 use crate::log::{CleanerPause, ReadError};
+use crate::range_set::unite;
 use crate::segment::{BatchPosition, FileKind, FilePosition, Segment, SegmentSummary, fault_of};
 
 pub struct SegmentRefill {
@@ -27,23 +27,18 @@ pub struct SegmentRefill {
     transactions: Option<OpenTransactions>,
     /// The excerpts may lack tombstones or transaction markers below this offset.
     removed_end: Option<Offset>,
+    /// The offsets that were given up, here or by the source.
+    given_up: Vec<Range<Offset>>,
     /// It also keeps the cleaner from taking the new files for leftovers.
     _pause: CleanerPause,
 }
-
-/// A refill leaves this much space to producers, or a twentieth of a small disk.
-const SPARE_BYTES: u64 = 128 << 20;
 
 impl SegmentRefill {
     /// [`DamagedSegment::prepare`] must have returned true.
     pub fn begin(damaged: DamagedSegment, may_give_up: bool) -> Result<Self, RefillError> {
         let log = damaged.log.clone();
         let old = damaged.segment.summary();
-        let disk = &*log.shared.env.disk;
-        let space = disk.space(&log.shared.path)?;
-        if space.free_bytes < u64::from(old.size_bytes) + SPARE_BYTES.min(space.total_bytes / 20) {
-            return Err(NO_SPACE);
-        }
+        damaged.check_space(old.size_bytes.into())?;
 
         // A compaction that is still running may write the next generation.
         let pause = log.pause_cleaner();
@@ -57,6 +52,7 @@ impl SegmentRefill {
             rewrites: state.compaction.rewrites(),
             transactions: None,
             removed_end: None,
+            given_up: Vec::new(),
             _pause: pause,
             damaged,
         };
@@ -67,11 +63,7 @@ impl SegmentRefill {
         }
 
         refill.check_log()?;
-        if log.shared.is_taken_away() {
-            return Err(LOG_CHANGED);
-        }
-        create_log_directory(disk, &log.directory)?;
-        log.state().directory_is_made();
+        refill.damaged.create_directory()?;
         // A crash may have left the files of an earlier attempt.
         refill.target.remove_files()?;
         refill.target.create()?;
@@ -81,6 +73,11 @@ impl SegmentRefill {
     /// Whether all offsets are written. It does not block.
     pub fn is_whole(&self) -> bool {
         self.remaining.is_empty()
+    }
+
+    /// The offsets that the new segment gives up. It does not block.
+    pub fn given_up(&self) -> &[Range<Offset>] {
+        &self.given_up
     }
 
     /// Copies the next batches of the old segment. If they cannot be read, returns the offsets that must come from
@@ -99,6 +96,9 @@ impl SegmentRefill {
         let excerpt = &checked.excerpt;
         assert_eq!(excerpt.offsets.start, self.remaining.start, "an excerpt continues the new segment");
         assert!(!checked.needs_compaction(), "an excerpt is compacted as far as the log");
+        if checked.is_given_up() {
+            unite(&mut self.given_up, excerpt.offsets.clone());
+        }
         if !checked.has_all_tombstones() {
             self.removed_end = Some(excerpt.removal_horizon.min(excerpt.offsets.end));
         }
@@ -121,6 +121,7 @@ impl SegmentRefill {
 
         let transactions = self.transactions.as_ref().expect("the refill was begun to give offsets up");
         let filler = transactions.filler(log, &lost)?;
+        unite(&mut self.given_up, lost);
         self.write(&filler, end)
     }
 
@@ -142,6 +143,7 @@ impl SegmentRefill {
         self.check_log()?;
         self.target.seal()?;
         self.sync_and_read_back()?;
+        self.damaged.set_damage_aside(&self.given_up)?;
         self.damaged.sync_names()?;
         // The operator may have removed the file while it was open.
         self.damaged.log.shared.env.disk.open(&self.target.path(FileKind::Log), env::OpenOptions::READ)?;

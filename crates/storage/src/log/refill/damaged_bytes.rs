@@ -1,0 +1,70 @@
+//! Keeps the bytes of records that are given up in a file of `set-aside/`. One flipped bit costs a whole batch, of which
+//! an operator may still read most. The file raises no alarm, since the operator has confirmed the loss.
+use std::io::{ErrorKind, IoSlice};
+use std::ops::Range;
+
+use env::OpenOptions;
+use env::disk::{create_dir_all, ends_writeback_window};
+use record::Offset;
+
+use super::{DamagedSegment, RefillError, overlap};
+use crate::log_dir_layout::{SET_ASIDE, log_dir_name};
+use crate::segment::STEP_BYTES;
+
+/// File systems allow no longer name, so that of a long topic loses its beginning.
+const NAME_BYTES_MAX: usize = 255;
+
+impl DamagedSegment {
+    /// Durably copies the damaged parts of the file that overlap these offsets (blocking).
+    pub(super) fn set_damage_aside(&self, given_up: &[Range<Offset>]) -> Result<(), RefillError> {
+        let damage = self.segment.damage();
+        let is_located = |lost: &Range<Offset>| damage.iter().any(|it| overlap(&it.offsets, lost).is_some());
+        if !given_up.iter().all(is_located) {
+            // Recovery also distrusts batches whose checksums are right.
+            return self.copy_aside(self.base_offset(), 0..self.segment.summary().size_bytes);
+        }
+
+        let mut lost = damage.iter().filter(|it| given_up.iter().any(|lost| overlap(&it.offsets, lost).is_some()));
+        lost.try_for_each(|it| self.copy_aside(it.offsets.start, it.positions.clone()))
+    }
+
+    fn copy_aside(&self, offset: Offset, positions: Range<u32>) -> Result<(), RefillError> {
+        let Self { log, segment } = self;
+        let source = match segment.file() {
+            Err(error) if error.is_missing() => return Ok(()),
+            file => file?,
+        };
+        let start = u64::from(positions.start);
+        let size_bytes = source.len()?.min(positions.end.into()).saturating_sub(start);
+        if size_bytes == 0 {
+            return Ok(());
+        }
+        self.check_space(size_bytes)?;
+
+        let disk = &*log.shared.env.disk;
+        let directory = log.shared.path.join(SET_ASIDE);
+        let name = format!("{}.{offset}.{}.damaged", log_dir_name(log.name(), log.log_id()), segment.generation());
+        let path = directory.join(&name[name.len().saturating_sub(NAME_BYTES_MAX)..]);
+        create_dir_all(disk, &directory)?;
+        let target = match disk.open(&path, OpenOptions::CREATE_NEW) {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => disk.open(&path, OpenOptions::WRITE)?,
+            created => created?,
+        };
+
+        for done in (0..size_bytes).step_by(STEP_BYTES) {
+            let mut bytes = vec![0; STEP_BYTES.min((size_bytes - done) as usize)];
+            if let Err(error) = source.read_at(&mut bytes, start + done) {
+                tracing::warn!(kept_in = %path.display(), position = done, %error, "some damaged bytes cannot be read");
+            }
+            target.write_all_at(&[IoSlice::new(&bytes)], done)?;
+            if ends_writeback_window(done..done + bytes.len() as u64) {
+                target.sync_data()?;
+            }
+        }
+        target.sync_data()?;
+        disk.sync_dir(&directory)?;
+
+        tracing::warn!(kept_in = %path.display(), "the bytes of records that are given up stay until you remove the file");
+        Ok(())
+    }
+}
