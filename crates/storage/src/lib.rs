@@ -91,7 +91,8 @@ pub use coverage_counters::{RareState, RareStateCounts};
 pub use disk_health_readings::{CommitterWait, DiskActivity};
 pub use initial_log::InitialLog;
 pub use log::refill::{
-    CheckedExcerpt, DamagedSegment, Excerpt, KeyScan, Mismatch, RefillError, SegmentRefill, UncommittedTransaction,
+    CheckedExcerpt, DamagedSegment, Excerpt, InPlaceWrite, KeyScan, Mismatch, RefillError, SegmentRefill,
+    UncommittedTransaction,
 };
 pub use log::{
     AppendError, AppendedBatch, CleanerPause, FileSlice, Log, LogListener, LogOffsets, LogStartError, Read, ReadError,

@@ -11,8 +11,8 @@ use record::{BatchBuilder, Batches, LeaderEpoch, Offset, ProducerEpoch, Producer
 use storage::batch_validation::Origin;
 use storage::producer_state::TransactionVersion;
 use storage::{
-    CheckedExcerpt, DamagedSegment, Excerpt, KeyScan, Log, LogConfig, Mismatch, ReadError, RefillError, SegmentRefill,
-    Settings,
+    CheckedExcerpt, DamagedSegment, Excerpt, InPlaceWrite, KeyScan, Log, LogConfig, Mismatch, ReadError, RefillError,
+    SegmentRefill, Settings,
 };
 
 use crate::consumer::{CLIENT, MARKER, append, end, fetch, plain, transactional};
@@ -159,6 +159,18 @@ impl Replica {
         Ok(refill.finish()?)
     }
 
+    fn write_beside(&self, missing: Range<Offset>, source: &Replica) -> Result<(), Stop> {
+        let segment = self.log.damaged_segments().remove(0);
+        segment.verify()?;
+        self.until(|| segment.prepare().then_some(()))?;
+        for offsets in segment.ranges_beside(&[missing]) {
+            let excerpt = self.take(source, &offsets)?;
+            assert!(InPlaceWrite::begin(segment.clone(), &offsets, 1 << 20)?.is_none());
+            InPlaceWrite::begin(segment.clone(), &offsets, excerpt.size_bytes())?.unwrap().add(&excerpt)?;
+        }
+        Ok(segment.verify()?)
+    }
+
     fn take(&self, source: &Replica, wanted: &Range<Offset>) -> Result<CheckedExcerpt, Stop> {
         let read = |offsets: &Range<Offset>| {
             self.log.check_excerpt(source.excerpt(offsets.start).unwrap(), offsets).map_err(Stop::Mismatch)
@@ -295,6 +307,39 @@ fn a_file_that_is_put_back_needs_no_other_copy() {
         assert_eq!(replica.readable(), readable);
     }
     assert_eq!(disk.durable(path), Some(saved));
+}
+
+#[test]
+fn the_ranges_beside_a_missing_one_are_written_in_place_across_a_power_loss() {
+    let source = Replica::plain(1);
+    let missing = Offset(14)..Offset(15);
+    for loses_file in [false, true] {
+        let damaged = Replica::plain(1);
+        let files = damaged.segment_files();
+        if loses_file {
+            damaged.test.disk.remove_file(&files[1]).unwrap();
+            damaged.test.disk.sync_dir(&damaged.log.directory()).unwrap();
+        } else {
+            damaged.damage([11, 13, 14, 15, 19]);
+        }
+        let faulty = damaged.faulty();
+        damaged.test.close();
+
+        for step in 0.. {
+            let replica = Replica::on(damaged.test.disk.fork().kill());
+            replica.test.disk.crash_at(replica.test.disk.operations() + step);
+            let result = replica.write_beside(missing.clone(), &source);
+            if !replica.test.disk.is_off() {
+                assert_eq!((result, replica.faulty(), replica.segment_files()), (Ok(()), vec![14], files));
+                break;
+            }
+
+            let restarted = Replica::on(replica.test.disk.power_loss(&mut SeededRng::new(step)));
+            assert!(restarted.faulty().iter().all(|offset| faulty.contains(offset)), "step {step}");
+            assert_eq!(restarted.write_beside(missing.clone(), &source), Ok(()), "step {step}");
+            assert_eq!(restarted.faulty(), [14], "step {step}");
+        }
+    }
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use env::spawn::run_blocking;
 use env::{Env, Instant};
 use record::Offset;
-use storage::{DamagedSegment, KeyScan, RefillError, SegmentRefill, Ticket};
+use storage::{DamagedSegment, InPlaceWrite, KeyScan, RefillError, SegmentRefill, Ticket};
 
 use super::source_selection::MissingRange;
 use super::sources::{Source, SourceVersion, Sources};
@@ -78,7 +78,7 @@ impl Attempt<'_> {
             return Ok(Outcome::Repaired);
         }
 
-        // The segment is not written while anything is known to be missing.
+        // The segment is not replaced while anything is known to be missing.
         let mut suspects: Vec<_> = self.status.missing.iter().map(|missing| missing.offsets.clone()).collect();
         if let Some(first) = faulty.first().filter(|_| suspects.is_empty() && self.status.preparing_since.is_none())
             && self.find(first.clone()).await.is_err()
@@ -88,7 +88,7 @@ impl Attempt<'_> {
         self.survey(suspects).await;
         if !self.status.missing.iter().all(|missing| self.may_give_up(missing)) {
             self.status.preparing_since = None;
-            return Ok(Outcome::Blocked);
+            return Box::pin(self.repair_in_place()).await;
         }
 
         let now = self.env.clock.now();
@@ -159,6 +159,59 @@ impl Attempt<'_> {
             }
         }
         self.status.missing = all;
+    }
+
+    /// Repairs the ranges beside the missing ones, which would otherwise stay on fewer replicas.
+    async fn repair_in_place(&mut self) -> Result<Outcome, RefillError> {
+        let missing: Vec<_> = self.status.missing.iter().map(|missing| missing.offsets.clone()).collect();
+        let ranges = self.segment.ranges_beside(&missing);
+        if ranges.is_empty() || ranges == self.status.written_in_place || !self.segment.prepare() {
+            return Ok(Outcome::Blocked);
+        }
+
+        let mut is_done = true;
+        for offsets in &ranges {
+            is_done &= self.write_in_place(offsets.clone()).await?;
+        }
+        self.status.verified_file = None;
+        self.verify_file().await?;
+
+        let faulty = self.segment.faulty_ranges();
+        self.status.follow(&faulty);
+        self.survey(faulty).await;
+        if is_done {
+            self.status.written_in_place = ranges;
+        }
+        Ok(Outcome::Blocked)
+    }
+
+    /// Reads the batches twice, since their place follows from their size. Returns false if a source has gone meanwhile.
+    async fn write_in_place(&mut self, offsets: Range<Offset>) -> Result<bool, RefillError> {
+        let mut size_bytes = 0;
+        let mut rest = offsets.clone();
+        while !rest.is_empty() {
+            let began = self.env.clock.now();
+            let Ok(excerpt) = self.find(rest.clone()).await else { return Ok(false) };
+            if !excerpt.has_all_records() {
+                return Ok(true);
+            }
+            size_bytes += excerpt.size_bytes();
+            rest.start = excerpt.end();
+            self.pause(began).await;
+        }
+
+        let segment = self.segment.clone();
+        let mut rest = offsets.clone();
+        let begun = self.blocking(move || InPlaceWrite::begin(segment, &offsets, size_bytes)).await??;
+        let Some(mut write) = begun else { return Ok(true) };
+        while !rest.is_empty() {
+            let began = self.env.clock.now();
+            let Ok(excerpt) = self.find(rest.clone()).await else { return Ok(false) };
+            rest.start = excerpt.end();
+            write = self.blocking(move || write.add(&excerpt).map(|()| write)).await??;
+            self.pause(began).await;
+        }
+        Ok(true)
     }
 
     async fn rewrite(&mut self) -> Result<Outcome, RefillError> {

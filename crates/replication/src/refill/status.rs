@@ -43,6 +43,8 @@ pub(super) struct SegmentStatus {
     /// The [`DamagedSegment::file_version`] that was verified last.
     pub verified_file: Option<(i64, u64)>,
     pub preparing_since: Option<Instant>,
+    /// The ranges beside the missing ones that were last written in place, as far as they fit.
+    pub written_in_place: Vec<Range<Offset>>,
     /// Since when each attempt has failed, or has found only copies that do not fit.
     stuck_since: Option<Instant>,
 }

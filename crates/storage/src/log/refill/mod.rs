@@ -1,11 +1,12 @@
 //! Refills the faulty ranges of a log, one segment at a time. The segment is written again as a new generation, from its
 //! own readable batches and from excerpts of other copies. It replaces the old one only once it is whole, synced and
-//! read back, so nothing is overwritten. The caller finds the other copies, and sets the pace.
+//! read back, so nothing intact is overwritten. The caller finds the other copies, and sets the pace.
 //!
 //! No journal record clears a range. One that returns after a crash is found intact, and is cleared again.
 mod damaged_bytes;
 mod excerpt;
 mod filler;
+mod in_place;
 mod key_scan;
 mod local_verification;
 mod restoration;
@@ -18,6 +19,7 @@ use std::{fmt, io};
 
 use env::disk::is_exhausted;
 pub use excerpt::{Excerpt, UncommittedTransaction};
+pub use in_place::InPlaceWrite;
 pub use key_scan::KeyScan;
 use record::{BatchView, Offset, Timestamp};
 pub use segment_refill::SegmentRefill;
