@@ -5,17 +5,17 @@ use record::{BatchBuilder, Batches, Offset, Timestamp};
 
 use super::fixture::*;
 
-const KEYS: &str = "ottla.tier.lag.max.ms=2000 log.cleaner.backoff.ms=100";
-const COMPACTED: &str = "cleanup.policy=compact min.cleanable.dirty.ratio=0 delete.retention.ms=2000";
+pub const KEYS: &str = "ottla.tier.lag.max.ms=2000 log.cleaner.backoff.ms=100";
+pub const COMPACTED: &str = "cleanup.policy=compact min.cleanable.dirty.ratio=0 delete.retention.ms=2000";
 
-async fn put(cluster: &BucketCluster, key: &str, value: Option<&[u8]>) {
+pub async fn put(cluster: &BucketCluster, key: &str, value: Option<&[u8]>) {
     let mut batch = BatchBuilder::default();
     batch.append(Timestamp(cluster.now_ms()), Some(key.as_bytes()), value);
     cluster.produce(TOPIC, batch).await;
 }
 
 /// The keys of all records of [`TOPIC`] on node 2, tombstones included, without repetitions.
-async fn keys(cluster: &BucketCluster) -> Vec<String> {
+pub async fn keys(cluster: &BucketCluster) -> Vec<String> {
     let (mut keys, mut next) = (Vec::new(), 0);
     while next < cluster.offsets(2)[2] {
         let data = cluster.fetch(2, &fetch_request(&[(TOPIC, next)])).await;

@@ -5,6 +5,7 @@ pub mod fixture;
 mod keys;
 mod metrics;
 mod reads;
+mod repairs;
 mod replicas;
 mod reported_elsewhere;
 mod resolve;

@@ -182,7 +182,7 @@ impl DamageScan<'_> {
         let offset_min = match buffer.header_at(from.position) {
             // Unless its length is what is damaged, all these bytes are one batch.
             Ok(header) if header.size_bytes() == size_bytes => {
-                from.offset.next() + i64::from(header.last_offset_delta().max(0))
+                from.offset + header.next_offset().0.wrapping_sub(header.base_offset().0).max(1)
             }
             _ => from.offset,
         };

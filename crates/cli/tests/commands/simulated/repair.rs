@@ -62,8 +62,13 @@ fn only_what_no_replica_has_is_given_up_and_not_while_one_is_away() {
         cluster.expect(CONSUME, 1, "damaged").await;
         until_health_says(&cluster, "On broker 3, orders-0 is damaged from offset 3 to 3. No replica has").await;
         cluster.expect("cluster health", 10, "`ottla topic repair orders --partition 0 --give-up`").await;
-        let listed = cluster.expect("topic repair orders -o json", 10, "").await.json();
-        assert!(listed.as_array().unwrap().iter().all(|range| range["repair"] != "lost" || range["start"] == 3));
+
+        // The lost offset holds up no other.
+        let lists_only_lost = async || {
+            let listed = cluster.expect("topic repair orders -o json", 10, "").await.json();
+            listed.as_array().unwrap().iter().all(|it| it["repair"] == "lost" && it["start"] == 3 && it["end"] == 4)
+        };
+        cluster.until("the repair of the other offsets", lists_only_lost).await;
 
         cluster.expect("topic repair orders --give-up", 2, "--yes").await;
         let user = User { has_terminal: true, ..User::default() };

@@ -1,0 +1,199 @@
+//! Tests the repair of damaged records from tiered objects, older backups and replicas, and when they are given up.
+use std::io::IoSlice;
+use std::path::PathBuf;
+
+use env::sim::disk::{Call, Fault};
+use env::{Disk, OpenOptions};
+use private_api::health::{FaultyRange, RepairState};
+use private_api::repair::RepairTopic;
+use record::{Batches, Offset};
+
+use super::backups::{COMPACTED, KEYS, keys, put};
+use super::fixture::*;
+
+/// Flips a bit in the batch at `offset`, and has the damage found. Returns the file with its intact content.
+async fn damage(cluster: &BucketCluster, id: i32, offset: i64) -> (PathBuf, Vec<u8>) {
+    sim_cluster::fault_errors::CORRUPTION.expect();
+    let log = cluster.log(id, TOPIC);
+    let disk = cluster.machines[&id].disk();
+    for entry in disk.read_dir(&log.directory()).unwrap().iter().filter(|entry| entry.name.ends_with(".log")) {
+        let path = log.directory().join(&entry.name);
+        let bytes = disk.visible(&path).unwrap();
+        let mut batches = Batches::new(&bytes);
+        if batches.any(|batch| batch.unwrap().base_offset() == Offset(offset)) {
+            disk.open(&path, OpenOptions::WRITE).unwrap().sync_data().unwrap();
+            disk.rot(&path, batches.position() as u64 - 1, 1);
+            assert!(log.read_excerpt(Offset(offset)..Offset(offset + 1)).await.unwrap().is_err());
+            return (path, bytes);
+        }
+    }
+    panic!("broker {id} has no batch at offset {offset}");
+}
+
+fn put_back(cluster: &BucketCluster, id: i32, (path, bytes): &(PathBuf, Vec<u8>)) {
+    let disk = cluster.machines[&id].disk();
+    disk.set_wall_ms(cluster.now_ms());
+    let file = disk.open(path, OpenOptions::WRITE).unwrap();
+    file.write_all_at(&[IoSlice::new(bytes)], 0).unwrap();
+    file.sync_data().unwrap();
+}
+
+async fn until_repaired(cluster: &BucketCluster, id: i32) {
+    cluster.until_it_is(Vec::new(), |it| it.log(id, TOPIC).faulty_ranges()).await;
+}
+
+async fn first_range(cluster: &BucketCluster, id: i32) -> FaultyRange {
+    cluster.query(id, &RepairTopic { topic: TOPIC.to_owned(), ..RepairTopic::default() }).await.unwrap().remove(0)
+}
+
+async fn give_up(cluster: &BucketCluster, id: i32, is_forced: bool) {
+    let query = RepairTopic { topic: TOPIC.to_owned(), partitions: Vec::new(), give_up: vec![(0, 0..3)], is_forced };
+    cluster.query(id, &query).await.unwrap();
+}
+
+async fn has_record(cluster: &BucketCluster, id: i32, offset: i64) -> bool {
+    let read = cluster.log(id, TOPIC).read_excerpt(Offset(offset)..Offset(offset + 1)).await.unwrap().unwrap();
+    Batches::new(&read.batches).any(|batch| batch.unwrap().record_count() > 0)
+}
+
+/// Writes the keys `deleted` and `kept`, and waits for their backup.
+async fn create_compacted(cluster: &BucketCluster, replicas: &[i32]) {
+    cluster.create(TOPIC, replicas, &COMPACTED.replace("=2000", "=20000")).await;
+    put(cluster, "deleted", Some(b"value")).await;
+    put(cluster, "kept", Some(b"value")).await;
+    cluster.until_it_is(2, BucketCluster::tiered_end).await;
+}
+
+/// Deletes the first key, and writes others until broker 2 has removed the tombstone.
+async fn delete_and_compact(cluster: &BucketCluster) {
+    put(cluster, "deleted", None).await;
+    for index in 0..20 {
+        cluster.sleep(4.0).await;
+        put(cluster, &format!("other-{index}"), Some(&[0; VALUE_BYTES])).await;
+    }
+    cluster.until_it_is(Offset(3), |it| it.log(2, TOPIC).removal_horizon().end).await;
+}
+
+#[test]
+fn tiered_objects_repair_a_damaged_batch_and_a_file_that_cannot_be_read() {
+    with_bucket(2, KEYS, |cluster| async move {
+        cluster.create(TOPIC, &[2], TIERED).await;
+        cluster.write(TOPIC, 7).await;
+        cluster.until_it_is(7, BucketCluster::tiered_end).await;
+        cluster.sleep(3.0).await;
+        damage(&cluster, 2, 1).await;
+        until_repaired(&cluster, 2).await;
+
+        let log = cluster.log(2, TOPIC);
+        let disk = cluster.machines[&2].disk();
+        let path = log.directory().join("00000000000000000003.log");
+        disk.inject(Fault::input_output(Call::Read).on_path(path.to_str().unwrap()).times(u64::MAX));
+        assert!(log.read_excerpt(Offset(3)..Offset(6)).await.unwrap().is_err());
+        cluster.until_it_is(false, |_| disk.visible(&path).is_some()).await;
+
+        assert_eq!(cluster.offsets(2), [0, 0, 7]);
+        cluster.assert_reads(2, 0..7).await;
+    });
+}
+
+#[test]
+fn an_older_backup_repairs_a_compacted_log_and_brings_no_deleted_key_back() {
+    with_bucket(2, KEYS, |cluster| async move {
+        create_compacted(&cluster, &[2]).await;
+        let replaced_ms = cluster.head(TOPIC).replaced_ms;
+        delete_and_compact(&cluster).await;
+        let before = keys(&cluster).await;
+
+        damage(&cluster, 2, 1).await;
+        until_repaired(&cluster, 2).await;
+        assert_eq!((keys(&cluster).await, cluster.head(TOPIC).replaced_ms), (before, replaced_ms));
+    });
+}
+
+#[test]
+fn a_backup_that_ends_before_a_removed_tombstone_is_taken_only_by_force() {
+    with_bucket(2, KEYS, |cluster| async move {
+        create_compacted(&cluster, &[2]).await;
+        cluster.store.set_down(true);
+        delete_and_compact(&cluster).await;
+        damage(&cluster, 2, 1).await;
+        cluster.store.set_down(false);
+        cluster.sleep(150.0).await;
+
+        give_up(&cluster, 2, false).await;
+        cluster.sleep(12.0).await;
+        let range = first_range(&cluster, 2).await;
+        assert_eq!(range.repair, Some(RepairState::NeedsCopy), "{range:?}");
+        assert!(range.detail.unwrap().contains("may have been deleted from offset 2 on"));
+
+        give_up(&cluster, 2, true).await;
+        until_repaired(&cluster, 2).await;
+        assert_eq!(keys(&cluster).await[..2], ["deleted", "kept"]);
+    });
+}
+
+#[test]
+fn replicas_that_are_compacted_differently_and_both_damaged_repair_each_other() {
+    with_bucket(3, KEYS, |cluster| async move {
+        create_compacted(&cluster, &[2, 3]).await;
+        cluster.store.set_down(true);
+        let _pause = cluster.log(3, TOPIC).pause_cleaner();
+        delete_and_compact(&cluster).await;
+
+        // Broker 3 stays damaged at first, since it cannot write the segment.
+        let disk = cluster.machines[&3].disk();
+        disk.inject(Fault::no_space(Call::Write).on_path(".2.log").times(6));
+        damage(&cluster, 3, 7).await;
+        damage(&cluster, 2, 1).await;
+        until_repaired(&cluster, 2).await;
+        assert!(cluster.log(3, TOPIC).is_faulty_at(Offset(7)));
+        assert!(has_record(&cluster, 2, 1).await && !has_record(&cluster, 2, 0).await);
+
+        until_repaired(&cluster, 3).await;
+        assert!(has_record(&cluster, 3, 7).await);
+    });
+}
+
+/// Damages offset 1 on all replicas of a new topic, and returns the intact file of the last one.
+async fn lose_record(cluster: &BucketCluster, replicas: &[i32]) -> (PathBuf, Vec<u8>) {
+    cluster.create(TOPIC, replicas, "").await;
+    cluster.write(TOPIC, 3).await;
+    cluster.sleep(3.0).await;
+    let mut file = None;
+    for id in replicas {
+        file = Some(damage(cluster, *id, 1).await);
+    }
+    cluster.sleep(15.0).await;
+    assert_eq!(first_range(cluster, replicas[0]).await.repair, Some(RepairState::Lost));
+    file.unwrap()
+}
+
+#[test]
+fn records_are_not_given_up_just_after_another_replica_has_got_its_file_back() {
+    with_bucket(3, KEYS, |cluster| async move {
+        let file = lose_record(&cluster, &[2, 3]).await;
+        put_back(&cluster, 3, &file);
+        give_up(&cluster, 2, false).await;
+        until_repaired(&cluster, 2).await;
+        assert!(has_record(&cluster, 2, 1).await);
+    });
+}
+
+#[test]
+fn a_give_up_spreads_neither_to_nor_past_a_replica_that_is_away_and_has_its_file_back() {
+    with_bucket(4, KEYS, |mut cluster| async move {
+        let file = lose_record(&cluster, &[2, 3, 4]).await;
+        give_up(&cluster, 2, false).await;
+        until_repaired(&cluster, 2).await;
+        cluster.kill_process(4).await;
+        put_back(&cluster, 4, &file);
+        cluster.sleep(45.0).await;
+        assert_eq!(first_range(&cluster, 3).await.repair, Some(RepairState::Waiting));
+
+        cluster.start([4]).await.unwrap();
+        for id in [4, 3] {
+            until_repaired(&cluster, id).await;
+            assert!(has_record(&cluster, id, 1).await, "broker {id}");
+        }
+    });
+}
