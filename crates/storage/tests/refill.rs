@@ -16,6 +16,7 @@ use storage::{
 };
 
 use crate::consumer::{CLIENT, MARKER, append, end, fetch, plain, transactional};
+use crate::directory_archive;
 use crate::harness::{Harness, NOW, batch, checked, contents, idempotent_batch, settings};
 use crate::transaction_model::{DELETE_RETENTION_MS, config};
 
@@ -554,4 +555,40 @@ fn a_source_that_has_removed_a_marker_is_refused_while_the_log_has_its_transacti
     replica.damage([31]);
     let result = replica.refill(&[&source], false);
     assert!(matches!(&result, Err(Stop::Refill(error)) if error.to_string().contains("its marker")), "{result:?}");
+}
+
+/// The log `t` has a repaired segment, and has given up the offsets 6 to 8. The log `copy` has placeholders for those.
+fn write_repaired_directory(archive: &Path) {
+    let replica = with_transactions(false);
+    replica.damage([0]);
+    assert_eq!(replica.refill(&[&with_transactions(false)], false), Ok(()));
+    replica.damage(6..9);
+
+    let copy = replica.test.create("copy");
+    while copy.ends().log_end < replica.log.ends().log_end {
+        let from = copy.ends().log_end;
+        let batches = replica.excerpt(from).map_or_else(|_| replica.log.placeholder_at(from).unwrap(), |it| it.batches);
+        copy.append_as_follower(&batches, NOW).unwrap();
+        replica.test.run();
+    }
+    assert_eq!(replica.refill(&[], true), Ok(()));
+    directory_archive::write(&replica.test.disk, archive);
+}
+
+/// The archive must never change. `OTTLA_WRITE_REPAIRED=FILE` writes such an archive with the current build, and tests that.
+#[test]
+fn a_kept_directory_with_repaired_segments_and_placeholders_is_opened() {
+    let written = std::env::var_os("OTTLA_WRITE_REPAIRED").map(PathBuf::from);
+    let written = written.inspect(|path| write_repaired_directory(path));
+    let archive = written.unwrap_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/repaired_directory.txt"));
+
+    let replica = Replica::on(directory_archive::read(&archive));
+    assert_eq!(replica.refill(&[], false), Ok(()));
+    assert_eq!(replica.committed(), [0, 1, 9]);
+
+    let mut copy = Replica::on(directory_archive::read(&archive));
+    copy.log = copy.test.log("copy");
+    assert_eq!(copy.faulty(), [6, 7, 8]);
+    assert_eq!(copy.refill(&[&with_transactions(false)], false), Ok(()));
+    assert_eq!(copy.committed(), [0, 1, 8, 9]);
 }

@@ -11,8 +11,9 @@ use storage::retention::RetentionRules;
 use storage::{Log, LogConfig, LogStartError, ReadError, Settings, TieredState, TruncateError};
 
 use crate::consumer::{self, CLIENT, MARKER, end, transactional};
+use crate::directory_archive;
 use crate::harness::{self, Harness, NOW, append, contents, contents_from, idempotent_batch, settings};
-use crate::kafka_directory::{env, files, get, put, root};
+use crate::kafka_directory::{env, files, get, root};
 
 const NEVER: RetentionRules = RetentionRules { deletes: true, retention_ms: -1, retention_bytes: -1 };
 const LONG: Duration = Duration::from_secs(400);
@@ -253,32 +254,15 @@ fn write_format_3(archive: &Path) {
     test.wait(follower.reset_to_tiered(log.state_at_local_start(), false)).unwrap();
     follower.append_as_follower(&contents_from(&log, Offset(11)).into(), NOW).unwrap();
     test.wait(test.create("empty").set_tiered(true)).unwrap();
-    let line = |(name, bytes): (String, Vec<u8>)| {
-        let blocks = bytes.chunks(32).enumerate().filter(|(_, block)| block.iter().any(|byte| *byte != 0));
-        let hex = |block: &[u8]| block.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
-        let blocks: Vec<_> = blocks.map(|(index, block)| format!(" {}:{}", index * 32, hex(block))).collect();
-        format!("{name} {}{}\n", bytes.len(), blocks.concat())
-    };
-    std::fs::write(archive, files(&test.disk).into_iter().map(line).collect::<String>()).unwrap();
+    directory_archive::write(&test.disk, archive);
 }
 
-/// The archive has a line for each file: its name, its size, and the positions and bytes of the parts that are not zero.
-/// It must never change. `OTTLA_WRITE_FORMAT_3=FILE` writes such an archive with the current build, and tests that.
+/// The archive must never change. `OTTLA_WRITE_FORMAT_3=FILE` writes such an archive with the current build, and tests that.
 #[test]
 fn a_directory_of_format_3_is_opened() {
     let written = std::env::var_os("OTTLA_WRITE_FORMAT_3").map(PathBuf::from).inspect(|path| write_format_3(path));
     let archive = written.unwrap_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/format_3.txt"));
-    let disk = Disk::new(1);
-    for line in std::fs::read_to_string(archive).unwrap().lines() {
-        let fields: Vec<&str> = line.split(' ').collect();
-        let mut bytes = vec![0; fields[1].parse().unwrap()];
-        for (at, hex) in fields[2..].iter().filter_map(|part| part.split_once(':')) {
-            for (index, byte) in bytes[at.parse::<usize>().unwrap()..][..hex.len() / 2].iter_mut().enumerate() {
-                *byte = u8::from_str_radix(&hex[2 * index..][..2], 16).unwrap();
-            }
-        }
-        put(&disk, fields[0], bytes);
-    }
+    let disk = directory_archive::read(&archive);
     assert_eq!(versions(&disk), (true, 3));
     let inspected = env(&disk).disk;
     let report = offline_inspection::verify(&inspected, root(), &offline_inspection::lock(&disk, root()).unwrap());
