@@ -181,9 +181,10 @@ impl DamageScan<'_> {
         let size_bytes = (to.position - from.position) as usize;
         let offset_min = match buffer.header_at(from.position) {
             // Unless its length is what is damaged, all these bytes are one batch.
-            Ok(header) if header.size_bytes() == size_bytes => {
-                from.offset + header.next_offset().0.wrapping_sub(header.base_offset().0).max(1)
-            }
+            Ok(header) if header.size_bytes() == size_bytes => match header.base_offset() {
+                base if (from.offset..to.offset).contains(&base) => header.next_offset(),
+                _ => return Ok(Vec::new()),
+            },
             _ => from.offset,
         };
 

@@ -84,10 +84,11 @@ impl InPlaceWrite {
         let DamagedSegment { log, segment } = &self.damaged;
         let fits = checked.has_all_records() && checked.size_bytes() <= self.positions.len();
 
-        // Truncations and deletions of segments wait for the write as they do for a replacement.
+        // Truncations and deletions of segments wait for the write as they do for a replacement. The range must be durably
+        // faulty, since the write may give a short file its full size.
         let mut state = log.state();
         let is_quiet = log.shared.takes_appends() && may_replace(&state, std::slice::from_ref(segment)).is_some();
-        if !fits || !is_quiet || !state.is_unchanged_since(self.rewrites) {
+        if !fits || !is_quiet || state.unrecorded_faults > 0 || !state.is_unchanged_since(self.rewrites) {
             return Err(LOG_CHANGED);
         }
         state.compaction.begin_replacing(None);
