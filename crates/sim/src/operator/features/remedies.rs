@@ -53,7 +53,9 @@ impl Run {
 
             for remedy in self.read_remedies(output).await? {
                 // A restart in each round would let no copy finish.
-                if matches!(remedy, Remedy::Action { action: Action::CreateFile(_), .. }) && obeyed.contains(&remedy) {
+                if matches!(remedy, Remedy::Action { action: Action::CreateFile(_) | Action::Restart, .. })
+                    && obeyed.contains(&remedy)
+                {
                     continue;
                 }
                 Box::pin(self.obey(&remedy)).await?;
@@ -123,6 +125,10 @@ impl Run {
             Action::MoveReplica => self.move_replica(node, place).await?,
             Action::RemoveSetAside => self.remove_set_aside(node),
             Action::RepairDisk => operator.hosts.repair_disk(node),
+            Action::Restart => {
+                operator.stop(node, StopMethod::Sigterm).await;
+                self.start_stopped_brokers().await?;
+            }
             Action::SetClock => _ = operator.hosts.set_clock(node, 0),
             Action::StartBrokers => self.start_stopped_brokers().await?,
         }
