@@ -4,21 +4,20 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
-use connections::{Address, Connection, ConnectionOptions, queries};
 use env::{Env, Instant};
 use private_api::repair::{ReadReplica, ReplicaRead};
-use protocol::ErrorCode;
 use record::{BrokerId, Offset, ProducerId};
 use storage::{Excerpt, Log, UncommittedTransaction};
 use tier::format::{PartitionKey, Purpose};
 use tier::{Tier, TierError};
 
 use crate::damage_reports::id_of;
+use crate::peer_connections::PeerConnections;
 use crate::{Partition, Replicas, bucket_purpose};
 
 pub(super) struct Sources {
     env: Env,
-    connections: BTreeMap<BrokerId, Connection>,
+    connections: PeerConnections,
     /// Until when a source that has failed is not asked, and why. It would hold up each segment again.
     backoffs: BTreeMap<Source, (Instant, String)>,
 }
@@ -55,7 +54,7 @@ const LACKS_ALL: Response = Response::Lacking { end: Offset(i64::MAX) };
 
 impl Sources {
     pub fn new(env: &Env) -> Self {
-        Self { env: env.clone(), connections: BTreeMap::new(), backoffs: BTreeMap::new() }
+        Self { env: env.clone(), connections: PeerConnections::new(env, "refill"), backoffs: BTreeMap::new() }
     }
 
     pub fn disconnect(&mut self) {
@@ -96,30 +95,11 @@ impl Sources {
     }
 
     async fn ask_broker(&mut self, id: BrokerId, wanted: &Wanted<'_>) -> Result<Response, String> {
-        let brokers = wanted.replicas.live_brokers();
-        let kept = self.connections.remove(&id).filter(|connection| !connection.is_closed());
-        let endpoint = brokers.endpoint_of(id).filter(|_| brokers.is_active(id)).ok_or("is away")?;
-        let connection = match kept {
-            Some(connection) => connection,
-            None => {
-                let address = Address { host: endpoint.host.clone(), port: endpoint.port };
-                let client_id = format!("broker-{}-refill", wanted.replicas.node_and_epoch().0);
-                let options = ConnectionOptions { client_id, ..ConnectionOptions::default() };
-                let opened = Box::pin(Connection::open(&self.env, &address, &options)).await;
-                opened.map_err(|error| format!("cannot be reached: {error}"))?
-            }
-        };
-
         let from = wanted.offsets.start;
         let query =
             ReadReplica { topic_id: wanted.log.topic_id().0, partition: wanted.log.name().partition, offset: from.0 };
-        let response = match queries::ask(&connection, id.0, &query, TIMEOUT).await {
-            Ok(read) => decode(read, from),
-            Err(failure) if failure.code == Some(ErrorCode::UnsupportedVersion) => Response::Unsupported,
-            Err(failure) => return Err(format!("cannot be asked: {failure}")),
-        };
-        self.connections.insert(id, connection);
-        Ok(response)
+        let read = self.connections.ask(wanted.replicas, id, &query).await?;
+        Ok(read.map_or(Response::Unsupported, |read| decode(read, from)))
     }
 }
 
