@@ -44,7 +44,7 @@ pub(crate) struct ReassignedLog {
 pub(crate) enum Origin {
     /// It is the copy of an abandoned move between log directories, or the source of a completed one.
     DirectoryMove,
-    /// The operator has created the file `drop-strays`. The log may be of another history, so no repair reads it.
+    /// The operator has created the file `drop-strays`.
     Dropped,
     /// A reassignment has removed the replica, and may have added another. See [`has_witnessed_removal`].
     Reassignment { is_witnessed: bool, added: Option<BrokerId> },
@@ -187,13 +187,6 @@ impl ReassignedLogs {
     pub fn unconfirmed_count(&self) -> u64 {
         let is_witnessed = |it: &&ReassignedLog| matches!(it.origin, Origin::Reassignment { is_witnessed: true, .. });
         self.waiting.lock().values().flatten().filter(is_witnessed).count() as u64
-    }
-
-    /// The logs that a repair may read.
-    pub fn waiting_logs(&self, id: PartitionId) -> Vec<Arc<Log>> {
-        let waiting = self.waiting.lock();
-        let sources = waiting.get(&id).into_iter().flatten().filter(|it| it.origin != Origin::Dropped);
-        sources.map(|it| it.location.log.clone()).collect()
     }
 
     pub fn lacked(&self) -> Arc<DamageReport> {

@@ -67,13 +67,6 @@ impl ReplacedLogs {
 }
 
 impl Replicas {
-    /// The strays of a partition that wait until its replicas have their records. A repair may read them.
-    pub(crate) fn kept_logs(&self, id: PartitionId) -> Vec<Arc<Log>> {
-        let mut logs = self.reassigned.waiting_logs(id);
-        logs.extend(self.replaced.0.lock().get(&id).into_iter().flatten().map(|old| old.location.log.clone()));
-        logs
-    }
-
     /// Deletes the replaced logs that are no longer needed.
     pub(crate) fn settle_replaced_logs(&self) {
         let (node, _) = self.node_and_epoch();

@@ -4,12 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use metadata::Image;
 use metadata::log_classifier::{FoundLog, LogClassifier, MisplacedLogs, StrayAction};
+use metadata::{Image, PartitionId};
 use record::{LeaderEpoch, Offset, TopicId};
 use storage::{Log, LogDir, LogDirs};
 
 use crate::Replicas;
+use crate::damage_reports::id_of;
 use crate::partition::{Location, last_record_epoch};
 use crate::reassigned_logs::{Origin, ReassignedLog, Verdict};
 
@@ -17,6 +18,14 @@ const REPLICAS_MAY_LACK_RECORDS: &str =
     "the partition has no replica on this broker, and its replicas may lack records of this log";
 
 impl Replicas {
+    /// The strays of a partition that a repair may read, the newest first. A log with a leader epoch that the metadata
+    /// has not reached is of another history, in which the same epoch may stand for other records.
+    pub(crate) fn kept_logs(&self, id: PartitionId) -> Vec<Arc<Log>> {
+        let leader_epoch = self.image().topics.partition(id).map(|it| it.leader_epoch);
+        let strays = self.directories().online().flat_map(|directory| directory.strays().into_iter().rev());
+        strays.filter(|log| id_of(log) == id && last_record_epoch(log) <= leader_epoch).collect()
+    }
+
     /// Counts the strays that only the operator may delete. The others go by themselves.
     pub fn kept_strays_count(&self, directory: &LogDir) -> usize {
         let mut kept = directory.strays();

@@ -159,3 +159,23 @@ fn a_stray_that_waits_is_not_offered_for_deletion_and_survives_drop_strays() {
         assert_reads(&cluster, 0..0).await;
     });
 }
+
+#[test]
+fn a_stray_that_is_kept_after_an_outage_still_repairs_the_replica() {
+    with_nodes(3, &KEYS, |mut cluster| async move {
+        sim_cluster::expect_errors(&["a stray log is kept"]);
+        create_filled(&cluster, &[2, 3]).await;
+        flip_first_record(&cluster, 2, &log(&cluster, 2));
+        cluster.disconnect(2, 3);
+        cluster.reassign(1, &[2]).await;
+        cluster.cut_power(2).await;
+        cluster.start([2]).await.unwrap();
+        let replicas = cluster.running[&3].broker().replicas.clone();
+        cluster.until(|it| replicas.kept_strays_count(&directory(it, 3, "/data")) == 1).await;
+
+        cluster.world.heal();
+        cluster.connect(2).await.fetch(TOPIC, 0, 0).await.unwrap_err();
+        cluster.until(|it| log(it, 2).faulty_ranges().is_empty()).await;
+        assert_reads(&cluster, 0..0).await;
+    });
+}

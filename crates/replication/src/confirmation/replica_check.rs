@@ -7,6 +7,7 @@ use private_api::confirmation::ConfirmRecords;
 use record::{Offset, TopicId};
 use storage::{LogDir, ReadError, VerifyCursor};
 
+use super::Confirmers;
 use crate::Replicas;
 use crate::damage_reports::unreadable_ranges;
 use crate::partition::Location;
@@ -15,7 +16,12 @@ use crate::partition::Location;
 const TIME_MAX: Duration = Duration::from_millis(100);
 
 impl Replicas {
+    /// Handles the query of another broker, which takes this replica to be in sync.
     pub async fn confirm_records(&self, query: &ConfirmRecords) -> Result<i64, String> {
+        self.check_replica(query, Confirmers::Isr).await
+    }
+
+    pub(super) async fn check_replica(&self, query: &ConfirmRecords, role: Confirmers) -> Result<i64, String> {
         let id = (TopicId(query.topic_id), query.partition);
         let partition = self.served(id).filter(|it| !it.is_offline()).ok_or("has its replica offline")?;
         let location = partition.location();
@@ -26,10 +32,15 @@ impl Replicas {
         let assignment = image.topics.partition(id).filter(|it| it.lossy_epoch.0 <= query.leader_epoch);
         let assignment = assignment.ok_or("has newer metadata")?;
         let is_in_sync = assignment.leader.is_some() && assignment.isr.contains(&self.node_and_epoch().0);
+        // A new copy may not have learned yet that it has joined the ISR.
+        let is_trusted = query.trusts_new_copy && partition.is_new_copy.load(Ordering::Relaxed);
+        if !is_in_sync && !is_trusted && role != Confirmers::LocalReplica {
+            return Err("is not in sync".to_owned());
+        }
 
         let wanted = Offset(query.offsets.start)..Offset(query.offsets.end);
         let stored = wanted.start..wanted.end.min(ends.log_end);
-        let checked_end = if query.trusts_new_copy && partition.is_new_copy.load(Ordering::Relaxed) {
+        let checked_end = if is_trusted {
             self.await_read(&location.directory, || location.directory.has_whole_files(&location.log)).await?;
             stored.end
         } else {

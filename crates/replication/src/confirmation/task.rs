@@ -115,7 +115,7 @@ impl Requester {
     /// Returns `None` if the broker does not know the query.
     async fn ask(&mut self, replicas: &Replicas, id: BrokerId, query: &ConfirmRecords) -> Option<Result<i64, String>> {
         if id == replicas.node_and_epoch().0 {
-            return Some(replicas.confirm_records(query).await);
+            return Some(replicas.check_replica(query, Confirmers::LocalReplica).await);
         }
         let began = replicas.now();
         if let Some((_, cause)) = self.backoffs.get(&id).filter(|(until, _)| began < *until) {
