@@ -37,7 +37,7 @@ impl Replicas {
     /// `lacked` has the offsets that no in-sync replica can read.
     pub fn damage_reported(&self, lacked: DamageReport) {
         self.fetchers.unreported().end_report();
-        self.reassigned.set_lacked(lacked);
+        self.strays.set_lacked(lacked);
         self.settle_replaced_logs();
     }
 
@@ -60,7 +60,7 @@ impl Replicas {
         let log = partition.log();
         let id = id_of(&log);
         self.image().topics.partition(id).is_some_and(|it| it.replicas.len() > 1)
-            && !covers(self.reassigned.lacked().of(id), &unreadable_ranges(&log))
+            && !covers(self.strays.lacked().of(id), &unreadable_ranges(&log))
     }
 
     /// The replicas with faulty ranges or lasting read failures. It costs nothing for intact ones.

@@ -75,7 +75,7 @@ impl Replicas {
         let log = partition.log();
         if log.has_unknown_end() {
             // A leader with the same damage cannot give this log an end.
-            return !self.reassigned.lacked().has_unknown_end(id_of(&log));
+            return !self.strays.lacked().has_unknown_end(id_of(&log));
         }
 
         let is_beyond_refill = log.lasting_read_failure().is_some() || self.refills().needs_copy(partition);
@@ -119,7 +119,7 @@ impl Replicas {
             let obstacle = self.obstacle_to_copy(&partition, &image, 0)?;
             Some(format!("the damaged replica of {} cannot be copied again: {obstacle}", partition.name()))
         });
-        blocked.into_iter().chain(self.reassigned.notice()).chain(self.fetchers.confirmations().notice()).collect()
+        blocked.into_iter().chain(self.strays.notice()).chain(self.fetchers.confirmations().notice()).collect()
     }
 
     /// The health notices about leaders that may have lost their last records: one for each log directory.

@@ -15,8 +15,8 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use crate::Partition;
 use crate::future_replica::MoveError;
 use crate::log_dir_placement::Assignments;
-use crate::reassigned_logs::ReassignedLogs;
 use crate::throttle::{QuotaWindows, Throttle};
+use crate::waiting_strays::WaitingStrays;
 
 const RATE_KEY: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 /// A condition is polled at an eighth of the time that it has taken so far, within these limits. The upper one is also
@@ -34,7 +34,7 @@ pub struct Moves {
     pub(crate) env: Env,
     pub(crate) assignments: Arc<Assignments>,
     /// These take the copies of abandoned moves.
-    pub(crate) strays: Arc<ReassignedLogs>,
+    pub(crate) strays: Arc<WaitingStrays>,
     pub(crate) throttle: Throttle,
     /// The one permit to copy, which moves get in the order in which they ask.
     turns: Semaphore,
@@ -69,7 +69,7 @@ pub(crate) struct Turn<'a> {
 }
 
 impl Moves {
-    pub(crate) fn new(env: Env, assignments: Arc<Assignments>, strays: Arc<ReassignedLogs>) -> Self {
+    pub(crate) fn new(env: Env, assignments: Arc<Assignments>, strays: Arc<WaitingStrays>) -> Self {
         Self {
             env,
             assignments,

@@ -33,7 +33,6 @@ mod planted_bugs;
 mod producer_shortages;
 pub mod purgatory;
 pub mod read_timeout;
-mod reassigned_logs;
 pub mod refill;
 mod replaced_logs;
 mod replica_differences;
@@ -44,6 +43,7 @@ pub mod throttle;
 pub mod tiering;
 mod topic_config;
 pub mod topic_metrics;
+mod waiting_strays;
 
 #[cfg(feature = "mutants")]
 pub use crate::planted_bugs::{Mutant, plant};

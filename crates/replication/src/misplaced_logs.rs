@@ -10,11 +10,11 @@ use storage::LogDir;
 
 use crate::log_dir_placement::{Placement, holds_nothing};
 use crate::partition::Location;
-use crate::reassigned_logs::ReassignedLogs;
 use crate::stray_logs::{self, has_other_records};
+use crate::waiting_strays::WaitingStrays;
 
 /// Compares the logs on disk with the metadata (blocking).
-pub(crate) fn find(image: &Image, node: BrokerId, placement: &Placement, strays: &ReassignedLogs) -> MisplacedLogs {
+pub(crate) fn find(image: &Image, node: BrokerId, placement: &Placement, strays: &WaitingStrays) -> MisplacedLogs {
     let directories = placement.directories();
     let mut suspects = BTreeSet::new();
     for directory in directories.online() {

@@ -49,7 +49,7 @@ impl Replicas {
 
         // The operator must learn of this log before giving up records that no in-sync replica can read.
         let id = (old.topic_id, old.partition);
-        if !self.reassigned.lacked().of(id).is_empty() {
+        if !self.strays.lacked().of(id).is_empty() {
             return Verdict::Report;
         }
 

@@ -10,7 +10,7 @@ use storage::{Log, LogDir};
 
 use crate::damage_reports::{has_any_of, id_of, unreadable_ranges};
 use crate::partition::{Location, last_record_epoch};
-use crate::reassigned_logs::{LEADER_MAY_LACK_RECORDS, Origin, ReassignedLog, Verdict};
+use crate::waiting_strays::{LEADER_MAY_LACK_RECORDS, Origin, Verdict, WaitingStray};
 use crate::{Partition, Replicas, stray_logs};
 
 #[derive(Default)]
@@ -85,8 +85,8 @@ impl Replicas {
                 None => {}
                 Some(assignment) if !assignment.replicas.contains(&node) => {
                     let location = Location { directory: directory.clone(), log: log.clone() };
-                    let stray = ReassignedLog::new(location, Origin::MISSED_REASSIGNMENT, old.matched_epoch);
-                    self.reassigned.add(stray, assignment);
+                    let stray = WaitingStray::new(location, Origin::MISSED_REASSIGNMENT, old.matched_epoch);
+                    self.strays.add(stray, assignment);
                 }
                 Some(assignment) => match replica.map_or(Verdict::Wait, |it| old.verdict(&it, assignment, node)) {
                     Verdict::Delete => {

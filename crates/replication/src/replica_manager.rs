@@ -37,7 +37,6 @@ use crate::new_leaderships::NewLeaderships;
 use crate::partition::{FetchEffects, Location, Partition};
 use crate::producer_shortages::ProducerShortages;
 use crate::read_timeout::ReadTimeout;
-use crate::reassigned_logs::ReassignedLogs;
 use crate::refill::{self, Refills};
 use crate::replaced_logs::ReplacedLogs;
 use crate::replica_differences::ReplicaDifferences;
@@ -46,6 +45,7 @@ use crate::stray_logs;
 use crate::throttle::QuotaWindows;
 use crate::topic_config::SharedRules;
 use crate::topic_metrics::TrafficByTopic;
+use crate::waiting_strays::WaitingStrays;
 
 pub struct Replicas {
     env: Env,
@@ -74,7 +74,7 @@ pub struct Replicas {
     pub(crate) producer_shortages: ProducerShortages,
     traffic: TrafficByTopic,
     load_reporter: LoadReporter,
-    pub(crate) reassigned: Arc<ReassignedLogs>,
+    pub(crate) strays: Arc<WaitingStrays>,
     pub(crate) replaced: ReplacedLogs,
     pub(crate) differences: ReplicaDifferences,
     moves: Arc<Moves>,
@@ -127,8 +127,8 @@ impl Replicas {
     ) -> Self {
         let limits = Arc::new(ReplicationLimits::new(env.clock.clone(), settings.quota_windows));
         let placement = Placement::new(directories.clone());
-        let reassigned = Arc::new(ReassignedLogs::new(node_id));
-        let moves = Arc::new(Moves::new(env.clone(), placement.assignments().clone(), reassigned.clone()));
+        let strays = Arc::new(WaitingStrays::new(node_id));
+        let moves = Arc::new(Moves::new(env.clone(), placement.assignments().clone(), strays.clone()));
         Self {
             fetchers: Fetchers::new(env.clone(), node_id, &settings, directories.clone(), limits.clone()),
             limits,
@@ -156,7 +156,7 @@ impl Replicas {
             is_replaced: AtomicBool::new(false),
             has_had_relaxed_logs: AtomicBool::new(false),
             load_reporter: LoadReporter::default(),
-            reassigned,
+            strays,
             replaced: ReplacedLogs::default(),
             differences: ReplicaDifferences::default(),
             moves,
@@ -331,7 +331,7 @@ impl Replicas {
     pub fn load_report(&self) -> LoadReport {
         let directories = self.placement.directory_loads();
         let report = self.load_reporter.next_report(self.env.clock.now());
-        LoadReport { directories, unconfirmed_logs: self.reassigned.unconfirmed_count(), ..report }
+        LoadReport { directories, unconfirmed_logs: self.strays.unconfirmed_count(), ..report }
     }
 
     /// The replication throttles and the pace of catch-up.
@@ -424,7 +424,7 @@ impl Replicas {
     /// Uses the first metadata image after startup to keep or delete stray logs, which belong to no assigned replica.
     /// If `has_replaced_metadata`, the logs may stem from metadata that the cluster has lost, and none counts as moved.
     pub fn settle_strays(&self, image: &Image, has_replaced_metadata: bool) {
-        let misplaced = misplaced_logs::find(image, self.node_id, &self.placement, &self.reassigned);
+        let misplaced = misplaced_logs::find(image, self.node_id, &self.placement, &self.strays);
         self.placement.set_misplaced(misplaced.clone());
         let interrupted_moves = stray_logs::settle(self, image, misplaced, has_replaced_metadata);
         self.interrupted_moves.lock().extend(interrupted_moves);
@@ -443,7 +443,7 @@ impl Replicas {
             let topic = image.topics.by_id(copy.log.topic_id());
             let partition = topic.and_then(|topic| self.partition(&topic.name, copy.log.name().partition));
             let Some(partition) = partition else {
-                self.reassigned.add_duplicate(copy, LeaderEpoch::NONE);
+                self.strays.add_duplicate(copy, LeaderEpoch::NONE);
                 continue;
             };
             tracing::info!(

@@ -1,5 +1,5 @@
 //! Handles stray logs: logs found at startup that the metadata does not assign to this broker or directory. Such a log
-//! is deleted only if its topic is known to be deleted, or by the rules of `reassigned_logs`. Any other is kept for the
+//! is deleted only if its topic is known to be deleted, or by the rules of `waiting_strays`. Any other is kept for the
 //! administrator, like Kafka's `-stray` directories, since the metadata may be an older copy or another cluster's.
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use storage::{Log, LogDir, LogDirs};
 use crate::Replicas;
 use crate::damage_reports::id_of;
 use crate::partition::{Location, last_record_epoch};
-use crate::reassigned_logs::{Origin, ReassignedLog, Verdict};
+use crate::waiting_strays::{Origin, Verdict, WaitingStray};
 
 const REPLICAS_MAY_LACK_RECORDS: &str =
     "the partition has no replica on this broker, and its replicas may lack records of this log";
@@ -29,7 +29,7 @@ impl Replicas {
     /// Counts the strays that only the operator may delete. The others go by themselves.
     pub fn kept_strays_count(&self, directory: &LogDir) -> usize {
         let mut kept = directory.strays();
-        kept.retain(|log| !self.replaced.contains(log) && !self.reassigned.contains(log));
+        kept.retain(|log| !self.replaced.contains(log) && !self.strays.contains(log));
         // One of them may have been deleted since it was listed.
         let remaining: BTreeSet<u64> = directory.strays().iter().map(|log| log.log_id()).collect();
         kept.iter().filter(|log| remaining.contains(&log.log_id())).count()
@@ -46,7 +46,7 @@ pub(crate) fn settle(
 ) -> Vec<Location> {
     let node_id = replicas.node_and_epoch().0;
     let directories = replicas.directories();
-    let waiting = &replicas.reassigned;
+    let waiting = &replicas.strays;
     let logs_of = |directory: &LogDir| [directory.strays(), directory.logs()].concat();
     let logs_by_directory: Vec<(&LogDir, Vec<Arc<Log>>)> =
         directories.online().map(|directory| (directory, logs_of(directory))).collect();
@@ -97,7 +97,7 @@ pub(crate) fn settle(
                 }
                 StrayAction::Kept(reason) => reason,
                 StrayAction::Reassigned => {
-                    let stray = ReassignedLog::found(location.clone(), Origin::MISSED_REASSIGNMENT);
+                    let stray = WaitingStray::found(location.clone(), Origin::MISSED_REASSIGNMENT);
                     if let Some(assignment) = assignment
                         && may_wait
                         && stray.verdict(assignment, node_id) != Verdict::Keep
@@ -111,7 +111,7 @@ pub(crate) fn settle(
 
             match assignment {
                 _ if !drops => keep(directory, &log, reason),
-                Some(assignment) => waiting.add(ReassignedLog::found(location, Origin::Dropped), assignment),
+                Some(assignment) => waiting.add(WaitingStray::found(location, Origin::Dropped), assignment),
                 None => {
                     delete(directory, &log, reason);
                     continue;

@@ -33,7 +33,7 @@ pub(crate) async fn run(env: Env, replicas: Weak<Replicas>) {
     let mut requester = Requester { env, connections, backoffs: BTreeMap::new() };
     loop {
         let Some(replicas) = replicas.upgrade() else { return };
-        let strays = replicas.reassigned.clone();
+        let strays = replicas.strays.clone();
         let mut pending = strays.settle_all(|| replicas.image());
         pending.extend(replicas.fetchers.confirmations().pending(clock.now()));
         let due_at = Box::pin(requester.round(&replicas, pending)).await;

@@ -16,8 +16,8 @@ use crate::fetcher::{ClusterView, Standing};
 use crate::live_brokers::LiveBrokers;
 use crate::log_dir_placement::{MissingLog, ReplicaPlace};
 use crate::partition::{Leadership, Location, Partition};
-use crate::reassigned_logs::{Origin, ReassignedLog, has_witnessed_removal};
 use crate::topic_config::TopicConfigs;
+use crate::waiting_strays::{Origin, WaitingStray, has_witnessed_removal};
 use crate::{damaged_replicas, stray_logs, topic_config};
 
 impl Replicas {
@@ -102,19 +102,18 @@ impl Replicas {
 
     fn partition_changed(&self, before: &Image, image: &Image, topic: &Topic, index: i32, config: &TopicConfig) {
         let (id, Some(wanted)) = ((topic.id, index), topic.partitions.find(index)) else { return };
-        self.reassigned.partition_changed(id, wanted, || self.served(id).is_some());
+        self.strays.partition_changed(id, wanted, || self.served(id).is_some());
         if wanted.replicas.contains(&self.node_id) {
             return self.apply_partition(image, topic, index, config);
         }
         let Some(partition) = self.take_replica(topic, index) else { return };
         self.stop(&partition);
 
-        let is_witnessed =
-            !self.reassigned.forget_restored(id) && has_witnessed_removal(before, image, id, self.node_id);
+        let is_witnessed = !self.strays.forget_restored(id) && has_witnessed_removal(before, image, id, self.node_id);
         let was_adding = |broker: &BrokerId| before.topics.partition(id).is_some_and(|it| it.adding.contains(broker));
         let origin = Origin::Reassignment { is_witnessed, added: wanted.isr.iter().copied().rfind(was_adding) };
         let location = Location { directory: partition.directory(), log: partition.log() };
-        self.reassigned.add(ReassignedLog::new(location, origin, partition.matched_epoch()), wanted);
+        self.strays.add(WaitingStray::new(location, origin, partition.matched_epoch()), wanted);
     }
 
     /// Removes a replica that was reassigned to other brokers or is corrupt from the served ones.
@@ -156,7 +155,7 @@ impl Replicas {
             let strays = directory.strays().into_iter().filter(|log| log.topic_id() == topic.id);
             strays.for_each(|log| drop(directory.delete_log(&log)));
         }
-        self.reassigned.forget_topic(topic.id);
+        self.strays.forget_topic(topic.id);
     }
 
     fn delete_replicas(&self, topic: &Topic, is_proven: bool) {

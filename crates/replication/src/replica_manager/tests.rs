@@ -87,7 +87,7 @@ impl Broker {
 
     /// Returns the numbers of served logs and of stray logs, once the replicas have confirmed all that they are asked.
     fn logs(&self) -> (usize, usize) {
-        let settle = || self.replicas.reassigned.settle_all(|| Arc::new(self.image.clone()));
+        let settle = || self.replicas.strays.settle_all(|| Arc::new(self.image.clone()));
         settle().iter().for_each(|confirmation| confirmation.advance(Offset(i64::MAX), OTHER));
         settle();
 
@@ -179,7 +179,7 @@ fn a_log_in_another_directory_stays_if_the_replica_is_damaged() {
         host.env().spawn.task("confirmation", Box::pin(confirmation::run(host.env(), Arc::downgrade(&replicas))));
         world.sleep(Duration::from_secs(70)).await;
         assert_eq!(broker.directories[1].strays_count(), 1);
-        assert!(replicas.reassigned.notice().unwrap().contains("broker 1 cannot read offset 0"));
+        assert!(replicas.strays.notice().unwrap().contains("broker 1 cannot read offset 0"));
     });
 }
 

@@ -21,9 +21,9 @@ use crate::stray_logs;
 pub(crate) const LEADER_MAY_LACK_RECORDS: &str =
     "it is no replica any more, but the partition's leader may lack acknowledged records that it has";
 
-pub(crate) struct ReassignedLogs {
+pub(crate) struct WaitingStrays {
     node: BrokerId,
-    waiting: Mutex<BTreeMap<PartitionId, Vec<ReassignedLog>>>,
+    waiting: Mutex<BTreeMap<PartitionId, Vec<WaitingStray>>>,
     /// The former strays that are replicas again, and not yet in sync. If their moves are cancelled, they wait again.
     restored: Mutex<BTreeSet<PartitionId>>,
     /// The offsets that no in-sync replica can read, according to the last heartbeat response.
@@ -31,7 +31,7 @@ pub(crate) struct ReassignedLogs {
     changed: Notify,
 }
 
-pub(crate) struct ReassignedLog {
+pub(crate) struct WaitingStray {
     location: Location,
     origin: Origin,
     /// The last leader epoch in which the log is known to have been a prefix of the leader's.
@@ -62,7 +62,7 @@ impl Origin {
     pub const MISSED_REASSIGNMENT: Self = Self::Reassignment { is_witnessed: false, added: None };
 }
 
-impl ReassignedLogs {
+impl WaitingStrays {
     pub fn new(node: BrokerId) -> Self {
         Self {
             node,
@@ -74,7 +74,7 @@ impl ReassignedLogs {
     }
 
     /// Makes the log a stray, unless it can be deleted at once.
-    pub fn add(&self, log: ReassignedLog, assignment: &Assignment) {
+    pub fn add(&self, log: WaitingStray, assignment: &Assignment) {
         if self.settle(&log, assignment) == Verdict::Wait {
             self.insert(log);
         }
@@ -88,10 +88,10 @@ impl ReassignedLogs {
         }
         // The mark is not awaited: without it a restart resumes the move.
         drop(directory.abandon_copy(log));
-        self.insert(ReassignedLog::new(location, Origin::DirectoryMove, matched_epoch));
+        self.insert(WaitingStray::new(location, Origin::DirectoryMove, matched_epoch));
     }
 
-    fn insert(&self, stray: ReassignedLog) {
+    fn insert(&self, stray: WaitingStray) {
         let Location { directory, log } = &stray.location;
         tracing::info!(
             partition = %log.name(), directory = %log.directory().display(),
@@ -118,9 +118,9 @@ impl ReassignedLogs {
         let mut waiting = self.waiting.lock();
         let Some(mut logs) = waiting.remove(&id) else { return };
         if needs_log {
-            let was_replica = |log: &ReassignedLog| matches!(log.origin, Origin::Reassignment { .. });
+            let was_replica = |log: &WaitingStray| matches!(log.origin, Origin::Reassignment { .. });
             logs.sort_by_key(|log| (was_replica(log), log.location.log.ends().log_end));
-            let restores = |log: &mut ReassignedLog| {
+            let restores = |log: &mut WaitingStray| {
                 was_replica(log)
                     && log.verdict(assignment, self.node) != Verdict::Keep
                     && log.location.directory.restore_stray(&log.location.log)
@@ -150,7 +150,7 @@ impl ReassignedLogs {
         pending
     }
 
-    fn settle(&self, stray: &ReassignedLog, assignment: &Assignment) -> Verdict {
+    fn settle(&self, stray: &WaitingStray, assignment: &Assignment) -> Verdict {
         let Location { directory, log } = &stray.location;
         let verdict = self.final_verdict(stray, assignment);
         match verdict {
@@ -164,7 +164,7 @@ impl ReassignedLogs {
         verdict
     }
 
-    fn final_verdict(&self, stray: &ReassignedLog, assignment: &Assignment) -> Verdict {
+    fn final_verdict(&self, stray: &WaitingStray, assignment: &Assignment) -> Verdict {
         planted!(DropStrayAtOnce => return Verdict::Delete);
         match stray.verdict(assignment, self.node) {
             Verdict::Delete if !stray.confirmation.is_complete() || self.is_needed(&stray.location.log) => {
@@ -185,7 +185,7 @@ impl ReassignedLogs {
 
     /// Counts the logs of removed replicas that wait for no ISR, but only for their confirmation.
     pub fn unconfirmed_count(&self) -> u64 {
-        let is_witnessed = |it: &&ReassignedLog| matches!(it.origin, Origin::Reassignment { is_witnessed: true, .. });
+        let is_witnessed = |it: &&WaitingStray| matches!(it.origin, Origin::Reassignment { is_witnessed: true, .. });
         self.waiting.lock().values().flatten().filter(is_witnessed).count() as u64
     }
 
@@ -226,7 +226,7 @@ impl ReassignedLogs {
     }
 }
 
-impl ReassignedLog {
+impl WaitingStray {
     pub fn new(location: Location, origin: Origin, matched_epoch: LeaderEpoch) -> Self {
         let confirmers = match origin {
             Origin::DirectoryMove => Confirmers::LocalReplica,
