@@ -44,9 +44,13 @@ async fn send<R: Request>(wire: &mut TestConnection, number: usize, request: &R,
 }
 
 fn batch(id: usize, sequence: i32) -> ProduceRequest {
+    batch_at(id, sequence, Timestamp(1))
+}
+
+fn batch_at(id: usize, sequence: i32, timestamp: Timestamp) -> ProduceRequest {
     let mut batch =
         BatchBuilder::default().with_producer(ProducerId(id as i64), ProducerEpoch(0), Sequence(sequence), false);
-    batch.append(Timestamp(1), None, Some(b"x"));
+    batch.append(timestamp, None, Some(b"x"));
     produce_request(TOPIC, 0, batch)
 }
 
@@ -110,6 +114,36 @@ fn a_leader_refuses_new_producers_for_a_follower_with_less_memory() {
 
         cluster.world.sleep(seconds(660.0)).await;
         assert_eq!(cluster.connect(1).await.produce(&batch(250, 0)).await, Ok(251));
+    });
+}
+
+#[test]
+fn a_follower_that_has_evicted_producers_neither_repeats_nor_reorders_their_batches_as_leader() {
+    with_nodes(2, &[], |mut cluster| async move {
+        cluster.add_keys(&[SMALL]);
+        cluster.start([3]).await.unwrap();
+        cluster.create(&[2, 3]).await;
+        cluster.kill(3).await;
+        cluster.until(|cluster| cluster.partition().isr.len() == 1).await;
+        let mut wire = cluster.connect(2).await;
+        for id in 0..190 {
+            assert_eq!(wire.produce(&batch(id, 0)).await, Ok(id as i64));
+        }
+
+        // The timestamps are old, so the producers seem idle to a follower that catches up.
+        cluster.start([3]).await.unwrap();
+        cluster.world.sleep(seconds(60.0)).await;
+        cluster.kill(2).await;
+        cluster.until(|cluster| cluster.partition().leader == Some(record::BrokerId(3))).await;
+        cluster.world.sleep(seconds(1.0)).await;
+
+        let mut wire = cluster.connect(3).await;
+        assert_eq!(wire.produce(&batch(5, 0)).await, Err(ErrorCode::NotEnoughReplicas));
+        assert_eq!(wire.produce(&batch_at(5, 1, Timestamp(2))).await, Err(ErrorCode::NotEnoughReplicas));
+        assert_eq!(wire.produce(&batch(189, 0)).await, Ok(189));
+        assert_eq!(cluster.connect(3).await.produce(&batch_at(6, 1, Timestamp(2))).await, Ok(190));
+        let problems = cluster.running[&3].broker().client_state_notices().problems;
+        assert!(problems[0].contains("may be retries") && problems[0].contains(TOPIC), "{problems:?}");
     });
 }
 

@@ -37,7 +37,9 @@ impl ProducerState {
     /// Makes the bound cover this producer up to this timestamp, and begins its lifetime again.
     pub(super) fn raise_eviction_bound(&mut self, id: ProducerId, timestamp: Timestamp) {
         assert!(id >= FIRST_PRODUCER, "only a producer is evicted");
-        let mut key = ProducerId(!id.0);
+
+        // The complement of 0 is the id of batches without a producer.
+        let mut key = ProducerId(!id.0.max(1));
         let mut bound = Box::<ProducerEntry>::default();
         bound.last_timestamp = timestamp;
 
