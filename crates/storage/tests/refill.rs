@@ -317,14 +317,18 @@ fn the_ranges_beside_a_missing_one_are_written_in_place_across_a_power_loss() {
     for loses_file in [false, true] {
         let damaged = Replica::plain(1);
         let files = damaged.segment_files();
-        if loses_file {
-            damaged.test.disk.remove_file(&files[1]).unwrap();
-            damaged.test.disk.sync_dir(&damaged.log.directory()).unwrap();
-        } else {
-            damaged.damage([11, 13, 14, 15, 19]);
-        }
-        let faulty = damaged.faulty();
+        let disk = &damaged.test.disk;
+        let faulty = if loses_file { (10..20).collect() } else { vec![11, 13, 14, 15, 19] };
+        damaged.damage(faulty.clone());
         damaged.test.close();
+
+        // Simulated rot would end with the next write to its page.
+        let bytes = env::disk::read_file(disk, &files[1], 1 << 20).unwrap();
+        env::disk::replace_file(disk, &files[1], &bytes).unwrap();
+        if loses_file {
+            disk.remove_file(&files[1]).unwrap();
+            disk.sync_dir(&damaged.log.directory()).unwrap();
+        }
 
         for step in 0.. {
             let replica = Replica::on(damaged.test.disk.fork().kill());
