@@ -55,6 +55,7 @@ pub struct RepairTopic {
     /// Only these partitions are listed, unless there are none.
     pub partitions: Vec<i32>,
     /// For a short time the broker may give up these offsets of these partitions, as far as it finds no copy of them.
+    /// They replace the partition's earlier ones, so an empty range withdraws those.
     pub give_up: Vec<(i32, Range<i64>)>,
     /// A leader then takes a copy that is compacted differently, and disregards the others that do not fit its log.
     pub is_forced: bool,

@@ -94,7 +94,8 @@ impl TopicRepair<'_> {
         lost.filter(|it| chosen[&it.range.partition] == it.broker).cloned().collect()
     }
 
-    /// Gives up these ranges and no others, and waits until no replica has them as faulty.
+    /// Gives up these ranges and no others, and waits until no replica has them as faulty. After a refusal or an error
+    /// it withdraws the consent, which a broker would otherwise use if the obstacle passed soon.
     pub async fn give_up(&self, lost: &[FaultyReplicaRange]) -> Result<GiveUpOutcome, Error> {
         let mut queries = BTreeMap::new();
         for FaultyReplicaRange { broker, range } in lost {
@@ -102,10 +103,27 @@ impl TopicRepair<'_> {
             query.give_up.extend(range.end.map(|end| (range.partition, range.start..end)));
         }
 
+        let outcome = self.renew_until_settled(&queries, lost).await;
+        if matches!(outcome, Ok(GiveUpOutcome::Refused(_)) | Err(_)) {
+            let mut withdrawn = Ok(());
+            for (broker, mut query) in queries {
+                query.give_up.iter_mut().for_each(|(_, offsets)| offsets.end = offsets.start);
+                withdrawn = withdrawn.and(inspect::ask(self.session, broker, &query).await.map(drop));
+            }
+            return outcome.and_then(|refused| withdrawn.map(|()| refused));
+        }
+        outcome
+    }
+
+    async fn renew_until_settled(
+        &self,
+        queries: &BTreeMap<i32, RepairTopic>,
+        lost: &[FaultyReplicaRange],
+    ) -> Result<GiveUpOutcome, Error> {
         let deadline = self.session.deadline();
         loop {
             let mut is_written = true;
-            for (&broker, query) in &queries {
+            for (&broker, query) in queries {
                 let mut left = inspect::ask(self.session, broker, query).await?;
                 left.retain(|range| lost.iter().any(|it| it.broker == broker && overlap(&it.range, range)));
                 is_written &= left.is_empty();

@@ -242,7 +242,7 @@ impl Attempt<'_> {
         Ok(Outcome::Blocked)
     }
 
-    /// Returns the ticket of the replacement, or `None` if some offsets are missing.
+    /// Returns the ticket of the replacement, or `None` if some offsets are missing and may not be given up.
     async fn write(&mut self, refill: &mut Option<SegmentRefill>) -> Result<Option<Ticket<()>>, RefillError> {
         while refill.as_ref().is_some_and(|refill| !refill.is_whole()) {
             let began = self.env.clock.now();
@@ -273,6 +273,9 @@ impl Attempt<'_> {
         let clock = &self.env.clock;
         let deadline = clock.now() + PREPARATION_MAX;
         while clock.now() < deadline {
+            if self.consent.as_ref().is_some_and(|it| self.replicas.refills().is_withdrawn(self.segment.log(), it)) {
+                return Ok(None);
+            }
             if let Some(ticket) = refill.as_ref().ok_or(STOPPING)?.replace()? {
                 return Ok(Some(ticket));
             }

@@ -148,6 +148,11 @@ impl Refills {
         (now < until).then_some(consent)
     }
 
+    /// A consent that has only lapsed still holds for the segment that is being written.
+    pub(super) fn is_withdrawn(&self, log: &Log, consent: &Consent) -> bool {
+        self.with_log(log, |log| log.consent.as_ref().is_none_or(|(last, _)| **last != *consent)).unwrap_or(true)
+    }
+
     fn allow(&self, log: &Log, consent: Consent) {
         let now = self.clock.now();
         let is_new = self.consent(log, now).is_none_or(|before| *before != consent);

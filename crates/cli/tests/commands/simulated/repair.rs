@@ -94,3 +94,21 @@ fn only_what_no_replica_has_is_given_up_and_not_while_one_is_away() {
         }
     });
 }
+
+#[test]
+fn a_give_up_that_was_refused_does_not_happen_when_the_replica_returns() {
+    with_brokers(3, &[], async |cluster| {
+        fill(&cluster).await;
+        (1..=3).for_each(|id| damage(&cluster, id, [3]));
+        cluster.expect("topic verify orders", 10, "").await;
+        cluster.sleep(15).await;
+
+        let leader = cluster.json("partition list orders").await[0]["leader"].clone();
+        let away = if leader == 3 { 2 } else { 3 };
+        cluster.stop(away).await;
+        cluster.expect("topic repair orders --give-up --yes", 11, "loses the records from offset 3").await;
+        cluster.start([away]).await;
+        cluster.sleep(30).await;
+        cluster.expect("topic repair orders", 10, "No replica has").await;
+    });
+}
