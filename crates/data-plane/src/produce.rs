@@ -105,6 +105,9 @@ async fn append(call: &Call, request: &ProduceRequestView<'_>, produced: &mut Pr
                 appended = appender.append(&known, index, &records).await;
             }
             responses.push(PartitionProduceResponse { index, ..failed(ErrorCode::None) });
+            if let Err(Refused::Append(partition, _)) = &appended {
+                refused_producers::keep_order_if_short(call, partition, &records);
+            }
             let response = &mut responses[place];
             match appended {
                 Ok((partition, appended)) => {
@@ -190,6 +193,9 @@ impl Appender<'_> {
             error => Refused::Code(error),
         })?;
         if refused_producers::may_overtake(self.call, &partition, records) {
+            if !partition.is_leader() {
+                return Err(Refused::Append(partition, AppendError::NotLeader));
+            }
             self.must_close |= !partition.log().refuses_new_producers();
             let error = storage::AppendError::StateRefused(StateRefusal::Producers);
             return Err(Refused::Append(partition, AppendError::Log(error)));

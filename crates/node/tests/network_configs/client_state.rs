@@ -74,9 +74,15 @@ fn new_producers_wait_for_idle_ones_and_running_ones_survive_a_failover() {
         let problems = cluster.running[&2].broker().client_state_notices().problems;
         assert!(problems[0].contains(SHOWN_CLIENT) && problems[0].contains(TOPIC), "{problems:?}");
 
+        let mut early = cluster.connect(1).await;
+        assert_eq!(early.produce(&batch(300, 0)).await, Err(ErrorCode::NotLeaderOrFollower));
+        let [producers, ..] = cluster.running[&1].broker().client_state_uses();
+        assert_eq!(producers.used_bytes, producers.limit_bytes, "a refusal takes no memory at the limit");
+
         cluster.kill(2).await;
         cluster.until(|cluster| cluster.partition().leader == Some(record::BrokerId(1))).await;
         cluster.world.sleep(seconds(1.0)).await;
+        assert_eq!(early.produce(&batch(300, 1)).await, Err(ErrorCode::NotEnoughReplicas), "it would overtake");
         let mut wire = cluster.connect(1).await;
         assert_eq!(wire.produce(&batch(0, 0)).await, Ok(0), "the retry is recognized");
         for sequence in 0..2 {

@@ -118,7 +118,12 @@ impl Verifications {
 impl Log {
     /// Notes a batch that was refused with a retriable error. A producer that the log does not know may begin at any
     /// sequence number, so its next batch could otherwise be appended before the retry of this one.
+    /// At the limit of the memory for producers nothing is noted, and the producer's connection must keep the order.
     pub fn note_refused(&self, batch: &ProducerBatch) {
+        if self.shared.producer_memory.has_reached(Level::Limit) {
+            return;
+        }
+
         let mut state = self.state();
         if !batch.transactional && !batch.first_sequence.is_none() && state.producers.producer(batch.id).is_none() {
             state.verifications.begin(batch, false, &self.shared.producer_memory);

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::atomic::Ordering;
 
 use env::Instant;
-use record::{ProducerEpoch, Sequence, Timestamp};
+use record::{ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 use super::{FEW, IDLE_MIN, Level};
 use crate::batch_validation::Validated;
@@ -122,9 +122,8 @@ impl Log {
             || self.is_crowded(&self.state())
     }
 
-    /// Whether the log cannot tell if the producer has an earlier batch that it must append first.
-    pub fn may_be_out_of_order(&self, batch: &ProducerBatch) -> bool {
-        batch.first_sequence > Sequence(0) && self.state().producers.producer(batch.id).is_none()
+    pub fn has_producer(&self, id: ProducerId) -> bool {
+        self.state().producers.producer(id).is_some()
     }
 }
 

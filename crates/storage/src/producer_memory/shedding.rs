@@ -87,9 +87,9 @@ impl RecoveryBudget {
     }
 }
 
-/// Shedding visits every log, so the state must grow by an eighth of the budget before the next one.
+/// Shedding visits every log, so the state must grow by a sixteenth of the budget before the next one.
 fn next_shedding_bytes(used_bytes: usize, bytes_max: usize) -> usize {
-    bytes_max.max(used_bytes + bytes_max / 8)
+    bytes_max.max(used_bytes + bytes_max / 16)
 }
 
 /// Returns how many producers each of the logs with these `counts` may keep, so that the use falls to [`Level::Shed`].
