@@ -116,6 +116,8 @@ def queries(topics, groups):
 QUERIES_NOT_GROWING = {"DescribeControllerHealth", "DescribeHealth", "IdentifyEndpoint", "ProbeAddresses", "ReportAddresses"}
 # This returns one address.
 QUERIES_NOT_GROWING.add("FindCatalogEndpoint")
+# This returns one offset.
+QUERIES_NOT_GROWING.add("ConfirmRecords")
 # This returns one principal.
 QUERIES_NOT_GROWING.add("FindConsoleLogin")
 # These return one read of 1 MiB, and at most 1,000 ranges.
