@@ -76,6 +76,9 @@ impl DamagedSegment {
             Err(error) if error.is_missing() && size_bytes == 0 => return Ok(()),
             synced => synced?,
         }
+        if size_bytes > 0 && !segment.restorable_positions(source, written, &log.epochs())?.is_empty() {
+            return Err(RefillError::Failed("the file at its path does not fit the removed one".to_owned()));
+        }
         self.sync_names()
     }
 }
