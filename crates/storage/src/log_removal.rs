@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use env::sync::Mutex;
 
+use crate::log_dir_layout::DELETED_PREFIX;
 use crate::log_dir_shared_state::LogDirContext;
 
 #[derive(Default)]
@@ -54,7 +55,16 @@ impl Removals {
 }
 
 impl LogDirContext {
-    pub fn remove_later(&self, directory: Arc<Path>, stage: RemovalStage) {
+    /// Renames the directory of a deleted log, and queues its removal. The new name is all that a start knows of the
+    /// deletion once a checkpoint omits the log, so the caller must sync the log directory before that.
+    pub fn remove_later(&self, mut directory: Arc<Path>, stage: RemovalStage) {
+        let name = directory.file_name().expect("a log's directory has a name").to_string_lossy().into_owned();
+        let renamed = self.path.join(format!("{DELETED_PREFIX}{name}"));
+        // If the rename fails, a start sets aside what the removal has left.
+        if !name.starts_with(DELETED_PREFIX) && self.env.disk.rename(&directory, &renamed).is_ok() {
+            directory = renamed.into();
+        }
+
         let waiting = {
             let mut queue = self.removals.queue.lock();
             queue.waiting.push_back((directory, stage));

@@ -120,7 +120,7 @@ fn check(test: &Harness, written: &Written, deletion: Option<Deletion>) {
 }
 
 fn check_freed(test: &Harness, deletion: Deletion) {
-    let is_segment = |(path, _): &(String, u64)| path.contains("/deleted-0") && path.ends_with(".log");
+    let is_segment = |(path, _): &(String, u64)| path.contains("deleted-0") && path.ends_with(".log");
     let left: Vec<_> = test.disk.files().into_iter().filter(is_segment).collect();
     assert!(left.len() <= usize::from(deletion == Deletion::SomeRecords), "{left:?}");
 }

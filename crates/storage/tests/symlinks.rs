@@ -62,7 +62,7 @@ impl TestDirs {
 
     fn directory_of_the_log(&self) -> Option<PathBuf> {
         let entries = fs::read_dir(self.root()).unwrap().map(|entry| entry.unwrap().path());
-        entries.into_iter().find(|path| path.file_name().unwrap().to_string_lossy().starts_with(TOPIC))
+        entries.into_iter().find(|path| path.file_name().unwrap().to_string_lossy().contains(TOPIC))
     }
 
     fn wait_for<T>(&self, look: impl Fn() -> Option<T>) -> T {

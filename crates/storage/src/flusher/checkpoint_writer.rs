@@ -13,7 +13,7 @@ use planted_bugs::planted;
 use record::Offset;
 
 use super::syncs::{DirtySegment, SYNCS_MAX};
-use super::{FlushError, Flusher, StepResult, Work, fatal, io_error};
+use super::{FlushError, Flusher, FlusherJob, StepResult, Work, fatal, io_error};
 use crate::checkpoint::{CheckpointBuilder, CheckpointEntryView, CheckpointHeader};
 use crate::coverage_counters::RareState;
 use crate::journal::JournalCursor;
@@ -271,7 +271,7 @@ impl Flusher {
                 while waits.front().is_some_and(|(log, end)| is_durable(log, *end)) {
                     waits.pop_front();
                 }
-                if waits.is_empty() {
+                if waits.is_empty() && self.sync_deletions() {
                     let bytes = self.finish(builder, &plan);
                     if let Err(error) = self.extend_checkpoint_file(bytes.len() as u64) {
                         // The checkpoint begins again, since deleted logs may make it smaller.
@@ -312,6 +312,22 @@ impl Flusher {
         };
         self.checkpointing = Some(PendingCheckpoint { plan, stage });
         Ok(did)
+    }
+
+    /// Makes the new names of deleted logs' directories durable. Returns false if the caller must ask again.
+    fn sync_deletions(&mut self) -> bool {
+        if self.shared.work.lock().jobs.iter().any(|job| matches!(job, FlusherJob::RemoveLog { .. })) {
+            return false;
+        }
+        if std::mem::take(&mut self.has_unsynced_deletions)
+            && let Err(error) = self.shared.env.disk.sync_dir(&self.shared.path)
+        {
+            self.has_unsynced_deletions = true;
+            if !env::disk::is_out_of_descriptors(&error) {
+                self.shared.go_offline("a sync of the log directory failed", &error);
+            }
+        }
+        !self.has_unsynced_deletions
     }
 
     fn capture(

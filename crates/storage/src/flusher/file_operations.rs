@@ -161,6 +161,7 @@ impl Flusher {
         let dropped = log.state().files().dropped.clone();
         segments.iter().chain(&dropped).for_each(|segment| segment.close_for_good());
         self.shared.remove_later(log.directory(), RemovalStage::List);
+        self.has_unsynced_deletions = true;
     }
 
     /// Removes the files of deleted logs if there are no sync threads to do that.

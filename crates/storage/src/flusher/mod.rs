@@ -131,6 +131,8 @@ pub(crate) struct Flusher {
     dirty: BTreeMap<(u64, Offset), Arc<Segment>>,
     /// Directories in which files were created or removed since their last sync.
     dirty_directories: BTreeSet<Arc<Path>>,
+    /// Whether the directory of a deleted log was renamed since the last checkpoint.
+    has_unsynced_deletions: bool,
     /// Set when a write has found the disk full: writes are retried at this time.
     full_until: Option<Instant>,
     /// Journal files and checkpoints have retry times of their own, so that work which needs no space goes on.
@@ -238,6 +240,7 @@ impl Flusher {
             file_system_backoff_until: now,
             dirty,
             dirty_directories,
+            has_unsynced_deletions: false,
             full_until: None,
             journal_file_retry_at: None,
             checkpoint_retry_at: None,

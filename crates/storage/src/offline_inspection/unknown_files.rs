@@ -66,8 +66,8 @@ pub(super) fn verify(
     for entry in disk.read_dir(path).map_err(|error| io_error(path, &error))? {
         let path = path.join(&entry.name);
         match log_dir_layout::parse_log_dir(&entry.name).filter(|_| entry.is_dir) {
-            Some(log_id) if plans.logs.contains_key(&log_id) => {}
-            Some(log_id) if log_id < checkpointed_log_id || plans.deleted.contains(&log_id) => {
+            Some(log_id) if plans.has_directory(log_id, &entry.name) => {}
+            Some(log_id) if plans.is_of_deleted_log(disk, &path, log_id < checkpointed_log_id) => {
                 notice(path, "the log is deleted: the next start removes the directory");
             }
             Some(_) => notice(path, "no checkpoint or journal record knows this log: the next start sets it aside"),

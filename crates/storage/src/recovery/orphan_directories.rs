@@ -2,6 +2,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
+use env::Disk;
 use env::disk::is_exhausted;
 
 use super::plan::RecoveryPlans;
@@ -10,11 +11,31 @@ use crate::coverage_counters::RareState;
 use crate::log_dir_layout;
 use crate::log_dir_shared_state::LogDirContext;
 use crate::log_removal::RemovalStage;
+use crate::segment::{FileKind, parse_file_name};
 
 /// The highest plausible log id. A foreign directory with a larger number must not exhaust the ids.
 const LOG_ID_MAX: u64 = 1 << 48;
 /// The end of the name of a directory that a later start moves to `set-aside/`, since the disk was full.
 const WAITING_SUFFIX: &str = ".set-aside";
+
+/// Log ids are unique only within a log directory, and an operator may have moved a log here from another one. So a
+/// directory is known by its whole name.
+impl RecoveryPlans {
+    pub fn has_directory(&self, log_id: u64, name: &str) -> bool {
+        self.logs.get(&log_id).is_some_and(|plan| log_dir_layout::log_dir_name(&plan.name, log_id) == name)
+    }
+
+    /// Whether a directory that no log has may be removed. An id that was used here suffices only if it has no segment.
+    pub fn is_of_deleted_log(&self, disk: &dyn Disk, path: &Path, has_used_id: bool) -> bool {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let is_segment = |name: &str| matches!(parse_file_name(name), Some((.., FileKind::Log)));
+        let has_no_segment = || disk.read_dir(path).is_ok_and(|all| !all.iter().any(|entry| is_segment(&entry.name)));
+
+        name.starts_with(log_dir_layout::DELETED_PREFIX)
+            || self.deleted_directories.contains(&*name)
+            || has_used_id && has_no_segment()
+    }
+}
 
 /// Queues the directories of deleted logs for removal. Unknown directories are moved to `set-aside/` for the operator,
 /// and their log ids are never reused.
@@ -25,7 +46,6 @@ pub(super) fn set_orphans_aside(
 ) -> Result<(), OpenError> {
     let disk = &*shared.env.disk;
     let root = &shared.path;
-    let known_before = plans.next_log_id;
     for entry in disk.read_dir(root).map_err(|error| io_error(root, &error))? {
         let name = entry.name.strip_suffix(WAITING_SUFFIX).unwrap_or(&entry.name);
         let Some(log_id) = log_dir_layout::parse_log_dir(name).filter(|_| entry.is_dir) else { continue };
@@ -36,19 +56,17 @@ pub(super) fn set_orphans_aside(
             set_aside(shared, &root.join(&entry.name), name)?;
             continue;
         }
-        if plans.logs.contains_key(&log_id) {
+        if plans.has_directory(log_id, name) {
             continue;
         }
         let path = root.join(&entry.name);
-        // If the journal may have lost the creation of logs, a directory unknown to the checkpoint may be a live log's.
-        let is_deleted = log_id < checkpointed_log_id || plans.deleted.contains(&log_id);
-        if log_id < known_before && (is_deleted || !plans.may_lack_logs) {
+        if plans.is_of_deleted_log(disk, &path, log_id < checkpointed_log_id) {
             shared.settings.reached(RareState::OrphanOfDeleted);
             shared.remove_later(path.into(), RemovalStage::Directory);
             continue;
         }
         shared.settings.reached(RareState::OrphanSetAside);
-        tracing::warn!(directory = %path.display(), "no checkpoint or journal record knows this log: its directory is set aside");
+        tracing::warn!(directory = %path.display(), "no checkpoint or journal record knows this log: its directory is set aside. If it was moved here by hand, move it back");
         if !set_aside(shared, &path, &entry.name)? {
             // Under its own name, it would pass for a deleted log after the next checkpoint.
             let waiting = root.join(format!("{}{WAITING_SUFFIX}", entry.name));

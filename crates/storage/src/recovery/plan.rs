@@ -14,6 +14,7 @@ use crate::journal::record::SegmentPosition;
 use crate::journal::scan::{JournalDamage, ScannedBody, ScannedRecord};
 use crate::log::damaged_offset_ranges::mark;
 use crate::log::state::{LogPosition, StartChange};
+use crate::log_dir_layout::log_dir_name;
 use crate::segment::SegmentSummary;
 use crate::settings::Durability;
 
@@ -130,6 +131,8 @@ pub(crate) enum ReplayError {
 pub(crate) struct RecoveryPlans {
     pub logs: BTreeMap<u64, RecoveryPlan>,
     pub deleted: BTreeSet<u64>,
+    /// The names of the directories of the `deleted` logs.
+    pub deleted_directories: BTreeSet<String>,
     pub next_log_id: u64,
     /// Ids of logs that have journal records, but whose creation record is missing.
     pub without_creation: BTreeSet<u64>,
@@ -143,7 +146,14 @@ type ReplayedEnds = BTreeMap<u64, Offset>;
 impl RecoveryPlans {
     pub fn new(entries: Vec<CheckpointEntry>, next_log_id: u64) -> Self {
         let logs = entries.into_iter().map(|entry| (entry.log_id, RecoveryPlan::of_entry(entry))).collect();
-        Self { logs, deleted: BTreeSet::new(), next_log_id, without_creation: BTreeSet::new(), may_lack_logs: false }
+        Self {
+            logs,
+            deleted: BTreeSet::new(),
+            deleted_directories: BTreeSet::new(),
+            next_log_id,
+            without_creation: BTreeSet::new(),
+            may_lack_logs: false,
+        }
     }
 
     /// Takes note that commits after the replayed ones are lost, which may have had records of any log.
@@ -194,6 +204,7 @@ impl RecoveryPlans {
             };
             plan.touch(record);
             if let ScannedBody::Delete = record.body {
+                self.deleted_directories.insert(log_dir_name(&plan.name, log_id));
                 self.logs.remove(&log_id);
                 self.deleted.insert(log_id);
                 continue;
