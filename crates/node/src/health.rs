@@ -229,6 +229,7 @@ impl RunningStatus for BrokerStatus {
         notices.extend(source.broker.replicas.difference_notice());
         notices.extend(self.lifecycle.contact_problem());
         notices.extend(directories.online().filter_map(LogDir::uncleanable_notice));
+        notices.extend(directories.online().filter_map(LogDir::lost_files_notice));
         notices.extend(monitors.listeners.problems());
         notices.extend(source.broker.coordinator_notices());
         notices.extend(source.broker.replicas.bucket_election_notice());

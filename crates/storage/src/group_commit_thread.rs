@@ -115,10 +115,14 @@ impl Committer {
     }
 
     fn gather(&mut self) -> Next {
+        if self.shared.restores_journal.load(Ordering::Acquire) {
+            self.shared.restore_journal_file(&mut self.journal);
+        }
         {
             let mut queue = self.shared.queue.lock();
             self.backlog.append(&mut queue.touched);
-            if self.backlog.is_empty() && queue.stops && self.seal == Seal::Done {
+            let is_restoring = || self.shared.restores_journal.load(Ordering::Acquire);
+            if self.backlog.is_empty() && queue.stops && self.seal == Seal::Done && !is_restoring() {
                 drop(queue);
                 self.shared.set_committer_stopped();
                 return Next::Stop;

@@ -71,6 +71,12 @@ pub(crate) struct LogDirContext {
     pub has_accepted_loss: AtomicBool,
     /// Whether the `may-lack-logs` file may go, once a checkpoint that begins from now on is complete.
     pub removes_lost_logs_marker: AtomicBool,
+    /// Whether the committer must look for a journal file that another program has removed.
+    pub restores_journal: AtomicBool,
+    /// Whether such a file could not be written again.
+    pub lacks_journal_file: AtomicBool,
+    /// Whether a removed checkpoint or `meta.properties` could not be written again.
+    pub lacks_own_file: AtomicBool,
     /// The file lock that keeps other processes out of the log directory.
     pub lock: Mutex<Option<Box<dyn env::disk::Lock>>>,
     committer_has_stopped: AtomicBool,
@@ -221,6 +227,9 @@ impl LogDirContext {
             is_full: AtomicBool::new(false),
             has_accepted_loss: AtomicBool::new(false),
             removes_lost_logs_marker: AtomicBool::new(false),
+            restores_journal: AtomicBool::new(false),
+            lacks_journal_file: AtomicBool::new(false),
+            lacks_own_file: AtomicBool::new(false),
             lock: Mutex::new(None),
             committer_has_stopped: AtomicBool::new(false),
             cleaner_has_stopped: AtomicBool::new(false),

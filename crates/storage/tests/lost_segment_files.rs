@@ -371,3 +371,56 @@ fn a_deletion_frees_the_space_of_removed_files() {
     test.wait(test.dir.delete_log(&log)).unwrap();
     assert!(test.disk.used_bytes() + 4 * VALUE_BYTES as u64 <= used_bytes);
 }
+
+#[test]
+fn a_running_engine_writes_its_journal_checkpoints_and_properties_again() {
+    let losses: [fn(&Disk); 5] = [
+        |disk| env::disk::remove_dir_all(disk, Path::new("/data/lane")).unwrap(),
+        |disk| ["checkpoint-0", "checkpoint-1"].iter().for_each(|name| remove(disk, name)),
+        |disk| ["checkpoint-0", "checkpoint-1"].iter().for_each(|name| cut(disk, name, 0)),
+        |disk| remove(disk, "meta.properties"),
+        |disk| {
+            let files = disk.read_dir(Path::new("/data/lane")).unwrap();
+            files.iter().for_each(|file| cut(disk, &format!("lane/{}", file.name), 0));
+        },
+    ];
+    for (index, inflict) in losses.into_iter().enumerate() {
+        for stops_at_once in [false, true] {
+            let test = populated(Durability::Flush);
+            checkpoint(&test);
+            test.dir.configure_scrubber(None);
+            append(&test.log("a"), &batch(0, 1, 100)).unwrap();
+            test.run();
+
+            inflict(&test.disk);
+            if !stops_at_once {
+                test.run_for(Duration::from_secs(16));
+            }
+            append(&test.log("a"), &batch(1, 1, 100)).unwrap();
+            test.run();
+            if stops_at_once {
+                test.close();
+            }
+
+            let case = format!("loss {index}, stops at once: {stops_at_once}");
+            assert_lacks(&open(killed(test).durable_image()).expect(&case), &[], END + 2, &case);
+        }
+    }
+}
+
+#[test]
+fn a_journal_that_cannot_be_written_again_is_reported_and_a_start_keeps_the_segments() {
+    let test = populated(Durability::Flush);
+    test.dir.configure_scrubber(None);
+    env::disk::remove_dir_all(&test.disk, Path::new("/data/lane")).unwrap();
+    let log = open(test.disk.fork().kill()).unwrap().log("a");
+    assert!(log.is_faulty_at(Offset(END)) && harness::contents(&log) == harness::contents(&test.log("a")));
+
+    test.disk.exhaust(Exhausted::Both);
+    for is_reported in [true, false] {
+        test.run_for(Duration::from_secs(16));
+        assert_eq!(test.dir.lost_files_notice().is_some(), is_reported);
+        test.disk.set_free_bytes(1 << 30);
+    }
+    assert_lacks(&open(killed(test)).unwrap(), &[], END, "with space");
+}

@@ -64,6 +64,7 @@ impl StartingStatus {
                 let mut report = started.health();
                 report.problems.extend(self.quorum.notice());
                 report.problems.extend(self.quorum.damage_notice());
+                report.problems.extend(self.quorum.directory().lost_files_notice());
                 report.advice.extend(self.unsupported_classes.clone().into_iter().chain(self.limit_notice.text()));
                 report
             }

@@ -59,14 +59,16 @@ impl Flusher {
         }
         let job = self.shared.work.lock().jobs.pop_front();
         let Some(job) = job else { return self.begin_unlink() };
+
+        // A truncation or a segment replacement still needs the segments, so the job is retried shortly.
+        if let FlusherJob::DropSegments { log } | FlusherJob::PlanTruncation { log, .. } = &job
+            && self.must_wait(log)
+        {
+            self.shared.work.lock().jobs.push_back(job);
+            return Ok(Work::Later(self.now() + REPLACE_WAIT));
+        }
         match job {
-            // A truncation or a segment replacement still needs the segments, so the job is retried shortly.
-            job @ (FlusherJob::DropSegments { .. } | FlusherJob::PlanTruncation { .. })
-                if self.must_wait(job.log()) =>
-            {
-                self.shared.work.lock().jobs.push_back(job);
-                return Ok(Work::Later(self.now() + REPLACE_WAIT));
-            }
+            FlusherJob::CheckOwnFiles => self.check_own_files(),
             FlusherJob::BeginTiering { log, sender } => self.begin_tiering(&log, sender)?,
             FlusherJob::Truncation { log } => self.begin_truncation(log)?,
             FlusherJob::DropSegments { log } => self.begin_drop(log),

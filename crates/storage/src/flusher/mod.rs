@@ -6,6 +6,7 @@ mod file_operations;
 mod free_space;
 mod journal_files;
 mod last_commit_writer;
+mod own_files;
 mod producer_expiration;
 mod producer_snapshots;
 mod retention;
@@ -58,6 +59,8 @@ pub(crate) struct FlusherWork {
 }
 
 pub(crate) enum FlusherJob {
+    /// Look whether the journal, the checkpoints and `meta.properties` are still there.
+    CheckOwnFiles,
     /// Raise the directory's format, and then journal that the log is tiered.
     BeginTiering { log: Arc<Log>, sender: TicketSender<Result<Offset, LogStartError>> },
     /// Apply a partial or full truncation whose journal record is durable.
@@ -74,21 +77,6 @@ pub(crate) enum FlusherJob {
     RemoveSegments { log: Arc<Log>, removed: VecDeque<Arc<Segment>> },
     /// Copy the removed segments of the metadata log back from their open files.
     RestoreFiles { log: Arc<Log> },
-}
-
-impl FlusherJob {
-    fn log(&self) -> &Arc<Log> {
-        match self {
-            FlusherJob::BeginTiering { log, .. }
-            | FlusherJob::Truncation { log }
-            | FlusherJob::DropSegments { log }
-            | FlusherJob::CreateFile { log }
-            | FlusherJob::PlanTruncation { log, .. }
-            | FlusherJob::RemoveLog { log }
-            | FlusherJob::RemoveSegments { log, .. }
-            | FlusherJob::RestoreFiles { log } => log,
-        }
-    }
 }
 
 impl LogDirContext {
@@ -108,6 +96,8 @@ pub(crate) struct Flusher {
     registry: Arc<LogRegistry>,
     /// The content of `meta.properties`.
     properties: MetaProperties,
+    /// The bytes of that file when it was last read or written.
+    meta_content: Vec<u8>,
     /// The log whose buffered batches are being written to its segments.
     writing: Option<Arc<Log>>,
     change: Option<FileOperation>,
@@ -224,6 +214,7 @@ impl Flusher {
         Self {
             shared,
             registry,
+            meta_content: properties.to_text().into_bytes(),
             properties,
             writing: None,
             change: None,

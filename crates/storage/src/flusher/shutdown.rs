@@ -44,6 +44,11 @@ impl Flusher {
     pub(super) fn step_closing(&mut self) -> StepResult {
         if self.closing.is_none() {
             let Some(sender) = self.shared.work.lock().closing.take() else { return Ok(Work::Idle) };
+            self.check_own_files();
+            if self.shared.settings.restores_unlinked_segments {
+                self.registry.logs().iter().for_each(|log| log.restore_unlinked_files());
+            }
+
             let writes_until = self.has_few_files().then(|| self.now() + WRITES_MAX);
             let gives_up_at = self.now() + SPACE_WAIT_MAX;
             self.closing =

@@ -29,6 +29,7 @@ impl Flusher {
             let path = self.shared.path.join(log_dir_layout::META);
             let replaced = env::disk::replace_file(&*self.shared.env.disk, &path, raised.to_text().as_bytes());
             replaced.map_err(|error| io_error("the format in meta.properties cannot be raised", &error))?;
+            self.meta_content = raised.to_text().into_bytes();
             self.properties = raised;
             self.shared.has_raised_format.store(true, std::sync::atomic::Ordering::Relaxed);
         }

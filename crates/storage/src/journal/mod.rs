@@ -5,6 +5,7 @@ pub(crate) mod commit_batch_builder;
 mod damaged_record_salvage;
 pub(crate) mod header;
 pub(crate) mod record;
+pub(crate) mod restoration;
 pub(crate) mod scan;
 pub(crate) mod writer;
 

@@ -212,6 +212,12 @@ impl JournalWriter {
         Ok(bytes.len())
     }
 
+    /// Uses a copy of the journal file with this number from now on.
+    pub fn replace_file(&mut self, space: &mut JournalFiles, number: u32, copy: &Arc<dyn File>) {
+        let all = space.used.iter_mut().map(|(slot, _)| slot).chain(&mut space.free).chain([&mut self.slot]);
+        all.filter(|slot| slot.number == number).for_each(|slot| slot.file = copy.clone());
+    }
+
     pub fn file(&self) -> &Arc<dyn File> {
         &self.slot.file
     }

@@ -66,8 +66,11 @@ pub(crate) fn recover(env: &Env, path: &Path, settings: Settings) -> Result<Reco
     let settings = settings.for_existing_journal(header.journal_file_bytes);
     let shared = &Arc::new(LogDirContext::new(env, path.into(), settings));
 
+    // A journal without its directory has lost all of its files.
+    let journal_directory = path.join(log_dir_layout::JOURNAL);
+    env::disk::create_dir_all(&*env.disk, &journal_directory).map_err(|error| io_error(&journal_directory, &error))?;
     let journal_files = open_journal(&*env.disk, &shared.path, OpenOptions::WRITE.direct())?;
-    let mut scanner = JournalScanner::new(&shared.path.join(log_dir_layout::JOURNAL), &journal_files)?;
+    let mut scanner = JournalScanner::new(&journal_directory, &journal_files)?;
     scanner.switch = shared.settings.switch();
     let mut scanned = scanner.scan(header.journal_start, header.durable_commit)?;
     let commit_bytes_max = shared.settings.commit_bytes_max as u64;

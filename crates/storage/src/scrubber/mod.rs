@@ -14,6 +14,7 @@ use self::file_sweep::FileSweep;
 use self::pass::ScrubPass;
 use self::position::ScrubPosition;
 use crate::LogDir;
+use crate::flusher::FlusherJob;
 use crate::log_dir_shared_state::LogDirContext;
 use crate::log_registry::LogRegistry;
 
@@ -131,6 +132,13 @@ impl Worker for Scrubber {
         let now = self.shared.env.clock.now();
         let interval = self.shared.scrubber.status.lock().interval;
         if now >= self.sweep.due_at {
+            let mut work = self.shared.work.lock();
+            if !work.jobs.iter().any(|job| matches!(job, FlusherJob::CheckOwnFiles)) {
+                work.jobs.push_back(FlusherJob::CheckOwnFiles);
+            }
+            drop(work);
+            self.shared.wake_flusher();
+
             self.sweep.step(&self.registry, now, sweep_backoff(interval));
         }
         let Some(interval) = interval else { return Next::At(self.sweep.due_at) };
