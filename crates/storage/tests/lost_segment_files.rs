@@ -424,3 +424,19 @@ fn a_journal_that_cannot_be_written_again_is_reported_and_a_start_keeps_the_segm
     }
     assert_lacks(&open(killed(test)).unwrap(), &[], END, "with space");
 }
+
+#[test]
+fn a_segment_that_another_program_has_edited_is_not_sent_unchecked() {
+    let test = populated(Durability::Flush);
+    let may_be_sent = || {
+        test.log("a").check_files().unwrap();
+        let read = test.log("a").read_blocking(Offset(0), 1, Offset(END), true).unwrap();
+        matches!(&read.slices[0], storage::Slice::File(slice) if slice.may_be_sent())
+    };
+    assert!(may_be_sent());
+
+    test.disk.set_wall_ms(123_456);
+    let file = test.disk.open(&Path::new("/data").join(OLDEST), OpenOptions::WRITE).unwrap();
+    file.write_all_at(&[IoSlice::new(b"edit")], 1000).unwrap();
+    assert!(!may_be_sent());
+}

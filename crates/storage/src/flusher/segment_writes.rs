@@ -164,6 +164,7 @@ impl Flusher {
             }
             NextWrite::Seal(segment, next) => {
                 self.end_preallocation(&segment);
+                segment.check_modification_time();
                 index_outcome(segment.seal().or_else(|error| self.skip_indexes(log, &segment, error)))?;
                 log.state().segment_is_sealed(next);
                 self.dirty_directories.insert(log.directory());

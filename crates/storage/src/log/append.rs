@@ -341,7 +341,10 @@ impl fmt::Display for AppendError {
                 write!(f, "a batch at offset {found} does not continue a log that ends at {expected}")
             }
             AppendError::CorruptBatch { position } => {
-                write!(f, "no valid batch at byte {position} of the fetched data")
+                write!(
+                    f,
+                    "no valid batch at byte {position} of the fetched data; `ottla topic verify` finds a damaged source"
+                )
             }
             AppendError::OldEpoch { latest, found } => {
                 write!(f, "a batch of leader epoch {found} after one of epoch {latest}")

@@ -17,6 +17,7 @@ impl Log {
             return Ok(());
         }
         let segments = self.state().files().segments.clone();
+        segments.iter().for_each(|segment| segment.check_modification_time());
         segments.iter().try_for_each(|segment| self.check_file(segment).map(drop))
     }
 

@@ -42,6 +42,20 @@ impl Segment {
         Ok(FileCondition { size_bytes, is_short: size_bytes < bytes_min.into(), is_unlinked })
     }
 
+    /// Has reads verify the file again if it was modified since the last call, and not by this process (blocking).
+    pub(crate) fn check_modification_time(&self) {
+        let file = self.state.lock().log.clone();
+        let Some(modified_ms) = file.and_then(|file| file.modified_ms().ok()) else { return };
+
+        let mut state = self.state.lock();
+        let writes = state.writes;
+        let before = state.modified.replace((writes, modified_ms));
+        drop(state);
+        if before.is_some_and(|(writes_before, before_ms)| writes_before == writes && before_ms != modified_ms) {
+            self.verified.forget_all();
+        }
+    }
+
     /// Whether the file was ever found missing, short or replaced. Such a segment gets no direct writes.
     pub(crate) fn is_disturbed(&self) -> bool {
         self.state.lock().is_disturbed

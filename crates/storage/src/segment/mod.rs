@@ -90,6 +90,8 @@ struct SegmentState {
     // Whether the file was ever found missing, short or replaced.
     is_disturbed: bool,
     unlinked: Vec<UnlinkedFile>,
+    // The value of `writes` and the file's modification time when they were last compared.
+    modified: Option<(u64, i64)>,
 }
 
 /// Whether a read may block on the disk. Async runtime threads may not, and get only data in the page cache.
@@ -137,6 +139,7 @@ impl Segment {
             file_bytes_min: 0,
             is_disturbed: false,
             unlinked: Vec::new(),
+            modified: None,
         };
         let SegmentSummary { base_offset, generation, .. } = summary;
         let verified = VerifiedRanges::default();
