@@ -146,7 +146,7 @@ impl Fetcher {
     ) -> Result<Offset, FollowerError> {
         let mut end = asked.from;
         if let Some(records) = data.records.filter(|records| !records.is_empty()) {
-            if partition.is_disk_full() {
+            if partition.is_disk_full() && !partition.follows_on_full_disk(records.len()) {
                 return Err(FollowerError::OutOfSpace);
             }
             let writes = (self.lane == Lane::CatchUp).then_some(&self.common.catch_up_writes);
@@ -175,13 +175,15 @@ impl Fetcher {
         records: Bytes,
     ) -> Result<Offset, FollowerError> {
         let bytes = records.len();
-        let Some(space) = self.await_directory(partition, partition.wait_for_space(bytes)).await else {
-            let directory = partition.directory();
-            let commits = directory.activity().commits;
-            self.note_slow(directory, Awaited::BufferSpace { bytes, commits });
-            return Err(FollowerError::SlowDirectory);
-        };
-        space.map_err(FollowerError::of_no_space)?;
+        if !partition.follows_on_full_disk(bytes) {
+            let Some(space) = self.await_directory(partition, partition.wait_for_space(bytes)).await else {
+                let directory = partition.directory();
+                let commits = directory.activity().commits;
+                self.note_slow(directory, Awaited::BufferSpace { bytes, commits });
+                return Err(FollowerError::SlowDirectory);
+            };
+            space.map_err(FollowerError::of_no_space)?;
+        }
         let now = Timestamp(self.common.env.clock.wall_ms());
         if asked.log_start < asked.from {
             return partition.append_behind(&asked, &records, now);

@@ -159,6 +159,18 @@ impl Partition {
         }
     }
 
+    /// Whether the disk is full, and these fetched bytes are appended nevertheless. A coordinator goes on writing then, and
+    /// commits nothing without its followers. A replica that is far behind gets larger responses, and has to wait.
+    pub(crate) fn follows_on_full_disk(&self, bytes: usize) -> bool {
+        const BYTES_MAX: usize = 256 << 10;
+        let directory = &self.location.load().directory;
+        directory.refuses_produce()
+            && metadata::is_internal(&self.name.topic)
+            && bytes <= BYTES_MAX
+            && directory.memory_in_use() < directory.memory_bytes_max()
+            && !directory.would_use_reserve(bytes)
+    }
+
     pub(crate) fn is_disk_full(&self) -> bool {
         self.location.load().directory.refuses_produce()
     }
