@@ -38,6 +38,10 @@ impl Flusher {
             return;
         }
         if let Some(content) = meta.ok().filter(|_| !lacks_meta) {
+            // If the path leads to another log directory now, the files there are not ours to replace.
+            if !String::from_utf8_lossy(&content).contains(&self.properties.directory_id.to_string()) {
+                return;
+            }
             self.meta_content = content;
         }
 
