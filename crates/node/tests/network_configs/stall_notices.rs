@@ -64,3 +64,20 @@ fn a_stalled_coordinator_shard_is_shown_in_health_until_it_goes_on() {
         until_health(&cluster, 1, |shown| !shown.contains(NOTICE)).await;
     });
 }
+
+#[test]
+fn a_coordinator_does_not_stall_when_all_disks_are_full() {
+    with_nodes(2, KEYS, |cluster| async move {
+        sim_cluster::fault_errors::FULL_DISK.expect();
+        cluster.create_named("__consumer_offsets", &[1, 2]).await;
+        cluster.create(&[1, 2]).await;
+        cluster.world.sleep(seconds(5.0)).await;
+
+        [1, 2].iter().for_each(|id| cluster.machines[id].disk().exhaust(env::sim::disk::Exhausted::Both));
+        for offset in 0..5 {
+            assert_eq!(commit(&cluster, offset).await, 0);
+            cluster.world.sleep(seconds(2.0)).await;
+        }
+        assert!(produce(&cluster, 0).await.is_err());
+    });
+}
