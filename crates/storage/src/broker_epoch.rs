@@ -36,6 +36,11 @@ impl BrokerEpoch {
         }
     }
 
+    /// Withdraws the proof that the directory's logs are complete, until the broker has registered again.
+    pub(crate) fn revoke(disk: &dyn Disk, directory: &Path) -> io::Result<()> {
+        Self::read(disk, directory).map_or(Ok(()), |noted| Self { epoch: -1, ..noted }.write(disk, directory))
+    }
+
     fn parse(text: &str) -> Option<BrokerEpoch> {
         let value = |key: &str| text.lines().find_map(|line| line.strip_prefix(key));
         Some(BrokerEpoch { epoch: value("epoch=")?.parse().ok()?, has_relaxed_logs: value("relaxed=")?.parse().ok()? })

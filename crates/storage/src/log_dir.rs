@@ -42,7 +42,6 @@ struct OpenLogDir {
     properties: MetaProperties,
     may_lack_logs: bool,
     logs_accounted_for: std::sync::Once,
-    has_accepted_loss: bool,
     recovered_journal_position: u64,
 }
 
@@ -63,7 +62,6 @@ impl LogDir {
         shared.set_aside.load(&*env.disk, path);
         *shared.lock.lock() = Some(lock);
         let (may_lack_logs, wants_checkpoint) = (recovered.may_lack_logs, recovered.wants_checkpoint);
-        let has_accepted_loss = shared.has_accepted_loss.load(std::sync::atomic::Ordering::Relaxed);
         let recovered_journal_position = recovered.found_position;
         let registry = Arc::new(recovered.registry);
         shared.producer_memory.set_registry(&registry);
@@ -92,7 +90,6 @@ impl LogDir {
             properties,
             may_lack_logs,
             logs_accounted_for: std::sync::Once::new(),
-            has_accepted_loss,
             recovered_journal_position,
         };
         Ok(LogDir { inner: Arc::new(inner) })
@@ -167,11 +164,6 @@ impl LogDir {
                 shared.want_checkpoint();
             });
         }
-    }
-
-    /// Whether this startup found the `accept-loss` file, with which the operator lets damaged logs take appends again.
-    pub fn has_accepted_loss(&self) -> bool {
-        self.inner.has_accepted_loss
     }
 
     /// The value of [`Self::journal_position`] that recovery found at startup.

@@ -71,10 +71,12 @@ fn assert_reported_and_kept(mut disk: Disk, expected: &[u8]) {
         disk = killed(test);
     }
 
+    env::disk::replace_file(&disk, Path::new("/data/broker-epoch"), b"epoch=7\nrelaxed=false\n").unwrap();
     accept_loss(&disk);
     let test = start(disk);
     append_each(&test, &[10]);
     let test = start(killed(test));
+    assert_eq!(test.dir.read_broker_epoch().map(|it| it.epoch), Some(-1), "its logs are not eligible");
     assert!(contents(&test.log("a")).starts_with(expected));
     assert_eq!(test.dir.faulty_ranges(), 0);
 }

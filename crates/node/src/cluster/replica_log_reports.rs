@@ -142,7 +142,5 @@ fn positions(replicas: &Replicas, position: fn(&LogDir) -> u64) -> JournalPositi
 
 /// Whether damage to the journal may have destroyed the newest records of a log, or a whole log.
 fn may_have_lost_an_end(directory: &LogDir) -> bool {
-    directory.may_lack_logs()
-        || directory.has_accepted_loss()
-        || directory.logs().iter().any(|log| log.has_unknown_end())
+    directory.may_lack_logs() || directory.logs().iter().any(|log| log.has_unknown_end())
 }

@@ -120,6 +120,8 @@ pub(crate) fn recover(env: &Env, path: &Path, settings: Settings) -> Result<Reco
         shared.settings.reached(RareState::DeletedLogInJournal);
     }
     if has_accepted_loss(shared)? {
+        // The next checkpoint forgets the loss, and the controller may not have learned of it by then.
+        crate::BrokerEpoch::revoke(&*shared.env.disk, &shared.path).map_err(|error| io_error(&shared.path, &error))?;
         let count =
             plans.logs.values_mut().map(|plan| plan.accept_loss()).filter(|had_unknown_end| *had_unknown_end).count();
         tracing::warn!(logs = count, "logs go on without records that may be lost, as the file accept-loss asks");
