@@ -335,6 +335,7 @@ fn the_ranges_beside_a_missing_one_are_written_in_place_across_a_power_loss() {
             replica.test.disk.crash_at(replica.test.disk.operations() + step);
             let result = replica.write_beside(missing.clone(), &source);
             if !replica.test.disk.is_off() {
+                replica.test.disk.crash_at(u64::MAX);
                 assert_eq!((result, replica.faulty(), replica.segment_files()), (Ok(()), vec![14], files));
                 break;
             }

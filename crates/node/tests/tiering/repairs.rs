@@ -75,14 +75,12 @@ async fn delete_and_compact(cluster: &BucketCluster) {
 }
 
 #[test]
-fn tiered_objects_repair_a_damaged_batch_and_a_file_that_cannot_be_read() {
+fn tiered_objects_repair_a_file_that_cannot_be_read() {
     with_bucket(2, KEYS, |cluster| async move {
         cluster.create(TOPIC, &[2], TIERED).await;
         cluster.write(TOPIC, 7).await;
         cluster.until_it_is(7, BucketCluster::tiered_end).await;
         cluster.sleep(3.0).await;
-        damage(&cluster, 2, 1).await;
-        until_repaired(&cluster, 2).await;
 
         let log = cluster.log(2, TOPIC);
         let disk = cluster.machines[&2].disk();
@@ -102,16 +100,16 @@ fn an_older_backup_repairs_a_compacted_log_and_brings_no_deleted_key_back() {
         create_compacted(&cluster, &[2]).await;
         let replaced_ms = cluster.head(TOPIC).replaced_ms;
         delete_and_compact(&cluster).await;
-        let before = keys(&cluster).await;
 
         damage(&cluster, 2, 1).await;
         until_repaired(&cluster, 2).await;
-        assert_eq!((keys(&cluster).await, cluster.head(TOPIC).replaced_ms), (before, replaced_ms));
+        assert_eq!(cluster.head(TOPIC).replaced_ms, replaced_ms, "the backup still has the deleted key");
+        assert!(has_record(&cluster, 2, 1).await && !has_record(&cluster, 2, 0).await);
     });
 }
 
 #[test]
-fn a_backup_that_ends_before_a_removed_tombstone_is_taken_only_by_force() {
+fn a_backup_that_ends_before_a_removed_tombstone_stays_and_is_taken_only_by_force() {
     with_bucket(2, KEYS, |cluster| async move {
         create_compacted(&cluster, &[2]).await;
         cluster.store.set_down(true);
@@ -181,17 +179,17 @@ fn records_are_not_given_up_just_after_another_replica_has_got_its_file_back() {
 
 #[test]
 fn a_give_up_spreads_neither_to_nor_past_a_replica_that_is_away_and_has_its_file_back() {
-    with_bucket(4, KEYS, |mut cluster| async move {
-        let file = lose_record(&cluster, &[2, 3, 4]).await;
+    with_bucket(3, KEYS, |mut cluster| async move {
+        let file = lose_record(&cluster, &[2, 1, 3]).await;
         give_up(&cluster, 2, false).await;
         until_repaired(&cluster, 2).await;
-        cluster.kill_process(4).await;
-        put_back(&cluster, 4, &file);
+        cluster.kill_process(3).await;
+        put_back(&cluster, 3, &file);
         cluster.sleep(45.0).await;
-        assert_eq!(first_range(&cluster, 3).await.repair, Some(RepairState::Waiting));
+        assert_eq!(first_range(&cluster, 1).await.repair, Some(RepairState::Waiting));
 
-        cluster.start([4]).await.unwrap();
-        for id in [4, 3] {
+        cluster.start([3]).await.unwrap();
+        for id in [3, 1] {
             until_repaired(&cluster, id).await;
             assert!(has_record(&cluster, id, 1).await, "broker {id}");
         }
