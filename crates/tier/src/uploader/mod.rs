@@ -101,7 +101,9 @@ impl Uploader {
                 edit.head.replaced_ms = now_ms;
             }
             let mut end_state = Box::pin(self.state_at_tiered_end(&edit.head, source, &log)).await?;
-            let plan = CopyPlan { offsets, at_least, state: Some(&mut end_state), skips_faults: self.skips_faults };
+            // The backup that is replaced may have the last intact copy of damaged records.
+            let skips_faults = self.skips_faults && (!is_whole || unchanged.entries.is_empty());
+            let plan = CopyPlan { offsets, at_least, state: Some(&mut end_state), skips_faults };
             let copied = Box::pin(copy::copy(&mut self.writer, &edit, source, plan)).await?;
             if let Some(last) = copied.entries.last() {
                 edit.head.append(&copied.entries, copied.last_batch, &end_state.epochs);
