@@ -30,10 +30,11 @@ impl Run {
             }
         }
 
-        let brokers: Vec<i32> = staying.iter().map(|replica| replica.broker).collect();
+        let brokers = staying.iter().map(|replica| replica.broker.to_string()).collect::<Vec<_>>().join(",");
+        let line = format!("ottla partition move {} -p {} --to {brokers} --force --yes --no-wait", place.0, place.1);
         let operator = &mut self.scenario.operator;
         operator.hosts.monitor.allow_resizing(place);
-        within!(operator, HEALTHY_MAX, operator.reassign(place, &brokers).await)?;
+        within!(operator, HEALTHY_MAX, operator.command(&line).await)?;
         operator.pause(0..2_000).await;
 
         let disturbed = *operator.chance.pick(&assignment);

@@ -23,14 +23,16 @@ pub const ACTIONS: &[(Action, &[&str])] = &[
     (Action::MoveReplica, &["move it to another broker"]),
     (Action::RemoveSetAside, &["remove their directory"]),
     (Action::RepairDisk, &[
-        "check the device or its volume", "enlarge it", "enlarge the disk", "free space", "repair it",
+        "Add a broker or a disk", "check the device or its volume", "Delete them", "enlarge it", "enlarge the disk",
+        "free space", "Look for other files on its file system", "repair it", "Repair the disk",
     ]),
     (Action::Restart, &["restart this broker, after which"]),
     (Action::SetClock, &["set the clock"]),
     (Action::StartBrokers, &[
         "a majority of the controllers must run", "bring one back that is down", "bring those replicas back",
-        "check that its host is up", "docs/repair.md#brokers-away", "Start a broker that has its", "Start that broker",
-        "start that node", "Start the controllers that are down", "Start them",
+        "check that its host is up", "docs/repair.md#brokers-away", "Start a broker that has its",
+        "Start or add a broker there", "Start that broker", "start that node", "Start the controllers that are down",
+        "Start them", "Start, repair or add a broker",
     ]),
 ];
 
@@ -44,20 +46,29 @@ pub const WITHOUT_ACTION: &[(&str, &[&str])] = &[
         "The log and /health/ready of that broker", "the log names", "The log of broker", "The manual says what to do",
         "with `ottla log dump`",
     ]),
-    ("The operator waits anyway.", &["Wait for its end", "keep this node running until a snapshot"]),
+    ("The operator waits anyway.", &[
+        "keep this node running until a snapshot", "Wait for its end", "Wait, run the command again",
+    ]),
     ("It forbids something that the operator does not do.", &[
         "do not delete it", "Leave the directories with a file named outdated",
         "produce only values that you know to be current",
     ]),
     ("It is the alternative to a remedy that the operator carries out.", &[
-        "Add a replica", "cancel the reassignment", "cancel them", "lower the replication factor",
-        "move replicas to other brokers", "Put the segment's file back", "raise segment.bytes", "raise the interval",
+        "Add a replica", "at once with `ottla cluster balance`", "cancel the reassignment", "cancel them",
+        "lower the replication factor", "move replicas to other brokers", "Put the segment's file back",
+        "raise ottla.balance.disk.percent.max", "raise segment.bytes", "raise the interval",
+        "with `ottla partition move`",
     ]),
     ("Its condition does not hold: each node comes back with its disk and its address.", &[
-        "gone for good", "if it runs, correct its address", "lost for good", "restart the node if that lasts",
+        "for a dead broker", "gone for good", "if it runs, correct its address", "lost for good",
+        "restart the node if that lasts",
     ]),
     ("It gives up records that some copy has, so a seed that needs it fails.", &[
         "give the range up with --force", "ottla.backup=false on a compacted one", "To elect without those records",
+    ]),
+    ("The operator has no further machine, and has chosen those replicas on purpose.", &[
+        "Add a broker in", "Choose new ones with", "leave that to the cluster",
+        "Their replicas were assigned explicitly",
     ]),
     ("The scenario has made the interval seconds long.", &["check whether the disk is slow or overloaded"]),
 ];
@@ -83,6 +94,7 @@ pub const MISLEADING: &[(&str, &[&str])] = &[
         "raise or remove the throttle", "stop the aborts", "the disk quota for", "with more memory",
     ]),
     ("no valid batch is forged", &["move the wrong replica"]),
+    ("the network is whole", &["Repair the network"]),
     ("no write or sync has failed", &["repair or replace it"]),
     ("the cluster has its bucket", &["`ottla tier claim`", "ottla tier resolve", "ottla.tier.url"]),
 ];
@@ -118,10 +130,14 @@ pub const STATEMENTS: &[&str] = &[
     "the metadata log in", "The replica is copied again once", "the schema registry cannot follow its topic",
     "this one is repaired from it",
     // These describe moves.
-    "and are not being rebuilt", "Balancing begins in", "does not get its share yet", "has not reported its disks",
-    "have not reported yet that they reach", "Healing begins in", "is stuck, and has replicas that stay there",
-    "left (", "so only partitions below min ISR get a new replica", "The broker copies them again itself",
-    "The broker is fenced, but still sends heartbeats", "The controller has just been elected", "The move of",
+    "Balancing begins in", "blocked (", "has not reported its disks", "have not reported yet that they reach",
+    "Healing begins in", "is down or stopping, and may return soon", "is fenced, in a network split",
+    "It gets another target", "It gets no replicas or leaderships", "Its log directories are cordoned or unhealthy",
+    "left (", "Moving replicas away has freed no space", "No other broker has a good disk",
+    "ottla.replica.stall.timeout.ms is 0", "so it is only cut off from the controller",
+    "so only partitions below min ISR get a new replica", "The broker copies them again itself",
+    "The broker is fenced, but still sends heartbeats", "The controller has just been elected",
+    "the move is tried again later", "They are still in the ISR", "They move in",
     // These describe the bucket, whose errors have ended.
     "s for an upload", "the object store fail", "This broker may not write to the bucket",
     "This node could not confirm in time", "This node has not read the owner",
