@@ -127,6 +127,9 @@ fn neither_the_end_of_a_directory_move_nor_its_cancellation_loses_records_to_unk
 fn a_cancelled_copy_outlasts_a_restart_which_does_not_resume_its_move() {
     with_nodes(3, &[KEYS[0], "log.dirs=/a,/b"], |mut cluster| async move {
         begin_directory_move(&cluster).await;
+        // Otherwise the start would restore the record from the journal.
+        directory(&cluster, 2, "/a").checkpoint();
+        cluster.world.sleep(seconds(2.0)).await;
         flip_first_record(&cluster, 2, &log(&cluster, 2));
         request_move(&cluster, 2, 0, "/a").await;
         cluster.world.sleep(seconds(0.02)).await;
@@ -165,7 +168,6 @@ fn a_stray_that_is_kept_after_an_outage_still_repairs_the_replica() {
     with_nodes(3, &KEYS, |mut cluster| async move {
         sim_cluster::expect_errors(&["a stray log is kept"]);
         create_filled(&cluster, &[2, 3]).await;
-        flip_first_record(&cluster, 2, &log(&cluster, 2));
         cluster.disconnect(2, 3);
         cluster.reassign(1, &[2]).await;
         cluster.cut_power(2).await;
@@ -173,6 +175,7 @@ fn a_stray_that_is_kept_after_an_outage_still_repairs_the_replica() {
         let replicas = cluster.running[&3].broker().replicas.clone();
         cluster.until(|it| replicas.kept_strays_count(&directory(it, 3, "/data")) == 1).await;
 
+        flip_first_record(&cluster, 2, &log(&cluster, 2));
         cluster.world.heal();
         cluster.connect(2).await.fetch(TOPIC, 0, 0).await.unwrap_err();
         cluster.until(|it| log(it, 2).faulty_ranges().is_empty()).await;
