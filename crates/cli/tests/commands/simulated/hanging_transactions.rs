@@ -108,14 +108,24 @@ fn a_transaction_hangs_only_if_no_coordinator_will_end_it_and_the_remedy_frees_c
         assert_eq!(cluster.json("transaction list --hanging").await[0]["start_offset"], 0);
         let health = cluster.run("cluster health").await;
         assert!(health.code != 0 && health.out.contains("repair.md#hanging-transactions"), "{}", health.out);
-        let has_notice = async || get(&cluster, 3, "/health/ready").await.contains("at offset 0 of orders-0 is open");
-        assert!(!has_notice().await, "the new leader has only just seen the transaction");
-        cluster.sleep(120 + TIMEOUT_MS as u64 / 1000).await;
-        assert!(has_notice().await);
+
+        // The replica that replaces broker 4's may become the leader, which then begins to measure again.
+        let readiness = async || {
+            let mut all = String::new();
+            for id in 1..=3 {
+                all += &get(&cluster, id, "/health/ready").await;
+            }
+            all
+        };
+        let notice = "ready, but the transaction at offset 0 of orders-0 is open";
+        assert!(!readiness().await.contains(notice), "the leader has only just seen the transaction");
+        cluster.sleep(360).await;
+        let responses = readiness().await;
+        assert!(responses.contains(notice), "{responses}");
 
         cluster.obey(&health.out, "transaction abort").await;
         cluster.sleep(15).await;
-        assert!(!has_notice().await);
+        assert!(!readiness().await.contains(notice));
         cluster.expect("cluster health", 0, "healthy").await;
         assert_eq!(cluster.run(consume).await.out, "1,");
     });
