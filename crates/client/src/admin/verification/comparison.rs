@@ -13,22 +13,28 @@ pub(super) struct Comparison {
     pub differences: BTreeMap<(i32, i32), Range<i64>>,
     /// By broker id: the spans that another replica has yet to report, in order.
     waiting: BTreeMap<i32, VecDeque<Span>>,
+    /// By pair of broker ids: the last batch that the first has and the second lacks.
+    last_unmatched: BTreeMap<(i32, i32), Span>,
 }
 
 impl Comparison {
     pub fn add(&mut self, broker: i32, spans: Vec<Span>) {
-        let mut found = Vec::new();
+        let mut unequal = Vec::new();
         for (other, waiting) in self.waiting.iter().filter(|(other, _)| **other != broker) {
-            let differs = |span: &&Span| {
+            for span in &spans {
                 let first = waiting.partition_point(|theirs| theirs.end() <= span.start());
-                let mut overlapping = waiting.range(first..).take_while(|theirs| theirs.start() < span.end());
-                overlapping.any(|theirs| self.contradict(span, theirs))
-            };
-            found.extend(spans.iter().filter(differs).map(|span| (*other, span.start()..span.end())));
+                let overlapping = waiting.range(first..).take_while(|theirs| theirs.start() < span.end());
+                unequal.extend(overlapping.filter(|theirs| *theirs != span).map(|theirs| (*other, *span, *theirs)));
+            }
         }
 
-        for (other, offsets) in found {
-            self.note_difference(broker, other, offsets);
+        for (other, span, theirs) in unequal {
+            match (span.is_batch(), theirs.is_batch()) {
+                (false, false) => {}
+                (true, false) if self.may_be_compacted => self.note_unmatched(broker, other, span),
+                (false, true) if self.may_be_compacted => self.note_unmatched(other, broker, theirs),
+                _ => self.note_difference(broker, other, span.start()..span.end()),
+            }
         }
         self.waiting.entry(broker).or_default().extend(spans);
     }
@@ -49,11 +55,12 @@ impl Comparison {
         self.waiting.get(&broker).map_or(0, VecDeque::len)
     }
 
-    fn contradict(&self, one: &Span, other: &Span) -> bool {
-        match (one.is_batch(), other.is_batch()) {
-            (true, true) => one != other,
-            (false, false) => false,
-            (true, false) | (false, true) => !self.may_be_compacted,
+    /// Compaction explains that `other` lacks a batch, but not that it has the same one at another offset instead. A batch's
+    /// checksum does not cover its base offset, so between two gaps nothing else shows that this is damaged.
+    fn note_unmatched(&mut self, owner: i32, other: i32, batch: Span) {
+        self.last_unmatched.insert((owner, other), batch);
+        if let Some(twin) = self.last_unmatched.get(&(other, owner)).copied().filter(|twin| twin.2 == batch.2) {
+            self.note_difference(owner, other, batch.start().min(twin.start())..batch.end().max(twin.end()));
         }
     }
 }
@@ -84,6 +91,17 @@ mod tests {
         let spans = [Span(0, 8, None), BATCHES[2]];
         assert_eq!(difference(false, &spans), Some(0..8));
         assert_eq!(difference(true, &spans), None);
+    }
+
+    #[test]
+    fn the_same_batch_at_another_offset_within_a_gap_is_a_difference() {
+        let log = |at: i64, crc| vec![Span(0, at, None), Span(at, at + 1, Some((1, crc))), Span(at + 1, 9, None)];
+        for (crc, expected) in [(70, Some(4..6)), (71, None)] {
+            let mut comparison = Comparison { may_be_compacted: true, ..Comparison::default() };
+            comparison.add(1, log(4, 70));
+            comparison.add(2, log(5, crc));
+            assert_eq!(comparison.differences.remove(&(1, 2)), expected);
+        }
     }
 
     #[test]
