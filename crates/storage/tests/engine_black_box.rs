@@ -535,8 +535,8 @@ fn files_that_somebody_holds_are_left_to_the_next_start() {
     append(&held, &batch(1, 1, 1000)).unwrap();
     test.run_for(Duration::from_secs(2));
     let times = u64::MAX;
-    test.disk.inject(Fault::new(Call::RemoveFile, EBUSY).on_path("/held-0").times(times));
-    test.disk.inject(Fault::new(Call::RemoveDir, ENOTEMPTY).on_path("/held-0").times(times));
+    test.disk.inject(Fault::new(Call::RemoveFile, EBUSY).on_path("held-0").times(times));
+    test.disk.inject(Fault::new(Call::RemoveDir, ENOTEMPTY).on_path("held-0").times(times));
     assert_eq!(test.wait(test.dir.delete_log(&held)), Ok(()));
     test.run_for(Duration::from_secs(5));
     assert!(!test.dir.is_offline());
@@ -546,7 +546,7 @@ fn files_that_somebody_holds_are_left_to_the_next_start() {
     test.close();
     let left = |disk: &env::sim::Disk| {
         let names = env::Disk::read_dir(disk, Path::new(harness::ROOT)).unwrap();
-        names.iter().filter(|entry| entry.name.starts_with("held-0")).count()
+        names.iter().filter(|entry| entry.name.contains("held-0")).count()
     };
     let disk = test.disk.kill();
     assert_eq!(left(&disk), 1);

@@ -33,7 +33,11 @@ fn checkpoint_twice(test: &Harness) {
 }
 
 fn log_directories(disk: &Disk) -> usize {
-    disk.read_dir(Path::new(ROOT)).unwrap().iter().filter(|entry| entry.name.starts_with("log")).count()
+    disk.read_dir(Path::new(ROOT))
+        .unwrap()
+        .iter()
+        .filter(|entry| entry.name.trim_start_matches("deleted~").starts_with("log"))
+        .count()
 }
 
 /// Recovers from `disk`, and checks that each log has at least its durable batches, and no others than were appended.
