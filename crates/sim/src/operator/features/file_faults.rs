@@ -19,6 +19,7 @@ use crate::operator::{Failure, HEALTHY_MAX, within};
 
 /// How often each replica draws damage. A draw that would destroy the last copy of a record is skipped.
 const DRAWS: usize = 3;
+pub(super) const SCRUB_OFTEN: &str = "ottla config set broker default ottla.scrub.interval.ms=20000";
 
 pub(super) struct Replica {
     pub broker: i32,
@@ -211,7 +212,7 @@ impl Run {
         self.start_stopped_brokers().await?;
 
         let verify = format!("ottla topic verify {}", place.0);
-        self.command("ottla config set broker default ottla.scrub.interval.ms=20000").await?;
+        self.command(SCRUB_OFTEN).await?;
         if self.scenario.operator.chance.happens(0.5) {
             // The command fails if it finds damage.
             drop(self.scenario.operator.command(&verify).await);

@@ -2,6 +2,7 @@
 //! being removed, in a removed file that is still open, or beyond the recorded end of a log.
 use super::Run;
 use super::file_damage::FileDamage;
+use super::file_faults::SCRUB_OFTEN;
 use super::record_census::{RecordCensus, segments};
 use crate::operator::incident_fault_selection::StopMethod;
 use crate::operator::tiering::LOCAL_RETENTION;
@@ -43,6 +44,9 @@ impl Run {
         }
         self.start_stopped_brokers().await?;
         self.scenario.operator.pause(2_000..6_000).await;
+
+        // One replica confirms the records, so the damage of another may still be unknown.
+        self.command(SCRUB_OFTEN).await?;
         self.obey_until_verified(place, &census).await?;
 
         self.scenario.assign(&[(place, assignment)]).await?;
