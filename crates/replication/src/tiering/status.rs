@@ -112,8 +112,8 @@ impl Tiering {
             };
             let others =
                 if count > 1 { format!(" (`ottla tier status` lists {count} such partitions)") } else { String::new() };
-            let reason = replica.status(&context).reason.unwrap_or_default();
-            format!("{} {what}{others}. {reason}", replica.partition.name())
+            let reason = replica.status(&context).reason.map(|reason| format!(". {reason}")).unwrap_or_default();
+            format!("{} {what}{others}{reason}", replica.partition.name())
         };
         let mut notices: Vec<String> = found.into_iter().map(notice).collect();
         let is_blocked = context.is_refused || self.tier.bucket.problem().is_some();
