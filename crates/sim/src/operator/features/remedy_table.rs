@@ -47,7 +47,7 @@ pub const WITHOUT_ACTION: &[(&str, &[&str])] = &[
         "with `ottla log dump`",
     ]),
     ("The operator waits anyway.", &[
-        "keep this node running until a snapshot", "Wait for its end", "Wait, run the command again",
+        "keep this node running until", "Wait for its end", "Wait, run the command again",
     ]),
     ("It forbids something that the operator does not do.", &[
         "do not delete it", "Leave the directories with a file named outdated",
@@ -96,7 +96,9 @@ pub const MISLEADING: &[(&str, &[&str])] = &[
     ("no valid batch is forged", &["move the wrong replica"]),
     ("the network is whole", &["Repair the network"]),
     ("no write or sync has failed", &["repair or replace it"]),
-    ("the cluster has its bucket", &["`ottla tier claim`", "ottla tier resolve", "ottla.tier.url"]),
+    ("the cluster has its bucket", &[
+        "`ottla tier claim`", "Choose the records to keep", "no lifecycle rule deletes objects", "ottla.tier.url",
+    ]),
 ];
 
 /// The clauses that advise nothing.
@@ -105,14 +107,16 @@ pub const STATEMENTS: &[&str] = &[
     // These describe the nodes.
     "cannot be reached", "have failed for", "it could not ask the controllers", "its notices cannot be read",
     "no controller can be elected", "no controller has accepted this broker", "No controller is active",
-    "no majority agrees", "no majority of the nodes' clocks agrees", "the broker is fenced", "the broker is stopping",
-    "the broker's session has timed out", "the clock of this machine is", "the cluster time needs the clocks",
-    "the controller quorum has no leader", "the node is starting", "this controller has just started",
+    "no majority agrees", "no majority of the nodes' clocks agrees", "no other node has reached this one",
+    "the broker is fenced", "the broker is stopping", "the broker's session has timed out",
+    "the clock of this machine is", "the cluster time needs the clocks", "the controller quorum has no leader",
+    "the node is starting", "the node waits for its cluster", "this controller has just started",
     "too few nodes have confirmed the time",
     // These describe the disks.
-    "a read does not return", "a write does not return", "commits take much longer", "has work and makes no progress",
-    "have stopped fetching", "its replicas rejoin the ISR if it stays good", "keeps outdated logs in set-aside",
-    "MiB are free", "the journal is full", "the scrubber has not verified", "they go on when it does",
+    "a read does not return", "a write does not return", "commits take much longer",
+    "files that a start needs were removed", "has work and makes no progress", "have stopped fetching",
+    "its replicas rejoin the ISR if it stays good", "keeps outdated logs in set-aside", "MiB are free",
+    "the journal is full", "the scrubber has not verified", "they go on when it does",
     // These describe elections, replicas and coordinators.
     "A running replica that has every acknowledged record", "Aborting it gives up",
     "cannot be elected while it may lack", "give up the records that only they have", "has made no progress for over",
@@ -139,6 +143,11 @@ pub const STATEMENTS: &[&str] = &[
     "The broker is fenced, but still sends heartbeats", "The controller has just been elected",
     "the move is tried again later", "They are still in the ISR", "They move in",
     // These describe the bucket, whose errors have ended.
-    "s for an upload", "the object store fail", "This broker may not write to the bucket",
-    "This node could not confirm in time", "This node has not read the owner",
+    "A newer leader has claimed", "A transaction of producer", "are damaged on this disk",
+    "cannot be read from the bucket", "cannot be read, because", "has a damaged head in the bucket",
+    "lacks objects in the bucket", "Other partitions are being uploaded first", "partitions have such a problem",
+    "s for an upload", "simulated store", "so the work will be repeated", "The controller cannot",
+    "the object store fail", "The records are uploaded when their segment closes", "the table ",
+    "This broker may not write to the bucket", "This node could not confirm in time",
+    "This node has not read the owner", "within ottla.tier.lag.max.ms",
 ];
