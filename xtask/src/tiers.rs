@@ -203,6 +203,9 @@ const CI: &[Step] = &[
         Simulate("features --count 1 --only idempotent-records --timers short --faults scattered-damage"),
         Simulate("features --count 1 --only idempotent-records --timers short --faults damage-on-all-replicas"),
         Simulate("features --count 1 --only idempotent-records --timers short --faults full-disks"),
+        Simulate("features --count 1 --only idempotent-records --timers short --faults removed-intact-replicas"),
+        Simulate("features --count 1 --only idempotent-records --timers short --faults deleted-open-files"),
+        Simulate("features --count 1 --only idempotent-records --timers short --faults damaged-journals"),
     ]),
     Step("idle-partitions", "a replicated produce takes no more instructions beside 10,000 idle partitions", &[
         CountInstructions("bench/idle_instructions.py --ottla-binary"),

@@ -63,6 +63,8 @@ pub enum Fault {
     RemovedIntactReplicas,
     /// All segments of a partition are deleted on all brokers, which run and have them open.
     DeletedOpenFiles,
+    /// The journal or the checkpoints are deleted on all running brokers, and later all nodes restart.
+    DeletedRecoveryFiles,
     /// All replicas lose files or parts of them, on stopped and running brokers, and each record keeps a copy.
     ScatteredDamage,
     /// All replicas lose the same batch, each in its own way.
@@ -153,6 +155,7 @@ impl Fault {
             Self::DamagedJournals => Row(Drawn, LOCAL, |run| Box::pin(run.damage_all_journals())),
             Self::RemovedIntactReplicas => Row(Drawn, &[ShortTimers], |run| Box::pin(run.remove_intact_replicas())),
             Self::DeletedOpenFiles => Row(Drawn, &[ShortTimers], |run| Box::pin(run.delete_open_files())),
+            Self::DeletedRecoveryFiles => Row(Drawn, &[ShortTimers], |run| Box::pin(run.delete_recovery_files())),
             Self::ScatteredDamage => Row(Drawn, &[ShortTimers], |run| Box::pin(run.scatter_damage())),
             Self::DamageOnAllReplicas => Row(Drawn, &[Without(Tables), ShortTimers], |run| Box::pin(run.damage_all_replicas())),
             Self::FullDisks => Row(Drawn, &[With(PlainRecords), ShortTimers], |run| Box::pin(run.fill_disks())),

@@ -163,7 +163,14 @@ impl Run {
         let offset = self.draw_offset(&replicas[0]);
         for replica in &replicas {
             if let Some(batch) = self.batches(replica).iter().find(|batch| Some(batch.base_offset) == offset) {
-                let damage = self.draw_damage(replica, batch);
+                // A running broker would restore a deleted file that it has open.
+                let is_running = self.scenario.operator.hosts.is_active(replica.broker);
+                let damage = match self.draw_damage(replica, batch) {
+                    FileDamage::DeletedDirectory(_) | FileDamage::DeletedFile(_) if is_running => {
+                        FileDamage::Truncated { path: batch.path.clone(), size_bytes: 0 }
+                    }
+                    damage => damage,
+                };
                 self.damage(replica.broker, &damage);
             }
         }
@@ -173,7 +180,7 @@ impl Run {
         let questions_before = self.scenario.count(QUESTIONS);
         self.repair_by_scrubbing(place).await?;
 
-        // A broker may have had some of the records in its journal or in an open file.
+        // A broker may have had some of the records in its journal.
         let mut lost =
             Copies::everywhere(&self.scenario, place).lacking(place, &self.scenario.user.model.entries(place));
         lost.retain(|offset| destroyed.contains(offset));

@@ -80,6 +80,30 @@ impl Run {
         self.set_local_retention(place, LOCAL_RETENTION).await
     }
 
+    pub(super) async fn delete_recovery_files(&mut self) -> Result<(), Failure> {
+        self.rest().await?;
+        let census = RecordCensus::take(&self.scenario);
+        self.scenario.workloads.resume();
+
+        for replica in self.replicas(BUSY[0])? {
+            let prefix = replica.directory.with_file_name(self.scenario.operator.chance.pick(&["checkpoint-", "lane"]));
+            for (path, _) in self.disk(replica.broker).files() {
+                if path.starts_with(&*prefix.to_string_lossy()) {
+                    self.damage(replica.broker, &FileDamage::DeletedFile(path.into()));
+                }
+            }
+        }
+
+        // An orderly stop checks the files, and a crash must come after the periodic check.
+        let operator = &mut self.scenario.operator;
+        let how = *operator.chance.pick(&[StopMethod::PowerLoss, StopMethod::Sigterm]);
+        operator.pause(if how == StopMethod::Sigterm { 0..5_000 } else { 20_000..25_000 }).await;
+        self.scenario.stop_all(how).await;
+        self.scenario.start_all();
+        self.scenario.operator.until_healthy().await?;
+        self.obey_health(&census).await
+    }
+
     /// No replica knows its end, so only the operator can let the partition go on.
     pub(super) async fn damage_all_journals(&mut self) -> Result<(), Failure> {
         self.rest().await?;
