@@ -90,8 +90,8 @@ fn alter_one(
     });
     let after = draft.image().topics.partition(id).expect("it was there a moment ago");
     if record.is_some() && after.leader != Some(sender) {
-        // The change completed a reassignment that removed the leader, or added an intact replica to a damaged
-        // leader. As in Kafka, it applies despite the error.
+        // The change completed a reassignment that removed the leader, or an intact replica took over from a damaged
+        // one. As in Kafka, it applies despite the error.
         return Err(ErrorCode::NewLeaderElected);
     }
     Ok(PartitionData {

@@ -236,7 +236,11 @@ impl<'a> ChangeBuilder<'a> {
             false => self.isr.contains(broker),
         };
         let is_electable = |broker: &BrokerId| has_everything(broker) && (rules.can_lead)(*broker);
-        let has_intact = || self.replicas.iter().any(|broker| is_electable(broker) && (rules.is_intact)(*broker));
+        // A replica that joins the ISR with this record takes over only at the leader's next heartbeat. Brokers take the
+        // election of one from outside the last ISR for a possible loss of records.
+        let is_joining = |broker: &BrokerId| self.isr.contains(broker) && !self.before.isr.contains(broker);
+        let takes_over = |broker: &BrokerId| is_electable(broker) && !is_joining(broker) && (rules.is_intact)(*broker);
+        let has_intact = || self.replicas.iter().any(takes_over);
         let can_lead = |broker: &BrokerId| is_electable(broker) && !((rules.is_damaged)(*broker) && has_intact());
         let preferred = self.replicas.first().filter(|_| self.election == Election::Preferred);
         let stays = |broker: &&BrokerId| !(rules.is_in_maintenance)(**broker);

@@ -186,8 +186,10 @@ fn a_damaged_member_of_the_isr_stores_new_records_and_its_election_loses_no_old_
         assert_eq!(log(&cluster, 3).ends().durable_end.0, RECORDS + 1);
         assert!(cluster.running[&3].broker().replicas.damaged_replica_notice().is_some());
 
+        let lossy_epoch = cluster.partition().lossy_epoch;
         cluster.start([2]).await.unwrap();
-        cluster.until(|it| is_in_isr(it, 2) && faulty(it, 3).is_empty()).await;
+        cluster.until(|it| leader(it) == 2 && faulty(it, 3).is_empty()).await;
+        assert_eq!(cluster.partition().lossy_epoch, lossy_epoch, "the handover raises no alarm");
         assert_reads(&cluster, 0..0).await;
     });
 }
