@@ -59,7 +59,8 @@ impl PartitionLimits {
 
     fn excess(&self, node: BrokerId, image: &Image) -> Option<String> {
         let (replicas, partitions) = (image.topics.replica_count(node), image.topics.partitions_count());
-        let (what, key, limit, remedy) = if replicas > self.replicas_max {
+        // A node that is only a controller now has the limit 0, and does not load the replicas of its former broker.
+        let (what, key, limit, remedy) = if self.replicas_max > 0 && replicas > self.replicas_max {
             (format!("this broker has {replicas} replicas"), REPLICAS_MAX, self.replicas_max, "move or delete some")
         } else if partitions > self.cluster_partitions_max {
             let what = format!("the cluster has {partitions} partitions");
