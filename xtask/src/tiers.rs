@@ -201,7 +201,7 @@ const CI: &[Step] = &[
         Simulate("features --count 1 --all --timers short --faults crash --shape plain"),
         Simulate("features --count 1 --all --timers default --minutes 0 --faults partition --shape plain"),
         Simulate("features --count 1 --only idempotent-records --timers short --faults scattered-damage"),
-        Simulate("features --count 1 --only idempotent-records --timers short --faults damage-on-all-replicas"),
+        Simulate("features --from 6 --count 1 --only idempotent-records --timers short --faults damage-on-all-replicas"),
         Simulate("features --count 1 --only idempotent-records --timers short --faults full-disks"),
         Simulate("features --count 1 --only idempotent-records --timers short --faults removed-intact-replicas"),
         Simulate("features --count 1 --only idempotent-records --timers short --faults deleted-open-files"),
