@@ -241,7 +241,10 @@ impl<'a> ChangeBuilder<'a> {
         let is_joining = |broker: &BrokerId| self.isr.contains(broker) && !self.before.isr.contains(broker);
         let takes_over = |broker: &BrokerId| is_electable(broker) && !is_joining(broker) && (rules.is_intact)(*broker);
         let has_intact = || self.replicas.iter().any(takes_over);
-        let can_lead = |broker: &BrokerId| is_electable(broker) && !((rules.is_damaged)(*broker) && has_intact());
+        let is_leader_damaged = || self.before.leader.is_some_and(rules.is_damaged);
+        let yields = |broker: &BrokerId| (rules.is_damaged)(*broker) || is_joining(broker) && is_leader_damaged();
+        let can_lead = |broker: &BrokerId| is_electable(broker) && !(yields(broker) && has_intact());
+
         let preferred = self.replicas.first().filter(|_| self.election == Election::Preferred);
         let stays = |broker: &&BrokerId| !(rules.is_in_maintenance)(**broker);
         let first = preferred.filter(stays).into_iter().chain(&self.before.leader);
