@@ -440,3 +440,20 @@ fn a_segment_that_another_program_has_edited_is_not_sent_unchecked() {
     file.write_all_at(&[IoSlice::new(b"edit")], 1000).unwrap();
     assert!(!may_be_sent());
 }
+
+#[test]
+fn a_damaged_base_offset_gets_into_no_rebuilt_index() {
+    let disk = killed(populated(Durability::Flush));
+    let second_batch_at = sized_idempotent_batch(0, 7, 0, VALUE_BYTES).len() as u64;
+    disk.rot(format!("/data/{ACTIVE}"), second_batch_at + 2, 1);
+    let test = open(disk).unwrap();
+
+    // The flusher loads the index when 64 entries are pending, and writes it again at the shutdown.
+    for tag in 0..80 {
+        append(&test.log("a"), &batch(tag, 1, VALUE_BYTES)).unwrap();
+        test.run();
+    }
+    test.close();
+    let index = test.disk.visible(Path::new("/data").join(ACTIVE).with_extension("index")).unwrap();
+    assert!(!index.is_empty() && index.chunks(8).all(|entry| entry[..3] == [0; 3]));
+}

@@ -139,7 +139,10 @@ impl Segment {
         let mut headers = self.scan_headers(log, Access::Blocking, start, limit.position, REBUILD_STEP_BYTES);
         let mut indexer = Indexer::new(interval_bytes, record::Timestamp::NONE, record::Offset::NONE);
         let mut rebuilt = RebuiltEntries::default();
-        while let HeaderStep::Batch(place) = headers.next() {
+        // No checksum covers a base offset, and a damaged one may not even fit into an entry.
+        while let HeaderStep::Batch(place) = headers.next()
+            && place.last_offset < limit.offset
+        {
             let (offset_entry, time_entry) = indexer.add(&place);
             rebuilt.offsets.extend(offset_entry);
             rebuilt.times.extend(time_entry);
