@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use planted_bugs::planted;
 use record::{Batches, LeaderEpoch, Offset, Timestamp};
-use storage::Log;
-use storage::WritebackPacer;
+use storage::{Log, WritebackPacer};
 use tier::format::{BatchMark, Head, LogFacts, Purpose};
 use tier::{HeadWriter, Ownership, Tier, TierError};
 use tokio::sync::Semaphore;
