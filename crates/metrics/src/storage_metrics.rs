@@ -117,7 +117,7 @@ async fn write_state(
     for (name, value) in state {
         report.rows(name, rows, |samples, row| samples.add(&[("directory", &row.path)], value(&row.directory))).await?;
     }
-    report.one("ottla_log_lost_ranges", source.broker.replicas.refills().lost_ranges() as u64).await?;
+    report.one("ottla_log_lost_ranges", source.broker.replicas.repairs().lost_ranges() as u64).await?;
     write_disks(report, &*source.node).await?;
     let space = |row: &DirectoryRow| row.directory.space();
     let rows: Vec<_> = rows.iter().filter_map(|row| Some((&row.path, space(row)?))).collect();

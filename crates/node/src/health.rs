@@ -272,7 +272,7 @@ impl RunningStatus for BrokerStatus {
     fn faulty_ranges(&self) -> Vec<FaultyRange> {
         let replicas = &self.metrics.source().broker.replicas;
         let logs = replicas.directories().online().flat_map(LogDir::logs_with_unreadable_records);
-        logs.flat_map(|log| replicas.refills().describe(&log)).take(FAULTY_RANGES_MAX).collect()
+        logs.flat_map(|log| replicas.repairs().describe(&log)).take(FAULTY_RANGES_MAX).collect()
     }
 
     fn metrics(self: Arc<Self>, query: &[(String, String)]) -> Result<WriteMetrics, String> {

@@ -49,7 +49,7 @@ pub struct FaultyRange {
 pub enum RepairState {
     /// Each other replica, and the bucket, has said that it lacks the records too.
     Lost,
-    /// The range cannot be refilled, so the whole replica must be copied again.
+    /// The range cannot be repaired by itself, so the whole replica must be copied again.
     NeedsCopy,
     Repairing,
     /// A state of a later release is read as this one.

@@ -1,4 +1,4 @@
-//! The queries with which replicas refill their faulty ranges from each other, and with which an operator gives up the
+//! The queries with which replicas repair their faulty ranges from each other, and with which an operator gives up the
 //! ranges that nobody has.
 use std::ops::Range;
 
@@ -23,7 +23,7 @@ impl Query for ReadReplica {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ReplicaRead {
-    Found(ReplicaExcerpt),
+    Found(ReplicaChunk),
     /// The replica has no readable record from the offset up to `end`.
     Lacking {
         end: i64,
@@ -32,9 +32,9 @@ pub enum ReplicaRead {
     Unavailable(String),
 }
 
-/// The fields are those of `storage::Excerpt`.
+/// The fields are those of `storage::LogChunk`.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub struct ReplicaExcerpt {
+pub struct ReplicaChunk {
     pub end: i64,
     #[serde(with = "base64_bytes")]
     pub batches: Vec<u8>,

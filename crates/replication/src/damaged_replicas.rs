@@ -78,8 +78,8 @@ impl Replicas {
             return !self.strays.lacked().has_unknown_end(id_of(&log));
         }
 
-        let is_beyond_refill = log.lasting_read_failure().is_some() || self.refills().needs_copy(partition);
-        is_beyond_refill && self.lacks_more_than_isr(partition)
+        let is_beyond_repair = log.lasting_read_failure().is_some() || self.repairs().needs_copy(partition);
+        is_beyond_repair && self.lacks_more_than_isr(partition)
     }
 
     /// Why a copy cannot begin now. Copies that are about to begin need `reserved_bytes`.

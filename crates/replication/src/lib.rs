@@ -33,7 +33,7 @@ mod planted_bugs;
 mod producer_shortages;
 pub mod purgatory;
 pub mod read_timeout;
-pub mod refill;
+pub mod repair;
 mod replaced_logs;
 mod replica_differences;
 pub mod replica_manager;

@@ -37,7 +37,7 @@ use crate::new_leaderships::NewLeaderships;
 use crate::partition::{FetchEffects, Location, Partition};
 use crate::producer_shortages::ProducerShortages;
 use crate::read_timeout::ReadTimeout;
-use crate::refill::{self, Refills};
+use crate::repair::{self, Repairs};
 use crate::replaced_logs::ReplacedLogs;
 use crate::replica_differences::ReplicaDifferences;
 use crate::stalled_followers;
@@ -55,7 +55,7 @@ pub struct Replicas {
     pub(crate) fetchers: Fetchers,
     limits: Arc<ReplicationLimits>,
     read_timeout: ReadTimeout,
-    refills: Refills,
+    repairs: Repairs,
     /// The newest metadata image that was applied.
     image: ArcSwap<Image>,
     brokers: ArcSwap<LiveBrokers>,
@@ -133,7 +133,7 @@ impl Replicas {
             fetchers: Fetchers::new(env.clone(), node_id, &settings, directories.clone(), limits.clone()),
             limits,
             read_timeout: ReadTimeout::new(env.clock.clone(), &directories),
-            refills: Refills::new(env.clock.clone()),
+            repairs: Repairs::new(env.clock.clone()),
             env,
             node_id,
             settings,
@@ -179,7 +179,7 @@ impl Replicas {
         env.spawn
             .task("damaged replicas", Box::pin(damaged_replicas::check_periodically(env.clone(), replicas.clone())));
         env.spawn.task("confirmation", Box::pin(confirmation::run(env.clone(), replicas.clone())));
-        env.spawn.task("refill", Box::pin(refill::run(env.clone(), replicas.clone())));
+        env.spawn.task("repair", Box::pin(repair::run(env.clone(), replicas.clone())));
         if let Some(timeout) = self.settings.lag_max.stall {
             let watch = stalled_followers::watch(env.clone(), replicas.clone(), self.waiting.clone(), timeout);
             env.spawn.task("stalled followers", Box::pin(watch));
@@ -222,8 +222,8 @@ impl Replicas {
         self.brokers.load_full()
     }
 
-    pub fn refills(&self) -> &Refills {
-        &self.refills
+    pub fn repairs(&self) -> &Repairs {
+        &self.repairs
     }
 
     pub fn read_timeout(&self) -> &ReadTimeout {

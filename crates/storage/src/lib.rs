@@ -18,7 +18,7 @@
 //! 6. A failed sync takes the log directory offline: nothing is retried or acknowledged any more. A write that finds
 //!    the disk full waits, and produce requests are rejected meanwhile.
 //! 7. Acknowledged records that have become unreadable are marked as a faulty range, in the journal and in the
-//!    checkpoints. They are never truncated away, and the records around them are still served. A refill replaces
+//!    checkpoints. They are never truncated away, and the records around them are still served. A repair replaces
 //!    their segment only with a whole one.
 //! 8. A log whose true end offset is unknown accepts no appends from producers.
 //! 9. A truncation first backs up the removed records to `set-aside/` if it goes below this replica's high watermark,
@@ -90,8 +90,8 @@ pub use broker_epoch::BrokerEpoch;
 pub use coverage_counters::{RareState, RareStateCounts};
 pub use disk_health_readings::{CommitterWait, DiskActivity};
 pub use initial_log::InitialLog;
-pub use log::refill::{
-    CheckedExcerpt, DamagedSegment, Excerpt, InPlaceWrite, KeyScan, Mismatch, RefillError, SegmentRefill,
+pub use log::repair::{
+    CheckedChunk, DamagedSegment, InPlaceWrite, KeyScan, LogChunk, Mismatch, RepairError, SegmentRepair,
     UncommittedTransaction,
 };
 pub use log::{

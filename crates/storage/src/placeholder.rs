@@ -21,7 +21,7 @@ pub(crate) fn build(offsets: Range<Offset>, epoch: LeaderEpoch, producers: &Prod
     record::builder::spanning_control_batch(offsets, epoch, KIND, &Snapshot::encode(producers, &info))
 }
 
-/// The excerpt of the producer state that the batch carries, if it is a placeholder.
+/// The delta of the producer state that the batch carries, if it is a placeholder.
 #[inline]
 pub(crate) fn producers_of(batch: &BatchView<'_>) -> Option<ProducerState> {
     Some(read_value(batch, Snapshot::decode)?.ok()?.state)

@@ -310,7 +310,7 @@ fn no_hole_is_left_while_its_marker_cannot_be_created() {
 }
 
 /// Takes the first steps of a repair, which need no other copy.
-fn restore(test: &Harness) -> Result<(), storage::RefillError> {
+fn restore(test: &Harness) -> Result<(), storage::RepairError> {
     test.log("a").damaged_segments().iter().try_for_each(|segment| segment.restore().and_then(|_| segment.verify()))
 }
 

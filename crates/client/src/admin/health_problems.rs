@@ -86,7 +86,7 @@ pub fn list(report: &HealthReport) -> Vec<HealthProblem> {
     let set_aside = &report.brokers_with_records_set_aside;
     let notices = set_aside.iter().zip(&report.set_aside_notices).map(|(id, it)| format!("On broker {id}, {it}."));
     let unelectable_remedy = "A replica (PARTITION@BROKER) cannot be elected while it may lack acknowledged records, or while its log \
-         directory is offline or being refilled. It becomes electable when it has caught up with a leader.";
+         directory is offline or being copied again. It becomes electable when it has caught up with a leader.";
     let mut problems = Vec::new();
     problems.extend(report.majority_missing.then(|| missing_majority(report.voters.as_deref().unwrap_or_default())));
     problems.extend([

@@ -76,7 +76,7 @@ impl TopicRepair<'_> {
     }
 
     /// The ranges that may be given up. They are those of one replica of each partition, if possible the leader's, from
-    /// which the others then refill.
+    /// which the others then repair.
     pub fn lost(&self, damage: &TopicDamage) -> Vec<FaultyReplicaRange> {
         let leads = |it: &FaultyReplicaRange| damage.leaders.get(&it.range.partition) == Some(&it.broker);
         let lost = damage.ranges.iter().filter(|it| match it.range.repair {

@@ -384,7 +384,7 @@ fn a_stray_with_the_last_intact_copy_stays_until_it_has_repaired_the_replicas() 
 }
 
 #[test]
-fn a_range_that_a_copy_has_passed_is_refilled_when_its_records_come_back() {
+fn a_range_that_a_copy_has_passed_is_repaired_when_its_records_come_back() {
     with_nodes(3, &KEYS, |mut cluster| async move {
         create_filled(&cluster, &[2, 3]).await;
         cluster.stop(3).await;

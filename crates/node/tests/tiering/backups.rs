@@ -92,7 +92,7 @@ fn the_cleaner_pauses_during_an_upload() {
 }
 
 #[test]
-fn the_only_replica_refills_a_damaged_batch_from_its_backup_once_the_store_responds() {
+fn the_only_replica_repairs_a_damaged_batch_from_its_backup_once_the_store_responds() {
     with_bucket(2, KEYS, |cluster| async move {
         sim_cluster::expect_errors(&["records on the disk are damaged"]);
         cluster.create(TOPIC, &[2], COMPACTED).await;
@@ -108,7 +108,7 @@ fn the_only_replica_refills_a_damaged_batch_from_its_backup_once_the_store_respo
         let path = log.directory().join("00000000000000000000.log");
         disk.open(&path, OpenOptions::WRITE).unwrap().sync_data().unwrap();
         disk.rot(&path, 1500, 1);
-        assert!(log.read_excerpt(Offset(1)..Offset(3)).await.unwrap().is_err());
+        assert!(log.read_chunk(Offset(1)..Offset(3)).await.unwrap().is_err());
         cluster.sleep(20.0).await;
         assert_eq!(log.faulty_ranges().len(), 1);
 

@@ -23,7 +23,7 @@ async fn damage(cluster: &BucketCluster, id: i32, offset: i64) -> (PathBuf, Vec<
         if batches.any(|batch| batch.unwrap().base_offset() == Offset(offset)) {
             disk.open(&path, OpenOptions::WRITE).unwrap().sync_data().unwrap();
             disk.rot(&path, batches.position() as u64 - 1, 1);
-            assert!(log.read_excerpt(Offset(offset)..Offset(offset + 1)).await.unwrap().is_err());
+            assert!(log.read_chunk(Offset(offset)..Offset(offset + 1)).await.unwrap().is_err());
             return (path, bytes);
         }
     }
@@ -52,7 +52,7 @@ async fn give_up(cluster: &BucketCluster, id: i32, is_forced: bool) {
 }
 
 async fn has_record(cluster: &BucketCluster, id: i32, offset: i64) -> bool {
-    let read = cluster.log(id, TOPIC).read_excerpt(Offset(offset)..Offset(offset + 1)).await.unwrap().unwrap();
+    let read = cluster.log(id, TOPIC).read_chunk(Offset(offset)..Offset(offset + 1)).await.unwrap().unwrap();
     Batches::new(&read.batches).any(|batch| batch.unwrap().record_count() > 0)
 }
 
@@ -86,7 +86,7 @@ fn tiered_objects_repair_a_file_that_cannot_be_read() {
         let disk = cluster.machines[&2].disk();
         let path = log.directory().join("00000000000000000003.log");
         disk.inject(Fault::input_output(Call::Read).on_path(path.to_str().unwrap()).times(u64::MAX));
-        assert!(log.read_excerpt(Offset(3)..Offset(6)).await.unwrap().is_err());
+        assert!(log.read_chunk(Offset(3)..Offset(6)).await.unwrap().is_err());
         cluster.until_it_is(false, |_| disk.visible(&path).is_some()).await;
 
         assert_eq!(cluster.offsets(2), [0, 0, 7]);

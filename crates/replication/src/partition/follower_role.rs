@@ -123,7 +123,7 @@ impl Partition {
     }
 
     /// Registers a callback that runs once, when this replica has joined the ISR.
-    pub(crate) fn refill(&self, once_filled: Box<dyn FnOnce() + Send>) {
+    pub(crate) fn begin_copy_again(&self, once_filled: Box<dyn FnOnce() + Send>) {
         *self.once_filled.lock() = Some(once_filled);
     }
 

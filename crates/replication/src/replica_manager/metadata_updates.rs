@@ -325,7 +325,7 @@ impl Replicas {
             );
             let (assignments, replica) = (self.placement.assignments().clone(), (topic.id, index));
             let directory = Uuid(partition.directory().id().0);
-            partition.refill(Box::new(move || assignments.tell(replica, directory)));
+            partition.begin_copy_again(Box::new(move || assignments.tell(replica, directory)));
         }
         #[cfg(feature = "mutants")]
         partition.watermark_over_received.store(self.watermark_over_received, std::sync::atomic::Ordering::Relaxed);

@@ -68,7 +68,7 @@ impl LogCleaner {
     }
 }
 
-/// An unlisted file may be the last copy of a faulty range, or be written by a refill, which pauses the cleaner.
+/// An unlisted file may be the last copy of a faulty range, or be written by a repair, which pauses the cleaner.
 fn needs_unlisted_files(state: &LogState) -> bool {
     !state.faulty.is_empty() || state.compaction.pauses > 0
 }

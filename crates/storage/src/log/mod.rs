@@ -7,7 +7,7 @@ mod file_checks;
 mod placeholders;
 mod read;
 mod read_failures;
-pub(crate) mod refill;
+pub(crate) mod repair;
 mod retention_hold;
 mod segment_replacement;
 pub(crate) mod state;

@@ -33,7 +33,7 @@ impl Log {
             return None;
         }
 
-        let producers = state.producers.excerpt(start..end);
+        let producers = state.producers.delta(start..end);
         let epoch = state.epochs.epoch_for(start).unwrap_or(LeaderEpoch::NONE);
         drop(state);
         Some(placeholder::build(start..producers.end(), epoch, &producers).into())

@@ -25,7 +25,7 @@ impl Log {
         removed_end: Option<Offset>,
     ) -> Option<Ticket<()>> {
         // If compaction was disabled meanwhile, the log may have been truncated since the offset map was built. If damage
-        // was found meanwhile, a refill relies on how far the log is compacted.
+        // was found meanwhile, a repair relies on how far the log is compacted.
         let state = self.state();
         if !state.config().compacts || !state.faulty.is_empty() {
             return None;
@@ -33,7 +33,7 @@ impl Log {
         self.request_replace(state, sources, segment, compacted_end, removed_end)
     }
 
-    /// The part of [`Self::begin_replace`] that a refill shares.
+    /// The part of [`Self::begin_replace`] that a repair shares.
     pub(super) fn request_replace(
         &self,
         mut state: LockedLogState<'_>,

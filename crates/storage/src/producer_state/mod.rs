@@ -3,10 +3,10 @@
 //! and cannot fail; appends, replication and recovery all use them.
 
 mod append_validation;
+mod delta;
 mod entry;
 mod eviction;
 mod eviction_bound;
-mod excerpt;
 mod kafka_snapshot;
 mod snapshot;
 #[cfg(test)]
@@ -190,8 +190,8 @@ impl ProducerState {
     pub fn apply(&mut self, batch: &BatchView<'_>, body: &[u8]) -> Option<CompletedTxn> {
         let next = batch.next_offset();
         let Some(producer) = ProducerBatch::of(batch) else {
-            if let Some(excerpt) = crate::placeholder::producers_of(batch) {
-                self.apply_excerpt(excerpt);
+            if let Some(delta) = crate::placeholder::producers_of(batch) {
+                self.apply_delta(delta);
             }
             self.apply_nothing(next);
             return None;

@@ -221,7 +221,7 @@ fn producers_beyond_the_limit_evict_those_idle_longest() {
 }
 
 #[test]
-fn the_eviction_bound_outlasts_excerpts_and_truncations_and_is_no_producer() {
+fn the_eviction_bound_outlasts_deltas_and_truncations_and_is_no_producer() {
     let mut state = ProducerState::default();
     for id in 0..1010 {
         let batch = ProducerBatch { id: ProducerId(id), ..batch(0, 0, 1) };
@@ -229,7 +229,7 @@ fn the_eviction_bound_outlasts_excerpts_and_truncations_and_is_no_producer() {
     }
 
     let mut copy = ProducerState::default();
-    copy.apply_excerpt(state.excerpt(Offset(0)..Offset(1010)));
+    copy.apply_delta(state.delta(Offset(0)..Offset(1010)));
     let mut truncated = ProducerState::new(Offset(20));
     truncated.keep_below(Offset(20), &copy);
 

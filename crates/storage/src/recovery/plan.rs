@@ -296,7 +296,7 @@ impl RecoveryPlan {
             return std::mem::take(&mut self.has_unknown_end);
         };
 
-        // Damage just below the log's end is a part of the same range, and may still be refilled.
+        // Damage just below the log's end is a part of the same range, and may still be repaired.
         let end = self.entry.as_ref().map_or(self.base, |entry| entry.end);
         mark(&mut self.faulty, range.start..end);
         self.has_unknown_end = false;

@@ -1,4 +1,4 @@
-//! Tests that damaged replicas refill each other, what health says meanwhile, and `ottla topic repair`.
+//! Tests that damaged replicas repair each other, what health says meanwhile, and `ottla topic repair`.
 use env::{Disk, OpenOptions};
 
 use super::cluster::{Cluster, User, with_brokers};

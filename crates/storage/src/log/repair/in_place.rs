@@ -6,7 +6,7 @@ use std::ops::{ControlFlow, Range};
 
 use record::{HEADER_BYTES, Offset};
 
-use super::{CheckedExcerpt, DamagedSegment, LOG_CHANGED, RefillError, overlap};
+use super::{CheckedChunk, DamagedSegment, LOG_CHANGED, RepairError, overlap};
 use crate::log::segment_replacement::may_replace;
 use crate::segment::FilePosition;
 
@@ -38,10 +38,10 @@ impl DamagedSegment {
     }
 }
 
-impl CheckedExcerpt {
-    /// Whether the excerpt has a record at each of its offsets.
+impl CheckedChunk {
+    /// Whether the chunk has a record at each of its offsets.
     pub fn has_all_records(&self) -> bool {
-        self.excerpt.last_gap_end() == self.excerpt.offsets.start && !self.is_given_up()
+        self.chunk.last_gap_end() == self.chunk.offsets.start && !self.is_given_up()
     }
 }
 
@@ -52,7 +52,7 @@ impl InPlaceWrite {
         damaged: DamagedSegment,
         offsets: &Range<Offset>,
         size_bytes: usize,
-    ) -> Result<Option<Self>, RefillError> {
+    ) -> Result<Option<Self>, RepairError> {
         let rewrites = damaged.log.rewrites();
         let segment = &damaged.segment;
         let damage = segment.damage().into_iter().find(|it| it.offsets.contains(&offsets.start)).ok_or(LOG_CHANGED)?;
@@ -79,8 +79,8 @@ impl InPlaceWrite {
     }
 
     /// Writes and syncs the next batches (blocking). [`DamagedSegment::prepare`] must have returned true.
-    pub fn add(&mut self, checked: &CheckedExcerpt) -> Result<(), RefillError> {
-        assert_eq!(checked.excerpt.offsets.start, self.next, "an excerpt continues the range");
+    pub fn add(&mut self, checked: &CheckedChunk) -> Result<(), RepairError> {
+        assert_eq!(checked.chunk.offsets.start, self.next, "a chunk continues the range");
         let DamagedSegment { log, segment } = &self.damaged;
         let fits = checked.has_all_records() && checked.size_bytes() <= self.positions.len();
 
@@ -94,7 +94,7 @@ impl InPlaceWrite {
         state.compaction.begin_replacing(None);
         drop(state);
 
-        let written = self.write(&checked.excerpt.batches);
+        let written = self.write(&checked.chunk.batches);
 
         let mut state = log.state();
         state.compaction.end_replacing();
@@ -104,7 +104,7 @@ impl InPlaceWrite {
         written
     }
 
-    fn write(&self, batches: &[u8]) -> Result<(), RefillError> {
+    fn write(&self, batches: &[u8]) -> Result<(), RepairError> {
         let segment = &self.damaged.segment;
         self.damaged.create_directory()?;
         segment.open_or_create()?;

@@ -1,4 +1,4 @@
-//! What the refill task has found out about each damaged segment, for health and `ottla topic repair`, and which ranges
+//! What the repair task has found out about each damaged segment, for health and `ottla topic repair`, and which ranges
 //! an operator has allowed it to give up. Nothing here survives a restart.
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,14 +11,14 @@ use env::{Clock, Instant};
 use private_api::health::{FaultyRange, RepairState};
 use private_api::repair::{RANGES_MAX, RepairTopic};
 use record::Offset;
-use storage::{DamagedSegment, Log, RefillError};
+use storage::{DamagedSegment, Log, RepairError};
 
 use super::source_selection::MissingRange;
 use crate::damage_reports::id_of;
 use crate::log_dir_placement::Replica;
 use crate::{Partition, Replicas};
 
-pub struct Refills {
+pub struct Repairs {
     pub(super) clock: Arc<dyn Clock>,
     /// No other lock is taken under this one.
     logs: Mutex<BTreeMap<Replica, LogStatus>>,
@@ -39,7 +39,7 @@ pub(super) struct SegmentStatus {
     /// The faulty ranges to which the findings belong.
     faulty: Vec<Range<Offset>>,
     pub missing: Vec<MissingRange>,
-    failure: Option<RefillError>,
+    failure: Option<RepairError>,
     /// The [`DamagedSegment::file_version`] that was verified last.
     pub verified_file: Option<(i64, u64)>,
     pub preparing_since: Option<Instant>,
@@ -61,7 +61,7 @@ const CONSENT_TIME: Duration = Duration::from_secs(10);
 /// Two replicas also differ for a moment while a transaction's marker or a truncation has reached only one.
 const STUCK_MIN: Duration = Duration::from_secs(12);
 
-impl Refills {
+impl Repairs {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
         Self { clock, logs: Mutex::default() }
     }
@@ -193,9 +193,9 @@ impl Replicas {
             let allowed = query.give_up.iter().filter(|(partition, _)| *partition == index);
             let allowed: Vec<_> = allowed.map(|(_, offsets)| Offset(offsets.start)..Offset(offsets.end)).collect();
             if !allowed.is_empty() {
-                self.refills().allow(&log, Consent { ranges: allowed, is_forced: query.is_forced });
+                self.repairs().allow(&log, Consent { ranges: allowed, is_forced: query.is_forced });
             }
-            ranges.extend(self.refills().describe(&log));
+            ranges.extend(self.repairs().describe(&log));
             ranges.truncate(RANGES_MAX);
         }
         ranges
@@ -210,9 +210,9 @@ impl SegmentStatus {
         }
     }
 
-    pub fn note_attempt(&mut self, failure: Option<RefillError>, now: Instant) {
+    pub fn note_attempt(&mut self, failure: Option<RepairError>, now: Instant) {
         let has_mismatch = self.missing.iter().any(|missing| missing.mismatch.is_some());
-        let is_stuck = has_mismatch || matches!(failure, Some(RefillError::Failed(_)));
+        let is_stuck = has_mismatch || matches!(failure, Some(RepairError::Failed(_)));
         self.stuck_since = is_stuck.then_some(self.stuck_since.unwrap_or(now));
         self.failure = failure;
     }

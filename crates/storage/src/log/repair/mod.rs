@@ -1,29 +1,29 @@
-//! Refills the faulty ranges of a log, one segment at a time. The segment is written again as a new generation, from its
-//! own readable batches and from excerpts of other copies. It replaces the old one only once it is whole, synced and
+//! Repairs the faulty ranges of a log, one segment at a time. The segment is written again as a new generation, from its
+//! own readable batches and from chunks of other copies. It replaces the old one only once it is whole, synced and
 //! read back, so nothing intact is overwritten. The caller finds the other copies, and sets the pace.
 //!
 //! No journal record clears a range. One that returns after a crash is found intact, and is cleared again.
+mod chunk;
 mod damaged_bytes;
-mod excerpt;
 mod filler;
 mod in_place;
 mod key_scan;
 mod local_verification;
 mod restoration;
-mod segment_refill;
+mod segment_repair;
 mod source_checks;
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::{fmt, io};
 
+pub use chunk::{LogChunk, UncommittedTransaction};
 use env::disk::is_exhausted;
-pub use excerpt::{Excerpt, UncommittedTransaction};
 pub use in_place::InPlaceWrite;
 pub use key_scan::KeyScan;
 use record::{BatchView, Offset, Timestamp};
-pub use segment_refill::SegmentRefill;
-pub use source_checks::{CheckedExcerpt, Mismatch};
+pub use segment_repair::SegmentRepair;
+pub use source_checks::{CheckedChunk, Mismatch};
 
 use super::damaged_offset_ranges::mark;
 use super::segment_replacement::may_replace;
@@ -41,23 +41,23 @@ pub struct DamagedSegment {
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum RefillError {
+pub enum RepairError {
     /// A read or a write has failed.
     Failed(String),
-    /// The refill may be repeated once this cause has passed.
+    /// The repair may be repeated once this cause has passed.
     Postponed(&'static str),
 }
 
-const LOG_CHANGED: RefillError = RefillError::Postponed("the log has changed during the repair");
-const NO_SPACE: RefillError = RefillError::Postponed("the disk has no space for a second copy of the segment");
+const LOG_CHANGED: RepairError = RepairError::Postponed("the log has changed during the repair");
+const NO_SPACE: RepairError = RepairError::Postponed("the disk has no space for a second copy of the segment");
 
-/// A refill leaves this much space to producers, or a twentieth of a small disk.
+/// A repair leaves this much space to producers, or a twentieth of a small disk.
 const SPARE_BYTES: u64 = 128 << 20;
 /// No producer is expected to retry a batch that is older than this.
 const RETRY_MS_MAX: i64 = 15 * 60_000;
 
 impl Log {
-    /// The segments that need a refill, oldest first.
+    /// The segments that need a repair, oldest first.
     pub fn damaged_segments(self: &Arc<Self>) -> Vec<DamagedSegment> {
         let unreadable = self.lasting_read_failure().map(|(offset, _)| offset);
         let state = self.state();
@@ -172,14 +172,14 @@ impl DamagedSegment {
         false
     }
 
-    fn check_space(&self, needed_bytes: u64) -> Result<(), RefillError> {
+    fn check_space(&self, needed_bytes: u64) -> Result<(), RepairError> {
         let shared = &self.log.shared;
         let space = shared.env.disk.space(&shared.path)?;
         if space.free_bytes < needed_bytes + SPARE_BYTES.min(space.total_bytes / 20) { Err(NO_SPACE) } else { Ok(()) }
     }
 
     /// Creates the log's directory, which the operator may have removed (blocking).
-    fn create_directory(&self) -> Result<(), RefillError> {
+    fn create_directory(&self) -> Result<(), RepairError> {
         let log = &self.log;
         if log.shared.is_taken_away() {
             return Err(LOG_CHANGED);
@@ -213,19 +213,19 @@ fn overlap(one: &Range<Offset>, other: &Range<Offset>) -> Option<Range<Offset>> 
     Some(one.start.max(other.start)..one.end.min(other.end)).filter(|both| !both.is_empty())
 }
 
-impl From<io::Error> for RefillError {
+impl From<io::Error> for RepairError {
     fn from(error: io::Error) -> Self {
         if is_exhausted(&error) { NO_SPACE } else { Self::Failed(error.to_string()) }
     }
 }
 
-impl From<SegmentError> for RefillError {
+impl From<SegmentError> for RepairError {
     fn from(error: SegmentError) -> Self {
         if error.is_out_of_space() { NO_SPACE } else { Self::Failed(error.to_string()) }
     }
 }
 
-impl From<ReadError> for RefillError {
+impl From<ReadError> for RepairError {
     fn from(error: ReadError) -> Self {
         match error {
             ReadError::Cold | ReadError::Deleted | ReadError::Offline | ReadError::OutOfRange { .. } => LOG_CHANGED,
@@ -235,7 +235,7 @@ impl From<ReadError> for RefillError {
     }
 }
 
-impl fmt::Display for RefillError {
+impl fmt::Display for RepairError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Failed(error) => write!(f, "the segment cannot be written again: {error}"),
@@ -244,4 +244,4 @@ impl fmt::Display for RefillError {
     }
 }
 
-impl std::error::Error for RefillError {}
+impl std::error::Error for RepairError {}

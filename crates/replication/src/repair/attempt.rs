@@ -8,7 +8,7 @@ use std::time::Duration;
 use env::spawn::run_blocking;
 use env::{Env, Instant};
 use record::Offset;
-use storage::{DamagedSegment, InPlaceWrite, KeyScan, RefillError, SegmentRefill, Ticket};
+use storage::{DamagedSegment, InPlaceWrite, KeyScan, RepairError, SegmentRepair, Ticket};
 
 use super::source_selection::MissingRange;
 use super::sources::{Source, SourceVersion, Sources};
@@ -38,14 +38,14 @@ pub(super) enum Outcome {
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const BACKOFF_MIN: Duration = Duration::from_secs(5);
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
-/// A refilled segment cannot be truncated, so its records should be committed. But the high watermark may itself wait for
+/// A repaired segment cannot be truncated, so its records should be committed. But the high watermark may itself wait for
 /// this replica, and then a truncation must set the whole log aside.
 const COMMIT_WAIT_MAX: Duration = Duration::from_secs(15);
 /// After this time health says that the repair waits for checkpoints.
 const PREPARATION_MAX: Duration = Duration::from_secs(30);
 /// The most missing ranges of a segment that are listed. Further ones are found once those can be had.
 const MISSING_RANGES_MAX: usize = 1000;
-const STOPPING: RefillError = RefillError::Postponed("the log is being closed");
+const STOPPING: RepairError = RepairError::Postponed("the log is being closed");
 
 impl Attempt<'_> {
     pub async fn run(&mut self) -> Outcome {
@@ -69,7 +69,7 @@ impl Attempt<'_> {
         outcome
     }
 
-    async fn repair(&mut self) -> Result<Outcome, RefillError> {
+    async fn repair(&mut self) -> Result<Outcome, RepairError> {
         self.restore_file().await?;
         self.verify_file().await?;
         let faulty = self.segment.faulty_ranges();
@@ -99,25 +99,25 @@ impl Attempt<'_> {
             return self.rewrite().await;
         }
         if waited >= PREPARATION_MAX {
-            return Err(RefillError::Postponed("no checkpoint covers the segment yet"));
+            return Err(RepairError::Postponed("no checkpoint covers the segment yet"));
         }
         Ok(Outcome::Preparing)
     }
 
     /// Copies the segment back if another program has removed it while it was open.
-    async fn restore_file(&mut self) -> Result<(), RefillError> {
+    async fn restore_file(&mut self) -> Result<(), RepairError> {
         let segment = self.segment.clone();
         match self.blocking(move || segment.restore()).await? {
             Ok(true) => self.status.verified_file = None,
             // Other copies may have what cannot be read here.
-            Ok(false) | Err(RefillError::Failed(_)) => {}
+            Ok(false) | Err(RepairError::Failed(_)) => {}
             Err(error) => return Err(error),
         }
         Ok(())
     }
 
     /// Verifies the segment's own file at first, and then whenever it has changed.
-    async fn verify_file(&mut self) -> Result<(), RefillError> {
+    async fn verify_file(&mut self) -> Result<(), RepairError> {
         let segment = self.segment.clone();
         let known = self.status.verified_file;
         let verify = move || {
@@ -127,12 +127,12 @@ impl Attempt<'_> {
         let (version, verified) = self.blocking(verify).await?;
         match verified {
             // A file that cannot be read is replaced like one that is damaged.
-            Ok(()) | Err(RefillError::Failed(_)) => self.status.verified_file = version,
+            Ok(()) | Err(RepairError::Failed(_)) => self.status.verified_file = version,
             Err(error) => return Err(error),
         }
 
         // Other replicas wait for this result.
-        self.replicas.refills().record(&self.segment, self.status.clone());
+        self.replicas.repairs().record(&self.segment, self.status.clone());
 
         // Appends would have the file verified again and again.
         self.segment.roll_if_active();
@@ -146,7 +146,7 @@ impl Attempt<'_> {
             while !rest.is_empty() && all.len() < MISSING_RANGES_MAX {
                 let began = self.env.clock.now();
                 match self.find(rest.clone()).await {
-                    Ok(excerpt) => rest.start = excerpt.end(),
+                    Ok(chunk) => rest.start = chunk.end(),
                     Err(mut missing) => {
                         rest.start = missing.offsets.end;
                         if let Some(before) = all.pop_if(|last| missing.continues(last)) {
@@ -162,7 +162,7 @@ impl Attempt<'_> {
     }
 
     /// Repairs the ranges beside the missing ones, which would otherwise stay on fewer replicas.
-    async fn repair_in_place(&mut self) -> Result<Outcome, RefillError> {
+    async fn repair_in_place(&mut self) -> Result<Outcome, RepairError> {
         let missing: Vec<_> = self.status.missing.iter().map(|missing| missing.offsets.clone()).collect();
         let ranges = self.segment.ranges_beside(&missing);
         if ranges.is_empty() || ranges == self.status.written_in_place || !self.segment.prepare() {
@@ -186,17 +186,17 @@ impl Attempt<'_> {
     }
 
     /// Reads the batches twice, since their place follows from their size. Returns false if a source has gone meanwhile.
-    async fn write_in_place(&mut self, offsets: Range<Offset>) -> Result<bool, RefillError> {
+    async fn write_in_place(&mut self, offsets: Range<Offset>) -> Result<bool, RepairError> {
         let mut size_bytes = 0;
         let mut rest = offsets.clone();
         while !rest.is_empty() {
             let began = self.env.clock.now();
-            let Ok(excerpt) = self.find(rest.clone()).await else { return Ok(false) };
-            if !excerpt.has_all_records() {
+            let Ok(chunk) = self.find(rest.clone()).await else { return Ok(false) };
+            if !chunk.has_all_records() {
                 return Ok(true);
             }
-            size_bytes += excerpt.size_bytes();
-            rest.start = excerpt.end();
+            size_bytes += chunk.size_bytes();
+            rest.start = chunk.end();
             self.pause(began).await;
         }
 
@@ -206,32 +206,32 @@ impl Attempt<'_> {
         let Some(mut write) = begun else { return Ok(true) };
         while !rest.is_empty() {
             let began = self.env.clock.now();
-            let Ok(excerpt) = self.find(rest.clone()).await else { return Ok(false) };
-            rest.start = excerpt.end();
-            write = self.blocking(move || write.add(&excerpt).map(|()| write)).await??;
+            let Ok(chunk) = self.find(rest.clone()).await else { return Ok(false) };
+            rest.start = chunk.end();
+            write = self.blocking(move || write.add(&chunk).map(|()| write)).await??;
             self.pause(began).await;
         }
         Ok(true)
     }
 
-    async fn rewrite(&mut self) -> Result<Outcome, RefillError> {
+    async fn rewrite(&mut self) -> Result<Outcome, RepairError> {
         let segment = self.segment.clone();
         let may_give_up = self.consent.is_some();
-        let mut refill = Some(self.blocking(move || SegmentRefill::begin(segment, may_give_up)).await??);
-        let written = self.write(&mut refill).await;
-        let refill = refill.ok_or(STOPPING)?;
+        let mut repair = Some(self.blocking(move || SegmentRepair::begin(segment, may_give_up)).await??);
+        let written = self.write(&mut repair).await;
+        let repair = repair.ok_or(STOPPING)?;
 
         let failure = match written {
             Ok(Some(ticket)) => {
                 ticket.await.map_err(|_| STOPPING)?;
-                refill.complete();
+                repair.complete();
                 self.status = SegmentStatus::default();
-                self.log_repair(refill.given_up());
+                self.log_repair(repair.given_up());
                 return Ok(Outcome::Repaired);
             }
             other => other.err(),
         };
-        self.blocking(move || refill.discard()).await??;
+        self.blocking(move || repair.discard()).await??;
         if let Some(error) = failure {
             return Err(error);
         }
@@ -243,15 +243,15 @@ impl Attempt<'_> {
     }
 
     /// Returns the ticket of the replacement, or `None` if some offsets are missing and may not be given up.
-    async fn write(&mut self, refill: &mut Option<SegmentRefill>) -> Result<Option<Ticket<()>>, RefillError> {
-        while refill.as_ref().is_some_and(|refill| !refill.is_whole()) {
+    async fn write(&mut self, repair: &mut Option<SegmentRepair>) -> Result<Option<Ticket<()>>, RepairError> {
+        while repair.as_ref().is_some_and(|repair| !repair.is_whole()) {
             let began = self.env.clock.now();
-            if let Some(offsets) = self.step(refill, SegmentRefill::copy_own).await? {
+            if let Some(offsets) = self.step(repair, SegmentRepair::copy_own).await? {
                 match self.find(offsets).await {
-                    Ok(excerpt) => self.step(refill, move |refill| refill.add(&excerpt)).await?,
+                    Ok(chunk) => self.step(repair, move |repair| repair.add(&chunk)).await?,
                     Err(missing) if self.may_give_up(&missing) => {
                         let end = missing.offsets.end;
-                        self.step(refill, move |refill| refill.give_up(end)).await?;
+                        self.step(repair, move |repair| repair.give_up(end)).await?;
                     }
                     Err(_) => return Ok(None),
                 }
@@ -259,13 +259,13 @@ impl Attempt<'_> {
             self.pause(began).await;
         }
         if !self.segment.faulty_ranges().iter().any(|range| self.is_forced_at(range.start)) {
-            self.step(refill, |refill| refill.check_markers()).await?;
+            self.step(repair, |repair| repair.check_markers()).await?;
         }
-        self.step(refill, SegmentRefill::finish).await?;
+        self.step(repair, SegmentRepair::finish).await?;
 
         // The operator may have put the file back meanwhile.
         let segment = self.segment.clone();
-        let gives_up = refill.as_ref().is_some_and(|refill| !refill.given_up().is_empty());
+        let gives_up = repair.as_ref().is_some_and(|repair| !repair.given_up().is_empty());
         if gives_up && self.blocking(move || segment.file_version()).await? != self.status.verified_file {
             return Ok(None);
         }
@@ -273,15 +273,15 @@ impl Attempt<'_> {
         let clock = &self.env.clock;
         let deadline = clock.now() + PREPARATION_MAX;
         while clock.now() < deadline {
-            if self.consent.as_ref().is_some_and(|it| self.replicas.refills().is_withdrawn(self.segment.log(), it)) {
+            if self.consent.as_ref().is_some_and(|it| self.replicas.repairs().is_withdrawn(self.segment.log(), it)) {
                 return Ok(None);
             }
-            if let Some(ticket) = refill.as_ref().ok_or(STOPPING)?.replace()? {
+            if let Some(ticket) = repair.as_ref().ok_or(STOPPING)?.replace()? {
                 return Ok(Some(ticket));
             }
             clock.sleep_until(clock.now() + POLL_INTERVAL).await;
         }
-        Err(RefillError::Postponed("the file removal-horizons cannot be written"))
+        Err(RepairError::Postponed("the file removal-horizons cannot be written"))
     }
 
     fn log_repair(&self, given_up: &[Range<Offset>]) {
@@ -311,22 +311,22 @@ impl Attempt<'_> {
         self.env.clock.sleep_until(now + (now - began).min(BACKOFF_MIN)).await;
     }
 
-    /// Lends the refill to a thread. It does not come back if the process exits.
+    /// Lends the repair to a thread. It does not come back if the process exits.
     async fn step<T: Send + 'static>(
         &self,
-        slot: &mut Option<SegmentRefill>,
-        step: impl FnOnce(&mut SegmentRefill) -> Result<T, RefillError> + Send + 'static,
-    ) -> Result<T, RefillError> {
-        let mut refill = slot.take().ok_or(STOPPING)?;
-        let (result, refill) = self.blocking(move || (step(&mut refill), refill)).await?;
-        *slot = Some(refill);
+        slot: &mut Option<SegmentRepair>,
+        step: impl FnOnce(&mut SegmentRepair) -> Result<T, RepairError> + Send + 'static,
+    ) -> Result<T, RepairError> {
+        let mut repair = slot.take().ok_or(STOPPING)?;
+        let (result, repair) = self.blocking(move || (step(&mut repair), repair)).await?;
+        *slot = Some(repair);
         result
     }
 
     pub async fn blocking<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, RefillError> {
-        run_blocking(&*self.env.spawn, "refill", job).await.map_err(|_| STOPPING)
+    ) -> Result<T, RepairError> {
+        run_blocking(&*self.env.spawn, "repair", job).await.map_err(|_| STOPPING)
     }
 }

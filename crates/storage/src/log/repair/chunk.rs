@@ -1,4 +1,4 @@
-//! An excerpt of one copy of a partition: verified batches, with the facts that another copy needs to judge them.
+//! A chunk of one copy of a partition: verified batches, with the facts that another copy needs to judge them.
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::log::{Log, LogState, ReadError, Slice};
 use crate::producer_state::AbortedTransaction;
 
 #[derive(Clone, Debug)]
-pub struct Excerpt {
+pub struct LogChunk {
     /// The copy has no other batch and no faulty range at these offsets.
     pub offsets: Range<Offset>,
     pub batches: Bytes,
@@ -33,17 +33,17 @@ pub struct UncommittedTransaction {
 }
 
 pub(super) const NO_MARKER: Offset = Offset(i64::MAX);
-/// Only an excerpt of a single batch is larger.
+/// Only a chunk of a single batch is larger.
 const EXCERPT_BYTES_MAX: usize = 1 << 20;
 /// A read is repeated if it has found damage, or if the log has changed under it.
 const ATTEMPTS_MAX: usize = 3;
 
-impl Excerpt {
+impl LogChunk {
     pub(super) fn views(&self) -> impl Iterator<Item = BatchView<'_>> {
         Batches::new(&self.batches).map_while(Result::ok)
     }
 
-    /// The offset from which the excerpt has a record at each offset, and so has lost nothing to compaction.
+    /// The offset from which the chunk has a record at each offset, and so has lost nothing to compaction.
     pub(super) fn last_gap_end(&self) -> Offset {
         let mut gap_end = self.offsets.start;
         let mut next = self.offsets.start;
@@ -61,17 +61,17 @@ impl Excerpt {
 
 impl Log {
     /// Reads the beginning of `offsets` on the disk reader thread. They must end where a batch does.
-    pub fn read_excerpt(self: &Arc<Self>, offsets: Range<Offset>) -> Ticket<Result<Excerpt, ReadError>> {
+    pub fn read_chunk(self: &Arc<Self>, offsets: Range<Offset>) -> Ticket<Result<LogChunk, ReadError>> {
         let log = self.clone();
-        self.shared.read_later(move || log.read_excerpt_blocking(&offsets))
+        self.shared.read_later(move || log.read_chunk_blocking(&offsets))
     }
 
-    pub(super) fn read_excerpt_blocking(&self, offsets: &Range<Offset>) -> Result<Excerpt, ReadError> {
-        let mut attempts = (0..ATTEMPTS_MAX).map(|_| self.try_excerpt(offsets));
+    pub(super) fn read_chunk_blocking(&self, offsets: &Range<Offset>) -> Result<LogChunk, ReadError> {
+        let mut attempts = (0..ATTEMPTS_MAX).map(|_| self.try_chunk(offsets));
         attempts.find(|read| !matches!(read, Err(ReadError::Cold))).unwrap_or(Err(ReadError::Cold))
     }
 
-    fn try_excerpt(&self, wanted: &Range<Offset>) -> Result<Excerpt, ReadError> {
+    fn try_chunk(&self, wanted: &Range<Offset>) -> Result<LogChunk, ReadError> {
         let from = wanted.start;
         let state = self.state();
         let rewrites = state.compaction.rewrites();
@@ -100,7 +100,7 @@ impl Log {
         if !is_in_log || !state.is_unchanged_since(rewrites) || state.has_damage_within(&offsets) {
             return Err(ReadError::Cold);
         }
-        Ok(Excerpt {
+        Ok(LogChunk {
             uncommitted: state.uncommitted_within(&offsets),
             offsets,
             batches: batches.into(),

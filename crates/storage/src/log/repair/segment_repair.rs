@@ -8,24 +8,24 @@ use env::disk::ends_writeback_window;
 use record::{Batches, Offset};
 
 use super::filler::OpenTransactions;
-use super::{CheckedExcerpt, DamagedSegment, LOG_CHANGED, NO_SPACE, RefillError};
+use super::{CheckedChunk, DamagedSegment, LOG_CHANGED, NO_SPACE, RepairError};
 use crate::Ticket;
 use crate::log::{CleanerPause, ReadError};
 use crate::range_set::unite;
 use crate::segment::{BatchPosition, FileKind, FilePosition, Segment, SegmentSummary, fault_of};
 
-pub struct SegmentRefill {
+pub struct SegmentRepair {
     damaged: DamagedSegment,
     target: Arc<Segment>,
     /// The offsets that are still to be written.
     remaining: Range<Offset>,
     /// How far the new file is synced and read back.
     verified: FilePosition,
-    /// The log's count of rewrites when the refill began.
+    /// The log's count of rewrites when the repair began.
     rewrites: u64,
     /// They are known only if offsets may be given up, or compaction may have removed markers.
     transactions: Option<OpenTransactions>,
-    /// The excerpts may lack tombstones or transaction markers below this offset.
+    /// The chunks may lack tombstones or transaction markers below this offset.
     removed_end: Option<Offset>,
     /// The offsets that were given up, here or by the source.
     given_up: Vec<Range<Offset>>,
@@ -33,9 +33,9 @@ pub struct SegmentRefill {
     _pause: CleanerPause,
 }
 
-impl SegmentRefill {
+impl SegmentRepair {
     /// [`DamagedSegment::prepare`] must have returned true.
-    pub fn begin(damaged: DamagedSegment, may_give_up: bool) -> Result<Self, RefillError> {
+    pub fn begin(damaged: DamagedSegment, may_give_up: bool) -> Result<Self, RepairError> {
         let log = damaged.log.clone();
         let old = damaged.segment.summary();
         damaged.check_space(old.size_bytes.into())?;
@@ -45,7 +45,7 @@ impl SegmentRefill {
         let state = log.state();
         let generation = state.files().segments.iter().map(|segment| segment.generation()).max().unwrap_or(0) + 2;
         let summary = SegmentSummary { generation, ..SegmentSummary::empty(old.base_offset, old.created) };
-        let mut refill = Self {
+        let mut repair = Self {
             target: log.make_segment(state.config(), summary),
             remaining: state.offsets_of(&damaged.segment),
             verified: summary.end(),
@@ -56,18 +56,18 @@ impl SegmentRefill {
             _pause: pause,
             damaged,
         };
-        let is_compacted = state.applied_end() > refill.remaining.start;
+        let is_compacted = state.applied_end() > repair.remaining.start;
         drop(state);
         if may_give_up || is_compacted {
-            refill.transactions = Some(OpenTransactions::at(&log, refill.remaining.start, !may_give_up)?);
+            repair.transactions = Some(OpenTransactions::at(&log, repair.remaining.start, !may_give_up)?);
         }
 
-        refill.check_log()?;
-        refill.damaged.create_directory()?;
+        repair.check_log()?;
+        repair.damaged.create_directory()?;
         // A crash may have left the files of an earlier attempt.
-        refill.target.remove_files()?;
-        refill.target.create()?;
-        Ok(refill)
+        repair.target.remove_files()?;
+        repair.target.create()?;
+        Ok(repair)
     }
 
     /// Whether all offsets are written. It does not block.
@@ -82,55 +82,55 @@ impl SegmentRefill {
 
     /// Copies the next batches of the old segment. If they cannot be read, returns the offsets that must come from
     /// another copy.
-    pub fn copy_own(&mut self) -> Result<Option<Range<Offset>>, RefillError> {
+    pub fn copy_own(&mut self) -> Result<Option<Range<Offset>>, RepairError> {
         let Range { start, end } = self.remaining;
-        match self.damaged.log.read_excerpt_blocking(&self.remaining) {
-            Ok(excerpt) => self.write(&excerpt.batches, excerpt.offsets.end).map(|()| None),
+        match self.damaged.log.read_chunk_blocking(&self.remaining) {
+            Ok(chunk) => self.write(&chunk.batches, chunk.offsets.end).map(|()| None),
             Err(ReadError::Faulty { range, .. }) => Ok(Some(start..range.end.min(end))),
             Err(ReadError::Io(_)) => Ok(Some(start..end)),
             Err(error) => Err(error.into()),
         }
     }
 
-    pub fn add(&mut self, checked: &CheckedExcerpt) -> Result<(), RefillError> {
-        let excerpt = &checked.excerpt;
-        assert_eq!(excerpt.offsets.start, self.remaining.start, "an excerpt continues the new segment");
-        assert!(!checked.needs_compaction(), "an excerpt is compacted as far as the log");
+    pub fn add(&mut self, checked: &CheckedChunk) -> Result<(), RepairError> {
+        let chunk = &checked.chunk;
+        assert_eq!(chunk.offsets.start, self.remaining.start, "a chunk continues the new segment");
+        assert!(!checked.needs_compaction(), "a chunk is compacted as far as the log");
         if checked.is_given_up() {
-            unite(&mut self.given_up, excerpt.offsets.clone());
+            unite(&mut self.given_up, chunk.offsets.clone());
         }
         if !checked.has_all_tombstones() {
-            self.removed_end = Some(excerpt.removal_horizon.min(excerpt.offsets.end));
+            self.removed_end = Some(chunk.removal_horizon.min(chunk.offsets.end));
         }
 
-        self.write(&excerpt.batches, excerpt.offsets.end)?;
-        excerpt.views().for_each(|batch| self.damaged.log.recall_producer(&batch, self.rewrites));
+        self.write(&chunk.batches, chunk.offsets.end)?;
+        chunk.views().for_each(|batch| self.damaged.log.recall_producer(&batch, self.rewrites));
         Ok(())
     }
 
     /// Continues at `end` without the records before it. The caller must know that no other copy has them.
-    pub fn give_up(&mut self, end: Offset) -> Result<(), RefillError> {
+    pub fn give_up(&mut self, end: Offset) -> Result<(), RepairError> {
         let log = &self.damaged.log;
         let lost = self.remaining.start..end;
         if log.state().faulty_at(lost.start).is_none_or(|faulty| faulty.end < end) {
-            return Err(RefillError::Postponed("an I/O error may pass, so its records are not given up"));
+            return Err(RepairError::Postponed("an I/O error may pass, so its records are not given up"));
         }
         if log.may_restore(&lost) {
-            return Err(RefillError::Postponed("a removed file that is still open may have the records"));
+            return Err(RepairError::Postponed("a removed file that is still open may have the records"));
         }
 
-        let transactions = self.transactions.as_ref().expect("the refill was begun to give offsets up");
+        let transactions = self.transactions.as_ref().expect("the repair was begun to give offsets up");
         let filler = transactions.filler(log, &lost)?;
         unite(&mut self.given_up, lost);
         self.write(&filler, end)
     }
 
     /// Fails if the whole new segment mixes a batch of one copy with the gap that its marker has left in another.
-    pub fn check_markers(&self) -> Result<(), RefillError> {
+    pub fn check_markers(&self) -> Result<(), RepairError> {
         let log = &self.damaged.log;
         let has_lost_markers = self.removed_end.is_some() || log.removal_horizon().end > self.target.base_offset();
         match &self.transactions {
-            Some(open) if has_lost_markers && open.lack_marker(log, self.remaining.end)? => Err(RefillError::Failed(
+            Some(open) if has_lost_markers && open.lack_marker(log, self.remaining.end)? => Err(RepairError::Failed(
                 "the other copy is compacted differently, and a transaction would lack its marker".to_owned(),
             )),
             _ => Ok(()),
@@ -138,7 +138,7 @@ impl SegmentRefill {
     }
 
     /// Makes the whole new segment durable.
-    pub fn finish(&mut self) -> Result<(), RefillError> {
+    pub fn finish(&mut self) -> Result<(), RepairError> {
         assert!(self.is_whole(), "only a whole segment replaces a damaged one");
         self.check_log()?;
         self.target.seal()?;
@@ -152,7 +152,7 @@ impl SegmentRefill {
 
     /// Has the journal record the replacement, without blocking. `None` means that the caller must ask again, since the
     /// removal horizon is being written. With a ticket the files belong to the log, and must not be discarded.
-    pub fn replace(&self) -> Result<Option<Ticket<()>>, RefillError> {
+    pub fn replace(&self) -> Result<Option<Ticket<()>>, RepairError> {
         let DamagedSegment { log, segment } = &self.damaged;
         assert!(self.is_whole() && self.verified == self.target.summary().end(), "the new segment was read back");
         self.check_log()?;
@@ -183,13 +183,13 @@ impl SegmentRefill {
     }
 
     /// Removes the new files.
-    pub fn discard(&self) -> Result<(), RefillError> {
+    pub fn discard(&self) -> Result<(), RepairError> {
         let log = &self.damaged.log;
         assert!(!log.state().files().holds(&self.target), "a segment of the log is never discarded");
         Ok(self.target.remove_files()?)
     }
 
-    fn check_log(&self) -> Result<(), RefillError> {
+    fn check_log(&self) -> Result<(), RepairError> {
         let DamagedSegment { log, segment } = &self.damaged;
         if log.shared.is_full() {
             return Err(NO_SPACE);
@@ -200,7 +200,7 @@ impl SegmentRefill {
     }
 
     /// Appends verified batches, which stand for the offsets up to `end`.
-    fn write(&mut self, batches: &[u8], end: Offset) -> Result<(), RefillError> {
+    fn write(&mut self, batches: &[u8], end: Offset) -> Result<(), RepairError> {
         assert!(self.remaining.start < end && end <= self.remaining.end, "a write advances within the segment");
         self.check_log()?;
 
@@ -212,7 +212,7 @@ impl SegmentRefill {
                 && batch.last_offset() - summary.base_offset <= i64::from(i32::MAX)
                 && summary.size_bytes as usize + batch.size_bytes() <= i32::MAX as usize;
             if !fits {
-                return Err(RefillError::Failed(format!("the batch at offset {} does not fit", batch.base_offset())));
+                return Err(RepairError::Failed(format!("the batch at offset {} does not fit", batch.base_offset())));
             }
             self.target.note(&BatchPosition::of(&batch, summary.size_bytes));
             if let Some(transactions) = &mut self.transactions {
@@ -231,7 +231,7 @@ impl SegmentRefill {
     }
 
     /// The disk has damaged records before, so the new ones are read from it, and not from the page cache.
-    fn sync_and_read_back(&mut self) -> Result<(), RefillError> {
+    fn sync_and_read_back(&mut self) -> Result<(), RepairError> {
         let written = self.target.summary().end();
         let file = self.target.file()?;
         self.target.sync()?;
@@ -245,7 +245,7 @@ impl SegmentRefill {
             ControlFlow::Continue(())
         })?;
         if !is_valid || scanned.end != written {
-            return Err(RefillError::Failed("the disk returns other bytes than were written".to_owned()));
+            return Err(RepairError::Failed("the disk returns other bytes than were written".to_owned()));
         }
         self.verified = written;
         Ok(())

@@ -1,4 +1,4 @@
-//! Tests the refill of faulty ranges from other copies of a log, and the ranges that are given up.
+//! Tests the repair of faulty ranges from other copies of a log, and the ranges that are given up.
 use std::io::IoSlice;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,8 @@ use record::{BatchBuilder, Batches, LeaderEpoch, Offset, ProducerEpoch, Producer
 use storage::batch_validation::Origin;
 use storage::producer_state::TransactionVersion;
 use storage::{
-    CheckedExcerpt, DamagedSegment, Excerpt, InPlaceWrite, KeyScan, Log, LogConfig, Mismatch, ReadError, RefillError,
-    SegmentRefill, Settings,
+    CheckedChunk, DamagedSegment, InPlaceWrite, KeyScan, Log, LogChunk, LogConfig, Mismatch, ReadError, RepairError,
+    SegmentRepair, Settings,
 };
 
 use crate::consumer::{CLIENT, MARKER, append, end, fetch, plain, transactional};
@@ -31,12 +31,12 @@ enum Stop {
     Mismatch(Mismatch),
     Missing(Range<Offset>),
     PowerLoss,
-    Refill(RefillError),
+    Repair(RepairError),
 }
 
-impl From<RefillError> for Stop {
-    fn from(error: RefillError) -> Self {
-        Stop::Refill(error)
+impl From<RepairError> for Stop {
+    fn from(error: RepairError) -> Self {
+        Stop::Repair(error)
     }
 }
 
@@ -103,8 +103,8 @@ impl Replica {
         self.log.faulty_ranges().iter().flat_map(|range| range.start.0..range.end.0).collect()
     }
 
-    fn excerpt(&self, from: Offset) -> Result<Excerpt, Range<Offset>> {
-        self.test.wait(self.log.read_excerpt(from..self.log.ends().log_end)).map_err(|error| match error {
+    fn chunk(&self, from: Offset) -> Result<LogChunk, Range<Offset>> {
+        self.test.wait(self.log.read_chunk(from..self.log.ends().log_end)).map_err(|error| match error {
             ReadError::Faulty { range, .. } => range,
             error => panic!("{error}"),
         })
@@ -114,7 +114,7 @@ impl Replica {
     fn readable(&self) -> i64 {
         let mut from = self.log.ends().log_start;
         while from < self.log.ends().log_end {
-            from = self.excerpt(from).map_or_else(|faulty| faulty.end, |excerpt| excerpt.offsets.end);
+            from = self.chunk(from).map_or_else(|faulty| faulty.end, |chunk| chunk.offsets.end);
         }
         from.0 - self.log.faulty_ranges().iter().map(|range| range.end - range.start).sum::<i64>()
     }
@@ -126,38 +126,38 @@ impl Replica {
             }
             self.test.run_for(Duration::from_millis(10));
         }
-        assert!(self.test.disk.is_off(), "the refill makes no progress");
+        assert!(self.test.disk.is_off(), "the repair makes no progress");
         Err(Stop::PowerLoss)
     }
 
-    fn refill(&self, sources: &[&Replica], gives_up: bool) -> Result<(), Stop> {
+    fn repair(&self, sources: &[&Replica], gives_up: bool) -> Result<(), Stop> {
         self.log.damaged_segments().iter().try_for_each(DamagedSegment::verify)?;
         for segment in self.log.damaged_segments() {
             self.until(|| segment.prepare().then_some(()))?;
-            let mut refill = SegmentRefill::begin(segment, gives_up)?;
-            if let Err(stop) = self.write(&mut refill, sources, gives_up) {
-                refill.discard()?;
+            let mut repair = SegmentRepair::begin(segment, gives_up)?;
+            if let Err(stop) = self.write(&mut repair, sources, gives_up) {
+                repair.discard()?;
                 return Err(stop);
             }
-            let mut ticket = self.until(|| refill.replace().transpose())??;
+            let mut ticket = self.until(|| repair.replace().transpose())??;
             self.until(|| ticket.try_recv().ok())?;
-            refill.complete();
+            repair.complete();
         }
         self.test.run_for(Duration::from_millis(10));
         Ok(())
     }
 
-    fn write(&self, refill: &mut SegmentRefill, sources: &[&Replica], gives_up: bool) -> Result<(), Stop> {
-        while !refill.is_whole() {
-            let Some(wanted) = refill.copy_own()? else { continue };
-            match sources.iter().find(|source| source.excerpt(wanted.start).is_ok()) {
-                Some(source) => refill.add(&self.take(source, &wanted)?)?,
-                None if gives_up => refill.give_up(wanted.end)?,
+    fn write(&self, repair: &mut SegmentRepair, sources: &[&Replica], gives_up: bool) -> Result<(), Stop> {
+        while !repair.is_whole() {
+            let Some(wanted) = repair.copy_own()? else { continue };
+            match sources.iter().find(|source| source.chunk(wanted.start).is_ok()) {
+                Some(source) => repair.add(&self.take(source, &wanted)?)?,
+                None if gives_up => repair.give_up(wanted.end)?,
                 None => return Err(Stop::Missing(wanted)),
             }
         }
-        refill.check_markers()?;
-        Ok(refill.finish()?)
+        repair.check_markers()?;
+        Ok(repair.finish()?)
     }
 
     fn write_beside(&self, missing: Range<Offset>, source: &Replica) -> Result<(), Stop> {
@@ -165,30 +165,30 @@ impl Replica {
         segment.verify()?;
         self.until(|| segment.prepare().then_some(()))?;
         for offsets in segment.ranges_beside(&[missing]) {
-            let excerpt = self.take(source, &offsets)?;
+            let chunk = self.take(source, &offsets)?;
             assert!(InPlaceWrite::begin(segment.clone(), &offsets, 1 << 20)?.is_none());
-            InPlaceWrite::begin(segment.clone(), &offsets, excerpt.size_bytes())?.unwrap().add(&excerpt)?;
+            InPlaceWrite::begin(segment.clone(), &offsets, chunk.size_bytes())?.unwrap().add(&chunk)?;
         }
         Ok(segment.verify()?)
     }
 
-    fn take(&self, source: &Replica, wanted: &Range<Offset>) -> Result<CheckedExcerpt, Stop> {
+    fn take(&self, source: &Replica, wanted: &Range<Offset>) -> Result<CheckedChunk, Stop> {
         let read = |offsets: &Range<Offset>| {
-            self.log.check_excerpt(source.excerpt(offsets.start).unwrap(), offsets).map_err(Stop::Mismatch)
+            self.log.check_chunk(source.chunk(offsets.start).unwrap(), offsets).map_err(Stop::Mismatch)
         };
-        let excerpt = read(wanted)?;
-        if excerpt.lacks_needed_tombstones() {
+        let chunk = read(wanted)?;
+        if chunk.lacks_needed_tombstones() {
             return Err(Stop::LacksTombstones);
         }
-        if !excerpt.needs_compaction() {
-            return Ok(excerpt);
+        if !chunk.needs_compaction() {
+            return Ok(chunk);
         }
 
-        let mut scan = KeyScan::begin(&self.log, &excerpt, wanted.end)?;
+        let mut scan = KeyScan::begin(&self.log, &chunk, wanted.end)?;
         while let Some(rest) = scan.remaining() {
             scan.add(&read(&rest)?)?;
         }
-        Ok(scan.compact(&self.log, excerpt)?)
+        Ok(scan.compact(&self.log, chunk)?)
     }
 
     /// The offsets that a `read_committed` consumer gets. It must reach the log's end.
@@ -228,8 +228,8 @@ fn a_lost_directory_is_pieced_together_from_two_damaged_copies() {
     one.damage([0, 9, 10, 24]);
     other.damage([1, 13, 23]);
 
-    assert_eq!(lost.refill(&[&one, &other], false), Ok(()));
-    assert_eq!(one.refill(&[&other], false), Ok(()));
+    assert_eq!(lost.repair(&[&one, &other], false), Ok(()));
+    assert_eq!(one.repair(&[&other], false), Ok(()));
     for replica in [lost, one] {
         assert_eq!(replica.segment_files().len(), 3);
         let later = batch(25, 1, 8);
@@ -243,7 +243,7 @@ fn a_lost_directory_is_pieced_together_from_two_damaged_copies() {
 }
 
 #[test]
-fn a_power_loss_at_any_step_loses_no_intact_batch_and_the_refill_goes_on() {
+fn a_power_loss_at_any_step_loses_no_intact_batch_and_the_repair_goes_on() {
     let source = Replica::plain(1);
     let damaged = Replica::plain(1);
     damaged.damage([12, 24]);
@@ -252,7 +252,7 @@ fn a_power_loss_at_any_step_loses_no_intact_batch_and_the_refill_goes_on() {
     for step in 0.. {
         let replica = Replica::on(damaged.test.disk.fork().kill());
         replica.test.disk.crash_at(replica.test.disk.operations() + step);
-        let result = replica.refill(&[&source], false);
+        let result = replica.repair(&[&source], false);
         if !replica.test.disk.is_off() {
             assert!(result.is_ok() && step > 20, "{result:?} after {step} steps");
             break;
@@ -261,7 +261,7 @@ fn a_power_loss_at_any_step_loses_no_intact_batch_and_the_refill_goes_on() {
         for seed in 0..4 {
             let restarted = Replica::on(replica.test.disk.power_loss(&mut SeededRng::new(seed)));
             assert!(restarted.readable() >= 23, "step {step}");
-            assert_eq!(restarted.refill(&[&source], false), Ok(()), "step {step}");
+            assert_eq!(restarted.repair(&[&source], false), Ok(()), "step {step}");
             assert_eq!(contents(&restarted.log), contents(&source.log), "step {step}");
         }
     }
@@ -273,21 +273,21 @@ fn a_segment_stays_as_it_is_without_a_fitting_source_or_without_space() {
     replica.damage([4]);
     let files = replica.segment_files();
 
-    assert_eq!(replica.refill(&[], false), Err(Stop::Missing(Offset(4)..Offset(5))));
-    assert_eq!(replica.refill(&[&Replica::plain(2)], false), Err(Stop::Mismatch(Mismatch::Epochs)));
+    assert_eq!(replica.repair(&[], false), Err(Stop::Missing(Offset(4)..Offset(5))));
+    assert_eq!(replica.repair(&[&Replica::plain(2)], false), Err(Stop::Mismatch(Mismatch::Epochs)));
 
     let wanted = Offset(4)..Offset(5);
     let source = Replica::plain(1);
-    let behind_gap = Excerpt { offsets: Offset(4)..Offset(10), ..source.excerpt(Offset(5)).unwrap() };
-    assert_eq!(replica.log.check_excerpt(behind_gap, &wanted).unwrap_err(), Mismatch::Gap { end: Offset(5) });
-    let intact = source.excerpt(Offset(4)).unwrap();
+    let behind_gap = LogChunk { offsets: Offset(4)..Offset(10), ..source.chunk(Offset(5)).unwrap() };
+    assert_eq!(replica.log.check_chunk(behind_gap, &wanted).unwrap_err(), Mismatch::Gap { end: Offset(5) });
+    let intact = source.chunk(Offset(4)).unwrap();
     let mut flipped = intact.batches.to_vec();
     flipped[100] ^= 1;
-    let flipped = Excerpt { batches: flipped.into(), ..intact };
-    assert_eq!(replica.log.check_excerpt(flipped, &wanted).unwrap_err(), Mismatch::Batches);
+    let flipped = LogChunk { batches: flipped.into(), ..intact };
+    assert_eq!(replica.log.check_chunk(flipped, &wanted).unwrap_err(), Mismatch::Batches);
 
     replica.test.disk.set_free_bytes(0);
-    assert!(matches!(replica.refill(&[&source], false), Err(Stop::Refill(RefillError::Postponed(_)))));
+    assert!(matches!(replica.repair(&[&source], false), Err(Stop::Repair(RepairError::Postponed(_)))));
     assert_eq!((replica.segment_files(), replica.readable()), (files, 24));
 }
 
@@ -361,7 +361,7 @@ fn the_batches_between_nearby_faults_are_intact() {
             }
             assert_eq!(replica.faulty(), damaged, "byte {byte}");
 
-            assert_eq!(replica.refill(&[], true), Ok(()));
+            assert_eq!(replica.repair(&[], true), Ok(()));
             assert_eq!(replica.committed().len(), 25 - damaged.len());
         }
     }
@@ -406,8 +406,8 @@ fn a_source_with_other_transactions_is_refused() {
     for commits in [false, true] {
         let replica = with_transactions(commits);
         replica.damage([4, 6]);
-        assert_eq!(replica.refill(&[&with_transactions(!commits)], false), Err(Stop::Mismatch(Mismatch::Transactions)));
-        assert_eq!(replica.refill(&[&with_transactions(commits)], false), Ok(()));
+        assert_eq!(replica.repair(&[&with_transactions(!commits)], false), Err(Stop::Mismatch(Mismatch::Transactions)));
+        assert_eq!(replica.repair(&[&with_transactions(commits)], false), Ok(()));
     }
 }
 
@@ -418,8 +418,8 @@ fn whichever_range_is_given_up_each_transaction_keeps_its_outcome_on_every_copy(
         let follower = replica.copy(LogConfig { segment_bytes: 250, ..uncompacted() });
         replica.damage(lost.clone());
         follower.damage(lost.clone());
-        assert_eq!(replica.refill(&[], true), Ok(()), "{lost:?}");
-        assert_eq!(follower.refill(&[&replica], false), Ok(()), "{lost:?}");
+        assert_eq!(replica.repair(&[], true), Ok(()), "{lost:?}");
+        assert_eq!(follower.repair(&[&replica], false), Ok(()), "{lost:?}");
 
         let expected: Vec<i64> = [0, 1, 8, 9].into_iter().filter(|offset| !lost.contains(offset)).collect();
         for copy in [replica.copy(uncompacted()), Replica::on(replica.test.disk.durable_image()), follower, replica] {
@@ -441,7 +441,7 @@ fn whichever_range_is_given_up_its_producers_go_on_with_a_new_replica() {
             }
         });
         replica.damage(lost.clone());
-        assert_eq!(replica.refill(&[], true), Ok(()), "{lost:?}");
+        assert_eq!(replica.repair(&[], true), Ok(()), "{lost:?}");
 
         let copy = replica.copy(uncompacted());
         assert!(append(&copy.log, idempotent_batch(0, 7, 1).to_vec(), CLIENT).unwrap().is_duplicate, "{lost:?}");
@@ -462,7 +462,7 @@ fn a_range_that_is_given_up_keeps_its_leader_epochs_and_its_bytes_are_set_aside(
     replica.damage(11..16);
     let disk = &replica.test.disk;
     let damaged = env::disk::read_file(disk, &replica.segment_files()[1], 1 << 20).unwrap();
-    assert_eq!(replica.refill(&[], true), Ok(()));
+    assert_eq!(replica.repair(&[], true), Ok(()));
     assert_eq!(replica.copy(uncompacted()).log.epochs(), replica.log.epochs());
 
     let (kept, _) = disk.files().into_iter().find(|(path, _)| path.ends_with(".11.0.damaged")).unwrap();
@@ -505,7 +505,7 @@ fn copies_that_are_compacted_differently_bring_no_deleted_key_back() {
     for case @ (own_passes, source_passes, offset) in refused.into_iter().chain(filtered).chain(accepted) {
         let replica = compacted(own_passes);
         replica.damage([offset]);
-        let result = replica.refill(&[&compacted(source_passes)], false);
+        let result = replica.repair(&[&compacted(source_passes)], false);
         if refused.contains(&case) {
             assert_eq!(result, Err(Stop::LacksTombstones), "{case:?}");
             continue;
@@ -533,7 +533,7 @@ fn an_aborted_record_of_a_less_compacted_source_supersedes_nothing() {
 
     remove_directory(&replica.test.disk, &replica.log.directory());
     replica.log.check_files().unwrap();
-    assert_eq!(replica.refill(&[&source], false), Ok(()));
+    assert_eq!(replica.repair(&[&source], false), Ok(()));
     assert_eq!(replica.committed(), before);
     assert_eq!(replica.copy(config()).committed(), before);
 }
@@ -558,25 +558,25 @@ fn a_source_that_has_removed_a_marker_is_refused_while_the_log_has_its_transacti
         })
     });
     replica.damage([31]);
-    let result = replica.refill(&[&source], false);
-    assert!(matches!(&result, Err(Stop::Refill(error)) if error.to_string().contains("its marker")), "{result:?}");
+    let result = replica.repair(&[&source], false);
+    assert!(matches!(&result, Err(Stop::Repair(error)) if error.to_string().contains("its marker")), "{result:?}");
 }
 
 /// The log `t` has a repaired segment, and has given up the offsets 6 to 8. The log `copy` has placeholders for those.
 fn write_repaired_directory(archive: &Path) {
     let replica = with_transactions(false);
     replica.damage([0]);
-    assert_eq!(replica.refill(&[&with_transactions(false)], false), Ok(()));
+    assert_eq!(replica.repair(&[&with_transactions(false)], false), Ok(()));
     replica.damage(6..9);
 
     let copy = replica.test.create("copy");
     while copy.ends().log_end < replica.log.ends().log_end {
         let from = copy.ends().log_end;
-        let batches = replica.excerpt(from).map_or_else(|_| replica.log.placeholder_at(from).unwrap(), |it| it.batches);
+        let batches = replica.chunk(from).map_or_else(|_| replica.log.placeholder_at(from).unwrap(), |it| it.batches);
         copy.append_as_follower(&batches, NOW).unwrap();
         replica.test.run();
     }
-    assert_eq!(replica.refill(&[], true), Ok(()));
+    assert_eq!(replica.repair(&[], true), Ok(()));
     directory_archive::write(&replica.test.disk, archive);
 }
 
@@ -588,12 +588,12 @@ fn a_kept_directory_with_repaired_segments_and_placeholders_is_opened() {
     let archive = written.unwrap_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/repaired_directory.txt"));
 
     let replica = Replica::on(directory_archive::read(&archive));
-    assert_eq!(replica.refill(&[], false), Ok(()));
+    assert_eq!(replica.repair(&[], false), Ok(()));
     assert_eq!(replica.committed(), [0, 1, 9]);
 
     let mut copy = Replica::on(directory_archive::read(&archive));
     copy.log = copy.test.log("copy");
     assert_eq!(copy.faulty(), [6, 7, 8]);
-    assert_eq!(copy.refill(&[&with_transactions(false)], false), Ok(()));
+    assert_eq!(copy.repair(&[&with_transactions(false)], false), Ok(()));
     assert_eq!(copy.committed(), [0, 1, 8, 9]);
 }

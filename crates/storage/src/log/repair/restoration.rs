@@ -5,11 +5,11 @@ use std::ops::Range;
 use env::disk::WRITEBACK_WINDOW_BYTES;
 use record::Offset;
 
-use super::{DamagedSegment, LOG_CHANGED, RefillError};
+use super::{DamagedSegment, LOG_CHANGED, RepairError};
 use crate::log::Log;
 use crate::segment::{FileKind, UnlinkedFile};
 
-const NO_SPACE: RefillError = RefillError::Postponed(
+const NO_SPACE: RepairError = RepairError::Postponed(
     "the disk has no space to restore a removed segment, whose open file keeps its space until its records are deleted",
 );
 
@@ -25,7 +25,7 @@ impl Log {
 
 impl DamagedSegment {
     /// Copies the unlinked files back and closes them (blocking). Returns whether there were any.
-    pub fn restore(&self) -> Result<bool, RefillError> {
+    pub fn restore(&self) -> Result<bool, RepairError> {
         let Self { log, segment } = self;
         log.check_file(segment)?;
         let sources = segment.unlinked_files();
@@ -42,7 +42,7 @@ impl DamagedSegment {
         Ok(true)
     }
 
-    fn copy_back(&self, source: &UnlinkedFile) -> Result<(), RefillError> {
+    fn copy_back(&self, source: &UnlinkedFile) -> Result<(), RepairError> {
         const WINDOW_BYTES: u32 = WRITEBACK_WINDOW_BYTES as u32;
         let Self { log, segment } = self;
         let shared = &log.shared;
@@ -51,7 +51,7 @@ impl DamagedSegment {
         let state = log.state();
         let written = state.written_of(segment);
         if state.unrecorded_faults > 0 || written.position < source.size_bytes {
-            return Err(RefillError::Postponed("the log's latest writes are not on the disk yet"));
+            return Err(RepairError::Postponed("the log's latest writes are not on the disk yet"));
         }
         drop(state);
 
@@ -77,7 +77,7 @@ impl DamagedSegment {
             synced => synced?,
         }
         if size_bytes > 0 && !segment.restorable_positions(source, written, &log.epochs())?.is_empty() {
-            return Err(RefillError::Failed("the file at its path does not fit the removed one".to_owned()));
+            return Err(RepairError::Failed("the file at its path does not fit the removed one".to_owned()));
         }
         self.sync_names()
     }

@@ -1,4 +1,4 @@
-//! Compacts the excerpts of a source that is compacted less than this log. Such a source may have a value whose tombstone
+//! Compacts the chunks of a source that is compacted less than this log. Such a source may have a value whose tombstone
 //! this log's cleaner has applied, and will never apply again. But it then has that tombstone too, so the scan collects
 //! the keys of the faulty range, and follows them through the source up to where this log is compacted.
 use std::fmt::Display;
@@ -6,8 +6,8 @@ use std::ops::Range;
 
 use record::{BatchView, Decompressor, Offset, Timestamp};
 
-use super::excerpt::{Excerpt, NO_MARKER, UncommittedTransaction};
-use super::{CheckedExcerpt, RefillError};
+use super::chunk::{LogChunk, NO_MARKER, UncommittedTransaction};
+use super::{CheckedChunk, RepairError};
 use crate::cleaner::log_selection::{avoids_empty_batches, last_batches};
 use crate::compaction::{OffsetMap, RetainRules, body, clear, rewrite};
 use crate::log::Log;
@@ -26,17 +26,17 @@ pub struct KeyScan {
 const KEY_BYTES_DIVISOR: usize = 8;
 
 impl KeyScan {
-    /// Begins with an excerpt that [needs it](CheckedExcerpt::needs_compaction), of a faulty range up to `wanted_end`.
-    pub fn begin(log: &Log, first: &CheckedExcerpt, wanted_end: Offset) -> Result<Self, RefillError> {
-        let start = first.excerpt.offsets.start;
-        let applied_end = first.compact_up_to.expect("the excerpt needs compaction");
+    /// Begins with a chunk that [needs it](CheckedChunk::needs_compaction), of a faulty range up to `wanted_end`.
+    pub fn begin(log: &Log, first: &CheckedChunk, wanted_end: Offset) -> Result<Self, RepairError> {
+        let start = first.chunk.offsets.start;
+        let applied_end = first.compact_up_to.expect("the chunk needs compaction");
         let key_bytes_max = log.shared.compaction.lock().key_bytes_max / KEY_BYTES_DIVISOR;
 
         let mut scan = Self {
             keys: OffsetMap::new(start, key_bytes_max),
             covered: start..wanted_end.min(applied_end),
             remaining: start..applied_end,
-            source_compacted_end: first.excerpt.compacted_end,
+            source_compacted_end: first.chunk.compacted_end,
             first_skipped: None,
         };
         scan.add(first)?;
@@ -48,14 +48,14 @@ impl KeyScan {
         Some(self.remaining.clone()).filter(|offsets| !offsets.is_empty())
     }
 
-    /// Continues with an excerpt of the source.
-    pub fn add(&mut self, checked: &CheckedExcerpt) -> Result<(), RefillError> {
-        let excerpt = &checked.excerpt;
-        assert_eq!(excerpt.offsets.start, self.remaining.start, "an excerpt continues the scan");
+    /// Continues with a chunk of the source.
+    pub fn add(&mut self, checked: &CheckedChunk) -> Result<(), RepairError> {
+        let chunk = &checked.chunk;
+        assert_eq!(chunk.offsets.start, self.remaining.start, "a chunk continues the scan");
 
         let mut decompressor = Decompressor::new();
-        for batch in excerpt.views().take_while(|batch| batch.base_offset() < self.remaining.end) {
-            if batch.is_control() || transaction_of(excerpt, &batch).is_some() {
+        for batch in chunk.views().take_while(|batch| batch.base_offset() < self.remaining.end) {
+            if batch.is_control() || transaction_of(chunk, &batch).is_some() {
                 continue;
             }
             let Some(records) = body(&mut decompressor, &batch).map_err(failed)? else { continue };
@@ -65,7 +65,7 @@ impl KeyScan {
             }
         }
 
-        self.remaining.start = excerpt.offsets.end;
+        self.remaining.start = chunk.offsets.end;
         if self.remaining.start >= self.covered.end {
             self.stop_collecting();
         }
@@ -73,7 +73,7 @@ impl KeyScan {
     }
 
     /// Follows only the keys that it has so far, since the source lacks the next offsets. The scan may then go on with any
-    /// copy that [has all tombstones](CheckedExcerpt::has_all_tombstones).
+    /// copy that [has all tombstones](CheckedChunk::has_all_tombstones).
     pub fn stop_collecting(&mut self) {
         self.covered.end = self.covered.end.min(self.remaining.start);
         self.remaining.start = self.remaining.start.max(self.source_compacted_end);
@@ -91,14 +91,14 @@ impl KeyScan {
         self.first_skipped
     }
 
-    pub fn covers(&self, checked: &CheckedExcerpt) -> bool {
-        self.covered.contains(&checked.excerpt.offsets.start) && checked.compact_up_to == Some(self.remaining.end)
+    pub fn covers(&self, checked: &CheckedChunk) -> bool {
+        self.covered.contains(&checked.chunk.offsets.start) && checked.compact_up_to == Some(self.remaining.end)
     }
 
-    /// Removes the superseded and the aborted records from the covered part of an excerpt. That must have been read after
+    /// Removes the superseded and the aborted records from the covered part of a chunk. That must have been read after
     /// the scan, during which the source's cleaner may have removed a value together with its tombstone.
-    pub fn compact(&self, log: &Log, mut checked: CheckedExcerpt) -> Result<CheckedExcerpt, RefillError> {
-        assert!(self.remaining.is_empty() && self.covers(&checked), "the scan has followed the excerpt's keys");
+    pub fn compact(&self, log: &Log, mut checked: CheckedChunk) -> Result<CheckedChunk, RepairError> {
+        assert!(self.remaining.is_empty() && self.covers(&checked), "the scan has followed the chunk's keys");
         let state = log.state();
         let last_batches = last_batches(&state);
         let log_start = state.ends().log_start;
@@ -115,13 +115,13 @@ impl KeyScan {
         };
         drop(state);
 
-        let excerpt = &checked.excerpt;
-        let mut end = excerpt.offsets.end.min(self.covered.end);
+        let chunk = &checked.chunk;
+        let mut end = chunk.offsets.end.min(self.covered.end);
         let mut decompressor = Decompressor::new();
         let mut kept = Vec::new();
-        for batch in excerpt.views().take_while(|batch| batch.base_offset() < self.covered.end) {
+        for batch in chunk.views().take_while(|batch| batch.base_offset() < self.covered.end) {
             end = end.max(batch.next_offset());
-            if transaction_of(excerpt, &batch).is_some_and(|it| it.marker != NO_MARKER) {
+            if transaction_of(chunk, &batch).is_some_and(|it| it.marker != NO_MARKER) {
                 clear(&batch, &retain, &mut kept);
             } else if let Some(records) = body(&mut decompressor, &batch).map_err(failed)?
                 && !batch.is_control()
@@ -132,21 +132,21 @@ impl KeyScan {
             }
         }
 
-        checked.excerpt.offsets.end = end;
-        checked.excerpt.batches = kept.into();
+        checked.chunk.offsets.end = end;
+        checked.chunk.batches = kept.into();
         checked.compact_up_to = None;
         Ok(checked)
     }
 }
 
 /// The aborted or open transaction to which a batch of records belongs.
-fn transaction_of<'a>(excerpt: &'a Excerpt, batch: &BatchView<'_>) -> Option<&'a UncommittedTransaction> {
+fn transaction_of<'a>(chunk: &'a LogChunk, batch: &BatchView<'_>) -> Option<&'a UncommittedTransaction> {
     if !batch.is_transactional() || batch.is_control() {
         return None;
     }
-    excerpt.uncommitted.iter().find(|it| it.contains(batch.producer_id(), batch.last_offset()))
+    chunk.uncommitted.iter().find(|it| it.contains(batch.producer_id(), batch.last_offset()))
 }
 
-fn failed(error: impl Display) -> RefillError {
-    RefillError::Failed(error.to_string())
+fn failed(error: impl Display) -> RepairError {
+    RepairError::Failed(error.to_string())
 }

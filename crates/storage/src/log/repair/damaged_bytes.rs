@@ -7,7 +7,7 @@ use env::OpenOptions;
 use env::disk::{create_dir_all, ends_writeback_window};
 use record::Offset;
 
-use super::{DamagedSegment, RefillError, overlap};
+use super::{DamagedSegment, RepairError, overlap};
 use crate::log_dir_layout::{SET_ASIDE, log_dir_name};
 use crate::segment::STEP_BYTES;
 
@@ -16,7 +16,7 @@ const NAME_BYTES_MAX: usize = 255;
 
 impl DamagedSegment {
     /// Durably copies the damaged parts of the file that overlap these offsets (blocking).
-    pub(super) fn set_damage_aside(&self, given_up: &[Range<Offset>]) -> Result<(), RefillError> {
+    pub(super) fn set_damage_aside(&self, given_up: &[Range<Offset>]) -> Result<(), RepairError> {
         let damage = self.segment.damage();
         let is_located = |lost: &Range<Offset>| damage.iter().any(|it| overlap(&it.offsets, lost).is_some());
         if !given_up.iter().all(is_located) {
@@ -28,7 +28,7 @@ impl DamagedSegment {
         lost.try_for_each(|it| self.copy_aside(it.offsets.start, it.positions.clone()))
     }
 
-    fn copy_aside(&self, offset: Offset, positions: Range<u32>) -> Result<(), RefillError> {
+    fn copy_aside(&self, offset: Offset, positions: Range<u32>) -> Result<(), RepairError> {
         let Self { log, segment } = self;
         let source = match segment.file() {
             Err(error) if error.is_missing() => return Ok(()),

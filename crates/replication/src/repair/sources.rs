@@ -7,7 +7,7 @@ use std::time::Duration;
 use env::{Env, Instant};
 use private_api::repair::{ReadReplica, ReplicaRead};
 use record::{BrokerId, Offset, ProducerId};
-use storage::{Excerpt, Log, UncommittedTransaction};
+use storage::{Log, LogChunk, UncommittedTransaction};
 use tier::format::{PartitionKey, Purpose};
 use tier::{Tier, TierError};
 
@@ -22,7 +22,7 @@ pub(super) struct Sources {
     backoffs: BTreeMap<Source, (Instant, String)>,
 }
 
-/// What a refill looks for.
+/// What a repair looks for.
 pub(super) struct Wanted<'a> {
     pub replicas: &'a Replicas,
     pub partition: &'a Partition,
@@ -42,7 +42,7 @@ pub(super) enum Source {
 pub(super) type SourceVersion = [i64; 2];
 
 pub(super) enum Response {
-    Found(Excerpt, SourceVersion),
+    Found(LogChunk, SourceVersion),
     Lacking { end: Offset },
     Unavailable(String),
     Unsupported,
@@ -54,7 +54,7 @@ const LACKS_ALL: Response = Response::Lacking { end: Offset(i64::MAX) };
 
 impl Sources {
     pub fn new(env: &Env) -> Self {
-        Self { env: env.clone(), connections: PeerConnections::new(env, "refill"), backoffs: BTreeMap::new() }
+        Self { env: env.clone(), connections: PeerConnections::new(env, "repair"), backoffs: BTreeMap::new() }
     }
 
     pub fn disconnect(&mut self) {
@@ -140,7 +140,7 @@ async fn read_bucket(tier: &Tier, key: PartitionKey, offsets: &Range<Offset>) ->
         }
         Err(error) => return Err(error),
     };
-    let excerpt = Excerpt {
+    let chunk = LogChunk {
         offsets: chunk.offsets,
         batches: chunk.bytes,
         uncommitted: chunk.aborted.iter().map(UncommittedTransaction::from).collect(),
@@ -148,7 +148,7 @@ async fn read_bucket(tier: &Tier, key: PartitionKey, offsets: &Range<Offset>) ->
         compacted_end: Offset::ZERO,
         removal_horizon: if head.purpose == Purpose::Backup { Offset(i64::MAX) } else { Offset::ZERO },
     };
-    Ok(Response::Found(excerpt, [head.replaced_ms, 0]))
+    Ok(Response::Found(chunk, [head.replaced_ms, 0]))
 }
 
 fn decode(read: ReplicaRead, from: Offset) -> Response {
@@ -158,15 +158,15 @@ fn decode(read: ReplicaRead, from: Offset) -> Response {
         marker: Offset(marker),
     };
     match read {
-        ReplicaRead::Found(excerpt) => Response::Found(
-            Excerpt {
-                offsets: from..Offset(excerpt.end),
-                batches: excerpt.batches.into(),
-                uncommitted: excerpt.uncommitted.into_iter().map(transaction).collect(),
-                compacted_end: Offset(excerpt.compacted_end),
-                removal_horizon: Offset(excerpt.removal_horizon),
+        ReplicaRead::Found(chunk) => Response::Found(
+            LogChunk {
+                offsets: from..Offset(chunk.end),
+                batches: chunk.batches.into(),
+                uncommitted: chunk.uncommitted.into_iter().map(transaction).collect(),
+                compacted_end: Offset(chunk.compacted_end),
+                removal_horizon: Offset(chunk.removal_horizon),
             },
-            [excerpt.compacted_end, excerpt.removal_horizon],
+            [chunk.compacted_end, chunk.removal_horizon],
         ),
         ReplicaRead::Lacking { end } => Response::Lacking { end: Offset(end) },
         ReplicaRead::Unavailable(cause) => Response::Unavailable(cause),

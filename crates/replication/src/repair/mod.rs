@@ -1,7 +1,7 @@
-//! Refills the faulty ranges of this broker's replicas from the other replicas and the bucket, whatever their roles are.
+//! Repairs the faulty ranges of this broker's replicas from the other replicas and the bucket, whatever their roles are.
 //! One task repairs one segment at a time, and the damaged partitions take turns. It decides nothing about the ISR.
+mod attempt;
 mod replica_reads;
-mod segment_repair;
 mod source_selection;
 mod sources;
 mod status;
@@ -14,9 +14,9 @@ use env::collections::{ColdSort, Collect};
 use env::{Env, Instant};
 use storage::LogDir;
 
-use self::segment_repair::{Attempt, Outcome};
+use self::attempt::{Attempt, Outcome};
 use self::sources::Sources;
-pub use self::status::Refills;
+pub use self::status::Repairs;
 use crate::damage_reports::id_of;
 use crate::log_dir_placement::Replica;
 use crate::{Partition, Replicas};
@@ -35,8 +35,8 @@ pub(crate) async fn run(env: Env, replicas: Weak<Replicas>) {
         let Some(replicas) = replicas.upgrade() else { return };
         due_at = env.clock.now() + CHECK_INTERVAL;
 
-        let damaged = replicas.to_refill();
-        replicas.refills().retain(&damaged);
+        let damaged = replicas.to_repair();
+        replicas.repairs().retain(&damaged);
         if damaged.is_empty() {
             sources.disconnect();
         }
@@ -49,8 +49,8 @@ pub(crate) async fn run(env: Env, replicas: Weak<Replicas>) {
 
 /// Returns when the partition wants its next turn.
 async fn take_turn(env: &Env, replicas: &Replicas, partition: &Partition, sources: &mut Sources) -> Option<Instant> {
-    let refills = replicas.refills();
-    let mut segments = refills.plan(&partition.log());
+    let repairs = replicas.repairs();
+    let mut segments = repairs.plan(&partition.log());
     segments.cold_sort_by_key(|(segment, status)| (status.due_at, segment.base_offset()));
 
     for (index, (segment, status)) in segments.into_iter().enumerate() {
@@ -59,20 +59,20 @@ async fn take_turn(env: &Env, replicas: &Replicas, partition: &Partition, source
             return Some(status.due_at);
         }
 
-        let consent = refills.consent(segment.log(), now);
+        let consent = repairs.consent(segment.log(), now);
         let mut attempt =
             Attempt { env, replicas, partition, sources, segment, status, consent, key_scans: BTreeMap::new() };
         let outcome = attempt.run().await;
-        refills.record(&attempt.segment, attempt.status);
+        repairs.record(&attempt.segment, attempt.status);
         if outcome == Outcome::Repaired {
             break;
         }
     }
-    refills.due_at(&partition.log())
+    repairs.due_at(&partition.log())
 }
 
 impl Replicas {
-    fn to_refill(&self) -> BTreeMap<Replica, Arc<Partition>> {
+    fn to_repair(&self) -> BTreeMap<Replica, Arc<Partition>> {
         let open = self.directories().online().filter(|directory| !directory.is_closed());
         let served = open.flat_map(LogDir::logs_with_unreadable_records).filter_map(|log| {
             let partition = self.partition(&log.name().topic, log.name().partition)?;

@@ -1,5 +1,5 @@
 //! Clears the faulty offsets that are intact in the segment's own file. The operator may have put the file back, or a
-//! crash may have brought back a range that was refilled.
+//! crash may have brought back a range that was repaired.
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::ops::{ControlFlow, Range};
@@ -11,7 +11,7 @@ use record::{BatchView, Offset, ProducerId};
 
 use super::filler::marker_of;
 use super::source_checks::has_epoch_of;
-use super::{DamagedSegment, LOG_CHANGED, RefillError, overlap};
+use super::{DamagedSegment, LOG_CHANGED, RepairError, overlap};
 use crate::Ticket;
 use crate::range_set::{subtract, unite};
 use crate::segment::{FileKind, FilePosition};
@@ -33,7 +33,7 @@ impl DamagedSegment {
     }
 
     /// Reads the file from the disk (blocking), marks all of its damage, and clears the offsets that are intact.
-    pub fn verify(&self) -> Result<(), RefillError> {
+    pub fn verify(&self) -> Result<(), RepairError> {
         let Self { log, segment } = self;
         let rewrites = log.rewrites();
         log.check_file(segment)?;
@@ -51,7 +51,7 @@ impl DamagedSegment {
             subtract(&mut candidates, &damage.offsets);
         }
 
-        // Only a log without faulty ranges is compacted, and a refill is whole, so a later generation hides no loss.
+        // Only a log without faulty ranges is compacted, and a repair is whole, so a later generation hides no loss.
         let is_certain = candidates.is_empty() || segment.generation() > 0;
         let intact = if is_certain { candidates } else { self.known_batches(&candidates, rewrites)? };
         if intact.is_empty() {
@@ -70,7 +70,7 @@ impl DamagedSegment {
     }
 
     /// Makes the files in the log's directory durable by name, and the directory itself.
-    pub(super) fn sync_names(&self) -> Result<(), RefillError> {
+    pub(super) fn sync_names(&self) -> Result<(), RepairError> {
         let shared = &self.log.shared;
         for directory in [&self.log.directory, &shared.path] {
             let Err(error) = shared.env.disk.sync_dir(directory) else { continue };
@@ -84,7 +84,7 @@ impl DamagedSegment {
 
     /// Returns the candidates for which the file has batches that agree with the log's state. A valid checksum is not
     /// enough, since recovery skips batches that it cannot trust, and a copy skips what its source lacks.
-    fn known_batches(&self, candidates: &[Range<Offset>], rewrites: u64) -> Result<Vec<Range<Offset>>, RefillError> {
+    fn known_batches(&self, candidates: &[Range<Offset>], rewrites: u64) -> Result<Vec<Range<Offset>>, RepairError> {
         let Self { log, segment } = self;
         let state = log.state();
         let written = state.written_of(segment);

@@ -1,4 +1,4 @@
-//! Decides whether an excerpt of another copy may become a part of this log. Both must have the same leader epochs and
+//! Decides whether a chunk of another copy may become a part of this log. Both must have the same leader epochs and
 //! transactions there, and their mix must bring back no key that compaction has deleted.
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -6,17 +6,17 @@ use std::ops::Range;
 use env::collections::Collect;
 use record::{BatchView, Batches, Offset};
 
-use super::excerpt::{Excerpt, NO_MARKER, UncommittedTransaction};
+use super::chunk::{LogChunk, NO_MARKER, UncommittedTransaction};
 use super::filler::{empty_batch, is_empty_batch, is_given_up};
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::{Log, LogState};
 use crate::segment::check_next;
 
-/// An excerpt that fits the log which has checked it.
+/// A chunk that fits the log which has checked it.
 #[derive(Debug)]
-pub struct CheckedExcerpt {
-    pub(super) excerpt: Excerpt,
-    /// How far this log is compacted, if the excerpt may have records that its cleaner has removed.
+pub struct CheckedChunk {
+    pub(super) chunk: LogChunk,
+    /// How far this log is compacted, if the chunk may have records that its cleaner has removed.
     pub(super) compact_up_to: Option<Offset>,
     lacks_needed_tombstones: bool,
 }
@@ -33,74 +33,74 @@ pub enum Mismatch {
     Transactions,
 }
 
-impl CheckedExcerpt {
+impl CheckedChunk {
     pub fn end(&self) -> Offset {
-        self.excerpt.offsets.end
+        self.chunk.offsets.end
     }
 
     pub fn size_bytes(&self) -> usize {
-        self.excerpt.batches.len()
+        self.chunk.batches.len()
     }
 
-    /// Whether the other copy has given these offsets up. That holds for all batches of the excerpt, or for none.
+    /// Whether the other copy has given these offsets up. That holds for all batches of the chunk, or for none.
     pub fn is_given_up(&self) -> bool {
-        self.excerpt.views().next().is_some_and(|batch| is_given_up(&batch))
+        self.chunk.views().next().is_some_and(|batch| is_given_up(&batch))
     }
 
-    /// Whether the excerpt must pass a [`super::KeyScan`], since it could bring deleted keys back.
+    /// Whether the chunk must pass a [`super::KeyScan`], since it could bring deleted keys back.
     pub fn needs_compaction(&self) -> bool {
         self.compact_up_to.is_some()
     }
 
     pub fn has_all_tombstones(&self) -> bool {
-        self.excerpt.removal_horizon <= self.excerpt.offsets.start
+        self.chunk.removal_horizon <= self.chunk.offsets.start
     }
 
-    /// Whether the excerpt may have lost the tombstone of a value that this log still has.
+    /// Whether the chunk may have lost the tombstone of a value that this log still has.
     pub fn lacks_needed_tombstones(&self) -> bool {
         self.lacks_needed_tombstones
     }
 }
 
 impl Log {
-    /// Returns the part of `excerpt` with which the `wanted` offsets begin.
-    pub fn check_excerpt(&self, excerpt: Excerpt, wanted: &Range<Offset>) -> Result<CheckedExcerpt, Mismatch> {
-        if !excerpt.offsets.contains(&wanted.start) {
+    /// Returns the part of `chunk` with which the `wanted` offsets begin.
+    pub fn check_chunk(&self, chunk: LogChunk, wanted: &Range<Offset>) -> Result<CheckedChunk, Mismatch> {
+        if !chunk.offsets.contains(&wanted.start) {
             return Err(Mismatch::Batches);
         }
-        let mut excerpt = self.clip(excerpt, wanted)?;
-        excerpt.removal_horizon = excerpt.removal_horizon.min(excerpt.last_gap_end());
-        let markers = excerpt.views().filter(BatchView::is_control).map(|batch| batch.base_offset()).collect_set();
+        let mut chunk = self.clip(chunk, wanted)?;
+        chunk.removal_horizon = chunk.removal_horizon.min(chunk.last_gap_end());
+        let markers = chunk.views().filter(BatchView::is_control).map(|batch| batch.base_offset()).collect_set();
 
         let state = self.state();
-        if !has_same_transactions(&state, &excerpt, &markers) {
+        if !has_same_transactions(&state, &chunk, &markers) {
             return Err(Mismatch::Transactions);
         }
 
-        let from = excerpt.offsets.start;
+        let from = chunk.offsets.start;
         let applied_end = state.applied_end();
-        let has_values = excerpt.views().any(|batch| !batch.is_control() && batch.record_count() > 0);
-        let is_compacted_less = has_values && from.max(excerpt.compacted_end) < applied_end;
-        Ok(CheckedExcerpt {
+        let has_values = chunk.views().any(|batch| !batch.is_control() && batch.record_count() > 0);
+        let is_compacted_less = has_values && from.max(chunk.compacted_end) < applied_end;
+        Ok(CheckedChunk {
             compact_up_to: is_compacted_less.then_some(applied_end),
-            lacks_needed_tombstones: excerpt.removal_horizon > from.max(state.compaction.compacted_end()),
-            excerpt,
+            lacks_needed_tombstones: chunk.removal_horizon > from.max(state.compaction.compacted_end()),
+            chunk,
         })
     }
 
     /// Verifies the batches within `wanted`, and drops the others. It ends where given-up offsets begin or end.
-    fn clip(&self, excerpt: Excerpt, wanted: &Range<Offset>) -> Result<Excerpt, Mismatch> {
+    fn clip(&self, chunk: LogChunk, wanted: &Range<Offset>) -> Result<LogChunk, Mismatch> {
         let (log_start, config) = self.start_and_config();
         let epochs = self.epochs();
-        let gaps_end = self.compacted_end().max(excerpt.compacted_end).max(excerpt.removal_horizon);
+        let gaps_end = self.compacted_end().max(chunk.compacted_end).max(chunk.removal_horizon);
         let may_be_gap = |offset: Offset| config.compacts || offset < gaps_end;
 
         let mut batches = Vec::new();
         let mut next = wanted.start;
-        let mut end = wanted.end.min(excerpt.offsets.end);
+        let mut end = wanted.end.min(chunk.offsets.end);
         let mut expected_min = Offset::ZERO;
         let mut are_given_up = None;
-        for batch in Batches::new(&excerpt.batches) {
+        for batch in Batches::new(&chunk.batches) {
             let batch = batch.map_err(|_| Mismatch::Batches)?;
             check_next(&batch, expected_min).map_err(|_| Mismatch::Batches)?;
             expected_min = batch.next_offset();
@@ -133,7 +133,7 @@ impl Log {
         if offsets.is_empty() {
             return Err(Mismatch::Gap { end });
         }
-        Ok(Excerpt { offsets, batches: batches.into(), ..excerpt })
+        Ok(LogChunk { offsets, batches: batches.into(), ..chunk })
     }
 }
 
@@ -144,8 +144,8 @@ pub(super) fn has_epoch_of(epochs: &LeaderEpochs, batch: &BatchView<'_>, offsets
 }
 
 /// A log whose journal was damaged has never seen the batches, and would serve aborted ones as committed.
-fn has_same_transactions(state: &LogState, excerpt: &Excerpt, markers: &BTreeSet<Offset>) -> bool {
-    let offsets = &excerpt.offsets;
+fn has_same_transactions(state: &LogState, chunk: &LogChunk, markers: &BTreeSet<Offset>) -> bool {
+    let offsets = &chunk.offsets;
     let ours = state.uncommitted_within(offsets);
     // A consumer that is told of an aborted transaction skips its producer's records until it sees the marker.
     if ours.iter().any(|it| offsets.contains(&it.marker) && !markers.contains(&it.marker)) {
@@ -164,14 +164,14 @@ fn has_same_transactions(state: &LogState, excerpt: &Excerpt, markers: &BTreeSet
         };
         these.iter().filter(matters).all(|it| those.contains(&clipped(it)))
     };
-    are_among(&ours, &excerpt.uncommitted, excerpt.compacted_end)
-        && are_among(&excerpt.uncommitted, &ours, state.compaction.compacted_end())
+    are_among(&ours, &chunk.uncommitted, chunk.compacted_end)
+        && are_among(&chunk.uncommitted, &ours, state.compaction.compacted_end())
 }
 
 impl LogState {
     /// The records below this offset may have removed older ones, here or in the log from which this one was copied.
     pub(super) fn applied_end(&self) -> Offset {
-        // After the loss of its file, the horizon also covers the refilled segments of a log that was never compacted.
+        // After the loss of its file, the horizon also covers the repaired segments of a log that was never compacted.
         let horizon = if self.config().compacts { self.compaction.horizon.end } else { Offset::ZERO };
         self.compaction.compacted_end().max(horizon)
     }

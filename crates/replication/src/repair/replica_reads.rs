@@ -1,11 +1,11 @@
-//! Serves the batches of this broker's replica to a replica that refills a faulty range. It says that it lacks records
+//! Serves the batches of this broker's replica to a replica that repairs a faulty range. It says that it lacks records
 //! only if that is certain, since the operator may then give them up.
 use std::sync::Arc;
 use std::time::Duration;
 
-use private_api::repair::{ReadReplica, ReplicaExcerpt, ReplicaRead};
+use private_api::repair::{ReadReplica, ReplicaChunk, ReplicaRead};
 use record::{Offset, TopicId};
-use storage::{Excerpt, Log, ReadError};
+use storage::{Log, LogChunk, ReadError};
 
 use crate::log_dir_placement::Replica;
 use crate::{Partition, Replicas};
@@ -16,7 +16,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Replicas {
     pub async fn read_replica(&self, query: &ReadReplica) -> ReplicaRead {
-        let clock = &self.refills().clock;
+        let clock = &self.repairs().clock;
         tokio::select! { biased;
             read = self.read_any_log((TopicId(query.topic_id), query.partition), Offset(query.offset)) => read,
             () = clock.sleep_until(clock.now() + READ_TIMEOUT) => unavailable("waits for its disk"),
@@ -62,7 +62,7 @@ impl Replicas {
             return if is_in_log { unavailable("is changing its log") } else { read };
         };
         let version = segment.file_version_later().await.ok();
-        if version != Some(self.refills().verified_file(&segment)) || !log.is_faulty_at(from) {
+        if version != Some(self.repairs().verified_file(&segment)) || !log.is_faulty_at(from) {
             return unavailable("has yet to verify its own file");
         }
         ReplicaRead::Lacking { end: end.min(segment.offsets().end.0) }
@@ -80,13 +80,13 @@ async fn read_log(log: &Arc<Log>, from: Offset, is_current: bool) -> ReplicaRead
     }
 
     let up_to = if is_current { ends.log_end } else { log.high_watermark_learned() };
-    match log.read_excerpt(from..up_to.max(from.next())).await.unwrap_or(Err(ReadError::Offline)) {
+    match log.read_chunk(from..up_to.max(from.next())).await.unwrap_or(Err(ReadError::Offline)) {
         Err(ReadError::Faulty { range, .. }) if log.may_restore(&(from..range.end)) => {
             unavailable("has yet to restore a removed segment from its open file")
         }
         Err(ReadError::Faulty { range, .. }) => ReplicaRead::Lacking { end: range.end.0 },
         _ if from >= up_to => unavailable("has not yet compared its log with a leader's"),
-        Ok(excerpt) => ReplicaRead::Found(encode(excerpt)),
+        Ok(chunk) => ReplicaRead::Found(encode(chunk)),
         Err(ReadError::Cold | ReadError::OutOfRange { .. }) => unavailable("is changing its log"),
         Err(error) => unavailable(&format!("cannot read its replica: {error}")),
     }
@@ -96,12 +96,12 @@ fn unavailable(cause: &str) -> ReplicaRead {
     ReplicaRead::Unavailable(cause.to_owned())
 }
 
-fn encode(excerpt: Excerpt) -> ReplicaExcerpt {
-    ReplicaExcerpt {
-        end: excerpt.offsets.end.0,
-        batches: excerpt.batches.into(),
-        uncommitted: excerpt.uncommitted.iter().map(|it| [it.producer_id.0, it.first_offset.0, it.marker.0]).collect(),
-        compacted_end: excerpt.compacted_end.0,
-        removal_horizon: excerpt.removal_horizon.0,
+fn encode(chunk: LogChunk) -> ReplicaChunk {
+    ReplicaChunk {
+        end: chunk.offsets.end.0,
+        batches: chunk.batches.into(),
+        uncommitted: chunk.uncommitted.iter().map(|it| [it.producer_id.0, it.first_offset.0, it.marker.0]).collect(),
+        compacted_end: chunk.compacted_end.0,
+        removal_horizon: chunk.removal_horizon.0,
     }
 }

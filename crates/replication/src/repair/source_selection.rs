@@ -4,9 +4,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use record::Offset;
-use storage::{CheckedExcerpt, KeyScan, Mismatch, RefillError};
+use storage::{CheckedChunk, KeyScan, Mismatch, RepairError};
 
-use super::segment_repair::Attempt;
+use super::attempt::Attempt;
 use super::sources::{Response, Source, SourceVersion, Wanted, sources_of};
 
 /// Offsets that no source has delivered. Without either cause, each source has said that it lacks them.
@@ -24,7 +24,7 @@ const KEY_SCANS_MAX: usize = 3;
 
 impl Attempt<'_> {
     /// Returns the beginning of these offsets, or how far they are missing.
-    pub async fn find(&mut self, offsets: Range<Offset>) -> Result<CheckedExcerpt, MissingRange> {
+    pub async fn find(&mut self, offsets: Range<Offset>) -> Result<CheckedChunk, MissingRange> {
         let mut missing = MissingRange::new(&offsets);
         let log = self.segment.log();
         let wanted = Wanted { replicas: self.replicas, partition: self.partition, log, offsets: offsets.clone() };
@@ -37,28 +37,28 @@ impl Attempt<'_> {
         let mut compacted_more = Vec::new();
         let mut given_up = None;
         for &source in &sources {
-            let Some((excerpt, _)) = self.read(source, &offsets, &mut missing).await else { continue };
-            if excerpt.lacks_needed_tombstones() {
-                missing.add_mismatch(source, excerpt.end(), "may lack tombstones that this replica still needs");
+            let Some((chunk, _)) = self.read(source, &offsets, &mut missing).await else { continue };
+            if chunk.lacks_needed_tombstones() {
+                missing.add_mismatch(source, chunk.end(), "may lack tombstones that this replica still needs");
                 compacted_more.push(source);
-            } else if excerpt.is_given_up() {
+            } else if chunk.is_given_up() {
                 given_up = Some(source);
-            } else if excerpt.needs_compaction() {
+            } else if chunk.needs_compaction() {
                 compacted_less.push(source);
             } else {
-                return Ok(excerpt);
+                return Ok(chunk);
             }
         }
 
         let mut inexact = None;
         for source in compacted_less.into_iter().chain(compacted_more.into_iter().filter(|_| is_forced)) {
             match Box::pin(self.read_compacted(source, &sources, &offsets, &mut missing)).await {
-                Ok(Some((excerpt, None))) if !excerpt.lacks_needed_tombstones() => return Ok(excerpt),
-                Ok(Some((excerpt, skipped))) => {
+                Ok(Some((chunk, None))) if !chunk.lacks_needed_tombstones() => return Ok(chunk),
+                Ok(Some((chunk, skipped))) => {
                     let from = skipped.unwrap_or(offsets.start);
                     let cause = format!("has the records, but their keys may have been deleted from offset {from} on");
-                    missing.add_mismatch(source, excerpt.end(), &cause);
-                    inexact.get_or_insert(excerpt);
+                    missing.add_mismatch(source, chunk.end(), &cause);
+                    inexact.get_or_insert(chunk);
                 }
                 Ok(None) => missing.add_unavailable(source, "is changing its log"),
                 Err(error) => missing.add_mismatch(source, offsets.end, &format!("has the records, but {error}")),
@@ -68,30 +68,30 @@ impl Attempt<'_> {
         if missing.unavailable.is_some() {
             return Err(missing);
         }
-        if let Some(excerpt) = inexact.filter(|_| is_forced) {
-            return Ok(excerpt);
+        if let Some(chunk) = inexact.filter(|_| is_forced) {
+            return Ok(chunk);
         }
 
         // Another source may have records from the end of the missing offsets on.
         let Some(source) = given_up else { return Err(missing) };
         let lacking = missing.offsets.clone();
-        let excerpt = self.read(source, &lacking, &mut missing).await.map(|(excerpt, _)| excerpt);
-        excerpt.filter(CheckedExcerpt::is_given_up).ok_or(missing)
+        let chunk = self.read(source, &lacking, &mut missing).await.map(|(chunk, _)| chunk);
+        chunk.filter(CheckedChunk::is_given_up).ok_or(missing)
     }
 
-    /// Asks one source, and checks its response against the log. Without an excerpt, `missing` gets the reason.
+    /// Asks one source, and checks its response against the log. Without a chunk, `missing` gets the reason.
     async fn read(
         &mut self,
         source: Source,
         offsets: &Range<Offset>,
         missing: &mut MissingRange,
-    ) -> Option<(CheckedExcerpt, SourceVersion)> {
+    ) -> Option<(CheckedChunk, SourceVersion)> {
         let log = self.segment.log();
         let wanted = Wanted { replicas: self.replicas, partition: self.partition, log, offsets: offsets.clone() };
         match self.sources.ask(source, &wanted).await {
-            Response::Found(excerpt, version) => {
-                let end = excerpt.offsets.end;
-                match log.check_excerpt(excerpt, offsets) {
+            Response::Found(chunk, version) => {
+                let end = chunk.offsets.end;
+                match log.check_chunk(chunk, offsets) {
                     Ok(checked) => return Some((checked, version)),
                     Err(Mismatch::Batches) => missing.add_mismatch(source, end, "has other batches there"),
                     Err(Mismatch::Epochs) => missing.add_mismatch(source, end, "has other leader epochs there"),
@@ -107,24 +107,24 @@ impl Attempt<'_> {
         None
     }
 
-    /// Returns an excerpt that is compacted as far as this log, and the [`KeyScan::first_skipped`].
+    /// Returns a chunk that is compacted as far as this log, and the [`KeyScan::first_skipped`].
     async fn read_compacted(
         &mut self,
         source: Source,
         all: &[Source],
         offsets: &Range<Offset>,
         missing: &mut MissingRange,
-    ) -> Result<Option<(CheckedExcerpt, Option<Offset>)>, RefillError> {
+    ) -> Result<Option<(CheckedChunk, Option<Offset>)>, RepairError> {
         for may_scan in [true, false] {
-            let Some((excerpt, version)) = self.read(source, offsets, missing).await else { break };
-            if !excerpt.needs_compaction() {
-                return Ok(Some((excerpt, None)));
+            let Some((chunk, version)) = self.read(source, offsets, missing).await else { break };
+            if !chunk.needs_compaction() {
+                return Ok(Some((chunk, None)));
             }
 
             let log = self.segment.log().clone();
-            if let Some(scan) = self.key_scans.get(&(source, version)).filter(|scan| scan.covers(&excerpt)).cloned() {
+            if let Some(scan) = self.key_scans.get(&(source, version)).filter(|scan| scan.covers(&chunk)).cloned() {
                 let skipped = scan.first_skipped();
-                return Ok(Some((self.blocking(move || scan.compact(&log, excerpt)).await??, skipped)));
+                return Ok(Some((self.blocking(move || scan.compact(&log, chunk)).await??, skipped)));
             }
             if !may_scan {
                 break;
@@ -135,7 +135,7 @@ impl Attempt<'_> {
                 self.key_scans.pop_last();
             }
             let wanted_end = offsets.end;
-            let scan = self.blocking(move || KeyScan::begin(&log, &excerpt, wanted_end)).await??;
+            let scan = self.blocking(move || KeyScan::begin(&log, &chunk, wanted_end)).await??;
             let Some(scan) = self.scan_keys(scan, (source, version), all, missing).await? else { break };
             self.key_scans.insert((source, version), Arc::new(scan));
         }
@@ -149,12 +149,12 @@ impl Attempt<'_> {
         (source, version): (Source, SourceVersion),
         all: &[Source],
         missing: &mut MissingRange,
-    ) -> Result<Option<KeyScan>, RefillError> {
+    ) -> Result<Option<KeyScan>, RepairError> {
         while let Some(rest) = scan.remaining() {
             let began = self.env.clock.now();
             let mut lacking = MissingRange::new(&rest);
-            let excerpt = match self.read(source, &rest, &mut lacking).await {
-                Some((excerpt, current)) if current == version => Some(excerpt),
+            let chunk = match self.read(source, &rest, &mut lacking).await {
+                Some((chunk, current)) if current == version => Some(chunk),
                 _ => {
                     scan.stop_collecting();
                     if scan.remaining() != Some(rest) {
@@ -164,8 +164,8 @@ impl Attempt<'_> {
                 }
             };
 
-            match (excerpt, lacking.unavailable) {
-                (Some(excerpt), _) => scan = self.blocking(move || scan.add(&excerpt).map(|()| scan)).await??,
+            match (chunk, lacking.unavailable) {
+                (Some(chunk), _) => scan = self.blocking(move || scan.add(&chunk).map(|()| scan)).await??,
                 (None, None) => scan.skip_to(lacking.offsets.end),
                 (None, Some(cause)) => {
                     missing.unavailable.get_or_insert(cause);
@@ -178,19 +178,19 @@ impl Attempt<'_> {
     }
 
     /// Reads the beginning of the lacking offsets from this log or any other that has lost no tombstone there.
-    async fn read_tombstones(&mut self, all: &[Source], lacking: &mut MissingRange) -> Option<CheckedExcerpt> {
+    async fn read_tombstones(&mut self, all: &[Source], lacking: &mut MissingRange) -> Option<CheckedChunk> {
         let offsets = lacking.offsets.clone();
         let log = self.segment.log();
-        let own = log.read_excerpt(offsets.clone()).await.ok().and_then(Result::ok);
-        match own.and_then(|excerpt| log.check_excerpt(excerpt, &offsets).ok()) {
-            Some(excerpt) if excerpt.has_all_tombstones() => return Some(excerpt),
-            Some(excerpt) => lacking.limit(excerpt.end()),
+        let own = log.read_chunk(offsets.clone()).await.ok().and_then(Result::ok);
+        match own.and_then(|chunk| log.check_chunk(chunk, &offsets).ok()) {
+            Some(chunk) if chunk.has_all_tombstones() => return Some(chunk),
+            Some(chunk) => lacking.limit(chunk.end()),
             None => {}
         }
 
         for &source in all {
             match self.read(source, &offsets, lacking).await {
-                Some((excerpt, _)) if excerpt.has_all_tombstones() => return Some(excerpt),
+                Some((chunk, _)) if chunk.has_all_tombstones() => return Some(chunk),
                 _ => {}
             }
         }

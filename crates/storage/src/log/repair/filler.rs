@@ -8,8 +8,8 @@ use record::builder::end_txn_marker;
 use record::control_records::EndTxnMarker;
 use record::{BatchBuilder, BatchMut, BatchView, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Records, Timestamp};
 
-use super::RefillError;
-use super::excerpt::{NO_MARKER, UncommittedTransaction};
+use super::RepairError;
+use super::chunk::{NO_MARKER, UncommittedTransaction};
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::{Log, ReadError};
 use crate::producer_snapshots;
@@ -34,7 +34,7 @@ const SEARCH_BYTES_MAX: u64 = 2 << 30;
 impl OpenTransactions {
     /// Reads the log from the last producer snapshot up to `offset` (blocking). With `skips_damage` it leaves out the
     /// transactions that reach into a faulty range.
-    pub fn at(log: &Log, offset: Offset, skips_damage: bool) -> Result<Self, RefillError> {
+    pub fn at(log: &Log, offset: Offset, skips_damage: bool) -> Result<Self, RepairError> {
         let mut open = Self::default();
         let mut from = search_start(log, offset);
         if let Some(faulty) = log.faulty_ranges().iter().rfind(|range| skips_damage && range.start < offset) {
@@ -54,9 +54,9 @@ impl OpenTransactions {
         }
 
         while from < offset {
-            let excerpt = log.read_excerpt_blocking(&(from..offset))?;
-            excerpt.views().for_each(|batch| open.apply(&batch));
-            from = excerpt.offsets.end;
+            let chunk = log.read_chunk_blocking(&(from..offset))?;
+            chunk.views().for_each(|batch| open.apply(&batch));
+            from = chunk.offsets.end;
         }
         Ok(open)
     }
@@ -71,7 +71,7 @@ impl OpenTransactions {
 
     /// Returns the batches for the `lost` offsets, at whose start these transactions are open (blocking). Each
     /// transaction keeps the outcome that the log knows, and each producer its sequence.
-    pub fn filler(&self, log: &Log, lost: &Range<Offset>) -> Result<Vec<u8>, RefillError> {
+    pub fn filler(&self, log: &Log, lost: &Range<Offset>) -> Result<Vec<u8>, RepairError> {
         let uncommitted = log.state().uncommitted_within(lost);
         let mut needed = last_batches_within(log, lost);
         for aborted in uncommitted.iter().filter(|it| lost.contains(&it.marker)) {
@@ -122,8 +122,8 @@ impl OpenTransactions {
     }
 
     /// Whether one of these transactions, which are open at `offset`, would stay open in a copy of the log although it has
-    /// ended (blocking). If a later range is faulty, its refill decides that.
-    pub fn lack_marker(&self, log: &Log, offset: Offset) -> Result<bool, RefillError> {
+    /// ended (blocking). If a later range is faulty, its repair decides that.
+    pub fn lack_marker(&self, log: &Log, offset: Offset) -> Result<bool, RepairError> {
         if log.faulty_ranges().last().is_some_and(|range| range.end > offset) {
             return Ok(false);
         }
@@ -147,7 +147,7 @@ impl OpenTransactions {
         log: &Log,
         lost: &Range<Offset>,
         uncommitted: &[UncommittedTransaction],
-    ) -> Result<Vec<(Offset, ProducerId)>, RefillError> {
+    ) -> Result<Vec<(Offset, ProducerId)>, RepairError> {
         let mut needed = Vec::new();
         let mut undecided = Vec::new();
         for (id, (_, offset)) in &self.by_producer {
@@ -161,14 +161,14 @@ impl OpenTransactions {
         let mut rest = lost.end..log.ends().log_end;
         let mut read_bytes = 0;
         while !undecided.is_empty() && !rest.is_empty() && read_bytes < SEARCH_BYTES_MAX {
-            let excerpt = match log.read_excerpt_blocking(&rest) {
+            let chunk = match log.read_chunk_blocking(&rest) {
                 Err(ReadError::Faulty { range, .. }) => {
                     rest.start = range.end;
                     continue;
                 }
                 read => read?,
             };
-            for batch in excerpt.views() {
+            for batch in chunk.views() {
                 let Some(marker) = marker_of(&batch) else { continue };
                 let Some(index) = undecided.iter().position(|id| *id == batch.producer_id()) else { continue };
                 let id = undecided.remove(index);
@@ -178,8 +178,8 @@ impl OpenTransactions {
                 let deadline = aborted.or((!marker.committed).then_some(batch.base_offset()));
                 needed.extend(deadline.map(|deadline| (deadline, id)));
             }
-            read_bytes += excerpt.batches.len() as u64;
-            rest.start = excerpt.offsets.end;
+            read_bytes += chunk.batches.len() as u64;
+            rest.start = chunk.offsets.end;
         }
 
         needed.extend(undecided.into_iter().map(|id| (NO_MARKER, id)));
