@@ -70,8 +70,8 @@ impl Flusher {
             let file = &mut self.checkpoints.files[index];
             if has_lost(disk, &path, &**file, 0) {
                 let mut content = vec![0; file.len()? as usize];
-                file.read_at(&mut content, 0)?;
-                replace_file(disk, &path, &content)?;
+                let read = file.read_at(&mut content, 0)?;
+                replace_file(disk, &path, &content[..read])?;
                 *file = disk.open(&path, OpenOptions::WRITE)?;
                 self.checkpoint_allocated_bytes = 0;
                 tracing::warn!(path = %path.display(), "this file was removed, and has been written again");
