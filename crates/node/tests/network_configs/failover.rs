@@ -1,5 +1,6 @@
 //! Tests how soon a partition accepts writes again after its leader's process was killed, in simulated time.
 use protocol::ErrorCode;
+use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::metadata_request::{MetadataRequest, MetadataRequestTopic};
 use record::{ProducerEpoch, ProducerId, Sequence};
@@ -153,5 +154,18 @@ fn a_live_broker_that_closes_idle_connections_is_not_fenced_and_delays_no_metada
             assert_eq!(metadata(&mut wire).await.unwrap().brokers.len(), 3);
             assert_seconds(cluster.world.now().since(began), 0.0..0.045);
         }
+    });
+}
+
+#[test]
+fn metadata_lists_a_broker_even_if_all_are_fenced() {
+    with_nodes(1, &[], |cluster| async move {
+        let mut wire = cluster.connect(1).await;
+        let broker_epoch = cluster.image().brokers.find(record::BrokerId(1)).unwrap().epoch;
+        let fence = BrokerHeartbeatRequest { broker_id: 1, broker_epoch, want_fence: true, ..Default::default() };
+        cluster.connect_to_controller(1).await.ask(&fence, 1).await.unwrap();
+
+        cluster.until(|it| it.image().brokers.unfenced().next().is_none()).await;
+        assert_eq!(metadata(&mut wire).await.unwrap().brokers.len(), 1);
     });
 }

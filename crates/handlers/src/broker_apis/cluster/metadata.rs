@@ -206,10 +206,14 @@ fn brokers(call: &Call, image: &Image, names_topics: bool) -> Vec<MetadataRespon
     };
     let has_just_died =
         |id| names_topics && call.broker.suspected_brokers.has_just_died(id, call.broker.env.clock.now());
+
+    // After an empty list, librdkafka may never connect again. Tools that name no topic take each broker to be running.
+    let are_all_fenced = image.brokers.unfenced().next().is_none();
+    let is_fallback = |id| are_all_fenced && (names_topics || id == call.broker.node_id);
     image
         .brokers
         .iter()
-        .filter(|broker| !broker.fenced || has_just_died(broker.id))
+        .filter(|broker| !broker.fenced || has_just_died(broker.id) || is_fallback(broker.id))
         .filter_map(|one| broker(one))
         .collect()
 }
