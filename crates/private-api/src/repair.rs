@@ -41,6 +41,7 @@ pub struct ReplicaChunk {
     /// The producer id, the first offset and the marker of each aborted or open transaction.
     pub uncommitted: Vec<[i64; 3]>,
     pub compacted_end: i64,
+    pub compacted_epoch: Option<i32>,
     pub removal_horizon: i64,
 }
 

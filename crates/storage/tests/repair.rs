@@ -521,6 +521,18 @@ fn copies_that_are_compacted_differently_bring_no_deleted_key_back() {
 }
 
 #[test]
+fn a_gap_in_a_copy_that_has_diverged_replaces_no_record() {
+    // Only the diverged copy has the tombstone, since this log continues in another leader epoch.
+    let replica = Replica::with(config(), |_, log| {
+        append(log, plain(Some(b"gone"), Some(b"value")), CLIENT).unwrap();
+        let later = batch(1, 1, 8);
+        log.append(&checked(&later), &later, LeaderEpoch(2), NOW).unwrap();
+    });
+    replica.damage([0]);
+    assert_eq!(replica.repair(&[&compacted(2)], false), Err(Stop::Mismatch(Mismatch::Epochs)));
+}
+
+#[test]
 fn an_aborted_record_of_a_less_compacted_source_supersedes_nothing() {
     let [replica, source] = [4, 0].map(|passes| {
         compacted_with(passes, 4, |round, log| {

@@ -102,6 +102,7 @@ fn encode(chunk: LogChunk) -> ReplicaChunk {
         batches: chunk.batches.into(),
         uncommitted: chunk.uncommitted.iter().map(|it| [it.producer_id.0, it.first_offset.0, it.marker.0]).collect(),
         compacted_end: chunk.compacted_end.0,
+        compacted_epoch: chunk.compacted_epoch.map(|epoch| epoch.0),
         removal_horizon: chunk.removal_horizon.0,
     }
 }

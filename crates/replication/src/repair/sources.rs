@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use env::{Env, Instant};
 use private_api::repair::{ReadReplica, ReplicaRead};
-use record::{BrokerId, Offset, ProducerId};
+use record::{BrokerId, LeaderEpoch, Offset, ProducerId};
 use storage::{Log, LogChunk, UncommittedTransaction};
 use tier::format::{PartitionKey, Purpose};
 use tier::{Tier, TierError};
@@ -146,6 +146,7 @@ async fn read_bucket(tier: &Tier, key: PartitionKey, offsets: &Range<Offset>) ->
         uncommitted: chunk.aborted.iter().map(UncommittedTransaction::from).collect(),
         // A backup does not say how far it is compacted.
         compacted_end: Offset::ZERO,
+        compacted_epoch: None,
         removal_horizon: if head.purpose == Purpose::Backup { Offset(i64::MAX) } else { Offset::ZERO },
     };
     Ok(Response::Found(chunk, [head.replaced_ms, 0]))
@@ -164,6 +165,7 @@ fn decode(read: ReplicaRead, from: Offset) -> Response {
                 batches: chunk.batches.into(),
                 uncommitted: chunk.uncommitted.into_iter().map(transaction).collect(),
                 compacted_end: Offset(chunk.compacted_end),
+                compacted_epoch: chunk.compacted_epoch.map(LeaderEpoch),
                 removal_horizon: Offset(chunk.removal_horizon),
             },
             [chunk.compacted_end, chunk.removal_horizon],

@@ -3,7 +3,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use record::{BatchView, Batches, Offset, ProducerId};
+use record::{BatchView, Batches, LeaderEpoch, Offset, ProducerId};
 
 use super::overlap;
 use crate::Ticket;
@@ -19,6 +19,8 @@ pub struct LogChunk {
     pub uncommitted: Vec<UncommittedTransaction>,
     /// The copy is compacted at least up to here.
     pub compacted_end: Offset,
+    /// The copy's leader epoch just below `compacted_end`, if it is known.
+    pub compacted_epoch: Option<LeaderEpoch>,
     /// The copy has lost no tombstone or transaction marker from here on.
     pub removal_horizon: Offset,
 }
@@ -105,6 +107,7 @@ impl Log {
             offsets,
             batches: batches.into(),
             compacted_end: state.compaction.compacted_end(),
+            compacted_epoch: state.epochs.epoch_for(state.compaction.compacted_end() - 1),
             removal_horizon: state.compaction.horizon.end,
         })
     }

@@ -73,6 +73,9 @@ impl Log {
         let markers = chunk.views().filter(BatchView::is_control).map(|batch| batch.base_offset()).collect_set();
 
         let state = self.state();
+        if is_compacted_by_other_history(&state, &chunk) {
+            return Err(Mismatch::Epochs);
+        }
         if !has_same_transactions(&state, &chunk, &markers) {
             return Err(Mismatch::Transactions);
         }
@@ -141,6 +144,12 @@ impl Log {
 pub(super) fn has_epoch_of(epochs: &LeaderEpochs, batch: &BatchView<'_>, offsets: &Range<Offset>) -> bool {
     let epoch = batch.partition_leader_epoch();
     epoch.is_none() || [offsets.start, offsets.end - 1].iter().all(|offset| epochs.epoch_for(*offset) == Some(epoch))
+}
+
+/// A gap has no leader epoch. In a copy that has diverged, records that this log never had may have caused it.
+fn is_compacted_by_other_history(state: &LogState, chunk: &LogChunk) -> bool {
+    let is_compacted = chunk.offsets.start < chunk.compacted_end.min(chunk.last_gap_end());
+    is_compacted && chunk.compacted_epoch.is_some_and(|it| state.epochs.epoch_for(chunk.compacted_end - 1) != Some(it))
 }
 
 /// A log whose journal was damaged has never seen the batches, and would serve aborted ones as committed.
