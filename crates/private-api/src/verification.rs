@@ -52,10 +52,15 @@ pub struct VerifiedPart {
     pub faulty_ranges: Vec<Range<i64>>,
 }
 
-/// The first offset and the end of a batch, and its leader epoch and checksum. Without those, the replica has no batch at
-/// these offsets, or only ones that compaction has rewritten. It is a tuple to keep the JSON short.
+/// The first offset and the end of a batch, its leader epoch and checksum, and whether compaction has rewritten it. Without
+/// a checksum, the replica has no record at these offsets. It is a tuple to keep the JSON short.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
-pub struct Span(pub i64, pub i64, pub Option<(i32, u32)>);
+pub struct Span(
+    pub i64,
+    pub i64,
+    pub Option<(i32, u32)>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")] pub bool,
+);
 
 impl Span {
     pub fn start(&self) -> i64 {
@@ -64,6 +69,12 @@ impl Span {
 
     pub fn end(&self) -> i64 {
         self.1
+    }
+
+    /// Whether both can be the same batch. Compaction keeps the bounds and the leader epoch of one that it rewrites.
+    pub fn matches(&self, other: &Span) -> bool {
+        let kept = |span: &Span| (span.0, span.1, span.2.map(|(leader_epoch, _)| leader_epoch));
+        if self.3 || other.3 { kept(self) == kept(other) } else { self == other }
     }
 
     pub fn is_batch(&self) -> bool {

@@ -13,7 +13,7 @@ use crate::segment::{FilePosition, STEP_BYTES, Segment, SegmentError};
 /// What one step has verified: about a MiB, or one batch if that is larger.
 pub struct VerifiedStep {
     pub offsets: Range<Offset>,
-    /// The batches at these offsets, except those that compaction has rewritten, which each replica does by itself.
+    /// The batches at these offsets, except empty ones, whose bounds differ between replicas after a give-up.
     pub batches: Vec<VerifiedBatch>,
     pub size_bytes: u64,
     /// It has not moved if the log ends there.
@@ -24,6 +24,8 @@ pub struct VerifiedBatch {
     pub offsets: Range<Offset>,
     pub leader_epoch: LeaderEpoch,
     pub crc: u32,
+    /// Each replica compacts by itself, which changes a batch's checksum but keeps its offsets and leader epoch.
+    pub is_rewritten: bool,
 }
 
 /// Where the verification of a log goes on.
@@ -148,7 +150,7 @@ impl Log {
 
         let mut batches = Vec::new();
         let end = segment.verify_some(start, limit, &self.epochs(), &mut |batch| {
-            batches.extend(VerifiedBatch::if_original(batch))
+            batches.extend(VerifiedBatch::unless_empty(batch))
         })?;
         let known = KnownPosition { segment: Arc::downgrade(segment), rewrites, position: end.position };
         Ok(VerifiedStep {
@@ -174,7 +176,7 @@ fn step_in_tail(state: &LogState, from: Offset) -> VerifiedStep {
     let mut step = VerifiedStep::without_batches(from..from);
     for batch in state.tail().from(from).take(TAIL_BATCHES_MAX) {
         let view = BatchView::parse(&batch.bytes).expect("a tail holds whole batches");
-        step.batches.extend(VerifiedBatch::if_original(&view));
+        step.batches.extend(VerifiedBatch::unless_empty(&view));
         step.size_bytes += batch.bytes.len() as u64;
         step.offsets.end = batch.next;
         step.next.offset = batch.next;
@@ -189,10 +191,15 @@ impl VerifiedStep {
 }
 
 impl VerifiedBatch {
-    fn if_original(batch: &BatchView<'_>) -> Option<Self> {
+    fn unless_empty(batch: &BatchView<'_>) -> Option<Self> {
         let offsets = batch.base_offset()..batch.next_offset();
         let has_all_records = i64::from(batch.record_count()) == offsets.end - offsets.start;
-        let is_original = has_all_records && batch.delete_horizon().is_none();
-        is_original.then(|| Self { offsets, leader_epoch: batch.partition_leader_epoch(), crc: batch.crc() })
+        let is_rewritten = !has_all_records || batch.delete_horizon().is_some();
+        (batch.record_count() > 0).then(|| Self {
+            offsets,
+            leader_epoch: batch.partition_leader_epoch(),
+            crc: batch.crc(),
+            is_rewritten,
+        })
     }
 }

@@ -24,7 +24,8 @@ impl Comparison {
             for span in &spans {
                 let first = waiting.partition_point(|theirs| theirs.end() <= span.start());
                 let overlapping = waiting.range(first..).take_while(|theirs| theirs.start() < span.end());
-                unequal.extend(overlapping.filter(|theirs| *theirs != span).map(|theirs| (*other, *span, *theirs)));
+                unequal
+                    .extend(overlapping.filter(|theirs| !theirs.matches(span)).map(|theirs| (*other, *span, *theirs)));
             }
         }
 
@@ -69,7 +70,8 @@ impl Comparison {
 mod tests {
     use super::*;
 
-    const BATCHES: [Span; 3] = [Span(0, 5, Some((1, 70))), Span(5, 8, Some((1, 71))), Span(8, 9, Some((2, 72)))];
+    const BATCHES: [Span; 3] =
+        [Span(0, 5, Some((1, 70)), false), Span(5, 8, Some((1, 71)), false), Span(8, 9, Some((2, 72)), false)];
 
     fn difference(may_be_compacted: bool, spans: &[Span]) -> Option<Range<i64>> {
         let mut comparison = Comparison { may_be_compacted, ..Comparison::default() };
@@ -83,19 +85,21 @@ mod tests {
 
     #[test]
     fn offsets_that_only_one_replica_reports_are_no_difference() {
-        assert_eq!(difference(false, &[BATCHES[1], Span(9, 12, Some((2, 73)))]), None);
+        assert_eq!(difference(false, &[BATCHES[1], Span(9, 12, Some((2, 73)), false)]), None);
     }
 
     #[test]
     fn a_missing_batch_is_a_difference_unless_compaction_explains_it() {
-        let spans = [Span(0, 8, None), BATCHES[2]];
+        let spans = [Span(0, 8, None, false), BATCHES[2]];
         assert_eq!(difference(false, &spans), Some(0..8));
         assert_eq!(difference(true, &spans), None);
     }
 
     #[test]
     fn the_same_batch_at_another_offset_within_a_gap_is_a_difference() {
-        let log = |at: i64, crc| vec![Span(0, at, None), Span(at, at + 1, Some((1, crc))), Span(at + 1, 9, None)];
+        let log = |at: i64, crc| {
+            vec![Span(0, at, None, false), Span(at, at + 1, Some((1, crc)), false), Span(at + 1, 9, None, false)]
+        };
         for (crc, expected) in [(70, Some(4..6)), (71, None)] {
             let mut comparison = Comparison { may_be_compacted: true, ..Comparison::default() };
             comparison.add(1, log(4, 70));
@@ -105,8 +109,16 @@ mod tests {
     }
 
     #[test]
+    fn a_rewritten_batch_may_have_another_checksum_but_no_other_bounds() {
+        assert_eq!(difference(true, &[Span(5, 8, Some((1, 99)), true)]), None);
+        assert_eq!(difference(true, &[Span(6, 9, Some((1, 99)), true)]), Some(6..9));
+    }
+
+    #[test]
     fn another_checksum_epoch_or_offset_is_always_a_difference() {
-        for span in [Span(5, 8, Some((1, 99))), Span(5, 8, Some((2, 71))), Span(6, 8, Some((1, 71)))] {
+        for span in
+            [Span(5, 8, Some((1, 99)), false), Span(5, 8, Some((2, 71)), false), Span(6, 8, Some((1, 71)), false)]
+        {
             assert_eq!(difference(true, &[BATCHES[0], span, BATCHES[2]]), Some(span.start()..8));
         }
     }

@@ -85,13 +85,13 @@ fn spans_of(step: &VerifiedStep) -> Vec<Span> {
     let mut end = step.offsets.start;
     for batch in &step.batches {
         if end < batch.offsets.start {
-            spans.push(Span(end.0, batch.offsets.start.0, None));
+            spans.push(Span(end.0, batch.offsets.start.0, None, false));
         }
         end = batch.offsets.end;
-        spans.push(Span(batch.offsets.start.0, end.0, Some((batch.leader_epoch.0, batch.crc))));
+        spans.push(Span(batch.offsets.start.0, end.0, Some((batch.leader_epoch.0, batch.crc)), batch.is_rewritten));
     }
     if end < step.offsets.end {
-        spans.push(Span(end.0, step.offsets.end.0, None));
+        spans.push(Span(end.0, step.offsets.end.0, None, false));
     }
     spans
 }
