@@ -162,7 +162,7 @@ fn a_faulty_range_below_the_tiered_end_leaves_with_its_segment() {
     let test = after_power_loss(&test);
     let log = test.log("t");
     test.wait(test.dir.read_cold(&log, Offset(4), 1000, Offset(10), true)).unwrap_err();
-    assert_eq!((log.repair_border(Offset(4)), log.repair_border(Offset(9))), (None, Some(Offset(5))));
+    assert!(log.is_faulty_at(Offset(4)));
     assert_eq!(test.wait(log.delete_local_below(Offset(5))), Ok(Offset(5)));
     let test = after_power_loss(&test);
     assert_eq!((test.dir.faulty_ranges(), starts(&test.log("t"))), (0, (0, 5)));

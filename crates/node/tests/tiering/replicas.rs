@@ -101,7 +101,7 @@ async fn damage_second_segment(cluster: &mut BucketCluster) {
 }
 
 #[test]
-fn damaged_local_records_are_read_from_the_bucket_and_their_segment_is_dropped() {
+fn damaged_local_records_are_read_from_the_bucket_and_repaired_without_a_deletion() {
     with_bucket(2, "", |mut cluster| async move {
         sim_cluster::expect_errors(&["records on the disk are damaged"]);
         cluster.create(TOPIC, &[2], TIERED).await;
@@ -109,7 +109,7 @@ fn damaged_local_records_are_read_from_the_bucket_and_their_segment_is_dropped()
         cluster.until_it_is(9, BucketCluster::tiered_end).await;
         damage_second_segment(&mut cluster).await;
         cluster.assert_reads(2, 0..10).await;
-        cluster.until_it_is(([0, 6, 10], 0), |it| (it.offsets(2), it.log(2, TOPIC).faulty_ranges().len())).await;
+        cluster.until_it_is(([0, 0, 10], 0), |it| (it.offsets(2), it.log(2, TOPIC).faulty_ranges().len())).await;
         cluster.assert_reads(2, 0..10).await;
     });
 }

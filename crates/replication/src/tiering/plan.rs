@@ -44,9 +44,8 @@ pub(super) struct ReplicaFacts<'a> {
     pub remote: Option<Remote>,
     pub has_conflict: bool,
     pub has_lost_object: bool,
-    pub is_damaged: bool,
     pub is_disk_too_full: bool,
-    /// The border below which local retention, a full disk or damage would delete segments.
+    /// The border below which local retention or a full disk would delete segments.
     pub local_border: Option<Offset>,
     /// The offset from which the total retention waits for the topic's table.
     pub held_from: Option<Offset>,
@@ -105,11 +104,7 @@ impl ReplicaFacts<'_> {
             (Some(leader), Some(remote)) if !self.has_conflict => (leader, remote),
             (Some(_), _) => return reads_head,
             _ if mode == TierMode::Suspended => return reads_head,
-            (None, _) => {
-                // Damage can be dropped once it is below the tiered end.
-                let reads_head = self.is_damaged && mode == TierMode::Tiered && local_border.is_none();
-                return Work { reads_head, deletes_local_below: local_border, ..Work::default() };
-            }
+            (None, _) => return Work { deletes_local_below: local_border, ..Work::default() },
         };
         if !self.node.has_permit || mode == TierMode::Suspended || self.switch().is_some() {
             return Work::default();

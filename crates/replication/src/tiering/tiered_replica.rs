@@ -102,14 +102,13 @@ impl TieredReplica {
         if directory.is_offline() || directory.is_closed() {
             return Work::default();
         }
-        let (is_tiered, is_damaged) = (log.is_tiered(), !log.faulty_ranges().is_empty());
+        let is_tiered = log.is_tiered();
         let is_disk_too_full = is_too_full(directory, node.disk_percent_max);
         let uploaded_end = self.remote.map_or(Offset::ZERO, |remote| remote.uploaded_end());
         let mut local_border = None;
         if self.policy.mode(is_tiered) == TierMode::Tiered {
             let expiry = node.local_expiry_ms.map(Timestamp);
             local_border = log.local_deletion_wanted(&self.policy.local, expiry, is_disk_too_full);
-            local_border = local_border.max(is_damaged.then(|| log.repair_border(uploaded_end)).flatten());
         }
         let (segments, ends) = (log.segment_summaries(), log.ends());
         let mut facts = ReplicaFacts {
@@ -122,7 +121,6 @@ impl TieredReplica {
             remote: self.remote,
             has_conflict: self.conflict.is_some(),
             has_lost_object: self.failure.as_ref().is_some_and(TierError::is_lost_object),
-            is_damaged,
             is_disk_too_full,
             local_border,
             held_from: log.held_from(),

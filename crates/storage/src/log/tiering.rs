@@ -81,23 +81,6 @@ impl Log {
         (border > log_start).then_some(border)
     }
 
-    /// Returns the segment border below which a deletion removes the faulty ranges that end at or below `tiered_end`,
-    /// if there are any. The active segment is rolled if it has one. The border may be above `tiered_end`.
-    pub fn repair_border(&self, tiered_end: Offset) -> Option<Offset> {
-        let mut state = self.state();
-        let end = state.faulty.iter().map(|range| range.end).rfind(|end| *end <= tiered_end)?;
-        let log_end = state.ends().log_end;
-        if !state.may_delete_locally() || end > log_end {
-            return None;
-        }
-        let border = state.files().segments.iter().map(|segment| segment.base_offset()).find(|base| *base >= end);
-        if border.is_none() && state.files().active().summary().size_bytes > 0 {
-            self.roll(&mut state, log_end, Timestamp(self.shared.env.clock.wall_ms()));
-            return Some(log_end);
-        }
-        border
-    }
-
     /// The state with which another replica can begin at this log's local start. It needs no disk I/O: the producers
     /// lack only what the batches from there on, or a marker below the high watermark, make irrelevant.
     pub fn state_at_local_start(&self) -> TieredState {
