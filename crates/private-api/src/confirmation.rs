@@ -19,7 +19,15 @@ pub struct ConfirmRecords {
 
 impl Query for ConfirmRecords {
     const NAME: &'static str = "ConfirmRecords";
-    /// The end of the offsets of which the replica lacks no record. An error says why not even the first is among them,
-    /// and continues a sentence that begins with the broker's name.
-    type Result = Result<i64, String>;
+    /// An error says why not even the first offset is confirmed, and continues a sentence that begins with the broker's
+    /// name.
+    type Result = Result<Confirmed, String>;
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+pub struct Confirmed {
+    /// The end of the offsets that the replica can read.
+    pub end: i64,
+    /// The records from here up to `end` were given up.
+    pub given_up_from: Option<i64>,
 }

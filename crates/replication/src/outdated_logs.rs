@@ -53,19 +53,18 @@ impl Replicas {
             return Verdict::Report;
         }
 
-        let is_confirmed = || self.fetchers.confirmations().poll(id, assignment.leader_epoch, self.now());
         let is_replaced = if assignment.isr.contains(&node) {
             let replica = self.partition(&topic.name, old.partition);
             replica.is_some_and(|replica| is_whole(&replica, old))
         } else if assignment.replicas.contains(&node) {
-            directory.refuses_produce()
-                && assignment.isr.len() >= OTHER_COPIES_MIN
-                && !assignment.elr.contains(&node)
-                && is_confirmed()
+            directory.refuses_produce() && assignment.isr.len() >= OTHER_COPIES_MIN && !assignment.elr.contains(&node)
         } else {
-            assignment.isr.len() == assignment.replicas.len() && is_confirmed()
+            assignment.isr.len() == assignment.replicas.len()
         };
-        if is_replaced { Verdict::Delete } else { Verdict::Keep }
+        if !is_replaced {
+            return Verdict::Keep;
+        }
+        self.fetchers.confirmations().poll(id, assignment.leader_epoch, old.log_end, self.now())
     }
 }
 

@@ -18,12 +18,12 @@ const REPLICAS_MAY_LACK_RECORDS: &str =
     "the partition has no replica on this broker, and its replicas may lack records of this log";
 
 impl Replicas {
-    /// The strays of a partition that a repair may read, the newest first. A log with a leader epoch that the metadata
-    /// has not reached is of another history, in which the same epoch may stand for other records.
+    /// The strays of a partition that a repair may read, the newest first. One that was kept from the beginning may be of
+    /// another history, in which the same leader epochs stand for other records.
     pub(crate) fn kept_logs(&self, id: PartitionId) -> Vec<Arc<Log>> {
-        let leader_epoch = self.image().topics.partition(id).map(|it| it.leader_epoch);
+        let is_source = |log: &Arc<Log>| self.replaced.contains(log) || self.strays.is_repair_source(log);
         let strays = self.directories().online().flat_map(|directory| directory.strays().into_iter().rev());
-        strays.filter(|log| id_of(log) == id && last_record_epoch(log) <= leader_epoch).collect()
+        strays.filter(|log| id_of(log) == id && is_source(log)).collect()
     }
 
     /// Counts the strays that only the operator may delete. The others go by themselves.

@@ -2,7 +2,7 @@
 //! between log directories leave behind. Each is deleted once a `confirmation` has found its records on the replicas,
 //! and repairs may read it until then. A log that may have acknowledged records which they lack stays for the operator.
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 use env::sync::Mutex;
@@ -24,6 +24,8 @@ pub(crate) const LEADER_MAY_LACK_RECORDS: &str =
 pub(crate) struct WaitingStrays {
     node: BrokerId,
     waiting: Mutex<BTreeMap<PartitionId, Vec<WaitingStray>>>,
+    /// The logs that wait or have waited, except dropped ones. The metadata has shown them to be of its own history.
+    repair_sources: Mutex<Vec<Weak<Log>>>,
     /// The former strays that are replicas again, and not yet in sync. If their moves are cancelled, they wait again.
     restored: Mutex<BTreeSet<PartitionId>>,
     /// The offsets that no in-sync replica can read, according to the last heartbeat response.
@@ -67,6 +69,7 @@ impl WaitingStrays {
         Self {
             node,
             waiting: Mutex::default(),
+            repair_sources: Mutex::default(),
             restored: Mutex::default(),
             lacked: ArcSwap::default(),
             changed: Notify::new(),
@@ -98,6 +101,7 @@ impl WaitingStrays {
             "this log is no replica, and stays as a stray until the replicas have confirmed its records"
         );
 
+        self.repair_sources.lock().extend((stray.origin != Origin::Dropped).then(|| Arc::downgrade(log)));
         let mut waiting = self.waiting.lock();
         directory.keep_stray(log);
         waiting.entry(id_of(log)).or_default().push(stray);
@@ -136,6 +140,8 @@ impl WaitingStrays {
 
     /// Deletes the logs that are confirmed. Returns the confirmations of those that wait for nothing else.
     pub fn settle_all(&self, newest_image: impl FnOnce() -> Arc<Image>) -> Vec<Arc<Confirmation>> {
+        self.repair_sources.lock().retain(|log| log.strong_count() > 0);
+
         let mut pending = Vec::new();
         let mut waiting = self.waiting.lock();
         let image = newest_image();
@@ -166,10 +172,10 @@ impl WaitingStrays {
 
     fn final_verdict(&self, stray: &WaitingStray, assignment: &Assignment) -> Verdict {
         planted!(DropStrayAtOnce => return Verdict::Delete);
+        let is_complete = stray.confirmation.is_complete();
         match stray.verdict(assignment, self.node) {
-            Verdict::Delete if !stray.confirmation.is_complete() || self.is_needed(&stray.location.log) => {
-                Verdict::Wait
-            }
+            _ if stray.confirmation.has_given_up_records() && stray.origin != Origin::Dropped => Verdict::Keep,
+            Verdict::Delete if !is_complete || self.is_needed(&stray.location.log) => Verdict::Wait,
             verdict => verdict,
         }
     }
@@ -177,6 +183,10 @@ impl WaitingStrays {
     /// Returns when [`Self::settle_all`] may have something new to do.
     pub async fn changed(&self) {
         self.changed.notified().await;
+    }
+
+    pub fn is_repair_source(&self, log: &Arc<Log>) -> bool {
+        self.repair_sources.lock().iter().any(|it| it.as_ptr() == Arc::as_ptr(log))
     }
 
     pub fn contains(&self, log: &Arc<Log>) -> bool {
@@ -233,7 +243,7 @@ impl WaitingStray {
             Origin::Dropped => Confirmers::Isr,
             Origin::Reassignment { added, .. } => added.map_or(Confirmers::Isr, Confirmers::IsrWithAdded),
         };
-        Self { confirmation: Confirmation::of_log(&location.log, confirmers), location, origin, matched_epoch }
+        Self { confirmation: Confirmation::of_log(&location, confirmers), location, origin, matched_epoch }
     }
 
     /// A log that was found at startup. Its latest epoch has no records if this broker led in it.

@@ -2,6 +2,7 @@
 use std::path::Path;
 
 use env::{Disk, OpenOptions};
+use private_api::repair::RepairTopic;
 use record::Offset;
 use storage::Log;
 
@@ -181,4 +182,29 @@ fn a_stray_that_is_kept_after_an_outage_still_repairs_the_replica() {
         cluster.until(|it| log(it, 2).faulty_ranges().is_empty()).await;
         assert_reads(&cluster, 0..0).await;
     });
+}
+
+#[test]
+fn a_stray_is_kept_and_reported_if_it_has_records_that_were_given_up() {
+    for is_intact in [true, false] {
+        with_nodes(3, &KEYS, move |mut cluster| async move {
+            sim_cluster::expect_errors(&["a stray log is kept", "given up"]);
+            create_filled(&cluster, &[2, 3]).await;
+            let old = log(&cluster, 3);
+            cluster.stop(3).await;
+            if !is_intact {
+                flip_first_record(&cluster, 3, &old);
+            }
+            flip_first_record(&cluster, 2, &log(&cluster, 2));
+            cluster.reassign(1, &[2]).await;
+            assert_reads(&cluster, 0..1).await;
+
+            let query = RepairTopic { topic: TOPIC.to_owned(), give_up: vec![(0, 0..1)], ..RepairTopic::default() };
+            cluster.until(|it| it.running[&2].broker().replicas.repair_topic(&query).is_empty()).await;
+            cluster.start([3]).await.unwrap();
+            cluster.world.sleep(seconds(15.0)).await;
+            let kept = cluster.running[&3].broker().replicas.kept_strays_count(&directory(&cluster, 3, "/data"));
+            assert_eq!([strays(&cluster, 3), kept], [usize::from(is_intact); 2]);
+        });
+    }
 }

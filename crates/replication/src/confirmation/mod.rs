@@ -6,22 +6,25 @@ mod task;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use env::Instant;
 use env::sync::Mutex;
 use metadata::PartitionId;
 use record::{BrokerId, LeaderEpoch, Offset};
-use storage::Log;
+use storage::outdated_logs::Verdict;
 
 pub(crate) use self::task::run;
 use crate::damage_reports::id_of;
+use crate::partition::Location;
 
 pub(crate) struct Confirmation {
     id: PartitionId,
     /// The log whose readable records are to be confirmed. Without one, all records of the partition are.
-    log: Option<Arc<Log>>,
+    old: Option<Location>,
+    /// The first offset that a replica has given up, and of which the old log may have the record.
+    first_given_up: OnceLock<Offset>,
     confirmers: Confirmers,
     progress: Mutex<Progress>,
 }
@@ -59,18 +62,22 @@ type Requested = (Arc<Confirmation>, Instant);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Confirmation {
-    pub fn of_log(log: &Arc<Log>, confirmers: Confirmers) -> Arc<Self> {
-        Self::begin(id_of(log), Some(log.clone()), confirmers)
+    pub fn of_log(old: &Location, confirmers: Confirmers) -> Arc<Self> {
+        Self::begin(id_of(&old.log), Some(old.clone()), confirmers)
     }
 
-    fn begin(id: PartitionId, log: Option<Arc<Log>>, confirmers: Confirmers) -> Arc<Self> {
+    fn begin(id: PartitionId, old: Option<Location>, confirmers: Confirmers) -> Arc<Self> {
         let confirmer = if let Confirmers::IsrWithAdded(added) = confirmers { Some(added) } else { None };
         let progress = Mutex::new(Progress { confirmed_end: Offset::ZERO, confirmer, failure: None });
-        Arc::new(Self { id, log, confirmers, progress })
+        Arc::new(Self { id, old, first_given_up: OnceLock::new(), confirmers, progress })
     }
 
     pub fn is_complete(&self) -> bool {
         self.unconfirmed().is_empty()
+    }
+
+    pub fn has_given_up_records(&self) -> bool {
+        self.first_given_up.get().is_some()
     }
 
     pub fn notice(&self) -> Option<String> {
@@ -83,7 +90,7 @@ impl Confirmation {
 
     fn unconfirmed(&self) -> Range<Offset> {
         let confirmed_end = self.progress.lock().confirmed_end;
-        let Some(log) = &self.log else { return confirmed_end..Offset(i64::MAX) };
+        let Some(Location { log, .. }) = &self.old else { return confirmed_end..Offset(i64::MAX) };
 
         let ends = log.ends();
         let skip = |from: Offset, faulty: Range<Offset>| if faulty.contains(&from) { faulty.end } else { from };
@@ -96,13 +103,19 @@ impl Confirmation {
 }
 
 impl PartitionConfirmations {
-    /// Whether the ISR has confirmed all of the partition in this leader epoch. If not, it is asked to.
-    pub fn poll(&self, id: PartitionId, leader_epoch: LeaderEpoch, now: Instant) -> bool {
+    /// Judges an outdated log that ends at `end`. It may go once the ISR has confirmed all of the partition in this leader
+    /// epoch, which this call asks for.
+    pub fn poll(&self, id: PartitionId, leader_epoch: LeaderEpoch, end: Offset, now: Instant) -> Verdict {
         let mut all = self.0.lock();
         let begin = || (Confirmation::begin(id, None, Confirmers::Isr), now);
         let (confirmation, requested_at) = all.entry((id, leader_epoch)).or_insert_with(begin);
         *requested_at = now;
-        confirmation.is_complete()
+        let is_complete = confirmation.is_complete();
+        match confirmation.first_given_up.get() {
+            Some(first) if *first < end => Verdict::Report,
+            _ if is_complete => Verdict::Delete,
+            _ => Verdict::Keep,
+        }
     }
 
     pub fn notice(&self) -> Option<String> {

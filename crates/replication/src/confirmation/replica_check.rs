@@ -3,7 +3,7 @@ use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use private_api::confirmation::ConfirmRecords;
+use private_api::confirmation::{ConfirmRecords, Confirmed};
 use record::{Offset, TopicId};
 use storage::{LogDir, ReadError, VerifyCursor};
 
@@ -17,11 +17,11 @@ const TIME_MAX: Duration = Duration::from_millis(100);
 
 impl Replicas {
     /// Handles the query of another broker, which takes this replica to be in sync.
-    pub async fn confirm_records(&self, query: &ConfirmRecords) -> Result<i64, String> {
+    pub async fn confirm_records(&self, query: &ConfirmRecords) -> Result<Confirmed, String> {
         self.check_replica(query, Confirmers::Isr).await
     }
 
-    pub(super) async fn check_replica(&self, query: &ConfirmRecords, role: Confirmers) -> Result<i64, String> {
+    pub(super) async fn check_replica(&self, query: &ConfirmRecords, role: Confirmers) -> Result<Confirmed, String> {
         let id = (TopicId(query.topic_id), query.partition);
         let partition = self.served(id).filter(|it| !it.is_offline()).ok_or("has its replica offline")?;
         let location = partition.location();
@@ -40,35 +40,61 @@ impl Replicas {
 
         let wanted = Offset(query.offsets.start)..Offset(query.offsets.end);
         let stored = wanted.start..wanted.end.min(ends.log_end);
-        let checked_end = if is_trusted {
+        let (checked_end, given_up_from) = if is_trusted {
             self.await_read(&location.directory, || location.directory.has_whole_files(&location.log)).await?;
-            stored.end
+            (stored.end, None)
         } else {
             self.verify_some(&location, stored.clone()).await?
         };
 
         // What lies beyond the end of an in-sync replica was never committed.
-        let end = if is_in_sync && checked_end >= stored.end { wanted.end } else { checked_end.min(stored.end) };
+        let is_complete = is_in_sync && checked_end >= stored.end && given_up_from.is_none();
+        let end = if is_complete { wanted.end } else { checked_end.min(stored.end) };
         let damage = unreadable_ranges(&location.log).into_iter().find(|range| range.end > wanted.start);
         let end = damage.map_or(end, |range| range.start.min(end));
         if end <= wanted.start {
             return Err(format!("cannot read offset {}", wanted.start));
         }
-        Ok(end.0)
+        Ok(Confirmed { end: end.0, given_up_from: given_up_from.filter(|from| *from < end).map(|from| from.0) })
     }
 
-    /// Returns how far it has come. Damage becomes a faulty range.
-    async fn verify_some(&self, location: &Location, offsets: Range<Offset>) -> Result<Offset, String> {
+    /// Returns how far it has come, and the start of the given-up batch with which it has stopped, if any.
+    /// Damage becomes a faulty range.
+    async fn verify_some(
+        &self,
+        location: &Location,
+        offsets: Range<Offset>,
+    ) -> Result<(Offset, Option<Offset>), String> {
         let deadline = self.now() + TIME_MAX;
         let mut cursor = VerifyCursor::at(offsets.start);
         while cursor.offset() < offsets.end && !location.log.is_faulty_at(cursor.offset()) {
             let from = cursor.offset();
-            cursor = self.await_read(&location.directory, || location.log.verify_later(cursor.clone())).await?.next;
+            let step = self.await_read(&location.directory, || location.log.verify_later(cursor.clone())).await?;
+            if let Some(given_up) = step.given_up.iter().find(|range| range.end > from) {
+                return Ok((given_up.end, Some(given_up.start.max(from))));
+            }
+            cursor = step.next;
             if cursor.offset() <= from || self.now() >= deadline {
                 break;
             }
         }
-        Ok(cursor.offset())
+        Ok((cursor.offset(), None))
+    }
+
+    /// Whether an old log can read a record at these offsets.
+    pub(super) async fn has_records(&self, old: &Location, offsets: Range<Offset>) -> Result<bool, String> {
+        let mut from = offsets.start;
+        while from < offsets.end {
+            let step = self.await_read(&old.directory, || old.log.verify_later(VerifyCursor::at(from))).await?;
+            if step.batches.iter().any(|batch| batch.offsets.start < offsets.end && from < batch.offsets.end) {
+                return Ok(true);
+            }
+            if step.next.offset() <= from {
+                break;
+            }
+            from = step.next.offset();
+        }
+        Ok(false)
     }
 
     async fn await_read<T>(

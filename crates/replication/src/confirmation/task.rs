@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use env::collections::ColdSort;
 use env::{Env, Instant};
-use private_api::confirmation::ConfirmRecords;
+use private_api::confirmation::{ConfirmRecords, Confirmed};
 use record::{BrokerId, Offset};
 
 use super::{Confirmation, Confirmers, Failure};
@@ -103,7 +103,12 @@ impl Requester {
                 trusts_new_copy: is_added && assignment.isr.len() > 1,
             };
             match self.ask(replicas, broker, &query).await {
-                Some(Ok(end)) => return Ok((Offset(end), broker)),
+                Some(Ok(confirmed)) => {
+                    note_given_up(replicas, confirmation, confirmed)
+                        .await
+                        .map_err(|cause| format!("broker {node} {cause}"))?;
+                    return Ok((Offset(confirmed.end), broker));
+                }
                 Some(Err(cause)) => outcome = Some(Err(format!("broker {broker} {cause}"))),
                 // Kafka and older releases cannot verify. If the ISR has no others, their place in it must do.
                 None => outcome = outcome.or(Some(Ok((offsets.end, broker)))),
@@ -113,7 +118,12 @@ impl Requester {
     }
 
     /// Returns `None` if the broker does not know the query.
-    async fn ask(&mut self, replicas: &Replicas, id: BrokerId, query: &ConfirmRecords) -> Option<Result<i64, String>> {
+    async fn ask(
+        &mut self,
+        replicas: &Replicas,
+        id: BrokerId,
+        query: &ConfirmRecords,
+    ) -> Option<Result<Confirmed, String>> {
         if id == replicas.node_and_epoch().0 {
             return Some(replicas.check_replica(query, Confirmers::LocalReplica).await);
         }
@@ -129,6 +139,18 @@ impl Requester {
             Some(Err(cause))
         })
     }
+}
+
+async fn note_given_up(replicas: &Replicas, confirmation: &Confirmation, confirmed: Confirmed) -> Result<(), String> {
+    let Some(from) = confirmed.given_up_from.map(Offset) else { return Ok(()) };
+    let may_have_records = match &confirmation.old {
+        Some(old) => replicas.has_records(old, from..Offset(confirmed.end)).await?,
+        None => true,
+    };
+    if may_have_records {
+        confirmation.first_given_up.get_or_init(|| from);
+    }
+    Ok(())
 }
 
 fn note_failure(replicas: &Replicas, confirmation: &Confirmation, cause: &str) {

@@ -8,6 +8,7 @@
 use std::sync::atomic::Ordering;
 
 use storage::RemovalHorizon;
+use storage::outdated_logs::Verdict;
 
 use super::truncation::{Asked, Repair};
 use super::{Fetcher, Fetchers, key_of};
@@ -63,7 +64,10 @@ impl Fetcher {
         let is_unfinished_copy = is_new_copy || log.removal_horizon().end > position.from;
         let is_full = partition.directory().refuses_produce();
         let now = self.common.env.clock.now();
-        let is_confirmed = || self.common.confirmations.poll(key_of(partition), position.leader_epoch, now);
+        let is_confirmed = || {
+            self.common.confirmations.poll(key_of(partition), position.leader_epoch, position.from, now)
+                == Verdict::Delete
+        };
         if is_full && !is_unfinished_copy && (standing.may_be_last_copy || !is_confirmed()) {
             return Err(Obstacle::Wait("its log is outdated, and its log directory has no space for a new copy"));
         }

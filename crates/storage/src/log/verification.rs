@@ -15,6 +15,8 @@ pub struct VerifiedStep {
     pub offsets: Range<Offset>,
     /// The batches at these offsets, except empty ones, whose bounds differ between replicas after a give-up.
     pub batches: Vec<VerifiedBatch>,
+    /// The offsets of the empty batches that stand in for records which were given up.
+    pub given_up: Vec<Range<Offset>>,
     pub size_bytes: u64,
     /// It has not moved if the log ends there.
     pub next: VerifyCursor,
@@ -73,7 +75,13 @@ impl Log {
     /// Takes one step (blocking).
     pub(crate) fn verify_step(&self, cursor: &VerifyCursor) -> Result<VerifiedStep, ReadError> {
         // The second attempt sees the damage that the first has marked, or the change of the log that has disturbed it.
-        self.try_verify_step(cursor).or_else(|_| self.try_verify_step(cursor))
+        let mut step = self.try_verify_step(cursor).or_else(|_| self.try_verify_step(cursor))?;
+        if !step.given_up.is_empty() && self.may_be_compacted() {
+            // Compaction leaves such a batch at the start of a leader epoch.
+            let epochs = self.epochs();
+            step.given_up.retain(|range| !epochs.iter().any(|epoch| range.contains(&epoch.start)));
+        }
+        Ok(step)
     }
 
     fn try_verify_step(&self, cursor: &VerifyCursor) -> Result<VerifiedStep, ReadError> {
@@ -149,13 +157,16 @@ impl Log {
         }
 
         let mut batches = Vec::new();
+        let mut given_up = Vec::new();
         let end = segment.verify_some(start, limit, &self.epochs(), &mut |batch| {
-            batches.extend(VerifiedBatch::unless_empty(batch))
+            given_up.extend(given_up_offsets(batch));
+            batches.extend(VerifiedBatch::unless_empty(batch));
         })?;
         let known = KnownPosition { segment: Arc::downgrade(segment), rewrites, position: end.position };
         Ok(VerifiedStep {
             offsets: start.offset..end.offset,
             batches,
+            given_up,
             size_bytes: (end.position - start.position).into(),
             next: VerifyCursor { offset: end.offset, known: Some(known) },
         })
@@ -177,6 +188,7 @@ fn step_in_tail(state: &LogState, from: Offset) -> VerifiedStep {
     for batch in state.tail().from(from).take(TAIL_BATCHES_MAX) {
         let view = BatchView::parse(&batch.bytes).expect("a tail holds whole batches");
         step.batches.extend(VerifiedBatch::unless_empty(&view));
+        step.given_up.extend(given_up_offsets(&view));
         step.size_bytes += batch.bytes.len() as u64;
         step.offsets.end = batch.next;
         step.next.offset = batch.next;
@@ -184,9 +196,13 @@ fn step_in_tail(state: &LogState, from: Offset) -> VerifiedStep {
     step
 }
 
+fn given_up_offsets(batch: &BatchView<'_>) -> Option<Range<Offset>> {
+    (batch.record_count() == 0 && batch.max_timestamp().is_none()).then(|| batch.base_offset()..batch.next_offset())
+}
+
 impl VerifiedStep {
     fn without_batches(offsets: Range<Offset>) -> Self {
-        Self { next: VerifyCursor::at(offsets.end), offsets, batches: Vec::new(), size_bytes: 0 }
+        Self { next: VerifyCursor::at(offsets.end), offsets, batches: Vec::new(), given_up: Vec::new(), size_bytes: 0 }
     }
 }
 

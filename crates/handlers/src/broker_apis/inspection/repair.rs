@@ -2,7 +2,7 @@
 //! faulty ranges needs Describe on it, and to give some up needs Delete, as DeleteRecords does.
 use broker_services::required_acl_permissions::On;
 use data_plane::request_context::Call;
-use private_api::confirmation::ConfirmRecords;
+use private_api::confirmation::{ConfirmRecords, Confirmed};
 use private_api::health::FaultyRange;
 use private_api::repair::{RANGES_MAX, ReadReplica, RepairTopic, ReplicaRead};
 use protocol::{ApiKey, ErrorCode};
@@ -10,7 +10,7 @@ use protocol::{ApiKey, ErrorCode};
 use super::groups::check_is_broker;
 use super::refusal::Refusal;
 
-pub(super) async fn confirm_records(call: &Call, query: ConfirmRecords) -> Result<Result<i64, String>, Refusal> {
+pub(super) async fn confirm_records(call: &Call, query: ConfirmRecords) -> Result<Result<Confirmed, String>, Refusal> {
     check_is_broker(call)?;
     Ok(call.broker.replicas.confirm_records(&query).await)
 }

@@ -70,6 +70,7 @@ fn a_log_that_may_have_the_only_copy_stays_whatever_the_epochs_become() {
             let later = broker.elsewhere(&[OTHER, THIRD], 9, lossy_epoch);
             broker.assign(&later);
             assert_eq!(broker.logs(), STRAY, "{case}");
+            assert!(broker.replicas.kept_logs((TOPIC, 0)).is_empty(), "no repair reads it: {case}");
             broker.start_with(&later, false);
             assert_eq!(broker.logs(), STRAY, "after a restart: {case}");
             replace_file(&*broker.replicas.env.disk, "/a/drop-strays".as_ref(), b"").unwrap();
