@@ -151,6 +151,14 @@ impl Broker {
         self.transactions.check_progress();
     }
 
+    pub fn check_late_transactions(&self) {
+        self.late_transactions.check(&self.replicas, self.transactions.timeout_max(), self.env.clock.now());
+    }
+
+    pub fn late_transaction_notice(&self) -> Option<String> {
+        self.late_transactions.notice(&self.replicas, self.transactions.timeout_max(), self.env.clock.now())
+    }
+
     /// Describes the coordinators that have work and make no progress.
     pub fn coordinator_notices(&self) -> impl Iterator<Item = String> {
         let of_hosts = [self.groups.notice(), self.share_coordinators.notice(), self.transactions.notice()];

@@ -6,9 +6,7 @@ use std::time::Duration;
 use env::Instant;
 use env::sync::Mutex;
 use record::{Offset, TopicPartition};
-use replication::Partition;
-
-use crate::broker::Broker;
+use replication::{Partition, Replicas};
 
 /// A check visits all replicas. A coordinator also gets this long to abort a transaction that has timed out.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
@@ -23,39 +21,37 @@ struct LastCheck {
     open_since: BTreeMap<(TopicPartition, Offset), Instant>,
 }
 
-impl Broker {
+impl LateTransactions {
     /// Logs the notice once a minute. It must be called periodically.
-    pub fn check_late_transactions(&self) {
-        let now = self.env.clock.now();
-        let checked_at = *self.late_transactions.0.lock().at.get_or_insert(now);
+    pub fn check(&self, replicas: &Replicas, timeout_max: Duration, now: Instant) {
+        let checked_at = *self.0.lock().at.get_or_insert(now);
         if now < checked_at + CHECK_INTERVAL {
             return;
         }
 
         let mut open_since = BTreeMap::new();
-        for replica in self.replicas.all() {
+        for replica in replicas.all() {
             let Some(start) = open_transaction_start(&replica) else { continue };
             let key = (replica.name().clone(), start);
-            let since = self.late_transactions.0.lock().open_since.get(&key).copied();
+            let since = self.0.lock().open_since.get(&key).copied();
             open_since.insert(key, since.unwrap_or(now));
         }
-        *self.late_transactions.0.lock() = LastCheck { at: Some(now), open_since };
+        *self.0.lock() = LastCheck { at: Some(now), open_since };
 
-        if let Some(notice) = self.late_transaction_notice() {
+        if let Some(notice) = self.notice(replicas, timeout_max, now) {
             tracing::warn!("{notice}");
         }
     }
 
-    pub fn late_transaction_notice(&self) -> Option<String> {
-        let now = self.env.clock.now();
-        let open_max = self.transactions.timeout_max() + CHECK_INTERVAL;
+    pub fn notice(&self, replicas: &Replicas, timeout_max: Duration, now: Instant) -> Option<String> {
+        let open_max = timeout_max + CHECK_INTERVAL;
         let late: Vec<_> = {
-            let check = self.late_transactions.0.lock();
+            let check = self.0.lock();
             check.open_since.iter().filter(|(_, at)| **at + open_max <= now).map(|(key, _)| key.clone()).collect()
         };
 
         let (name, start) = late.iter().find(|(name, start)| {
-            let replica = self.replicas.partition(&name.topic, name.partition);
+            let replica = replicas.partition(&name.topic, name.partition);
             replica.is_some_and(|replica| open_transaction_start(&replica) == Some(*start))
         })?;
         Some(format!(
