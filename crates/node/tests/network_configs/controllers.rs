@@ -219,6 +219,28 @@ fn the_scrubber_saves_the_metadata_of_an_idle_node_from_damage_and_removal() {
 }
 
 #[test]
+fn an_idle_node_writes_its_removed_snapshots_and_vote_files_again() {
+    with_nodes(1, &["metadata.log.max.record.bytes.between.snapshots=1"], |mut cluster| async move {
+        for name in ["first", "second", TOPIC] {
+            cluster.create_named(name, &[1]).await;
+            cluster.world.sleep(seconds(1.0)).await;
+        }
+        for name in cluster.files("/data/metadata") {
+            if name.ends_with(".checkpoint") || name.starts_with("vote-") {
+                cluster.machines[&1].disk().remove_file(format!("/data/metadata/{name}").as_ref()).unwrap();
+            }
+        }
+
+        for is_reported in [true, false] {
+            cluster.until(|it| it.running[&1].broker().quorum.damage_notice().is_some() == is_reported).await;
+        }
+        cluster.kill_process(1).await;
+        cluster.start([1]).await.unwrap();
+        assert_eq!(cluster.partition().replicas.len(), 1);
+    });
+}
+
+#[test]
 fn a_snapshot_is_written_after_enough_metadata() {
     with_nodes(1, &["metadata.log.max.record.bytes.between.snapshots=4000"], |cluster| async move {
         let (before, mut wire) = (cluster.snapshot(), cluster.connect(1).await);

@@ -19,13 +19,15 @@ impl LogDir {
         let shared = self.shared();
         let is_failing =
             shared.lacks_own_file.load(Ordering::Relaxed) || shared.lacks_journal_file.load(Ordering::Relaxed);
-        (is_failing && shared.takes_appends()).then(|| {
-            format!(
-                "files that a start needs were removed from {}; keep this node running until it has written them again, \
-                 which needs free space there",
-                self.path().display()
-            )
-        })
+        (is_failing && shared.takes_appends()).then(|| self.describe_lost_files())
+    }
+
+    pub fn describe_lost_files(&self) -> String {
+        format!(
+            "files that a start needs were removed from {}; keep this node running until it has written them again, \
+             which needs free space there",
+            self.path().display()
+        )
     }
 }
 

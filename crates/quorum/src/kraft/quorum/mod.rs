@@ -2,6 +2,7 @@
 mod driver;
 mod events;
 mod fetched_batches;
+mod file_checks;
 mod network;
 mod queued_io_action;
 mod request_handlers;
@@ -11,6 +12,7 @@ mod warning_deduplication;
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -156,6 +158,7 @@ impl Quorum {
         let request_timeout = config.timing.request_timeout;
         let machine = RaftStateMachine::new(config, start, env.clock.now());
         let driver = Driver::new(env, store, network, request_timeout, machine);
+        env.spawn.task("quorum-file-checks", Box::pin(file_checks::run(env.clock.clone(), Arc::downgrade(&driver))));
         Ok((Quorum { driver: driver.clone(), own }, Events::new(driver)))
     }
 
@@ -259,16 +262,23 @@ impl Quorum {
         stall.or_else(|| state.machine.notice(now).map(|notice| notice.to_string()))
     }
 
-    /// Whether records of this node's log are damaged. Two snapshots beyond them delete them.
+    /// Whether records of this node's log are damaged, or the snapshot that it needs. New snapshots replace both.
     pub fn is_log_damaged(&self) -> bool {
-        !self.driver.store.log().faulty_ranges().is_empty()
+        let lacks_snapshot = self.driver.state.lock().machine.lacks_snapshot();
+        lacks_snapshot || !self.driver.store.log().faulty_ranges().is_empty()
     }
 
-    /// A message for the operator while the log has damaged records that the next start would need.
+    /// A message for the operator while something is damaged or missing that the next start would need.
     pub fn damage_notice(&self) -> Option<String> {
-        let damaged_end = self.driver.store.log().faulty_ranges().pop()?.end;
+        if self.driver.store.lacks_votes.load(Ordering::Relaxed) {
+            return Some(self.directory().describe_lost_files());
+        }
+
+        let faulty = self.driver.store.log().faulty_ranges().pop();
+        let lacks_snapshot = self.driver.state.lock().machine.lacks_snapshot();
         let snapshot = self.driver.state.lock().machine.log().snapshots.last().copied();
-        snapshot.is_none_or(|id| id.offset < damaged_end).then(|| {
+        let lacks_records = faulty.is_some_and(|range| snapshot.is_none_or(|id| id.offset < range.end));
+        (lacks_snapshot || lacks_records).then(|| {
             format!(
                 "the metadata log in {} is damaged; keep this node running until a snapshot has replaced those \
                  records, which needs free space there",

@@ -21,10 +21,11 @@ pub struct SnapshotVoters {
 
 impl RaftStateMachine {
     /// The voter state to store in a snapshot with this id. Returns `None` if the offset is not committed, or is not
-    /// beyond the last snapshot.
+    /// beyond the last intact snapshot.
     pub fn may_snapshot(&self, id: OffsetAndEpoch) -> Option<SnapshotVoters> {
         let is_newer = self.log.snapshots.last().is_none_or(|newest| *newest < id);
-        if id.offset > self.committed || !is_newer || !self.log.holds(id) {
+        let is_wanted = is_newer || self.damaged_snapshot == Some(id);
+        if id.offset > self.committed || !is_wanted || !self.log.holds(id) {
             return None;
         }
         let (kraft_version, voters) = self.voters.below(id.offset);
@@ -37,6 +38,7 @@ impl RaftStateMachine {
             return; // The log was reset to a later snapshot meanwhile.
         }
         self.log.snapshots.insert(id);
+        self.damaged_snapshot.take_if(|damaged| *damaged == id);
         let oldest = self.log.snapshots.iter().rev().nth(SNAPSHOTS_KEPT - 1).copied();
         // Records that a majority has committed may not be synced here yet.
         let may_go = |oldest: &OffsetAndEpoch| oldest.offset > self.log.start && oldest.offset <= self.log.durable_end;
@@ -58,6 +60,11 @@ impl RaftStateMachine {
             self.log.snapshots.remove(&id);
         }
         !is_needed
+    }
+
+    /// Whether the only snapshot of the records before the log's start is damaged.
+    pub fn lacks_snapshot(&self) -> bool {
+        self.damaged_snapshot.is_some_and(|id| self.log.snapshots.last() == Some(&id))
     }
 
     /// Handles a FetchSnapshot request. The request handler then adds the bytes to the response, or an error if the

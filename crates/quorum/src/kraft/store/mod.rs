@@ -10,6 +10,7 @@ mod vote_files;
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use env::Env;
@@ -39,6 +40,8 @@ pub struct Store {
     dir: LogDir,
     log: Mutex<Arc<Log>>,
     votes: Arc<Mutex<VoteFiles>>,
+    /// Whether a removed vote file could not be written again.
+    pub lacks_votes: AtomicBool,
     /// A separate I/O thread for the vote files, so that a vote never waits for the sync of a snapshot.
     vote_thread: IoThread,
     pub io_thread: IoThread,
@@ -94,6 +97,18 @@ impl Store {
             }
             true
         });
+    }
+
+    /// Writes the vote files again that are missing or empty (blocking).
+    pub fn restore_votes(&self) -> io::Result<()> {
+        for (index, name) in vote_files::NAMES.into_iter().enumerate() {
+            let path = self.dir.path().join(name);
+            if snapshots::is_missing_or_empty(&*self.env.disk, &path) {
+                self.votes.lock().restore(&*self.env.disk, index, &path)?;
+                tracing::warn!(path = %path.display(), "this file was removed, and has been written again");
+            }
+        }
+        Ok(())
     }
 
     /// Truncates the log to offset `to`, and waits until that is durable.

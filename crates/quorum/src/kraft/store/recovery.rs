@@ -152,6 +152,7 @@ pub fn open(env: &Env, directory: &Path, node_id: BrokerId, others: bool) -> Res
         dir,
         log: Mutex::new(log),
         votes: Arc::new(Mutex::new(votes)),
+        lacks_votes: false.into(),
         vote_thread: IoThread::new(env, "quorum-votes"),
         io_thread: IoThread::new(env, "quorum-files"),
         snapshots: files,

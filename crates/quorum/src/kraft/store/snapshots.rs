@@ -36,6 +36,10 @@ fn parse(name: &str) -> Option<OffsetAndEpoch> {
     (is_padded && !id.offset.is_none() && !id.epoch.is_none()).then_some(id)
 }
 
+pub(super) fn is_missing_or_empty(disk: &dyn Disk, path: &Path) -> bool {
+    disk.status(path).map_or_else(|error| error.kind() == ErrorKind::NotFound, |status| status.size_bytes == 0)
+}
+
 /// The snapshot files in one metadata directory.
 #[derive(Clone)]
 pub struct SnapshotFiles {
@@ -50,6 +54,10 @@ impl SnapshotFiles {
 
     fn path(&self, id: OffsetAndEpoch, ending: &str) -> PathBuf {
         self.directory.join(name(id, ending))
+    }
+
+    pub fn is_lost(&self, id: OffsetAndEpoch) -> bool {
+        is_missing_or_empty(&*self.disk, &self.path(id, WHOLE))
     }
 
     pub fn list_whole(&self) -> io::Result<BTreeSet<OffsetAndEpoch>> {

@@ -13,7 +13,7 @@ use record::{BrokerId, LeaderEpoch};
 use crate::kraft::replica::ReplicaKey;
 use crate::kraft::state_machine::ElectionState;
 
-const NAMES: [&str; 2] = ["vote-0", "vote-1"];
+pub(super) const NAMES: [&str; 2] = ["vote-0", "vote-1"];
 const MAGIC: [u8; 8] = *b"OTTLAKVT";
 const VERSION: u16 = 1;
 /// A vote file is one sector, which is overwritten in place and so needs no free disk space.
@@ -26,6 +26,8 @@ const REPLACES_VOTER: u16 = 4;
 pub struct VoteFiles {
     files: [Arc<dyn File>; 2],
     sequence: u64,
+    /// The content of the last save that has begun.
+    latest: Vec<u8>,
 }
 
 /// The opened vote files, with the election state that they held at startup.
@@ -54,8 +56,11 @@ impl VoteFiles {
             }
             files.push(disk.open(&path, OpenOptions::CREATE_NEW)?);
         }
-        let mut votes =
-            VoteFiles { files: files.try_into().unwrap_or_else(|_| unreachable!("two names")), sequence: 0 };
+        let mut votes = VoteFiles {
+            files: files.try_into().unwrap_or_else(|_| unreachable!("two names")),
+            sequence: 0,
+            latest: Vec::new(),
+        };
         votes.save_now(&ElectionState::default())?;
         disk.sync_dir(directory)?;
         Ok(votes)
@@ -95,7 +100,7 @@ impl VoteFiles {
         }
         let files = files.try_into().unwrap_or_else(|_| unreachable!("two names"));
         let (sequence, election) = newest.map_or((0, None), |(sequence, election)| (sequence, Some(election)));
-        let mut votes = VoteFiles { files, sequence };
+        let mut votes = VoteFiles { files, sequence, latest: Vec::new() };
         if let Some(election) = &election {
             votes.save_now(election)?;
             disk.sync_dir(directory)?;
@@ -108,6 +113,7 @@ impl VoteFiles {
         let bytes = encode(self.sequence, election);
         let read = decode(&bytes).map(|(sequence, read)| (sequence, read.epoch, read.voted));
         assert_eq!(read, Some((self.sequence, election.epoch, election.voted)), "a start finds the vote again");
+        self.latest.clone_from(&bytes);
         PendingSave { bytes, step: 0 }
     }
 
@@ -120,6 +126,17 @@ impl VoteFiles {
         }
         saving.step += 1;
         Ok(saving.step == 4)
+    }
+
+    /// Writes one of the files again. A save in progress goes on in the new file.
+    pub fn restore(&mut self, disk: &dyn Disk, index: usize, path: &Path) -> std::io::Result<()> {
+        let file = disk.open(path, OpenOptions::WRITE).or_else(|_| disk.open(path, OpenOptions::CREATE_NEW))?;
+        disk.sync_dir(path.parent().expect("the file is in a directory"))?;
+        file.write_all_at(&[IoSlice::new(&self.latest)], 0)?;
+
+        // Once the file has a vote, it must get all later ones.
+        self.files[index] = file;
+        self.files[index].sync_data()
     }
 
     pub fn save_now(&mut self, election: &ElectionState) -> std::io::Result<()> {
