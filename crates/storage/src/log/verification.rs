@@ -76,7 +76,7 @@ impl Log {
     pub(crate) fn verify_step(&self, cursor: &VerifyCursor) -> Result<VerifiedStep, ReadError> {
         // The second attempt sees the damage that the first has marked, or the change of the log that has disturbed it.
         let mut step = self.try_verify_step(cursor).or_else(|_| self.try_verify_step(cursor))?;
-        if !step.given_up.is_empty() && self.may_be_compacted() {
+        if !step.given_up.is_empty() && self.state().config().compacts {
             // Compaction leaves such a batch at the start of a leader epoch.
             let epochs = self.epochs();
             step.given_up.retain(|range| !epochs.iter().any(|epoch| range.contains(&epoch.start)));
