@@ -296,8 +296,14 @@ def every_request_between_nodes_is_sent_in_the_versions_of_kafka_3_9(cluster):
         active = cluster[cluster.active_controller()]
         return all(is_lowered(node) == (node is not active) for node in cluster.running()) and active
 
-    wait_until(only_standbys_lower, "all nodes but the active controller lower the versions of forwarded APIs").stop()
-    cluster.active_controller()
+    # On a busy machine an election can come before the stop. Then the node has no epoch to end.
+    for _ in range(5):
+        active = wait_until(only_standbys_lower, "all nodes but the active controller lower the versions of forwarded APIs")
+        active.stop()
+        cluster.active_controller()
+        if any(sent == SENT_APIS["EndQuorumEpoch"][0] for sent, _ in set(relays.requests)):
+            break
+        cluster.start(active.id)
 
     for name, (key, _) in SENT_APIS.items():
         wait_until(lambda key=key: any(key == sent for sent, _ in set(relays.requests)), f"{name} was sent")
