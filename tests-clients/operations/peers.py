@@ -304,6 +304,7 @@ def every_request_between_nodes_is_sent_in_the_versions_of_kafka_3_9(cluster):
         if any(sent == SENT_APIS["EndQuorumEpoch"][0] for sent, _ in set(relays.requests)):
             break
         cluster.start(active.id)
+        cluster.wait_until_healthy()
 
     for name, (key, _) in SENT_APIS.items():
         wait_until(lambda key=key: any(key == sent for sent, _ in set(relays.requests)), f"{name} was sent")
