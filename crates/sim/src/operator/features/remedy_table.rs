@@ -143,11 +143,11 @@ pub const STATEMENTS: &[&str] = &[
     "The broker is fenced, but still sends heartbeats", "The controller has just been elected",
     "the move is tried again later", "They are still in the ISR", "They move in",
     // These describe the bucket, whose errors have ended.
-    "A newer leader has claimed", "A transaction of producer", "are damaged on this disk",
-    "cannot be read from the bucket", "cannot be read, because", "has a damaged head in the bucket",
-    "lacks objects in the bucket", "Other partitions are being uploaded first", "partitions have such a problem",
-    "s for an upload", "simulated store", "so the work will be repeated", "The controller cannot",
-    "the object store fail", "The records are uploaded when their segment closes", "the table ",
-    "This broker may not write to the bucket", "This node could not confirm in time",
-    "This node has not read the owner", "within ottla.tier.lag.max.ms",
+    "A newer leader has claimed", "A transaction of producer", "After a restart of all nodes, the controller waits",
+    "are damaged on this disk", "cannot be read from the bucket", "cannot be read, because",
+    "has a damaged head in the bucket", "lacks objects in the bucket", "Other partitions are being uploaded first",
+    "partitions have such a problem", "s for an upload", "simulated store", "so the work will be repeated",
+    "The bucket has no token from after", "The controller cannot", "the object store fail",
+    "The records are uploaded when their segment closes", "the table ", "This broker may not write to the bucket",
+    "This node could not confirm in time", "This node has not read the owner", "within ottla.tier.lag.max.ms",
 ];
