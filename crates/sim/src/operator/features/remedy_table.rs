@@ -146,8 +146,11 @@ pub const STATEMENTS: &[&str] = &[
     "A newer leader has claimed", "A transaction of producer", "After a restart of all nodes, the controller waits",
     "are damaged on this disk", "cannot be read from the bucket", "cannot be read, because",
     "has a damaged head in the bucket", "lacks objects in the bucket", "Other partitions are being uploaded first",
-    "partitions have such a problem", "s for an upload", "simulated store", "so the work will be repeated",
+    "partitions have such a problem", "Retention has deleted it there", "s for an upload", "simulated store",
+    "so the work will be repeated", "The backups of the metadata fail", "The bucket cannot be listed",
     "The bucket has no token from after", "The controller cannot", "the object store fail",
-    "The records are uploaded when their segment closes", "the table ", "This broker may not write to the bucket",
+    "The objects are deleted when", "The objects of the deleted topic",
+    "The records are uploaded when their segment closes", "the table ", "The time of the store is unknown",
+    "This broker has not read the owner", "This broker may not write to the bucket",
     "This node could not confirm in time", "This node has not read the owner", "within ottla.tier.lag.max.ms",
 ];
