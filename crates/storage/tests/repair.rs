@@ -349,6 +349,17 @@ fn the_ranges_beside_a_missing_one_are_written_in_place_across_a_power_loss() {
 }
 
 #[test]
+fn a_search_by_time_skips_no_damaged_record() {
+    let replica = Replica::plain(1);
+    let search = || replica.test.wait(replica.log.offset_for_timestamp(record::Timestamp(0), Offset(25)));
+    replica.damage([0]);
+    assert!(matches!(search(), Err(ReadError::Faulty { .. })));
+
+    assert_eq!(replica.repair(&[&Replica::plain(1)], false), Ok(()));
+    assert_eq!(search().unwrap().unwrap().offset, Offset(0));
+}
+
+#[test]
 fn the_batches_between_nearby_faults_are_intact() {
     // The bytes are in the length, the magic and the records.
     for byte in [10, 16, 100] {

@@ -13,7 +13,8 @@ use crate::segment::{FilePosition, Segment, TimestampOffset};
 type WrittenSegment = (Arc<Segment>, FilePosition);
 
 impl Log {
-    /// Finds the first record below `up_to` whose timestamp is at least `timestamp`.
+    /// Finds the first record below `up_to` whose timestamp is at least `timestamp`. It fails if that may be a damaged
+    /// one, since a consumer would skip records that a repair brings back.
     pub fn offset_for_timestamp(
         self: &Arc<Self>,
         timestamp: Timestamp,
@@ -45,6 +46,7 @@ impl Log {
     }
 
     fn find_timestamp(&self, timestamp: Timestamp, up_to: Offset) -> Result<Option<TimestampOffset>, ReadError> {
+        let faulty_before = self.faulty_ranges();
         let (segments, tail, log_start) = self.view();
         let mut decompressor = Decompressor::default();
         for (segment, written) in &segments {
@@ -54,6 +56,13 @@ impl Log {
             let found = self.read_skipping_damage(segment, || {
                 segment.offset_for_timestamp(timestamp, log_start, *written, &mut decompressor)
             })?;
+
+            // The search may have found damage, and a repair may have ended meanwhile.
+            let passed_end = found.as_ref().map_or(written.offset, |found| found.offset);
+            let mut faulty = self.faulty_ranges().into_iter().chain(faulty_before.iter().cloned());
+            if let Some(range) = faulty.find(|range| range.start < passed_end && range.end > segment.base_offset()) {
+                return Err(ReadError::Faulty { name: self.name().clone(), range });
+            }
             if let Some(found) = found {
                 return Ok(Some(found).filter(|found| found.offset < up_to));
             }
