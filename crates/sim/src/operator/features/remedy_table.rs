@@ -149,7 +149,7 @@ pub const STATEMENTS: &[&str] = &[
     "partitions have such a problem", "Retention has deleted it there", "s for an upload", "simulated store",
     "so the work will be repeated", "The backups of the metadata fail", "The bucket cannot be listed",
     "The bucket has no token from after", "The controller cannot", "the object store fail",
-    "The objects are deleted when", "The objects of the deleted topic",
+    "The object store is throttling", "The objects are deleted when", "The objects of the deleted topic",
     "The records are uploaded when their segment closes", "the table ", "The time of the store is unknown",
     "This broker has not read the owner", "This broker may not write to the bucket",
     "This node could not confirm in time", "This node has not read the owner", "within ottla.tier.lag.max.ms",
