@@ -110,4 +110,3 @@ pub use segment::TimestampOffset;
 pub use settings::{CompactionSettings, Durability, Identity, LogConfig, Settings};
 pub use shortage::Shortage;
 pub use tiered_state::TieredState;
-pub use writeback_pacer::WritebackPacer;

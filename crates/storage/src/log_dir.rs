@@ -466,6 +466,17 @@ impl LogDir {
         self.inner.shared.settings.memory_bytes_max
     }
 
+    /// Background work calls this after each step of about one writeback window. It pauses if the volume has lately
+    /// stalled any background work.
+    pub async fn pace(&self, size_bytes: u64, began: env::Instant) {
+        let shared = &self.inner.shared;
+        let now = shared.env.clock.now();
+        let pause = shared.pacer.lock().pause_after(size_bytes, began, now);
+        if !pause.is_zero() {
+            shared.env.clock.sleep_until(now + pause).await;
+        }
+    }
+
     pub fn commit_times(&self) -> CommitTimes {
         self.inner.shared.commit_times()
     }

@@ -28,6 +28,7 @@ use crate::segment::OpenFiles;
 use crate::set_aside_backups;
 use crate::settings::{CompactionSettings, Settings};
 use crate::shortage::Shortage;
+use crate::writeback_pacer::WritebackPacer;
 
 pub(crate) struct LogDirContext {
     pub env: Env,
@@ -51,6 +52,7 @@ pub(crate) struct LogDirContext {
     pub readers: ReadJobs,
     pub syncs: Syncs,
     pub removals: Removals,
+    pub pacer: Mutex<WritebackPacer>,
     pub horizons: RemovalHorizons,
     /// The logs that the log cleaner has to look at.
     pub cleanable: LogIds,
@@ -214,6 +216,7 @@ impl LogDirContext {
             readers: ReadJobs::default(),
             syncs: Syncs::default(),
             removals: Removals::default(),
+            pacer: Mutex::default(),
             horizons: RemovalHorizons::default(),
             cleanable: LogIds::default(),
             uncleanable: LogIds::default(),

@@ -12,7 +12,7 @@ const BACKOFF: Duration = Duration::from_secs(20);
 const PAUSE_BYTES_PER_SECOND: f64 = (128 << 20) as f64;
 
 #[derive(Default)]
-pub struct WritebackPacer {
+pub(crate) struct WritebackPacer {
     backoff_until: Instant,
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use planted_bugs::planted;
 use record::{Batches, LeaderEpoch, Offset, Timestamp};
-use storage::{Log, WritebackPacer};
+use storage::Log;
 use tier::format::{BatchMark, Head, LogFacts, Purpose};
 use tier::{HeadWriter, Ownership, Tier, TierError};
 use tokio::sync::Semaphore;
@@ -159,7 +159,6 @@ async fn download(
         replica.with_election(|election| election.consultation.is_resetting = false);
     }
 
-    let mut pacer = WritebackPacer::default();
     while let Some(chunk) = next {
         let turn = turns.acquire().await.expect("this semaphore is never closed");
         replica.wait_for_space(chunk.bytes.len()).await.map_err(|error| failed(FollowerError::of_no_space(error)))?;
@@ -174,8 +173,7 @@ async fn download(
             clock.sleep_until(clock.now() + SYNC_POLL_INTERVAL).await;
         }
 
-        let now = clock.now();
-        clock.sleep_until(now + pacer.pause_after(chunk.bytes.len() as u64, began, now)).await;
+        replica.directory().pace(chunk.bytes.len() as u64, began).await;
         drop(turn);
 
         next = tier.download_chunk(key, head, chunk.offsets.end).await?;

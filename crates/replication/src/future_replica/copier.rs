@@ -246,7 +246,12 @@ impl Copier<'_> {
         }
 
         self.window = WritebackWindow { size_bytes: 0, lag: Some(lag) };
-        self.until(Obstacle::disk(&copy.directory), copy, || is_durable(copy)).await
+        let began = self.moves.env.clock.now();
+        self.until(Obstacle::disk(&copy.directory), copy, || is_durable(copy)).await?;
+        if !self.partition.is_paused() {
+            copy.directory.pace(WRITEBACK_WINDOW_BYTES, began).await;
+        }
+        Ok(())
     }
 
     fn is_only_replica(&self) -> bool {
@@ -258,8 +263,12 @@ impl Copier<'_> {
         let mut cursor = VerifyCursor::at(copy.log.ends().log_start);
         while cursor.offset() < copy.log.ends().log_end {
             let from = cursor.offset();
+            let began = self.moves.env.clock.now();
             let step = self.wait_for(Obstacle::disk(&copy.directory), copy.log.verify_later(cursor)).await?;
-            cursor = step.map_err(|_| offline())?.map_err(|error| Stop::Failed(error.to_string()))?.next;
+            let step = step.map_err(|_| offline())?.map_err(|error| Stop::Failed(error.to_string()))?;
+            copy.directory.pace(step.size_bytes, began).await;
+
+            cursor = step.next;
             if cursor.offset() <= from {
                 return Err(Stop::Failed(format!("its copy cannot be read at offset {from}")));
             }

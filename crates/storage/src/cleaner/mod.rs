@@ -24,7 +24,6 @@ use crate::log_registry::LogRegistry;
 use crate::producer_snapshots;
 use crate::segment::{FileKind, Segment};
 use crate::settings::CompactionSettings;
-use crate::writeback_pacer::WritebackPacer;
 
 pub(crate) struct LogCleaner {
     shared: Arc<LogDirContext>,
@@ -42,7 +41,6 @@ pub(crate) struct LogCleaner {
     forgotten_at: BTreeMap<u64, Offset>,
     /// How many consecutive checks found segments due for compaction that had to wait for a checkpoint.
     blocked_checks: u32,
-    pacer: WritebackPacer,
 }
 
 enum CleanerStage {
@@ -67,7 +65,6 @@ impl LogCleaner {
             unswept: Vec::new(),
             forgotten_at: BTreeMap::new(),
             blocked_checks: 0,
-            pacer: WritebackPacer::default(),
         }
     }
 
@@ -251,12 +248,12 @@ impl LogCleaner {
     }
 
     /// Throttles the cleaner to `log.cleaner.io.max.bytes.per.second`, and below the limit of the volume.
-    fn after(&mut self, io_bytes: u64, began: Instant) -> Next {
+    fn after(&self, io_bytes: u64, began: Instant) -> Next {
         let now = self.now();
         let seconds = (io_bytes as f64 / self.settings().bytes_per_second_max).max(0.0);
         let throttle = Duration::try_from_secs_f64(seconds).unwrap_or(PAUSE_MAX).min(PAUSE_MAX);
 
-        let pause = throttle.max(self.pacer.pause_after(io_bytes, began, now));
+        let pause = throttle.max(self.shared.pacer.lock().pause_after(io_bytes, began, now));
         if pause < PAUSE_MIN { Next::Again } else { Next::At(now + pause) }
     }
 

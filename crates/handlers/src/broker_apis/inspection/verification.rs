@@ -39,11 +39,13 @@ pub(super) async fn verify_replica(call: &Call, query: VerifyReplica) -> Result<
     let mut part = VerifiedPart { next_offset: query.offsets.start, ..VerifiedPart::default() };
     let mut cursor = VerifyCursor::at(Offset(query.offsets.start));
     while part.next_offset < query.offsets.end {
+        let began = clock.now();
         let step = async { log.verify_later(cursor).await.unwrap_or(Err(ReadError::Offline)) };
         let step = call.broker.replicas.read_timeout().run(&partition.directory(), step).await;
         let step =
             step.ok_or_else(|| Refusal::new(ErrorCode::KafkaStorageError, "its log directory does not respond"))?;
         let step = step.map_err(|error| Refusal::new(ErrorCode::KafkaStorageError, error.to_string()))?;
+        partition.directory().pace(step.size_bytes, began).await;
 
         faulty = log.faulty_ranges();
         let is_comparable = |span: &Span| {
