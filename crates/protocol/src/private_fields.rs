@@ -144,7 +144,7 @@ pub const QUERIES: &[(&str, &str)] = &[
     ("ReadLagHistory", "Returns the history of the lag of the groups that a broker coordinates."),
     ("ReadLogBounds", "Asks a leader for log start offsets and high watermarks."),
     ("ReadRecordTimes", "Asks a leader when the records at some offsets were written."),
-    ("ReadReplica", "Asks a replica in any role for the batches that refill a faulty range."),
+    ("ReadReplica", "Asks a replica in any role for the batches that repair a faulty range."),
     ("ReadTableEnds", "Tells a replica how far a table is, and asks a leader what there is to read."),
     ("RepairTopic", "Lists the faulty ranges of a topic, and gives up those that no replica has."),
     ("ReportAddresses", "Tells the active controller what the probes of a node's addresses have shown."),
