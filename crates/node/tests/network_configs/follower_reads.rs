@@ -264,7 +264,12 @@ fn no_consumer_reads_from_a_follower_that_is_draining_in_maintenance_or_shutting
             assert_eq!(cluster.read_on(LEADER, 0).await.preferred_read_replica, FOLLOWER);
             assert_eq!(offsets(&cluster.read_on(FOLLOWER, 0).await), [0, 1]);
         }
+
+        // The controller lets a follower go without waiting until the leader has read that in the metadata log.
         cluster.stop(FOLLOWER).await;
+        let knows =
+            |cluster: &Cluster| !cluster.running[&LEADER].broker().image().brokers.is_active(BrokerId(FOLLOWER));
+        assert_seconds(cluster.until(knows).await, 0.0..0.5);
         assert_eq!(offsets(&cluster.read_on(LEADER, 0).await), [0, 1]);
     });
 }
