@@ -56,7 +56,9 @@ class Round:
         return sum(float(line.split()[-1]) for line in lines if line.startswith(name + "{"))
 
     def holders(self, topic: str) -> list[Path]:
-        return [directory for directory in self.directories if any(directory.glob(f"{topic}-0.*"))]
+        """The log directories of brokers 0 and 1 that have files of the topic, including those that await their removal."""
+        directories = [*self.directories, self.cluster.brokers[1].data]
+        return [directory for directory in directories if any(directory.glob(f"*{topic}-0.*"))]
 
     def alarms(self) -> int:
         """The warnings and errors that name a log directory, such as that it is stuck or slow."""
@@ -92,6 +94,10 @@ class Round:
         self.move("bulk", second)
         self.observe("copy from another broker", lambda: self.command("partition", "move", "bulk", "--to", 0, "--no-wait", "--yes"),
                      lambda: partition_states(self.broker, "bulk")["bulk", 0].replicas == (0,))
+
+        # Broker 1 deletes its log from the machine's disk, which has the volume's image too. That is no work of the volume.
+        wait_until("the old replica is deleted", lambda: self.holders("bulk") == [second], POLL_SECONDS)
+        os.sync()
         self.observe("copy between log directories", lambda: self.move("bulk", first), lambda: self.holders("bulk") == [first])
 
     def compaction(self) -> None:
