@@ -1,6 +1,7 @@
 //! Replication: the partitions that a broker hosts, as leader or follower. This crate builds on the log storage and the
 //! cluster metadata, and contains no request handlers.
 pub mod alter_partition;
+pub mod background_work;
 mod batch_validation;
 mod bucket_election;
 pub mod catch_up;

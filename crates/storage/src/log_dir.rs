@@ -466,15 +466,13 @@ impl LogDir {
         self.inner.shared.settings.memory_bytes_max
     }
 
-    /// Background work calls this after each step of about one writeback window. It pauses if the volume has lately
-    /// stalled any background work.
-    pub async fn pace(&self, size_bytes: u64, began: env::Instant) {
+    /// Background work reports each step of about one writeback window here, and gets the time before which it must not
+    /// take the next one. There is no such time unless the volume has lately stalled some background work.
+    pub fn next_background_step(&self, size_bytes: u64, began: env::Instant) -> Option<env::Instant> {
         let shared = &self.inner.shared;
         let now = shared.env.clock.now();
         let pause = shared.pacer.lock().pause_after(size_bytes, began, now);
-        if !pause.is_zero() {
-            shared.env.clock.sleep_until(now + pause).await;
-        }
+        (!pause.is_zero()).then(|| now + pause)
     }
 
     pub fn commit_times(&self) -> CommitTimes {

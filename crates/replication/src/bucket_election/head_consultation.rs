@@ -13,6 +13,7 @@ use tokio::sync::Semaphore;
 use super::lost_markers;
 use super::rules::{Action, Comparison, Need};
 use crate::Partition;
+use crate::background_work;
 use crate::follower_starts::first_batch_from;
 use crate::partition::{FetchPosition, FollowerError};
 
@@ -173,7 +174,7 @@ async fn download(
             clock.sleep_until(clock.now() + SYNC_POLL_INTERVAL).await;
         }
 
-        replica.directory().pace(chunk.bytes.len() as u64, began).await;
+        background_work::pace(&**clock, &replica.directory(), chunk.bytes.len() as u64, began).await;
         drop(turn);
 
         next = tier.download_chunk(key, head, chunk.offsets.end).await?;

@@ -15,6 +15,7 @@ use storage::{LogDir, ReadError, Slice, VerifyCursor};
 use tokio::sync::Semaphore;
 
 use super::{FutureLog, Move, id_of};
+use crate::background_work;
 use crate::damage_reports::has_any_of;
 use crate::directory_moves::{Moves, Obstacle, Turn, UnmarkedMove};
 use crate::log_dir_placement::Replica;
@@ -249,7 +250,7 @@ impl Copier<'_> {
         let began = self.moves.env.clock.now();
         self.until(Obstacle::disk(&copy.directory), copy, || is_durable(copy)).await?;
         if !self.partition.is_paused() {
-            copy.directory.pace(WRITEBACK_WINDOW_BYTES, began).await;
+            background_work::pace(&*self.moves.env.clock, &copy.directory, WRITEBACK_WINDOW_BYTES, began).await;
         }
         Ok(())
     }
@@ -266,7 +267,7 @@ impl Copier<'_> {
             let began = self.moves.env.clock.now();
             let step = self.wait_for(Obstacle::disk(&copy.directory), copy.log.verify_later(cursor)).await?;
             let step = step.map_err(|_| offline())?.map_err(|error| Stop::Failed(error.to_string()))?;
-            copy.directory.pace(step.size_bytes, began).await;
+            background_work::pace(&*self.moves.env.clock, &copy.directory, step.size_bytes, began).await;
 
             cursor = step.next;
             if cursor.offset() <= from {

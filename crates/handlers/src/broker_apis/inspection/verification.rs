@@ -8,6 +8,7 @@ use private_api::health::FAULTY_RANGES_MAX;
 use private_api::verification::{SPANS_MAX, Span, VerifiedPart, VerifyReplica};
 use protocol::{ApiKey, ErrorCode};
 use record::Offset;
+use replication::background_work;
 use storage::{ReadError, VerifiedStep, VerifyCursor};
 
 use super::refusal::Refusal;
@@ -45,7 +46,7 @@ pub(super) async fn verify_replica(call: &Call, query: VerifyReplica) -> Result<
         let step =
             step.ok_or_else(|| Refusal::new(ErrorCode::KafkaStorageError, "its log directory does not respond"))?;
         let step = step.map_err(|error| Refusal::new(ErrorCode::KafkaStorageError, error.to_string()))?;
-        partition.directory().pace(step.size_bytes, began).await;
+        background_work::pace(&**clock, &partition.directory(), step.size_bytes, began).await;
 
         faulty = log.faulty_ranges();
         let is_comparable = |span: &Span| {
