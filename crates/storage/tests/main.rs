@@ -17,6 +17,7 @@ mod compaction;
 mod concurrency;
 mod corruption;
 mod crash_enumeration;
+mod damaged_truncation;
 mod directory_archive;
 mod dump_log_segments;
 mod engine_black_box;

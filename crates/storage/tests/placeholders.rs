@@ -8,10 +8,10 @@ use storage::{Log, LogConfig, Slice};
 use crate::consumer::{CLIENT, MARKER, append, end, transactional};
 use crate::harness::{Harness, NOW, settings};
 
-const BATCHES: i64 = 24;
+pub const BATCHES: i64 = 24;
 
-/// Writes interleaved transactions, with a segment for each batch.
-fn fill(log: &Log, rng: &mut SeededRng) {
+/// Writes interleaved transactions, with one record in each batch.
+pub fn fill(log: &Log, rng: &mut SeededRng) {
     let mut producers = [(0, 0); 3];
     for _ in 0..BATCHES {
         let id = rng.index(producers.len());

@@ -20,7 +20,7 @@ use crate::log_dir_shared_state::TicketSender;
 use crate::outdated_logs::OutdatedLog;
 use crate::producer_snapshots;
 use crate::producer_state::ProducerState;
-use crate::segment::{BatchPosition, FilePosition, Segment, SegmentSummary};
+use crate::segment::{BatchPosition, FilePosition, ScanResult, Segment, SegmentSummary};
 use crate::set_aside_backups::remove_reservations;
 
 pub(crate) type TruncationSender = TicketSender<Result<Offset, TruncateError>>;
@@ -359,26 +359,32 @@ impl TruncationPlan {
 
     /// Replays more batches into the producer state. Returns false when nothing is left to read.
     fn read_some(&mut self) -> Result<bool, FlushError> {
-        let TruncationOutcome::Truncation { producers, .. } = &mut self.outcome else { return Ok(false) };
+        let TruncationOutcome::Truncation { left, producers } = &mut self.outcome else { return Ok(false) };
         let Some((segment, from, up_to)) = self.files.pop_front() else { return Ok(false) };
         let enough = from.position.saturating_add(STEP_BYTES);
         let scanned = segment.scan(from, up_to, &mut |batch, place| {
             producers.apply(batch, batch.body());
             if place.end().position < enough { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
-        let scanned = match scanned {
-            Err(error) if error.is_missing() => return Ok(true),
-            scanned => scanned.map_err(|error| fatal("producers cannot be rebuilt", &error))?,
-        };
-        match scanned.stop {
-            // Producers that wrote to the damaged part of the segment are taken from the current producer state
-            // instead.
-            Some(stop) => {
-                tracing::warn!(log = %self.log.name(), "producers cannot be read: {}", stop.fault);
-                self.log.scan_for_damage(&segment).map_err(|error| fatal("producers cannot be rebuilt", &error))?;
+        let fault = match scanned {
+            Ok(ScanResult { end, stop: None }) => {
+                if end.position < up_to {
+                    self.files.push_front((segment, end, up_to));
+                }
+                return Ok(true);
             }
-            None if scanned.end.position < up_to => self.files.push_front((segment, scanned.end, up_to)),
-            None => {}
+            Ok(ScanResult { stop: Some(stop), .. }) => Some(stop.fault),
+            Err(error) if error.is_missing() => None,
+            Err(error) => return Err(fatal("producers cannot be rebuilt", &error)),
+        };
+
+        // A replay that skips batches may miss the beginning of a transaction, whose abort would then hide nothing.
+        *producers = self.log.state().producers.rewound_to(left.end_offset);
+        self.files.clear();
+        self.tail.clear();
+        if let Some(fault) = fault {
+            tracing::warn!(log = %self.log.name(), "producers cannot be read: {fault}");
+            self.log.scan_for_damage(&segment).map_err(|error| fatal("producers cannot be rebuilt", &error))?;
         }
         Ok(true)
     }

@@ -8,7 +8,6 @@ use super::{Log, LogStartError, LogState};
 use crate::TieredState;
 use crate::flusher::FlusherJob;
 use crate::log_dir_shared_state::{Ticket, TicketSender};
-use crate::producer_state::ProducerState;
 use crate::retention::{self, RetainedLog, RetainedSegment, RetentionRules};
 use crate::segment::SegmentSummary;
 
@@ -87,10 +86,12 @@ impl Log {
         let state = self.state();
         let ends = state.ends().public();
         let (start, end) = (ends.tiered_start, ends.log_start);
-        let mut producers = ProducerState::new(end);
-        producers.keep_below(end, &state.producers);
-        producers.reopen_transactions(end, &state.producers);
-        TieredState { start, end, epochs: state.epochs.within(&(start..end)), producers }
+        TieredState {
+            start,
+            end,
+            epochs: state.epochs.within(&(start..end)),
+            producers: state.producers.rewound_to(end),
+        }
     }
 
     /// Describes the segments, oldest first. The last is the active one, and each was closed when the next was created.

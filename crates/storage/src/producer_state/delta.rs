@@ -20,9 +20,8 @@ impl ProducerState {
         let aborted: Vec<_> = self.aborted().iter().filter(ends_within).take(ABORTED_MAX).copied().collect();
         let end = aborted.get(ABORTED_MAX - 1).map_or(offsets.end, |last| last.last_offset.next());
 
-        let mut delta = ProducerState::new(end);
-        delta.keep_below(end, self);
-        delta.reopen_transactions(end, self);
+        let mut delta = self.rewound_to(end);
+        delta.transactions.unreplicated.clear();
         delta.set_aborted(aborted);
 
         // An entry without batches has its epoch from a marker, which may be in the range.

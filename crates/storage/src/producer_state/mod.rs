@@ -168,6 +168,18 @@ impl ProducerState {
         self.transactions.aborted = aborted.copied().collect();
     }
 
+    /// The state at the earlier offset `end`, without a replay of the log. It lacks the producers whose retained batches
+    /// all lie beyond `end`, and takes a stable committed transaction for ended.
+    pub(crate) fn rewound_to(&self, end: Offset) -> ProducerState {
+        let mut state = ProducerState::new(end);
+        state.keep_below(end, self);
+        state.reopen_transactions(end, self);
+
+        let unreplicated = self.transactions.unreplicated.iter().filter(|(_, (_, marker))| *marker < end);
+        state.transactions.unreplicated.extend(unreplicated);
+        state
+    }
+
     /// Opens the transactions that span `end` according to the `later` state, with their true first offsets. A state
     /// that was rebuilt from a tiered log needs this, since a transaction may have begun below the local start.
     pub(crate) fn reopen_transactions(&mut self, end: Offset, later: &ProducerState) {

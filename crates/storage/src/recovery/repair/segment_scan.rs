@@ -58,6 +58,7 @@ impl LogRepair {
         if let Some(known) = self.newest_snapshot(&log.epochs, first, left)? {
             log.producers = known;
         }
+        let mut has_skipped = false;
         for (index, summary) in segments.iter().enumerate().filter(|(_, summary)| summary.base_offset < left) {
             let next = segments.get(index + 1).map_or(Offset(i64::MAX), |next| next.base_offset);
             if next <= log.producers.end().min(left) {
@@ -76,8 +77,13 @@ impl LogRepair {
             if is_kept && scanned.summary().size_bytes < summary.size_bytes {
                 *scanned = self.segment(*summary);
                 log.noted = summary.end_offset;
+                has_skipped |= log.producers.end() < log.noted;
                 log.producers.apply_nothing(log.noted);
             }
+        }
+        // The skipped batches may have begun or ended transactions.
+        if has_skipped {
+            log.producers = producers.rewound_to(left);
         }
         log.producers.keep_below(left, producers);
         if plan.tiered_start.is_some() {
