@@ -244,9 +244,14 @@ impl Attempt<'_> {
 
     /// Returns the ticket of the replacement, or `None` if some offsets are missing and may not be given up.
     async fn write(&mut self, repair: &mut Option<SegmentRepair>) -> Result<Option<Ticket<()>>, RepairError> {
-        while repair.as_ref().is_some_and(|repair| !repair.is_whole()) {
+        let segment = self.segment.clone();
+        let prefers_sources = self.blocking(move || segment.may_be_foreign()).await?;
+        while let Some(remaining) = repair.as_ref().map(SegmentRepair::remaining).filter(|it| !it.is_empty()) {
             let began = self.env.clock.now();
-            if let Some(offsets) = self.step(repair, SegmentRepair::copy_own).await? {
+            let preferred = if prefers_sources { Box::pin(self.find(remaining)).await.ok() } else { None };
+            if let Some(chunk) = preferred.filter(|chunk| !chunk.is_given_up()) {
+                self.step(repair, move |repair| repair.add(&chunk)).await?;
+            } else if let Some(offsets) = self.step(repair, SegmentRepair::copy_own).await? {
                 match self.find(offsets).await {
                     Ok(chunk) => self.step(repair, move |repair| repair.add(&chunk)).await?,
                     Err(missing) if self.may_give_up(&missing) => {

@@ -41,7 +41,10 @@ impl Log {
         let rewrites = self.rewrites();
         let Some(written) = self.written_if_held(segment) else { return Ok(false) };
         let condition = segment.file_condition(written.position)?;
-        if condition.is_as_written() || self.written_if_held(segment).is_none() {
+        // Nothing is appended to a rewritten segment, so a longer file may be that of another replica.
+        let has_grown = segment.generation() > 0 && condition.size_bytes > written.position.into();
+        let is_suspect = !condition.is_as_written() || has_grown && !segment.is_disturbed();
+        if !is_suspect || self.written_if_held(segment).is_none() {
             return Ok(false);
         }
         if self.rewrites() != rewrites {

@@ -1,5 +1,5 @@
 //! Compares a log's segment files with their recorded sizes, below the recovery point. The journal vouches for the rest.
-//! That takes one stat for each segment, and only a file that is too short is read.
+//! That takes one stat for each segment, and only a file of the wrong size is read.
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub(super) fn missing_ranges(
             end = FilePosition { position: synced.place.position, offset: synced.offset };
         }
 
-        for offsets in missing_in(segment, end, epochs, may_have_holes && is_last) {
+        for offsets in missing_in(segment, end, epochs, is_last, may_have_holes) {
             let offsets = offsets.start.max(plan.log_start)..offsets.end;
             if mark(&mut known, offsets.clone()) {
                 mark(&mut missing, offsets);
@@ -39,7 +39,13 @@ pub(super) fn missing_ranges(
     missing
 }
 
-fn missing_in(segment: &Segment, end: FilePosition, epochs: &LeaderEpochs, is_suspect: bool) -> Vec<Range<Offset>> {
+fn missing_in(
+    segment: &Segment,
+    end: FilePosition,
+    epochs: &LeaderEpochs,
+    is_last: bool,
+    may_have_holes: bool,
+) -> Vec<Range<Offset>> {
     if end.position == 0 {
         return Vec::new();
     }
@@ -52,6 +58,8 @@ fn missing_in(segment: &Segment, end: FilePosition, epochs: &LeaderEpochs, is_su
             );
             segment.note_disturbed(condition, end.position);
         }
+        // A longer file may be that of another replica.
+        let is_suspect = if is_last { may_have_holes } else { condition.size_bytes > end.position.into() };
         if condition.is_short || is_suspect { segment.scan_for_damage(end, epochs) } else { Ok(Vec::new()) }
     });
     match scanned {

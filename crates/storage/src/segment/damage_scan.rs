@@ -37,7 +37,7 @@ impl Segment {
         written: FilePosition,
         epochs: &LeaderEpochs,
     ) -> Result<Vec<(Damage, Fault)>, SegmentError> {
-        DamageScan { segment: self, file, written, epochs }.run()
+        DamageScan { segment: self, file, written, epochs }.run().map(|(damage, _)| damage)
     }
 
     /// Scans the file (blocking), and remembers the damaged ranges so that reads skip them.
@@ -55,7 +55,13 @@ impl Segment {
         let truncations = self.state.lock().truncations;
         let all = Damage { positions: 0..written.position, offsets: self.base_offset..written.offset };
         let found = match file.map_or_else(|| self.file(), Ok) {
-            Ok(file) => self.find_damage(&*file, written, epochs)?.into_iter().map(|(damage, _)| damage).collect(),
+            Ok(file) => {
+                let scan = DamageScan { segment: self, file: &*file, written, epochs };
+                match scan.run()? {
+                    (_, end) if scan.is_foreign(end) => vec![all],
+                    (damage, _) => damage.into_iter().map(|(damage, _)| damage).collect(),
+                }
+            }
             Err(error) if error.io_kind() == Some(ErrorKind::NotFound) && written.position > 0 => vec![all],
             Err(error) if error.is_missing() => Vec::new(),
             Err(error) => return Err(error),
@@ -135,7 +141,8 @@ struct DamageScan<'a> {
 }
 
 impl DamageScan<'_> {
-    fn run(&self) -> Result<Vec<(Damage, Fault)>, SegmentError> {
+    /// Also returns the offset at which the written bytes end.
+    fn run(&self) -> Result<(Vec<(Damage, Fault)>, Offset), SegmentError> {
         let mut damage = Vec::new();
         let mut buffer = ScanBuffer::new(self.file, self.written.position);
         let mut at = FilePosition { position: 0, offset: self.segment.base_offset };
@@ -166,7 +173,20 @@ impl DamageScan<'_> {
                 at = intact.end;
             }
         }
-        Ok(damage)
+        Ok((damage, at.offset))
+    }
+
+    /// Whether the file has some of the segment's offsets beyond the written bytes, which end at offset `end`. Then it is
+    /// that of another replica, which was compacted less. What this log has not read would pass for a gap.
+    fn is_foreign(&self, end: Offset) -> bool {
+        let unread = end..self.written.offset;
+        let size_bytes = || self.file.len().map_or(0, |len| len.min(i32::MAX as u64) as u32);
+        if unread.is_empty() || size_bytes() <= self.written.position {
+            return false;
+        }
+
+        let mut buffer = ScanBuffer::new(self.file, size_bytes());
+        buffer.batch_at(self.written.position).is_ok_and(|batch| unread.contains(&batch.base_offset()))
     }
 
     /// Finds the short runs of intact batches between nearby faults. Each has the log's leader epoch, and leaves offsets

@@ -26,6 +26,17 @@ impl DamagedSegment {
         Some((file.modified_ms().ok()?, file.len().ok()?))
     }
 
+    /// Whether the file may be that of another replica, which was compacted at another time (blocking). It is longer than
+    /// the segment, or ends early with a whole batch. Its intact batches may then bring deleted keys back.
+    pub fn may_be_foreign(&self) -> bool {
+        let Self { log, segment } = self;
+        let is_compacted = segment.generation() > 0 || log.state().applied_end() > segment.base_offset();
+        let Some((_, size_bytes)) = self.file_version().filter(|_| is_compacted) else { return false };
+
+        let ends_with_batch = segment.damage().last().is_some_and(|last| u64::from(last.positions.start) == size_bytes);
+        size_bytes > segment.summary().size_bytes.into() || ends_with_batch
+    }
+
     /// Like [`Self::file_version`], but on the disk reader thread.
     pub fn file_version_later(&self) -> Ticket<Option<(i64, u64)>> {
         let segment = self.clone();

@@ -75,6 +75,11 @@ impl SegmentRepair {
         self.remaining.is_empty()
     }
 
+    /// The offsets that are still to be written. It does not block.
+    pub fn remaining(&self) -> Range<Offset> {
+        self.remaining.clone()
+    }
+
     /// The offsets that the new segment gives up. It does not block.
     pub fn given_up(&self) -> &[Range<Offset>] {
         &self.given_up
