@@ -152,6 +152,66 @@ fn replicas_that_are_compacted_differently_and_both_damaged_repair_each_other() 
     });
 }
 
+#[test]
+fn the_less_compacted_segment_of_another_replica_does_not_pass_for_one_s_own() {
+    // With values of equal size, the recorded size falls between two batches of the other file.
+    for (size_step, restarts) in [(0, true), (7, true), (0, false)] {
+        with_bucket(3, KEYS, move |mut cluster| async move {
+            sim_cluster::fault_errors::CORRUPTION.expect();
+            cluster.create(TOPIC, &[2, 3], &format!("{COMPACTED} ottla.backup=false segment.ms=1000")).await;
+            let pause = cluster.log(3, TOPIC).pause_cleaner();
+            for (index, key) in ["a", "b", "b", "c", "d"].into_iter().enumerate() {
+                put(&cluster, key, Some(&vec![0; 50 + index * size_step])).await;
+            }
+            cluster.sleep(2.0).await;
+            put(&cluster, "e", Some(b"value")).await;
+            cluster.until_it_is(Offset(5), |it| it.log(2, TOPIC).compacted_end()).await;
+            cluster.sleep(5.0).await;
+
+            let path_on = |id, name: &str| cluster.log(id, TOPIC).directory().join(format!("{:020}.{name}", 0));
+            let foreign = (path_on(2, "1.log"), cluster.machines[&3].disk().visible(path_on(3, "log")).unwrap());
+            if restarts {
+                cluster.stop(2).await;
+                put_back(&cluster, 2, &foreign);
+                cluster.start([2]).await.unwrap();
+            } else {
+                put_back(&cluster, 2, &foreign);
+            }
+
+            cluster.until_it_is(false, |it| it.machines[&2].disk().visible(&foreign.0).is_some()).await;
+            until_repaired(&cluster, 2).await;
+            let read = cluster.log(2, TOPIC).read_chunk(Offset(0)..Offset(5)).await.unwrap().unwrap();
+            let offsets: Vec<i64> = Batches::new(&read.batches).map(|batch| batch.unwrap().base_offset().0).collect();
+            assert_eq!(offsets, [0, 2, 3, 4]);
+            drop(pause);
+        });
+    }
+}
+
+#[test]
+fn the_gaps_of_a_formerly_compacted_topic_do_not_pass_for_lost_records() {
+    with_bucket(3, KEYS, |cluster| async move {
+        cluster.create(TOPIC, &[1], &format!("{COMPACTED} ottla.backup=false")).await;
+        for key in ["kept", "again", "again", "again", "last"] {
+            put(&cluster, key, Some(&[0; VALUE_BYTES])).await;
+        }
+        cluster.write(TOPIC, 6).await;
+        cluster.until_it_is(true, |it| it.log(1, TOPIC).compacted_end() >= Offset(4)).await;
+        cluster.configure("cleanup.policy=delete").await;
+
+        // The copies have the gap, but were never compacted.
+        cluster.move_to_brokers(&[2, 3]).await;
+        cluster.sleep(10.0).await;
+        damage(&cluster, 3, 0).await;
+        damage(&cluster, 3, 3).await;
+        assert!(cluster.log(3, TOPIC).is_faulty_at(Offset(1)));
+
+        until_repaired(&cluster, 3).await;
+        cluster.until_it_is(cluster.offsets(2), |it| it.offsets(3)).await;
+        assert!(has_record(&cluster, 3, 0).await && has_record(&cluster, 3, 3).await);
+    });
+}
+
 /// Damages offset 1 on all replicas of a new topic, and returns the intact file of the last one.
 async fn lose_record(cluster: &BucketCluster, replicas: &[i32]) -> (PathBuf, Vec<u8>) {
     cluster.create(TOPIC, replicas, "").await;

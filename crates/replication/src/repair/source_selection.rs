@@ -95,6 +95,10 @@ impl Attempt<'_> {
                     Ok(checked) => return Some((checked, version)),
                     Err(Mismatch::Batches) => missing.add_mismatch(source, end, "has other batches there"),
                     Err(Mismatch::Epochs) => missing.add_mismatch(source, end, "has other leader epochs there"),
+                    // A copy of a formerly compacted log has gaps, and no record of their cause.
+                    Err(Mismatch::Gap { end }) if matches!(source, Source::Broker(_)) => {
+                        missing.add_mismatch(source, end, "has a gap there, which an earlier compaction may have left");
+                    }
                     Err(Mismatch::Gap { end }) => missing.limit(end),
                     Err(Mismatch::Transactions) => missing.add_mismatch(source, end, "has other transactions there"),
                 }
