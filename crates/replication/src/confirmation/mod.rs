@@ -94,7 +94,8 @@ impl Confirmation {
 
         let ends = log.ends();
         let skip = |from: Offset, faulty: Range<Offset>| if faulty.contains(&from) { faulty.end } else { from };
-        log.faulty_ranges().into_iter().fold(confirmed_end.max(ends.log_start), skip)..ends.log_end
+        let lacked = log.faulty_ranges().into_iter().filter(|faulty| !log.may_restore(faulty));
+        lacked.fold(confirmed_end.max(ends.log_start), skip)..ends.log_end
     }
 
     fn retry_at(&self) -> Option<Instant> {

@@ -231,6 +231,10 @@ impl Copier<'_> {
 
     /// Goes on behind records that the source cannot read. They become a faulty range of the copy.
     fn pass_faulty_range(&self, copy: &Location, from: Offset) -> Result<(), Stop> {
+        if self.source.log.may_restore(&(from..from.next())) {
+            return Err(Stop::Failed("a removed segment has yet to be restored from its open file".to_owned()));
+        }
+
         let unreadable = || Stop::Failed(format!("nothing can be read at offset {from}"));
         let placeholder = self.source.log.placeholder_at(from).ok_or_else(unreadable)?;
         let now = Timestamp(self.moves.env.clock.wall_ms());

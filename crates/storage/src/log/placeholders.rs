@@ -36,6 +36,11 @@ impl Log {
         let producers = state.producers.delta(start..end);
         let epoch = state.epochs.epoch_for(start).unwrap_or(LeaderEpoch::NONE);
         drop(state);
+
+        // The copy would lack these records, and its completion would close the file that has them.
+        if self.may_restore(&(start..end)) {
+            return None;
+        }
         Some(placeholder::build(start..producers.end(), epoch, &producers).into())
     }
 

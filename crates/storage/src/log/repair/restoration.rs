@@ -1,5 +1,5 @@
 //! Copies the batches of a segment's unlinked files back to its path, as an operator would put a backup there. It
-//! overwrites only damaged bytes, and clears no faulty range: the verification that follows does that.
+//! overwrites only damaged bytes. The files are closed once a verification has cleared the faulty ranges.
 use std::ops::Range;
 
 use env::disk::WRITEBACK_WINDOW_BYTES;
@@ -14,7 +14,7 @@ const NO_SPACE: RepairError = RepairError::Postponed(
 );
 
 impl Log {
-    /// Whether a removed file that is still open may have some of these offsets, so that they must not be given up.
+    /// Whether a removed file that is still open may have some of these offsets, so that they must not be given up or skipped.
     pub fn may_restore(&self, offsets: &Range<Offset>) -> bool {
         let state = self.state();
         let from_first = state.files().segments.iter().skip(state.files().index_of(offsets.start));
@@ -33,10 +33,12 @@ impl DamagedSegment {
             return Ok(false);
         }
 
-        for source in sources {
-            self.copy_back(&source)?;
-            segment.close_unlinked(source);
-        }
+        sources.iter().try_for_each(|source| self.copy_back(source))?;
+
+        // Until then the records count as faulty, and only the open files keep a copy from passing over them.
+        self.verify()?;
+        sources.into_iter().for_each(|source| segment.close_unlinked(source));
+
         let path = segment.path(FileKind::Log);
         tracing::warn!(path = %path.display(), "a removed segment was restored from its open file");
         Ok(true)
