@@ -10,7 +10,7 @@ use storage::{Log, LogDir};
 
 use crate::damage_reports::{has_any_of, id_of, unreadable_ranges};
 use crate::partition::{Location, last_record_epoch};
-use crate::waiting_strays::{LEADER_MAY_LACK_RECORDS, Origin, Verdict, WaitingStray};
+use crate::waiting_strays::{Origin, Verdict, WaitingStray};
 use crate::{Partition, Replicas, stray_logs};
 
 #[derive(Default)]
@@ -93,7 +93,7 @@ impl Replicas {
                         tracing::info!(partition = %log.name(), "a damaged log is deleted: its copy is complete");
                         drop(directory.delete_log(log));
                     }
-                    Verdict::Keep => stray_logs::keep(directory, log, LEADER_MAY_LACK_RECORDS),
+                    Verdict::Keep => self.strays.keep(&old.location, old.matched_epoch, assignment),
                     Verdict::Wait => continue,
                 },
             }

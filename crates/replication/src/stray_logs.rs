@@ -7,19 +7,19 @@ use std::sync::Arc;
 use metadata::log_classifier::{FoundLog, LogClassifier, MisplacedLogs, StrayAction};
 use metadata::{Image, PartitionId};
 use record::{LeaderEpoch, Offset, TopicId};
-use storage::{Log, LogDir, LogDirs};
+use storage::{KeptStray, KeptStrays, Log, LogDir, LogDirs};
 
 use crate::Replicas;
 use crate::damage_reports::id_of;
 use crate::partition::{Location, last_record_epoch};
-use crate::waiting_strays::{Origin, Verdict, WaitingStray};
+use crate::waiting_strays::{LEADER_MAY_LACK_RECORDS, Origin, Verdict, WaitingStray, precedes_lossy_epoch};
 
 const REPLICAS_MAY_LACK_RECORDS: &str =
     "the partition has no replica on this broker, and its replicas may lack records of this log";
 
 impl Replicas {
-    /// The strays of a partition that a repair may read, the newest first. One that was kept from the beginning may be of
-    /// another history, in which the same leader epochs stand for other records.
+    /// The strays of a partition that a repair may read, the newest first. Any other may be from before a rollback of
+    /// the metadata, so that the same leader epochs stand for other records.
     pub(crate) fn kept_logs(&self, id: PartitionId) -> Vec<Arc<Log>> {
         let is_source = |log: &Arc<Log>| self.replaced.contains(log) || self.strays.is_repair_source(log);
         let strays = self.directories().online().flat_map(|directory| directory.strays().into_iter().rev());
@@ -66,13 +66,13 @@ pub(crate) fn settle(
     let mut interrupted_moves = Vec::new();
     for (directory, logs) in all {
         let drops = directory.is_to_drop_strays();
-        let (kept_before, mut kept) = (read_kept(directory), BTreeSet::new());
+        let (kept_before, mut kept) = (read_kept(directory), KeptStrays::new());
         for (found, log) in logs {
             let Some(fate) = judge.fate(&found).filter(|_| !waiting.contains(&log)) else { continue };
             let location = Location { directory: directory.clone(), log: log.clone() };
             let assignment = image.topics.partition((found.topic_id, found.partition));
-            let was_kept = kept_before.as_ref().is_none_or(|kept| kept.contains(&found.log_id));
-            let may_wait = !was_kept && !has_replaced_metadata;
+            let listed = kept_before.as_ref().and_then(|kept| kept.get(&found.log_id));
+            let may_wait = kept_before.is_some() && listed.is_none() && !has_replaced_metadata;
             let is_abandoned = found.is_copy && directory.is_abandoned_copy(&log);
 
             let reason = match fate {
@@ -87,6 +87,7 @@ pub(crate) fn settle(
                     interrupted_moves.push(location);
                     continue;
                 }
+                StrayAction::Copy | StrayAction::Deleted(_) if listed.is_some() => LEADER_MAY_LACK_RECORDS,
                 StrayAction::Copy | StrayAction::Deleted(_) => {
                     waiting.add_duplicate(location, LeaderEpoch::NONE);
                     continue;
@@ -109,6 +110,17 @@ pub(crate) fn settle(
                 }
             };
 
+            let is_repair_source = assignment.is_some_and(|assignment| match listed {
+                Some(listed) => {
+                    let has_gone_back = has_replaced_metadata || log.latest_epoch() > Some(assignment.leader_epoch);
+                    listed.is_repair_source && !has_gone_back
+                }
+                None => may_wait && precedes_lossy_epoch(&log, LeaderEpoch::NONE, assignment),
+            });
+            if is_repair_source {
+                waiting.add_repair_source(&log);
+            }
+
             match assignment {
                 _ if !drops => keep(directory, &log, reason),
                 Some(assignment) => waiting.add(WaitingStray::found(location, Origin::Dropped), assignment),
@@ -117,7 +129,7 @@ pub(crate) fn settle(
                     continue;
                 }
             }
-            kept.insert(found.log_id);
+            kept.insert(found.log_id, KeptStray { is_repair_source });
         }
         if kept_before.as_ref() != Some(&kept)
             && let Err(error) = directory.write_kept_strays(&kept)
@@ -131,8 +143,8 @@ pub(crate) fn settle(
     interrupted_moves
 }
 
-/// The ids of the logs that an earlier start has kept. If they cannot be read, any log may be among them.
-fn read_kept(directory: &LogDir) -> Option<BTreeSet<u64>> {
+/// The logs that an earlier process has kept. If they cannot be read, any log may be among them.
+fn read_kept(directory: &LogDir) -> Option<KeptStrays> {
     let warn = |error: &std::io::Error| {
         tracing::warn!(
             directory = %directory.path().display(), %error,

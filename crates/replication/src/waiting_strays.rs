@@ -10,7 +10,7 @@ use metadata::damage_report::DamageReport;
 use metadata::{Image, Partition as Assignment, PartitionId};
 use planted_bugs::planted;
 use record::{BrokerId, LeaderEpoch, TopicId};
-use storage::Log;
+use storage::{KeptStray, Log};
 use tokio::sync::Notify;
 
 use crate::confirmation::{Confirmation, Confirmers};
@@ -24,7 +24,7 @@ pub(crate) const LEADER_MAY_LACK_RECORDS: &str =
 pub(crate) struct WaitingStrays {
     node: BrokerId,
     waiting: Mutex<BTreeMap<PartitionId, Vec<WaitingStray>>>,
-    /// The logs that wait or have waited, except dropped ones. The metadata has shown them to be of its own history.
+    /// The strays that the metadata has shown to be of its own history, whether they wait or are kept.
     repair_sources: Mutex<Vec<Weak<Log>>>,
     /// The former strays that are replicas again, and not yet in sync. If their moves are cancelled, they wait again.
     restored: Mutex<BTreeSet<PartitionId>>,
@@ -101,7 +101,9 @@ impl WaitingStrays {
             "this log is no replica, and stays as a stray until the replicas have confirmed its records"
         );
 
-        self.repair_sources.lock().extend((stray.origin != Origin::Dropped).then(|| Arc::downgrade(log)));
+        if stray.origin != Origin::Dropped {
+            self.add_repair_source(log);
+        }
         let mut waiting = self.waiting.lock();
         directory.keep_stray(log);
         waiting.entry(id_of(log)).or_default().push(stray);
@@ -164,10 +166,19 @@ impl WaitingStrays {
                 tracing::info!(partition = %log.name(), "a log is deleted: the replicas have its records");
                 drop(directory.delete_log(log));
             }
-            Verdict::Keep => stray_logs::keep(directory, log, LEADER_MAY_LACK_RECORDS),
+            Verdict::Keep => self.keep(&stray.location, stray.matched_epoch, assignment),
             Verdict::Wait => {}
         }
         verdict
+    }
+
+    /// Leaves a log to the operator, so that no later start lets it go by itself.
+    pub fn keep(&self, Location { directory, log }: &Location, matched_epoch: LeaderEpoch, assignment: &Assignment) {
+        if precedes_lossy_epoch(log, matched_epoch, assignment) {
+            self.add_repair_source(log);
+        }
+        stray_logs::keep(directory, log, LEADER_MAY_LACK_RECORDS);
+        directory.add_kept_stray(log.log_id(), KeptStray { is_repair_source: self.is_repair_source(log) });
     }
 
     fn final_verdict(&self, stray: &WaitingStray, assignment: &Assignment) -> Verdict {
@@ -183,6 +194,10 @@ impl WaitingStrays {
     /// Returns when [`Self::settle_all`] may have something new to do.
     pub async fn changed(&self) {
         self.changed.notified().await;
+    }
+
+    pub fn add_repair_source(&self, log: &Arc<Log>) {
+        self.repair_sources.lock().push(Arc::downgrade(log));
     }
 
     pub fn is_repair_source(&self, log: &Arc<Log>) -> bool {
@@ -276,6 +291,12 @@ impl WaitingStray {
             Verdict::Wait
         }
     }
+}
+
+/// Whether an election since the log's last leader epoch may have lost records. Such a log is kept, but its leader
+/// epochs still tell which of its records the replicas share.
+pub(crate) fn precedes_lossy_epoch(log: &Log, matched_epoch: LeaderEpoch, assignment: &Assignment) -> bool {
+    log.latest_epoch().is_some_and(|latest| latest.max(matched_epoch) < assignment.lossy_epoch)
 }
 
 /// Whether the broker has taken part in the change that removes its replica: a reassignment has completed while it was

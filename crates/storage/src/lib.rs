@@ -90,6 +90,7 @@ pub use broker_epoch::BrokerEpoch;
 pub use coverage_counters::{RareState, RareStateCounts};
 pub use disk_health_readings::{CommitterWait, DiskActivity};
 pub use initial_log::InitialLog;
+pub use kept_strays::{KeptStray, KeptStrays};
 pub use log::repair::{
     CheckedChunk, DamagedSegment, InPlaceWrite, KeyScan, LogChunk, Mismatch, RepairError, SegmentRepair,
     UncommittedTransaction,

@@ -355,14 +355,15 @@ fn lost_logs_are_remembered_and_their_files_are_kept() {
 
 #[test]
 fn a_list_of_kept_strays_that_cannot_be_written_keeps_all() {
+    let kept = storage::KeptStray::default();
     for has_list in [false, true] {
         let test = Harness::new(settings());
         if has_list {
-            test.dir.write_kept_strays(&[1].into()).unwrap();
+            test.dir.write_kept_strays(&[(1, kept)].into()).unwrap();
         }
 
         test.disk.exhaust(Exhausted::Both);
-        test.dir.write_kept_strays(&[1, 2].into()).unwrap();
+        test.dir.write_kept_strays(&[(1, kept), (2, kept)].into()).unwrap();
         assert!(Harness::on(test.disk.durable_image(), settings()).unwrap().dir.read_kept_strays().is_err());
     }
 }

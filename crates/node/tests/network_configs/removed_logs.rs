@@ -41,6 +41,10 @@ fn has_no_log(cluster: &Cluster, broker: i32) -> bool {
     cluster.running[&broker].directories().online().all(|it| it.logs_count() + it.strays_count() == 0)
 }
 
+fn kept_strays(cluster: &Cluster, broker: i32) -> usize {
+    cluster.running[&broker].broker().replicas.kept_strays_count(&directory(cluster, broker, "/data"))
+}
+
 /// Leaves broker 3 in the middle of a copy of the only replica, which is on broker 2.
 async fn begin_reassignment(cluster: &Cluster) {
     create_filled(cluster, &[2]).await;
@@ -125,6 +129,34 @@ fn neither_the_end_of_a_directory_move_nor_its_cancellation_loses_records_to_unk
 }
 
 #[test]
+fn no_move_passes_over_a_removed_segment_that_a_full_disk_cannot_restore() {
+    for is_reassignment in [false, true] {
+        with_nodes(3, &[KEYS[0], "log.dirs=/a,/b", "metadata.log.dir=/metadata"], move |cluster| async move {
+            sim_cluster::fault_errors::FULL_DISK.expect();
+            let disk = cluster.machines[&2].disk();
+            request_move(&cluster, 2, 0, "/a").await;
+            create_filled(&cluster, &[2]).await;
+            assert_reads(&cluster, 0..0).await;
+
+            disk.mount("/a", 1 << 30, 1 << 30);
+            disk.remove_file(&log(&cluster, 2).directory().join(format!("{:020}.log", 0))).unwrap();
+            cluster.until(|it| !log(it, 2).faulty_ranges().is_empty()).await;
+            if is_reassignment {
+                cluster.reassign(1, &[3]).await;
+            } else {
+                request_move(&cluster, 2, 0, "/b").await;
+            }
+            cluster.world.sleep(seconds(30.0)).await;
+
+            disk.mount("/a", 1 << 30, 0);
+            cluster.world.sleep(seconds(30.0)).await;
+            assert_reads(&cluster, 0..0).await;
+            assert_eq!(has_no_log(&cluster, 2), is_reassignment);
+        });
+    }
+}
+
+#[test]
 fn a_cancelled_copy_outlasts_a_restart_which_does_not_resume_its_move() {
     with_nodes(3, &[KEYS[0], "log.dirs=/a,/b"], |mut cluster| async move {
         begin_directory_move(&cluster).await;
@@ -155,7 +187,7 @@ fn a_stray_that_waits_is_not_offered_for_deletion_and_survives_drop_strays() {
         cluster.start([3]).await.unwrap();
 
         let replicas = cluster.running[&3].broker().replicas.clone();
-        assert_eq!((strays(&cluster, 3), replicas.kept_strays_count(&directory(&cluster, 3, "/data"))), (1, 0));
+        assert_eq!((strays(&cluster, 3), kept_strays(&cluster, 3)), (1, 0));
         cluster.until(|_| replicas.copy_notices().iter().any(|notice| notice.contains("do not delete it"))).await;
 
         cluster.world.heal();
@@ -173,11 +205,31 @@ fn a_stray_that_is_kept_after_an_outage_still_repairs_the_replica() {
         cluster.reassign(1, &[2]).await;
         cluster.cut_power(2).await;
         cluster.start([2]).await.unwrap();
-        let replicas = cluster.running[&3].broker().replicas.clone();
-        cluster.until(|it| replicas.kept_strays_count(&directory(it, 3, "/data")) == 1).await;
+        cluster.until(|it| kept_strays(it, 3) == 1).await;
 
         flip_first_record(&cluster, 2, &log(&cluster, 2));
         cluster.world.heal();
+        cluster.connect(2).await.fetch(TOPIC, 0, 0).await.unwrap_err();
+        cluster.until(|it| log(it, 2).faulty_ranges().is_empty()).await;
+        assert_reads(&cluster, 0..0).await;
+    });
+}
+
+#[test]
+fn a_stray_that_a_start_keeps_after_an_outage_repairs_the_replica_after_further_restarts() {
+    with_nodes(3, &KEYS, |mut cluster| async move {
+        sim_cluster::expect_errors(&["a stray log is kept"]);
+        create_filled(&cluster, &[2, 3]).await;
+        cluster.stop(3).await;
+        cluster.reassign(1, &[2]).await;
+        cluster.cut_power(2).await;
+        cluster.start([2]).await.unwrap();
+        cluster.start([3]).await.unwrap();
+        cluster.stop(3).await;
+        cluster.start([3]).await.unwrap();
+        assert_eq!(kept_strays(&cluster, 3), 1);
+
+        flip_first_record(&cluster, 2, &log(&cluster, 2));
         cluster.connect(2).await.fetch(TOPIC, 0, 0).await.unwrap_err();
         cluster.until(|it| log(it, 2).faulty_ranges().is_empty()).await;
         assert_reads(&cluster, 0..0).await;
@@ -203,8 +255,18 @@ fn a_stray_is_kept_and_reported_if_it_has_records_that_were_given_up() {
             cluster.until(|it| it.running[&2].broker().replicas.repair_topic(&query).is_empty()).await;
             cluster.start([3]).await.unwrap();
             cluster.world.sleep(seconds(15.0)).await;
-            let kept = cluster.running[&3].broker().replicas.kept_strays_count(&directory(&cluster, 3, "/data"));
-            assert_eq!([strays(&cluster, 3), kept], [usize::from(is_intact); 2]);
+            assert_eq!([strays(&cluster, 3), kept_strays(&cluster, 3)], [usize::from(is_intact); 2]);
+
+            // A start does not judge the log again, and only the operator deletes it.
+            cluster.stop(3).await;
+            cluster.disconnect(2, 3);
+            cluster.start([3]).await.unwrap();
+            assert_eq!(kept_strays(&cluster, 3), usize::from(is_intact));
+            cluster.world.heal();
+            cluster.stop(3).await;
+            cluster.machines[&3].disk().open(Path::new("/data/drop-strays"), OpenOptions::CREATE_NEW).unwrap();
+            cluster.start([3]).await.unwrap();
+            cluster.until(|it| has_no_log(it, 3)).await;
         });
     }
 }

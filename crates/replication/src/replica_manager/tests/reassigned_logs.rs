@@ -70,15 +70,17 @@ fn a_log_that_may_have_the_only_copy_stays_whatever_the_epochs_become() {
             let later = broker.elsewhere(&[OTHER, THIRD], 9, lossy_epoch);
             broker.assign(&later);
             assert_eq!(broker.logs(), STRAY, "{case}");
-            assert!(broker.replicas.kept_logs((TOPIC, 0)).is_empty(), "no repair reads it: {case}");
+            let repair_sources = usize::from(lossy_epoch > 0);
+            assert_eq!(broker.replicas.kept_logs((TOPIC, 0)).len(), repair_sources, "{case}");
             broker.start_with(&later, false);
             assert_eq!(broker.logs(), STRAY, "after a restart: {case}");
+            assert_eq!(broker.replicas.kept_logs((TOPIC, 0)).len(), repair_sources, "after a restart: {case}");
             replace_file(&*broker.replicas.env.disk, "/a/drop-strays".as_ref(), b"").unwrap();
             broker.start_with(&later, false);
             assert_eq!(broker.directories[0].strays_count(), 1, "nobody has confirmed its records: {case}");
             assert_eq!(broker.logs(), GONE, "{case}");
             broker.start_with(&later, false);
-            assert_eq!(broker.directories[0].read_kept_strays().unwrap(), BTreeSet::new());
+            assert!(broker.directories[0].read_kept_strays().unwrap().is_empty());
         });
     }
 }
