@@ -80,7 +80,8 @@ impl<'a> LogClassifier<'a> {
             Err(_) => None,
         };
         let replica = assigned.and_then(|assigned| self.newest_in(assigned, log));
-        if let Some(newest) = newest {
+        let awaits_replica = log.is_copy && assigned.is_some() && replica.is_none();
+        if let Some(newest) = newest.filter(|_| !awaits_replica) {
             return Some(fate_of_hidden(log, newest, replica));
         }
         // No decision is made while the replica's assigned directory is offline.

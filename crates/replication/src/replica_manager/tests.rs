@@ -1,5 +1,6 @@
 //! Tests of when a removed replica's log is deleted, and when it is kept as a stray log.
 use env::sim::{Host, Settings, World, simulate};
+use metadata::log_classifier::{FoundLog, LogClassifier};
 use metadata::{Delta, MetadataVersion, Partition as Assignment, Update};
 use protocol::Uuid;
 use protocol::register_broker_record::RegisterBrokerRecord;
@@ -152,6 +153,22 @@ fn a_topic_that_a_snapshot_lacks_is_deleted_only_on_proof() {
             assert_eq!(broker.logs(), (0, usize::from(!is_proven)));
         });
     }
+}
+
+#[test]
+fn a_restarted_copy_is_not_judged_while_the_directory_of_its_replica_is_offline() {
+    with_broker(|mut broker| {
+        let mut assignment = broker.assignment(&[NODE], 1, 0);
+        assignment.directories[0] = protocol::Uuid([9; 16]);
+        let record = assignment.to_record(TOPIC, 0, MetadataVersion::NEWEST);
+        broker.image.apply(record.into(), &mut Delta::default()).unwrap();
+
+        let directory = broker.directories[1].id();
+        let copy =
+            |log_id| FoundLog { directory, log_id, topic_id: TOPIC, partition: 0, log_end: Offset(5), is_copy: true };
+        let classifier = LogClassifier::new(&broker.image, NODE, [copy(1), copy(2)]);
+        assert_eq!([classifier.fate(&copy(1)), classifier.fate(&copy(2))], [None, None]);
+    });
 }
 
 #[test]
