@@ -1,6 +1,7 @@
 //! Tests of cluster formation, failover and snapshot transfer, with simulated sockets and disks.
 use std::time::Duration;
 
+use env::sim::disk::Exhausted;
 use env::sim::{Settings, simulate};
 use quorum::kraft::{Event, Members, Quorum};
 use record::{Offset, OffsetAndEpoch};
@@ -85,8 +86,19 @@ fn a_node_alone_leads_without_waiting_for_any_timeout() {
 
 #[test]
 fn a_follower_that_comes_back_late_begins_with_a_snapshot() {
-    simulate(Settings::seed(3), |world| async move {
+    come_back_late(None);
+}
+
+#[test]
+fn a_follower_downloads_a_snapshot_without_a_free_byte_or_inode() {
+    come_back_late(Some(Exhausted::Both));
+}
+
+fn come_back_late(exhausted: Option<Exhausted>) {
+    simulate(Settings::seed(3), move |world| async move {
         let mut nodes = three(&world).await;
+        // A new directory allocates its reserves in the background.
+        world.sleep(Duration::from_secs(2)).await;
         let members = initial_voters(&nodes);
         let first = leader(&nodes).unwrap();
         let late = (first + 1) % 3;
@@ -103,6 +115,9 @@ fn a_follower_that_comes_back_late_begins_with_a_snapshot() {
             };
             nodes[first].quorum().take_snapshot(at, Box::new(values.into_iter()));
             world.sleep(Duration::from_millis(500)).await;
+        }
+        if let Some(exhausted) = exhausted {
+            nodes[late].host.disk().exhaust(exhausted);
         }
         nodes[late].start(members.clone()).await;
         until(&world, "it has everything", || agree(&nodes)).await;

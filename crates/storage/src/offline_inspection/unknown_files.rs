@@ -11,7 +11,7 @@ use crate::recovery::io_error;
 use crate::recovery::plan::RecoveryPlans;
 
 /// File names that are expected in a log directory or in the metadata log's directory.
-const KNOWN: [&str; 25] = [
+const KNOWN: [&str; 26] = [
     log_dir_layout::BROKER_EPOCH,
     log_dir_layout::KAFKA_METADATA_MOVED,
     log_dir_layout::KAFKA_METADATA,
@@ -35,6 +35,7 @@ const KNOWN: [&str; 25] = [
     "metadata.next",
     "metadata.recovering",
     "removed-topics",
+    "snapshot.spare",
     "vote-0",
     "vote-1",
 ];

@@ -3,6 +3,7 @@
 //!
 //! No I/O is awaited under the lock: disk writes complete through callbacks, and each outbound request is a task.
 use std::collections::{BTreeMap, VecDeque};
+use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use super::queued_io_action::{EventPayload, QueuedEffect};
 use super::warning_deduplication::ProblemLog;
 use crate::kraft::message::{QuorumRequest, QuorumResponse};
 use crate::kraft::state_machine::{Anomaly, DIVERGED_REMEDY, Effect, RaftStateMachine, RequestFailure, Token};
-use crate::kraft::store::{SnapshotPartFile, Store};
+use crate::kraft::store::{SnapshotPartFile, Store, is_damage};
 
 pub struct Driver {
     pub env: Env,
@@ -364,7 +365,7 @@ impl Driver {
 
     fn store_chunk(&self, state: &mut DriverState, id: OffsetAndEpoch, position: u64, size_bytes: u64, bytes: Bytes) {
         if position == 0 {
-            state.download = match self.store.snapshots.begin(id) {
+            state.download = match self.store.snapshots.begin_download(id, size_bytes) {
                 Ok(part) => Some(Arc::new(Mutex::new(part))),
                 Err(error) => {
                     let problem = format!("a snapshot of the metadata log cannot be stored: {error}");
@@ -376,20 +377,21 @@ impl Driver {
         let part = state.download.clone();
         let driver = self.me();
         self.store.io_thread.submit(move || {
-            let stored = part.as_ref().ok_or_else(|| "its file could not be created".to_owned()).and_then(|part| {
-                let mut part = part.lock();
-                let is_next = part.id() == id && part.size_bytes() == position && !bytes.is_empty();
-                if !is_next {
-                    return Err("one of its chunks is missing".to_owned());
-                }
-                part.write(&bytes).map_err(|error| error.to_string())?;
-                if part.size_bytes() < size_bytes {
-                    return Ok(None);
-                }
-                let voters = part.check().map_err(|error| error.to_string())?;
-                part.finish().map_err(|error| error.to_string())?;
-                Ok(Some(voters))
-            });
+            let stored =
+                part.as_ref().ok_or_else(|| io::Error::other("its file could not be created")).and_then(|part| {
+                    let mut part = part.lock();
+                    let is_next = part.id() == id && part.size_bytes() == position && !bytes.is_empty();
+                    if !is_next {
+                        return Err(io::Error::new(io::ErrorKind::InvalidData, "one of its chunks is missing"));
+                    }
+                    part.write(&bytes)?;
+                    if part.size_bytes() < size_bytes {
+                        return Ok(None);
+                    }
+                    let voters = part.check()?;
+                    part.finish()?;
+                    Ok(Some(voters))
+                });
             match stored {
                 Ok(None) => {
                     let next = (position + bytes.len() as u64) as i64;
@@ -400,9 +402,12 @@ impl Driver {
                     driver
                         .event(EventPayload::default(), |machine, now| machine.snapshot_stored(id, Some(voters), now));
                 }
-                Err(reason) => {
-                    driver.warn(&format!("the leader's snapshot at offset {} is discarded: {reason}", id.offset));
-                    driver.event(EventPayload::default(), |machine, now| machine.snapshot_stored(id, None, now));
+                Err(error) => {
+                    driver.warn(&format!("the leader's snapshot at offset {} is discarded: {error}", id.offset));
+                    driver.event(EventPayload::default(), |machine, now| match is_damage(&error) {
+                        true => machine.snapshot_stored(id, None, now),
+                        false => machine.snapshot_not_stored(id, now),
+                    });
                 }
             }
             true

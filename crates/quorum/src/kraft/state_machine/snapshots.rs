@@ -3,6 +3,7 @@ use env::Instant;
 use protocol::ErrorCode;
 use record::{LeaderEpoch, Offset, OffsetAndEpoch};
 
+use super::request_tracker::Peer;
 use super::responses::NextRequest;
 use super::{Anomaly, Download, Effect, EpochState, RECOVERY_EPOCH_GAP, RaftStateMachine, Token};
 use crate::kraft::message::{FetchSnapshot, ResponseBody};
@@ -157,6 +158,16 @@ impl RaftStateMachine {
     pub fn chunk_stored(&mut self, snapshot: OffsetAndEpoch, position: i64, now: Instant) {
         if let Some(download) = self.download().filter(|download| download.id == snapshot) {
             (download.position, download.is_storing) = (position, false);
+        }
+        self.poll(now);
+    }
+
+    /// Ends a download that this node's disk has refused. The next one begins after a backoff.
+    pub fn snapshot_not_stored(&mut self, id: OffsetAndEpoch, now: Instant) {
+        if self.download().is_some_and(|download| download.id == id) {
+            self.drop_download();
+            let leader = self.leader.as_ref().expect("a follower has a leader").id;
+            self.peers.delay(Peer::Replica(leader), now + self.config.timing.fetch_timeout / 4);
         }
         self.poll(now);
     }

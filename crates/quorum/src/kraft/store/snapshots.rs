@@ -17,6 +17,9 @@ const WHOLE: &str = ".checkpoint";
 const PART: &str = ".checkpoint.part";
 /// The file suffix of a corrupt snapshot, which is kept for inspection.
 const DAMAGED: &str = ".checkpoint.damaged";
+/// This file has blocks for the next download, so that a node that has fallen behind can start on a full disk.
+const SPARE: &str = "snapshot.spare";
+const SPARE_BYTES_MIN: u64 = 1 << 20;
 /// Records are gathered into batches of about this size; one record may be larger.
 const BATCH_BYTES: usize = 256 << 10;
 /// The largest batch that Kafka's nodes accept (`KafkaRaftClient.MAX_BATCH_SIZE_BYTES`).
@@ -67,9 +70,33 @@ impl SnapshotFiles {
     /// Removes, at a start, the snapshots that were never finished.
     pub fn remove_unfinished(&self) -> io::Result<()> {
         for entry in self.disk.read_dir(&self.directory)?.iter().filter(|entry| entry.name.ends_with(PART)) {
-            self.disk.remove_file(&self.directory.join(&entry.name))?;
+            self.discard(&self.directory.join(&entry.name))?;
         }
         Ok(())
+    }
+
+    /// Removes an unfinished snapshot, or makes it the spare file if there is none.
+    fn discard(&self, part: &Path) -> io::Result<()> {
+        let spare = self.directory.join(SPARE);
+        match self.disk.status(&spare) {
+            Err(error) if error.kind() == ErrorKind::NotFound => self.disk.rename(part, &spare),
+            _ => self.disk.remove_file(part),
+        }
+    }
+
+    /// Allocates the spare file, with room for a quarter more than the newest snapshot.
+    pub fn reserve_spare(&self) -> io::Result<()> {
+        let newest = self.list_whole()?.pop_last().and_then(|id| self.disk.status(&self.path(id, WHOLE)).ok());
+        let size_bytes = newest.map_or(0, |status| status.size_bytes + status.size_bytes / 4).max(SPARE_BYTES_MIN);
+
+        let path = self.directory.join(SPARE);
+        match self.disk.open(&path, OpenOptions::WRITE) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                self.disk.open(&path, OpenOptions::CREATE_NEW)?.preallocate(0..size_bytes)?;
+                self.disk.sync_dir(&self.directory)
+            }
+            file => file?.preallocate(0..size_bytes),
+        }
     }
 
     /// Renames a corrupt snapshot so that it is no longer used, and returns its new path.
@@ -124,6 +151,19 @@ impl SnapshotFiles {
         let file = self.disk.open(&path, OpenOptions::CREATE_NEW)?;
         Ok(SnapshotPartFile { files: self.clone(), id, file, size_bytes: 0 })
     }
+
+    /// Like [`Self::begin`], but in the spare file if there is one. The snapshot will have exactly `size_bytes`.
+    pub fn begin_download(&self, id: OffsetAndEpoch, size_bytes: u64) -> io::Result<SnapshotPartFile> {
+        let path = self.path(id, PART);
+        match self.disk.rename(&self.directory.join(SPARE), &path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return self.begin(id),
+            renamed => renamed?,
+        }
+
+        let file = self.disk.open(&path, OpenOptions::WRITE)?;
+        file.set_len(size_bytes)?;
+        Ok(SnapshotPartFile { files: self.clone(), id, file, size_bytes: 0 })
+    }
 }
 
 /// The `.part` file of a snapshot that is being written. [`SnapshotPartFile::finish`] gives it its final name.
@@ -169,7 +209,7 @@ impl SnapshotPartFile {
 
     pub fn abandon(&self) {
         // If this fails, the next start removes the file.
-        let _ = self.files.disk.remove_file(&self.files.path(self.id, PART));
+        let _ = self.files.discard(&self.files.path(self.id, PART));
     }
 }
 
