@@ -145,6 +145,10 @@ impl Transcript {
                 }
                 self.letters.extend(letters);
             }
+            "retry" => {
+                let write = self.partition.retry_write();
+                self.print(write, out);
+            }
             "bury" => {
                 for letter in std::mem::take(&mut self.letters) {
                     let write = self.partition.dead_letters_written(&letter);

@@ -34,6 +34,8 @@ pub struct SharePartition {
     /// The in-flight batches by their first offset. Offsets between batches have no records.
     batches: BTreeMap<Offset, InFlightBatch>,
     writes: u64,
+    /// The records that were archived although their write has failed. No later change would persist them.
+    unwritten: Vec<StateBatch>,
     /// No acquisition lock expires before this time.
     next_expiry: Instant,
 }

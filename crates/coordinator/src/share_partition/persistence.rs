@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use env::Instant;
+use env::collections::ColdSort;
 use record::Offset;
 
 use super::in_flight_batch::{InFlightBatch, RecordRun, RecordState, len};
@@ -69,7 +70,15 @@ impl SharePartition {
             batches.insert(offsets.start, InFlightBatch::of(run));
             end = offsets.end;
         }
-        let mut partition = SharePartition { state_epoch, start, end, batches, writes: 0, next_expiry: Instant::NEVER };
+        let mut partition = SharePartition {
+            state_epoch,
+            start,
+            end,
+            batches,
+            writes: 0,
+            unwritten: Vec::new(),
+            next_expiry: Instant::NEVER,
+        };
         partition.advance_start();
         Ok(partition)
     }
@@ -106,20 +115,33 @@ impl SharePartition {
         config: &SharePartitionConfig,
         now: Instant,
     ) -> Vec<DeadLetters> {
-        if !write.is_unconditional {
-            for batch in &write.batches {
-                self.change(&batch.offsets, |run| {
-                    if run.change.as_ref().is_some_and(|change| change.write == write.number) {
-                        run.end_change(is_written, config, now);
-                    }
-                });
-            }
+        let mut applied = if write.is_unconditional { write.batches.clone() } else { Vec::new() };
+        for batch in write.batches.iter().filter(|_| !write.is_unconditional) {
+            self.change(&batch.offsets, |run| {
+                if run.change.as_ref().is_some_and(|change| change.write == write.number) {
+                    run.end_change(is_written, config, now);
+                    applied.push(StateBatch {
+                        offsets: run.offsets.clone(),
+                        state: run.state,
+                        deliveries: run.deliveries,
+                    });
+                }
+            });
         }
-        if !is_written && !write.is_unconditional {
-            return Vec::new();
+        if !is_written {
+            self.unwritten.extend(applied.into_iter().filter(|batch| batch.state == RecordState::Archived));
         }
+
         self.advance_start();
-        write.dead_letters.clone()
+        if is_written || write.is_unconditional { write.dead_letters.clone() } else { Vec::new() }
+    }
+
+    /// The write of the records that were archived although an earlier write has failed, if there are any.
+    pub fn retry_write(&mut self) -> Option<StateWrite> {
+        let mut batches = std::mem::take(&mut self.unwritten);
+        batches.cold_sort_by_key(|batch| batch.offsets.start);
+        let write = StateWrite { batches, ..self.begin_write().unconditional() };
+        self.finish_write(write)
     }
 
     pub(super) fn begin_write(&mut self) -> StateWrite {
@@ -175,7 +197,7 @@ impl RecordRun {
         if is_written {
             self.locked_until = None;
         } else if self.locked_until.is_some_and(|until| until <= now) {
-            // The lock has expired meanwhile. As in Kafka, this is not persisted, and bypasses the dead-letter queue.
+            // The lock has expired meanwhile. As in Kafka, this bypasses the dead-letter queue.
             let is_given_up = self.deliveries >= config.deliveries_max;
             self.settle(if is_given_up { RecordState::Archived } else { RecordState::Available });
         } else {

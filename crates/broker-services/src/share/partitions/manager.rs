@@ -2,6 +2,7 @@
 //! their state on the first fetch, persists acknowledgements, and expires acquisition locks.
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use controller::ControllerHandle;
 use coordinator::share_partition::{Acknowledgement, DeadLetters, MemberId, SharePartitionConfig, StateWrite};
@@ -19,6 +20,8 @@ use super::settings::ShareGroupSettings;
 use super::share_partition::{LeaderSharePartition, SharePartitionKey};
 use super::{persistence, state_loader};
 use crate::share::persister::SharePersister;
+
+const WRITE_BACKOFF: Duration = Duration::from_secs(1);
 
 /// All share partitions of this broker. Clones share the same partitions.
 #[derive(Clone)]
@@ -249,6 +252,15 @@ impl SharePartitions {
             led.changed();
             if let Some(done) = done {
                 let _ = done.send(outcome);
+            }
+
+            // Without this the group's lag would stay, if no other record follows.
+            if outcome.is_err_and(|error| !persistence::is_fenced(error)) {
+                let clock = &this.0.env.clock;
+                clock.sleep_until(clock.now() + WRITE_BACKOFF).await;
+                if let Some(write) = led.with(|machine| machine.retry_write()).flatten() {
+                    this.write(led, write, None);
+                }
             }
         };
         self.0.env.spawn.task("state of a share partition", Box::pin(write));
