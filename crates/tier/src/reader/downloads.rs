@@ -1,10 +1,11 @@
 //! The tasks that do the I/O which the chunk cache asks for. They belong to no request, so a download outlives the
 //! Fetch that has begun it.
+use std::future::poll_fn;
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use record::{Offset, Timestamp};
+use record::{Offset, Timestamp, TopicPartition};
 
 use super::RemoteError;
 use super::chunk_cache::{Actions, ChunkCache, LoadedChunk, SlotKey};
@@ -14,6 +15,7 @@ use crate::format::{Head, PartitionKey, Purpose};
 use crate::{Ownership, Tier};
 
 const TICK_INTERVAL: Duration = Duration::from_millis(50);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// An object counts as lost when it was missing or damaged this many times in a row, although the head names it.
 pub(super) const ATTEMPTS_MAX: usize = 3;
 
@@ -46,6 +48,23 @@ impl Tier {
         }
         if needs_ticks {
             self.env.spawn.task("tier-chunk-cache", Box::pin(tick(Arc::downgrade(self), self.env.clock.clone())));
+        }
+    }
+
+    pub(super) fn note_failure(
+        self: &Arc<Self>,
+        name: &TopicPartition,
+        key: PartitionKey,
+        offset: Offset,
+        error: &RemoteError,
+    ) {
+        let mut problems = self.reader.problems.lock();
+        problems.failed(key, &name.to_string(), offset, error, self.env.clock.now());
+        let needs_rechecks = problems.begin_rechecks();
+        drop(problems);
+
+        if needs_rechecks {
+            self.env.spawn.task("tier-recheck", Box::pin(recheck(Arc::downgrade(self), self.env.clock.clone())));
         }
     }
 
@@ -134,6 +153,27 @@ async fn tick(tier: Weak<Tier>, clock: Arc<dyn env::Clock>) {
         clock.sleep_until(clock.now() + TICK_INTERVAL).await;
         if !tier.upgrade().is_some_and(|tier| tier.with_chunks(goes_on)) {
             return;
+        }
+    }
+}
+
+/// Reads the records that are reported as lost, since no consumer may come back to them. Their object may have been put
+/// back, or may have been damaged only on its way here.
+async fn recheck(tier: Weak<Tier>, clock: Arc<dyn env::Clock>) {
+    loop {
+        clock.sleep_until(clock.now() + RECHECK_INTERVAL).await;
+        let Some(tier) = tier.upgrade() else { return };
+        let lost = tier.reader.problems.lock().due_rechecks(clock.now());
+        if lost.is_empty() {
+            return;
+        }
+
+        for (key, offset) in lost {
+            let read = poll_fn(|context| tier.with_chunks(|cache| cache.want(key, offset, context.waker()))).await;
+            if let Ok(chunk) = read {
+                tier.with_chunks(|cache| cache.note_read(key, &chunk.offsets, true, Offset::ZERO));
+                tier.reader.problems.lock().found_intact(key, offset);
+            }
         }
     }
 }

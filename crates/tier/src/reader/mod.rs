@@ -108,10 +108,6 @@ impl Reader {
     pub fn queued_chunks(&self) -> usize {
         self.chunks.lock().queued_chunks()
     }
-
-    fn note_failure(&self, name: &TopicPartition, key: PartitionKey, offset: Offset, error: &RemoteError) {
-        self.problems.lock().failed(key, &name.to_string(), offset, error, self.clock.now());
-    }
 }
 
 impl Tier {
@@ -126,7 +122,7 @@ impl Tier {
                     Ok(chunk) => chunk,
                     Err(error) => {
                         if fetch.is_only_copy {
-                            self.reader.note_failure(fetch.name, key, fetch.from, &error);
+                            self.note_failure(fetch.name, key, fetch.from, &error);
                         }
                         return Poll::Ready(Err(error));
                     }
@@ -178,7 +174,7 @@ impl Tier {
                 Ok(None) => break,
                 Err(error) => Err(error),
             };
-            let chunk = found.inspect_err(|error| self.reader.note_failure(name, key, offsets.start, error))?;
+            let chunk = found.inspect_err(|error| self.note_failure(name, key, offsets.start, error))?;
             self.with_chunks(|cache| cache.note_read(key, &chunk.offsets, true, Offset::ZERO));
             if let Some(found) = first_since(&chunk, timestamp, offsets.start)? {
                 return Ok(Some(found).filter(|found| found.offset < offsets.end));

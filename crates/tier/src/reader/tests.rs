@@ -316,6 +316,22 @@ fn a_missing_or_damaged_object_is_faulty_and_is_named() {
 }
 
 #[test]
+fn a_loss_is_reported_until_its_object_is_back_even_if_no_consumer_returns() {
+    simulate(|it| async move {
+        it.upload(3).await;
+        let object = it.store.object(&object_name(64)).unwrap();
+        it.store.lose(&object_name(64));
+        assert!(matches!(it.by_time(700, 0..192).await, Err(RemoteError::Faulty { .. })));
+        it.world.sleep(Duration::from_secs(100)).await;
+        assert!(it.tier.reader.problem().is_some());
+
+        it.put(&object_name(64), object).await;
+        it.world.sleep(Duration::from_secs(35)).await;
+        assert_eq!(it.tier.reader.problem(), None);
+    });
+}
+
+#[test]
 fn a_search_by_time_finds_what_a_scan_finds_and_no_failure_is_an_absence() {
     simulate(|it| async move {
         it.upload(4).await;
