@@ -201,7 +201,8 @@ impl MoveMonitor {
             let Some(old) = old.filter(|_| state.resized != Some(place)) else { return Ok(()) };
             let is_given_up =
                 |broker: &BrokerId| [before, after].iter().any(|image| state.is_given_up(image, old, *broker));
-            let has_given_up = check_change(old, partition, &is_given_up).map_err(|kind| {
+            let is_requested = old.is_reassigning() && !is_own_move(before, topic, place);
+            let has_given_up = check_change(old, partition, is_requested, &is_given_up).map_err(|kind| {
                 Failure::new(
                     kind,
                     format!("{place} had {}, and has {}", describe_partition(old), describe_partition(partition)),
@@ -312,15 +313,16 @@ fn check_partition(
 ) -> Result<(), Failure> {
     let fail = |kind| Err(Failure::new(kind, format!("{place}: {}", describe_partition(partition))));
     // The reassignments of an operator are pinned, and those of the controller have an entry from their first batch on.
-    let has_owner = || {
-        image.operations.pinned(topic.id).contains(place.1)
-            || image.operations.get(&format!("move.{}.{}", topic.id, place.1)).is_some()
-    };
+    let has_owner = || image.operations.pinned(topic.id).contains(place.1) || is_own_move(image, topic, place);
     match () {
         () if partition.is_reassigning() && !has_owner() => fail("a move has no owner"),
         () if state.requires_min_isr && partition.isr.len() < min_isr(partition) => fail("an ISR is below its minimum"),
         () => Ok(()),
     }
+}
+
+fn is_own_move(image: &Image, topic: &Topic, place: PartitionName) -> bool {
+    image.operations.get(&format!("move.{}.{}", topic.id, place.1)).is_some()
 }
 
 /// The replicas that a partition keeps if its reassignment is cancelled.

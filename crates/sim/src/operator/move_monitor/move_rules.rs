@@ -5,10 +5,12 @@ use record::BrokerId;
 use super::{min_isr, settled};
 
 /// Checks one or two successive changes of a partition. Returns whether they have dropped an ELR member below min ISR,
-/// which only healing may do, or the rule that they have broken.
+/// which only healing may do, or the rule that they have broken. As in Kafka, a reassignment that an operator has
+/// requested completes even below min ISR.
 pub fn check_change(
     old: &Partition,
     new: &Partition,
+    is_requested: bool,
     is_given_up: &dyn Fn(&BrokerId) -> bool,
 ) -> Result<bool, &'static str> {
     let (before, after) = (settled(old), settled(new));
@@ -41,7 +43,7 @@ pub fn check_change(
             )
         }
     };
-    if is_unclean || dropped.is_empty() || kept >= min_isr(new) {
+    if is_unclean || is_requested || dropped.is_empty() || kept >= min_isr(new) {
         return Ok(false);
     }
     // The old replica of a move stays as long as the others may restore min ISR.
@@ -72,7 +74,7 @@ mod tests {
     }
 
     fn check(old: &Partition, new: &Partition, given_up: &[i32]) -> Result<bool, &'static str> {
-        check_change(old, new, &|broker| given_up.contains(&broker.0))
+        check_change(old, new, false, &|broker| given_up.contains(&broker.0))
     }
 
     #[test]
@@ -87,6 +89,14 @@ mod tests {
         (source_is_gone.leader, completed.leader) = (Some(BrokerId(4)), Some(BrokerId(4)));
         assert_eq!(check(&source_is_gone, &completed, &[2, 3]), Ok(true));
         assert!(check(&source_is_gone, &completed, &[3]).is_err(), "the others may still restore min ISR");
+    }
+
+    #[test]
+    fn only_a_requested_reassignment_completes_below_min_isr() {
+        let moving = partition(1, [&[2, 4, 3, 1], &[2], &[4], &[4], &[3]]);
+        let ended = partition(2, [&[2, 3, 1], &[], &[], &[2], &[3]]);
+        assert!(check(&moving, &ended, &[]).is_err());
+        assert_eq!(check_change(&moving, &ended, true, &|_| false), Ok(false));
     }
 
     #[test]
