@@ -165,11 +165,11 @@ def main(given):
         return run_tests(given, json.loads(given.attach.read_text()))
     home = Path(tempfile.mkdtemp(prefix="console-", dir=given.home)).resolve()
     cluster, code = SecuredCluster(given.ottla_binary.resolve(), home), 1
+    # One more slot is for the node of single_node.js.
+    cluster.slots_min = cluster.first_slots + 1
     cluster.teardown.slots.reserve(cluster.first_slots)
     try:
         cluster.start_secured()
-        # One more slot is for the node of single_node.js.
-        cluster.teardown.slots.grow(cluster.first_slots + 1)
         traffic = Traffic(cluster, CACHE.with_node() / "vega-datasets/data")
         traffic.start()
         time.sleep(given.warm_up)

@@ -69,22 +69,25 @@ class Teardown:
         self._secrets: set[str] = set()
         self._noted_faults: list[str] = []
         self._is_over = threading.Event()
+        # Two threads that start nodes at once must not count on the same slot.
+        self._starting = threading.Lock()
 
     def start(self, name: str, command: Sequence[object], log: Path, is_judged: bool = True, slots: int = 1, **options: Any) -> NodeProcess:
         """Starts a node that appends to `log`. Kafka and earlier releases are not judged. The options are those of `Popen`."""
-        assert not self._is_over.is_set(), f"{name} is started after the teardown"
         variables = options.get("env") or {}
         self.add_settings(*command, *(f"{key}={value}" for key, value in variables.items() if key.startswith("KAFKA_")))
-        self.slots.grow(slots + sum(process.slots for process in self.processes if process.poll() is None))
 
-        with open(log, "ab") as output:
+        with self._starting, open(log, "ab") as output:
+            self.slots.grow(slots + sum(process.slots for process in self.processes if process.poll() is None))
+            assert not self._is_over.is_set(), f"{name} is started after the teardown"
+
             if earlier := self._latest_logs.pop(log, None):
                 earlier.end = os.fstat(earlier.descriptor).st_size
             if is_judged:
                 self.watch(log, name, output.tell())
             streams = {"stdin": subprocess.DEVNULL, "stdout": output, "stderr": output}
             process = NodeProcess(name, command, is_judged, slots, **streams | options)
-        self.processes.append(process)
+            self.processes.append(process)
         return process
 
     def watch(self, log: Path, name: str | None = None, start: int = 0) -> None:

@@ -58,6 +58,7 @@ sys.path += [str(Path(__file__).resolve().parents[1] / folder) for folder in (".
 import thread_failures
 from harness.broker import SMALL_JOURNAL, TASK_THREADS
 from harness.node_process import REFUSALS
+from harness.node_slots import TooFewSlots
 from harness.teardown import REPLACED_DISK, SET_ASIDE, STRAY_LOG, Teardown
 from topic_creation import ensure_topics
 
@@ -178,8 +179,9 @@ class Node:
 
         teardown = self.cluster.teardown
         if not teardown.processes:
-            # The scenario may have chosen fewer nodes than its shape has.
+            # The scenario may have chosen fewer or more nodes than its shape has.
             teardown.slots.shrink(self.cluster.first_slots)
+            teardown.slots.grow(self.cluster.first_slots)
         with self.cluster.lock:
             expect(not self.cluster.is_closed, "the test was interrupted")
             self._log_start = self._log_file.stat().st_size if self._log_file.exists() else 0
@@ -311,6 +313,8 @@ class Cluster:
         self.environment = {}
         self.nodes = {}
         self.teardown = Teardown()
+        # The test keeps this many slots from its beginning, also if its first nodes need fewer.
+        self.slots_min = 0
         # This tells the nodes of a second cluster from those of the first.
         self.name_suffix = ""
         self.has_default_journals = False
@@ -332,6 +336,7 @@ class Cluster:
         (self.home / name).mkdir()
         other = (cluster_type or Cluster)(self.binary, self.home / name)
         other.teardown = self.teardown
+        other.slots_min = self.slots_min
         other.name_suffix = f" of {name}"
         self.defer(other.close)
         return other
@@ -366,7 +371,7 @@ class Cluster:
 
     @property
     def first_slots(self):
-        return len({*self.first_nodes, *self.nodes}) * self.node_type.slots
+        return max(self.slots_min, len({*self.first_nodes, *self.nodes}) * self.node_type.slots)
 
     def running(self):
         return [node for node in self.nodes.values() if node.is_running()]
@@ -547,18 +552,40 @@ def reserve_network():
 
 
 def failure_of(scenario, cluster):
-    """Runs a scenario and its teardown. Returns why it has failed, or an empty text."""
+    """Runs a scenario and its teardown. Returns why it has failed, or an empty text. Raises `TooFewSlots` if nothing else is wrong."""
     reasons = []
+    shortage = None
     cluster.teardown.slots.reserve(cluster.first_slots)
     try:
         scenario(cluster)
+    except TooFewSlots as error:
+        shortage = error
     except Exception as error:  # noqa: BLE001 - Whatever is raised fails this scenario, and the others go on.
         print(traceback.format_exc(), end="", flush=True)
         reasons.append(" ".join((str(error) if isinstance(error, Failed) else repr(error)).split()) or repr(error))
     finally:
         cluster.close()
         reasons += cluster.teardown.finish()
+
+    if shortage and not reasons:
+        raise shortage
     return "; ".join(reasons)
+
+
+def outcome_of(scenario, new_cluster):
+    """Returns the scenario's last cluster, and why it has failed. A scenario that cannot grow begins again with more slots."""
+    slots_min = 0
+    while True:
+        cluster = new_cluster()
+        cluster.slots_min = slots_min
+        try:
+            return cluster, failure_of(scenario, cluster)
+        except TooFewSlots as shortage:
+            # The attempts end, since a test that has reserved all slots never lacks one.
+            assert shortage.needed > slots_min, "a test has lacked slots that it had reserved"
+            slots_min = shortage.needed
+        print(f"# {scenario.__name__} begins again with {slots_min} slots\n", end="", flush=True)
+        shutil.rmtree(cluster.home)
 
 
 def run(*scenarios, side_by_side=3, cluster_type=Cluster, all_need=()):
@@ -584,14 +611,19 @@ def run(*scenarios, side_by_side=3, cluster_type=Cluster, all_need=()):
     def passes(scenario):
         name, started = scenario.__name__.replace("_", " "), time.monotonic()
         shape = Shape.draw(scenario.__name__, seed, all_need, getattr(scenario, "needs", ()), forced)
-        home = Path(tempfile.mkdtemp(prefix=f"{scenario.__name__[:40]}-", dir=given.home)).resolve()
-        cluster = cluster_type(given.ottla_binary.resolve(), home, given.full)
-        cluster.take_shape(shape)
-        clusters.append(cluster)
-        if reason := failure_of(scenario, cluster):
-            print(f"not ok - {name}: {reason} ({shape_of(cluster)}see {home}; {cluster.last_problems()})\n", end="", flush=True)
+
+        def new_cluster():
+            home = Path(tempfile.mkdtemp(prefix=f"{scenario.__name__[:40]}-", dir=given.home)).resolve()
+            cluster = cluster_type(given.ottla_binary.resolve(), home, given.full)
+            cluster.take_shape(shape)
+            clusters.append(cluster)
+            return cluster
+
+        cluster, reason = outcome_of(scenario, new_cluster)
+        if reason:
+            print(f"not ok - {name}: {reason} ({shape_of(cluster)}see {cluster.home}; {cluster.last_problems()})\n", end="", flush=True)
             return False
-        shutil.rmtree(home)
+        shutil.rmtree(cluster.home)
         print(f"ok - {name}\n# {shape_of(cluster)}{time.monotonic() - started:.0f} s\n", end="", flush=True)
         return True
 
