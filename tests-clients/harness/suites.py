@@ -436,11 +436,9 @@ def make_login_certificates(lock=threading.Lock(), made=threading.Event()):
 
 
 class Wire(OurProgram):
-    name = "wire"
     client = "raw requests of ours"
     version = "Kafka's schemas 4.4.0"
     language = "Python (sockets)"
-    exercises = "every served API at every version, and what no client would send: each answer as Apache Kafka gave it"
     waits_mostly = True
     program = "wire_checks.py"
 
@@ -453,15 +451,22 @@ class Wire(OurProgram):
         return [run.cache.with_python(), HERE / "wire" / self.program, jar, self.name]
 
 
-class WireWithoutRetention(Wire):
-    """The records are dated 2023, so Ottla's first retention pass would delete them in a slow run.
+class WireDefaults(Wire):
+    name = "wire-defaults"
+    exercises = "the description of each config of a broker that has the default interval of retention, and no records"
 
-    The suite `wire` keeps the default of five minutes, because it compares the description of that key with Kafka's.
-    """
+
+class WireWithoutRetention(Wire):
+    """The records are dated 2023, so Ottla's first retention pass would delete them in a slow run."""
 
     def furnish(self, broker, cache):
         with open(broker.config, "a") as config:
             config.write("log.retention.check.interval.ms=86400000\n")
+
+
+class WireScenes(WireWithoutRetention):
+    name = "wire"
+    exercises = "every served API at every version, and what no client would send: each answer as Apache Kafka gave it"
 
 
 class WireGenerated(WireWithoutRetention):
@@ -887,8 +892,8 @@ SUITES = [suite() for suite in (Kcat, JavaClient, ShareGroups, ShareGroupsOverCl
                                 RollingRestart,
                                 Streams, StreamsOverCluster, Flink, Spark,
                                 OttlaCommands, Console, Prometheus, Alerts, Transactions, Logins, TokensBesideKafka, Tls,
-                                LibrdkafkaOwn, WireLimits, WireAccess, Wire, WireSequences, WireMembers, WireTransactions, WireShareStates,
-                                WireShares, WireStreams,
+                                LibrdkafkaOwn, WireLimits, WireAccess, WireScenes, WireSequences, WireMembers, WireTransactions, WireShareStates,
+                                WireShares, WireStreams, WireDefaults,
                                 WireDirs, WireRestarts, WireTiering, WireGenerated, Churn, Hostile, Flights,
                                 FlightsSecured, FlightsBesideKafka, TransactionsOverCluster, Events, Growth,
                                 FollowerReads, FollowerReadsKilled, FollowerReadsBesideKafka, FollowerReadsFromKafka,

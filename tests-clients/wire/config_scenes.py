@@ -380,5 +380,5 @@ def orders(scene):
             scene.ask(f"quota {number}, {times} times", "AlterClientQuotas", 1, {"validateOnly": True, "entries": [entry] * times})
 
 
-SCENES = [broker_configs, listener_configs, broker_configs_altered, topic_configs_altered, broker_configs_followed, cluster_members, compressed, times,
+SCENES = [listener_configs, broker_configs_altered, topic_configs_altered, broker_configs_followed, cluster_members, compressed, times,
           broker_configs_taken_back, as_given, segments_of_tests, orders]

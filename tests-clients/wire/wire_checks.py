@@ -74,6 +74,7 @@ SUITES = {
              + data_scenes.SCENES + transaction_scenes.SCENES + consumer_group_scenes.SCENES + share_scenes.SCENES
              + share_fetch_scenes.SCENES
              + streams_group_scenes.SCENES, "kafka-4.4.0.txt"),
+    "wire-defaults": ([config_scenes.broker_configs], "kafka-4.4.0-defaults.txt"),
     "wire-generated": (generated.SCENES, "kafka-4.4.0-generated.txt"),
     "wire-limits": (limit_scenes.SCENES, "kafka-4.4.0-limits.txt"),
     "wire-sequences": (sequences.SCENES, "kafka-4.4.0-sequences.txt"),
