@@ -143,7 +143,7 @@ class Member {
     this.assigned = []
     this.next = new Map()
     this.consumer = kafka.consumer({
-      groupId: group, sessionTimeout: 10_000, rebalanceTimeout: 10_000, heartbeatInterval: 500, maxWaitTimeInMs: 200,
+      groupId: group, sessionTimeout: 45_000, rebalanceTimeout: 45_000, heartbeatInterval: 500, maxWaitTimeInMs: 200,
       allowAutoTopicCreation: false, ...options,
     })
     this.consumer.on(this.consumer.events.GROUP_JOIN, ({ payload }) => {

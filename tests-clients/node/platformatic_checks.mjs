@@ -77,7 +77,7 @@ class Member {
   static async join(group, topic, mode = MessagesStreamModes.COMMITTED) {
     const member = new Member()
     member.found = []
-    member.consumer = new Consumer({ ...common, groupId: group, sessionTimeout: 10_000, heartbeatInterval: 500 })
+    member.consumer = new Consumer({ ...common, groupId: group, sessionTimeout: 45_000, heartbeatInterval: 500 })
     member.stream = await member.consumer.consume({
       topics: [topic], mode, fallbackMode: MessagesStreamModes.EARLIEST, autocommit: false, maxWaitTime: 200,
     })

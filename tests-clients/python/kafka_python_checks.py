@@ -113,7 +113,7 @@ class KafkaPython:
 class GroupConsumer:
     def __init__(self, group, topic):
         self.consumer = KafkaConsumer(topic, **COMMON, group_id=group, auto_offset_reset="earliest",
-                                      enable_auto_commit=False, session_timeout_ms=10_000, heartbeat_interval_ms=500)
+                                      enable_auto_commit=False, session_timeout_ms=45_000, heartbeat_interval_ms=500)
 
     def poll(self):
         return take(self.consumer, POLL_MS)
