@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from api_client import AUTHORIZER, SECURED_PORT, Api, start
 from faulty_disk import FaultyDisk
+from harness.stalls import repeated_after_stall
 from http_logins import expect_end
 from http_proxy import PORT, load_balancer
 from nodes import (
@@ -28,7 +29,7 @@ from shapes import needs
 
 ALICE = "User:alice@example.com"
 ACLS = AUTHORIZER | {"super.users": "User:ANONYMOUS"}
-# A failed refresh is repeated with a quarter of the lifetime left. Only a stall that also fences the broker outlasts that.
+# A failed refresh is repeated with a quarter of the lifetime left. A login cannot outlast a stall of that length.
 TOKEN_SECONDS = 60
 
 
@@ -96,6 +97,7 @@ def a_code_is_worth_one_login_to_the_browser_that_has_asked_for_it(cluster: Clus
     cluster.teardown.add_secrets(first["code"], first["verifier"])
 
 
+@repeated_after_stall(TOKEN_SECONDS / 8)
 def a_login_lasts_as_long_as_the_provider_gives_tokens(cluster: Cluster) -> None:
     """grafana#12131, #87991, #98195 and #31360."""
     provider = Provider(cluster, tokenSeconds=TOKEN_SECONDS)

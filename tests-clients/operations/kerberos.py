@@ -36,6 +36,7 @@ from shapes import Shape
 # isort: split
 from connection import Closed, Connection
 from harness.cache import Cache
+from harness.stalls import repeated_after_stall
 
 Variables = dict[str, str]
 KEYS = {
@@ -50,10 +51,12 @@ CAUSES = {"clock": "a clock is wrong", "encryption_type": "encryption types do n
           "principal": "principal is wrong", "kdc": "no Kerberos KDC", "library": "library cannot be used"}
 AUTHENTICATION_FAILED = 58
 
-# A ticket is renewed after half of its lifetime. Only a stall that also fences the broker outlasts the rest, the skew or a session.
+# A ticket is renewed after half of its lifetime. A node cannot outlast a stall as long as the rest, the skew or a session.
 TICKET_SECONDS = 24
 SKEW_SECONDS = 12
 SESSION_SECONDS = 12
+# A node needs a part of these times for the renewal itself.
+STALL_SECONDS = SESSION_SECONDS / 2
 
 
 def principal_of(node: Node) -> str:
@@ -202,6 +205,9 @@ def old_clients_reauthentication_and_replays(cluster: Cluster) -> None:
         connection.send(framed(initiator.first_token))
         connection.send(framed(initiator.last_token(connection.receive())))
         expect_no_replay(initiator.first_token)
+        # The last token gets no response, so only the outcome of a request shows that the session's time has begun.
+        with suppress(Closed):
+            connection.ask("Metadata", 1, {"topics": []})
         # A session ends also if raw tokens have begun it, with which no client learns of its lifetime (KAFKA-9241).
         time.sleep(2.5)
         with suppress(Closed):
@@ -216,6 +222,7 @@ def replicate(cluster: Cluster, written: list[str]) -> None:
     expect_equal(ottla(cluster, "consume", "letters", "--offset", "start", "-e").split(), written, "the records")
 
 
+@repeated_after_stall(STALL_SECONDS)
 def three_nodes_replicate_past_their_tickets_a_rotation_and_an_outage_of_the_kdc(cluster: Cluster) -> None:
     kdc, written = prepare(cluster, [1, 2, 3], Kdc(cluster, TICKET_SECONDS, f"clockskew = {SKEW_SECONDS}")), []
     # Short sessions make the nodes authenticate again and again.
@@ -244,6 +251,7 @@ def three_nodes_replicate_past_their_tickets_a_rotation_and_an_outage_of_the_kdc
     expect_equal(cluster.stop(1, 2, 3), [0, 0, 0], "the exit codes")
 
 
+@repeated_after_stall(STALL_SECONDS)
 def a_move_outlasts_tickets_restarts_and_a_stuck_disk_with_separate_controllers_and_little_memory(cluster: Cluster) -> None:
     def is_moving() -> bool:
         return "letters" in ottla(cluster, "partition", "list", "--moving")
@@ -295,6 +303,8 @@ def a_node_replaces_its_ticket_for_a_peer_that_has_dropped_its_old_key(cluster: 
     expect(cluster[1].log().count("has a Kerberos ticket") > 1, "node 1 has not logged in again")
 
 
+# The command has at most 3 s to renew its ticket of 15 s.
+@repeated_after_stall(1.5)
 def the_commands_log_in_by_keytab_or_ticket_cache(cluster: Cluster) -> None:
     def ticket() -> list[str]:
         return [line for line in kdc.tool("bin/klist", "-c", cache).splitlines() if "krbtgt" in line]

@@ -59,6 +59,7 @@ import thread_failures
 from harness.broker import SMALL_JOURNAL, TASK_THREADS
 from harness.node_process import REFUSALS
 from harness.node_slots import TooFewSlots
+from harness.stalls import Stalled
 from harness.teardown import REPLACED_DISK, SET_ASIDE, STRAY_LOG, Teardown
 from topic_creation import ensure_topics
 
@@ -70,6 +71,8 @@ TIMEOUT_SECONDS = 90
 # One request or command may take this long, so that a wait has time to repeat it.
 RESPONSE_SECONDS = 30
 POLL_SECONDS = 0.2
+# A scenario fails if a stall spoils more of its attempts than this.
+STALLS_MAX = 2
 # The disk limits of earlier releases go by percent alone, so they would depend on how full this machine's disk is.
 ANY_DISK = {"ottla.disk.warning.free.bytes": "0", "ottla.balance.disk.percent.max": "100"}
 # These set the task threads for a node whose file and command line a test must leave as they are.
@@ -552,14 +555,17 @@ def reserve_network():
 
 
 def failure_of(scenario, cluster):
-    """Runs a scenario and its teardown. Returns why it has failed, or an empty text. Raises `TooFewSlots` if nothing else is wrong."""
+    """Runs a scenario and its teardown. Returns why it has failed, or an empty text.
+
+    It passes on `TooFewSlots` and `Stalled`, unless the teardown finds a fault.
+    """
     reasons = []
-    shortage = None
+    interruption = None
     cluster.teardown.slots.reserve(cluster.first_slots)
     try:
         scenario(cluster)
-    except TooFewSlots as error:
-        shortage = error
+    except (Stalled, TooFewSlots) as error:
+        interruption = error
     except Exception as error:  # noqa: BLE001 - Whatever is raised fails this scenario, and the others go on.
         print(traceback.format_exc(), end="", flush=True)
         reasons.append(" ".join((str(error) if isinstance(error, Failed) else repr(error)).split()) or repr(error))
@@ -567,14 +573,17 @@ def failure_of(scenario, cluster):
         cluster.close()
         reasons += cluster.teardown.finish()
 
-    if shortage and not reasons:
-        raise shortage
+    if interruption and not reasons:
+        raise interruption
+    if isinstance(interruption, Stalled):
+        reasons.append(str(interruption))
     return "; ".join(reasons)
 
 
 def outcome_of(scenario, new_cluster):
-    """Returns the scenario's last cluster, and why it has failed. A scenario that cannot grow begins again with more slots."""
+    """Returns the scenario's last cluster, and why it has failed. A scenario begins again if it cannot grow, or after a stall."""
     slots_min = 0
+    stalls = 0
     while True:
         cluster = new_cluster()
         cluster.slots_min = slots_min
@@ -584,7 +593,13 @@ def outcome_of(scenario, new_cluster):
             # The attempts end, since a test that has reserved all slots never lacks one.
             assert shortage.needed > slots_min, "a test has lacked slots that it had reserved"
             slots_min = shortage.needed
-        print(f"# {scenario.__name__} begins again with {slots_min} slots\n", end="", flush=True)
+            cause = f"with {slots_min} slots"
+        except Stalled as stall:
+            stalls += 1
+            if stalls > STALLS_MAX:
+                return cluster, f"{stalls} attempts have failed, the last {stall}"
+            cause = f"since it has failed {stall}"
+        print(f"# {scenario.__name__} begins again {cause}\n", end="", flush=True)
         shutil.rmtree(cluster.home)
 
 

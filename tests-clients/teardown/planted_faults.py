@@ -17,6 +17,7 @@ sys.path += [str(Path(__file__).resolve().parents[1] / folder) for folder in (".
 import checks
 import nodes
 import slot_checks
+import stall_checks
 import verdict_checks
 from harness.cache import Cache
 from harness.canaries import PASSWORD
@@ -110,7 +111,7 @@ def main() -> None:
                 outcome = pool.submit(harness, case, HOME / f"case-{len(named)}")
                 named.append((f"{case.name} {harness.__name__}", partial(judge, case, outcome)))
 
-    named += [(check.__name__, partial(check, HOME / check.__name__)) for check in slot_checks.CHECKS + verdict_checks.CHECKS]
+    named += [(check.__name__, partial(check, HOME / check.__name__)) for check in slot_checks.CHECKS + stall_checks.CHECKS + verdict_checks.CHECKS]
     checks.run([(name.replace("_", " "), check) for name, check in named])
 
 
