@@ -6,7 +6,7 @@ use env::sim::SeededRng;
 use record::Offset;
 use storage::{Log, LogConfig};
 
-use crate::consumer::{MARKER, append, end};
+use crate::consumer::{CLIENT, MARKER, append, end, transactional};
 use crate::harness::{Harness, settings};
 use crate::placeholders::{BATCHES, fill};
 
@@ -52,9 +52,10 @@ fn a_transaction_that_is_aborted_after_a_truncation_past_damage_is_listed() {
 }
 
 #[test]
-fn so_it_is_if_a_start_repeats_the_truncation_without_its_snapshot() {
-    for seed in 0..20 {
-        let test = truncate_both(seed, 1400);
+fn a_start_that_repeats_a_truncation_past_damage_knows_the_open_transactions() {
+    // The damage is in the segment that is truncated, or in the one before it.
+    for (seed, segment_bytes) in (0..40).zip([1 << 20, 1400].into_iter().cycle()) {
+        let test = truncate_both(seed, segment_bytes);
         let disk = test.disk.durable_image();
         for (path, _) in disk.files().into_iter().filter(|(path, _)| path.ends_with(".snapshot")) {
             disk.remove_file(path.as_ref()).unwrap();
@@ -62,6 +63,36 @@ fn so_it_is_if_a_start_repeats_the_truncation_without_its_snapshot() {
 
         let test = Harness::on(disk, settings()).unwrap();
         test.run();
+        assert_eq!(abort_all(&test.log("damaged")), abort_all(&test.log("intact")), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_truncation_whose_replay_begins_in_a_removed_segment_knows_the_open_transactions() {
+    for seed in 0..20 {
+        let test = Harness::new(settings());
+        let truncate = |log: &Log, to| assert_eq!(test.wait(log.truncate_to(to)), Ok(to));
+        for topic in ["damaged", "intact"] {
+            let log = test.create(topic);
+            fill(&log, &mut SeededRng::new(seed));
+            test.run_for(Duration::from_secs(2));
+            // This leaves a producer snapshot in the middle of the segment.
+            truncate(&log, TRUNCATION);
+            append(&log, transactional(7, 0, 0, None, Some(b"value")), CLIENT).unwrap();
+            append(&log, end(7, 1, false), MARKER).unwrap();
+        }
+        test.dir.checkpoint();
+        test.run_for(Duration::from_secs(2));
+        test.close();
+        let disk = test.disk.kill();
+        disk.remove_file(&test.log("damaged").directory().join(format!("{:020}.log", 0))).unwrap();
+
+        let test = Harness::on(disk, settings()).unwrap();
+        for topic in ["damaged", "intact"] {
+            let log = test.log(topic);
+            assert_eq!(test.wait(log.truncate_to(TRUNCATION.next())), Ok(TRUNCATION.next()));
+            append(&log, end(7, 1, false), MARKER).unwrap();
+        }
         assert_eq!(abort_all(&test.log("damaged")), abort_all(&test.log("intact")), "seed {seed}");
     }
 }

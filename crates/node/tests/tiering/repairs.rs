@@ -152,24 +152,39 @@ fn replicas_that_are_compacted_differently_and_both_damaged_repair_each_other() 
     });
 }
 
+/// Writes a segment with the offsets 0 to 4, of which broker 2 removes offset 1. Broker 3 compacts nothing while the
+/// result exists.
+async fn compact_on_broker_2(cluster: &BucketCluster, size_step: usize) -> impl Sized + use<> {
+    sim_cluster::fault_errors::CORRUPTION.expect();
+    cluster.create(TOPIC, &[2, 3], &format!("{COMPACTED} ottla.backup=false segment.ms=1000")).await;
+    let pause = cluster.log(3, TOPIC).pause_cleaner();
+    for (index, key) in ["a", "b", "b", "c", "d"].into_iter().enumerate() {
+        put(cluster, key, Some(&vec![0; 50 + index * size_step])).await;
+    }
+    cluster.sleep(2.0).await;
+    put(cluster, "e", Some(b"value")).await;
+    cluster.until_it_is(Offset(5), |it| it.log(2, TOPIC).compacted_end()).await;
+    cluster.sleep(5.0).await;
+    pause
+}
+
+async fn first_offsets(cluster: &BucketCluster, id: i32) -> Vec<i64> {
+    let read = cluster.log(id, TOPIC).read_chunk(Offset(0)..Offset(5)).await.unwrap().unwrap();
+    Batches::new(&read.batches).map(|batch| batch.unwrap().base_offset().0).collect()
+}
+
+fn first_segment(cluster: &BucketCluster, id: i32, suffix: &str) -> PathBuf {
+    cluster.log(id, TOPIC).directory().join(format!("{:020}.{suffix}", 0))
+}
+
 #[test]
 fn the_less_compacted_segment_of_another_replica_does_not_pass_for_one_s_own() {
     // With values of equal size, the recorded size falls between two batches of the other file.
     for (size_step, restarts) in [(0, true), (7, true), (0, false)] {
         with_bucket(3, KEYS, move |mut cluster| async move {
-            sim_cluster::fault_errors::CORRUPTION.expect();
-            cluster.create(TOPIC, &[2, 3], &format!("{COMPACTED} ottla.backup=false segment.ms=1000")).await;
-            let pause = cluster.log(3, TOPIC).pause_cleaner();
-            for (index, key) in ["a", "b", "b", "c", "d"].into_iter().enumerate() {
-                put(&cluster, key, Some(&vec![0; 50 + index * size_step])).await;
-            }
-            cluster.sleep(2.0).await;
-            put(&cluster, "e", Some(b"value")).await;
-            cluster.until_it_is(Offset(5), |it| it.log(2, TOPIC).compacted_end()).await;
-            cluster.sleep(5.0).await;
-
-            let path_on = |id, name: &str| cluster.log(id, TOPIC).directory().join(format!("{:020}.{name}", 0));
-            let foreign = (path_on(2, "1.log"), cluster.machines[&3].disk().visible(path_on(3, "log")).unwrap());
+            let _pause = compact_on_broker_2(&cluster, size_step).await;
+            let bytes = cluster.machines[&3].disk().visible(first_segment(&cluster, 3, "log")).unwrap();
+            let foreign = (first_segment(&cluster, 2, "1.log"), bytes);
             if restarts {
                 cluster.stop(2).await;
                 put_back(&cluster, 2, &foreign);
@@ -180,12 +195,28 @@ fn the_less_compacted_segment_of_another_replica_does_not_pass_for_one_s_own() {
 
             cluster.until_it_is(false, |it| it.machines[&2].disk().visible(&foreign.0).is_some()).await;
             until_repaired(&cluster, 2).await;
-            let read = cluster.log(2, TOPIC).read_chunk(Offset(0)..Offset(5)).await.unwrap().unwrap();
-            let offsets: Vec<i64> = Batches::new(&read.batches).map(|batch| batch.unwrap().base_offset().0).collect();
-            assert_eq!(offsets, [0, 2, 3, 4]);
-            drop(pause);
+            assert_eq!(first_offsets(&cluster, 2).await, [0, 2, 3, 4]);
         });
     }
+}
+
+#[test]
+fn the_more_compacted_segment_of_another_replica_is_found_and_repaired() {
+    with_bucket(3, KEYS, |mut cluster| async move {
+        let _pause = compact_on_broker_2(&cluster, 0).await;
+        let path = first_segment(&cluster, 2, "1.log");
+        let disk = cluster.machines[&2].disk();
+        let own = disk.visible(&path).unwrap();
+        let kept = Batches::new(&own).flatten().filter(|batch| batch.base_offset() != Offset(2));
+        let foreign: Vec<u8> = kept.flat_map(|batch| batch.bytes().to_vec()).collect();
+
+        cluster.stop(2).await;
+        env::disk::replace_file(&disk, &path, &foreign).unwrap();
+        cluster.start([2]).await.unwrap();
+        cluster.until_it_is(false, |_| disk.visible(&path).is_some()).await;
+        until_repaired(&cluster, 2).await;
+        assert_eq!(first_offsets(&cluster, 2).await, [0, 2, 3, 4]);
+    });
 }
 
 #[test]

@@ -178,13 +178,17 @@ impl Flusher {
             (files, state.tail().batches().filter(in_memory).cloned().collect())
         };
         let mut files = VecDeque::new();
+        let mut has_damage = false;
         for (segment, written) in segments.into_iter().filter(|(segment, _)| segment.base_offset() < end) {
             let is_last = segment.base_offset() == left.base_offset;
             let up_to = if is_last { written.position.min(left.size_bytes) } else { written.position };
             let start = FilePosition { position: 0, offset: segment.base_offset() };
             let start = if from > start.offset && written.position > 0 {
                 let next = log.read_skipping_damage(&segment, || match segment.place_reaching(from, written) {
-                    Err(error) if error.is_missing() => Ok(None),
+                    Err(error) if error.is_missing() => {
+                        has_damage = true;
+                        Ok(None)
+                    }
                     found => found,
                 });
                 let next = next.map_err(|error| fatal("a truncation cannot be planned", &error))?;
@@ -192,7 +196,13 @@ impl Flusher {
             } else {
                 start
             };
+            has_damage |= segment.damage().iter().any(|damage| damage.offsets.start < end && from < damage.offsets.end);
             files.push_back((segment, start, up_to));
+        }
+
+        // The search for the first batch steps over damage, which the replay would then not meet.
+        if has_damage {
+            return Ok((log.state().producers.rewound_to(end), VecDeque::new(), Vec::new()));
         }
         Ok((producers, files, tail))
     }

@@ -57,10 +57,9 @@ impl Segment {
         let found = match file.map_or_else(|| self.file(), Ok) {
             Ok(file) => {
                 let scan = DamageScan { segment: self, file: &*file, written, epochs };
-                match scan.run()? {
-                    (_, end) if scan.is_foreign(end) => vec![all],
-                    (damage, _) => damage.into_iter().map(|(damage, _)| damage).collect(),
-                }
+                let (damage, end) = scan.run()?;
+                let damage: Vec<Damage> = damage.into_iter().map(|(damage, _)| damage).collect();
+                if scan.is_foreign(damage.last(), end) { vec![all] } else { damage }
             }
             Err(error) if error.io_kind() == Some(ErrorKind::NotFound) && written.position > 0 => vec![all],
             Err(error) if error.is_missing() => Vec::new(),
@@ -176,17 +175,19 @@ impl DamageScan<'_> {
         Ok((damage, at.offset))
     }
 
-    /// Whether the file has some of the segment's offsets beyond the written bytes, which end at offset `end`. Then it is
-    /// that of another replica, which was compacted less. What this log has not read would pass for a gap.
-    fn is_foreign(&self, end: Offset) -> bool {
-        let unread = end..self.written.offset;
-        let size_bytes = || self.file.len().map_or(0, |len| len.min(i32::MAX as u64) as u32);
-        if unread.is_empty() || size_bytes() <= self.written.position {
-            return false;
+    /// Whether the file is that of another replica, which was compacted at another time: it reaches the segment's end
+    /// offset in fewer bytes, or only beyond the written ones, which end at offset `end`.
+    fn is_foreign(&self, last_damage: Option<&Damage>, end: Offset) -> bool {
+        let Ok(size_bytes) = self.file.len().map(|len| len.min(i32::MAX as u64) as u32) else { return false };
+        if size_bytes <= self.written.position {
+            // A truncation within damage leaves bytes without offsets too, but not in a rewritten segment.
+            let ends_early = |last: &Damage| last.positions.start == size_bytes && last.offsets.is_empty();
+            return self.segment.generation() > 0 && last_damage.is_some_and(ends_early);
         }
 
-        let mut buffer = ScanBuffer::new(self.file, size_bytes());
-        buffer.batch_at(self.written.position).is_ok_and(|batch| unread.contains(&batch.base_offset()))
+        let unread = end..self.written.offset;
+        let mut buffer = ScanBuffer::new(self.file, size_bytes);
+        !unread.is_empty() && buffer.batch_at(self.written.position).is_ok_and(|it| unread.contains(&it.base_offset()))
     }
 
     /// Finds the short runs of intact batches between nearby faults. Each has the log's leader epoch, and leaves offsets

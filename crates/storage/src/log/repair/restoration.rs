@@ -12,6 +12,7 @@ use crate::segment::{FileKind, UnlinkedFile};
 const NO_SPACE: RepairError = RepairError::Postponed(
     "the disk has no space to restore a removed segment, whose open file keeps its space until its records are deleted",
 );
+const OTHER_FILE: &str = "the file at its path does not fit the removed one";
 
 impl Log {
     /// Whether a removed file that is still open may have some of these offsets, so that they must not be given up or skipped.
@@ -37,6 +38,11 @@ impl DamagedSegment {
 
         // Until then the records count as faulty, and only the open files keep a copy from passing over them.
         self.verify()?;
+        let is_longer =
+            self.file_version().is_some_and(|(_, size_bytes)| size_bytes > segment.summary().size_bytes.into());
+        if is_longer && !self.faulty_ranges().is_empty() {
+            return Err(RepairError::Failed(OTHER_FILE.to_owned()));
+        }
         sources.into_iter().for_each(|source| segment.close_unlinked(source));
 
         let path = segment.path(FileKind::Log);
@@ -79,7 +85,7 @@ impl DamagedSegment {
             synced => synced?,
         }
         if size_bytes > 0 && !segment.restorable_positions(source, written, &log.epochs())?.is_empty() {
-            return Err(RepairError::Failed("the file at its path does not fit the removed one".to_owned()));
+            return Err(RepairError::Failed(OTHER_FILE.to_owned()));
         }
         self.sync_names()
     }

@@ -82,7 +82,8 @@ impl LogRepair {
             }
         }
         // The skipped batches may have begun or ended transactions.
-        if has_skipped {
+        let is_incomplete = plan.log_start < left && log.noted.max(log.producers.end()) < left;
+        if has_skipped || is_incomplete {
             log.producers = producers.rewound_to(left);
         }
         log.producers.keep_below(left, producers);
