@@ -68,10 +68,15 @@ pub(crate) fn settle(
         let drops = directory.is_to_drop_strays();
         let (kept_before, mut kept) = (read_kept(directory), KeptStrays::new());
         for (found, log) in logs {
-            let Some(fate) = judge.fate(&found).filter(|_| !waiting.contains(&log)) else { continue };
+            let listed = kept_before.as_ref().and_then(|kept| kept.get(&found.log_id));
+            let Some(fate) = judge.fate(&found).filter(|_| !waiting.contains(&log)) else {
+                // The log is not judged while the directory of its replica is offline, and stays on the list.
+                let is_replica = judge.directory_of(found.topic_id, found.partition) == Ok(found.directory);
+                kept.extend(listed.filter(|_| !is_replica).map(|listed| (found.log_id, *listed)));
+                continue;
+            };
             let location = Location { directory: directory.clone(), log: log.clone() };
             let assignment = image.topics.partition((found.topic_id, found.partition));
-            let listed = kept_before.as_ref().and_then(|kept| kept.get(&found.log_id));
             let may_wait = kept_before.is_some() && listed.is_none() && !has_replaced_metadata;
             let is_abandoned = found.is_copy && directory.is_abandoned_copy(&log);
 
