@@ -181,7 +181,7 @@ const CI: &[Step] = &[
         Simulate("clusters --count 2 --failovers --registry --strikes 8"),
         Simulate("operators --count 4 --registry"),
         FindBug("clusters --count 4 --failovers --registry --strikes 0 --shape plain --bug AnswerBeforeCommit"),
-        FindBug("clusters --count 4 --failovers --registry --strikes 6 --shape plain --bug DecideBeforeCaughtUp"),
+        FindBug("clusters --from 5 --count 20 --failovers --registry --strikes 6 --shape plain --bug DecideBeforeCaughtUp"),
         FindBug("operators --count 4 --incident lost-reservations --shape plain --bug ForgetHighestId"),
         FindBug("operators --count 4 --incident lost-registrations --shape plain --bug KeepStateAfterLoss"),
         FindBug("clusters --count 4 --failovers --registry --strikes 0 --shape plain --bug NotFoundWithoutBarrier"),
