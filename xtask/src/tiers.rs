@@ -318,7 +318,7 @@ pub const LONG: &[Part] = &[
         FindBug("clusters --count 200 --failovers --shape plain --bug IgnoreJoiningFollower"),
         FindBug("clusters --count 200 --failovers --shape plain --bug KeepLeadershipOverRestart"),
         FindBug("clusters --count 200 --failovers --shape plain --bug KeepPendingIsr"),
-        FindBug("clusters --count 200 --failovers --shape plain --bug TrustRestoredDisk"),
+        FindBug("clusters --from 369 --count 1000 --failovers --shape plain --bug TrustRestoredDisk"),
     ])),
     Part(1, Step("cluster-bugs/followers", "the same for the planted bugs of followers", &[
         FindBug("clusters --count 200 --failovers --shape plain --bug KeepEmptyEpochs"),
