@@ -70,6 +70,8 @@ class SecuredCluster(Cluster):
             "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "super.users": "User:admin;User:ANONYMOUS",
             "auto.create.topics.enable": "false",
+            # A broker that is fenced in a stall of the machine loses the history of its groups.
+            "broker.session.timeout.ms": 30_000,
             "ottla.cluster.name": "flights-production",
             # A test elects the preferred leaders, which the controller would otherwise do every five minutes.
             "auto.leader.rebalance.enable": "false",

@@ -7,6 +7,7 @@ import { Tab, given, require } from './tab.js';
 
 /** These files run after the others. They move leaders or kill a broker, and a new coordinator lacks a group's history. */
 const LAST = ['brokers', 'outage'];
+const PAGE_TEXT_MAX = 1500;
 const CHROMIUM_FLAGS = ['--disable-gpu', '--disable-quic', '--disable-background-networking', '--disable-component-update', '--disable-sync'];
 
 const browser = await require('playwright-core').chromium.launch({ executablePath: given.chromium, args: CHROMIUM_FLAGS });
@@ -52,6 +53,9 @@ async function passes(name, test) {
     console.log(`${error.stack}`.replace(/^/gm, '# '));
     for (const [index, { page }] of tabs.entries()) {
       if (/about:blank|#\/none$/.test(page.url())) continue;
+      // CI keeps the output, but no screenshot.
+      const text = await page.locator('dialog[open], body:not(:has(dialog[open])) main').first().innerText({ timeout: 5000 }).catch(() => '');
+      errors.push(`${new URL(page.url()).hash} shows: ${text.slice(0, PAGE_TEXT_MAX)}`);
       await page.screenshot({ path: join(given.screenshots ?? given.home, `failed-${name.replace(/\W+/g, '-').slice(0, 60)}-${index}.png`) }).catch(() => {});
     }
   }

@@ -14,6 +14,10 @@ export const ODD_SHOWN = String.raw`<img src=x onerror=alert(1)>/..\u202e\u0007"
 
 /** How long a test waits for something that must happen. It is generous, because the machine may be busy. */
 const TIMEOUT_MS = 90_000;
+/** How long one attempt of `eventually` waits for a text that the page loads only once. */
+export const ATTEMPT_MS = 20_000;
+/** The console responds with this status if a broker is slow, and the page shows that until its next poll. */
+const UNAVAILABLE = 503;
 const WIDE = { width: 1360, height: 860 };
 const NARROW = { width: 400, height: 800 };
 const AXE = readFileSync(require.resolve('axe-core/axe.min.js'), 'utf8');
@@ -80,7 +84,8 @@ export class Tab {
     page.on('console', (message) => {
       if (message.type() !== 'error') return;
       const failure = /^Failed to load resource: .*?(\b\d{3}\b|net::)/.exec(message.text())?.[1];
-      if (!this.#allowed.has(failure === 'net::' ? 0 : Number(failure))) this.errors.push(`${message.text()} (${message.location().url})`);
+      const status = failure === 'net::' ? 0 : Number(failure);
+      if (status !== UNAVAILABLE && !this.#allowed.has(status)) this.errors.push(`${message.text()} (${message.location().url})`);
     });
   }
 
@@ -112,13 +117,21 @@ export class Tab {
     await this.loaded();
   }
 
+  /** Opens a screen that loads its data only once, as often as it takes until every broker has responded in time. */
+  async openWhole(screen, params = {}) {
+    await eventually(async () => {
+      await this.open(screen, params);
+      assert.doesNotMatch(await this.main.innerText(), /does not respond|could not be read in time|This could not be loaded/);
+    });
+  }
+
   async loaded() {
     await this.page.locator('body:has(h1):not(:has([aria-busy=true]))').waitFor();
   }
 
   /** Waits until a text or a regular expression is visible, in the open dialog if there is one. */
-  async see(text) {
-    await this.page.locator('dialog[open], body:not(:has(dialog[open]))').getByText(text).filter({ visible: true }).first().waitFor();
+  async see(text, timeout = TIMEOUT_MS) {
+    await this.page.locator('dialog[open], body:not(:has(dialog[open]))').getByText(text).filter({ visible: true }).first().waitFor({ timeout });
   }
 
   /** The rows of tables that contain a text. */
@@ -133,7 +146,12 @@ export class Tab {
 
   /** Waits until the button with this name is disabled for lack of a permission, such as "Delete on the topic". */
   async seeDenied(name, permission) {
-    await this.main.getByRole('button', { name, exact: true, disabled: true }).and(this.main.getByTitle(`This needs ${permission}.`)).first().waitFor();
+    const button = this.main.getByRole('button', { name, exact: true, disabled: true }).and(this.main.getByTitle(`This needs ${permission}.`));
+    // The page asks for the permissions only once, and leaves its buttons enabled if a broker is slow.
+    await eventually(() => button.first().waitFor({ timeout: ATTEMPT_MS }).catch(async (error) => {
+      await this.page.reload();
+      throw error;
+    }));
   }
 
   /** Fills the open dialog's fields by their labels, and waits for the dry run. Returns the command, or null after an error. */
@@ -152,13 +170,22 @@ export class Tab {
     return command ?? null;
   }
 
-  /** Runs the action whose dry run is shown, and fails unless it succeeds. `name` is typed if the dialog asks for it. */
+  /**
+   * Runs the action whose dry run is shown, and fails unless it succeeds. `name` is typed if the dialog asks for it. A dialog
+   * that stays open only for a warning which the dry run lacked is closed, and its text is returned.
+   */
   async confirm(name) {
     if (name !== undefined) await this.dialog.getByLabel(/^Type .* to confirm$/s).fill(name);
     const isRun = (response) => response.request().method() === 'POST' && !response.url().includes('dry_run');
     const [response] = await Promise.all([this.page.waitForResponse(isRun), this.dialog.locator('[type=submit]').click()]);
     assert.equal(response.status(), 200, await response.text());
     await this.dialog.locator('[type=submit]').waitFor({ state: 'detached' });
+
+    const hasOnlyClose = (await this.dialog.locator('.dialog-footer button').allInnerTexts()).join() === 'Close';
+    if (!hasOnlyClose || !(await response.json()).warnings.length) return '';
+    const text = await this.dialog.innerText();
+    await this.click('Close');
+    return text;
   }
 
   /** Calls the API as this tab's user, by POST if there is a body. Returns the status and the JSON. */

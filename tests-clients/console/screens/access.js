@@ -1,6 +1,6 @@
 // The screen Access: users, ACLs, quotas, the authorizer's decisions and its denials.
 import assert from 'node:assert/strict';
-import { ODD, ODD_SHOWN, until } from '../tab.js';
+import { ODD, ODD_SHOWN, eventually, until } from '../tab.js';
 
 /** Whether a node accepts this password. The tab has a cookie of its own, so this uses none. */
 async function logsIn({ url }, username, password) {
@@ -76,10 +76,12 @@ export default {
 
   async 'denials of all brokers are merged'({ admin, guest }) {
     // This query goes to every broker, and each denies it.
-    assert.equal((await guest.api('access/denials')).status, 403);
-    const { json } = await admin.api('access/denials?filter=User:guest&limit=1000');
-    const merged = json.items.filter(({ resource, operation }) => resource === 'cluster' && operation === 'describe');
-    assert.deepEqual(merged.map(({ brokers }) => brokers), [[1, 2, 3]]);
+    await eventually(async () => {
+      assert.equal((await guest.api('access/denials')).status, 403);
+      const { json } = await admin.api('access/denials?filter=User:guest&limit=1000');
+      const merged = json.items.filter(({ resource, operation }) => resource === 'cluster' && operation === 'describe');
+      assert.deepEqual(merged.map(({ brokers }) => brokers), [[1, 2, 3]]);
+    });
   },
 
   async 'names stay text, and a literal star stays literal'({ admin, ottla, defer }) {

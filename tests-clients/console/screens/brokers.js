@@ -1,6 +1,6 @@
 // The screen Brokers: the heat map, moves, disks and the quorum, draining and balancing. `outage.js` tests elections.
 import assert from 'node:assert/strict';
-import { until } from '../tab.js';
+import { eventually, until } from '../tab.js';
 
 const TOPIC = 'brokers-skewed';
 
@@ -36,13 +36,20 @@ export default {
     await admin.click('Balance');
     assert.equal(await admin.preview(), 'ottla cluster balance');
     await admin.see(new RegExp(`replicas of ${TOPIC}-`));
-    await admin.confirm();
+
+    // The controller may warn of a broker that has become slow since the dry run. The dialog then stays open with that news.
+    await admin.page.route('**/balancing/start', async (route) => {
+      const response = await route.fetch();
+      const outcome = await response.json();
+      await route.fulfill({ response, json: { ...outcome, warnings: [...outcome.warnings, 'Broker 3 is slow.'] } });
+    }, { times: 1 });
+    assert.match(await admin.confirm(), /Broker 3 is slow/);
     await admin.row(TOPIC).first().waitFor();
     await admin.see(/\d+ moving out/);
     await admin.see(/\d+ moving in/);
     await admin.see('Active controller');
-    assert.equal(await admin.main.getByRole('table', { name: 'Log directories' }).getByRole('progressbar').count(), 3);
-    assert.ok(await admin.main.locator('tbody tr:first-child .heat.above').count(), 'broker 1 is above the mean');
+    await eventually(async () => assert.equal(await admin.main.getByRole('table', { name: 'Log directories' }).getByRole('progressbar').count(), 3));
+    await eventually(async () => assert.ok(await admin.main.locator('tbody tr:first-child .heat.above').count(), 'broker 1 is above the mean'));
     await admin.check('brokers');
 
     await admin.click('Stop balancing');
@@ -71,7 +78,7 @@ export default {
 
   async 'a user without ACLs sees the brokers and changes nothing'({ guest }) {
     await guest.open('brokers');
-    assert.equal(await guest.row('Active').count(), 3);
+    await eventually(async () => assert.equal(await guest.row('Active').count(), 3));
     await guest.check('brokers-guest');
     for (const [path, body] of [
       ['balancing/start', {}], ['balancing/cancel', {}], ['brokers/drain', { broker: 1, force: true }], ['brokers/cancel-drain', { broker: 1 }],

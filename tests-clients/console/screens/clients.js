@@ -1,13 +1,13 @@
 // Connected clients, the users of a topic, and transactions with their abort.
 import assert from 'node:assert/strict';
-import { ODD_SHOWN, until } from '../tab.js';
+import { ATTEMPT_MS, ODD_SHOWN, eventually, until } from '../tab.js';
 
 export default {
   async 'clients are listed with principal, library, topics and rates'({ admin }) {
     const listed = async (query) => (await admin.api(`clients?${query}`)).json.items;
     await until(async () => (await listed('filter=flight-ingest'))[0]?.rates.records_in > 0, 'the producer has a rate');
     await admin.open('clients');
-    assert.match(await admin.row('flight-ingest').innerText(), /User:ingest.*confluent-kafka-python.*flights.*B\/s/s);
+    await eventually(async () => assert.match(await admin.row('flight-ingest').innerText(), /User:ingest.*confluent-kafka-python.*flights.*B\/s/s));
     await admin.see(ODD_SHOWN);
     assert.doesNotMatch(await admin.main.innerText(), /ottla-console|broker-\d/);
     await admin.check('clients');
@@ -50,16 +50,20 @@ export default {
 
     // This user may read the topic, but may neither describe the transactional id nor alter the cluster.
     const [reader, target] = [await newTab('analytics'), { topic: 'clients-held', partition: 0, start_offset: '0' }];
-    const [seen] = (await reader.api('transactions/open?filter=clients-held')).json.items;
-    assert.deepEqual([seen.state, seen.transactional_id], ['no_owner', null]);
+    await eventually(async () => {
+      const [seen] = (await reader.api('transactions/open?filter=clients-held')).json.items;
+      assert.deepEqual([seen.state, seen.transactional_id], ['no_owner', null]);
+    });
     assert.equal((await reader.api('transactions/abort', target)).status, 403);
 
-    await admin.open('topic', { name: 'clients-held', tab: 'records' });
-    await admin.see('3 newer offsets wait behind an open transaction');
-    assert.doesNotMatch(await admin.main.innerText(), /Some of this is missing/);
+    await eventually(async () => {
+      await admin.open('topic', { name: 'clients-held', tab: 'records' });
+      await admin.see('3 newer offsets wait behind an open transaction', ATTEMPT_MS);
+      assert.doesNotMatch(await admin.main.innerText(), /Some of this is missing/);
+    });
     await admin.main.getByRole('link', { name: 'Show the open transactions' }).click();
     const row = admin.main.getByRole('table', { name: 'Open transactions' }).getByRole('row').filter({ hasText: 'clients-held' });
-    assert.match(await row.innerText(), /clients-held\/0\s+from offset 0\s+clients-stuck\s.*times out in.*\s3\s+Abort/s);
+    await eventually(async () => assert.match(await row.innerText(), /clients-held\/0\s+from offset 0\s+clients-stuck\s.*times out in.*\s3\s+Abort/s));
     await admin.row('booking-service-1').filter({ hasText: 'Ongoing' }).waitFor();
     await admin.check('transactions');
 

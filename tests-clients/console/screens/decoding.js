@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { createAvroFlights, createTopic, register } from '../schemas.js';
 import { eventually } from '../tab.js';
 
-const open = (tab, name, params = {}) => tab.open('topic', { name, tab: 'records', ...params });
+const open = (tab, name, params = {}) => tab.openWhole('topic', { name, tab: 'records', ...params });
 const texts = (tab, selector) => tab.main.locator(selector).allInnerTexts();
 const download = async (tab, path) => (await tab.page.request.get(`${tab.url}api/v1/records/${path}`)).text();
 const produce = ({ ottla }, topic, records) => ottla(['produce', topic, '--format', 'json'], records.map((record) => JSON.stringify(record)).join('\n'));
@@ -116,9 +116,11 @@ export default {
       ['__consumer_offsets', 'subscribedTopicNames'], ['__transaction_state', 'transactionStatus'], ['__share_group_state', 'startOffset'],
       ['bookings&uncommitted=true', 'coordinatorEpoch'],
     ]) {
-      const parts = (await admin.api(`records?limit=1000&topic=${query}`)).json.records.flatMap(({ key, value }) => [key?.decoded, value?.decoded]).filter(Boolean);
-      assert.deepEqual(parts.filter(({ error }) => error), [], query);
-      assert.ok(parts.some(({ json, is_truncated: isCut }) => !isCut && field in JSON.parse(json)), `${query} has no ${field}`);
+      await eventually(async () => {
+        const parts = (await admin.api(`records?limit=1000&topic=${query}`)).json.records.flatMap(({ key, value }) => [key?.decoded, value?.decoded]).filter(Boolean);
+        assert.deepEqual(parts.filter(({ error }) => error), [], query);
+        assert.ok(parts.some(({ json, is_truncated: isCut }) => !isCut && field in JSON.parse(json)), `${query} has no ${field}`);
+      });
     }
   },
 };

@@ -38,7 +38,7 @@ export default {
   },
 
   async 'a group shows its offsets, its members, its rebalances and the record that it is stuck on'({ admin }) {
-    await admin.open('group', { name: 'nightly-report' });
+    await admin.openWhole('group', { name: 'nightly-report' });
     await admin.see('The record that has waited longest');
     await admin.see('"origin"');
     await admin.check('group');
@@ -50,14 +50,14 @@ export default {
     for (const client of ['alerts-1', 'alerts-2']) await admin.see(new RegExp(`${client} at [\\d.]+ joined`));
     await admin.check('group-rebalances');
     for (const group of ['flight-dashboard', 'rebooking-workers', 'route-statistics']) {
-      assert.equal((await admin.api(`group/rebalances?group=${group}`)).json.items.at(-1).causes[0].kind, 'member_joined');
+      await eventually(async () => assert.equal((await admin.api(`group/rebalances?group=${group}`)).json.items.at(-1).causes[0].kind, 'member_joined'));
     }
   },
 
   async 'a reset applies the diff that was shown, and is undone only while the offsets have not moved'(context) {
     const { admin, ottla } = context;
     const committed = await ownGroup(context, 'groups-reset', OWN);
-    await admin.open('group', { name: OWN });
+    await admin.openWhole('group', { name: OWN });
     await admin.see('record 4');
     await admin.click('Reset offsets');
     assert.equal(await admin.preview({ 'Move to': 'latest' }), `ottla group seek --to end ${OWN}`);
@@ -99,7 +99,7 @@ export default {
     admin.allow(404);
     await admin.confirm();
     await admin.see('nightly-report');
-    assert.equal(await admin.row(OWN).count(), 0);
+    await admin.row(OWN).waitFor({ state: 'detached' });
   },
 
   async 'a running group tells of partitions without a commit, and its unread offsets are deleted'(context) {
@@ -166,13 +166,15 @@ export default {
     ];
     await until(async () => (await admin.api('groups?filter=groups-hidden')).json.total, 'the group is listed');
     await eventually(async () => assert.deepEqual(await seenBy(admin), ['12', 2, 12]));
-    assert.deepEqual(await seenBy(viewer), [null, 0, null]);
+    await eventually(async () => assert.deepEqual(await seenBy(viewer), [null, 0, null]));
     assert.ok((await viewer.api('groups')).json.items.every(({ group }) => group.startsWith('flight')));
     // This group also reads `airports`, so Kafka would not describe its members to the viewer.
-    const committedTopics = async () => (await admin.api('group?group=flight-dashboard')).json.topic_lags.filter(({ partitions }) => partitions);
+    const committedTopics = async () => (await admin.api('group?group=flight-dashboard')).json.topic_lags?.filter(({ partitions }) => partitions) ?? [];
     await until(async () => (await committedTopics()).length === 2, 'the group has committed in both topics');
-    const { json: { items: rebalances } } = await viewer.api('group/rebalances?group=flight-dashboard');
-    assert.equal(rebalances.at(-1).causes[0].text, 'a member joined');
+    await eventually(async () => {
+      const { json: { items: rebalances } } = await viewer.api('group/rebalances?group=flight-dashboard');
+      assert.equal(rebalances.at(-1).causes[0].text, 'a member joined');
+    });
     const move = { topic: 'flights', partition: 0, old: null, new: '1' };
     assert.equal((await viewer.api('group/reset', { group: 'flight-groups-hidden', offsets: [move] })).status, 403);
     await viewer.open('group', { name: 'flight-groups-hidden' });

@@ -1,6 +1,6 @@
 // Every screen while a broker is killed: at once, when the others still take it for alive, and after it has been fenced.
 import assert from 'node:assert/strict';
-import { until } from '../tab.js';
+import { eventually, until } from '../tab.js';
 
 /** Each view, and a text that only its data has. */
 const VIEWS = [
@@ -23,7 +23,6 @@ const VIEWS = [
 export default {
   async 'every screen works while a broker is killed, and the overview names it'({ admin, control, defer, ottla }) {
     // A request for a partition or a group of the dead broker may fail until it has another leader.
-    admin.allow(503);
     await control('kill');
     let isBack = false;
     defer(() => isBack || control('start'));
@@ -37,7 +36,7 @@ export default {
     }
     await admin.open('topic', { name: 'flights', tab: 'partitions' });
     await admin.see('12 under-replicated');
-    assert.equal(await admin.main.getByText('3: offline').count(), 12);
+    await eventually(async () => assert.equal(await admin.main.getByText('3: offline').count(), 12));
     await admin.open('topics');
     await admin.click('Create topic');
     await admin.preview({ Name: 'outage-created', 'Replication factor': '2' });

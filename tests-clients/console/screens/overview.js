@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { startNode } from '../single_node.js';
-import { given, until } from '../tab.js';
+import { eventually, given, until } from '../tab.js';
 
 export default {
   async 'it shows health, traffic, latency and lag'({ admin }) {
@@ -14,8 +14,10 @@ export default {
     // The group `nightly-report` has stopped at records that are nearly an hour old.
     await admin.see(/^Without stopped groups that are up to \d+ (min|h).* behind/);
     await until(async () => /\d/.test(await legend('Slowest group')), 'the chart has a lag');
-    const { json: lag } = await admin.api('groups/history?group=nightly-report&range=1d');
-    assert.ok(lag.active_lag_seconds.at(-1) > 0, 'a chart of a day shows a group that is an hour behind');
+    await eventually(async () => {
+      const { json: lag } = await admin.api('groups/history?group=nightly-report&range=1d');
+      assert.ok(lag.active_lag_seconds.at(-1) > 0, 'a chart of a day shows a group that is an hour behind');
+    });
     await admin.main.getByRole('table', { name: 'Busiest topics' }).getByRole('link', { name: 'flights', exact: true }).waitFor();
     await admin.row('nightly-report').waitFor();
     await admin.page.getByRole('banner').getByText('flights-production').waitFor();

@@ -7,7 +7,7 @@ import { ODD, ODD_SHOWN, given, until } from '../tab.js';
 const START_MS = 1_790_000_000_000;
 const COUNT = 600;
 
-const open = (tab, name, params = {}) => tab.open('topic', { name, tab: 'records', ...params });
+const open = (tab, name, params = {}) => tab.openWhole('topic', { name, tab: 'records', ...params });
 const fill = (tab, label, text) => tab.main.getByLabel(label, { exact: true }).fill(text);
 const keys = (tab) => tab.main.locator('.records-key').allInnerTexts();
 const command = (tab) => tab.main.locator('.command code').last().innerText();
@@ -186,7 +186,7 @@ export default {
     await until(async () => (await viewer.api('records/histogram?topic=odd-records')).status === 200, 'Describe is allowed');
     await viewer.open('topic', { name: 'odd-records' });
     await viewer.see('Groups that read it');
-    await open(viewer, 'odd-records');
+    await viewer.open('topic', { name: 'odd-records', tab: 'records' });
     await viewer.see('You are not authorized to see this');
     const place = '&partition=0&offset=0';
     for (const [route, more] of [['search', ''], ['tail', ''], ['csv', ''], ['jsonl', ''], ['one', place], ['payload', `${place}&part=value`]]) {

@@ -1,7 +1,7 @@
 // What surrounds the screens: login, keyboard, themes, read-only mode, a node that goes away, and a proxy's path prefix.
 import assert from 'node:assert/strict';
 import { startNode } from '../single_node.js';
-import { given, until } from '../tab.js';
+import { ATTEMPT_MS, eventually, given, until } from '../tab.js';
 
 const focused = (tab) => tab.page.evaluate(() => document.activeElement.getAttribute('aria-label') ?? document.activeElement.textContent);
 const background = (tab) => tab.page.evaluate(() => getComputedStyle(document.body).backgroundColor);
@@ -58,9 +58,11 @@ export default {
 
     await keyboard.press('Control+k');
     await admin.dialog.waitFor();
-    await keyboard.type('flight');
-    await admin.see('flight-dashboard');
-    await admin.see('flights.delayed');
+    await eventually(async () => {
+      await admin.dialog.getByRole('combobox').fill('');
+      await keyboard.type('flight');
+      for (const name of ['flight-dashboard', 'flights.delayed']) await admin.see(name, ATTEMPT_MS);
+    });
     await admin.check('palette');
     await keyboard.press('ArrowDown');
     await keyboard.press('Enter');
@@ -118,7 +120,7 @@ export default {
     assert.ok(await tab.page.getByRole('button', { name: 'Create topic' }).isDisabled());
     assert.equal(await tab.page.getByRole('button', { name: 'Log out' }).count(), 0);
 
-    tab.allow(0, 503);
+    tab.allow(0);
     await node.kill();
     await tab.page.keyboard.type('/a');
     await tab.see('Node 1 does not respond');

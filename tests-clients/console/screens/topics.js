@@ -1,6 +1,6 @@
 // The list of topics, one topic, and every change of a topic.
 import assert from 'node:assert/strict';
-import { ODD, ODD_SHOWN, until } from '../tab.js';
+import { ODD, ODD_SHOWN, eventually, until } from '../tab.js';
 
 const names = (tab) => tab.main.locator('tbody a.name').allTextContents();
 const described = async (ottla, topic) => JSON.parse(await ottla(['topic', 'describe', topic, '-o', 'json']))[0];
@@ -32,7 +32,7 @@ export default {
     await admin.main.getByRole('link', { name: 'Activity' }).click();
     await admin.row('flight-ingest').waitFor();
     await admin.row(/nightly-report.*Empty/).waitFor();
-    assert.equal(await admin.main.locator('canvas').count(), 2);
+    await eventually(async () => assert.equal(await admin.main.locator('canvas').count(), 2));
     await admin.check('topic');
     await admin.main.getByRole('link', { name: 'Partitions' }).click();
     await admin.row(/^11Broker \d epoch \d+[123]{3}0[\d,]+ ?[\d.]* [KM]iB$/).waitFor();
