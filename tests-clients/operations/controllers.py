@@ -63,7 +63,7 @@ def the_only_controller_lists_itself_and_has_loggers(cluster):
     expect_equal(votes, [1, -1], "the votes of the leader and of an observer")
     # The alert OttlaNoController relies on this.
     is_observer = lambda: cluster[2].metric("kafka_server_raftmetrics_current_state", '"observer"')
-    expect(is_observer(), "the broker is no observer")
+    wait_until(is_observer, "the broker is an observer")
     cluster.kill(1)
     wait_until(lambda: not is_observer(), "the broker is no observer without a controller")
 

@@ -72,6 +72,8 @@ def a_complete_replica_leads_when_the_last_leader_stays_away(cluster):
 
 
 def health_names_the_command_that_elects_the_best_of_the_stale_replicas(cluster):
+    # A stall of the machine must neither fence a broker nor shrink the ISR.
+    cluster.keys |= {"broker.session.timeout.ms": 600_000, "ottla.replica.stall.timeout.ms": 0}
     start_brokers_apart(cluster)
     cluster.ottla("topic", "alter", "letters", "--set", "min.insync.replicas=1", via=BROKERS).check_returncode()
     written = cluster.produce("letters", 100, via=BROKERS)

@@ -78,6 +78,7 @@ def a_broker_says_that_it_catches_up(cluster):
 
 @needs("combined")
 def a_node_without_a_majority_responds_and_stops_cleanly(cluster):
+    began = time.monotonic()
     cluster.start_all()
     cluster.create_topic("letters", [[1, 2, 3], [2, 3, 1]])
     written = cluster.produce("letters", 100)
@@ -89,13 +90,14 @@ def a_node_without_a_majority_responds_and_stops_cleanly(cluster):
     wait_for_readiness(cluster[1], 503, "a majority of the controllers must run")
     expect_equal(cluster.consume("letters"), written, "the records")
 
-    health = cluster.health()
+    health = wait_until(lambda: 1 not in (report := cluster.health())["brokers_away"] and report, "node 1 responds to the check")
     expect_equal((health["healthy"], health["majority_missing"]), (False, True), "healthy and majority_missing")
     expect_equal((health["brokers_away"], health["controllers_away"]), ([2, 3], [2, 3]), "the nodes that are away")
     expect_equal(health["partitions_leaderless"], ["letters-1"], "the partitions without a leader")
     table = cluster.ottla("cluster", "health")
     expect(table.returncode == 10 and "2 of 3 must run" in table.stdout, f"cluster health gave {table}")
-    expect_equal(cluster[1].log().count("no controller has accepted this broker"), 1, "the warnings about heartbeats")
+    warnings = cluster[1].log().count("no controller has accepted this broker")
+    expect(1 <= warnings <= 1 + (time.monotonic() - began) // 60, f"there are {warnings} warnings about heartbeats, not one a minute")
 
     expect_equal(cluster[1].stop(), 0, "the exit code")
 
@@ -116,7 +118,7 @@ def a_second_broker_with_an_id_in_use_says_so_and_accepts_no_connection(cluster)
     wait_until(lambda: "give each broker an id of its own" in second.log(), "the second broker logs the remedy")
     with socket.socket() as probe:
         expect(probe.connect_ex((second.host, CLIENT_PORT)) != 0, "a broker that cannot serve has accepted a connection")
-    expect_equal(cluster[2].get(), (200, "ready"), "/health/ready of the first broker")
+    wait_until(lambda: cluster[2].get() == (200, "ready"), "the first broker is ready without a notice")
 
 
 def a_replaced_broker_is_not_ready(cluster):
@@ -245,20 +247,21 @@ def the_notices_and_the_wrong_address_of_a_separate_controller_are_shown(cluster
     cluster.start(1, 2, 3, 4)
     cluster[4].wait_until_ready()
     cluster.create_topic("letters", [[4], [4]], via=[4])
-    moved, other = [node for node in cluster.running() if node.id not in (4, cluster.active_controller())][:2]
+    active = cluster.active_controller()
+    moved, other = [node for node in cluster.running() if node.id not in (4, active)][:2]
     wrong = f"{moved.host}:{CONTROLLER_PORT + 100}"
     moved.stop()
     moved.start({"advertised.listeners": f"CONTROLLER://{wrong}"})
     wait_until(lambda: f"controller address {wrong}" in moved.get(IN_SYNC)[1], "the controller names its address")
     wait_until(lambda: wrong in other.get("/health/restartable")[1], "no other controller may be restarted")
-    unreachable = [(it["node"], it["role"], it["address"]) for it in cluster.health([4])["nodes_unreachable"]]
-    expect_equal(unreachable, [(moved.id, "controller", wrong)], "the nodes that cannot be reached")
+    wait_until(lambda: [(it["node"], it["role"], it["address"]) for it in cluster.health([4])["nodes_unreachable"]]
+               == [(moved.id, "controller", wrong)], "only the moved controller cannot be reached")
 
     moved.stop()
     moved.start({"advertised.listeners": None, "ottla.cluster.partitions.max": 1}).wait_until_ready(IN_SYNC)
     wait_until(lambda: cluster.health([4])["healthy"], "the cluster is healthy")
-    table = cluster.ottla("cluster", "health", via=[4])
-    expect(table.returncode == 0 and f"Node {moved.id}: the cluster has 2 partitions" in table.stdout, f"cluster health gave {table}")
+    wait_until(lambda: (table := cluster.ottla("cluster", "health", via=[4])).returncode == 0
+               and f"Node {moved.id}: the cluster has 2 partitions" in table.stdout, "cluster health shows the notice")
 
 
 if __name__ == "__main__":

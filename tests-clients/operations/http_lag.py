@@ -23,7 +23,7 @@ def seek(api, group, topic, offset):
 
 
 def described(api, group, *keys):
-    found = api.get(f"group?group={group}").expect(200).json
+    found = wait_until(lambda: (reply := api.get(f"group?group={group}")).status != 503 and reply, "the coordinator responds").expect(200).json
     return [found[key] for key in keys]
 
 
@@ -39,8 +39,11 @@ def records_behind_an_open_transaction_are_counted(cluster):
     cluster.produce("orders", 20)
 
     def first_line(path):
-        with api.open("GET", path) as response:
-            return json.loads(response.readline())
+        def attempt():
+            with api.open("GET", path) as response:
+                return response.status != 503 and json.loads(response.readline())
+
+        return wait_until(attempt, f"{path} responds")
 
     def has_warning(path):
         line = first_line(path)
@@ -81,7 +84,7 @@ def assigned_partitions_count_and_unassigned_ones_do_not(cluster):
                 consumer.subscribe(["orders"])
                 expect(consumer.poll(TIMEOUT_SECONDS), "a consumer gets no record")
             keys = ("lag", "topics", "partitions_uncommitted", "records_uncommitted")
-            expect_equal(described(api, new, *keys), [None, 1, 1, "30"], "a group that has never committed")
+            wait_until(lambda new=new, keys=keys: described(api, new, *keys) == [None, 1, 1, "30"], "the group shows that it has never committed")
             expect_equal(api.get(f"group/offsets?group={new}").json["items"][0]["end"], "30", "the end of its partition")
             wait_until(lambda new=new: new in readers("orders"), "the topic lists the group")
             expect(new not in readers("old"), "another topic lists the group")

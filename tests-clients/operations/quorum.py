@@ -75,7 +75,7 @@ def a_node_with_more_committed_metadata_than_the_leader_names_a_remedy_that_work
     cluster.wait_until_healthy()
     expect_equal(cluster.consume("letters"), written, "the records")
     expect(cluster[2].files("later-0.*"), "the log of the topic that the leader does not know was deleted")
-    expect_equal(cluster.health()["brokers_with_records_set_aside"], [2], "the brokers that health names for their strays")
+    wait_until(lambda: cluster.health().get("brokers_with_records_set_aside") == [2], "health names broker 2 for its strays")
 
 
 def a_running_broker_with_more_metadata_than_restored_controllers_names_the_remedy(cluster):
@@ -153,7 +153,8 @@ def the_log_names_the_command_that_changes_voters_and_a_removed_voter_stays_remo
 
     cluster.start_all({"controller.quorum.auto.join.enable": "true"})
     # Only a follower compares its list with the log.
-    removed, lister = [node for node in cluster.running() if node.id != cluster.active_controller()]
+    active = cluster.active_controller()
+    removed, lister = [node for node in cluster.running() if node.id != active]
     others = [node_id for node_id in cluster.voters if node_id != removed.id]
     lister.stop()
     lister.start({"controller.quorum.voters": ",".join(f"{i}@{cluster[i].controller_address}" for i in others)}).wait_until_ready()

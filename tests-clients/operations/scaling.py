@@ -87,7 +87,7 @@ def three_become_five_one_dies_and_three_remain(cluster):
 
 
 def three_restart_scripts_at_once_never_stop_two_brokers(cluster):
-    clients = start_with_clients(cluster, {"broker.heartbeat.interval.ms": 500})
+    clients = start_with_clients(cluster, {"broker.heartbeat.interval.ms": 500, "leader.imbalance.check.interval.seconds": 30})
     wait_until(lambda: all(node.get("/health/restartable")[0] == 200 for node in cluster.running()), "each node is restartable")
     one_is_down, everybody = threading.Lock(), cluster.brokers
 

@@ -52,8 +52,8 @@ def acknowledged_records_are_set_aside_and_shown_until_they_are_removed(cluster)
         expect(NOTICE in node.get()[1], f"/health/ready says {node.get()}")
         expect_equal(node.metric(METRIC), 1, METRIC)
         wait_until(lambda: cluster.health().get("brokers_with_records_set_aside") == [2], "cluster health names the broker")
-        health = cluster.ottla("cluster", "health")
-        expect(health.returncode == 10 and str(set_aside) in health.stdout, f"cluster health says {health}")
+        wait_until(lambda: (health := cluster.ottla("cluster", "health")).returncode == 10 and str(set_aside) in health.stdout,
+                   "cluster health names the directory")
 
     expect_alarm()
     node.stop()

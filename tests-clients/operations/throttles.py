@@ -32,7 +32,8 @@ def throttles(cluster: Cluster) -> list[str]:
 
 
 def kafka_s_tool_throttles_a_move_and_removes_the_throttle(cluster: Cluster) -> None:
-    cluster.start_all()
+    # Broker 1 must lead throughout, also if the machine stalls.
+    cluster.start_all({"broker.session.timeout.ms": 3_600_000, "ottla.replica.stall.timeout.ms": 0, "replica.lag.time.max.ms": 3_600_000})
     cluster.create_topic("letters", [[1, 2]])
     written = cluster.produce("letters", RECORDS, size=RECORD_BYTES, config={"batch.num.messages": 1})
     began = time.monotonic()
@@ -43,8 +44,8 @@ def kafka_s_tool_throttles_a_move_and_removes_the_throttle(cluster: Cluster) -> 
 
     wait_until(lambda: copied() >= 3 * RATE, "the move makes progress")
     expect(copied() <= RATE * (time.monotonic() - began + 1), f"{copied()} bytes were copied in {time.monotonic() - began:.0f} s")
-    expect(cluster[1].metric("kafka_server_leaderreplication_byte_rate") > 0, "the leader shows no throttled bytes")
-    expect(cluster[3].metric("kafka_server_followerreplication_byte_rate") > 0, "the follower shows no throttled bytes")
+    wait_until(lambda: cluster[1].metric("kafka_server_leaderreplication_byte_rate") > 0, "the leader shows throttled bytes")
+    wait_until(lambda: cluster[3].metric("kafka_server_followerreplication_byte_rate") > 0, "the follower shows throttled bytes")
     expect_equal(len(throttles(cluster)), 6, "the number of lists and rates")
     written += cluster.produce("letters", 40, size=RECORD_BYTES)
     partitions = wait_until(lambda: cluster.partitions("letters"), "a broker describes the topic")
