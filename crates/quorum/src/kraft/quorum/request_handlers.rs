@@ -73,6 +73,8 @@ impl Quorum {
         }
         match read {
             Ok(batches) => inbound::fetch_response(response, joined(batches), context),
+            // A snapshot has replaced these records meanwhile. The follower's next Fetch is referred to it.
+            Err(storage::ReadError::OutOfRange { .. }) => without_records(response),
             Err(error) => {
                 self.driver.warn(&format!("the metadata log cannot be read for a follower at offset {from}: {error}"));
                 without_records(QuorumResponse::Error(ErrorCode::UnknownServerError))
