@@ -66,6 +66,7 @@ mod memory_budget;
 mod meta_properties;
 pub mod offline_inspection;
 pub mod outdated_logs;
+mod page_cache_release;
 mod placeholder;
 mod planted_bugs;
 mod producer_memory;

@@ -11,6 +11,7 @@ use env::sync::Mutex;
 
 use crate::log_dir_layout::DELETED_PREFIX;
 use crate::log_dir_shared_state::LogDirContext;
+use crate::page_cache_release::PageCacheRelease;
 
 #[derive(Default)]
 pub(crate) struct Removals {
@@ -28,6 +29,7 @@ struct RemovalQueue {
 }
 
 pub(crate) enum RemovalStage {
+    ReleasePageCache(Vec<PageCacheRelease>),
     List,
     Files(Vec<String>),
     /// Removes the directory with any foreign files that are left in it, as in Kafka.
@@ -36,6 +38,12 @@ pub(crate) enum RemovalStage {
 
 /// The most threads that remove files at once. The others stay free for syncs.
 const REMOVERS_MAX: usize = 4;
+
+impl RemovalStage {
+    pub fn first(releases: Vec<PageCacheRelease>) -> Self {
+        if releases.is_empty() { Self::List } else { Self::ReleasePageCache(releases) }
+    }
+}
 
 impl Removals {
     pub fn is_idle(&self) -> bool {
@@ -100,6 +108,11 @@ impl LogDirContext {
     fn advance_removal(&self, directory: &Path, stage: RemovalStage) -> io::Result<Option<RemovalStage>> {
         let disk = &*self.env.disk;
         let (removed, next) = match stage {
+            RemovalStage::ReleasePageCache(mut releases) => {
+                let rest = releases.pop().and_then(|release| release.step(disk, directory));
+                releases.extend(rest);
+                (Ok(()), Some(RemovalStage::first(releases)))
+            }
             RemovalStage::List => match disk.read_dir(directory) {
                 Ok(entries) => {
                     let files = entries.into_iter().rev().filter(|entry| !entry.is_dir).map(|entry| entry.name);

@@ -34,6 +34,7 @@ mod many_logs;
 mod mutation_testing;
 mod older_journal;
 mod orphan_directories;
+mod page_cache_release;
 mod placeholders;
 mod producer_memory;
 mod removal_horizons;

@@ -15,13 +15,25 @@ use crate::coverage_counters::RareState;
 use crate::log::Log;
 use crate::log::state::AppendGate;
 use crate::log_removal::{RemovalStage, is_in_use};
+use crate::page_cache_release::PageCacheRelease;
 use crate::segment::Segment;
 
 /// A multi-step file operation in progress.
 pub(super) enum FileOperation {
     Truncation(Truncation),
     CreateFile { log: Arc<Log>, stage: CreateFileStage },
+    ReleasePageCache { log: Arc<Log>, removed: VecDeque<Arc<Segment>>, release: PageCacheRelease },
     Unlink { log: Arc<Log>, removed: VecDeque<Arc<Segment>> },
+}
+
+impl FileOperation {
+    /// The first step of the removal of the first of these segments.
+    fn remove_segments(log: Arc<Log>, removed: VecDeque<Arc<Segment>>) -> Self {
+        match removed.front().and_then(|segment| PageCacheRelease::of(segment)) {
+            Some(release) => Self::ReleasePageCache { log, removed, release },
+            None => Self::Unlink { log, removed },
+        }
+    }
 }
 
 /// Segments dropped below the log start offset, and the checkpoint after which their files may be deleted.
@@ -84,7 +96,7 @@ impl Flusher {
                 for segment in &removed {
                     self.dirty.remove(&(log.log_id(), segment.base_offset()));
                 }
-                self.change = Some(FileOperation::Unlink { log, removed });
+                self.change = Some(FileOperation::remove_segments(log, removed));
             }
         }
         Ok(Work::Done)
@@ -133,7 +145,7 @@ impl Flusher {
         if self.unlinks.front().is_some_and(|unlink| unlink.sequence <= self.checkpoints.sequence) {
             let Unlink { log, below, .. } = self.unlinks.pop_front().expect("checked above");
             let removed = log.state().take_dropped(below);
-            self.change = Some(FileOperation::Unlink { log, removed });
+            self.change = Some(FileOperation::remove_segments(log, removed));
             return Ok(Work::Done);
         }
         if self.unlinks.is_empty() {
@@ -162,7 +174,9 @@ impl Flusher {
         let segments = log.state().files().segments.clone();
         let dropped = log.state().files().dropped.clone();
         segments.iter().chain(&dropped).for_each(|segment| segment.close_for_good());
-        self.shared.remove_later(log.directory(), RemovalStage::List);
+
+        let releases = segments.iter().chain(&dropped).filter_map(|segment| PageCacheRelease::of(segment));
+        self.shared.remove_later(log.directory(), RemovalStage::first(releases.collect()));
         self.has_unsynced_deletions = true;
     }
 
@@ -176,6 +190,12 @@ impl Flusher {
         self.change = match change {
             FileOperation::Truncation(truncation) => self.advance_truncation(truncation)?,
             FileOperation::CreateFile { log, stage } => self.advance_file_creation(log, stage)?,
+            FileOperation::ReleasePageCache { log, removed, release } => {
+                Some(match release.step(&*self.shared.env.disk, &log.directory()) {
+                    Some(release) => FileOperation::ReleasePageCache { log, removed, release },
+                    None => FileOperation::Unlink { log, removed },
+                })
+            }
             FileOperation::Unlink { log, mut removed } => {
                 let is_there = log.state().gate() != AppendGate::Deleted;
                 let Some(segment) = removed.pop_front().filter(|_| is_there) else { return Ok(Work::Done) };
@@ -188,7 +208,7 @@ impl Flusher {
                 if log.state().files().directory.is_made {
                     self.dirty_directories.insert(log.directory());
                 }
-                Some(FileOperation::Unlink { log, removed })
+                Some(FileOperation::remove_segments(log, removed))
             }
         };
         Ok(Work::Done)
