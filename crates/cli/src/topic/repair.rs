@@ -4,6 +4,7 @@ use clap::Args;
 use client::admin::node_health::FaultyReplicaRange;
 use client::admin::topic_repair::{GiveUpOutcome, TopicRepair};
 use env::Env;
+use metadata::TRANSACTION_STATE_TOPIC;
 
 use crate::command_error::{Exit, Failure};
 use crate::connection_args::ConnectionArgs;
@@ -100,6 +101,12 @@ fn announce(lost: &[FaultyReplicaRange], is_forced: bool, console: &mut Console)
         "warning: transactions may lose some of their records, and in a compacted topic older values and deleted keys \
          may come back. Your backups, set-aside/ and some stray logs were not searched",
     );
+    if lost.iter().any(|it| it.range.topic == TRANSACTION_STATE_TOPIC) {
+        console.say(
+            "warning: the coordinator may forget open transactions, which then hold back read_committed consumers. \
+             Look for them afterwards with `ottla transaction list --hanging`",
+        );
+    }
     if is_forced {
         console.say(
             "warning: the ranges marked needs-copy still exist elsewhere. A copy that is only compacted differently \
