@@ -80,7 +80,7 @@ pub const FAILED_METADATA_LOG: FaultErrors = FaultErrors {
 pub const CORRUPTION: FaultErrors = FaultErrors {
     errors: &[
         "a segment cannot be read",
-        "acknowledged records are lost",
+        "acknowledged records are missing on this disk",
         "acknowledged records may be lost",
         "of this partition cannot be loaded",
         "records cannot be read",

@@ -146,7 +146,7 @@ fn log_of(shared: &Arc<LogDirContext>, plan: &plan::RecoveryPlan, repaired: Repa
     for range in repaired.faulty {
         tracing::error!(
             log = %plan.name, from = %range.start, to = %range.end,
-            "acknowledged records are lost: reads of this range are refused"
+            "acknowledged records are missing on this disk: reads of this range are refused until it is repaired"
         );
         mark(&mut faulty, range);
     }
