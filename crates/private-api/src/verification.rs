@@ -48,6 +48,8 @@ pub struct VerifiedPart {
     pub verified_bytes: u64,
     /// In order. They leave out what is damaged, not committed, or not on this disk.
     pub spans: Vec<Span>,
+    /// For the batches among `spans` whose transaction has ended: the first offset, and whether the replica lists it as aborted.
+    pub transaction_outcomes: Vec<(i64, bool)>,
     /// The first [`crate::health::FAULTY_RANGES_MAX`] of the whole replica.
     pub faulty_ranges: Vec<Range<i64>>,
 }

@@ -96,3 +96,27 @@ fn a_truncation_whose_replay_begins_in_a_removed_segment_knows_the_open_transact
         assert_eq!(abort_all(&test.log("damaged")), abort_all(&test.log("intact")), "seed {seed}");
     }
 }
+
+/// The log no longer knows where that transaction began. Its records were committed, so a later abort must hide only newer ones.
+#[test]
+fn a_truncation_of_a_commit_marker_past_damage_hides_no_committed_record_and_shows_no_aborted_one() {
+    let test = Harness::new(settings());
+    let log = test.create("damaged");
+    for sequence in 0..6 {
+        append(&log, transactional(1, 0, sequence, None, Some(b"committed")), CLIENT).unwrap();
+    }
+    append(&log, end(1, 1, true), MARKER).unwrap();
+    test.dir.checkpoint();
+    test.run_for(Duration::from_secs(2));
+    log.learn_high_watermark(Offset(7));
+
+    let path = log.directory().join(format!("{:020}.log", 0));
+    test.disk.rot(&path, 150, 1);
+    test.disk.evict(&path);
+    assert_eq!(test.wait(log.truncate_committed_to(Offset(6))), Ok(Offset(6)));
+    assert!(!log.faulty_ranges().is_empty());
+
+    append(&log, transactional(1, 2, 0, None, Some(b"aborted")), CLIENT).unwrap();
+    assert_eq!(log.first_unstable_offset(), Some(Offset(6)));
+    assert_eq!(abort_all(&log), [(Offset(6), Offset(8))]);
+}

@@ -149,7 +149,7 @@ impl Replica {
 
     fn write(&self, repair: &mut SegmentRepair, sources: &[&Replica], gives_up: bool) -> Result<(), Stop> {
         while !repair.is_whole() {
-            let Some(wanted) = repair.copy_own()? else { continue };
+            let Some(wanted) = repair.copy_own(repair.remaining().end)? else { continue };
             match sources.iter().find(|source| source.chunk(wanted.start).is_ok()) {
                 Some(source) => repair.add(&self.take(source, &wanted)?)?,
                 None if gives_up => repair.give_up(wanted.end)?,

@@ -9,6 +9,7 @@ use record::Offset;
 use storage::segment::{FileKind, file_name};
 use storage::{Log, LogConfig};
 
+use crate::consumer::{self, CLIENT, MARKER, end, transactional};
 use crate::corruption_harness::verify;
 use crate::harness::{Harness, NOW, ROOT, append, batch, keyed_batch, settings};
 
@@ -252,4 +253,28 @@ fn log_verify_takes_unsynced_files_for_no_damage_but_the_marker_of_lost_logs() {
 
     test.disk.open(&Path::new(ROOT).join("may-lack-logs"), OpenOptions::CREATE_NEW).unwrap();
     assert_eq!(verdicts(), [false, false, true]);
+}
+
+#[test]
+fn a_verification_tells_the_outcome_of_each_batch_whose_transaction_has_ended() {
+    let test = Harness::new(settings());
+    let log = test.create("a");
+    let write = |id, epoch| consumer::append(&log, transactional(id, epoch, 0, None, Some(b"value")), CLIENT).unwrap();
+    let finish = |id, epoch, commits| consumer::append(&log, end(id, epoch, commits), MARKER).unwrap();
+    write(1, 0);
+    write(2, 0);
+    finish(1, 1, true);
+    write(1, 1);
+    finish(2, 1, false);
+    finish(1, 2, false);
+    write(2, 1);
+    finish(2, 2, true);
+    write(1, 2);
+    pass_seconds(&test, 2);
+    log.learn_high_watermark(Offset(9));
+
+    let step = test.wait(log.verify_later(storage::VerifyCursor::at(Offset(0)))).unwrap();
+    let outcomes = step.batches.iter().filter_map(|batch| Some((batch.offsets.start.0, batch.is_aborted?)));
+    assert_eq!(outcomes.collect::<Vec<_>>(), [(0, false), (1, true), (3, true), (6, false)]);
+    assert_eq!(step.batches.len(), 9);
 }

@@ -219,6 +219,75 @@ fn the_more_compacted_segment_of_another_replica_is_found_and_repaired() {
     });
 }
 
+/// Restarts the broker with a first segment that lacks these batches, like that of a replica which has copied a compacted log.
+async fn remove_batches(cluster: &mut BucketCluster, id: i32, offsets: &[i64]) {
+    let path = first_segment(cluster, id, "log");
+    cluster.stop(id).await;
+
+    let disk = cluster.machines[&id].disk();
+    let own = disk.visible(&path).unwrap();
+    let kept = Batches::new(&own).flatten().filter(|batch| !offsets.contains(&batch.base_offset().0));
+    let foreign: Vec<u8> = kept.flat_map(|batch| batch.bytes().to_vec()).collect();
+    env::disk::replace_file(&disk, &path, &foreign).unwrap();
+    cluster.start([id]).await.unwrap();
+}
+
+async fn create_with_five_records(cluster: &BucketCluster, replicas: &[i32]) {
+    sim_cluster::fault_errors::CORRUPTION.expect();
+    cluster.create(TOPIC, replicas, "").await;
+    for key in ["a", "b", "c", "d", "e"] {
+        put(cluster, key, Some(b"value")).await;
+    }
+    cluster.sleep(3.0).await;
+}
+
+#[test]
+fn a_compacted_file_does_not_pass_for_a_segment_that_was_never_rewritten() {
+    for lacking in [&[2][..], &[2, 4]] {
+        with_bucket(3, KEYS, move |mut cluster| async move {
+            create_with_five_records(&cluster, &[2, 3]).await;
+            remove_batches(&mut cluster, 3, lacking).await;
+            cluster.sleep(30.0).await;
+            until_repaired(&cluster, 3).await;
+            assert_eq!(first_offsets(&cluster, 3).await, [0, 1, 2, 3, 4]);
+        });
+    }
+}
+
+#[test]
+fn a_file_that_may_be_another_replica_s_supplies_only_what_the_sources_lack() {
+    with_bucket(3, KEYS, |mut cluster| async move {
+        create_with_five_records(&cluster, &[2, 3]).await;
+        remove_batches(&mut cluster, 3, &[2, 4]).await;
+
+        // Broker 2 stays damaged, since it cannot write the segment.
+        cluster.machines[&2].disk().inject(Fault::no_space(Call::Write).on_path(".2.log").times(u64::MAX));
+        damage(&cluster, 2, 1).await;
+        until_repaired(&cluster, 3).await;
+        assert!(cluster.log(2, TOPIC).is_faulty_at(Offset(1)));
+        assert_eq!(first_offsets(&cluster, 3).await, [0, 1, 2, 3, 4]);
+    });
+}
+
+#[test]
+fn a_file_that_may_be_another_replica_s_waits_for_a_source_that_is_away() {
+    with_bucket(3, KEYS, |mut cluster| async move {
+        create_with_five_records(&cluster, &[1, 2, 3]).await;
+        cluster.stop(2).await;
+        remove_batches(&mut cluster, 3, &[2, 4]).await;
+        damage(&cluster, 1, 2).await;
+        cluster.sleep(60.0).await;
+        assert!(cluster.log(3, TOPIC).is_faulty_at(Offset(4)));
+
+        cluster.start([2]).await.unwrap();
+        for id in [1, 3] {
+            until_repaired(&cluster, id).await;
+            cluster.until_it_is([0, 0, 5], |it| it.offsets(id)).await;
+            assert_eq!(first_offsets(&cluster, id).await, [0, 1, 2, 3, 4]);
+        }
+    });
+}
+
 #[test]
 fn the_gaps_of_a_formerly_compacted_topic_do_not_pass_for_lost_records() {
     with_bucket(3, KEYS, |cluster| async move {
@@ -284,5 +353,26 @@ fn a_give_up_spreads_neither_to_nor_past_a_replica_that_is_away_and_has_its_file
             until_repaired(&cluster, id).await;
             assert!(has_record(&cluster, id, 1).await, "broker {id}");
         }
+    });
+}
+
+#[test]
+fn a_move_keeps_a_log_with_records_that_its_new_copy_has_given_up() {
+    with_bucket(3, KEYS, |mut cluster| async move {
+        sim_cluster::expect_errors(&["a stray log is kept"]);
+        let file = lose_record(&cluster, &[2, 3]).await;
+        give_up(&cluster, 2, false).await;
+        until_repaired(&cluster, 2).await;
+        cluster.kill_process(3).await;
+        put_back(&cluster, 3, &file);
+        cluster.start([3]).await.unwrap();
+        until_repaired(&cluster, 3).await;
+        assert!(has_record(&cluster, 3, 1).await && !has_record(&cluster, 2, 1).await);
+
+        cluster.move_to_brokers(&[2, 1]).await;
+        cluster.sleep(15.0).await;
+        let broker = &cluster.running[&3];
+        let directory = broker.directories().online().next().unwrap();
+        assert_eq!(broker.broker().replicas.kept_strays_count(directory), 1);
     });
 }

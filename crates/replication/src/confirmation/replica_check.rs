@@ -33,13 +33,14 @@ impl Replicas {
         let assignment = assignment.ok_or("has newer metadata")?;
         let is_in_sync = assignment.leader.is_some() && assignment.isr.contains(&self.node_and_epoch().0);
         // A new copy may not have learned yet that it has joined the ISR.
-        let is_trusted = query.trusts_new_copy && partition.is_new_copy.load(Ordering::Relaxed);
-        if !is_in_sync && !is_trusted && role != Confirmers::LocalReplica {
+        let is_new_copy = query.trusts_new_copy && partition.is_new_copy.load(Ordering::Relaxed);
+        if !is_in_sync && !is_new_copy && role != Confirmers::LocalReplica {
             return Err("is not in sync".to_owned());
         }
 
         let wanted = Offset(query.offsets.start)..Offset(query.offsets.end);
         let stored = wanted.start..wanted.end.min(ends.log_end);
+        let is_trusted = is_new_copy && !location.log.has_got_given_up_batches();
         let (checked_end, given_up_from) = if is_trusted {
             self.await_read(&location.directory, || location.directory.has_whole_files(&location.log)).await?;
             (stored.end, None)
@@ -51,6 +52,9 @@ impl Replicas {
         let is_complete = is_in_sync && checked_end >= stored.end && given_up_from.is_none();
         let end = if is_complete { wanted.end } else { checked_end.min(stored.end) };
         let damage = unreadable_ranges(&location.log).into_iter().find(|range| range.end > wanted.start);
+        if is_trusted && location.log.has_got_given_up_batches() {
+            return Err("has just given records up".to_owned());
+        }
         let end = damage.map_or(end, |range| range.start.min(end));
         if end <= wanted.start {
             return Err(format!("cannot read offset {}", wanted.start));

@@ -169,6 +169,12 @@ impl Attempt<'_> {
             return Ok(Outcome::Blocked);
         }
 
+        // A write at its end would hide that the file is too short.
+        let segment = self.segment.clone();
+        if self.blocking(move || segment.may_be_foreign()).await? {
+            return Ok(Outcome::Blocked);
+        }
+
         let mut is_done = true;
         for offsets in &ranges {
             is_done &= self.write_in_place(offsets.clone()).await?;
@@ -215,6 +221,12 @@ impl Attempt<'_> {
     }
 
     async fn rewrite(&mut self) -> Result<Outcome, RepairError> {
+        if let Some(offsets) = self.status.awaited.take()
+            && let Err(missing) = self.find(offsets).await
+        {
+            self.await_source(&missing)?;
+        }
+
         let segment = self.segment.clone();
         let may_give_up = self.consent.is_some();
         let mut repair = Some(self.blocking(move || SegmentRepair::begin(segment, may_give_up)).await??);
@@ -248,10 +260,14 @@ impl Attempt<'_> {
         let prefers_sources = self.blocking(move || segment.may_be_foreign()).await?;
         while let Some(remaining) = repair.as_ref().map(SegmentRepair::remaining).filter(|it| !it.is_empty()) {
             let began = self.env.clock.now();
-            let preferred = if prefers_sources { Box::pin(self.find(remaining)).await.ok() } else { None };
-            if let Some(chunk) = preferred.filter(|chunk| !chunk.is_given_up()) {
-                self.step(repair, move |repair| repair.add(&chunk)).await?;
-            } else if let Some(offsets) = self.step(repair, SegmentRepair::copy_own).await? {
+            let own_end = if prefers_sources {
+                Box::pin(self.copy_preferred(repair, remaining)).await?
+            } else {
+                Some(remaining.end)
+            };
+            if let Some(own_end) = own_end
+                && let Some(offsets) = self.step(repair, move |repair| repair.copy_own(own_end)).await?
+            {
                 match self.find(offsets).await {
                     Ok(chunk) => self.step(repair, move |repair| repair.add(&chunk)).await?,
                     Err(missing) if self.may_give_up(&missing) => {
@@ -287,6 +303,27 @@ impl Attempt<'_> {
             clock.sleep_until(clock.now() + POLL_INTERVAL).await;
         }
         Err(RepairError::Postponed("the file removal-horizons cannot be written"))
+    }
+
+    /// Copies the beginning of these offsets from a source, since the segment's file may be another replica's. If no source
+    /// has them, returns how far they must come from that file.
+    async fn copy_preferred(
+        &mut self,
+        repair: &mut Option<SegmentRepair>,
+        offsets: Range<Offset>,
+    ) -> Result<Option<Offset>, RepairError> {
+        match self.find(offsets).await {
+            Ok(chunk) if chunk.is_given_up() => Ok(Some(chunk.end())),
+            Ok(chunk) => self.step(repair, move |repair| repair.add(&chunk)).await.map(|()| None),
+            Err(missing) => self.await_source(&missing).map(|()| Some(missing.offsets.end)),
+        }
+    }
+
+    /// Fails if a source that is away may have these offsets. The next attempt asks for them before it writes anything.
+    fn await_source(&mut self, missing: &MissingRange) -> Result<(), RepairError> {
+        let Some(cause) = &missing.unavailable else { return Ok(()) };
+        self.status.awaited = Some(missing.offsets.clone());
+        Err(RepairError::Unavailable(format!("the segment's file may be another replica's, and {cause}")))
     }
 
     fn log_repair(&self, given_up: &[Range<Offset>]) {

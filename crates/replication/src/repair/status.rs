@@ -39,6 +39,8 @@ pub(super) struct SegmentStatus {
     /// The faulty ranges to which the findings belong.
     faulty: Vec<Range<Offset>>,
     pub missing: Vec<MissingRange>,
+    /// Offsets that are not faulty, and for which the last attempt has needed a source that is away.
+    pub awaited: Option<Range<Offset>>,
     failure: Option<RepairError>,
     /// The [`DamagedSegment::file_version`] that was verified last.
     pub verified_file: Option<(i64, u64)>,

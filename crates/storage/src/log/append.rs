@@ -162,6 +162,7 @@ impl Log {
                 true => self.put_placeholder(&mut state, &new, now),
                 false => self.put(&mut state, &new, now),
             }
+            self.note_if_given_up(&batch);
             state.producers.apply(&batch, batch.body());
             state.epochs.assign(batch.partition_leader_epoch(), batch.base_offset());
             if is_placeholder {

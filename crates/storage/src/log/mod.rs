@@ -19,7 +19,7 @@ mod verification;
 
 use std::ops::Range;
 use std::path::Path;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 
 pub use append::{AppendError, AppendedBatch};
@@ -76,6 +76,8 @@ pub struct Log {
     log_id: u64,
     directory: Arc<Path>,
     high_watermark: AtomicI64,
+    /// See [`Self::has_got_given_up_batches`].
+    has_got_given_up_batches: AtomicBool,
     state: Mutex<LogState>,
 }
 
@@ -105,6 +107,7 @@ impl Log {
             topic_id,
             log_id,
             high_watermark: AtomicI64::new(high_watermark.0),
+            has_got_given_up_batches: AtomicBool::new(false),
             state: Mutex::new(state),
         })
     }

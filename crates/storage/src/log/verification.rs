@@ -1,9 +1,11 @@
 //! Verifies a log's records on the disk, step by step, for the scrubber and for `ottla topic verify`. A step holds nothing
 //! that appends, truncations, compaction or retention wait for. Damage becomes a faulty range, which later steps skip.
 use std::ops::Range;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
-use record::{BatchView, LeaderEpoch, Offset};
+use env::collections::Collect;
+use record::{BatchView, LeaderEpoch, Offset, ProducerId};
 
 use super::damaged_offset_ranges::is_damage;
 use super::{AppendGate, Log, LogState, ReadError};
@@ -28,6 +30,9 @@ pub struct VerifiedBatch {
     pub crc: u32,
     /// Each replica compacts by itself, which changes a batch's checksum but keeps its offsets and leader epoch.
     pub is_rewritten: bool,
+    /// Whether `read_committed` consumers skip it. `None` unless it has records of a transaction that is known to have ended.
+    pub is_aborted: Option<bool>,
+    transactional_producer: Option<ProducerId>,
 }
 
 /// Where the verification of a log goes on.
@@ -72,16 +77,52 @@ impl Log {
         state.config().compacts || state.was_compacted() || state.compaction.horizon.end > state.ends().log_start
     }
 
+    /// Whether a fetch or a repair has brought a batch that may stand in for given-up records, since the log was opened.
+    pub fn has_got_given_up_batches(&self) -> bool {
+        self.has_got_given_up_batches.load(Ordering::Relaxed)
+    }
+
+    #[inline]
+    pub(super) fn note_if_given_up(&self, batch: &BatchView<'_>) {
+        if given_up_offsets(batch).is_some() {
+            self.has_got_given_up_batches.store(true, Ordering::Relaxed);
+        }
+    }
+
     /// Takes one step (blocking).
     pub(crate) fn verify_step(&self, cursor: &VerifyCursor) -> Result<VerifiedStep, ReadError> {
         // The second attempt sees the damage that the first has marked, or the change of the log that has disturbed it.
+        let rewrites = self.rewrites();
         let mut step = self.try_verify_step(cursor).or_else(|_| self.try_verify_step(cursor))?;
+        self.add_transaction_outcomes(&mut step.batches, rewrites);
+
         if !step.given_up.is_empty() && self.state().config().compacts {
             // Compaction leaves such a batch at the start of a leader epoch.
             let epochs = self.epochs();
             step.given_up.retain(|range| !epochs.iter().any(|epoch| range.contains(&epoch.start)));
         }
         Ok(step)
+    }
+
+    /// `rewrites` is from before the batches were read. The log forgets an aborted transaction once its records are gone.
+    fn add_transaction_outcomes(&self, batches: &mut [VerifiedBatch], rewrites: u64) {
+        let (Some(first), Some(last)) = (batches.first(), batches.last()) else { return };
+        let offsets = first.offsets.start..last.offsets.end;
+
+        let state = self.state();
+        if state.compaction.rewrites() != rewrites || offsets.start < state.ends().log_start {
+            return;
+        }
+        let stable_end = state.producers.first_unstable_offset().unwrap_or(offsets.end);
+        let aborted = state.producers.aborted_within(offsets);
+        drop(state);
+
+        let first_offsets = aborted.iter().map(|it| ((it.producer_id, it.last_offset), it.first_offset)).collect_map();
+        for batch in batches.iter_mut().filter(|batch| batch.offsets.end <= stable_end) {
+            let Some(id) = batch.transactional_producer else { continue };
+            let next_abort = first_offsets.range((id, batch.offsets.start)..=(id, Offset(i64::MAX))).next();
+            batch.is_aborted = Some(next_abort.is_some_and(|(_, first)| *first < batch.offsets.end));
+        }
     }
 
     fn try_verify_step(&self, cursor: &VerifyCursor) -> Result<VerifiedStep, ReadError> {
@@ -216,6 +257,8 @@ impl VerifiedBatch {
             leader_epoch: batch.partition_leader_epoch(),
             crc: batch.crc(),
             is_rewritten,
+            is_aborted: None,
+            transactional_producer: (batch.is_transactional() && !batch.is_control()).then(|| batch.producer_id()),
         })
     }
 }

@@ -37,7 +37,7 @@ impl Segment {
         written: FilePosition,
         epochs: &LeaderEpochs,
     ) -> Result<Vec<(Damage, Fault)>, SegmentError> {
-        DamageScan { segment: self, file, written, epochs }.run().map(|(damage, _)| damage)
+        DamageScan { segment: self, file, written, epochs }.run().map(|scanned| scanned.damage)
     }
 
     /// Scans the file (blocking), and remembers the damaged ranges so that reads skip them.
@@ -57,9 +57,12 @@ impl Segment {
         let found = match file.map_or_else(|| self.file(), Ok) {
             Ok(file) => {
                 let scan = DamageScan { segment: self, file: &*file, written, epochs };
-                let (damage, end) = scan.run()?;
-                let damage: Vec<Damage> = damage.into_iter().map(|(damage, _)| damage).collect();
-                if scan.is_foreign(damage.last(), end) { vec![all] } else { damage }
+                let scanned = scan.run()?;
+                self.state.lock().has_compacted_file = scanned.is_compacted;
+                match scan.is_foreign(&scanned) {
+                    true => vec![all],
+                    false => scanned.damage.into_iter().map(|(damage, _)| damage).collect(),
+                }
             }
             Err(error) if error.io_kind() == Some(ErrorKind::NotFound) && written.position > 0 => vec![all],
             Err(error) if error.is_missing() => Vec::new(),
@@ -102,6 +105,11 @@ impl Segment {
         Ok(buffer.header_at(start.position).ok().map(|header| (start, header.partition_leader_epoch())))
     }
 
+    /// Whether the last scan for damage has found intact batches with fewer records than offsets.
+    pub(crate) fn has_compacted_file(&self) -> bool {
+        self.state.lock().has_compacted_file
+    }
+
     pub fn damage(&self) -> Vec<Damage> {
         self.state.lock().damage.clone()
     }
@@ -139,15 +147,25 @@ struct DamageScan<'a> {
     epochs: &'a LeaderEpochs,
 }
 
+struct ScannedFile {
+    damage: Vec<(Damage, Fault)>,
+    /// The offset at which the written bytes end.
+    end: Offset,
+    /// Whether some offsets outside the damage have no record.
+    is_compacted: bool,
+}
+
 impl DamageScan<'_> {
-    /// Also returns the offset at which the written bytes end.
-    fn run(&self) -> Result<(Vec<(Damage, Fault)>, Offset), SegmentError> {
+    fn run(&self) -> Result<ScannedFile, SegmentError> {
         let mut damage = Vec::new();
+        let mut is_compacted = false;
         let mut buffer = ScanBuffer::new(self.file, self.written.position);
         let mut at = FilePosition { position: 0, offset: self.segment.base_offset };
         while at.position < self.written.position {
             let fault = match self.batch(&mut buffer, at)? {
                 Ok(end) => {
+                    let lacks_records = |batch: BatchView<'_>| i64::from(batch.record_count()) < end.offset - at.offset;
+                    is_compacted = is_compacted || buffer.batch_at(at.position).is_ok_and(lacks_records);
                     at = end;
                     continue;
                 }
@@ -157,6 +175,7 @@ impl DamageScan<'_> {
             let mut first_fault = Some(fault);
             for intact in self.intact_between(&mut buffer, at, next)?.into_iter().chain(std::iter::once(next..next)) {
                 let fault = first_fault.take();
+                is_compacted |= at.position == intact.start.position && at.offset < intact.start.offset;
                 if at.position < intact.start.position {
                     let fault = match fault {
                         Some(fault) => fault,
@@ -172,20 +191,21 @@ impl DamageScan<'_> {
                 at = intact.end;
             }
         }
-        Ok((damage, at.offset))
+        Ok(ScannedFile { damage, end: at.offset, is_compacted })
     }
 
     /// Whether the file is that of another replica, which was compacted at another time: it reaches the segment's end
-    /// offset in fewer bytes, or only beyond the written ones, which end at offset `end`.
-    fn is_foreign(&self, last_damage: Option<&Damage>, end: Offset) -> bool {
+    /// offset in fewer bytes, or only beyond the written ones.
+    fn is_foreign(&self, scanned: &ScannedFile) -> bool {
         let Ok(size_bytes) = self.file.len().map(|len| len.min(i32::MAX as u64) as u32) else { return false };
         if size_bytes <= self.written.position {
-            // A truncation within damage leaves bytes without offsets too, but not in a rewritten segment.
+            // A truncation within damage leaves bytes without offsets too. It makes no gaps, and spares rewritten segments.
             let ends_early = |last: &Damage| last.positions.start == size_bytes && last.offsets.is_empty();
-            return self.segment.generation() > 0 && last_damage.is_some_and(ends_early);
+            let is_rewritten = self.segment.generation() > 0 || scanned.is_compacted;
+            return is_rewritten && scanned.damage.last().is_some_and(|(last, _)| ends_early(last));
         }
 
-        let unread = end..self.written.offset;
+        let unread = scanned.end..self.written.offset;
         let mut buffer = ScanBuffer::new(self.file, size_bytes);
         !unread.is_empty() && buffer.batch_at(self.written.position).is_ok_and(|it| unread.contains(&it.base_offset()))
     }

@@ -85,6 +85,7 @@ struct SegmentState {
     truncations: u64,
     // Known damaged ranges, which scans skip.
     damage: Vec<Damage>,
+    has_compacted_file: bool,
     // How far this process has written the file. A direct write may lie beyond the log's written position.
     file_bytes_min: u32,
     // Whether the file was ever found missing, short or replaced.
@@ -136,6 +137,7 @@ impl Segment {
             synced: 0,
             truncations: 0,
             damage: Vec::new(),
+            has_compacted_file: false,
             file_bytes_min: 0,
             is_disturbed: false,
             unlinked: Vec::new(),

@@ -15,6 +15,8 @@ pub(super) struct Comparison {
     waiting: BTreeMap<i32, VecDeque<Span>>,
     /// By pair of broker ids: the last batch that the first has and the second lacks.
     last_unmatched: BTreeMap<(i32, i32), Span>,
+    /// By the first offset of a waiting batch and by broker id: whether that replica lists the batch as aborted.
+    outcomes: BTreeMap<(i64, i32), bool>,
 }
 
 impl Comparison {
@@ -40,6 +42,18 @@ impl Comparison {
         self.waiting.entry(broker).or_default().extend(spans);
     }
 
+    /// Equal batches still show `read_committed` consumers different records if only one replica lists them as aborted.
+    pub fn add_transaction_outcomes(&mut self, broker: i32, outcomes: &[(i64, bool)]) {
+        for &(offset, is_aborted) in outcomes {
+            let reported = self.outcomes.range((offset, i32::MIN)..=(offset, i32::MAX));
+            let unequal: Vec<i32> = reported.filter(|(_, it)| **it != is_aborted).map(|((_, id), _)| *id).collect();
+            for other in unequal {
+                self.note_difference(broker, other, offset..offset + 1);
+            }
+            self.outcomes.insert((offset, broker), is_aborted);
+        }
+    }
+
     pub fn note_difference(&mut self, one: i32, other: i32, offsets: Range<i64>) {
         let known = self.differences.entry((one.min(other), one.max(other))).or_insert(offsets.clone());
         *known = known.start.min(offsets.start)..known.end.max(offsets.end);
@@ -50,6 +64,7 @@ impl Comparison {
         for waiting in self.waiting.values_mut() {
             waiting.drain(..waiting.partition_point(|span| span.end() <= offset));
         }
+        self.outcomes = self.outcomes.split_off(&(offset, i32::MIN));
     }
 
     pub fn waiting_count(&self, broker: i32) -> usize {
@@ -106,6 +121,16 @@ mod tests {
             comparison.add(2, log(5, crc));
             assert_eq!(comparison.differences.remove(&(1, 2)), expected);
         }
+    }
+
+    #[test]
+    fn a_batch_that_only_one_replica_lists_as_aborted_is_a_difference() {
+        let mut comparison = Comparison::default();
+        comparison.add_transaction_outcomes(1, &[(0, false), (5, true), (8, true)]);
+        comparison.add_transaction_outcomes(2, &[(0, false)]);
+        comparison.forget_below(5);
+        comparison.add_transaction_outcomes(2, &[(5, false), (9, false)]);
+        assert_eq!(comparison.differences, BTreeMap::from([((1, 2), 5..6)]));
     }
 
     #[test]

@@ -150,6 +150,7 @@ impl PartitionCheck {
             report.faulty_ranges.truncate(FAULTY_RANGES_MAX);
             if report.in_sync {
                 self.comparison.add(report.broker, part.spans);
+                self.comparison.add_transaction_outcomes(report.broker, &part.transaction_outcomes);
             }
         }
 

@@ -54,6 +54,8 @@ pub(super) async fn verify_replica(call: &Call, query: VerifyReplica) -> Result<
             span.end() <= high_watermark.0 && !faulty.iter().chain(&known_faulty).any(overlaps)
         };
         part.spans.extend(spans_of(&step).into_iter().filter(is_comparable));
+        let outcomes = step.batches.iter().filter_map(|batch| Some((batch.offsets.start.0, batch.is_aborted?)));
+        part.transaction_outcomes.extend(outcomes);
         if let Some(first_left) = part.spans.get(SPANS_MAX).map(Span::start) {
             let taken = step.batches.partition_point(|batch| batch.offsets.start.0 < first_left);
             part.verified_bytes += step.size_bytes * taken as u64 / step.batches.len().max(1) as u64;
@@ -71,6 +73,8 @@ pub(super) async fn verify_replica(call: &Call, query: VerifyReplica) -> Result<
         }
     }
 
+    let spans = &part.spans;
+    part.transaction_outcomes.retain(|(offset, _)| spans.binary_search_by_key(offset, Span::start).is_ok());
     Ok(VerifiedPart {
         log_end: log.ends().log_end.0,
         high_watermark: high_watermark.0,

@@ -30,8 +30,10 @@ impl DamagedSegment {
     /// the segment, or ends early with a whole batch. Its intact batches may then bring deleted keys back.
     pub fn may_be_foreign(&self) -> bool {
         let Self { log, segment } = self;
-        let is_compacted = segment.generation() > 0 || log.state().applied_end() > segment.base_offset();
-        let Some((_, size_bytes)) = self.file_version().filter(|_| is_compacted) else { return false };
+        let is_compacted = segment.generation() > 0
+            || segment.has_compacted_file()
+            || log.state().applied_end() > segment.base_offset();
+        let Some((_, size_bytes @ 1..)) = self.file_version().filter(|_| is_compacted) else { return false };
 
         let ends_with_batch = segment.damage().last().is_some_and(|last| u64::from(last.positions.start) == size_bytes);
         size_bytes > segment.summary().size_bytes.into() || ends_with_batch

@@ -46,6 +46,8 @@ pub enum RepairError {
     Failed(String),
     /// The repair may be repeated once this cause has passed.
     Postponed(&'static str),
+    /// The repair needs a source that cannot be read now.
+    Unavailable(String),
 }
 
 const LOG_CHANGED: RepairError = RepairError::Postponed("the log has changed during the repair");
@@ -240,6 +242,7 @@ impl fmt::Display for RepairError {
         match self {
             Self::Failed(error) => write!(f, "the segment cannot be written again: {error}"),
             Self::Postponed(cause) => f.write_str(cause),
+            Self::Unavailable(cause) => f.write_str(cause),
         }
     }
 }

@@ -85,12 +85,20 @@ impl SegmentRepair {
         &self.given_up
     }
 
-    /// Copies the next batches of the old segment. If they cannot be read, returns the offsets that must come from
-    /// another copy.
-    pub fn copy_own(&mut self) -> Result<Option<Range<Offset>>, RepairError> {
+    /// Copies the next batches of the old segment that begin below `below`. If they cannot be read, returns the offsets that
+    /// must come from another copy.
+    pub fn copy_own(&mut self, below: Offset) -> Result<Option<Range<Offset>>, RepairError> {
         let Range { start, end } = self.remaining;
         match self.damaged.log.read_chunk_blocking(&self.remaining) {
-            Ok(chunk) => self.write(&chunk.batches, chunk.offsets.end).map(|()| None),
+            Ok(chunk) => {
+                let mut size_bytes = 0;
+                let mut copied_end = chunk.offsets.end.min(below);
+                for batch in chunk.views().take_while(|batch| batch.base_offset() < below) {
+                    size_bytes += batch.size_bytes();
+                    copied_end = copied_end.max(batch.next_offset());
+                }
+                self.write(&chunk.batches[..size_bytes], copied_end).map(|()| None)
+            }
             Err(ReadError::Faulty { range, .. }) => Ok(Some(start..range.end.min(end))),
             Err(ReadError::Io(_)) => Ok(Some(start..end)),
             Err(error) => Err(error.into()),
@@ -212,6 +220,7 @@ impl SegmentRepair {
         let start = self.target.summary().size_bytes;
         for batch in Batches::new(batches) {
             let batch = batch.expect("the batches were verified");
+            self.damaged.log.note_if_given_up(&batch);
             let summary = self.target.summary();
             let fits = batch.base_offset() >= summary.end_offset
                 && batch.last_offset() - summary.base_offset <= i64::from(i32::MAX)
