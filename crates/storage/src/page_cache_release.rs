@@ -1,5 +1,5 @@
 //! Evicts a large segment from the page cache in steps before its file is removed. The unlink would otherwise free all of
-//! its pages in one call, which takes up to 0.3 s for a GiB, and has held up the syncs of other files for as long.
+//! its pages in one call, which takes 30 to 90 ms for a GiB, while the thread's other writes and syncs wait.
 //! Truncating the file in steps would do the same, but destroys the content for hard links and open readers.
 use std::path::Path;
 
