@@ -17,7 +17,7 @@ pub struct Verify {
     #[arg(required_unless_present = "all", add = crate::completions::topics())]
     topics: Vec<String>,
 
-    /// Verify all topics, also the internal ones
+    /// Verify all topics that you may describe, also the internal ones
     #[arg(short, long, conflicts_with_all = ["topics", "partition"])]
     all: bool,
 
@@ -71,7 +71,7 @@ fn print(reports: &[ReplicaReport], partitions: usize, console: &mut Console) ->
 
     let bytes = size(reports.iter().map(|report| report.verified_bytes).sum());
     let replicas = counted(reports.iter().filter(|report| report.error.is_none()).count() as u64, "replica");
-    let verdict = if is_sound { ": no damage, and the in-sync replicas agree" } else { "" };
+    let verdict = if is_sound && partitions > 0 { ": no damage, and the in-sync replicas agree" } else { "" };
     console.print(&format!("verified {bytes} in {replicas} of {}{verdict}", counted(partitions as u64, "partition")))
 }
 
