@@ -212,7 +212,9 @@ impl PartitionFetch {
     pub fn data(&self, call: &Call, reader: &Reader, endpoints: &mut Vec<NodeEndpoint>) -> PartitionData {
         match &self.read {
             Ok(fetched) => self.of_fetched(fetched, call.version),
-            Err(ErrorCode::CorruptMessage) if reader.follower.is_some() => self.of_faulty_range(call, endpoints),
+            Err(ErrorCode::CorruptMessage) if reader.follower.is_some() => {
+                self.of_faulty_range(call, reader, endpoints)
+            }
             Err(error) if reader.selection.is_some() => self.of_error_with_way_back(call, *error, endpoints),
             Err(error) => self.of_error(call, *error, endpoints),
         }
@@ -237,17 +239,28 @@ impl PartitionFetch {
             aborted_transactions: fetched.aborted.as_ref().map(|all| all.iter().map(aborted).collect()),
             preferred_read_replica: self.preferred.map_or(-1, |replica| replica.0),
             records: Some(records),
-            unknown_tagged_fields: tagged_field::write(self.follower_read.is_awaited, fetched.removal_horizon, version),
+            unknown_tagged_fields: tagged_field::write(
+                self.follower_read.is_awaited,
+                fetched.removal_horizon.as_ref(),
+                version,
+            ),
             ..Default::default()
         }
     }
 
     /// Builds the error for a follower, with the placeholder that lets it go on behind the damage.
-    fn of_faulty_range(&self, call: &Call, endpoints: &mut Vec<NodeEndpoint>) -> PartitionData {
+    fn of_faulty_range(&self, call: &Call, reader: &Reader, endpoints: &mut Vec<NodeEndpoint>) -> PartitionData {
         let epoch = LeaderEpoch(self.request.current_leader_epoch);
-        let placeholder = self.partition.as_ref().ok().and_then(|it| it.placeholder_at(self.from(), epoch));
-        let unknown_tagged_fields = tagged_field::write_placeholder(placeholder, call.version);
-        PartitionData { unknown_tagged_fields, ..self.of_error(call, ErrorCode::CorruptMessage, endpoints) }
+        let error = self.of_error(call, ErrorCode::CorruptMessage, endpoints);
+        let (Ok(partition), Some(follower)) = (&self.partition, &reader.follower) else { return error };
+        let Some(placeholder) = partition.placeholder_for(follower.id, self.from(), epoch) else { return error };
+
+        PartitionData {
+            high_watermark: placeholder.high_watermark.0,
+            log_start_offset: placeholder.log_start.0,
+            unknown_tagged_fields: tagged_field::write_placeholder(placeholder, call.version),
+            ..error
+        }
     }
 
     /// Builds the error for a consumer that may have come here to read from a follower.

@@ -3,6 +3,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use env::sim::Disk;
+use private_api::repair::RepairTopic;
 use record::builder::end_txn_marker;
 use record::control_records::EndTxnMarker;
 use record::{BatchBuilder, Batches, Decompressor, Offset, ProducerEpoch, ProducerId, Records, Sequence, Timestamp};
@@ -340,4 +341,64 @@ fn a_follower_that_returns_empty_holds_up_no_producer_and_is_throttled() {
         let copied = cluster.size_bytes(3, 0);
         assert!((200_000..900_000).contains(&copied), "{copied} bytes");
     });
+}
+
+/// Outdates broker 3, and damages the first record that broker 2 has kept. Broker 3 has it, beside the deleted key.
+async fn damage_what_the_outdated_log_has(cluster: &mut Cluster, replicas: &[i32]) {
+    sim_cluster::fault_errors::CORRUPTION.expect();
+    cluster.create(replicas).await;
+    cluster.put(BatchBuilder::default(), "deleted", Some(1));
+    cluster.put(BatchBuilder::default(), "first", Some(100_000));
+    cluster.put(BatchBuilder::default(), "deleted", Some(1));
+    cluster.world.sleep(seconds(1.0)).await;
+    cluster.kill_process(3).await;
+
+    cluster.put(BatchBuilder::default(), "deleted", None);
+    for _ in 0..40 {
+        cluster.put(BatchBuilder::default(), "kept", Some(1));
+        cluster.world.sleep(seconds(0.5)).await;
+    }
+    let log = cluster.replica_on(2).log();
+    assert_eq!(log.removal_horizon().end, Offset(4));
+
+    cluster.flip_last_batch(&[2]).await;
+    assert!(log.read_chunk(Offset(0)..Offset(2)).await.unwrap().is_err());
+}
+
+#[test]
+fn an_outdated_log_that_has_the_leader_s_damaged_records_stays_and_brings_no_deleted_key_back() {
+    with_nodes(3, &COMPACTED, |mut cluster| async move {
+        damage_what_the_outdated_log_has(&mut cluster, &[2, 3]).await;
+        cluster.start([3]).await.unwrap();
+        cluster.world.sleep(seconds(60.0)).await;
+        assert_eq!(cluster.partition().isr.len(), 1);
+        assert_eq!(cluster.replica_on(3).log().ends().log_end, Offset(3));
+        assert!(cluster.replica_on(2).log().is_faulty_at(Offset(0)));
+        assert_eq!(cluster.replica_on(3).log().high_watermark_learned(), Offset(3));
+
+        let give_up = vec![(0, 0..cluster.replica_on(2).log().faulty_ranges()[0].end.0)];
+        let query = RepairTopic { topic: TOPIC.to_owned(), partitions: Vec::new(), give_up, is_forced: true };
+        cluster.until(|it| it.running[&2].broker().replicas.repair_topic(&query).is_empty()).await;
+        cluster.until(|cluster| cluster.partition().isr.len() == 2).await;
+        assert!(cluster.live_keys(2).contains("first"));
+        assert_eq!(cluster.live_keys(3), cluster.live_keys(2));
+    });
+}
+
+#[test]
+fn a_copy_of_a_damaged_leader_inherits_its_removal_horizon_and_ends() {
+    for policy in ["compact", "delete"] {
+        with_nodes(3, &COMPACTED, move |mut cluster| async move {
+            damage_what_the_outdated_log_has(&mut cluster, &[2, 3]).await;
+            cluster.set(OF_TOPIC, TOPIC, "cleanup.policy", policy).await;
+            cluster.reassign(1, &[2, 3, 1]).await;
+            cluster.world.sleep(seconds(30.0)).await;
+            cluster.start([3]).await.unwrap();
+            cluster.world.sleep(seconds(60.0)).await;
+
+            let [leader, copy] = [2, 1].map(|broker| cluster.replica_on(broker).log());
+            assert_eq!((copy.removal_horizon().end, copy.ends().log_end), (Offset(4), leader.ends().log_end));
+            assert!(leader.is_faulty_at(Offset(0)) && copy.is_faulty_at(Offset(0)), "{policy}: a deleted key is back");
+        });
+    }
 }

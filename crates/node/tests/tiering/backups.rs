@@ -47,12 +47,14 @@ fn a_key_that_is_deleted_during_an_outage_does_not_return_from_the_backup() {
         assert_eq!(keys(&cluster).await, ["kept", "key"]);
         cluster.store.set_down(false);
         cluster.until_it_is(15, BucketCluster::tiered_end).await;
+        let backup_end = cluster.head(TOPIC).tiered_end;
         cluster.lose_disk(2).await;
         cluster.sleep(20.0).await;
         cluster.start([2]).await.unwrap();
         assert!(cluster.elects_uncleanly().await);
         assert_eq!(cluster.offsets(2), [0, 0, 15]);
         assert_eq!(keys(&cluster).await, ["kept", "key"]);
+        assert_eq!(cluster.log(2, TOPIC).removal_horizon().end, backup_end, "the download has lost tombstones");
     });
 }
 

@@ -160,6 +160,12 @@ async fn download(
         replica.with_election(|election| election.consultation.is_resetting = false);
     }
 
+    // A backup does not say which tombstones and markers its log had removed.
+    while !replica.log().inherit_removal_horizon(head.tiered_end) {
+        replica.position(epoch).ok_or(TierError::Changed)?;
+        clock.sleep_until(clock.now() + SYNC_POLL_INTERVAL).await;
+    }
+
     while let Some(chunk) = next {
         let turn = turns.acquire().await.expect("this semaphore is never closed");
         replica.wait_for_space(chunk.bytes.len()).await.map_err(|error| failed(FollowerError::of_no_space(error)))?;

@@ -2,30 +2,49 @@
 //! the high watermark waits for it, that it fetches below the removal horizon, and how to pass a faulty range.
 //! Kafka's followers skip them, and Kafka's leaders do not send them.
 use bytes::Bytes;
+use env::collections::ColdSort;
 use protocol::TaggedField;
 use protocol::fetch_response::PartitionDataView;
-use protocol::private_fields::{IS_AWAITED, PLACEHOLDER, REMOVAL_HORIZON};
+use protocol::private_fields::{DAMAGED_REMOVAL_HORIZON, IS_AWAITED, PLACEHOLDER, REMOVAL_HORIZON};
 use record::Offset;
 use storage::RemovalHorizon;
+
+use crate::partition::{LeaderHorizon, Placeholder};
 
 /// The first version of Fetch with tagged fields.
 const VERSION_MIN: i16 = 12;
 
-/// `IS_AWAITED` has one byte, 1 or 0. `REMOVAL_HORIZON` has the offset and the count of removals, with 8 bytes each.
-pub fn write(is_awaited: Option<bool>, horizon: Option<RemovalHorizon>, version: i16) -> Vec<TaggedField> {
+/// `IS_AWAITED` has one byte, 1 or 0.
+pub fn write(is_awaited: Option<bool>, horizon: Option<&LeaderHorizon>, version: i16) -> Vec<TaggedField> {
     let mut fields = Vec::new();
     if let (Some(is_awaited), VERSION_MIN..) = (is_awaited, version) {
         fields.push(TaggedField { tag: IS_AWAITED, value: Bytes::from_static(if is_awaited { &[1] } else { &[0] }) });
     }
-    if let (Some(RemovalHorizon { end, removals }), VERSION_MIN..) = (horizon, version) {
-        let value = [end.0.to_be_bytes(), removals.to_be_bytes()].concat().into();
-        fields.push(TaggedField { tag: REMOVAL_HORIZON, value });
+    if let (Some(horizon), VERSION_MIN..) = (horizon, version) {
+        fields.push(horizon_field(horizon));
     }
     fields
 }
 
-pub fn write_placeholder(batch: Option<Bytes>, version: i16) -> Vec<TaggedField> {
-    batch.filter(|_| version >= VERSION_MIN).map(|value| TaggedField { tag: PLACEHOLDER, value }).into_iter().collect()
+pub fn write_placeholder(placeholder: Placeholder, version: i16) -> Vec<TaggedField> {
+    if version < VERSION_MIN {
+        return Vec::new();
+    }
+
+    let mut fields = vec![TaggedField { tag: PLACEHOLDER, value: placeholder.batch }];
+    fields.extend(placeholder.removal_horizon.as_ref().map(horizon_field));
+    fields.cold_sort_by_key(|field| field.tag);
+    fields
+}
+
+/// The field has the offset, the count of removals, and the start and the end of each faulty range, with 8 bytes each.
+fn horizon_field(LeaderHorizon { horizon, faulty_ranges }: &LeaderHorizon) -> TaggedField {
+    let bounds = faulty_ranges.iter().flatten().flat_map(|range| [range.start, range.end]);
+    let mut value = [horizon.end.0.to_be_bytes(), horizon.removals.to_be_bytes()].concat();
+    value.extend(bounds.flat_map(|offset| offset.0.to_be_bytes()));
+
+    let tag = if faulty_ranges.is_some() { DAMAGED_REMOVAL_HORIZON } else { REMOVAL_HORIZON };
+    TaggedField { tag, value: value.into() }
 }
 
 pub(crate) fn read_placeholder(data: &PartitionDataView<'_>) -> Option<Bytes> {
@@ -36,10 +55,17 @@ pub(crate) fn read_is_awaited(data: &PartitionDataView<'_>) -> Option<bool> {
     find(data, IS_AWAITED).map(|value| *value != [0])
 }
 
-pub(crate) fn read_horizon(data: &PartitionDataView<'_>) -> Option<RemovalHorizon> {
-    let value = find(data, REMOVAL_HORIZON)?;
-    let (end, rest) = value.split_first_chunk()?;
-    Some(RemovalHorizon { end: Offset(i64::from_be_bytes(*end)), removals: u64::from_be_bytes(*rest.first_chunk()?) })
+pub(crate) fn read_horizon(data: &PartitionDataView<'_>) -> Option<LeaderHorizon> {
+    let fields = data.unknown_tagged_fields.to_fields(&[]);
+    let field = fields.iter().find(|field| [REMOVAL_HORIZON, DAMAGED_REMOVAL_HORIZON].contains(&field.tag))?;
+    let [end, removals, bounds @ ..] = field.value.as_chunks::<8>().0 else { return None };
+
+    let offset = |bytes: &[u8; 8]| Offset(i64::from_be_bytes(*bytes));
+    let ranges = bounds.as_chunks::<2>().0.iter().map(|[start, end]| offset(start)..offset(end));
+    Some(LeaderHorizon {
+        horizon: RemovalHorizon { end: offset(end), removals: u64::from_be_bytes(*removals) },
+        faulty_ranges: (field.tag == DAMAGED_REMOVAL_HORIZON).then(|| ranges.collect()),
+    })
 }
 
 fn find(data: &PartitionDataView<'_>, tag: u32) -> Option<Bytes> {

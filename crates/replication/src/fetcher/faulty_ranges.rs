@@ -5,13 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::Bytes;
 use env::sync::Mutex;
+use protocol::fetch_response::PartitionDataView;
 use tokio::sync::Notify;
 
-use super::truncation::Asked;
+use super::removal_horizon::Obstacle;
+use super::truncation::{Asked, Repair};
 use super::{Fetcher, key_of};
 use crate::Partition;
+use crate::catch_up::tagged_field;
 
 /// The followers with a faulty range that the controller does not know yet.
 #[derive(Default)]
@@ -62,12 +64,23 @@ impl Drop for FetchHold {
 }
 
 impl Fetcher {
-    /// Handles CORRUPT_MESSAGE. A leader of Kafka or of an earlier release sends no placeholder.
-    pub(super) async fn pass_faulty_range(&self, asked: &Asked, placeholder: Option<Bytes>) {
+    /// Handles CORRUPT_MESSAGE. A leader of Kafka or of an earlier release sends no placeholder. Returns what the log
+    /// needs first if it is outdated.
+    pub(super) async fn pass_faulty_range(&self, asked: &Asked, data: &PartitionDataView<'_>) -> Option<Repair> {
         let Asked { partition, position } = asked;
-        let Some(placeholder) = placeholder.filter(|_| self.has_waited_for_failover(asked)) else {
-            return self.delay_for(asked, format!("broker {} responds with CORRUPT_MESSAGE", self.leader));
+        let Some(placeholder) = tagged_field::read_placeholder(data).filter(|_| self.has_waited_for_failover(asked))
+        else {
+            self.delay_for(asked, format!("broker {} responds with CORRUPT_MESSAGE", self.leader));
+            return None;
         };
+        match self.may_append(asked, data) {
+            Ok(()) => {}
+            Err(Obstacle::Outdated(repair)) => return Some(repair),
+            Err(Obstacle::Wait(reason)) => {
+                self.delay_for(asked, reason);
+                return None;
+            }
+        }
 
         let hold = FetchHold::of(partition);
         match self.append_records(partition, *position, placeholder).await {
@@ -79,6 +92,7 @@ impl Fetcher {
         }
         self.common.unreported.waiting.lock().push(hold);
         self.common.unreported.added.notify_one();
+        None
     }
 
     fn has_waited_for_failover(&self, Asked { partition, position }: &Asked) -> bool {

@@ -5,14 +5,17 @@
 //! A copy that began with an empty log misses nothing while the same leader removes nothing more, and the leader's
 //! cleaner waits for it (`Leader::is_copied_below`). Each replica cleans on its own, so a copy that is still below the
 //! horizon begins again in a new leader epoch.
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 
-use storage::RemovalHorizon;
+use record::Offset;
+use storage::Log;
 use storage::outdated_logs::Verdict;
 
 use super::truncation::{Asked, Repair};
 use super::{Fetcher, Fetchers, key_of};
 use crate::confirmation::PartitionConfirmations;
+use crate::partition::LeaderHorizon;
 
 /// Why the records of a response are not appended.
 #[derive(Debug, Eq, PartialEq)]
@@ -35,8 +38,9 @@ impl Fetcher {
     pub(super) fn check_horizon(
         &self,
         Asked { partition, position }: &Asked,
-        horizon: RemovalHorizon,
-        leader_start: record::Offset,
+        LeaderHorizon { horizon, faulty_ranges }: &LeaderHorizon,
+        leader_start: Offset,
+        high_watermark: Offset,
     ) -> Result<(), Obstacle> {
         let log = partition.log();
         let is_empty = position.log_start == position.from && log.first_unstable_offset().is_none();
@@ -59,6 +63,14 @@ impl Fetcher {
             // records.
             return Err(Obstacle::Wait("its log is outdated, and is emptied once it has left the ISR"));
         }
+        if faulty_ranges.iter().flatten().any(|range| may_have_records(&log, range)) {
+            // The leader's repair reads this log only below its high watermark.
+            partition.learn_from_leader(position, high_watermark, leader_start);
+            return Err(Obstacle::Wait(
+                "its log is outdated, and stays while it may have records that are damaged on its leader",
+            ));
+        }
+
         // A replica that is being added may have its earlier log back, which is no mere copy.
         let is_new_copy = standing.is_adding && partition.is_new_copy.load(Ordering::Relaxed);
         let is_unfinished_copy = is_new_copy || log.removal_horizon().end > position.from;
@@ -81,4 +93,13 @@ impl Fetcher {
         );
         Err(Obstacle::Outdated(Repair::CopyAgain { start: leader_start, sets_aside }))
     }
+}
+
+/// Whether the log has some of these offsets outside its own faulty ranges.
+fn may_have_records(log: &Log, offsets: &Range<Offset>) -> bool {
+    let start = offsets.start.max(log.ends().log_start);
+    let skip = |from: Offset, faulty: Range<Offset>| {
+        if faulty.contains(&from) && !log.may_restore(&faulty) { faulty.end } else { from }
+    };
+    log.faulty_ranges().into_iter().fold(start, skip) < offsets.end
 }

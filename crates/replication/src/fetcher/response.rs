@@ -82,7 +82,8 @@ impl Fetcher {
                         Err(Obstacle::Wait(reason)) => self.delay_for(&asked, reason),
                     },
                     Some(ErrorCode::CorruptMessage) => {
-                        Box::pin(self.pass_faulty_range(&asked, tagged_field::read_placeholder(&data))).await
+                        let repair = Box::pin(self.pass_faulty_range(&asked, &data)).await;
+                        repairs.extend(repair.map(|repair| (asked, repair)));
                     }
                     Some(ErrorCode::OffsetOutOfRange) => out_of_range.push(asked),
                     Some(ErrorCode::FencedLeaderEpoch) => self.await_new_epoch(&asked),
@@ -131,9 +132,9 @@ impl Fetcher {
         Some(asked)
     }
 
-    fn may_append(&self, asked: &Asked, data: &PartitionDataView<'_>) -> Result<(), Obstacle> {
+    pub(super) fn may_append(&self, asked: &Asked, data: &PartitionDataView<'_>) -> Result<(), Obstacle> {
         let Some(horizon) = tagged_field::read_horizon(data) else { return Ok(()) };
-        self.check_horizon(asked, horizon, Offset(data.log_start_offset))
+        self.check_horizon(asked, &horizon, Offset(data.log_start_offset), Offset(data.high_watermark))
     }
 
     /// Appends the partition's records, if it has any, and returns the log end offset.

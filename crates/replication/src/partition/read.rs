@@ -5,9 +5,9 @@ use bytes::Bytes;
 use planted_bugs::planted;
 use record::{BrokerId, LeaderEpoch, Offset, Timestamp};
 use storage::producer_state::AbortedTransaction;
-use storage::{FileSlice, Log, Read, RemovalHorizon, Slice, TimestampOffset};
+use storage::{FileSlice, Log, Read, Slice, TimestampOffset};
 
-use super::{Location, Partition, Role};
+use super::{LeaderHorizon, Location, Partition, Role};
 use crate::leader::{EpochError, FollowerFetch};
 use crate::read_timeout::ReadTimeout;
 
@@ -73,7 +73,7 @@ pub struct Fetched {
     /// The diverging epoch and its end offset, if the client must truncate its log.
     pub diverging: Option<(LeaderEpoch, Offset)>,
     /// The log's removal horizon, if a follower has read records from below it.
-    pub removal_horizon: Option<RemovalHorizon>,
+    pub removal_horizon: Option<LeaderHorizon>,
     /// Whether there are no slices because the [`ReadTimeout`] has expired. Nothing announces when a read works again.
     pub has_timed_out: bool,
     /// Whether there are no slices because the records have yet to come from the bucket. The watches announce that.
@@ -214,7 +214,7 @@ impl Partition {
             assert!(read.size_bytes == 0 || read.end <= up_to, "a read stays below the fetch isolation's limit");
             if let Some((follower, before)) = before {
                 fetched.removal_horizon = self.horizon_for(follower, fetch.from, &location.log, &ends);
-                if fetched.removal_horizon.is_some_and(|after| after != before) {
+                if fetched.removal_horizon.as_ref().is_some_and(|after| after.horizon != before) {
                     // The cleaner has replaced segments during the read, so the records may belong to either horizon.
                     return Ok(fetched);
                 }
@@ -230,20 +230,6 @@ impl Partition {
             fetched.slices = read.slices;
         }
         Ok(fetched)
-    }
-
-    /// Returns the removal horizon if it concerns this follower, which then empties its log unless it is a fresh copy.
-    fn horizon_for(&self, follower: BrokerId, from: Offset, log: &Log, ends: &ReplicaEnds) -> Option<RemovalHorizon> {
-        let horizon = Some(log.removal_horizon()).filter(|horizon| from < horizon.end)?;
-        let is_in_sync = from >= ends.high_watermark && self.has_in_sync(|member| member == follower);
-        // The follower may have the only intact copy of records that are damaged here.
-        (!is_in_sync && log.faulty_ranges().is_empty()).then_some(horizon)
-    }
-
-    /// The placeholder for a follower whose Fetch in this leader epoch has met a faulty range.
-    pub fn placeholder_at(&self, from: Offset, leader_epoch: LeaderEpoch) -> Option<Bytes> {
-        // A leader's log is not truncated, so it is still the one that has passed the divergence check.
-        self.log().placeholder_at(from).filter(|_| self.led_epoch() == Some(leader_epoch))
     }
 
     /// Returns the leader's offsets, if this broker is the leader and `leader_epoch` is current.

@@ -56,7 +56,8 @@ impl CheckedChunk {
         self.chunk.removal_horizon <= self.chunk.offsets.start
     }
 
-    /// Whether the chunk may have lost the tombstone of a value that this log still has.
+    /// Whether the chunk may have lost the tombstone of a value that this log still has, or have a value whose tombstone
+    /// this log has lost, and which no key scan may remove.
     pub fn lacks_needed_tombstones(&self) -> bool {
         self.lacks_needed_tombstones
     }
@@ -68,6 +69,7 @@ impl Log {
         if !chunk.offsets.contains(&wanted.start) {
             return Err(Mismatch::Batches);
         }
+        let source_applied_end = chunk.compacted_end.max(chunk.removal_horizon);
         let mut chunk = self.clip(chunk, wanted)?;
         chunk.removal_horizon = chunk.removal_horizon.min(chunk.last_gap_end());
         let markers = chunk.views().filter(BatchView::is_control).map(|batch| batch.base_offset()).collect_set();
@@ -84,9 +86,11 @@ impl Log {
         let applied_end = state.applied_end();
         let has_values = chunk.views().any(|batch| !batch.is_control() && batch.record_count() > 0);
         let is_compacted_less = has_values && from.max(chunk.compacted_end) < applied_end;
+        let may_revive_keys = has_values && from.max(source_applied_end) < state.former_horizon();
         Ok(CheckedChunk {
             compact_up_to: is_compacted_less.then_some(applied_end),
-            lacks_needed_tombstones: chunk.removal_horizon > from.max(state.compaction.compacted_end()),
+            lacks_needed_tombstones: may_revive_keys
+                || chunk.removal_horizon > from.max(state.compaction.compacted_end()),
             chunk,
         })
     }
@@ -183,5 +187,16 @@ impl LogState {
         // After the loss of its file, the horizon also covers the repaired segments of a log that was never compacted.
         let horizon = if self.config().compacts { self.compaction.horizon.end } else { Offset::ZERO };
         self.compaction.compacted_end().max(horizon)
+    }
+
+    /// The removal horizon that a log has inherited from the time when its topic was compacted. One that ends in a
+    /// rewritten segment does not count, since it may be a guess.
+    fn former_horizon(&self) -> Offset {
+        let end = self.compaction.horizon.end;
+        if end <= self.applied_end().max(self.ends().log_start) {
+            return Offset::ZERO;
+        }
+        let files = self.files();
+        if files.segments[files.index_of(end - 1)].generation() == 0 { end } else { Offset::ZERO }
     }
 }
