@@ -11,6 +11,8 @@ PARTITIONS = range(3)
 TOPICS = ("events", "transfers", "copies")
 # Clients retry for this long, so that none gives up while nodes are down.
 CLIENT_TIMEOUT_MS = 1_800_000
+# On a busy machine, more frequent commits queue up before the group's heartbeats until its session ends.
+COMMIT_INTERVAL_MS = 5000
 KEYS = {"group.initial.rebalance.delay.ms": 0, "offsets.topic.num.partitions": 6, "transaction.state.log.num.partitions": 6,
         "transaction.max.timeout.ms": CLIENT_TIMEOUT_MS}
 # The offset that a transaction commits for the group `copiers`.
@@ -24,8 +26,7 @@ class Clients:
     offsets, since librdkafka hangs in `send_offsets_to_transaction` once the group's coordinator has been missing from the metadata.
     """
 
-    def __init__(self, cluster, commit_interval_ms: int = 200):
-        self.commit_interval_ms = commit_interval_ms
+    def __init__(self, cluster):
         self.cluster, self.config = cluster, cluster.client_config()
         self.written, self.read = [[] for _ in PARTITIONS], [{} for _ in PARTITIONS]
         self.acknowledged, self.errors = 0, []
@@ -53,7 +54,7 @@ class Clients:
 
     def read_as_group(self):
         consumer = Consumer(self.config | {"group.id": "readers", "auto.offset.reset": "earliest",
-                                           "auto.commit.interval.ms": self.commit_interval_ms})
+                                           "auto.commit.interval.ms": COMMIT_INTERVAL_MS})
         consumer.subscribe(["events"])
         while not self.stop_reading.is_set():
             for message in consumer.consume(500, 0.2):

@@ -35,7 +35,7 @@ def start_load(cluster: Cluster) -> tuple[Callable[[], None], Callable[[], None]
     cluster.start_all(KEYS | {"ottla.tier.lease.ms": 20_000, "ottla.tier.lag.max.ms": 3_600_000})
     for topic in TOPICS:
         cluster.create_topic(topic, REPLICAS, PROMPT | {"ottla.table.writers": "2", "segment.ms": "3000"})
-    clients, readers = Clients(cluster, commit_interval_ms=5000), Readers(cluster, store)
+    clients, readers = Clients(cluster), Readers(cluster, store)
 
     def wait_for_progress() -> None:
         clients.wait_for_progress()

@@ -35,8 +35,7 @@ def start_load(cluster: Cluster) -> tuple[Clients, Callable[[], None], Callable[
     cluster.start_all(KEYS | {"ottla.tier.lease.ms": 20_000})
     for topic in TOPICS:
         cluster.create_topic(topic, REPLICAS, TIERED | {"segment.ms": "3000"})
-    # On a busy machine, frequent commits queue up before the group's heartbeats until its session ends.
-    clients, stop, passes = Clients(cluster, commit_interval_ms=5000), threading.Event(), list[int]()
+    clients, stop, passes = Clients(cluster), threading.Event(), list[int]()
     cluster.defer(stop.set, before_kill=True)
 
     # One transaction stays open to the end, which makes the cluster unhealthy at twice the lag limit.
