@@ -19,7 +19,7 @@ enum InBucket {
     Conflict,
     /// The log fits the bucket, which ends with this state.
     Fits(TieredState),
-    /// The bucket has nothing above the local start, or cannot be read.
+    /// The bucket has nothing above the local start, lacks records there, or cannot be read.
     Nothing,
 }
 
@@ -95,6 +95,11 @@ async fn look_up(partition: &Partition, location: &Location, tier: &Tier) -> Opt
     match head.fit(&LogFacts { start, local_start, end, epochs: log.epochs(), ..LogFacts::default() }, local, stored) {
         Fit::Conflict(_) => Some(InBucket::Conflict),
         Fit::Fits if head.covers(local_start) && tier.settings().followers_start_at_tiered_end => {
+            // The follower must also get the records that were damaged at their upload, or know that it lacks them.
+            let skipped = tier.entries_within(partition.tier_key(), &head, local_start..head.tiered_end, usize::MAX);
+            if skipped.await.ok()?.iter().any(|entry| entry.is_faulty) {
+                return Some(InBucket::Nothing);
+            }
             tier.state_at_tiered_end(partition.tier_key(), &head).await.ok().map(InBucket::Fits)
         }
         Fit::Fits | Fit::Shorter => Some(InBucket::Nothing),

@@ -19,6 +19,8 @@ pub enum TierError {
     },
     /// These records of the source are damaged.
     Faulty(Range<Offset>),
+    /// The source can read this offset again, which was damaged when it was uploaded.
+    FaultyEntry(Offset),
     /// The head has this higher claim.
     Fenced(Claim),
     Missing {
@@ -38,6 +40,11 @@ impl TierError {
             Self::Damaged { error, .. } => !matches!(error, FormatError::Version(_)),
             other => matches!(other, Self::Missing { .. }),
         }
+    }
+
+    /// Whether a sweep may remove the cause, by uploading records again.
+    pub fn needs_sweep(&self) -> bool {
+        self.is_lost_object() || matches!(self, Self::FaultyEntry(_))
     }
 
     pub fn is_damaged_head(&self) -> bool {
@@ -62,6 +69,13 @@ impl fmt::Display for TierError {
             Self::Faulty(range) => {
                 let (first, last) = (range.start.0, range.end.0 - 1);
                 write!(f, "The offsets {first} to {last} are damaged on this disk, and must be repaired first.")
+            }
+            Self::FaultyEntry(offset) => {
+                write!(
+                    f,
+                    "Offset {offset} was damaged at its upload, and stays on this disk until the leader has uploaded it \
+                     again. If that lasts, save the records from there on, and delete those up to that offset."
+                )
             }
             Self::Fenced(Claim { generation, leader_epoch }) => write!(
                 f,

@@ -160,9 +160,12 @@ impl Tier {
         if end < wanted {
             for entry in self.entries_within(key, &head, end..wanted, CONFIRMED_OBJECTS_MAX).await? {
                 self.footer(key, &entry).await?;
-                if entry.is_faulty && source.read(end..entry.end, 1).await.is_ok_and(|bytes| !bytes.is_empty()) {
-                    let reason = format!("This disk has offset {}, which is faulty in the bucket.", end.0);
-                    return Err(TierError::Source(reason));
+                if entry.is_faulty && source.is_damaged_within(&(end..entry.end)) {
+                    // The range stays on the disk, where health reports it and a repair may still find its records.
+                    break;
+                }
+                if entry.is_faulty {
+                    return Err(TierError::FaultyEntry(end));
                 }
                 end = entry.end.min(wanted);
             }

@@ -20,6 +20,11 @@ pub trait Source: Send + Sync {
     /// so a read must skip the gaps of a compacted log. It fails with [`TierError::Faulty`] if it begins in damage.
     fn read(&self, offsets: Range<Offset>, bytes_max: usize) -> SourceFuture<'_, Bytes>;
 
+    /// Whether some of these offsets are known to be damaged.
+    fn is_damaged_within(&self, _offsets: &Range<Offset>) -> bool {
+        false
+    }
+
     /// Every aborted transaction that overlaps these offsets, which have just been read, in the order of the markers.
     fn aborted(&self, offsets: Range<Offset>) -> Result<Vec<AbortedTransaction>, TierError>;
 

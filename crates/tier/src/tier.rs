@@ -45,7 +45,6 @@ pub struct UploadCounters {
     pub copy_throttle_ms: AtomicU64,
     pub delete_requests: AtomicU64,
     pub delete_errors: AtomicU64,
-    pub faulty_entries: AtomicU64,
     pub head_writes: AtomicU64,
     /// How often a sweep has found an object missing, and how often it has uploaded one again.
     pub missing_objects: AtomicU64,

@@ -95,6 +95,41 @@ fn tiered_objects_repair_a_file_that_cannot_be_read() {
 }
 
 #[test]
+fn damage_in_the_only_replica_does_not_stop_its_uploads_and_stays_on_the_disk_until_it_is_settled() {
+    for (is_put_back, last) in [(true, 2), (false, 2), (true, 3), (false, 3)] {
+        with_bucket(3, "", move |cluster| async move {
+            sim_cluster::expect_errors(&["remote records cannot be read"]);
+            cluster.create(TOPIC, &[2], REMOTE).await;
+            cluster.store.set_down(true);
+            cluster.write(TOPIC, 10).await;
+            cluster.sleep(3.0).await;
+            let file = damage(&cluster, 2, 4).await;
+            cluster.store.set_down(false);
+            cluster.until_it_is(true, |it| it.tiered_end() >= 9).await;
+            cluster.sleep(60.0).await;
+            assert_eq!(cluster.offsets(2), [0, 3, 10]);
+            assert_eq!(first_range(&cluster, 2).await.repair, Some(RepairState::Lost));
+
+            if is_put_back {
+                put_back(&cluster, 2, &file);
+                until_repaired(&cluster, 2).await;
+            }
+            cluster.move_to_brokers(&[last]).await;
+            if !is_put_back {
+                cluster.sleep(30.0).await;
+                let query = RepairTopic { topic: TOPIC.to_owned(), give_up: vec![(0, 4..5)], ..RepairTopic::default() };
+                cluster.query(last, &query).await.unwrap();
+            }
+            cluster.until_it_is((is_put_back, last, 5), |it| (is_put_back, last, it.offsets(last)[1].min(5))).await;
+
+            let data = cluster.fetch(last, &fetch_request(&[(TOPIC, 4)])).await;
+            assert_eq!(offsets_in(&data).unwrap().contains(&4), is_put_back);
+            cluster.assert_reads(last, 5..10).await;
+        });
+    }
+}
+
+#[test]
 fn an_older_backup_repairs_a_compacted_log_and_brings_no_deleted_key_back() {
     with_bucket(2, KEYS, |cluster| async move {
         create_compacted(&cluster, &[2]).await;

@@ -115,22 +115,6 @@ fn damaged_local_records_are_read_from_the_bucket_and_repaired_without_a_deletio
 }
 
 #[test]
-fn damage_in_the_only_replica_does_not_stop_its_uploads() {
-    with_bucket(2, "", |mut cluster| async move {
-        sim_cluster::expect_errors(&["records on the disk are damaged", "remote records cannot be read"]);
-        cluster.create(TOPIC, &[2], REMOTE).await;
-        cluster.store.set_down(true);
-        cluster.write(TOPIC, 10).await;
-        damage_second_segment(&mut cluster).await;
-        cluster.store.set_down(false);
-        cluster.until_it_is([0, 9, 10], |it| it.offsets(2)).await;
-        let data = cluster.fetch(2, &fetch_request(&[(TOPIC, 4)])).await;
-        assert_eq!(offsets_in(&data), Err(ErrorCode::CorruptMessage));
-        cluster.assert_reads(2, 5..10).await;
-    });
-}
-
-#[test]
 fn idle_partitions_cost_one_read_for_each_new_leader_and_a_failover_spreads_those() {
     // With this lease a broker reads the owner three times a minute.
     with_bucket(3, "ottla.tier.lease.ms=60000 remote.log.manager.task.interval.ms=30000", |mut cluster| async move {

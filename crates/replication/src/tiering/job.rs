@@ -93,7 +93,7 @@ impl Job {
     fn go_on_after(&mut self, result: Result<(), TierError>) -> Result<(), TierError> {
         match result {
             Err(error)
-                if error.is_lost_object()
+                if error.needs_sweep()
                     || matches!(error, TierError::Faulty(_) | TierError::Source(_) | TierError::Store(_)) =>
             {
                 self.outcome.error.get_or_insert(error);

@@ -104,6 +104,10 @@ impl Source for LogSource {
         Box::pin(self.read_batches(offsets, bytes_max))
     }
 
+    fn is_damaged_within(&self, offsets: &Range<Offset>) -> bool {
+        self.location.log.faulty_ranges().iter().any(|it| it.start < offsets.end && offsets.start < it.end)
+    }
+
     fn aborted(&self, offsets: Range<Offset>) -> Result<Vec<AbortedTransaction>, TierError> {
         self.log()?.aborted_transactions(offsets).map_err(tier_error)
     }

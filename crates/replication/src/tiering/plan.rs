@@ -12,7 +12,7 @@ use tier::format::Purpose;
 use super::policy::Policy;
 use super::remote::Remote;
 
-/// The time between sweeps is a week with the default lease, and ten minutes while an object is missing.
+/// The time between sweeps is a week with the default lease, and ten minutes while an object is missing or faulty.
 const SWEEP_LEASES: u32 = 7 * 24 * 60;
 const REPAIR_SWEEP_LEASES: u32 = 10;
 
@@ -43,7 +43,7 @@ pub(super) struct ReplicaFacts<'a> {
     pub leader: Option<LeaderFacts>,
     pub remote: Option<Remote>,
     pub has_conflict: bool,
-    pub has_lost_object: bool,
+    pub needs_sweep: bool,
     pub is_disk_too_full: bool,
     /// The border below which local retention or a full disk would delete segments.
     pub local_border: Option<Offset>,
@@ -192,7 +192,7 @@ impl ReplicaFacts<'_> {
     }
 
     fn is_sweep_due(&self, remote: &Remote) -> bool {
-        let leases = if self.has_lost_object { REPAIR_SWEEP_LEASES } else { SWEEP_LEASES };
+        let leases = if self.needs_sweep { REPAIR_SWEEP_LEASES } else { SWEEP_LEASES };
         let age = self.node.store_ms.and_then(|now_ms| u64::try_from(now_ms.saturating_sub(remote.swept_ms)).ok());
         let is_due = age.is_some_and(|age_ms| Duration::from_millis(age_ms) >= self.node.lease.saturating_mul(leases));
         is_due && remote.is_in_use && !remote.is_foreign

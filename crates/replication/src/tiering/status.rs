@@ -165,7 +165,7 @@ impl TieredReplica {
             Some(Problem::Conflict)
         } else if self.failure.as_ref().is_some_and(TierError::is_damaged_head) {
             Some(Problem::DamagedHead)
-        } else if !self.missing.is_empty() || self.failure.as_ref().is_some_and(TierError::is_lost_object) {
+        } else if !self.missing.is_empty() || self.failure.as_ref().is_some_and(TierError::needs_sweep) {
             Some(Problem::MissingObjects)
         } else if may_be_suspended && self.partition.log().is_tiered() {
             Some(Problem::Suspended)

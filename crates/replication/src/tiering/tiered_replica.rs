@@ -120,7 +120,7 @@ impl TieredReplica {
             leader: None,
             remote: self.remote,
             has_conflict: self.conflict.is_some(),
-            has_lost_object: self.failure.as_ref().is_some_and(TierError::is_lost_object),
+            needs_sweep: self.failure.as_ref().is_some_and(TierError::needs_sweep),
             is_disk_too_full,
             local_border,
             held_from: log.held_from(),

@@ -75,7 +75,6 @@ pub(super) async fn copy(
                 return Err(TierError::Faulty(range.clone()));
             }
             object.offsets.end = range.end.min(up_to);
-            tier.counters.faulty_entries.fetch_add(1, Relaxed);
             // All that is uploaded is stable, and the footers have the outcomes. No second marker would ever come.
             if let Some(state) = &mut plan.state {
                 state.producers.forget_open_transactions();

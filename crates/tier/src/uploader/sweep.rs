@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 
 use planted_bugs::planted;
-use record::Offset;
+use record::{Offset, Timestamp};
 
 use super::Uploader;
 use super::copy::{self, CopyPlan};
@@ -130,6 +130,10 @@ impl Uploader {
         if start < log.local_start || start >= lost.end || log.purpose != Purpose::Tiered {
             return Ok(false);
         }
+        if source.is_damaged_within(&(start..lost.end)) {
+            return Ok(false);
+        }
+
         let mut edit = self.fitting_edit(source, &log).await?;
         let index = self.writer.unfold_to(&mut edit, start, Some(lost.id)).await?;
         if edit.head.entries[index] != *lost {
@@ -141,12 +145,17 @@ impl Uploader {
         }
         let plan =
             CopyPlan { offsets: start..lost.end, at_least: lost.end, state: state.as_mut(), skips_faults: false };
-        let entries = match copy::copy(&mut self.writer, &edit, source, plan).await {
+        let mut entries = match copy::copy(&mut self.writer, &edit, source, plan).await {
             Err(TierError::Faulty(_)) => return Ok(false),
             copied => copied?.entries,
         };
         if entries.last().map(|last| last.end) != Some(lost.end) {
             return Ok(false);
+        }
+
+        // Given-up records have no timestamps, and their new object must not hold up the retention of later ones.
+        for entry in entries.iter_mut().filter(|entry| entry.max_timestamp < Timestamp(0)) {
+            entry.age_from_ms = lost.age_from_ms;
         }
         // The objects in a lost page are left to a later sweep.
         edit.head.replace(index..index + 1, &entries, self.writer.tier.garbage_due_ms()?);

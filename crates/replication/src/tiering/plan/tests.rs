@@ -73,7 +73,7 @@ fn decide<T>(configs: &str, change: Change, decision: fn(&ReplicaFacts<'_>) -> T
         leader: case.is_leader.then_some(case.leader),
         remote: case.has_read_head.then_some(case.remote),
         has_conflict: case.has_conflict,
-        has_lost_object: false,
+        needs_sweep: false,
         is_disk_too_full: case.is_disk_too_full,
         local_border: case.local_border,
         held_from: None,

@@ -116,6 +116,11 @@ impl Source for MemoryLog {
         }))
     }
 
+    fn is_damaged_within(&self, offsets: &Range<Offset>) -> bool {
+        let faulty = &self.0.lock().faulty;
+        faulty.start < offsets.end && offsets.start < faulty.end
+    }
+
     fn aborted(&self, offsets: Range<Offset>) -> Result<Vec<AbortedTransaction>, TierError> {
         Ok(self.0.lock().producers.aborted_within(offsets))
     }

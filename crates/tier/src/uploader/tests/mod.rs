@@ -231,7 +231,7 @@ fn damage_stops_uploads_unless_it_may_become_a_faulty_entry() {
         uploader.skips_faults = true;
         while uploader.upload(&log, end).await.unwrap().tiered_end < end {}
         assert!(cluster.head().entries[1].is_faulty);
-        assert_eq!(tier.confirmed_end(KEY, &log, end).await, Ok(end));
+        assert_eq!(tier.confirmed_end(KEY, &log, end).await, Ok(Offset(4)));
 
         // A replica that has the records keeps them until its sweep has uploaded them.
         log.0.lock().faulty = Offset(0)..Offset(0);
