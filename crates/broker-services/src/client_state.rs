@@ -44,7 +44,8 @@ impl Broker {
         let now = self.env.clock.now();
         let mut report = |state: StateUse, creators: &StateCreators, what: &str, remedy: &str| {
             let percent = state.used_bytes * 100 / state.limit_bytes.max(1);
-            let client = creators.heaviest().map(|client| format!(", and the client {client} adds the most"));
+            let client =
+                creators.heaviest(state.used_bytes).map(|client| format!(", and the client {client} adds the most"));
             let text = format!(
                 "{what} take {percent} % of their memory{}: {remedy}, or {MORE_MEMORY}",
                 client.unwrap_or_default()

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use coordinator::runtime::Now;
 use coordinator::transaction::{
-    Partitions, Producer, Transaction, TransactionConfig, TransactionRecord, TransactionRequest, TransactionResponse,
-    TransactionShard,
+    ID_BYTES, Partitions, Producer, Transaction, TransactionConfig, TransactionRecord, TransactionRequest,
+    TransactionResponse, TransactionShard,
 };
 use metadata::shared_configs::TRANSACTIONAL_ID_EXPIRATION;
 use metadata::{TRANSACTION_STATE_TOPIC, Update};
@@ -99,8 +99,8 @@ impl TransactionCoordinators {
     }
 
     /// Notes who has created a transactional id, so that a warning can name the client.
-    pub fn note_created(&self, client_id: &str, host: &str) {
-        self.memory().creators.note_added(client_id, host, 1);
+    pub fn note_created(&self, transactional_id: &str, client_id: &str, host: &str) {
+        self.memory().creators.note_added(client_id, host, ID_BYTES + transactional_id.len());
     }
 
     /// Returns `transaction.max.timeout.ms`.

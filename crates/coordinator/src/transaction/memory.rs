@@ -4,7 +4,7 @@ use super::{Partitions, TransactionRequest};
 use crate::runtime::{Growth, GrowthCause};
 
 /// The memory for a transactional id without its name, in a map whose nodes are half full.
-const ID_BYTES: usize = 256;
+pub const ID_BYTES: usize = 256;
 /// The memory for the first node of a transaction's map of topics.
 const TOPICS_BYTES: usize = 640;
 const TOPIC_BYTES: usize = 128;

@@ -13,6 +13,7 @@ mod transaction_metadata;
 
 pub use api::{TransactionRequest, TransactionResponse};
 pub use config::TransactionConfig;
+pub use memory::ID_BYTES;
 pub use record::{ReplayError, TransactionRecord};
 pub use shard::{Responses, TransactionShard, TxnMarkers};
 pub use transaction_metadata::{Partitions, Producer, Transaction, TransactionState};

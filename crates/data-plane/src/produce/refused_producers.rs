@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use record::{BatchView, Sequence};
 use replication::partition::Partition;
-use storage::producer_state::ProducerBatch;
+use storage::producer_state::{PRODUCER_BYTES, ProducerBatch};
 
 use crate::request_context::Call;
 
@@ -30,7 +30,7 @@ pub fn keep_order_if_short(call: &Call, partition: &Partition, records: &[u8]) {
 
 #[cold]
 pub fn note_added(call: &Call) {
-    call.broker.producer_creators.note_added(call.client_id(), &call.peer.host(), 1);
+    call.broker.producer_creators.note_added(call.client_id(), &call.peer.host(), PRODUCER_BYTES);
 }
 
 /// Whether this batch might overtake one that was refused on its connection.

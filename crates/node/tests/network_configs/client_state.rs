@@ -102,6 +102,29 @@ fn new_producers_wait_for_idle_ones_and_running_ones_survive_a_failover() {
 }
 
 #[test]
+fn state_from_before_a_restart_is_not_blamed_on_the_next_client() {
+    with_nodes(1, &[SMALL], |mut cluster| async move {
+        cluster.create(&[1]).await;
+        let mut wire = cluster.connect(1).await;
+        for id in 0..150 {
+            assert_eq!(wire.produce(&batch_at(id, 0, Timestamp(cluster.client.wall_ms()))).await, Ok(id as i64));
+        }
+        cluster.stop(1).await;
+        cluster.start([1]).await.unwrap();
+        cluster.world.sleep(seconds(5.0)).await;
+
+        let mut wire = cluster.connect(1).await;
+        for (ids, is_named) in [(150..151, false), (151..170, true)] {
+            for id in ids {
+                assert_eq!(send(&mut wire, id, &batch(id, 0), 9).await, ErrorCode::None);
+            }
+            let advice = cluster.running[&1].broker().client_state_notices().advice;
+            assert!(advice[0].contains(TOPIC) && advice[0].contains(SHOWN_CLIENT) == is_named, "{advice:?}");
+        }
+    });
+}
+
+#[test]
 fn a_leader_refuses_new_producers_for_a_follower_with_less_memory() {
     with_nodes(1, &[], |mut cluster| async move {
         cluster.add_keys(&[SMALL]);

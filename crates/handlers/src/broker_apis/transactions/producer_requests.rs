@@ -78,11 +78,12 @@ async fn init(call: &Call, request: &InitProducerIdRequestView<'_>) -> Result<Pr
         return Ok(Producer { id, epoch: ProducerEpoch(0) });
     };
     let known = (request.producer_id != -1).then(|| producer(request.producer_id, request.producer_epoch));
-    let (transactional_id, timeout_ms) = (transactional_id.to_owned(), request.transaction_timeout_ms);
-    let request = TransactionRequest::InitProducerId { transactional_id, timeout_ms, known };
+    let timeout_ms = request.transaction_timeout_ms;
+    let request =
+        TransactionRequest::InitProducerId { transactional_id: transactional_id.to_owned(), timeout_ms, known };
     let producer = call.broker.transactions.request(request).await.into_producer()?;
     if producer.epoch == ProducerEpoch(0) {
-        call.broker.transactions.note_created(call.client_id(), &call.peer.host());
+        call.broker.transactions.note_created(transactional_id, call.client_id(), &call.peer.host());
     }
     Ok(producer)
 }
