@@ -44,6 +44,7 @@ mod disk_reader;
 mod flusher;
 mod fsync_pool;
 mod future_logs;
+mod given_up_batches;
 mod group_commit_thread;
 mod hole_marker;
 mod in_memory_log_tail;

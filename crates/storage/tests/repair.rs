@@ -177,7 +177,7 @@ impl Replica {
             self.log.check_chunk(source.chunk(offsets.start).unwrap(), offsets).map_err(Stop::Mismatch)
         };
         let chunk = read(wanted)?;
-        if chunk.lacks_needed_tombstones() {
+        if chunk.may_revive_keys() {
             return Err(Stop::LacksTombstones);
         }
         if !chunk.needs_compaction() {
@@ -529,6 +529,30 @@ fn copies_that_are_compacted_differently_bring_no_deleted_key_back() {
         assert!(offsets.contains(&31) || has_applied_tombstone, "{case:?}");
         assert!((1..31).chain(32..62).all(|offset| offsets.contains(&offset)), "{case:?}");
     }
+}
+
+#[test]
+fn the_empty_batch_that_compaction_leaves_at_the_start_of_a_leader_epoch_is_not_given_up() {
+    let [replica, source] = [(); 2].map(|()| {
+        Replica::with(config(), |test, log| {
+            for offset in 0..60 {
+                let bytes = plain(Some(b"key"), Some(&[0; 200])).into();
+                log.append(&checked(&bytes), &bytes, LeaderEpoch(1 + offset / 5), NOW).unwrap();
+                test.run();
+            }
+            log.learn_high_watermark(log.ends().durable_end);
+            test.run_for(Duration::from_millis(500));
+        })
+    });
+    let chunk = source.chunk(Offset(5)).unwrap();
+    let first = Batches::new(&chunk.batches).next().unwrap().unwrap();
+    assert!(first.base_offset() == Offset(5) && first.record_count() == 0 && first.max_timestamp().is_none());
+    assert!(!replica.take(&source, &(Offset(5)..Offset(6))).unwrap().is_given_up());
+
+    let given_up = Replica::plain(1);
+    given_up.damage([13]);
+    assert_eq!(given_up.repair(&[], true), Ok(()));
+    assert!(Replica::plain(1).take(&given_up, &(Offset(13)..Offset(14))).unwrap().is_given_up());
 }
 
 #[test]

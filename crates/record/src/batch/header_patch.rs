@@ -27,6 +27,12 @@ impl<'a> BatchMut<'a> {
         put(self.bytes, LEADER_EPOCH, epoch.0.to_be_bytes());
     }
 
+    /// Recomputes the CRC. The timestamps of the records, if there are any, move with it.
+    pub fn set_base_timestamp(&mut self, timestamp: Timestamp) {
+        put(self.bytes, BASE_TIMESTAMP, timestamp.0.to_be_bytes());
+        self.seal();
+    }
+
     /// Sets the timestamp type and max timestamp, and recomputes the CRC if either changed.
     pub fn set_max_timestamp(&mut self, timestamp_type: TimestampType, timestamp: Timestamp) {
         let (header, body) = self.bytes.split_at_mut(HEADER_BYTES);

@@ -7,6 +7,7 @@ use record::{
 };
 
 use super::{LastBatches, OffsetMap};
+use crate::given_up_batches::{LEFT_BY_COMPACTION, is_given_up};
 
 /// What compaction did to a batch. Unless it was dropped, the batch keeps its last offset.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -168,9 +169,12 @@ fn put_empty(batch: &BatchView<'_>, max_timestamp: Timestamp, out: &mut Vec<u8>)
     builder.skip_to(batch.last_offset_delta() + 1);
     let start = out.len();
     builder.build_into(out);
-    BatchMut::parse(&mut out[start..])
-        .expect("a batch that was just built")
-        .set_max_timestamp(batch.timestamp_type(), max_timestamp);
+
+    let mut header = BatchMut::parse(&mut out[start..]).expect("a batch that was just built");
+    header.set_max_timestamp(batch.timestamp_type(), max_timestamp);
+    if max_timestamp.is_none() && !is_given_up(batch) {
+        header.set_base_timestamp(LEFT_BY_COMPACTION);
+    }
 }
 
 impl fmt::Display for RewriteError {

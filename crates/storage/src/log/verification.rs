@@ -9,6 +9,7 @@ use record::{BatchView, LeaderEpoch, Offset, ProducerId};
 
 use super::damaged_offset_ranges::is_damage;
 use super::{AppendGate, Log, LogState, ReadError};
+use crate::given_up_batches::is_given_up;
 use crate::log_dir_shared_state::Ticket;
 use crate::segment::{FilePosition, STEP_BYTES, Segment, SegmentError};
 
@@ -97,7 +98,7 @@ impl Log {
         self.add_transaction_outcomes(&mut step.batches, rewrites);
 
         if !step.given_up.is_empty() && self.state().config().compacts {
-            // Compaction leaves such a batch at the start of a leader epoch.
+            // The compaction of earlier releases has left such a batch at the start of a leader epoch.
             let epochs = self.epochs();
             step.given_up.retain(|range| !epochs.iter().any(|epoch| range.contains(&epoch.start)));
         }
@@ -238,7 +239,7 @@ fn step_in_tail(state: &LogState, from: Offset) -> VerifiedStep {
 }
 
 fn given_up_offsets(batch: &BatchView<'_>) -> Option<Range<Offset>> {
-    (batch.record_count() == 0 && batch.max_timestamp().is_none()).then(|| batch.base_offset()..batch.next_offset())
+    (batch.record_count() == 0 && is_given_up(batch)).then(|| batch.base_offset()..batch.next_offset())
 }
 
 impl VerifiedStep {

@@ -233,11 +233,6 @@ pub(super) fn is_empty_batch(batch: &BatchView<'_>) -> bool {
     batch.record_count() == 0 && !batch.has_producer_id() && !batch.is_control()
 }
 
-/// Compaction leaves such a batch only at the start of a leader epoch.
-pub(super) fn is_given_up(batch: &BatchView<'_>) -> bool {
-    batch.max_timestamp().is_none() && (batch.record_count() == 0 || batch.is_control())
-}
-
 pub(super) fn marker_of(batch: &BatchView<'_>) -> Option<EndTxnMarker> {
     if !batch.is_control() {
         return None;

@@ -22,6 +22,13 @@ impl Log {
         let mut segments = from_first.take_while(|segment| segment.base_offset() < offsets.end);
         segments.any(|segment| !segment.unlinked_files().is_empty())
     }
+
+    /// The first offset from `from` on whose record the log may have: it is not faulty, or [`Self::may_restore`] holds.
+    pub fn first_recoverable(&self, from: Offset) -> Offset {
+        let lacked = self.faulty_ranges().into_iter().filter(|faulty| !self.may_restore(faulty));
+        let skip = |from: Offset, faulty: Range<Offset>| if faulty.contains(&from) { faulty.end } else { from };
+        lacked.fold(from.max(self.ends().log_start), skip)
+    }
 }
 
 impl DamagedSegment {

@@ -7,7 +7,8 @@ use env::collections::Collect;
 use record::{BatchView, Batches, Offset};
 
 use super::chunk::{LogChunk, NO_MARKER, UncommittedTransaction};
-use super::filler::{empty_batch, is_empty_batch, is_given_up};
+use super::filler::{empty_batch, is_empty_batch};
+use crate::given_up_batches::is_given_up;
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::{Log, LogState};
 use crate::segment::check_next;
@@ -18,7 +19,7 @@ pub struct CheckedChunk {
     pub(super) chunk: LogChunk,
     /// How far this log is compacted, if the chunk may have records that its cleaner has removed.
     pub(super) compact_up_to: Option<Offset>,
-    lacks_needed_tombstones: bool,
+    may_revive_keys: bool,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -58,8 +59,8 @@ impl CheckedChunk {
 
     /// Whether the chunk may have lost the tombstone of a value that this log still has, or have a value whose tombstone
     /// this log has lost, and which no key scan may remove.
-    pub fn lacks_needed_tombstones(&self) -> bool {
-        self.lacks_needed_tombstones
+    pub fn may_revive_keys(&self) -> bool {
+        self.may_revive_keys
     }
 }
 
@@ -86,11 +87,11 @@ impl Log {
         let applied_end = state.applied_end();
         let has_values = chunk.views().any(|batch| !batch.is_control() && batch.record_count() > 0);
         let is_compacted_less = has_values && from.max(chunk.compacted_end) < applied_end;
-        let may_revive_keys = has_values && from.max(source_applied_end) < state.former_horizon();
+        let has_deleted_values = has_values && from.max(source_applied_end) < state.former_horizon();
+        let lacks_tombstones = chunk.removal_horizon > from.max(state.compaction.compacted_end());
         Ok(CheckedChunk {
             compact_up_to: is_compacted_less.then_some(applied_end),
-            lacks_needed_tombstones: may_revive_keys
-                || chunk.removal_horizon > from.max(state.compaction.compacted_end()),
+            may_revive_keys: has_deleted_values || lacks_tombstones,
             chunk,
         })
     }
@@ -125,7 +126,7 @@ impl Log {
                 return Err(Mismatch::Epochs);
             }
             let is_cut = inside != (batch.base_offset()..batch.next_offset());
-            if is_cut && is_empty_batch(&batch) {
+            if is_cut && is_empty_batch(&batch) && is_given_up(&batch) {
                 // The replica that has given these offsets up has other segment boundaries.
                 batches.extend(empty_batch(&inside, batch.partition_leader_epoch()));
             } else if !is_cut || inside == (log_start..batch.next_offset()) {
