@@ -2,6 +2,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use private_api::tier::{Keep, ResolveTierConflict};
 use protocol::Request;
 use protocol::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
@@ -95,6 +96,9 @@ fn changes_that_a_broker_makes_itself_are_audited() {
         send(wire, ElectLeadersRequest { topic_partitions: None, timeout_ms: 9000, ..Default::default() }, 2).await;
         send(wire, UnregisterBrokerRequest { broker_id: 77, ..Default::default() }, 0).await;
 
+        let resolve = ResolveTierConflict { topic: t(), partition: 0, keep: Keep::Log };
+        send(wire, client::inspect::request(&resolve).unwrap(), 1).await;
+
         let expected = [
             ("CreateTopics", "topic t"),
             ("DeleteRecords", "partition t-0 before offset 0"),
@@ -110,6 +114,7 @@ fn changes_that_a_broker_makes_itself_are_audited() {
             ("WriteTxnMarkers", "abort of producer 9 on partition t-0"),
             ("ElectLeaders", "all partitions"),
             ("UnregisterBroker", "broker 77"),
+            ("DeleteRecords", "tier conflict of partition t-0 keeps the log"),
         ];
         let expected = expected.map(|(api, subject)| json!([api, [subject], null]));
         assert_eq!(noted(&home, "change", &["api", "subjects", "unanswered"]).await, expected);

@@ -79,7 +79,18 @@ impl Replicas {
         }
 
         let is_beyond_repair = log.lasting_read_failure().is_some() || self.repairs().needs_copy(partition);
-        is_beyond_repair && self.lacks_more_than_isr(partition)
+        is_beyond_repair && self.lacks_more_than_isr(partition) && !self.would_copy_deleted_keys(partition)
+    }
+
+    /// If a source's tombstones are damaged, this log may be the only record of which keys they have deleted. That
+    /// source must be copied from this log, and not the other way round.
+    fn would_copy_deleted_keys(&self, partition: &Partition) -> bool {
+        let image = self.image();
+        let Some(assignment) = image.topics.partition(id_of(&partition.log())) else { return false };
+
+        // A leader hands over to any member of the ISR before it is copied.
+        let sources = if partition.is_leader() { &assignment.isr[..] } else { assignment.leader.as_slice() };
+        self.repairs().would_revive_keys(partition, sources)
     }
 
     /// Why a copy cannot begin now. Copies that are about to begin need `reserved_bytes`.

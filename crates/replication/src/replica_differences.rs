@@ -56,8 +56,9 @@ impl Replicas {
         let name = partition.name();
         Some(format!(
             "the replica of {name} differs from that of broker {broker} at offsets {start} to {}, and no checksum tells \
-             which is right. Save the records of both, and move the wrong replica to another broker while a right one \
-             leads. `ottla topic verify {} --partition {}` compares them again",
+             which is right. While a right replica leads and is intact, stop all brokers with wrong records, move the \
+             wrong replica's directory out of their log directories, and start them. Keep it until \
+             `ottla topic verify {} --partition {}` finds no difference",
             end - 1,
             name.topic,
             name.partition

@@ -123,6 +123,16 @@ pub async fn accept_loss(cluster: &mut Cluster, broker: i32) {
     cluster.start([broker]).await.unwrap();
 }
 
+/// Renews the consent until the broker has no faulty range left.
+pub async fn give_up(cluster: &Cluster, broker: i32, query: &RepairTopic) {
+    let is_settled = |cluster: &Cluster| {
+        let replicas = &cluster.running[&broker].broker().replicas;
+        replicas.allow_give_up(query);
+        replicas.describe_repairs(query).is_empty()
+    };
+    cluster.until(is_settled).await;
+}
+
 async fn refusal_of<Q: Query>(wire: &mut TestConnection, query: &Q) -> Option<ErrorCode> {
     let response = wire.ask(&client::inspect::request(query).unwrap(), 1).await.unwrap();
     client::inspect::result::<Q>(0, response).err().map(|failure| failure.code.unwrap())

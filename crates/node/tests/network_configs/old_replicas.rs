@@ -15,7 +15,7 @@ use storage::producer_state::TransactionVersion;
 
 use super::cluster::{Cluster, TOPIC, with_nodes};
 use super::throttles::OF_TOPIC;
-use super::{assert_seconds, seconds};
+use super::{assert_seconds, damaged_replicas, seconds};
 
 const OF_BROKER: i8 = 4;
 const CLIENT: Origin = Origin::Client { produce_version: 12 };
@@ -378,7 +378,7 @@ fn an_outdated_log_that_has_the_leader_s_damaged_records_stays_and_brings_no_del
 
         let give_up = vec![(0, 0..cluster.replica_on(2).log().faulty_ranges()[0].end.0)];
         let query = RepairTopic { topic: TOPIC.to_owned(), partitions: Vec::new(), give_up, is_forced: true };
-        cluster.until(|it| it.running[&2].broker().replicas.repair_topic(&query).is_empty()).await;
+        damaged_replicas::give_up(&cluster, 2, &query).await;
         cluster.until(|cluster| cluster.partition().isr.len() == 2).await;
         assert!(cluster.live_keys(2).contains("first"));
         assert_eq!(cluster.live_keys(3), cluster.live_keys(2));
@@ -401,4 +401,42 @@ fn a_copy_of_a_damaged_leader_inherits_its_removal_horizon_and_ends() {
             assert!(leader.is_faulty_at(Offset(0)) && copy.is_faulty_at(Offset(0)), "{policy}: a deleted key is back");
         });
     }
+}
+
+/// Broker 3 leads and never compacts. Its tombstone is damaged, and so is a record that broker 2 has kept.
+#[test]
+fn a_log_that_has_applied_a_tombstone_is_not_replaced_by_a_copy_of_a_leader_that_cannot_read_it() {
+    with_nodes(2, &COMPACTED, |mut cluster| async move {
+        sim_cluster::fault_errors::CORRUPTION.expect();
+        cluster.add_keys(&["log.cleaner.enable=false"]);
+        cluster.start([3]).await.unwrap();
+        cluster.create(&[3, 2]).await;
+        cluster.put(BatchBuilder::default(), "deleted", Some(1));
+        cluster.put(BatchBuilder::default(), "first", Some(100_000));
+        cluster.world.sleep(seconds(1.0)).await;
+        cluster.put(BatchBuilder::default(), "deleted", None);
+        for _ in 0..40 {
+            cluster.put(BatchBuilder::default(), "kept", Some(1));
+            cluster.world.sleep(seconds(0.5)).await;
+        }
+
+        let [leader, follower] = [3, 2].map(|broker| cluster.replica_on(broker).log());
+        cluster.replica_on(3).directory().checkpoint();
+        cluster.world.sleep(seconds(2.0)).await;
+        let tombstone = leader.directory().join(format!("{:020}.log", 2));
+        cluster.machines[&3].disk().rot(&tombstone, 68, 1);
+        cluster.machines[&3].disk().evict(&tombstone);
+        cluster.flip_last_batch(&[2]).await;
+        assert!(follower.read_chunk(Offset(0)..Offset(2)).await.unwrap().is_err());
+        cluster.world.sleep(seconds(90.0)).await;
+        assert!(leader.is_faulty_at(Offset(2)) && cluster.replica_on(3).is_leader());
+        assert!(Arc::ptr_eq(&cluster.replica_on(2).log(), &follower), "the follower has copied the deleted key");
+
+        let give_up = vec![(0, 2..leader.faulty_ranges()[0].end.0)];
+        let query = RepairTopic { topic: TOPIC.to_owned(), partitions: Vec::new(), give_up, is_forced: true };
+        damaged_replicas::give_up(&cluster, 3, &query).await;
+        cluster.until(|cluster| cluster.partition().isr.len() == 2).await;
+        assert!(cluster.live_keys(2).contains("first"));
+        assert_eq!(cluster.live_keys(2), cluster.live_keys(3));
+    });
 }

@@ -252,7 +252,7 @@ fn a_stray_is_kept_and_reported_if_it_has_records_that_were_given_up() {
             assert_reads(&cluster, 0..1).await;
 
             let query = RepairTopic { topic: TOPIC.to_owned(), give_up: vec![(0, 0..1)], ..RepairTopic::default() };
-            cluster.until(|it| it.running[&2].broker().replicas.repair_topic(&query).is_empty()).await;
+            super::damaged_replicas::give_up(&cluster, 2, &query).await;
             cluster.start([3]).await.unwrap();
             cluster.world.sleep(seconds(15.0)).await;
             assert_eq!([strays(&cluster, 3), kept_strays(&cluster, 3)], [usize::from(is_intact); 2]);

@@ -91,11 +91,7 @@ impl Confirmation {
     fn unconfirmed(&self) -> Range<Offset> {
         let confirmed_end = self.progress.lock().confirmed_end;
         let Some(Location { log, .. }) = &self.old else { return confirmed_end..Offset(i64::MAX) };
-
-        let ends = log.ends();
-        let skip = |from: Offset, faulty: Range<Offset>| if faulty.contains(&from) { faulty.end } else { from };
-        let lacked = log.faulty_ranges().into_iter().filter(|faulty| !log.may_restore(faulty));
-        lacked.fold(confirmed_end.max(ends.log_start), skip)..ends.log_end
+        log.first_recoverable(confirmed_end)..log.ends().log_end
     }
 
     fn retry_at(&self) -> Option<Instant> {

@@ -5,11 +5,9 @@
 //! A copy that began with an empty log misses nothing while the same leader removes nothing more, and the leader's
 //! cleaner waits for it (`Leader::is_copied_below`). Each replica cleans on its own, so a copy that is still below the
 //! horizon begins again in a new leader epoch.
-use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use record::Offset;
-use storage::Log;
 use storage::outdated_logs::Verdict;
 
 use super::truncation::{Asked, Repair};
@@ -63,7 +61,7 @@ impl Fetcher {
             // records.
             return Err(Obstacle::Wait("its log is outdated, and is emptied once it has left the ISR"));
         }
-        if faulty_ranges.iter().flatten().any(|range| may_have_records(&log, range)) {
+        if faulty_ranges.iter().flatten().any(|range| log.first_recoverable(range.start) < range.end) {
             // The leader's repair reads this log only below its high watermark.
             partition.learn_from_leader(position, high_watermark, leader_start);
             return Err(Obstacle::Wait(
@@ -93,13 +91,4 @@ impl Fetcher {
         );
         Err(Obstacle::Outdated(Repair::CopyAgain { start: leader_start, sets_aside }))
     }
-}
-
-/// Whether the log has some of these offsets outside its own faulty ranges.
-fn may_have_records(log: &Log, offsets: &Range<Offset>) -> bool {
-    let start = offsets.start.max(log.ends().log_start);
-    let skip = |from: Offset, faulty: Range<Offset>| {
-        if faulty.contains(&from) && !log.may_restore(&faulty) { faulty.end } else { from }
-    };
-    log.faulty_ranges().into_iter().fold(start, skip) < offsets.end
 }

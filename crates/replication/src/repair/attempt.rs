@@ -1,13 +1,13 @@
 //! One attempt to repair one segment: it verifies the file, looks for the faulty offsets elsewhere, and writes the segment
 //! again if all of them can be had. Disk calls run on short-lived threads, so that they hold up no consumer's read.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use env::spawn::run_blocking;
 use env::{Env, Instant};
-use record::Offset;
+use record::{BrokerId, Offset};
 use storage::{DamagedSegment, InPlaceWrite, KeyScan, RepairError, SegmentRepair, Ticket};
 
 use super::source_selection::MissingRange;
@@ -24,6 +24,8 @@ pub(super) struct Attempt<'a> {
     pub status: SegmentStatus,
     pub consent: Option<Arc<Consent>>,
     pub key_scans: BTreeMap<(Source, SourceVersion), Arc<KeyScan>>,
+    /// It becomes [`SegmentStatus::with_deleted_keys`].
+    pub with_deleted_keys: BTreeSet<BrokerId>,
 }
 
 #[derive(Clone, Copy, Eq, PartialEq)]
@@ -56,6 +58,7 @@ impl Attempt<'_> {
 
         let outcome = *result.as_ref().unwrap_or(&Outcome::Blocked);
         self.status.note_attempt(result.err(), now);
+        self.status.with_deleted_keys = std::mem::take(&mut self.with_deleted_keys);
         self.status.due_at = match outcome {
             Outcome::Blocked => now + (4 * (now - began)).clamp(BACKOFF_MIN, BACKOFF_MAX),
             Outcome::Preparing | Outcome::Repaired => now + POLL_INTERVAL,

@@ -38,8 +38,12 @@ impl Attempt<'_> {
         let mut given_up = None;
         for &source in &sources {
             let Some((chunk, _)) = self.read(source, &offsets, &mut missing).await else { continue };
-            if chunk.lacks_needed_tombstones() {
-                missing.add_mismatch(source, chunk.end(), "may lack tombstones that this replica still needs");
+            if chunk.may_revive_keys() {
+                missing.add_mismatch(
+                    source,
+                    chunk.end(),
+                    "is compacted differently, so its records may bring deleted keys back",
+                );
                 compacted_more.push(source);
             } else if chunk.is_given_up() {
                 given_up = Some(source);
@@ -53,7 +57,7 @@ impl Attempt<'_> {
         let mut inexact = None;
         for source in compacted_less.into_iter().chain(compacted_more.into_iter().filter(|_| is_forced)) {
             match Box::pin(self.read_compacted(source, &sources, &offsets, &mut missing)).await {
-                Ok(Some((chunk, None))) if !chunk.lacks_needed_tombstones() => return Ok(chunk),
+                Ok(Some((chunk, None))) if !chunk.may_revive_keys() => return Ok(chunk),
                 Ok(Some((chunk, skipped))) => {
                     let from = skipped.unwrap_or(offsets.start);
                     let cause = format!("has the records, but their keys may have been deleted from offset {from} on");
@@ -157,7 +161,11 @@ impl Attempt<'_> {
         while let Some(rest) = scan.remaining() {
             let began = self.env.clock.now();
             let mut lacking = MissingRange::new(&rest);
-            let chunk = match self.read(source, &rest, &mut lacking).await {
+            let read = self.read(source, &rest, &mut lacking).await;
+            // The horizon of an unfinished copy may lie beyond every replica's end.
+            let is_in_log = rest.start < self.segment.log().ends().log_end;
+            let is_lacking = is_in_log && read.is_none() && lacking.mismatch.is_none() && lacking.unavailable.is_none();
+            let chunk = match read {
                 Some((chunk, current)) if current == version => Some(chunk),
                 _ => {
                     scan.stop_collecting();
@@ -168,6 +176,9 @@ impl Attempt<'_> {
                 }
             };
 
+            if let (None, true, Source::Broker(id)) = (&chunk, is_lacking, source) {
+                self.with_deleted_keys.insert(id);
+            }
             match (chunk, lacking.unavailable) {
                 (Some(chunk), _) => scan = self.blocking(move || scan.add(&chunk).map(|()| scan)).await??,
                 (None, None) => scan.skip_to(lacking.offsets.end),

@@ -1,6 +1,6 @@
 //! What the repair task has found out about each damaged segment, for health and `ottla topic repair`, and which ranges
 //! an operator has allowed it to give up. Nothing here survives a restart.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use env::sync::Mutex;
 use env::{Clock, Instant};
 use private_api::health::{FaultyRange, RepairState};
 use private_api::repair::{RANGES_MAX, RepairTopic};
-use record::Offset;
+use record::{BrokerId, Offset};
 use storage::{DamagedSegment, Log, RepairError};
 
 use super::source_selection::MissingRange;
@@ -39,6 +39,8 @@ pub(super) struct SegmentStatus {
     /// The faulty ranges to which the findings belong.
     faulty: Vec<Range<Offset>>,
     pub missing: Vec<MissingRange>,
+    /// The replicas that have the missing records, but cannot read later offsets whose tombstones this log has removed.
+    pub with_deleted_keys: BTreeSet<BrokerId>,
     /// Offsets that are not faulty, and for which the last attempt has needed a source that is away.
     pub awaited: Option<Range<Offset>>,
     failure: Option<RepairError>,
@@ -72,6 +74,12 @@ impl Repairs {
     pub fn needs_copy(&self, partition: &Partition) -> bool {
         let now = self.clock.now();
         self.with_log(&partition.log(), |log| log.segments.values().any(|it| it.is_stuck(now))).unwrap_or(false)
+    }
+
+    /// Whether a copy of one of these replicas would bring back keys that this replica has deleted.
+    pub(crate) fn would_revive_keys(&self, partition: &Partition, sources: &[BrokerId]) -> bool {
+        let names_source = |segment: &SegmentStatus| sources.iter().any(|id| segment.with_deleted_keys.contains(id));
+        self.with_log(&partition.log(), |log| log.segments.values().any(names_source)).unwrap_or(false)
     }
 
     /// Counts the faulty ranges of this broker that no replica and no bucket has.
@@ -155,7 +163,8 @@ impl Repairs {
         self.with_log(log, |log| log.consent.as_ref().is_none_or(|(last, _)| **last != *consent)).unwrap_or(true)
     }
 
-    fn allow(&self, log: &Log, consent: Consent) {
+    /// Returns whether the consent is new, and not only renewed.
+    fn allow(&self, log: &Log, consent: Consent) -> bool {
         let now = self.clock.now();
         let is_new = self.consent(log, now).is_none_or(|before| *before != consent);
         self.with_log(log, |log| {
@@ -164,7 +173,8 @@ impl Repairs {
                 segment.due_at = now;
                 segment.verified_file = None;
             }
-        });
+        })
+        .is_some_and(|()| is_new)
     }
 
     fn statuses(&self, log: &Arc<Log>) -> Vec<(DamagedSegment, SegmentStatus)> {
@@ -183,24 +193,29 @@ impl Repairs {
 }
 
 impl Replicas {
-    pub fn repair_topic(&self, query: &RepairTopic) -> Vec<FaultyRange> {
-        let selected = query.partitions.iter().copied().collect_set();
-        let mut ranges = Vec::new();
-        for log in self.partitions(&query.topic).iter().map(|partition| partition.log()) {
+    /// Takes the query's consent to give up records. Returns the partitions for which it is new.
+    pub fn allow_give_up(&self, query: &RepairTopic) -> BTreeSet<i32> {
+        let mut changed = BTreeSet::new();
+        for log in self.damaged_logs_of(query) {
             let index = log.name().partition;
-            if log.faulty_ranges().is_empty() || !selected.is_empty() && !selected.contains(&index) {
-                continue;
-            }
-
             let allowed = query.give_up.iter().filter(|(partition, _)| *partition == index);
-            let allowed: Vec<_> = allowed.map(|(_, offsets)| Offset(offsets.start)..Offset(offsets.end)).collect();
-            if !allowed.is_empty() {
-                self.repairs().allow(&log, Consent { ranges: allowed, is_forced: query.is_forced });
+            let ranges: Vec<_> = allowed.map(|(_, offsets)| Offset(offsets.start)..Offset(offsets.end)).collect();
+            if !ranges.is_empty() && self.repairs().allow(&log, Consent { ranges, is_forced: query.is_forced }) {
+                changed.insert(index);
             }
-            ranges.extend(self.repairs().describe(&log));
-            ranges.truncate(RANGES_MAX);
         }
-        ranges
+        changed
+    }
+
+    pub fn describe_repairs(&self, query: &RepairTopic) -> Vec<FaultyRange> {
+        self.damaged_logs_of(query).iter().flat_map(|log| self.repairs().describe(log)).take(RANGES_MAX).collect()
+    }
+
+    fn damaged_logs_of(&self, query: &RepairTopic) -> Vec<Arc<Log>> {
+        let selected = query.partitions.iter().copied().collect_set();
+        let is_selected = |log: &Log| selected.is_empty() || selected.contains(&log.name().partition);
+        let logs = self.partitions(&query.topic).into_iter().map(|partition| partition.log());
+        logs.filter(|log| is_selected(log) && !log.faulty_ranges().is_empty()).collect()
     }
 }
 

@@ -1,5 +1,6 @@
 //! `ottla topic verify` and the scrubber against a simulated cluster whose segment files are damaged.
 use std::io::IoSlice;
+use std::path::Path;
 
 use env::{Disk, OpenOptions};
 use serde_json::json;
@@ -40,12 +41,16 @@ fn verify_finds_damage_and_differences_and_says_what_it_could_not_read() {
         let disk = cluster.hosts[&3].disk();
         let foreign = disk.visible(first_segment(&cluster, 3, "rotten")).unwrap();
         let foreign = record::BatchView::parse(&foreign).unwrap();
-        let original = disk.visible(first_segment(&cluster, 3, "other")).unwrap();
         overwrite(&cluster, 3, "other", 0, foreign.bytes());
         cluster.expect("topic verify other", 10, "differs from broker 3 at offsets 0 to 0").await;
         cluster.expect("cluster health", 10, "other-0 differs from that of broker 3 at offsets 0 to 0").await;
 
-        overwrite(&cluster, 3, "other", 0, &original);
+        // This is the remedy that health prints.
+        let segment = first_segment(&cluster, 3, "other");
+        cluster.stop(3).await;
+        cluster.hosts[&3].disk().rename(Path::new(&segment).parent().unwrap(), Path::new("/saved")).unwrap();
+        cluster.start([3]).await;
+        cluster.sleep(30).await;
         cluster.expect("topic verify other --partition 0", 0, AGREE).await;
         assert!(!cluster.run("cluster health").await.out.contains("differs"));
 

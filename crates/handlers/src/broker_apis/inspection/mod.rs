@@ -1,6 +1,7 @@
 //! Finds the handler of a query of the crate `private-api`. Each handler checks the caller's ACLs itself.
 mod access;
 mod activity;
+mod audit;
 mod catalog_endpoint;
 mod console_logins;
 mod follower_starts;

@@ -1,5 +1,7 @@
 //! Handles the queries about the repair of damaged records. To read a replica needs ClusterAction. To list a topic's
 //! faulty ranges needs Describe on it, and to give some up needs Delete, as DeleteRecords does.
+use std::ops::Range;
+
 use broker_services::required_acl_permissions::On;
 use data_plane::request_context::Call;
 use private_api::confirmation::{ConfirmRecords, Confirmed};
@@ -7,6 +9,7 @@ use private_api::health::FaultyRange;
 use private_api::repair::{RANGES_MAX, ReadReplica, RepairTopic, ReplicaRead};
 use protocol::{ApiKey, ErrorCode};
 
+use super::audit;
 use super::groups::check_is_broker;
 use super::refusal::Refusal;
 
@@ -27,5 +30,20 @@ pub(super) async fn topic(call: &Call, query: RepairTopic) -> Result<Vec<FaultyR
     if query.give_up.len() > RANGES_MAX {
         return Err(Refusal::invalid(format!("at most {RANGES_MAX} ranges can be given up at once")));
     }
-    Ok(call.broker.replicas.repair_topic(&query))
+
+    // The command renews its consent twice a second, which is no further change.
+    let changed = call.broker.replicas.allow_give_up(&query);
+    let allowed = query.give_up.iter().filter(|(index, _)| changed.contains(index));
+    audit::record(call, api, allowed.map(|(index, offsets)| describe_consent(&query, *index, offsets)).collect());
+
+    Ok(call.broker.replicas.describe_repairs(&query))
+}
+
+fn describe_consent(query: &RepairTopic, index: i32, offsets: &Range<i64>) -> String {
+    let partition = format!("partition {}-{index}", query.topic);
+    if offsets.is_empty() {
+        return format!("{partition} gives up nothing more");
+    }
+    let force = if query.is_forced { " with force" } else { "" };
+    format!("{partition} may give up offsets {} to {}{force}", offsets.start, offsets.end - 1)
 }

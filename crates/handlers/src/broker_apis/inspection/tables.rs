@@ -5,6 +5,7 @@ use std::sync::Arc;
 use broker_services::required_acl_permissions::On;
 use broker_services::table_host;
 use data_plane::request_context::Call;
+use data_plane::resource_descriptions::Subjects;
 use private_api::tables::{
     CatalogPage, CatalogTable, CommitTablePositions, DescribeTables, FlushTable, Flushed, ListCatalogTables,
     LoadCatalogTable, PartitionEnds, ReadTableEnds, ResetTable, TablePage,
@@ -12,6 +13,7 @@ use private_api::tables::{
 use protocol::{ApiKey, ErrorCode};
 use table_writer::Tables;
 
+use super::audit::audited;
 use super::groups::check_is_broker;
 use super::refusal::Refusal;
 
@@ -33,8 +35,10 @@ pub(super) async fn reset(call: &Call, query: ResetTable) -> Result<String, Refu
     let tables = tables_for(call, &query.topic)?;
     call.check_alter_configs(&query.topic)
         .map_err(|code| Refusal::new(code, "this needs AlterConfigs on the topic"))?;
-    let reset = tables.reset(&call.broker.image(), &query.topic);
-    reset.await.map_err(failed)
+
+    let subjects = Subjects::one(format!("reset of the table of topic {}", query.topic));
+    let reset = async { tables.reset(&call.broker.image(), &query.topic).await.map_err(failed) };
+    audited(call, ApiKey::IncrementalAlterConfigs, subjects, reset).await
 }
 
 pub(super) async fn list(call: &Call, query: ListCatalogTables) -> Result<CatalogPage, Refusal> {

@@ -2,10 +2,12 @@
 //! needs Describe on the cluster. Resolving a conflict needs Alter on the cluster.
 use broker_services::required_acl_permissions::On;
 use data_plane::request_context::Call;
-use private_api::tier::{BrokerTier, DescribeTier, NodeTier, ResolveTierConflict};
+use data_plane::resource_descriptions::Subjects;
+use private_api::tier::{BrokerTier, DescribeTier, Keep, NodeTier, ResolveTierConflict};
 use protocol::{ApiKey, ErrorCode};
 use replication::tiering::ResolveError;
 
+use super::audit::audited;
 use super::refusal::Refusal;
 
 pub(super) async fn describe(call: &Call, query: DescribeTier) -> Result<BrokerTier, Refusal> {
@@ -26,6 +28,17 @@ pub(super) async fn describe(call: &Call, query: DescribeTier) -> Result<BrokerT
 pub(super) async fn resolve(call: &Call, query: ResolveTierConflict) -> Result<String, Refusal> {
     let checked = call.check_as(ApiKey::AlterReplicaLogDirs, On::Cluster);
     checked.map_err(|code| Refusal::new(code, "this needs Alter on the cluster"))?;
+
+    let kept = match query.keep {
+        Keep::Log => "log",
+        Keep::Bucket => "bucket",
+        Keep::Objects => "objects",
+    };
+    let subject = format!("tier conflict of partition {}-{} keeps the {kept}", query.topic, query.partition);
+    audited(call, ApiKey::DeleteRecords, Subjects::one(subject), resolve_conflict(call, &query)).await
+}
+
+async fn resolve_conflict(call: &Call, query: &ResolveTierConflict) -> Result<String, Refusal> {
     let assigned =
         call.broker.image().topics.by_name(&query.topic).map(|it| it.partitions.find(query.partition).is_some());
     if assigned != Some(true) {
