@@ -54,6 +54,17 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Records in {{ $labels.directory }} are damaged; the broker's log tells which
+      - alert: OttlaUnreadableReplicas
+        expr: ottla_log_unreadable_replicas > 0
+        labels: { severity: critical }
+        annotations:
+          summary: Reads in {{ $labels.directory }} keep failing with an I/O error; check the disk
+      - alert: OttlaDamagedMetadataLog
+        expr: ottla_metadata_log_damaged > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: The metadata log is damaged; keep the node running until a snapshot has replaced those records
       - alert: OttlaRecordsSetAside
         expr: ottla_log_set_aside_directories > 0
         labels: { severity: critical }

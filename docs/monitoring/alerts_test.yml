@@ -123,6 +123,8 @@ tests:
       - { series: 'ottla_log_directory_free_bytes{job="ottla", instance="a1"}', values: 200-1x120 }
       - { series: 'ottla_log_directory_size_bytes{job="ottla", instance="a1"}', values: 1000x120 }
       - { series: 'ottla_log_faulty_ranges{job="ottla", instance="a1"}', values: 1x120 }
+      - { series: 'ottla_log_unreadable_replicas{job="ottla", instance="a1"}', values: 1x120 }
+      - { series: 'ottla_metadata_log_damaged{job="ottla", instance="a1"}', values: 1x120 }
       - { series: 'ottla_log_set_aside_directories{job="ottla", instance="a1"}', values: 1x120 }
       - { series: 'ottla_log_strays{job="ottla", instance="a1"}', values: 1x120 }
       - { series: 'ottla_moves_blocked_partitions{job="ottla", instance="a1", reason="heal", cause="no-space"}', values: 4x120 }
@@ -145,6 +147,8 @@ tests:
           - { labels: '{alertname="OttlaDiskFillsUp"}', value: 1 }
           - { labels: '{alertname="OttlaDiskWillBeFull"}', value: 1 }
           - { labels: '{alertname="OttlaDamagedRecords"}', value: 1 }
+          - { labels: '{alertname="OttlaUnreadableReplicas"}', value: 1 }
+          - { labels: '{alertname="OttlaDamagedMetadataLog"}', value: 1 }
           - { labels: '{alertname="OttlaRecordsSetAside"}', value: 1 }
           - { labels: '{alertname="OttlaStrayLogs"}', value: 1 }
           - { labels: '{alertname="OttlaOfflinePartitions"}', value: 1 }

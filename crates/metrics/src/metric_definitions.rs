@@ -374,6 +374,7 @@ const ENGINE: &[Family] = &[
         .in_unit("bytes"),
     own(Gauge, "ottla_log_faulty_ranges", &["directory"], "Ranges of records that are damaged"),
     own(Gauge, "ottla_log_lost_ranges", &[], "Damaged ranges that no replica and no bucket has"),
+    own(Gauge, "ottla_metadata_log_damaged", &[], "1 while metadata that this node's next start needs is damaged"),
     own(Gauge, "ottla_log_set_aside_directories", &["directory"],
         "Directories in set-aside with records that may have been acknowledged, until the operator removes them"),
     own(Gauge, "ottla_log_strays", &["directory"],

@@ -23,6 +23,7 @@ pub trait NodeProbe: Send + Sync {
     /// The validity periods of each listener's certificates, by listener name.
     fn certificates(&self) -> Vec<(String, Vec<CertificateLifetime>)>;
     fn disks(&self) -> Vec<DiskSample>;
+    fn is_metadata_log_damaged(&self) -> bool;
     /// How far the host's clock is ahead of the time that the cluster's nodes agree on.
     fn clock_skew_ms(&self) -> i64;
     /// It is `None` on a node without an object store.

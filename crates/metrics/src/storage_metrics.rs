@@ -87,6 +87,8 @@ async fn write_counters(report: &mut MetricsWriter, rows: &[DirectoryRow]) -> Re
 }
 
 pub async fn write_disks(report: &mut MetricsWriter, node: &dyn NodeProbe) -> Result<(), ScraperGone> {
+    report.one("ottla_metadata_log_damaged", u64::from(node.is_metadata_log_damaged())).await?;
+
     let disks = node.disks();
     report
         .rows("ottla_disk_failing", &disks, |samples, disk| {

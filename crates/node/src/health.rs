@@ -19,6 +19,7 @@ use network::connection_quotas::ListenerCounts;
 use node_config::Config;
 use private_api::advertised_addresses::EndpointType;
 use private_api::health::{FAULTY_RANGES_MAX, FaultyRange};
+use quorum::kraft::Quorum;
 use record::BrokerId;
 use storage::LogDir;
 
@@ -133,6 +134,7 @@ pub(crate) struct Monitors {
     pub disks: Arc<DiskHealth>,
     pub credentials: Arc<RenewableCredentials>,
     pub listeners: Arc<ListenerStatus>,
+    pub quorum: Quorum,
     pub sockets: Arc<crate::listeners::socket_server::SocketServer>,
     pub tier: Option<Arc<NodeTier>>,
 }
@@ -148,6 +150,10 @@ impl NodeProbe for Monitors {
 
     fn tier(&self) -> Option<TierSample> {
         self.tier.as_ref().map(|it| TierSample { bucket: it.tier.bucket.clone(), backup_age: it.bucket.backup_age() })
+    }
+
+    fn is_metadata_log_damaged(&self) -> bool {
+        self.quorum.damage_notice().is_some()
     }
 
     fn disks(&self) -> Vec<DiskSample> {

@@ -163,6 +163,7 @@ impl SharedServer {
             disks: self.disks.clone(),
             credentials,
             listeners,
+            quorum: self.metadata.quorum.clone(),
             sockets: self.socket_server.clone(),
             tier: self.tier.clone(),
         })

@@ -163,6 +163,7 @@ mod tests {
                 start_offset: 0,
                 producer: 0,
             }],
+            transactions_unchecked: None,
             set_aside_notices: Vec::new(),
             voters: None,
             broker_count: 1,

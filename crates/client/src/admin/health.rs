@@ -6,6 +6,7 @@ use std::time::Duration;
 use connections::voters_tagged_field;
 use env::collections::Collect;
 use private_api::late_transactions::LateTransaction;
+use protocol::ErrorCode;
 use protocol::describe_cluster_request::DescribeClusterRequest;
 use protocol::describe_log_dirs_request::DescribeLogDirsRequest;
 use protocol::describe_log_dirs_response::DescribeLogDirsResult;
@@ -39,6 +40,9 @@ pub struct HealthReport {
     pub elections_waiting: Option<WaitingElections>,
     /// The transactions that are open on a partition although no coordinator will end them.
     pub transactions_hanging: Vec<LateTransaction>,
+    /// Why the search for hanging transactions has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub transactions_unchecked: Option<String>,
     #[serde(flatten)]
     pub nodes: NodeFindings,
     /// What moves, and why something does not. It is `None` if no controller tells.
@@ -121,7 +125,11 @@ pub async fn check(session: &Session) -> Result<HealthReport, Error> {
     report.takeover = takeover::unfinished(session).await;
     if !report.majority_missing && silent.is_empty() {
         let hanging = Box::pin(transaction_health::hanging(&session.for_optional_request())).await;
-        report.transactions_hanging = hanging.unwrap_or_default();
+        match hanging {
+            Ok(hanging) => report.transactions_hanging = hanging,
+            Err(error) if error.code == Some(ErrorCode::UnsupportedVersion) => {}
+            Err(error) => report.transactions_unchecked = Some(error.to_string()),
+        }
     }
     running.retain(|id| !silent.contains(id));
     let notices = set_aside_notices(session, &running).await;

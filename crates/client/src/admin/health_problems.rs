@@ -153,7 +153,9 @@ pub fn list(report: &HealthReport) -> Vec<HealthProblem> {
 
 /// Returns the notices that leave the cluster healthy, each as a sentence.
 pub fn advice(report: &HealthReport) -> Vec<String> {
-    lines(&report.nodes.node_advice)
+    let unchecked = report.transactions_unchecked.iter();
+    let unchecked = unchecked.map(|cause| format!("The search for hanging transactions has failed, since {cause}."));
+    lines(&report.nodes.node_advice).into_iter().chain(unchecked).collect()
 }
 
 fn of_nodes(nodes: &NodeFindings) -> [HealthProblem; 3] {

@@ -1,6 +1,8 @@
 //! Tests that `ottla cluster health`, `/health` and the maintenance lease show nodes that are dead, damaged or unreachable.
 use std::net::SocketAddr;
 
+use env::Disk;
+use env::sim::disk::{Call, Fault};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -88,6 +90,7 @@ fn a_broker_that_refuses_to_tell_its_notices_is_a_problem() {
         cluster.start([4]).await;
         let problem = "Node 4: its notices cannot be read: it denies Describe on the cluster to User:ANONYMOUS";
         cluster.expect("cluster health", 10, problem).await.expect(10, "super.users");
+        cluster.expect("cluster health", 10, "The search for hanging transactions has failed").await;
 
         cluster.expect("acl add --allow ANONYMOUS --operation describe --cluster", 0, "").await;
         cluster.until("health", async || cluster.run("cluster health").await.code == 0).await;
@@ -173,5 +176,34 @@ fn a_refused_topic_names_the_limit_that_it_is_above() {
         cluster.expect("topic create full -p 2 -r 3", 0, "").await;
         let refused = cluster.expect("bench produce new -n 1", 3, "ottla.replicas.max").await;
         assert!(!refused.err.contains("auto.create.topics.enable"), "{}", refused.err);
+    });
+}
+
+/// The value of a metric's first sample.
+pub fn sample(page: &str, name: &str) -> f64 {
+    let line = page.lines().find(|line| line.strip_prefix(name).is_some_and(|rest| rest.starts_with([' ', '{'])));
+    line.and_then(|line| line.rsplit(' ').next()?.parse().ok()).unwrap_or_else(|| panic!("there is no {name}"))
+}
+
+#[test]
+fn a_lost_metadata_snapshot_that_cannot_be_written_again_is_in_the_metrics() {
+    with_brokers(0, &[], async |cluster| {
+        cluster
+            .overrides
+            .replace(vec![HTTP.to_owned(), "metadata.log.max.record.bytes.between.snapshots=1".to_owned()]);
+        cluster.start(1..=3).await;
+        for name in ["first", "second", "third"] {
+            cluster.expect(&format!("topic create {name}"), 0, "").await;
+            cluster.sleep(1).await;
+        }
+
+        let disk = cluster.hosts[&1].disk();
+        for (path, _) in disk.files().into_iter().filter(|(path, _)| path.ends_with(".checkpoint")) {
+            disk.remove_file(path.as_ref()).unwrap();
+        }
+        disk.inject(Fault::no_space(Call::Write).on_path(".checkpoint").times(u64::MAX));
+        let is_damaged = async |id| sample(&get(&cluster, id, "/metrics").await, "ottla_metadata_log_damaged") == 1.0;
+        cluster.until("the metric", async || is_damaged(1).await).await;
+        assert!(!is_damaged(2).await);
     });
 }

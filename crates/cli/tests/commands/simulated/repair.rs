@@ -2,6 +2,7 @@
 use env::{Disk, OpenOptions};
 
 use super::cluster::{Cluster, User, with_brokers};
+use super::health::{HTTP, get, sample};
 
 const CONSUME: &str = "consume orders --offset start:end -f %o,";
 
@@ -110,5 +111,33 @@ fn a_give_up_that_was_refused_does_not_happen_when_the_replica_returns() {
         cluster.start([away]).await;
         cluster.sleep(30).await;
         cluster.expect("topic repair orders", 10, "No replica has").await;
+    });
+}
+
+#[test]
+fn a_lost_range_is_in_the_metrics_and_its_give_up_is_in_the_audit_log_once() {
+    with_brokers(3, &[], async |cluster| {
+        cluster.overrides.replace(vec!["ottla.audit.log=/audit.json".to_owned(), HTTP.to_owned()]);
+        for id in 1..=3 {
+            cluster.stop(id).await;
+            cluster.start([id]).await;
+        }
+        fill(&cluster).await;
+        (1..=3).for_each(|id| damage(&cluster, id, [3]));
+        cluster.expect(CONSUME, 1, "damaged").await;
+        until_health_says(&cluster, "On broker 3, orders-0 is damaged from offset 3 to 3. No replica has").await;
+        let ranges = async || {
+            let page = get(&cluster, 3, "/metrics").await;
+            ["ottla_log_faulty_ranges", "ottla_log_lost_ranges"].map(|name| sample(&page, name))
+        };
+        assert_eq!(ranges().await, [1.0; 2]);
+
+        cluster.expect("topic repair orders --give-up --yes", 0, "gave up 1 offset").await;
+        cluster.sleep(15).await;
+        assert_eq!(ranges().await, [0.0; 2]);
+
+        let logs = (1..=3).flat_map(|id| cluster.hosts[&id].disk().visible("/audit.json").unwrap());
+        let logs = String::from_utf8(logs.collect()).unwrap();
+        assert_eq!(logs.matches("partition orders-0 may give up offsets 3 to 3").count(), 1, "{logs}");
     });
 }

@@ -122,7 +122,8 @@ pub const STATEMENTS: &[&str] = &[
     "cannot be elected while it may lack", "give up the records that only they have", "has made no progress for over",
     "have not been able to end", "If no leader is elected within seconds", "is open beyond transaction.max.timeout.ms",
     "is stalled for over", "It becomes electable", "No coordinator will end", "not in sync yet",
-    "partitions of this broker have no leader", "The election waits for the replicas", "This aborts the first",
+    "partitions of this broker have no leader", "The election waits for the replicas", "The search for hanging",
+    "This aborts the first",
     "waits for the bucket", "while its log directory is offline",
     // These describe damage and its repair.
     "A follower is copied again once", "a range of records is damaged", "and no other replica is known to have them",
