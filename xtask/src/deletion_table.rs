@@ -19,12 +19,14 @@ const DELETING_CALLS: &[&str] = &[
     ".delete_records(",
     ".empty_for_copy(",
     ".raise_start(",
+    ".remove_file(",
     ".remove_files(",
     ".reset_and_discard(",
     ".reset_and_set_aside(",
     ".reset_outdated(",
     ".reset_to(",
     ".reset_to_tiered(",
+    ".set_len(",
     ".truncate_and_set_aside(",
     ".truncate_committed_to(",
     ".truncate_files(",
@@ -34,8 +36,30 @@ const DELETING_CALLS: &[&str] = &[
     "tier.delete_all(",
 ];
 
-/// These modules delete only on behalf of their callers, in a simulation, or an object without records.
-const EXEMPT: &[&str] = &["env/", "sim/", "tier/bucket/probe"];
+const EXEMPT: &[&str] = &[
+    // These delete only on behalf of their callers, or in a simulation.
+    "env/",
+    "node/disks/call_counting_disk",
+    "sim/",
+    "tier/directory_store",
+    // These remove or truncate only markers, indexes, unfinished files and others that have no records.
+    "cli/plan/saved_plan",
+    "quorum/kraft/store/vote_files",
+    "storage/flusher/free_space",
+    "storage/future_logs",
+    "storage/hole_marker",
+    "storage/journal/restoration",
+    "storage/kept_strays",
+    "storage/last_commit",
+    "storage/log_dir_shared_state",
+    "storage/producer_snapshots",
+    "storage/recovery/journal_restart",
+    "storage/scrubber/position",
+    "storage/segment/file_condition",
+    "storage/segment/index",
+    "storage/set_aside_backups",
+    "tier/bucket/probe",
+];
 
 #[derive(Default)]
 struct Code {
