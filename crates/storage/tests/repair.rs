@@ -556,6 +556,17 @@ fn the_empty_batch_that_compaction_leaves_at_the_start_of_a_leader_epoch_is_not_
 }
 
 #[test]
+fn a_copy_of_a_compacted_log_is_repaired_from_a_source_that_still_has_earlier_batches() {
+    let copy = compacted(2).copy(config());
+    assert_eq!(copy.log.epochs().epoch_for(Offset(0)), None);
+    copy.damage([0]);
+    assert_eq!(copy.faulty()[0], 0);
+
+    assert_eq!(copy.repair(&[&compacted(0)], false), Ok(()));
+    assert!(copy.faulty().is_empty() && copy.committed().contains(&1));
+}
+
+#[test]
 fn a_gap_in_a_copy_that_has_diverged_replaces_no_record() {
     // Only the diverged copy has the tombstone, since this log continues in another leader epoch.
     let replica = Replica::with(config(), |_, log| {

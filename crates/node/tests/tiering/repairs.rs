@@ -130,6 +130,29 @@ fn damage_in_the_only_replica_does_not_stop_its_uploads_and_stays_on_the_disk_un
 }
 
 #[test]
+fn records_that_were_damaged_at_their_upload_reach_the_bucket_soon_after_their_repair() {
+    for (configs, is_backup) in [(TIERED, false), ("cleanup.policy=compact", true)] {
+        with_bucket(2, KEYS, move |cluster| async move {
+            cluster.create(TOPIC, &[2], &format!("{configs} min.compaction.lag.ms=3600000")).await;
+            cluster.store.set_down(true);
+            cluster.write(TOPIC, 10).await;
+            cluster.sleep(3.0).await;
+            let file = damage(&cluster, 2, 4).await;
+            cluster.store.set_down(false);
+            cluster.until_it_is(if is_backup { 4 } else { 10 }, BucketCluster::tiered_end).await;
+
+            cluster.sleep(60.0).await;
+            let has_hole = |it: &BucketCluster| it.head(TOPIC).entries.iter().any(|entry| entry.is_faulty);
+            assert_eq!(has_hole(&cluster), !is_backup);
+
+            put_back(&cluster, 2, &file);
+            let waited = cluster.until_it_is((10, false), |it| (it.tiered_end(), has_hole(it))).await;
+            assert!(waited.as_secs() < 30, "{waited:?}");
+        });
+    }
+}
+
+#[test]
 fn an_older_backup_repairs_a_compacted_log_and_brings_no_deleted_key_back() {
     with_bucket(2, KEYS, |cluster| async move {
         create_compacted(&cluster, &[2]).await;

@@ -184,6 +184,13 @@ async fn download(
         drop(turn);
 
         next = tier.download_chunk(key, head, chunk.offsets.end).await?;
+        let (from, to) = (chunk.offsets.end, next.as_ref().map_or(head.tiered_end, |next| next.offsets.start));
+        if from < to {
+            tracing::error!(
+                partition = %replica.name(), %from, %to,
+                "an earlier release has left damaged records out of the backup, so deleted keys may come back"
+            );
+        }
     }
 
     let end = replica.log().ends().log_end;

@@ -7,7 +7,7 @@ use record::{Offset, Timestamp};
 use storage::LogOffsets;
 use storage::retention::{self, RetainedLog, RetainedSegment};
 use storage::segment::SegmentSummary;
-use tier::format::Purpose;
+use tier::format::{Purpose, SWEEP_AFTER_REPAIR};
 
 use super::policy::Policy;
 use super::remote::Remote;
@@ -44,6 +44,7 @@ pub(super) struct ReplicaFacts<'a> {
     pub remote: Option<Remote>,
     pub has_conflict: bool,
     pub needs_sweep: bool,
+    pub is_damaged: bool,
     pub is_disk_too_full: bool,
     /// The border below which local retention or a full disk would delete segments.
     pub local_border: Option<Offset>,
@@ -192,6 +193,10 @@ impl ReplicaFacts<'_> {
     }
 
     fn is_sweep_due(&self, remote: &Remote) -> bool {
+        if remote.swept_ms == SWEEP_AFTER_REPAIR && self.is_damaged {
+            return false;
+        }
+
         let leases = if self.needs_sweep { REPAIR_SWEEP_LEASES } else { SWEEP_LEASES };
         let age = self.node.store_ms.and_then(|now_ms| u64::try_from(now_ms.saturating_sub(remote.swept_ms)).ok());
         let is_due = age.is_some_and(|age_ms| Duration::from_millis(age_ms) >= self.node.lease.saturating_mul(leases));

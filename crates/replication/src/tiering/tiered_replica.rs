@@ -121,6 +121,7 @@ impl TieredReplica {
             remote: self.remote,
             has_conflict: self.conflict.is_some(),
             needs_sweep: self.failure.as_ref().is_some_and(TierError::needs_sweep),
+            is_damaged: !log.faulty_ranges().is_empty(),
             is_disk_too_full,
             local_border,
             held_from: log.held_from(),

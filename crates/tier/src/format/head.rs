@@ -19,6 +19,9 @@ pub const HEAD_ITEMS_MAX: usize = 256;
 const EPOCHS_MAX: usize = 512;
 const SET_ASIDE_MAX: usize = 16;
 
+/// The value of [`Head::swept_ms`] while a faulty entry waits for the repair of its records, after which a sweep is due.
+pub const SWEEP_AFTER_REPAIR: i64 = 0;
+
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub enum Purpose {
     /// The bucket has the very batches of the log, which may leave the disks.

@@ -12,6 +12,6 @@ mod tests;
 pub use envelope::FormatError;
 pub use fit::{BatchMark, Fit, LogFacts};
 pub use footer::{Chunk, EndState, Footer};
-pub use head::{HEAD_ITEMS_MAX, Head, Purpose};
+pub use head::{HEAD_ITEMS_MAX, Head, Purpose, SWEEP_AFTER_REPAIR};
 pub use names::{Claim, OWNER_KEY, ObjectId, ObjectKind, PartitionKey, TOPICS_DIRECTORY};
 pub use page::{Entry, Garbage, GarbageList, Page};

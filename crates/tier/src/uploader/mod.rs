@@ -21,7 +21,7 @@ pub use self::rebuild::RebuiltHead;
 pub use self::retention::Expiry;
 pub use self::sweep::SweepReport;
 use crate::error::TierError;
-use crate::format::{EndState, Entry, Fit, Head, LogFacts, PartitionKey, Purpose};
+use crate::format::{EndState, Entry, Fit, Head, LogFacts, PartitionKey, Purpose, SWEEP_AFTER_REPAIR};
 use crate::head_writer::{Edit, HeadWriter};
 use crate::source::Source;
 use crate::tier::Tier;
@@ -30,7 +30,7 @@ const MERGED_ENTRIES: usize = 32;
 
 pub struct Uploader {
     pub writer: HeadWriter,
-    /// Whether damaged records become a faulty entry, so that uploads go on. Set it only if no replica can repair them.
+    /// Whether damaged records of a tiered log become a faulty entry, so that uploads go on. Set it only if no replica can repair them.
     pub skips_faults: bool,
     /// Objects with records from this offset on wait for the topic's table, and expire only by the doubled rules.
     pub held_from: Option<Offset>,
@@ -101,10 +101,13 @@ impl Uploader {
                 edit.head.replaced_ms = now_ms;
             }
             let mut end_state = Box::pin(self.state_at_tiered_end(&edit.head, source, &log)).await?;
-            // The backup that is replaced may have the last intact copy of damaged records.
-            let skips_faults = self.skips_faults && (!is_whole || unchanged.entries.is_empty());
+            // A backup with a hole would bring back the keys whose tombstones were there.
+            let skips_faults = self.skips_faults && log.purpose == Purpose::Tiered;
             let plan = CopyPlan { offsets, at_least, state: Some(&mut end_state), skips_faults };
             let copied = Box::pin(copy::copy(&mut self.writer, &edit, source, plan)).await?;
+            if copied.entries.iter().any(|entry| entry.is_faulty) {
+                edit.head.swept_ms = SWEEP_AFTER_REPAIR;
+            }
             if let Some(last) = copied.entries.last() {
                 edit.head.append(&copied.entries, copied.last_batch, &end_state.epochs);
                 edit.head.uploaded_ms = now_ms;

@@ -10,7 +10,7 @@ use record::{Offset, Timestamp};
 use super::Uploader;
 use super::copy::{self, CopyPlan};
 use crate::error::TierError;
-use crate::format::{Entry, Garbage, Head, ObjectId, PartitionKey, Purpose};
+use crate::format::{Entry, Garbage, Head, ObjectId, PartitionKey, Purpose, SWEEP_AFTER_REPAIR};
 use crate::source::Source;
 
 /// This is a week with the default lease.
@@ -70,11 +70,14 @@ impl Uploader {
             page = Some(next);
         }
         named.entries.retain(|id, entry| !present.contains(id) || entry.is_faulty);
+        let faulty = named.entries.values().filter(|entry| entry.is_faulty);
+        let faulty: Vec<_> = faulty.map(|entry| entry.start()..entry.end).collect();
+        let mut awaits_repair = faulty.iter().any(|offsets| source.is_damaged_within(offsets));
         for entry in named.entries.into_values() {
             let is_missing = !present.contains(&entry.id);
             tier.counters.missing_objects.fetch_add(is_missing.into(), Relaxed);
             if head.purpose == Purpose::Backup {
-                self.is_backup_incomplete |= is_missing;
+                self.is_backup_incomplete |= is_missing || entry.is_faulty;
             } else if Box::pin(self.upload_again(source, &entry)).await? {
                 tier.counters.repaired_objects.fetch_add(1, Relaxed);
                 report.repaired_objects += 1;
@@ -85,8 +88,11 @@ impl Uploader {
                 report.missing.push(entry.start()..entry.end);
             }
         }
+
+        // The damage may have been repaired since its entry was passed over, or been found by reading it.
+        awaits_repair |= faulty.iter().any(|offsets| source.is_damaged_within(offsets));
         let mut edit = self.writer.edit().await?;
-        edit.head.swept_ms = tier.store_time_ms()?;
+        edit.head.swept_ms = if awaits_repair { SWEEP_AFTER_REPAIR } else { tier.store_time_ms()? };
         Box::pin(self.writer.commit(edit)).await.map(|_| report)
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use env::collections::Collect;
-use record::{BatchView, Batches, Offset};
+use record::{BatchView, Batches, LeaderEpoch, Offset};
 
 use super::chunk::{LogChunk, NO_MARKER, UncommittedTransaction};
 use super::filler::{empty_batch, is_empty_batch};
@@ -122,7 +122,9 @@ impl Log {
             }
 
             let inside = batch.base_offset().max(next)..batch.next_offset().min(end);
-            if !has_epoch_of(&epochs, &batch, &inside) {
+            if !has_epoch_of(&epochs, &batch, &inside)
+                && !is_before_history(&epochs, inside.end - 1, batch.partition_leader_epoch())
+            {
                 return Err(Mismatch::Epochs);
             }
             let is_cut = inside != (batch.base_offset()..batch.next_offset());
@@ -154,7 +156,14 @@ pub(super) fn has_epoch_of(epochs: &LeaderEpochs, batch: &BatchView<'_>, offsets
 /// A gap has no leader epoch. In a copy that has diverged, records that this log never had may have caused it.
 fn is_compacted_by_other_history(state: &LogState, chunk: &LogChunk) -> bool {
     let is_compacted = chunk.offsets.start < chunk.compacted_end.min(chunk.last_gap_end());
-    is_compacted && chunk.compacted_epoch.is_some_and(|it| state.epochs.epoch_for(chunk.compacted_end - 1) != Some(it))
+    let last = chunk.compacted_end - 1;
+    let is_known = |epoch| state.epochs.epoch_for(last) == Some(epoch) || is_before_history(&state.epochs, last, epoch);
+    is_compacted && !chunk.compacted_epoch.is_none_or(is_known)
+}
+
+/// The history of a copy of a compacted log begins with its first batch, before which another copy may have more.
+fn is_before_history(epochs: &LeaderEpochs, offset: Offset, epoch: LeaderEpoch) -> bool {
+    epochs.iter().next().is_some_and(|first| offset < first.start && epoch <= first.epoch)
 }
 
 /// A log whose journal was damaged has never seen the batches, and would serve aborted ones as committed.
