@@ -194,7 +194,7 @@ impl DamageScan<'_> {
         Ok(ScannedFile { damage, end: at.offset, is_compacted })
     }
 
-    /// Whether the file is that of another replica, which was compacted at another time: it reaches the segment's end
+    /// Whether the file is an older one or another replica's, which was compacted at another time: it reaches the segment's end
     /// offset in fewer bytes, or only beyond the written ones.
     fn is_foreign(&self, scanned: &ScannedFile) -> bool {
         let Ok(size_bytes) = self.file.len().map(|len| len.min(i32::MAX as u64) as u32) else { return false };
@@ -207,7 +207,19 @@ impl DamageScan<'_> {
 
         let unread = scanned.end..self.written.offset;
         let mut buffer = ScanBuffer::new(self.file, size_bytes);
-        !unread.is_empty() && buffer.batch_at(self.written.position).is_ok_and(|it| unread.contains(&it.base_offset()))
+        if !unread.is_empty() {
+            return buffer.batch_at(self.written.position).is_ok_and(|it| unread.contains(&it.base_offset()));
+        }
+
+        // The written bytes may also end within one of its batches, which only that cut makes look damaged.
+        let cut =
+            scanned.damage.last().map(|(last, _)| last).filter(|last| last.positions.end == self.written.position);
+        cut.is_some_and(|cut| {
+            buffer.batch_at(cut.positions.start).is_ok_and(|batch| {
+                let is_longer = batch.size_bytes() > cut.positions.len();
+                is_longer && batch.crc_is_valid() && cut.offsets.contains(&batch.base_offset())
+            })
+        })
     }
 
     /// Finds the short runs of intact batches between nearby faults. Each has the log's leader epoch, and leaves offsets
