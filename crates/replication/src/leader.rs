@@ -531,8 +531,9 @@ impl Leader {
 
     /// Advances the high watermark to the lowest durable offset in the maximal ISR, which includes replicas whose
     /// addition or removal is pending. A caught-up follower outside the ISR also counts, or it might never reach the
-    /// high watermark. The high watermark does not advance while the ISR is below `min.insync.replicas` (Kafka 4's
-    /// strict min ISR).
+    /// high watermark. While the ISR is below `min.insync.replicas` (Kafka 4's strict min ISR), it passes only records of
+    /// earlier epochs that every replica has. Followers on full disks cannot join the ISR after a restart, and without
+    /// that neither consumers nor retention would get to those records.
     pub(crate) fn advance_high_watermark(&mut self) -> Option<Offset> {
         assert!(
             self.high_watermark <= self.local_end,
@@ -540,11 +541,11 @@ impl Leader {
         );
         let is_enough_in_sync = self.is_enough_in_sync();
         planted!(IgnoreMinIsr => let is_enough_in_sync = true);
-        if !is_enough_in_sync || self.local_end <= self.high_watermark {
+        let mut least = if is_enough_in_sync { self.local_end } else { self.local_end.min(self.epoch_start) };
+        if least <= self.high_watermark {
             return None;
         }
-        let mut least = self.local_end;
-        for follower in self.followers.iter().filter(|follower| self.counts(follower)) {
+        for follower in self.followers.iter().filter(|follower| !is_enough_in_sync || self.counts(follower)) {
             planted!(IgnoreFollowerWithoutFetch if follower.safe_end.is_none() => continue);
             least = least.min(follower.safe_end?);
         }

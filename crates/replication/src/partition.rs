@@ -446,6 +446,11 @@ impl storage::LogListener for LogEvents {
         !self.0.upgrade().is_some_and(|partition| partition.is_leader())
     }
 
+    fn is_under_min_isr(&self) -> bool {
+        let Some(partition) = self.0.upgrade() else { return false };
+        matches!(&*partition.role.lock(), Role::Leader(leader) if !leader.is_enough_in_sync())
+    }
+
     fn is_copied_below(&self, end: Offset, now: Instant) -> bool {
         let Some(partition) = self.0.upgrade() else { return false };
         matches!(&*partition.role.lock(), Role::Leader(leader) if leader.is_copied_below(end, now))

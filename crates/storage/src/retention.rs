@@ -101,6 +101,20 @@ pub fn expired_count(
     count.min(released.max(expired(log, &rules.doubled(), now).len()))
 }
 
+/// Whether the segment that has the high watermark has expired, and would go but for its uncommitted records. Followers
+/// on full disks can take those only once they have deleted the committed ones.
+pub fn expires_at_high_watermark(
+    log: &RetainedLog<'_>,
+    rules: &RetentionRules,
+    now: Option<Timestamp>,
+    held_from: Option<Offset>,
+) -> bool {
+    let begun = log.segments.iter().take_while(|segment| segment.base_offset < log.high_watermark).count();
+    let is_within = log.log_start < log.high_watermark && log.high_watermark < log.log_end;
+    let committed = RetainedLog { high_watermark: log.log_end, ..*log };
+    is_within && expired_count(&committed, rules, now, held_from) >= begun
+}
+
 fn pass(
     log: &RetainedLog<'_>,
     reasons: &mut Vec<DeletionReason>,

@@ -121,6 +121,16 @@ fn high_watermark_stops_below_min_isr_and_advances_when_a_follower_is_back() {
 }
 
 #[test]
+fn below_min_isr_the_high_watermark_passes_only_older_records_that_every_replica_has() {
+    let mut leader = leader(&[LEADER]);
+    leader.local_advanced(Offset(20));
+    assert_eq!(fetch(&mut leader, FIRST, 9, 20, 101), None);
+    assert_eq!(fetch(&mut leader, SECOND, 8, 20, 101), Some(Offset(8)));
+    assert_eq!(fetch(&mut leader, SECOND, 15, 20, 102), Some(Offset(9)));
+    assert_eq!(fetch(&mut leader, FIRST, 15, 20, 102), Some(Offset(10)));
+}
+
+#[test]
 fn a_move_does_not_stop_the_writes_of_a_partition_with_fewer_replicas_than_min_isr() {
     let one = |broker| Replicas::from_slice(&[broker]);
     let replicas = Replicas::from_slice(&[FIRST, LEADER]);

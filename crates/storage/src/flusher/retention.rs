@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::Instant;
-use record::Timestamp;
+use record::{Offset, Timestamp};
 
 use super::{Flusher, FlusherJob, StepResult, Work};
 use crate::coverage_counters::RareState;
@@ -81,7 +81,8 @@ pub(super) fn must_roll_to_free_space(log: &Log, state: &LogState) -> bool {
 
 fn retain(log: &Arc<Log>, expiry: Option<Timestamp>, wall: Timestamp) {
     let listener = log.state().listener.clone();
-    let is_follower = listener.is_some_and(|listener| listener.is_follower());
+    let is_follower = listener.as_ref().is_some_and(|listener| listener.is_follower());
+    let is_under_min_isr = listener.is_some_and(|listener| listener.is_under_min_isr());
     let log_start = {
         let mut state = log.state();
         if state.gate() != AppendGate::Open || !state.is_configured {
@@ -111,6 +112,10 @@ fn retain(log: &Arc<Log>, expiry: Option<Timestamp>, wall: Timestamp) {
             is_follower,
         };
         let expired = retention::expired_count(&view, &rules, expiry, state.held_from());
+        if is_under_min_isr && retention::expires_at_high_watermark(&view, &rules, expiry, state.held_from()) {
+            drop(state);
+            return advance_start(log, view.high_watermark);
+        }
         if expired == 0 {
             return;
         }
@@ -130,6 +135,10 @@ fn retain(log: &Arc<Log>, expiry: Option<Timestamp>, wall: Timestamp) {
         }
         to
     };
+    advance_start(log, log_start);
+}
+
+fn advance_start(log: &Arc<Log>, log_start: Offset) {
     tracing::info!(log = %log.name(), %log_start, "retention removes the segments below the new log start");
     // The result is ignored, since the next retention check tries again.
     drop(log.advance_log_start(log_start));

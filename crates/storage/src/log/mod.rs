@@ -50,6 +50,10 @@ pub trait LogListener: Send + Sync {
     fn is_follower(&self) -> bool {
         false
     }
+    /// Whether this replica leads, and its ISR is below `min.insync.replicas`.
+    fn is_under_min_isr(&self) -> bool {
+        false
+    }
     /// Whether another replica is copying this log below `end`, and so needs its tombstones and transaction markers.
     fn is_copied_below(&self, _end: Offset, _now: env::Instant) -> bool {
         false
