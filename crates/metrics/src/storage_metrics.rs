@@ -119,7 +119,8 @@ async fn write_state(
     for (name, value) in state {
         report.rows(name, rows, |samples, row| samples.add(&[("directory", &row.path)], value(&row.directory))).await?;
     }
-    report.one("ottla_log_lost_ranges", source.broker.replicas.repairs().lost_ranges() as u64).await?;
+    let lost_remote = source.broker.tiering.as_ref().map_or(0, |tiering| tiering.lost_ranges_count());
+    report.one("ottla_log_lost_ranges", (source.broker.replicas.repairs().lost_ranges() + lost_remote) as u64).await?;
     write_disks(report, &*source.node).await?;
     let space = |row: &DirectoryRow| row.directory.space();
     let rows: Vec<_> = rows.iter().filter_map(|row| Some((&row.path, space(row)?))).collect();

@@ -95,7 +95,7 @@ pub use initial_log::InitialLog;
 pub use kept_strays::{KeptStray, KeptStrays};
 pub use log::repair::{
     CheckedChunk, DamagedSegment, InPlaceWrite, KeyScan, LogChunk, Mismatch, RepairError, SegmentRepair,
-    UncommittedTransaction,
+    UncommittedTransaction, remote_filler,
 };
 pub use log::{
     AppendError, AppendedBatch, CleanerPause, FileSlice, Log, LogListener, LogOffsets, LogStartError, Read, ReadError,

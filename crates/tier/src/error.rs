@@ -73,8 +73,7 @@ impl fmt::Display for TierError {
             Self::FaultyEntry(offset) => {
                 write!(
                     f,
-                    "Offset {offset} was damaged at its upload, and stays on this disk until the leader has uploaded it \
-                     again. If that lasts, save the records from there on, and delete those up to that offset."
+                    "Offset {offset} was damaged at its upload, and stays on this disk until it is uploaded again."
                 )
             }
             Self::Fenced(Claim { generation, leader_epoch }) => write!(

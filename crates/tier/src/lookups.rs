@@ -160,11 +160,11 @@ impl Tier {
         if end < wanted {
             for entry in self.entries_within(key, &head, end..wanted, CONFIRMED_OBJECTS_MAX).await? {
                 self.footer(key, &entry).await?;
-                if entry.is_faulty && source.is_damaged_within(&(end..entry.end)) {
-                    // The range stays on the disk, where health reports it and a repair may still find its records.
-                    break;
-                }
-                if entry.is_faulty {
+                if entry.is_faulty && !source.may_drop_damaged(&(end..entry.end)) {
+                    // A range stays on the disk, where health reports it and a repair may still find its records.
+                    if source.is_damaged_within(&(end..entry.end)) {
+                        break;
+                    }
                     return Err(TierError::FaultyEntry(end));
                 }
                 end = entry.end.min(wanted);

@@ -25,6 +25,16 @@ pub trait Source: Send + Sync {
         false
     }
 
+    /// Whether all of them are, and no open file may have their records.
+    fn is_damaged_throughout(&self, _offsets: &Range<Offset>) -> bool {
+        false
+    }
+
+    /// Whether these damaged offsets may leave the disk, although the bucket lacks their records too.
+    fn may_drop_damaged(&self, _offsets: &Range<Offset>) -> bool {
+        false
+    }
+
     /// Every aborted transaction that overlaps these offsets, which have just been read, in the order of the markers.
     fn aborted(&self, offsets: Range<Offset>) -> Result<Vec<AbortedTransaction>, TierError>;
 

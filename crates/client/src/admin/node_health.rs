@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use env::collections::Collect;
 use private_api::health::{
-    ControllerHealth, DescribeControllerHealth, DescribeHealth, FaultyRange, NodeHealth, RepairState,
+    ControllerHealth, DescribeControllerHealth, DescribeHealth, FaultyRange, NOT_ON_DISK, NodeHealth, RepairState,
 };
 use protocol::ErrorCode;
 use serde::Serialize;
@@ -172,6 +172,7 @@ impl std::fmt::Display for FaultyReplicaRange {
         let last = end.map_or("its end".to_owned(), |end| end.saturating_sub(1).to_string());
         write!(f, "On broker {}, {topic}-{partition} is damaged from offset {start} to {last}.", self.broker)?;
 
+        let is_on_disk = detail.as_deref() != Some(NOT_ON_DISK);
         let detail = detail.as_ref().map(|detail| format!(": {}", detail.trim_end_matches('.'))).unwrap_or_default();
         match repair {
             None => Ok(()),
@@ -179,6 +180,11 @@ impl std::fmt::Display for FaultyReplicaRange {
                 f,
                 " No replica has these records. Put the segment's file back, or give them up with `ottla topic repair \
                  {topic} --partition {partition} --give-up`."
+            ),
+            Some(RepairState::Lost) if !is_on_disk => write!(
+                f,
+                " No replica has these records{detail}. Give them up with `ottla topic repair {topic} --partition \
+                 {partition} --give-up`."
             ),
             Some(RepairState::Lost) => write!(f, " No replica has these records, and giving them up waits{detail}."),
             Some(RepairState::NeedsCopy) if end.is_some() => write!(

@@ -130,6 +130,54 @@ fn damage_in_the_only_replica_does_not_stop_its_uploads_and_stays_on_the_disk_un
 }
 
 #[test]
+fn a_damaged_range_that_has_left_with_a_full_or_lost_disk_is_reported_and_can_be_given_up() {
+    for is_disk_lost in [false, true] {
+        with_bucket(2, KEYS, move |mut cluster| async move {
+            sim_cluster::expect_errors(&["remote records cannot be read"]);
+            cluster.create(TOPIC, &[2], REMOTE).await;
+            cluster.store.set_down(true);
+            let mut end = cluster.begin_transaction("aborted", cluster.now_ms()).await;
+            end.committed = false;
+            cluster.end_transaction(&end).await;
+            cluster.sleep(3.0).await;
+            cluster.write(TOPIC, 9).await;
+            cluster.sleep(3.0).await;
+
+            // The abort marker is lost.
+            damage(&cluster, 2, 1).await;
+            cluster.store.set_down(false);
+            cluster.until_it_is(11, BucketCluster::tiered_end).await;
+            if is_disk_lost {
+                cluster.lose_disk(2).await;
+                cluster.sleep(20.0).await;
+                cluster.start([2]).await.unwrap();
+                assert!(cluster.elects_uncleanly().await);
+            } else {
+                cluster.fill_disk(2, 87);
+                cluster.until_it_is(true, |it| it.offsets(2)[1] > 2).await;
+                assert!(cluster.machines[&2].disk().files().iter().any(|(path, _)| path.ends_with(".damaged")));
+                cluster.stop(2).await;
+                cluster.start([2]).await.unwrap();
+            }
+
+            let problems = |it: &BucketCluster| it.running[&2].broker().tiering.as_ref().unwrap().problems().concat();
+            cluster.until_it_is(true, |it| problems(it).contains("The offsets 1 to 1 were damaged")).await;
+            let range = first_range(&cluster, 2).await;
+            assert_eq!((range.start, range.end, range.repair), (1, Some(2), Some(RepairState::Lost)));
+
+            give_up(&cluster, 2, false).await;
+            cluster.sleep(60.0).await;
+            assert_eq!(problems(&cluster), "");
+            let data = cluster.fetch(2, &fetch_request(&[(TOPIC, 1)])).await;
+            let Some(protocol::Records::InMemory(bytes)) = &data.records else { panic!("{data:?}") };
+            let marker = Batches::new(bytes).next().unwrap().unwrap();
+            assert!(marker.is_control() && marker.base_offset() == Offset(1));
+            cluster.assert_reads(2, 2..11).await;
+        });
+    }
+}
+
+#[test]
 fn records_that_were_damaged_at_their_upload_reach_the_bucket_soon_after_their_repair() {
     for (configs, is_backup) in [(TIERED, false), ("cleanup.policy=compact", true)] {
         with_bucket(2, KEYS, move |cluster| async move {

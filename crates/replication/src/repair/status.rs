@@ -89,6 +89,19 @@ impl Repairs {
         missing.filter(|it| it.unavailable.is_none() && it.mismatch.is_none()).count()
     }
 
+    /// Returns the log's faulty ranges if each is lost, and no file has changed since that was found.
+    pub(crate) async fn all_lost(&self, log: &Arc<Log>) -> Option<Vec<Range<Offset>>> {
+        for segment in log.damaged_segments() {
+            let version = segment.file_version_later().await.ok()?;
+            if version != self.verified_file(&segment) {
+                return None;
+            }
+        }
+
+        let faulty = log.faulty_ranges();
+        self.describe(log).iter().all(|range| range.repair == Some(RepairState::Lost)).then_some(faulty)
+    }
+
     /// Splits the log's faulty ranges by the state of their repair.
     pub fn describe(&self, log: &Arc<Log>) -> Vec<FaultyRange> {
         let now = self.clock.now();

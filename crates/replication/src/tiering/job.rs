@@ -3,9 +3,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use env::spawn::run_blocking;
 use planted_bugs::planted;
 use private_api::tier::TierMode;
 use record::Offset;
+use storage::{Log, RepairError};
 use tier::format::{Claim, Fit, Head, Purpose};
 use tier::{Source, Tier, TierError, Uploader};
 
@@ -34,6 +36,10 @@ pub(super) struct Outcome {
     pub remote: Option<Remote>,
     /// What a sweep has found missing, if one has ended.
     pub missing: Option<Vec<Range<Offset>>>,
+    /// What it has found damaged at its upload, and no longer on the disk.
+    pub lost: Option<Vec<Range<Offset>>>,
+    /// The log's faulty ranges when that sweep began.
+    pub swept_damage: Option<Vec<Range<Offset>>>,
     pub has_deleted_local: bool,
     pub counts: RequestCounts,
     pub error: Option<TierError>,
@@ -175,6 +181,9 @@ impl Job {
             // Tiering may just have been off, and an earlier leader's write that empties the head may still be under way.
             self.uploader(kept)?.writer.claim().await?;
         }
+        let dropped = if self.work.drops_damage { self.source.lost_ranges().await } else { None };
+        self.source.drops_damage = dropped.is_some();
+
         let (partition, key) = (&self.source.partition, self.source.partition.tier_key());
         let high_watermark = self.source.log()?.high_watermark_learned();
         let log_end = self.source.log()?.ends().log_end;
@@ -191,10 +200,34 @@ impl Job {
         let (end, log) = (confirmed?, self.source.log()?);
         partition.set_tiered_end(tiered_end);
         let before = log.ends().log_start;
+        if end > before && dropped.is_some() {
+            self.set_damage_aside(log, end).await?;
+            // The operator may have put a file back meanwhile.
+            if self.source.lost_ranges().await != dropped {
+                return Err(TierError::Changed);
+            }
+        }
         if end > before {
             // A disk that hangs holds only the jobs of its own log directory.
             let local_start = log.delete_local_below(end).await;
             self.outcome.has_deleted_local = matches!(local_start, Ok(Ok(start)) if start > before);
+        }
+        Ok(())
+    }
+
+    /// Saves the damaged bytes below `end`, if the disk has space for them.
+    async fn set_damage_aside(&self, log: &Arc<Log>, end: Offset) -> Result<(), TierError> {
+        for segment in log.damaged_segments().into_iter().filter(|segment| segment.offsets().end <= end) {
+            let save = move || segment.set_damage_aside(&segment.faulty_ranges());
+            match run_blocking(&*self.tier.env.spawn, "set damage aside", save).await.or(Err(TierError::Changed))? {
+                Ok(()) => {}
+                Err(RepairError::Postponed(_)) => {
+                    tracing::warn!(partition = %log.name(), "the disk has no space to keep the damaged bytes that it deletes");
+                }
+                Err(error) => {
+                    return Err(TierError::Source(format!("The damaged bytes cannot be set aside: {error}.")));
+                }
+            }
         }
         Ok(())
     }
@@ -208,10 +241,13 @@ impl Job {
     }
 
     async fn sweep(&mut self, uploader: &mut Uploader) -> Result<(), TierError> {
+        let damage = self.source.log()?.faulty_ranges();
         let report = uploader.sweep(&self.source).await?;
+        self.outcome.swept_damage = Some(damage);
+
         let (deleted, repaired, missing) = (report.deleted_objects, report.repaired_objects, &report.missing);
         tracing::debug!(partition = %self.source.partition.name(), deleted, repaired, ?missing, "swept the bucket");
-        self.outcome.missing = Some(report.missing);
+        (self.outcome.missing, self.outcome.lost) = (Some(report.missing), Some(report.lost));
         if self.source.purpose == Purpose::Backup {
             // The uploader replaces a backup of which the sweep has missed an object.
             return Box::pin(self.upload(uploader, Offset::ZERO)).await;

@@ -23,6 +23,8 @@ pub(super) struct LogSource {
     /// The epoch in which the replica leads, or `None` for the work of a follower.
     pub epoch: Option<LeaderEpoch>,
     pub read_bytes: AtomicU64,
+    /// Whether the disk needs the space that a range holds which no replica can repair.
+    pub drops_damage: bool,
     replicas: Arc<Replicas>,
     location: Arc<Location>,
     delete_retention_ms: i64,
@@ -44,7 +46,16 @@ impl LogSource {
     ) -> Self {
         let purpose = if policy.goal == Goal::Backup { Purpose::Backup } else { Purpose::Tiered };
         let (location, delete_retention_ms) = (partition.location(), policy.delete_retention_ms);
-        Self { partition, purpose, epoch, read_bytes: AtomicU64::new(0), replicas, location, delete_retention_ms }
+        Self {
+            partition,
+            purpose,
+            epoch,
+            read_bytes: AtomicU64::new(0),
+            drops_damage: false,
+            replicas,
+            location,
+            delete_retention_ms,
+        }
     }
 
     /// Fails if the replica has moved to another directory, or no longer leads: its log may then be truncated.
@@ -56,6 +67,11 @@ impl LogSource {
 
     pub fn leader_ends(&self) -> Result<ReplicaEnds, TierError> {
         self.partition.ends(self.epoch).map_err(|_| TierError::Changed)
+    }
+
+    /// The log's faulty ranges, if its repair has found that no copy has any of them.
+    pub async fn lost_ranges(&self) -> Option<Vec<Range<Offset>>> {
+        self.replicas.repairs().all_lost(&self.location.log).await
     }
 
     async fn read_batches(&self, offsets: Range<Offset>, bytes_max: usize) -> Result<Bytes, TierError> {
@@ -106,6 +122,14 @@ impl Source for LogSource {
 
     fn is_damaged_within(&self, offsets: &Range<Offset>) -> bool {
         self.location.log.faulty_ranges().iter().any(|it| it.start < offsets.end && offsets.start < it.end)
+    }
+
+    fn is_damaged_throughout(&self, offsets: &Range<Offset>) -> bool {
+        self.location.log.first_recoverable(offsets.start) >= offsets.end
+    }
+
+    fn may_drop_damaged(&self, offsets: &Range<Offset>) -> bool {
+        self.drops_damage && self.is_damaged_throughout(offsets)
     }
 
     fn aborted(&self, offsets: Range<Offset>) -> Result<Vec<AbortedTransaction>, TierError> {

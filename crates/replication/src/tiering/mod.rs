@@ -11,6 +11,7 @@ mod disk_usage;
 mod figures;
 mod job;
 mod log_source;
+mod lost_ranges;
 mod plan;
 mod policy;
 mod remote;

@@ -45,6 +45,8 @@ pub(super) struct ReplicaFacts<'a> {
     pub has_conflict: bool,
     pub needs_sweep: bool,
     pub is_damaged: bool,
+    /// Whether this leader's last sweep has seen the log's present faulty ranges, or `None` if it has not swept.
+    pub is_damage_swept: Option<bool>,
     pub is_disk_too_full: bool,
     /// The border below which local retention or a full disk would delete segments.
     pub local_border: Option<Offset>,
@@ -70,6 +72,8 @@ pub(super) struct Work {
     pub uploads_to: Option<Offset>,
     pub retains: bool,
     pub deletes_local_below: Option<Offset>,
+    /// Whether that deletion may pass over a damaged range, since the disk is nearly full.
+    pub drops_damage: bool,
     pub deletes_garbage: bool,
     pub sweeps: bool,
 }
@@ -101,11 +105,12 @@ impl ReplicaFacts<'_> {
         let (mode, reads_head) = (self.mode(), Work { reads_head: true, ..Work::default() });
         let local_border = self.local_border.filter(|_| self.node.has_permit && self.is_tiered);
         let local_border = local_border.filter(|_| mode == TierMode::Tiered);
+        let drops_damage = local_border.is_some() && self.is_disk_too_full && self.is_damaged;
         let (leader, remote) = match (self.leader, self.remote) {
             (Some(leader), Some(remote)) if !self.has_conflict => (leader, remote),
             (Some(_), _) => return reads_head,
             _ if mode == TierMode::Suspended => return reads_head,
-            (None, _) => return Work { deletes_local_below: local_border, ..Work::default() },
+            (None, _) => return Work { deletes_local_below: local_border, drops_damage, ..Work::default() },
         };
         if !self.node.has_permit || mode == TierMode::Suspended || self.switch().is_some() {
             return Work::default();
@@ -129,6 +134,7 @@ impl ReplicaFacts<'_> {
                     uploads_to: self.upload_end(&leader, &remote).filter(|_| mode == TierMode::Tiered),
                     retains: !remote.is_foreign && (has_expired || starts_differ),
                     deletes_local_below: local_border,
+                    drops_damage: drops_damage && local_border.is_some(),
                     deletes_garbage,
                     sweeps,
                     ..Work::default()
@@ -193,13 +199,17 @@ impl ReplicaFacts<'_> {
     }
 
     fn is_sweep_due(&self, remote: &Remote) -> bool {
-        if remote.swept_ms == SWEEP_AFTER_REPAIR && self.is_damaged {
-            return false;
-        }
-
         let leases = if self.needs_sweep { REPAIR_SWEEP_LEASES } else { SWEEP_LEASES };
         let age = self.node.store_ms.and_then(|now_ms| u64::try_from(now_ms.saturating_sub(remote.swept_ms)).ok());
-        let is_due = age.is_some_and(|age_ms| Duration::from_millis(age_ms) >= self.node.lease.saturating_mul(leases));
+        let is_old = age.is_some_and(|age_ms| Duration::from_millis(age_ms) >= self.node.lease.saturating_mul(leases));
+
+        // A range that is repaired or deleted may have a faulty entry, which an earlier release has not marked.
+        let is_due = match self.is_damage_swept {
+            Some(false) => true,
+            Some(true) if remote.swept_ms == SWEEP_AFTER_REPAIR => self.needs_sweep,
+            Some(true) => is_old,
+            None => is_old || self.is_damaged,
+        };
         is_due && remote.is_in_use && !remote.is_foreign
     }
 

@@ -165,7 +165,10 @@ impl TieredReplica {
             Some(Problem::Conflict)
         } else if self.failure.as_ref().is_some_and(TierError::is_damaged_head) {
             Some(Problem::DamagedHead)
-        } else if !self.missing.is_empty() || self.failure.as_ref().is_some_and(TierError::needs_sweep) {
+        } else if !self.missing.is_empty()
+            || !self.lost.is_empty()
+            || self.failure.as_ref().is_some_and(TierError::needs_sweep)
+        {
             Some(Problem::MissingObjects)
         } else if may_be_suspended && self.partition.log().is_tiered() {
             Some(Problem::Suspended)
@@ -287,6 +290,13 @@ impl TieredReplica {
                  in the bucket or delete those records, and check that no lifecycle rule deletes objects."
             )
         });
-        (state, missing.or(reason))
+        let lost = self.lost.first().map(|range| {
+            let (first, last, TopicPartition { topic, partition }) = (range.start, range.end - 1, self.partition.name());
+            format!(
+                "The offsets {first} to {last} were damaged at their upload, and are no longer on this disk. Give them up \
+                 with `ottla topic repair {topic} --partition {partition} --give-up`."
+            )
+        });
+        (state, missing.or(lost).or(reason))
     }
 }

@@ -9,7 +9,7 @@ use private_api::tier::TierMode;
 use record::{LeaderEpoch, Offset, Timestamp};
 use storage::Log;
 use tier::TierError;
-use tier::format::Purpose;
+use tier::format::{Purpose, SWEEP_AFTER_REPAIR};
 use tokio::sync::oneshot;
 
 use super::backlog::Backlog;
@@ -44,6 +44,10 @@ pub(super) struct TieredReplica {
     pub failure: Option<TierError>,
     /// The ranges whose objects the last sweep has found missing.
     pub missing: Vec<Range<Offset>>,
+    /// Those that it has found damaged at their upload, and no longer on the disk.
+    pub lost: Vec<Range<Offset>>,
+    /// The log's faulty ranges when that sweep began.
+    pub swept_damage: Option<Vec<Range<Offset>>>,
     pub phase: Phase,
     pub check_at: Instant,
     /// No job begins before this time.
@@ -74,6 +78,8 @@ impl TieredReplica {
             conflict: None,
             failure: None,
             missing: Vec::new(),
+            lost: Vec::new(),
+            swept_damage: None,
             phase: Phase::Idle,
             check_at: Instant::NEVER,
             next_job_at: Instant::default(),
@@ -89,7 +95,7 @@ impl TieredReplica {
 
     pub fn configure(&mut self, policy: Policy) {
         if policy.goal != self.policy.goal {
-            (self.backlog, self.conflict, self.missing) = Default::default();
+            (self.backlog, self.conflict, self.missing, self.lost, self.swept_damage) = Default::default();
         }
         self.policy = policy;
         self.start_over();
@@ -111,6 +117,12 @@ impl TieredReplica {
             local_border = log.local_deletion_wanted(&self.policy.local, expiry, is_disk_too_full);
         }
         let (segments, ends) = (log.segment_summaries(), log.ends());
+        // The next sweep lists what a trim has left of them.
+        if self.lost.iter().any(|range| range.start < ends.tiered_start) {
+            (self.lost, self.swept_damage) = Default::default();
+        }
+
+        let damage = log.faulty_ranges();
         let mut facts = ReplicaFacts {
             node,
             policy: &self.policy,
@@ -121,7 +133,8 @@ impl TieredReplica {
             remote: self.remote,
             has_conflict: self.conflict.is_some(),
             needs_sweep: self.failure.as_ref().is_some_and(TierError::needs_sweep),
-            is_damaged: !log.faulty_ranges().is_empty(),
+            is_damaged: !damage.is_empty(),
+            is_damage_swept: self.swept_damage.as_ref().map(|swept| *swept == damage),
             is_disk_too_full,
             local_border,
             held_from: log.held_from(),
@@ -156,11 +169,20 @@ impl TieredReplica {
     /// Takes in the outcome of a job. Returns whether the replica may have more work, and should be checked soon.
     pub fn finish(&mut self, outcome: Outcome, node: &NodeFacts, now: Instant) -> bool {
         let has_progress = outcome.has_deleted_local || outcome.remote != self.remote;
+
+        // An upload may have passed over damage that is already repaired at the next check.
+        let has_uploaded = outcome.remote.map(|it| it.end) > self.remote.map(|it| it.end);
+        if has_uploaded && outcome.remote.is_some_and(|it| it.swept_ms == SWEEP_AFTER_REPAIR) {
+            self.swept_damage = None;
+        }
+
         if let Some(remote) = outcome.remote.filter(|_| outcome.remote != self.remote) {
             self.learn(remote, node, now);
         }
         self.phase = Phase::Idle;
         self.missing = outcome.missing.unwrap_or_else(|| std::mem::take(&mut self.missing));
+        self.lost = outcome.lost.unwrap_or_else(|| std::mem::take(&mut self.lost));
+        self.swept_damage = outcome.swept_damage.or(self.swept_damage.take());
         let (name, interval) = (self.partition.name(), JOB_INTERVAL.min(node.task_interval));
         let Some(error) = outcome.error else {
             (self.failure, self.conflict, self.failures_in_a_row) = (None, None, 0);

@@ -19,7 +19,8 @@ pub const HEAD_ITEMS_MAX: usize = 256;
 const EPOCHS_MAX: usize = 512;
 const SET_ASIDE_MAX: usize = 16;
 
-/// The value of [`Head::swept_ms`] while a faulty entry waits for the repair of its records, after which a sweep is due.
+/// The value of [`Head::swept_ms`] while a faulty entry waits until its records are repaired or given up. A sweep is due
+/// for each new leader, and whenever the log's faulty ranges change.
 pub const SWEEP_AFTER_REPAIR: i64 = 0;
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]

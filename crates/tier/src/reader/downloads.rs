@@ -136,6 +136,8 @@ impl Tier {
             attempts += 1;
             match self.reader.index.place(key, &current, retained, since).await {
                 Err(fault) if fault.error.is_lost_object() && attempts < ATTEMPTS_MAX => {}
+                // The leader may have replaced a faulty entry since this head was read.
+                Err(fault) if matches!(fault.error, TierError::Faulty(_)) && attempts == 1 => {}
                 found => return Ok(found?),
             }
             head = self.heads.load(key).await;

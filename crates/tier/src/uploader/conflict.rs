@@ -1,19 +1,14 @@
 //! Ends a conflict in favour of the log. The bucket's records from the local start on are set aside in the head. Those
 //! below it stay, since the log has no other copy of them.
-use std::ops::Range;
 use std::sync::Arc;
-
-use bytes::Bytes;
-use record::Offset;
-use storage::producer_state::AbortedTransaction;
 
 use super::Uploader;
 use super::copy::{self, CopyPlan};
+use super::stored_source::StoredSource;
 use crate::error::TierError;
-use crate::format::{Entry, Fit, Footer, Head, LogFacts, ObjectKind, PartitionKey, Purpose};
+use crate::format::{Entry, Fit, Head, ObjectKind, Purpose};
 use crate::head_writer::Edit;
-use crate::source::{Source, SourceFuture};
-use crate::tier::Tier;
+use crate::source::Source;
 
 impl Uploader {
     /// Does `ottla tier resolve --keep log`. Afterwards the log fits, and the partition's start must follow the returned
@@ -60,29 +55,5 @@ impl Uploader {
         let id = self.writer.new_id(edit, base, ObjectKind::Page);
         let page = edit.head.set_aside_from(index, id, self.writer.tier.delayed_due_ms()?);
         self.writer.put(&id, page.encode(self.writer.key, &id)).await
-    }
-}
-
-/// One object in the bucket as the source of a copy.
-struct StoredSource<'a> {
-    tier: &'a Tier,
-    key: PartitionKey,
-    entry: Entry,
-    footer: Footer,
-}
-
-impl Source for StoredSource<'_> {
-    fn facts(&self) -> Result<LogFacts, TierError> {
-        let start = self.entry.start();
-        Ok(LogFacts { start, local_start: start, end: self.entry.end, ..LogFacts::default() })
-    }
-
-    fn read(&self, offsets: Range<Offset>, _bytes_max: usize) -> SourceFuture<'_, Bytes> {
-        Box::pin(self.tier.stored_batches(self.key, &self.entry, &self.footer, offsets))
-    }
-
-    fn aborted(&self, offsets: Range<Offset>) -> Result<Vec<AbortedTransaction>, TierError> {
-        let overlaps = |one: &&AbortedTransaction| one.first_offset < offsets.end && one.last_offset >= offsets.start;
-        Ok(self.footer.aborted.iter().filter(overlaps).copied().collect())
     }
 }

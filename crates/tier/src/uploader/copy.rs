@@ -129,6 +129,25 @@ async fn fill(
     }
 }
 
+/// Uploads one object with these batches, or a faulty one if there are none. The source gives only its transactions.
+pub(super) async fn put_object(
+    writer: &mut HeadWriter,
+    edit: &Edit,
+    source: &dyn Source,
+    (offsets, mut batches): (Range<Offset>, Bytes),
+    state: Option<&mut EndState>,
+) -> Result<Entry, TierError> {
+    let memory = writer.tier.reserve_object().await;
+    let mut object = ObjectBuilder::new(offsets.start);
+    while !batches.is_empty() {
+        object.add(&mut batches, offsets.end, usize::MAX, &mut |_| ())?;
+    }
+    object.offsets.end = offsets.end;
+
+    let (entry, put) = send(writer, edit, source, object, state, memory)?;
+    finish(Some(put)).await.map(|()| entry)
+}
+
 /// Completes an object and starts its PUT. That runs in a task of its own, which frees the memory whatever we wait for.
 fn send(
     writer: &mut HeadWriter,

@@ -4,9 +4,11 @@
 mod backup;
 mod conflict;
 mod copy;
+mod give_up;
 mod object_builder;
 mod rebuild;
 mod retention;
+mod stored_source;
 mod sweep;
 #[cfg(test)]
 mod tests;

@@ -11,7 +11,9 @@ use tokio::sync::oneshot;
 
 use super::Uploader;
 use crate::error::TierError;
-use crate::format::{BatchMark, Entry, FormatError, Head, LogFacts, ObjectId, ObjectKind, PartitionKey, Purpose};
+use crate::format::{
+    BatchMark, Entry, FormatError, Head, LogFacts, ObjectId, ObjectKind, PartitionKey, Purpose, SWEEP_AFTER_REPAIR,
+};
 use crate::lookups::{damaged, first_batch};
 use crate::source::Source;
 use crate::tier::Tier;
@@ -116,6 +118,9 @@ impl Uploader {
         };
         (head.log_start, head.tiered_end) = (start, first.start());
         head.uploaded_ms = found.iter().map(|it| it.written_ms).fold(0, i64::max);
+        if chain.iter().any(|entry| entry.is_faulty) {
+            head.swept_ms = SWEEP_AFTER_REPAIR;
+        }
         for entries in chain.chunks(ENTRIES_PER_FOLD) {
             head.append(entries, last_batch, &epochs);
             while let Some(indexes) = head.next_fold(tier.head_items_max) {

@@ -9,6 +9,7 @@ use record::{Offset, Timestamp};
 
 use super::Uploader;
 use super::copy::{self, CopyPlan};
+use super::give_up::lost_part;
 use crate::error::TierError;
 use crate::format::{Entry, Garbage, Head, ObjectId, PartitionKey, Purpose, SWEEP_AFTER_REPAIR};
 use crate::source::Source;
@@ -23,6 +24,8 @@ pub struct SweepReport {
     pub repaired_objects: usize,
     /// The first ranges whose objects are missing, and could not be uploaded again.
     pub missing: Vec<Range<Offset>>,
+    /// The first ranges that were damaged at their upload, and are no longer on the disk.
+    pub lost: Vec<Range<Offset>>,
 }
 
 /// The objects that a head names.
@@ -70,9 +73,15 @@ impl Uploader {
             page = Some(next);
         }
         named.entries.retain(|id, entry| !present.contains(id) || entry.is_faulty);
+
+        let log = source.facts()?;
+        let lost = named.entries.values().filter_map(|entry| lost_part(entry, &head, &log));
+        report.lost = lost.filter(|_| head.purpose == Purpose::Tiered).take(REPORTED_RANGES_MAX).collect();
+
         let faulty = named.entries.values().filter(|entry| entry.is_faulty);
         let faulty: Vec<_> = faulty.map(|entry| entry.start()..entry.end).collect();
-        let mut awaits_repair = faulty.iter().any(|offsets| source.is_damaged_within(offsets));
+        let mut awaits_repair =
+            !report.lost.is_empty() || faulty.iter().any(|offsets| source.is_damaged_within(offsets));
         for entry in named.entries.into_values() {
             let is_missing = !present.contains(&entry.id);
             tier.counters.missing_objects.fetch_add(is_missing.into(), Relaxed);
@@ -136,7 +145,9 @@ impl Uploader {
         if start < log.local_start || start >= lost.end || log.purpose != Purpose::Tiered {
             return Ok(false);
         }
-        if source.is_damaged_within(&(start..lost.end)) {
+        // A faulty entry is split if only a part of it has been repaired.
+        let offsets = start..lost.end;
+        if source.is_damaged_throughout(&offsets) || !lost.is_faulty && source.is_damaged_within(&offsets) {
             return Ok(false);
         }
 
@@ -149,8 +160,7 @@ impl Uploader {
         if lost.end == edit.head.tiered_end {
             state = Some(copy::rebuild_state(source, &log, start).await?);
         }
-        let plan =
-            CopyPlan { offsets: start..lost.end, at_least: lost.end, state: state.as_mut(), skips_faults: false };
+        let plan = CopyPlan { offsets, at_least: lost.end, state: state.as_mut(), skips_faults: lost.is_faulty };
         let mut entries = match copy::copy(&mut self.writer, &edit, source, plan).await {
             Err(TierError::Faulty(_)) => return Ok(false),
             copied => copied?.entries,

@@ -4,10 +4,13 @@ use std::ops::Range;
 
 use broker_services::required_acl_permissions::On;
 use data_plane::request_context::Call;
+use data_plane::resource_descriptions::Subjects;
 use private_api::confirmation::{ConfirmRecords, Confirmed};
 use private_api::health::FaultyRange;
 use private_api::repair::{RANGES_MAX, ReadReplica, RepairTopic, ReplicaRead};
 use protocol::{ApiKey, ErrorCode};
+use record::{Offset, TopicPartition};
+use replication::tiering::Tiering;
 
 use super::audit;
 use super::groups::check_is_broker;
@@ -36,7 +39,32 @@ pub(super) async fn topic(call: &Call, query: RepairTopic) -> Result<Vec<FaultyR
     let allowed = query.give_up.iter().filter(|(index, _)| changed.contains(index));
     audit::record(call, api, allowed.map(|(index, offsets)| describe_consent(&query, *index, offsets)).collect());
 
-    Ok(call.broker.replicas.describe_repairs(&query))
+    let mut ranges = call.broker.replicas.describe_repairs(&query);
+    if let Some(tiering) = &call.broker.tiering {
+        give_up_remote(call, tiering, &query).await?;
+        ranges.extend(tiering.lost_ranges(&query));
+        ranges.truncate(RANGES_MAX);
+    }
+    Ok(ranges)
+}
+
+async fn give_up_remote(call: &Call, tiering: &Tiering, query: &RepairTopic) -> Result<(), Refusal> {
+    for FaultyRange { partition, start, end, .. } in tiering.lost_ranges(query) {
+        let lost = start..end.unwrap_or(start);
+        let covers = |offsets: &Range<i64>| offsets.start <= lost.start && lost.end <= offsets.end;
+        if !query.give_up.iter().any(|(index, offsets)| *index == partition && covers(offsets)) {
+            continue;
+        }
+
+        let name = TopicPartition::new(query.topic.as_str(), partition);
+        let give_up = async {
+            let result = tiering.give_up(&name, &(Offset(lost.start)..Offset(lost.end))).await;
+            result.map_err(|error| Refusal::new(ErrorCode::KafkaStorageError, error.to_string()))
+        };
+        let subjects = Subjects::one(describe_consent(query, partition, &lost));
+        audit::audited(call, ApiKey::DeleteRecords, subjects, give_up).await?;
+    }
+    Ok(())
 }
 
 fn describe_consent(query: &RepairTopic, index: i32, offsets: &Range<i64>) -> String {

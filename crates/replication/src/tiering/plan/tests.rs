@@ -75,6 +75,7 @@ fn decide<T>(configs: &str, change: Change, decision: fn(&ReplicaFacts<'_>) -> T
         has_conflict: case.has_conflict,
         needs_sweep: false,
         is_damaged: false,
+        is_damage_swept: None,
         is_disk_too_full: case.is_disk_too_full,
         local_border: case.local_border,
         held_from: None,

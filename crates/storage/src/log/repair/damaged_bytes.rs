@@ -16,7 +16,7 @@ const NAME_BYTES_MAX: usize = 255;
 
 impl DamagedSegment {
     /// Durably copies the damaged parts of the file that overlap these offsets (blocking).
-    pub(super) fn set_damage_aside(&self, given_up: &[Range<Offset>]) -> Result<(), RepairError> {
+    pub fn set_damage_aside(&self, given_up: &[Range<Offset>]) -> Result<(), RepairError> {
         let damage = self.segment.damage();
         let is_located = |lost: &Range<Offset>| damage.iter().any(|it| overlap(&it.offsets, lost).is_some());
         if !given_up.iter().all(is_located) {

@@ -13,7 +13,7 @@ use super::chunk::{NO_MARKER, UncommittedTransaction};
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::{Log, ReadError};
 use crate::producer_snapshots;
-use crate::producer_state::BatchMetadata;
+use crate::producer_state::{AbortedTransaction, BatchMetadata};
 
 /// The transactions that are open at some offset, as a replica that copies the log finds them.
 #[derive(Clone, Default)]
@@ -208,6 +208,28 @@ fn search_start(log: &Log, offset: Offset) -> Offset {
         size_bytes >= SEARCH_BYTES_MAX
     });
     farthest.map_or(Offset::ZERO, |segment| segment.base_offset()).max(state.ends().log_start)
+}
+
+/// Returns the batches for lost offsets that only consumers will read. A consumer skips the records of a producer whose
+/// transaction is aborted until it sees the marker, and needs no other.
+pub fn remote_filler(lost: &Range<Offset>, aborted: &[AbortedTransaction], epochs: &LeaderEpochs) -> Vec<u8> {
+    let mut batches = Vec::new();
+    let mut next = lost.start;
+    for transaction in aborted.iter().filter(|it| lost.contains(&it.last_offset)) {
+        let offset = transaction.last_offset;
+        assert!(next <= offset, "the transactions are in the order of their markers");
+        put_empty_batches(next..offset, epochs, &mut batches);
+
+        let marker = EndTxnMarker { committed: false, coordinator_epoch: 0 };
+        let mut bytes = end_txn_marker(Timestamp::NONE, transaction.producer_id, ProducerEpoch(0), marker);
+        let mut header = BatchMut::parse(&mut bytes).expect("a batch that was just built");
+        header.set_base_offset(offset);
+        header.set_partition_leader_epoch(epochs.epoch_for(offset).unwrap_or(LeaderEpoch::NONE));
+        batches.extend(bytes);
+        next = offset.next();
+    }
+    put_empty_batches(next..lost.end, epochs, &mut batches);
+    batches
 }
 
 /// Each leader epoch gets a batch of its own, since followers learn the epochs from batches.
