@@ -153,7 +153,7 @@ fn a_damaged_range_that_has_left_with_a_full_or_lost_disk_is_reported_and_can_be
                 cluster.start([2]).await.unwrap();
                 assert!(cluster.elects_uncleanly().await);
             } else {
-                cluster.fill_disk(2, 87);
+                cluster.fill_disk(2, 95);
                 cluster.until_it_is(true, |it| it.offsets(2)[1] > 2).await;
                 assert!(cluster.machines[&2].disk().files().iter().any(|(path, _)| path.ends_with(".damaged")));
                 cluster.stop(2).await;

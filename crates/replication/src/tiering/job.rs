@@ -7,7 +7,7 @@ use env::spawn::run_blocking;
 use planted_bugs::planted;
 use private_api::tier::TierMode;
 use record::Offset;
-use storage::{Log, RepairError};
+use storage::Log;
 use tier::format::{Claim, Fit, Head, Purpose};
 use tier::{Source, Tier, TierError, Uploader};
 
@@ -215,19 +215,13 @@ impl Job {
         Ok(())
     }
 
-    /// Saves the damaged bytes below `end`, if the disk has space for them.
+    /// Saves the damaged bytes below `end`, of which an operator may still read most.
     async fn set_damage_aside(&self, log: &Arc<Log>, end: Offset) -> Result<(), TierError> {
         for segment in log.damaged_segments().into_iter().filter(|segment| segment.offsets().end <= end) {
             let save = move || segment.set_damage_aside(&segment.faulty_ranges());
-            match run_blocking(&*self.tier.env.spawn, "set damage aside", save).await.or(Err(TierError::Changed))? {
-                Ok(()) => {}
-                Err(RepairError::Postponed(_)) => {
-                    tracing::warn!(partition = %log.name(), "the disk has no space to keep the damaged bytes that it deletes");
-                }
-                Err(error) => {
-                    return Err(TierError::Source(format!("The damaged bytes cannot be set aside: {error}.")));
-                }
-            }
+            let saved =
+                run_blocking(&*self.tier.env.spawn, "set damage aside", save).await.or(Err(TierError::Changed))?;
+            saved.map_err(|error| TierError::Source(format!("The damaged bytes cannot be set aside: {error}.")))?;
         }
         Ok(())
     }

@@ -198,10 +198,10 @@ impl DamageScan<'_> {
     /// offset in fewer bytes, or only beyond the written ones.
     fn is_foreign(&self, scanned: &ScannedFile) -> bool {
         let Ok(size_bytes) = self.file.len().map(|len| len.min(i32::MAX as u64) as u32) else { return false };
+        let is_rewritten = self.segment.generation() > 0 || scanned.is_compacted;
         if size_bytes <= self.written.position {
             // A truncation within damage leaves bytes without offsets too. It makes no gaps, and spares rewritten segments.
             let ends_early = |last: &Damage| last.positions.start == size_bytes && last.offsets.is_empty();
-            let is_rewritten = self.segment.generation() > 0 || scanned.is_compacted;
             return is_rewritten && scanned.damage.last().is_some_and(|(last, _)| ends_early(last));
         }
 
@@ -211,10 +211,11 @@ impl DamageScan<'_> {
             return buffer.batch_at(self.written.position).is_ok_and(|it| unread.contains(&it.base_offset()));
         }
 
-        // The written bytes may also end within one of its batches, which only that cut makes look damaged.
+        // The written bytes may also end within one of its batches, which only that cut makes look damaged. In a
+        // segment that was never rewritten, recovery may have taken that size from the truncated file.
         let cut =
             scanned.damage.last().map(|(last, _)| last).filter(|last| last.positions.end == self.written.position);
-        cut.is_some_and(|cut| {
+        cut.filter(|_| is_rewritten).is_some_and(|cut| {
             buffer.batch_at(cut.positions.start).is_ok_and(|batch| {
                 let is_longer = batch.size_bytes() > cut.positions.len();
                 is_longer && batch.crc_is_valid() && cut.offsets.contains(&batch.base_offset())

@@ -39,9 +39,13 @@ impl DamagedSegment {
         if size_bytes == 0 {
             return Ok(());
         }
-        self.check_space(size_bytes)?;
 
+        // A full disk needs this copy before it can delete the segment, so it may take half of what is left.
         let disk = &*log.shared.env.disk;
+        if disk.space(&log.shared.path)?.free_bytes < 2 * size_bytes {
+            self.check_space(size_bytes)?;
+        }
+
         let directory = log.shared.path.join(SET_ASIDE);
         let name = format!("{}.{offset}.{}.damaged", log_dir_name(log.name(), log.log_id()), segment.generation());
         let path = directory.join(&name[name.len().saturating_sub(NAME_BYTES_MAX)..]);
