@@ -568,19 +568,31 @@ fn a_copy_of_a_compacted_log_is_repaired_from_a_source_that_still_has_earlier_ba
 
 #[test]
 fn a_segment_from_before_its_compaction_is_not_served_in_place_of_the_compacted_one() {
-    let (replica, older) = (compacted(4), compacted(0));
-    let path = replica.segment_files().remove(0);
+    let older = compacted(0);
     let bytes: Vec<u8> = older.segment_files().iter().flat_map(|path| older.test.disk.visible(path).unwrap()).collect();
-    replica.damage([5]);
+    for is_renamed in [false, true] {
+        let replica = compacted(4);
+        let path = replica.segment_files().remove(0);
+        replica.damage([5]);
+        if is_renamed {
+            env::disk::replace_file(&replica.test.disk, &path, &bytes).unwrap();
+        } else {
+            let file = replica.test.disk.open(&path, OpenOptions::WRITE).unwrap();
+            file.write_all_at(&[IoSlice::new(&bytes)], 0).unwrap();
+        }
 
-    let file = replica.test.disk.open(&path, OpenOptions::WRITE).unwrap();
-    file.write_all_at(&[IoSlice::new(&bytes)], 0).unwrap();
-    file.sync_data().unwrap();
-    replica.log.damaged_segments()[0].verify().unwrap();
-    assert!(replica.log.is_faulty_at(Offset(0)), "the deleted key is served");
+        // The first attempt waits for the journal.
+        let segment = replica.log.damaged_segments().remove(0);
+        for _ in 0..2 {
+            assert_ne!(segment.restore(), Ok(true));
+            segment.verify().unwrap();
+            replica.test.run_for(Duration::from_millis(10));
+        }
+        assert!(replica.log.is_faulty_at(Offset(0)), "the deleted key is served");
 
-    assert_eq!(replica.repair(&[&compacted(4)], false), Ok(()));
-    assert_eq!(replica.committed(), compacted(4).committed());
+        assert_eq!(replica.repair(&[&compacted(4)], false), Ok(()));
+        assert_eq!(replica.committed(), compacted(4).committed());
+    }
 }
 
 #[test]

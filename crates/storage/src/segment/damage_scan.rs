@@ -40,6 +40,12 @@ impl Segment {
         DamageScan { segment: self, file, written, epochs }.run().map(|scanned| scanned.damage)
     }
 
+    /// Whether the file at the segment's path was compacted at another time than the segment (blocking).
+    pub(crate) fn has_foreign_file(&self, written: FilePosition, epochs: &LeaderEpochs) -> Result<bool, SegmentError> {
+        let scan = DamageScan { segment: self, file: &self.open_uncached()?, written, epochs };
+        Ok(scan.is_foreign(&scan.run()?))
+    }
+
     /// Scans the file (blocking), and remembers the damaged ranges so that reads skip them.
     pub fn scan_for_damage(&self, written: FilePosition, epochs: &LeaderEpochs) -> Result<Vec<Damage>, SegmentError> {
         self.scan_file_for_damage(None, written, epochs)

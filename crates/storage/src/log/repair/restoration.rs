@@ -70,6 +70,11 @@ impl DamagedSegment {
         }
         drop(state);
 
+        // A mix of the two files would pass for the segment's own.
+        if segment.has_foreign_file(written, &log.epochs())? {
+            return Err(RepairError::Failed(OTHER_FILE.to_owned()));
+        }
+
         let positions = segment.restorable_positions(source, written, &log.epochs())?;
         let size_bytes = positions.iter().map(|range| range.len() as u64).sum::<u64>();
         let space = shared.env.disk.space(&shared.path)?;
