@@ -279,6 +279,7 @@ mod tests {
                     in_controlled_shutdown: false,
                     journal_positions: Default::default(),
                     has_lost_records: false,
+                    older_copies: Default::default(),
                 };
                 let record = broker.to_record(MetadataVersion::NEWEST);
                 image.apply(record.into(), &mut Delta::default()).expect("a registration always fits");

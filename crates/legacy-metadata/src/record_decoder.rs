@@ -82,6 +82,7 @@ fn read_fields(kind: u16, reader: &mut Reader<'_>) -> Result<Option<Record>, Dec
             in_controlled_shutdown: false,
             journal_positions: Default::default(),
             has_lost_records: false,
+            older_copies: Default::default(),
         }),
         kind::BROKER_DIRECTORIES => Record::BrokerDirectories {
             broker: BrokerId(reader.i32()?),

@@ -11,7 +11,7 @@ use record::BrokerId;
 
 use crate::copy_on_write_map::PersistentMap;
 use crate::tagged_fields;
-use crate::{JournalPositions, MetadataVersion, ottla_version};
+use crate::{JournalPositions, MetadataVersion, OlderCopies, ottla_version};
 
 /// Kafka's `BrokerRegistration`.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -39,6 +39,8 @@ pub struct Broker {
     /// Whether the broker may have lost records in its restart. This is set only in clusters without the ELR feature,
     /// where nothing else records that.
     pub has_lost_records: bool,
+    /// A replica in one of these log directories lacks acknowledged records, unless it has been in the ISR since.
+    pub older_copies: OlderCopies,
 }
 
 impl Broker {
@@ -98,6 +100,7 @@ impl Broker {
             in_controlled_shutdown: record.in_controlled_shutdown,
             journal_positions: JournalPositions::of_fields(&record.unknown_tagged_fields).unwrap_or_default(),
             has_lost_records: tagged_fields::read(&record.unknown_tagged_fields, HAS_LOST_RECORDS, |_| ()).is_some(),
+            older_copies: OlderCopies::of_fields(&record.unknown_tagged_fields),
         }
     }
 
@@ -105,6 +108,7 @@ impl Broker {
     pub fn to_record(&self, version: MetadataVersion) -> RegisterBrokerRecord {
         let mut unknown_tagged_fields = Vec::new();
         self.journal_positions.add_to(&mut unknown_tagged_fields);
+        self.older_copies.add_to(&mut unknown_tagged_fields);
         if self.has_lost_records {
             tagged_fields::set(&mut unknown_tagged_fields, HAS_LOST_RECORDS, |_| ());
         }

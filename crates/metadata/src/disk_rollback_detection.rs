@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use protocol::broker_registration_request::BrokerRegistrationRequest;
-use protocol::private_fields::{JOURNAL_POSITIONS, LAST_RUN};
+use protocol::private_fields::{JOURNAL_POSITIONS, LAST_RUN, OLDER_COPIES};
 use protocol::{Reader, TaggedField, Uuid, Writer};
 
 use crate::tagged_fields;
@@ -29,10 +29,10 @@ impl JournalPositions {
         }
     }
 
-    /// Finds a log directory whose journal position is lower than in `earlier`, which proves a rollback.
-    pub fn rolled_back_from(&self, earlier: &JournalPositions) -> Option<Uuid> {
+    /// The log directories whose journal position is lower than in `earlier`, which proves a rollback.
+    pub fn rolled_back_from(&self, earlier: &JournalPositions) -> OlderCopies {
         let is_behind = |(directory, found): &(&Uuid, &i64)| earlier.0.get(*directory).is_some_and(|was| *found < was);
-        self.0.iter().find(is_behind).map(|(directory, _)| *directory)
+        OlderCopies(self.0.iter().filter(is_behind).map(|(directory, _)| *directory).collect())
     }
 
     fn write(&self, out: &mut Writer<'_>) {
@@ -45,6 +45,26 @@ impl JournalPositions {
 
     fn read(from: &mut Reader<'_>) -> Self {
         Self(tagged_fields::list(from, DIRECTORIES_MAX, |from| (from.uuid(), from.i64())).into_iter().collect())
+    }
+}
+
+/// The ids of a broker's log directories that have come back from older copies.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct OlderCopies(pub Vec<Uuid>);
+
+impl OlderCopies {
+    pub(crate) fn of_fields(fields: &[TaggedField]) -> Self {
+        let read = |from: &mut Reader<'_>| tagged_fields::list(from, DIRECTORIES_MAX, |from| from.uuid());
+        Self(tagged_fields::read(fields, OLDER_COPIES, read).unwrap_or_default())
+    }
+
+    pub(crate) fn add_to(&self, fields: &mut Vec<TaggedField>) {
+        if !self.0.is_empty() {
+            tagged_fields::set(fields, OLDER_COPIES, |out| {
+                out.unsigned_varint(self.0.len() as u32);
+                self.0.iter().for_each(|directory| out.uuid(directory));
+            });
+        }
     }
 }
 

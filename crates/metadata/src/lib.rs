@@ -59,7 +59,7 @@ pub use controllers::Controllers;
 pub use copy_on_write_map::PersistentMap;
 pub use deleted_topic_ids::RemovedTopics;
 pub use delta::{Delta, Update};
-pub use disk_rollback_detection::{JournalPositions, LastRun};
+pub use disk_rollback_detection::{JournalPositions, LastRun, OlderCopies};
 pub use features::Features;
 pub use image::{Image, MissingReplica};
 pub use loader::{LoadError, Loader};

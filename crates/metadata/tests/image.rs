@@ -52,6 +52,7 @@ fn broker(id: i32, epoch: i64) -> Broker {
         in_controlled_shutdown: false,
         journal_positions: Default::default(),
         has_lost_records: false,
+        older_copies: Default::default(),
     }
 }
 

@@ -108,6 +108,8 @@ private_fields! {
     PLACEHOLDER = 0x0774_6cd5 in fetch_response::PartitionData;
     /// The removal horizon of a leader that has faulty ranges, and those of them below the fetch offset.
     DAMAGED_REMOVAL_HORIZON = 0x0774_6cd6 in fetch_response::PartitionData;
+    /// The log directories that the broker has brought back from older copies.
+    OLDER_COPIES = 0x0774_6cd7 in register_broker_record::RegisterBrokerRecord;
     /// The follower lacks memory for more producers. Its byte is 1 if aborted transactions are the cause.
     PRODUCER_SHORTAGE = 0x0774_6ce7 in fetch_request::FetchRequest;
 }

@@ -241,7 +241,11 @@ fn waiting_elections(waiting: &WaitingElections) -> HealthProblem {
     let command = elect_command(waiting);
     let brokers = waiting.brokers.iter().map(i32::to_string).collect::<Vec<_>>().join(", ");
     let remedy = match brokers.is_empty() {
-        true => format!("If no leader is elected within seconds:\n  {command}"),
+        true => format!(
+            "If no leader is elected within seconds, no replica is known to have every acknowledged record, as when \
+             disks have come back from older copies. Put newer disks back if you have them. Then elect the best log, \
+             and give up the records that it lacks:\n  {command}"
+        ),
         false => format!(
             "The election waits for the replicas on broker {brokers}. A running replica that has every acknowledged \
              record is elected after ottla.leader.election.wait.ms (15 s). If there is none, bring those replicas \

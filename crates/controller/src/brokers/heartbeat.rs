@@ -104,8 +104,8 @@ pub fn heartbeat(state: &ControllerState, request: &BrokerHeartbeatRequest) -> D
 }
 
 /// Returns the positions of the broker's journals (write-ahead logs) if they should be stored in the metadata, to
-/// detect later that a disk was restored from an older copy. They are not stored in a single-broker cluster, or while
-/// the cluster has brokers of Kafka or of older releases, which have no use for these records.
+/// detect later that a disk was restored from an older copy. They are not stored for the only log directory of a
+/// cluster, or while it has brokers of Kafka or of older releases, which have no use for these records.
 fn new_journal_positions(
     state: &ControllerState,
     broker: &Broker,
@@ -114,8 +114,9 @@ fn new_journal_positions(
     let positions = JournalPositions::of_fields(&request.unknown_tagged_fields)?;
     let brokers = &state.image.brokers;
     let is_new =
-        positions != broker.journal_positions && positions.rolled_back_from(&broker.journal_positions).is_none();
-    (is_new && brokers.len() > 1 && brokers.unfenced().all(|broker| broker.reports_logs())).then_some(positions)
+        positions != broker.journal_positions && positions.rolled_back_from(&broker.journal_positions).0.is_empty();
+    let has_several = brokers.len() > 1 || broker.directories.len() > 1;
+    (is_new && has_several && brokers.unfenced().all(|broker| broker.reports_logs())).then_some(positions)
 }
 
 fn next_state(

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use env::collections::Collect;
 use metadata::ottla_version;
-use metadata::{Broker, Endpoint, LastRun, MetadataVersion, directory_id};
+use metadata::{Broker, Endpoint, LastRun, MetadataVersion, OlderCopies, directory_id};
 use planted_bugs::planted;
-use protocol::ErrorCode;
 use protocol::broker_registration_request::BrokerRegistrationRequest;
 use protocol::broker_registration_response::BrokerRegistrationResponse;
+use protocol::{ErrorCode, Uuid};
 use record::BrokerId;
 
 use crate::api_error::ApiError;
@@ -47,10 +47,13 @@ pub fn register(
     let same = known.filter(|known| known.incarnation == request.incarnation_id);
     let mut draft = ImageDraft::of(&state.image);
     let mut has_lost_records = same.is_some_and(|same| same.has_lost_records);
+    let mut older_copies = same.map(|same| same.older_copies.clone()).unwrap_or_default();
     let is_new_process = same.is_none();
     planted!(KeepLeadershipOverRestart => let is_new_process = false);
     if is_new_process {
-        let shutdown = known.map_or(ShutdownKind::Unclean, |known| judge_last_run(known, &LastRun::of(request)));
+        let last_run = LastRun::of(request);
+        let shutdown = known.map_or(ShutdownKind::Unclean, |known| judge_last_run(known, &last_run));
+        older_copies = known.map(|known| find_older_copies(state, known, &last_run)).unwrap_or_default();
         let reports_logs = request.features.iter().any(|feature| feature.name == ottla_version::FEATURE);
         has_lost_records = shutdown == ShutdownKind::Unclean && !state.is_elr_enabled() && reports_logs;
         // A leaderless partition keeps its ELR when the feature is disabled, and a broker that has lost records must
@@ -86,6 +89,7 @@ pub fn register(
         in_controlled_shutdown: same.is_some_and(|same| same.in_controlled_shutdown),
         journal_positions: same.map(|same| same.journal_positions.clone()).unwrap_or_default(),
         has_lost_records,
+        older_copies,
     };
     if known.is_none() {
         note_first_registration(state, &mut draft, &broker);
@@ -101,7 +105,7 @@ pub fn register(
 /// Classifies a broker's last shutdown, by whether it still has all records from its `known` registration.
 fn judge_last_run(known: &Broker, last_run: &LastRun) -> ShutdownKind {
     planted!(TrustRestoredDisk => return ShutdownKind::Clean);
-    if let Some(directory) = last_run.positions.rolled_back_from(&known.journal_positions) {
+    if let Some(directory) = last_run.positions.rolled_back_from(&known.journal_positions).0.first() {
         tracing::warn!(
             broker = %known.id, %directory,
             "the broker has come back with an older copy of this log directory; its replicas must catch up before they lead"
@@ -113,6 +117,24 @@ fn judge_last_run(known: &Broker, last_run: &LastRun) -> ShutdownKind {
         (true, true) => ShutdownKind::Crashed,
         (true, false) => ShutdownKind::Clean,
     }
+}
+
+/// A restart does not end the wait of a partition for an unclean election, so the earlier findings stay while one waits.
+fn find_older_copies(state: &ControllerState, known: &Broker, last_run: &LastRun) -> OlderCopies {
+    let topics = &state.image.topics;
+    let waits_in = |directory: &Uuid| {
+        topics.leaderless().filter_map(|id| topics.partition(id)).any(|partition| {
+            partition.isr.is_empty() && partition.elr.is_empty() && partition.directory_of(known.id) == Some(*directory)
+        })
+    };
+
+    let OlderCopies(mut found) = last_run.positions.rolled_back_from(&known.journal_positions);
+    for directory in &known.older_copies.0 {
+        if !found.contains(directory) && waits_in(directory) {
+            found.push(*directory);
+        }
+    }
+    OlderCopies(found)
 }
 
 /// Validates a registration, with the checks in Kafka's order.

@@ -67,7 +67,17 @@ impl LeaderlessPartitions {
             let is_eligible = is_listed && (log.kept_running || !broker.has_lost_records);
             let is_in_place = log.kept_running || can_lead(image, partition, broker.id);
             let has_unknown_end = log.is_damaged && state.damage.borrow().has_unknown_end(id, broker.id);
-            candidates.push(Candidate { broker: broker.id, log, is_eligible, is_in_place, has_unknown_end });
+            // After a quorum recovery the administrator has accepted whatever the disks have.
+            let is_older_copy =
+                broker.older_copies.0.contains(&log.directory) && !log.kept_running && !partition.is_reset_by_recovery;
+            candidates.push(Candidate {
+                broker: broker.id,
+                log,
+                is_eligible,
+                is_in_place,
+                has_unknown_end,
+                is_older_copy,
+            });
         }
         // The ISR comes first, since the last known leader is not kept up to date without the ELR feature.
         let last_leader = partition.isr.first().or(partition.last_known_elr.first()).copied();
@@ -88,6 +98,7 @@ impl LeaderlessPartitions {
             candidates,
             reports,
             last_leader,
+            has_elr: state.is_elr_enabled(),
             lossy_epoch: partition.lossy_epoch,
             is_relaxed: durability_changes::is_relaxed(state, image, id),
         })

@@ -20,6 +20,8 @@ pub struct Candidate<'a> {
     pub is_in_place: bool,
     /// Whether the log may have lost its last records. As a leader it takes no writes until an operator accepts that.
     pub has_unknown_end: bool,
+    /// Whether its log directory is known to have come back from an older copy.
+    pub is_older_copy: bool,
 }
 
 pub struct LogComparison<'a> {
@@ -27,6 +29,8 @@ pub struct LogComparison<'a> {
     pub candidates: Vec<Candidate<'a>>,
     pub reports: ReportState,
     pub last_leader: Option<BrokerId>,
+    /// Whether the cluster has the ELR feature. Without it only the last leader is ever eligible.
+    pub has_elr: bool,
     /// The latest leader epoch whose election may have discarded committed records.
     pub lossy_epoch: LeaderEpoch,
     /// Whether records were acknowledged with `durability=relaxed`, so that a mere crash makes a replica ineligible.
@@ -103,13 +107,21 @@ impl<'a> LogComparison<'a> {
         let base = trusted.or_else(|| self.best_untrusted(unclean))?;
         let candidate = self.best(|it| self.may_lead(it, unclean) && it.log.contains(base.log)).unwrap_or(base);
 
-        // No log is known to have what the last leader may have lost, so writes go on only with an operator's consent.
-        let has_lost_end = |it: &Candidate<'_>| Some(it.broker) == self.last_leader && it.has_unknown_end;
-        let hides_loss = trusted.is_none() && !candidate.has_unknown_end && self.candidates.iter().any(has_lost_end);
-        if hides_loss && unclean == Unclean::Forbidden {
+        if trusted.is_none() && unclean == Unclean::Forbidden && self.hides_loss(&candidate) {
             return None;
         }
         Some(Winner { candidate, is_clean: trusted.is_some() })
+    }
+
+    /// Whether records are known to be lost that no log need have, so that writes go on only with an operator's
+    /// consent. A log with an unknown end takes no writes without that.
+    fn hides_loss(&self, winner: &Candidate<'_>) -> bool {
+        // If no other replica was eligible either, the last leader may have acknowledged records alone.
+        let may_have_led_alone = self.has_elr && !self.is_relaxed;
+        let last_leader = self.candidates.iter().find(|it| Some(it.broker) == self.last_leader);
+        let has_lost_end = last_leader.is_some_and(|it| it.has_unknown_end || it.is_older_copy && may_have_led_alone);
+
+        !winner.has_unknown_end && (winner.is_older_copy || has_lost_end)
     }
 
     /// An empty log on a replacement disk leads only if an administrator has given up on the original disk.
@@ -166,8 +178,9 @@ impl<'a> LogComparison<'a> {
 
     /// Picks the best log. Among equal logs, an ISR or ELR member wins, then the first in assignment order.
     fn best(&self, is_wanted: impl Fn(&Candidate<'a>) -> bool) -> Option<Candidate<'a>> {
-        let rank =
-            |it: &Candidate<'_>| Reverse((!it.log.is_damaged, it.log.position(), it.is_eligible, it.is_in_place));
+        let rank = |it: &Candidate<'_>| {
+            Reverse((!it.log.is_damaged, it.log.position(), it.is_eligible, it.is_in_place, !it.is_older_copy))
+        };
         self.candidates.iter().copied().filter(is_wanted).min_by_key(rank)
     }
 }

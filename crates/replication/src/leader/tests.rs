@@ -36,6 +36,7 @@ fn brokers_in_epochs(fenced: &[BrokerId], features: &[&str], epoch_of: fn(Broker
             in_controlled_shutdown: false,
             journal_positions: Default::default(),
             has_lost_records: false,
+            older_copies: Default::default(),
         };
         let record = broker.to_record(metadata::MetadataVersion::NEWEST).into();
         image.apply(record, &mut metadata::Delta::default()).expect("it fits");

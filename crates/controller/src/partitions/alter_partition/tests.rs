@@ -25,6 +25,7 @@ fn a_request_that_arrives_after_a_later_one_of_its_broker_is_not_attempted() {
         in_controlled_shutdown: false,
         journal_positions: Default::default(),
         has_lost_records: false,
+        older_copies: Default::default(),
     };
     image.apply(level.into(), &mut Delta::default()).expect("it fits");
     image.apply(broker.to_record(version).into(), &mut Delta::default()).expect("it fits");

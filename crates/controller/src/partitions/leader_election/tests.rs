@@ -26,6 +26,7 @@ fn image(leader: Option<i32>, isr: &[i32], active: &[i32]) -> Image {
         in_controlled_shutdown: false,
         journal_positions: Default::default(),
         has_lost_records: false,
+        older_copies: Default::default(),
     };
     let partition = Partition {
         replicas: ids(&[1, 2]),

@@ -295,8 +295,30 @@ fn a_restored_last_leader_does_not_bring_back_records_that_newer_committed_ones_
         cluster.start(1, Disk::Crashed, log(&[(0, 0), (1, 40)], 120, newer_high_watermark));
         cluster.start(2, Disk::OlderCopy, up_to(30));
         cluster.start(3, Disk::OlderCopy, log(&[(0, 0)], 110, 110));
-        assert_eq!(cluster.leader(), Some(leader));
+        assert_eq!((cluster.elect_uncleanly(), cluster.leader()), (ErrorCode::None, Some(leader)));
     }
+}
+
+#[test]
+fn older_copies_of_all_disks_wait_for_an_unclean_election_also_across_a_restart() {
+    let mut cluster = Cluster::after_outage(&[]);
+    let older_copies = |it: &Cluster| it.world.state.image.brokers.find(BrokerId(3)).unwrap().older_copies.0.len();
+    let restart = |cluster: &mut Cluster| {
+        for broker in 1..=3 {
+            cluster.stop(broker);
+            cluster.start(broker, Disk::Stopped, up_to(50));
+        }
+        cluster.pass(10 * WAIT);
+    };
+
+    (1..=3).for_each(|broker| cluster.start(broker, Disk::OlderCopy, up_to(50)));
+    restart(&mut cluster);
+    assert_eq!((cluster.leader(), older_copies(&cluster)), (None, 1));
+
+    assert_eq!((cluster.elect_uncleanly(), cluster.leader()), (ErrorCode::None, Some(1)));
+    cluster.stop(3);
+    cluster.start(3, Disk::Stopped, up_to(50));
+    assert_eq!(older_copies(&cluster), 0);
 }
 
 #[test]

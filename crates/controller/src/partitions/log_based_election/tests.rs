@@ -35,6 +35,19 @@ const CASES: &[Case] = &[
     ("which leads on request", Complete, Requested, "", &["0@0 ..5 unknown-end", "0@0 ..5"], "2 unclean"),
     ("a log that takes no writes leads", Complete, Forbidden, "", &["0@0 ..5 unknown-end", "0@0 ..9 unknown-end"], "2 unclean"),
 
+    // Disks that are known to be older copies.
+    ("the only replica waits", Complete, Forbidden, "", &["0@0 ..5 older"], "none"),
+    ("until that is requested", Complete, Requested, "", &["0@0 ..5 older"], "1 unclean"),
+    ("or allowed", Complete, Allowed, "", &["0@0 ..5 older"], "1 unclean"),
+    ("also on a relaxed topic", Complete, Forbidden, "relaxed", &["0@0 ..5 older"], "none"),
+    ("unless it takes no writes", Complete, Forbidden, "", &["0@0 ..5 older unknown-end"], "1 unclean"),
+    ("an eligible replica has what they lack", Complete, Forbidden, "", &["0@0 ..5 older", "0@0 ..9 elr"], "2"),
+    ("another one may lack the last leader's", Complete, Forbidden, "", &["0@0 ..5 older", "0@0 ..9"], "none"),
+    ("but may be ineligible only by a crash", Complete, Forbidden, "relaxed", &["0@0 ..5 older", "0@0 ..9"], "2 unclean"),
+    ("and wins a tie", Complete, Forbidden, "relaxed", &["0@0 ..9 older", "0@0 ..9"], "2 unclean"),
+    ("or for want of the ELR", Complete, Forbidden, "no-elr", &["0@0 ..5 older", "0@0 ..9"], "2 unclean"),
+    ("a follower's old copy costs nothing", Complete, Forbidden, "", &["0@0 ..9", "0@0 ..5 older"], "1 unclean"),
+
     // With an eligible replica.
     ("among equal logs the eligible one wins", Complete, Forbidden, "", &["0@0 ..9", "0@0 ..9 elr"], "2"),
     ("and then the first", Complete, Forbidden, "", &["0@0 ..9 elr", "0@0 ..9 elr"], "1"),
@@ -102,11 +115,13 @@ fn the_winner_of_each_case_is_as_the_table_says() {
             is_eligible: has_word(text, "elr"),
             is_in_place: !has_word(text, "replaced"),
             has_unknown_end: has_word(text, "unknown-end"),
+            is_older_copy: has_word(text, "older"),
         });
         let comparison = LogComparison {
             candidates: candidates.collect(),
             reports,
             last_leader: Some(BrokerId(1)),
+            has_elr: !has_word(partition, "no-elr"),
             lossy_epoch: LeaderEpoch(number_after(partition, "lossy=")),
             is_relaxed: has_word(partition, "relaxed"),
         };

@@ -45,6 +45,7 @@ fn cluster(replicas: &[i32], min_isr: usize) -> ControllerState {
             in_controlled_shutdown: false,
             journal_positions: Default::default(),
             has_lost_records: false,
+            older_copies: Default::default(),
         };
         apply(broker.to_record(version).into());
     }

@@ -123,7 +123,7 @@ pub const STATEMENTS: &[&str] = &[
     "have not been able to end", "If no leader is elected within seconds", "is open beyond transaction.max.timeout.ms",
     "is stalled for over", "It becomes electable", "No coordinator will end", "not in sync yet",
     "partitions of this broker have no leader", "The election waits for the replicas", "The search for hanging",
-    "This aborts the first",
+    "This aborts the first", "Put newer disks back", "give up the records that it lacks",
     "waits for the bucket", "while its log directory is offline",
     // These describe damage and its repair.
     "A follower is copied again once", "a range of records is damaged", "and no other replica is known to have them",

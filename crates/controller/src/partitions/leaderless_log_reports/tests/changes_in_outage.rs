@@ -232,6 +232,7 @@ fn restore_a_copy_from_before_an_unclean_election() -> Option<i32> {
     cluster.start(1, Disk::Crashed, log(&[(0, 0), (unclean_epoch, 100)], 300, 0));
     cluster.start(2, Disk::Crashed, up_to(100));
     cluster.start(3, Disk::OlderCopy, log(&[(0, 0)], 150, 150));
+    assert_eq!(cluster.elect_uncleanly(), ErrorCode::None);
     cluster.leader()
 }
 
