@@ -32,15 +32,15 @@ impl Log {
         segment: &Arc<Segment>,
         file: Option<Arc<dyn File>>,
     ) -> Result<bool, ReadError> {
-        let (written, epochs) = {
+        let (written, epochs, is_compacted) = {
             let state = self.state();
             if !state.files().holds(segment) {
                 return Ok(false);
             }
-            (state.written_of(segment), state.epochs.clone())
+            (state.written_of(segment), state.epochs.clone(), state.is_compacted_at(segment))
         };
         segment.verified().forget_all();
-        let found = segment.scan_file_for_damage(file, written, &epochs)?;
+        let found = segment.scan_file_for_damage(file, written, &epochs, is_compacted)?;
         if !found.is_empty() && self.shared.is_taken_away() {
             // The whole log directory has disappeared, so this is not damage to one segment.
             return Err(ReadError::Offline);

@@ -1,5 +1,6 @@
 //! Reads of segment files that fail with an I/O error, as on a bad sector. Such an error may pass, so it marks no faulty
-//! range. The log remembers the first read that has failed, and probes repeat it until it succeeds.
+//! range at first. The log remembers the first read that has failed, and probes repeat it until it succeeds, or until a
+//! repair has found the bad blocks.
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;

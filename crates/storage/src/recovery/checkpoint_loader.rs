@@ -34,6 +34,14 @@ pub(crate) fn read_checkpoint(
     Ok((file, bytes))
 }
 
+/// Removes a checkpoint with a bad sector, provided that the other one is valid. Returns whether it has.
+fn remove_if_unreadable(disk: &dyn Disk, directory: &Path, name: &str, other: &str) -> bool {
+    let read = |name: &str| read_checkpoint(disk, &directory.join(name), OpenOptions::READ);
+    read(name).is_err_and(|error| crate::segment::is_unreadable(&error))
+        && read(other).is_ok_and(|(_, bytes)| checkpoint::verify(&bytes).is_ok())
+        && disk.remove_file(&directory.join(name)).is_ok()
+}
+
 /// Checkpoints hold all producers, so only one file is in memory at a time, and only one is decoded.
 pub(super) fn read_checkpoints(
     disk: &dyn Disk,
@@ -51,7 +59,11 @@ pub(super) fn read_checkpoints(
     };
     // A missing checkpoint file is recreated empty, and so invalid, provided that the other one exists.
     for (name, other) in log_dir_layout::CHECKPOINTS.into_iter().zip(log_dir_layout::CHECKPOINTS.into_iter().rev()) {
-        let (file, bytes) = match is_there(name, false)? {
+        let found_file = match is_there(name, false) {
+            Err(_) if remove_if_unreadable(disk, path, name, other) => None,
+            found => found?,
+        };
+        let (file, bytes) = match found_file {
             Some(found) => found,
             None => {
                 is_there(other, true)?;

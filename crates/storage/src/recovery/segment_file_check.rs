@@ -60,7 +60,11 @@ fn missing_in(
         }
         // A longer file may be that of another replica.
         let is_suspect = if is_last { may_have_holes } else { condition.size_bytes > end.position.into() };
-        if condition.is_short || is_suspect { segment.scan_for_damage(end, epochs) } else { Ok(Vec::new()) }
+        match condition.is_short || is_suspect {
+            // The repair serves the intact batches again if it was not compaction that has rewritten the segment.
+            true => segment.scan_file_for_damage(None, end, epochs, segment.generation() > 0),
+            false => Ok(Vec::new()),
+        }
     });
     match scanned {
         Ok(damage) => damage.into_iter().map(|damage| damage.offsets).collect(),

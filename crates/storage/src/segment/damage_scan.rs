@@ -40,23 +40,31 @@ impl Segment {
         DamageScan { segment: self, file, written, epochs }.run().map(|scanned| scanned.damage)
     }
 
-    /// Whether the file at the segment's path was compacted at another time than the segment (blocking).
-    pub(crate) fn has_foreign_file(&self, written: FilePosition, epochs: &LeaderEpochs) -> Result<bool, SegmentError> {
-        let scan = DamageScan { segment: self, file: &self.open_uncached()?, written, epochs };
-        Ok(scan.is_foreign(&scan.run()?))
+    /// Whether `file` was compacted at another time than the segment (blocking).
+    pub(crate) fn is_foreign_file(
+        &self,
+        file: &dyn File,
+        written: FilePosition,
+        epochs: &LeaderEpochs,
+        is_log_compacted: bool,
+    ) -> Result<bool, SegmentError> {
+        let scan = DamageScan { segment: self, file, written, epochs };
+        Ok(scan.is_foreign(&scan.run()?, is_log_compacted))
     }
 
     /// Scans the file (blocking), and remembers the damaged ranges so that reads skip them.
     pub fn scan_for_damage(&self, written: FilePosition, epochs: &LeaderEpochs) -> Result<Vec<Damage>, SegmentError> {
-        self.scan_file_for_damage(None, written, epochs)
+        self.scan_file_for_damage(None, written, epochs, false)
     }
 
-    /// Like [`Self::scan_for_damage`], but through `file`, if the caller has opened one.
+    /// Like [`Self::scan_for_damage`], but through `file`, if the caller has opened one. `is_log_compacted` says
+    /// whether compaction may have removed records of this segment, here or in the log from which it was copied.
     pub(crate) fn scan_file_for_damage(
         &self,
         file: Option<Arc<dyn File>>,
         written: FilePosition,
         epochs: &LeaderEpochs,
+        is_log_compacted: bool,
     ) -> Result<Vec<Damage>, SegmentError> {
         let truncations = self.state.lock().truncations;
         let all = Damage { positions: 0..written.position, offsets: self.base_offset..written.offset };
@@ -65,7 +73,7 @@ impl Segment {
                 let scan = DamageScan { segment: self, file: &*file, written, epochs };
                 let scanned = scan.run()?;
                 self.state.lock().has_compacted_file = scanned.is_compacted;
-                match scan.is_foreign(&scanned) {
+                match scan.is_foreign(&scanned, is_log_compacted) {
                     true => vec![all],
                     false => scanned.damage.into_iter().map(|(damage, _)| damage).collect(),
                 }
@@ -200,14 +208,17 @@ impl DamageScan<'_> {
         Ok(ScannedFile { damage, end: at.offset, is_compacted })
     }
 
-    /// Whether the file is an older one or another replica's, which was compacted at another time: it reaches the segment's end
-    /// offset in fewer bytes, or only beyond the written ones.
-    fn is_foreign(&self, scanned: &ScannedFile) -> bool {
+    /// Whether the file is an older one or another replica's, which was compacted at another time: it reaches the
+    /// segment's end offset in fewer bytes, or only beyond the written ones. In a compacted log it may also end with
+    /// an earlier batch, since compaction merges segments. Its keys may then have been deleted.
+    fn is_foreign(&self, scanned: &ScannedFile, is_log_compacted: bool) -> bool {
         let Ok(size_bytes) = self.file.len().map(|len| len.min(i32::MAX as u64) as u32) else { return false };
-        let is_rewritten = self.segment.generation() > 0 || scanned.is_compacted;
+        let is_rewritten = self.segment.generation() > 0 || scanned.is_compacted || is_log_compacted;
         if size_bytes <= self.written.position {
             // A truncation within damage leaves bytes without offsets too. It makes no gaps, and spares rewritten segments.
-            let ends_early = |last: &Damage| last.positions.start == size_bytes && last.offsets.is_empty();
+            let may_be_older = is_log_compacted && size_bytes > 0;
+            let ends_early =
+                |last: &Damage| last.positions.start == size_bytes && (last.offsets.is_empty() || may_be_older);
             return is_rewritten && scanned.damage.last().is_some_and(|(last, _)| ends_early(last));
         }
 

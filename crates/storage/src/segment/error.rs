@@ -34,6 +34,12 @@ pub enum Fault {
     Records(RecordError),
 }
 
+/// Whether the device has failed to deliver the bytes (`EIO`), as it does for a bad sector.
+pub(crate) fn is_unreadable(error: &io::Error) -> bool {
+    const EIO: i32 = 5;
+    error.raw_os_error() == Some(EIO)
+}
+
 impl SegmentError {
     /// The kind of I/O error, or `None` if the fault is damaged data.
     pub fn io_kind(&self) -> Option<io::ErrorKind> {

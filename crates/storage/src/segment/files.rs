@@ -45,6 +45,11 @@ impl Segment {
 
     /// Returns the `.log` file, opening it if necessary.
     pub fn file(&self) -> Result<Arc<dyn File>, SegmentError> {
+        self.masked(self.own_file()?)
+    }
+
+    /// The handle that the segment keeps open. Only this one may be passed to [`Self::change`].
+    pub(super) fn own_file(&self) -> Result<Arc<dyn File>, SegmentError> {
         if let Some(file) = self.state.lock().log.clone() {
             return Ok(file);
         }
@@ -73,7 +78,7 @@ impl Segment {
     /// Writes batches that were already added to the summary and indexes by `note`. The file stays open until it is
     /// synced, because the kernel forgets a writeback error of a file that nobody has open.
     pub fn write_at(&self, parts: &[IoSlice<'_>], position: u32) -> Result<(), SegmentError> {
-        let file = self.file()?;
+        let file = self.own_file()?;
         let size_bytes = parts.iter().map(|part| part.len()).sum::<usize>() as u32;
         let is_noted = position.checked_add(size_bytes).is_some_and(|end| end <= self.summary().size_bytes);
         assert!(is_noted, "only batches that have been noted are written");
@@ -109,7 +114,7 @@ impl Segment {
 
     /// Makes all earlier writes to the `.log` file durable.
     pub fn sync(&self) -> Result<(), SegmentError> {
-        let file = self.file()?;
+        let file = self.own_file()?;
         let writes = self.state.lock().writes;
         let synced = {
             let mut has_failed = self.has_sync_failed.lock();

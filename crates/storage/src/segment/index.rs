@@ -169,7 +169,8 @@ impl<E: IndexEntry> StoredEntries<E> {
 }
 
 impl Page {
-    /// Searches the page. Returns `Ok(None)` if the read would block, and an inner `None` if the file has changed.
+    /// Searches the page. Returns `Ok(None)` if the read would block, and an inner `None` if the file has changed or
+    /// is unreadable.
     pub fn search<E: IndexEntry>(
         &self,
         base: Offset,
@@ -178,7 +179,12 @@ impl Page {
     ) -> io::Result<Option<Option<E>>> {
         let mut bytes = [0; PAGE_BYTES];
         let bytes = &mut bytes[..self.size_bytes];
-        let Some(read) = access.read_at(&*self.file, bytes, self.position)? else { return Ok(None) };
+        let read = match access.read_at(&*self.file, bytes, self.position) {
+            Ok(Some(read)) => read,
+            Ok(None) => return Ok(None),
+            Err(error) if super::is_unreadable(&error) => return Ok(Some(None)),
+            Err(error) => return Err(error),
+        };
         let entries: Vec<E> = bytes[..read].chunks_exact(E::BYTES).map(|bytes| E::take(base, bytes)).collect();
         Ok(Some(last_reached(&entries, reached)))
     }

@@ -1,4 +1,4 @@
-//! Loads a segment's index files, and rebuilds them from the log if they are missing or invalid.
+//! Loads a segment's index files, and rebuilds them from the log if they are missing, unreadable or invalid.
 //!
 //! An offset index entry is verified on each use: the batch at its position must have its last offset. A missing time
 //! index entry only makes a search slower, and a wrong one is detected in the same way. So an index file that was not
@@ -12,7 +12,7 @@ use env::{File, OpenOptions};
 use super::header_scan::{HeaderStep, REBUILD_STEP_BYTES};
 use super::index::{self, CheckedEntries, SparseIndex, StoredEntries};
 use super::index_entry::{IndexEntry, Indexer, OffsetEntry, TimeEntry};
-use super::{Access, FileKind, FilePosition, Segment, SegmentError};
+use super::{Access, FileKind, FilePosition, Segment, SegmentError, is_unreadable};
 
 /// An index file as it was read from disk.
 struct IndexFile<E> {
@@ -92,12 +92,11 @@ impl Segment {
     }
 
     fn find<E: IndexEntry>(&self, kind: FileKind, limit: &FilePosition) -> Result<IndexFile<E>, SegmentError> {
+        let missing =
+            IndexFile { file: None, checked: CheckedEntries { entries: Vec::new(), is_invalid: limit.position > 0 } };
         let file = match self.open_file(kind, OpenOptions::WRITE) {
             Ok(file) => file,
-            Err(error) if error.io_kind() == Some(ErrorKind::NotFound) => {
-                let checked = CheckedEntries { entries: Vec::new(), is_invalid: limit.position > 0 };
-                return Ok(IndexFile { file: None, checked });
-            }
+            Err(error) if error.io_kind() == Some(ErrorKind::NotFound) => return Ok(missing),
             Err(error) => return Err(error),
         };
         let read = || {
@@ -107,8 +106,11 @@ impl Segment {
             let read = file.read_at(&mut bytes, 0)?;
             Ok(index::check(&bytes[..read], self.base_offset, limit))
         };
-        let checked = read().map_err(|error: std::io::Error| self.error(kind, error))?;
-        Ok(IndexFile { file: Some(file), checked })
+        match read() {
+            Ok(checked) => Ok(IndexFile { file: Some(file), checked }),
+            Err(error) if is_unreadable(&error) => self.remove_file(kind).map(|()| missing),
+            Err(error) => Err(self.error(kind, error)),
+        }
     }
 
     /// Whether both index files are well-formed, and the last offset index entry matches the log.

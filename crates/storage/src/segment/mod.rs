@@ -2,6 +2,7 @@
 //! batch in memory, in order; the bytes are written to the file later, in any order. Indexes are loaded on demand,
 //! verified on use, and rebuilt if wrong. The caller decides when to roll, sync or delete.
 
+mod bad_blocks;
 mod checksum_verified_ranges;
 mod damage_scan;
 mod error;
@@ -34,6 +35,7 @@ pub use damage_scan::Damage;
 pub(crate) use damage_scan::fault_of;
 use env::File;
 use env::sync::Mutex;
+pub(crate) use error::is_unreadable;
 pub use error::{Fault, SegmentError};
 pub(crate) use file_condition::FileCondition;
 pub use file_names::{FileKind, file_name, parse_file_name};
@@ -85,6 +87,8 @@ struct SegmentState {
     truncations: u64,
     // Known damaged ranges, which scans skip.
     damage: Vec<Damage>,
+    // The positions of the blocks that cannot be read, in order.
+    bad_blocks: Vec<u64>,
     has_compacted_file: bool,
     // How far this process has written the file. A direct write may lie beyond the log's written position.
     file_bytes_min: u32,
@@ -137,6 +141,7 @@ impl Segment {
             synced: 0,
             truncations: 0,
             damage: Vec::new(),
+            bad_blocks: Vec::new(),
             has_compacted_file: false,
             file_bytes_min: 0,
             is_disturbed: false,

@@ -128,7 +128,10 @@ impl Segment {
     pub(super) fn file_for(&self, access: Access) -> Result<Option<Arc<dyn File>>, SegmentError> {
         match access {
             Access::Blocking => self.file().map(Some),
-            Access::Cached => Ok(self.state.lock().log.clone()),
+            Access::Cached => {
+                let state = self.state.lock();
+                Ok(state.log.clone().filter(|_| state.bad_blocks.is_empty()))
+            }
         }
     }
 

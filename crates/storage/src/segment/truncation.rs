@@ -110,7 +110,7 @@ impl Segment {
     pub fn truncate_files(&self) -> Result<(), SegmentError> {
         let _restoring = self.restoring.lock();
         let size_bytes = self.summary().size_bytes;
-        let file = self.file()?;
+        let file = self.own_file()?;
         let error = |error| self.error_at(size_bytes, error);
         if file.len().map_err(error)? > u64::from(size_bytes) {
             self.change(&file, || file.set_len(size_bytes.into())).map_err(error)?;

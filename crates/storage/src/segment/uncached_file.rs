@@ -11,39 +11,62 @@ use env::{File, OpenOptions};
 use super::{FileKind, Segment, SegmentError};
 
 /// It can only be read, at any alignment. A missing file is empty.
-pub(crate) struct UncachedFile(Option<Arc<dyn File>>);
+pub(crate) struct UncachedFile {
+    pub(super) file: Option<Arc<dyn File>>,
+    /// The positions of the blocks that read as zeros, in order.
+    pub(super) bad_blocks: Vec<u64>,
+}
 
 /// The most bytes in one read of the disk.
 const READ_BYTES_MAX: usize = 1 << 20;
 
 impl Segment {
     pub(crate) fn open_uncached(&self) -> Result<UncachedFile, SegmentError> {
-        match self.open_file(FileKind::Log, OpenOptions::READ.direct()) {
-            Err(error) if error.io_kind() == Some(ErrorKind::NotFound) => Ok(UncachedFile(None)),
-            opened => Ok(UncachedFile(Some(opened?))),
-        }
+        let file = self.open_unmasked()?;
+        Ok(UncachedFile { bad_blocks: self.state.lock().bad_blocks.clone(), ..file })
+    }
+
+    /// Like [`Self::open_uncached`], but the reads of bad blocks fail.
+    pub(super) fn open_unmasked(&self) -> Result<UncachedFile, SegmentError> {
+        let file = match self.open_file(FileKind::Log, OpenOptions::READ.direct()) {
+            Err(error) if error.io_kind() == Some(ErrorKind::NotFound) => None,
+            opened => Some(opened?),
+        };
+        Ok(UncachedFile { file, bad_blocks: Vec::new() })
     }
 }
 
 impl File for UncachedFile {
     fn len(&self) -> io::Result<u64> {
-        self.0.as_ref().map_or(Ok(0), |file| file.len())
+        self.file.as_ref().map_or(Ok(0), |file| file.len())
     }
 
     fn read_at(&self, bytes: &mut [u8], at: u64) -> io::Result<usize> {
-        let Some(file) = &self.0 else { return Ok(0) };
+        let Some(file) = &self.file else { return Ok(0) };
 
         let mut done = 0;
-        for part in bytes.chunks_mut(READ_BYTES_MAX) {
+        while done < bytes.len() {
             let position = at + done as u64;
             let skipped = (position % BLOCK as u64) as usize;
-            let mut blocks = AlignedBuffer::new(skipped + part.len());
-            let read = file.read_at(&mut blocks, position - skipped as u64)?;
+            let start = position - skipped as u64;
+            let next_bad = self.bad_blocks.iter().copied().find(|bad| *bad >= start);
 
-            let taken = read.saturating_sub(skipped).min(part.len());
-            part[..taken].copy_from_slice(&blocks[skipped..skipped + taken]);
+            let is_bad = next_bad == Some(start);
+            let end = if is_bad { start + BLOCK as u64 } else { next_bad.unwrap_or(u64::MAX) };
+            let wanted = (end - position).min(READ_BYTES_MAX.min(bytes.len() - done) as u64) as usize;
+            let part = &mut bytes[done..done + wanted];
+
+            let taken = if is_bad {
+                part.fill(0);
+                file.len()?.saturating_sub(position).min(wanted as u64) as usize
+            } else {
+                let mut blocks = AlignedBuffer::new(skipped + wanted);
+                let taken = file.read_at(&mut blocks, start)?.saturating_sub(skipped).min(wanted);
+                part[..taken].copy_from_slice(&blocks[skipped..skipped + taken]);
+                taken
+            };
             done += taken;
-            if taken < part.len() {
+            if taken < wanted {
                 break;
             }
         }
@@ -75,7 +98,7 @@ impl File for UncachedFile {
     }
 
     fn modified_ms(&self) -> io::Result<i64> {
-        self.0.as_ref().ok_or(ErrorKind::NotFound)?.modified_ms()
+        self.file.as_ref().ok_or(ErrorKind::NotFound)?.modified_ms()
     }
 
     fn raw_fd(&self) -> Option<RawFd> {

@@ -2,18 +2,20 @@
 //! its records. So it stays open until they are copied back to the segment's path, or until the segment is deleted.
 use std::io::{ErrorKind, IoSlice};
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 
 use env::File;
 
-use super::{FilePosition, Segment, SegmentError, SegmentState};
+use super::uncached_file::UncachedFile;
+use super::{FileKind, FilePosition, Segment, SegmentError, SegmentState};
 use crate::dangling_links::create_log_directory;
 use crate::leader_epochs::LeaderEpochs;
 use crate::range_set::{subtract, unite};
 
 #[derive(Clone)]
 pub(crate) struct UnlinkedFile {
-    file: Arc<dyn File>,
+    pub file: Arc<dyn File>,
     /// How much of the file belongs to the segment. A truncation lowers it.
     pub size_bytes: u32,
 }
@@ -29,6 +31,12 @@ impl SegmentState {
 
         // A write that was under way at an earlier check has made the same file the open one again.
         self.unlinked.retain(|known| !Arc::ptr_eq(&known.file, &file));
+
+        // The bad blocks belong to this file, and not to the one that takes its place.
+        let file = match std::mem::take(&mut self.bad_blocks) {
+            bad_blocks if bad_blocks.is_empty() => file,
+            bad_blocks => Arc::new(UncachedFile { file: Some(file), bad_blocks }),
+        };
         if size_bytes > 0 && self.unlinked.len() < UNLINKED_FILES_MAX {
             self.unlinked.push(UnlinkedFile { file, size_bytes });
         }
@@ -63,10 +71,26 @@ impl Segment {
         for (damage, _) in self.find_damage(&self.open_uncached()?, end, epochs)? {
             unite(&mut positions, damage.positions);
         }
+        if positions.is_empty() {
+            return Ok(positions);
+        }
+
         for (damage, _) in self.find_damage(&*source.file, end, epochs)? {
             subtract(&mut positions, &damage.positions);
         }
         Ok(positions)
+    }
+
+    /// Renames the file at the segment's path (blocking), which must not count as an unlinked one afterwards.
+    pub(crate) fn move_foreign_file(&self, target: &Path) -> Result<(), SegmentError> {
+        let _restoring = self.restoring.lock();
+        let id = self.own_file()?.id();
+        self.files.disk.rename(&self.path(FileKind::Log), target).map_err(|error| self.error_at(0, error))?;
+
+        let state = &mut *self.state.lock();
+        state.log.take_if(|file| file.id() == id);
+        state.unlinked.retain(|known| known.file.id() != id);
+        Ok(())
     }
 
     /// Copies these bytes to the same positions of the file at the path, without a sync (blocking). Returns false if the
@@ -86,7 +110,7 @@ impl Segment {
         }
         create_log_directory(&*self.files.disk, &self.directory).map_err(io)?;
         self.open_or_create()?;
-        let file = self.file()?;
+        let file = self.own_file()?;
         self.change(&file, || file.write_all_at(&[IoSlice::new(&bytes)], at)).map_err(io)?;
         Ok(true)
     }

@@ -27,6 +27,8 @@ pub struct Fault {
     call: Call,
     /// The fault applies only to paths that contain all of these substrings.
     path_parts: Vec<String>,
+    /// If this is set, the fault applies only to reads of that byte.
+    position: Option<u64>,
     skip: u64,
     times: u64,
     errno: i32,
@@ -36,11 +38,16 @@ impl Fault {
     /// The next `call` fails with this error number, whatever its path. A failed write leaves a prefix written. A
     /// failed sync drops the dirty pages as Linux does: they stay visible while cached, and no later sync writes them.
     pub fn new(call: Call, errno: i32) -> Self {
-        Self { call, path_parts: Vec::new(), skip: 0, times: 1, errno }
+        Self { call, path_parts: Vec::new(), position: None, skip: 0, times: 1, errno }
     }
 
     pub fn input_output(call: Call) -> Self {
         Self::new(call, libc::EIO)
+    }
+
+    /// Each read that includes the byte at `position` fails.
+    pub fn bad_sector(position: u64) -> Self {
+        Self { position: Some(position), times: u64::MAX, ..Self::input_output(Call::Read) }
     }
 
     pub fn no_space(call: Call) -> Self {
@@ -96,7 +103,14 @@ impl Faults {
     }
 
     pub fn check(&mut self, call: Call, path: &str) -> io::Result<()> {
+        self.check_within(call, path, 0..0)
+    }
+
+    pub fn check_within(&mut self, call: Call, path: &str, positions: Range<u64>) -> io::Result<()> {
         for (index, fault) in self.errors.iter_mut().enumerate() {
+            if fault.position.is_some_and(|position| !positions.contains(&position)) {
+                continue;
+            }
             if fault.call != call || !fault.path_parts.iter().all(|part| path.contains(part)) {
                 continue;
             }

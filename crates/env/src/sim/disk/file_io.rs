@@ -37,7 +37,7 @@ impl DiskState {
 
     fn read_intact(&mut self, inode: InodeId, path: &str, bytes: &mut [u8], at: u64) -> io::Result<usize> {
         self.check_power()?;
-        self.faults.check(Call::Read, path)?;
+        self.faults.check_within(Call::Read, path, at..at + bytes.len() as u64)?;
         let within = self.len(inode).saturating_sub(at).min(bytes.len() as u64) as usize;
         let read = self.file(inode).visible.read(&mut bytes[..within], at);
         // An injected fault may report a length beyond the file's true end. Those bytes read as zeros.

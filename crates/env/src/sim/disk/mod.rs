@@ -223,6 +223,11 @@ impl Disk {
         self.state().faults.inject(fault);
     }
 
+    /// Ends all injected I/O errors.
+    pub fn clear_faults(&self) {
+        self.state().faults.clear_errors();
+    }
+
     /// Simulates bit rot: the byte at `at` reads as XORed with `flip` until it is overwritten, also after restarts.
     /// [`Disk::visible`] and [`Disk::durable`] still return the correct data.
     pub fn rot(&self, path: impl AsRef<Path>, at: u64, flip: u8) {

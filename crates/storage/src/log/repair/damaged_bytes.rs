@@ -2,6 +2,7 @@
 //! an operator may still read most. The file raises no alarm, since the operator has confirmed the loss.
 use std::io::{ErrorKind, IoSlice};
 use std::ops::Range;
+use std::path::PathBuf;
 
 use env::OpenOptions;
 use env::disk::{create_dir_all, ends_writeback_window};
@@ -28,6 +29,16 @@ impl DamagedSegment {
         lost.try_for_each(|it| self.copy_aside(it.offsets.start, it.positions.clone()))
     }
 
+    /// Creates `set-aside/` (blocking), and names a file of this log there.
+    pub(super) fn set_aside_path(&self, suffix: &str) -> Result<PathBuf, RepairError> {
+        let log = &self.log;
+        let directory = log.shared.path.join(SET_ASIDE);
+        create_dir_all(&*log.shared.env.disk, &directory)?;
+
+        let name = format!("{}.{suffix}", log_dir_name(log.name(), log.log_id()));
+        Ok(directory.join(&name[name.len().saturating_sub(NAME_BYTES_MAX)..]))
+    }
+
     fn copy_aside(&self, offset: Offset, positions: Range<u32>) -> Result<(), RepairError> {
         let Self { log, segment } = self;
         let source = match segment.file() {
@@ -46,10 +57,7 @@ impl DamagedSegment {
             self.check_space(size_bytes)?;
         }
 
-        let directory = log.shared.path.join(SET_ASIDE);
-        let name = format!("{}.{offset}.{}.damaged", log_dir_name(log.name(), log.log_id()), segment.generation());
-        let path = directory.join(&name[name.len().saturating_sub(NAME_BYTES_MAX)..]);
-        create_dir_all(disk, &directory)?;
+        let path = self.set_aside_path(&format!("{offset}.{}.damaged", segment.generation()))?;
         let target = match disk.open(&path, OpenOptions::CREATE_NEW) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => disk.open(&path, OpenOptions::WRITE)?,
             created => created?,
@@ -66,9 +74,9 @@ impl DamagedSegment {
             }
         }
         target.sync_data()?;
-        disk.sync_dir(&directory)?;
+        disk.sync_dir(&log.shared.path.join(SET_ASIDE))?;
 
-        tracing::warn!(kept_in = %path.display(), "the bytes of records that are given up stay until you remove the file");
+        tracing::warn!(kept_in = %path.display(), "the bytes of damaged records stay until you remove the file");
         Ok(())
     }
 }

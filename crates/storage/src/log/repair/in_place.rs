@@ -22,6 +22,11 @@ impl DamagedSegment {
     /// The damaged offsets beside the `missing` ones whose place in the file is known: they begin or end at intact bytes,
     /// and no compaction has changed their size.
     pub fn ranges_beside(&self, missing: &[Range<Offset>]) -> Vec<Range<Offset>> {
+        // A write into a part of a bad block would fail.
+        if self.segment.has_bad_blocks() {
+            return Vec::new();
+        }
+
         let mut ranges = Vec::new();
         for offsets in self.segment.damage().into_iter().map(|damage| damage.offsets) {
             let within: Vec<_> = missing.iter().filter_map(|range| overlap(range, &offsets)).collect();

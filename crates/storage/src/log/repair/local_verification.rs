@@ -13,6 +13,7 @@ use super::filler::marker_of;
 use super::source_checks::has_epoch_of;
 use super::{DamagedSegment, LOG_CHANGED, RepairError, overlap};
 use crate::Ticket;
+use crate::log::ReadError;
 use crate::range_set::{subtract, unite};
 use crate::segment::{FileKind, FilePosition};
 
@@ -30,9 +31,8 @@ impl DamagedSegment {
     /// the segment, or ends early with a whole batch. Its intact batches may then bring deleted keys back.
     pub fn may_be_foreign(&self) -> bool {
         let Self { log, segment } = self;
-        let is_compacted = segment.generation() > 0
-            || segment.has_compacted_file()
-            || log.state().applied_end() > segment.base_offset();
+        let is_compacted =
+            segment.generation() > 0 || segment.has_compacted_file() || log.state().is_compacted_at(segment);
         let Some((_, size_bytes @ 1..)) = self.file_version().filter(|_| is_compacted) else { return false };
 
         let ends_with_batch = segment.damage().last().is_some_and(|last| u64::from(last.positions.start) == size_bytes);
@@ -59,7 +59,7 @@ impl DamagedSegment {
         let mut candidates = self.faulty_ranges();
         segment.sync()?;
         file.evict_cached(0..segment.summary().size_bytes.into())?;
-        log.scan_file_for_damage(segment, Some(Arc::new(segment.open_uncached()?)))?;
+        self.scan_around_bad_blocks()?;
         for damage in segment.damage() {
             subtract(&mut candidates, &damage.offsets);
         }
@@ -80,6 +80,25 @@ impl DamagedSegment {
         drop(state);
         tracing::info!(log = %log.name(), segment = %segment.base_offset(), "records that counted as damaged are intact");
         Ok(())
+    }
+
+    fn scan_around_bad_blocks(&self) -> Result<(), RepairError> {
+        let Self { log, segment } = self;
+        let scan = || log.scan_file_for_damage(segment, Some(Arc::new(segment.open_uncached()?)));
+        match scan() {
+            Err(ReadError::Io(error)) if segment.find_bad_blocks()? => {
+                tracing::warn!(log = %log.name(), segment = %segment.base_offset(), error, "the disk has bad sectors");
+                scan()?;
+                log.forget_read_failure_within(&self.offsets());
+            }
+            scanned => drop(scanned?),
+        }
+        Ok(())
+    }
+
+    /// Whether a bad block can be read again (blocking), so that the file must be verified although it is unchanged.
+    pub fn retry_bad_blocks(&self) -> bool {
+        self.segment.retry_bad_blocks()
     }
 
     /// Makes the files in the log's directory durable by name, and the directory itself.

@@ -1,12 +1,15 @@
 //! Copies the batches of a segment's unlinked files back to its path, as an operator would put a backup there. It
 //! overwrites only damaged bytes. The files are closed once a verification has cleared the faulty ranges.
 use std::ops::Range;
+use std::sync::Arc;
 
+use env::File;
 use env::disk::WRITEBACK_WINDOW_BYTES;
 use record::Offset;
 
 use super::{DamagedSegment, LOG_CHANGED, RepairError};
 use crate::log::Log;
+use crate::range_set::unite;
 use crate::segment::{FileKind, UnlinkedFile};
 
 const NO_SPACE: RepairError = RepairError::Postponed(
@@ -41,6 +44,7 @@ impl DamagedSegment {
             return Ok(false);
         }
 
+        self.remove_foreign_file(&sources)?;
         sources.iter().try_for_each(|source| self.copy_back(source))?;
 
         // Until then the records count as faulty, and only the open files keep a copy from passing over them.
@@ -57,6 +61,33 @@ impl DamagedSegment {
         Ok(true)
     }
 
+    /// A mix of a foreign file and the removed one would pass for the segment's own. So the former is set aside,
+    /// provided that the latter has all that was written.
+    fn remove_foreign_file(&self, sources: &[UnlinkedFile]) -> Result<(), RepairError> {
+        let Self { log, segment } = self;
+        let state = log.state();
+        let (written, is_compacted) = (state.written_of(segment), state.is_compacted_at(segment));
+        drop(state);
+
+        let is_foreign = |file: &dyn File| segment.is_foreign_file(file, written, &log.epochs(), is_compacted);
+        if !is_foreign(&segment.open_uncached()?)? {
+            return Ok(());
+        }
+
+        self.roll_if_active();
+        let is_closed = !Arc::ptr_eq(log.state().files().active(), segment);
+        match sources {
+            [own] if is_closed && own.size_bytes == segment.summary().size_bytes && !is_foreign(&*own.file)? => {
+                let now_ms = log.shared.env.clock.wall_ms();
+                let target = self.set_aside_path(&format!("{}.{now_ms}.foreign.damaged", self.base_offset()))?;
+                segment.move_foreign_file(&target)?;
+                tracing::warn!(kept_in = %target.display(), "a file that does not fit its segment was moved away");
+                Ok(())
+            }
+            _ => Err(RepairError::Failed(OTHER_FILE.to_owned())),
+        }
+    }
+
     fn copy_back(&self, source: &UnlinkedFile) -> Result<(), RepairError> {
         const WINDOW_BYTES: u32 = WRITEBACK_WINDOW_BYTES as u32;
         let Self { log, segment } = self;
@@ -70,12 +101,14 @@ impl DamagedSegment {
         }
         drop(state);
 
-        // A mix of the two files would pass for the segment's own.
-        if segment.has_foreign_file(written, &log.epochs())? {
-            return Err(RepairError::Failed(OTHER_FILE.to_owned()));
+        // Damaged bytes at the end are copied too, since a file that ends early with a whole batch may pass for foreign.
+        let mut positions = segment.restorable_positions(source, written, &log.epochs())?;
+        let source_end = source.file.len()?.min(source.size_bytes.into()) as u32;
+        let path_end = self.file_version().map_or(0, |(_, size_bytes)| size_bytes.min(source_end.into()) as u32);
+        if path_end < source_end {
+            unite(&mut positions, path_end..source_end);
         }
 
-        let positions = segment.restorable_positions(source, written, &log.epochs())?;
         let size_bytes = positions.iter().map(|range| range.len() as u64).sum::<u64>();
         let space = shared.env.disk.space(&shared.path)?;
         if size_bytes > 0 && space.total_bytes > 0 && space.free_bytes < size_bytes {

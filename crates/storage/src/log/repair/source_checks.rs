@@ -11,7 +11,7 @@ use super::filler::{empty_batch, is_empty_batch};
 use crate::given_up_batches::is_given_up;
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::{Log, LogState};
-use crate::segment::check_next;
+use crate::segment::{Segment, check_next};
 
 /// A chunk that fits the log which has checked it.
 #[derive(Debug)]
@@ -197,6 +197,11 @@ impl LogState {
         // After the loss of its file, the horizon also covers the repaired segments of a log that was never compacted.
         let horizon = if self.config().compacts { self.compaction.horizon.end } else { Offset::ZERO };
         self.compaction.compacted_end().max(horizon)
+    }
+
+    /// Whether compaction may have removed records of this segment, here or in the log from which it was copied.
+    pub(in crate::log) fn is_compacted_at(&self, segment: &Segment) -> bool {
+        self.applied_end() > segment.base_offset()
     }
 
     /// The removal horizon that a log has inherited from the time when its topic was compacted. One that ends in a
