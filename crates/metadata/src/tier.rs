@@ -62,6 +62,11 @@ impl OperationState {
         self.get(OWNERSHIP).is_some()
     }
 
+    /// Whether the cluster has ever written the bucket's object `owner`, or was restored from it.
+    pub fn has_owned_bucket(&self) -> bool {
+        self.bucket_ownership().confirmed.is_some()
+    }
+
     pub fn deleted_topics(&self) -> impl Iterator<Item = DeletedTopic> {
         self.with_prefix(DELETED).filter_map(|(id, value)| {
             let (since_ms, name) = value.split_once(' ')?;

@@ -102,7 +102,7 @@ async fn look_up(partition: &Partition, location: &Location, tier: &Tier) -> Opt
             }
             tier.state_at_tiered_end(partition.tier_key(), &head).await.ok().map(InBucket::Fits)
         }
-        Fit::Fits | Fit::Shorter => Some(InBucket::Nothing),
+        Fit::Fits | Fit::Shorter | Fit::CompactedDifferently => Some(InBucket::Nothing),
     }
 }
 

@@ -42,8 +42,14 @@ impl Replicas {
         if assignment.leader.is_none() {
             return Verdict::Keep;
         }
+
+        // A whole download of the backup has the old log's records, so the election that follows it loses none of them.
+        let replica = self.partition(&topic.name, old.partition);
+        let downloaded_in = replica.as_ref().and_then(|replica| replica.downloaded_in());
+        let lossy_epoch_max = old.leader_epoch.0.saturating_add((downloaded_in == Some(old.leader_epoch)).into());
+
         // A lower leader epoch means that the metadata has gone back.
-        if assignment.lossy_epoch > old.leader_epoch || assignment.leader_epoch < old.leader_epoch {
+        if assignment.lossy_epoch.0 > lossy_epoch_max || assignment.leader_epoch < old.leader_epoch {
             return Verdict::Report;
         }
 
@@ -54,7 +60,6 @@ impl Replicas {
         }
 
         let is_replaced = if assignment.isr.contains(&node) {
-            let replica = self.partition(&topic.name, old.partition);
             replica.is_some_and(|replica| is_whole(&replica, old))
         } else if assignment.replicas.contains(&node) {
             directory.refuses_produce() && assignment.isr.len() >= OTHER_COPIES_MIN && !assignment.elr.contains(&node)

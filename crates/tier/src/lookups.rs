@@ -10,7 +10,8 @@ use storage::producer_state::{AbortedTransaction, ProducerState};
 
 use crate::error::TierError;
 use crate::format::{
-    BatchMark, EndState, Entry, Fit, Footer, FormatError, Head, LogFacts, ObjectId, Page, PartitionKey, Purpose,
+    BatchMark, EndState, Entry, Fit, Footer, FormatError, Head, LogFacts, OWNER_KEY, ObjectId, Page, PartitionKey,
+    Purpose,
 };
 use crate::source::Source;
 use crate::tier::Tier;
@@ -21,6 +22,18 @@ const CONFIRMED_OBJECTS_MAX: usize = 256;
 const STATE_ATTEMPTS_MAX: usize = 8;
 
 impl Tier {
+    /// Fails if the store lacks `owner`, as an unmounted share or a wrong prefix does. A cluster that has written that
+    /// object must ask this before it believes that the bucket lacks some records.
+    pub async fn require_owner_object(&self) -> Result<(), TierError> {
+        match self.bucket.get(OWNER_KEY, Some(0..1)).await {
+            Err(ObjectError::NotFound) => Err(TierError::NoPermit(
+                "The store lacks this cluster's objects. Check ottla.tier.url, or claim a bucket that is lost for good."
+                    .to_owned(),
+            )),
+            owner => Ok(owner.map(drop)?),
+        }
+    }
+
     /// All segment entries of a head, in order.
     pub async fn entries(&self, key: PartitionKey, head: &Head) -> Result<Vec<Entry>, TierError> {
         self.entries_within(key, head, head.log_start..head.tiered_end, usize::MAX).await
@@ -155,7 +168,7 @@ impl Tier {
             Fit::Shorter if log.end <= head.log_start => return Ok(end),
             _ if head.last_batch.is_none() && end < head.log_start => return Ok(end),
             _ if head.purpose != Purpose::Tiered || log.purpose != Purpose::Tiered => return Ok(end),
-            Fit::Fits | Fit::Shorter => end = end.max(head.log_start).min(wanted),
+            Fit::Fits | Fit::Shorter | Fit::CompactedDifferently => end = end.max(head.log_start).min(wanted),
         }
         if end < wanted {
             for entry in self.entries_within(key, &head, end..wanted, CONFIRMED_OBJECTS_MAX).await? {

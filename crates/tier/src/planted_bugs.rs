@@ -14,6 +14,8 @@ planted_bugs::declare! {
     HeadWithoutCondition,
     /// A backup is only appended to, even if compaction may have removed a tombstone that it lacks.
     NoFullUploadAfterOutage,
+    /// A log replaces its backup although it is shorter, or has other records.
+    ShortLogReplacesBackup,
     /// The sweep deletes unnamed objects of any claim.
     SweepIgnoresEpochs,
     /// The sweep does not look into pages.

@@ -178,8 +178,8 @@ impl std::fmt::Display for FaultyReplicaRange {
             None => Ok(()),
             Some(RepairState::Lost) if detail.is_empty() => write!(
                 f,
-                " No replica has these records. Put the segment's file back, or give them up with `ottla topic repair \
-                 {topic} --partition {partition} --give-up`."
+                " No replica has these records. Put the segment's file back, after saving the damaged one, or give them \
+                 up with `ottla topic repair {topic} --partition {partition} --give-up`."
             ),
             Some(RepairState::Lost) if !is_on_disk => write!(
                 f,

@@ -482,3 +482,186 @@ fn a_move_keeps_a_log_with_records_that_its_new_copy_has_given_up() {
         assert_eq!(broker.broker().replicas.kept_strays_count(directory), 1);
     });
 }
+
+#[test]
+fn a_move_sets_the_damaged_bytes_of_the_only_replica_aside() {
+    with_bucket(3, KEYS, |cluster| async move {
+        cluster.create(TOPIC, &[2], "").await;
+        cluster.write(TOPIC, 4).await;
+        cluster.sleep(3.0).await;
+        damage(&cluster, 2, 1).await;
+        cluster.move_to_brokers(&[3]).await;
+
+        let names = |it: &BucketCluster| {
+            let files = it.machines[&2].disk().files();
+            let of_topic = files.iter().filter(|(path, _)| path.contains(TOPIC));
+            of_topic.filter_map(|(path, _)| Some(path.rsplit_once('.')?.1.to_owned())).collect::<Vec<_>>()
+        };
+        cluster.until_it_is(vec!["damaged".to_owned()], names).await;
+    });
+}
+
+#[test]
+fn a_diverged_stray_does_not_fill_the_gap_with_which_a_compacted_copy_begins() {
+    with_bucket(3, KEYS, |mut cluster| async move {
+        sim_cluster::fault_errors::LOST_LOGS.expect();
+        let configs = "cleanup.policy=compact min.cleanable.dirty.ratio=0 ottla.backup=false min.insync.replicas=1";
+        cluster.create(TOPIC, &[3, 2], configs).await;
+        cluster.stop(2).await;
+        put(&cluster, "diverged", Some(b"value")).await;
+        cluster.stop(3).await;
+        cluster.start([2]).await.unwrap();
+        assert!(cluster.elects_uncleanly().await);
+
+        cluster.write(TOPIC, 4).await;
+        cluster.until_it_is(Offset(3), |it| it.log(2, TOPIC).compacted_end()).await;
+        cluster.move_to_brokers(&[1]).await;
+        cluster.start([3]).await.unwrap();
+        cluster.sleep(20.0).await;
+
+        cluster.stop(2).await;
+        assert_eq!(offsets_below(&cluster, 1, 3).await, [2]);
+
+        damage(&cluster, 1, 2).await;
+        cluster.sleep(20.0).await;
+        let range = first_range(&cluster, 1).await;
+        assert!(range.detail.as_ref().is_some_and(|it| it.contains("broker 3 may have diverged")), "{range:?}");
+    });
+}
+
+#[test]
+fn a_bad_sector_of_the_only_replica_costs_only_its_batch_and_only_while_it_lasts() {
+    for is_given_up in [false, true] {
+        with_bucket(2, KEYS, move |cluster| async move {
+            sim_cluster::fault_errors::CORRUPTION.expect();
+            cluster.create(TOPIC, &[2], "").await;
+            cluster.write(TOPIC, 4).await;
+            cluster.sleep(3.0).await;
+
+            let (log, disk) = (cluster.log(2, TOPIC), cluster.machines[&2].disk());
+            disk.inject(Fault::bad_sector(15_000).on_path(TOPIC).on_path("00000000000000000000.log"));
+            assert!(log.read_chunk(Offset(0)..Offset(3)).await.unwrap().is_err());
+            cluster.until_it_is(vec![Offset(1)..Offset(2)], |_| log.faulty_ranges()).await;
+            cluster.assert_reads(2, 0..1).await;
+            cluster.assert_reads(2, 2..4).await;
+
+            match is_given_up {
+                true => give_up(&cluster, 2, false).await,
+                false => disk.clear_faults(),
+            }
+            until_repaired(&cluster, 2).await;
+            assert_eq!((has_record(&cluster, 2, 1).await, has_record(&cluster, 2, 2).await), (!is_given_up, true));
+        });
+    }
+}
+
+#[test]
+fn a_store_without_the_cluster_s_objects_is_not_taken_to_lack_the_records() {
+    with_bucket(2, KEYS, |mut cluster| async move {
+        sim_cluster::expect_errors(&["does not own the bucket"]);
+        create_compacted(&cluster, &[2]).await;
+        cluster.store.keys().iter().for_each(|key| assert!(cluster.store.lose(key)));
+        damage(&cluster, 2, 1).await;
+        cluster.sleep(30.0).await;
+        assert_eq!(first_range(&cluster, 2).await.repair, Some(RepairState::Waiting));
+
+        cluster.lose_disk(2).await;
+        cluster.sleep(20.0).await;
+        cluster.start([2]).await.unwrap();
+        assert!(!cluster.elects_uncleanly().await);
+    });
+}
+
+#[test]
+fn a_backup_s_file_from_before_a_merge_of_segments_brings_no_deleted_key_back() {
+    for keeps_open_file in [false, true] {
+        with_bucket(2, KEYS, move |cluster| async move {
+            cluster.create(TOPIC, &[2], &format!("{COMPACTED} ottla.backup=false")).await;
+            put(&cluster, "deleted", Some(b"value")).await;
+            cluster.sleep(3.0).await;
+            let disk = cluster.machines[&2].disk();
+            let older = disk.visible(first_segment(&cluster, 2, "log")).unwrap();
+            put(&cluster, "kept", Some(b"value")).await;
+            delete_and_compact(&cluster).await;
+
+            let (path, _) = damage(&cluster, 2, 3).await;
+            match keeps_open_file {
+                true => env::disk::replace_file(&disk, &path, &older).unwrap(),
+                false => {
+                    put_back(&cluster, 2, &(path.clone(), older.clone()));
+                    disk.open(&path, OpenOptions::WRITE).unwrap().set_len(older.len() as u64).unwrap();
+                }
+            }
+            cluster.sleep(40.0).await;
+
+            let log = cluster.log(2, TOPIC);
+            assert_eq!(
+                (log.is_faulty_at(Offset(1)), log.may_restore(&(Offset(0)..Offset(4)))),
+                (!keeps_open_file, false)
+            );
+            assert!(log.is_faulty_at(Offset(0)) || !offsets_below(&cluster, 2, 2).await.contains(&0));
+        });
+    }
+}
+
+/// The offsets below `end` at which a broker has a record.
+async fn offsets_below(cluster: &BucketCluster, id: i32, end: i64) -> Vec<i64> {
+    let read = cluster.log(id, TOPIC).read_chunk(Offset(0)..Offset(end)).await.unwrap().unwrap();
+    let batches = Batches::new(&read.batches).flatten().filter(|batch| batch.record_count() > 0);
+    batches.map(|batch| batch.base_offset().0).collect()
+}
+
+#[test]
+fn a_bad_sector_in_an_index_or_a_checkpoint_costs_nothing() {
+    for name in ["00000000000000000000.index", "checkpoint-0", "checkpoint-1"] {
+        with_bucket(2, KEYS, move |mut cluster| async move {
+            cluster.create(TOPIC, &[2], "").await;
+            cluster.write(TOPIC, 4).await;
+            cluster.stop(2).await;
+
+            // A new file gets other sectors.
+            let times = if name.ends_with(".index") { 1 } else { 2 };
+            cluster.machines[&2].disk().inject(Fault::bad_sector(0).on_path(name).times(times));
+            cluster.start([2]).await.unwrap();
+            cluster.until_it_is(true, |it| it.partition().leader.is_some()).await;
+            cluster.sleep(1.0).await;
+            cluster.assert_reads(2, 1..4).await;
+        });
+    }
+}
+
+#[test]
+fn uploads_pass_a_range_that_all_replicas_lack_and_it_is_not_given_up_while_a_follower_has_it_back() {
+    with_bucket(3, KEYS, |mut cluster| async move {
+        sim_cluster::expect_errors(&["remote records cannot be read"]);
+        cluster.create(TOPIC, &[2, 3], REMOTE).await;
+        cluster.store.set_down(true);
+        cluster.write(TOPIC, 10).await;
+        cluster.sleep(3.0).await;
+        let file = damage(&cluster, 3, 1).await;
+        damage(&cluster, 2, 1).await;
+        cluster.store.set_down(false);
+        cluster.until_it_is(10, BucketCluster::tiered_end).await;
+
+        // The preferred replica leads, or it would take over once it is repaired.
+        let (leader, follower) = (cluster.leader(TOPIC), 5 - cluster.leader(TOPIC));
+        cluster.move_to_brokers(&[leader, follower]).await;
+        cluster.fill_disk(leader, 95);
+        let problems = |it: &BucketCluster| it.running[&leader].broker().tiering.as_ref().unwrap().problems().concat();
+        cluster.until_it_is(true, |it| problems(it).contains("The offsets 1 to 1 were damaged")).await;
+
+        // The controller learns that the leader is no longer damaged, or it would elect the repaired follower.
+        cluster.sleep(10.0).await;
+        let path = cluster.log(follower, TOPIC).directory().join(file.0.file_name().unwrap());
+        put_back(&cluster, follower, &(path, file.1));
+        until_repaired(&cluster, follower).await;
+
+        let query = RepairTopic { topic: TOPIC.to_owned(), give_up: vec![(0, 0..3)], ..RepairTopic::default() };
+        let result = cluster.query(leader, &query).await;
+        assert_eq!((cluster.leader(TOPIC), result.is_err()), (leader, true));
+        cluster.sleep(60.0).await;
+        cluster.stop(leader).await;
+        cluster.until_it_is(true, |it| it.offsets(follower)[1] > 1).await;
+        cluster.assert_reads(follower, 0..10).await;
+    });
+}

@@ -3,6 +3,7 @@ use node::cluster_restore::RestoreOptions;
 use private_api::tier::{Keep, ResolveTierConflict};
 use protocol::init_producer_id_request::InitProducerIdRequest;
 
+use super::backups::{KEYS, keys, put};
 use super::fixture::*;
 use super::restores::restore;
 
@@ -72,4 +73,85 @@ fn producer_ids_continue_above_those_of_a_clock_that_was_ahead_before_the_disks_
             assert!(new_id > lost_id, "the ids will reach {lost_id} from {new_id}; {is_restore}");
         });
     }
+}
+
+/// Stops the brokers, and gives them back the disks that they had before the key `deleted` was deleted and `new` written.
+async fn roll_back_compacted(cluster: &mut BucketCluster, brokers: &[i32]) {
+    sim_cluster::fault_errors::LOST_LOGS.expect();
+    cluster.create(TOPIC, brokers, "cleanup.policy=compact").await;
+    put(cluster, "deleted", Some(b"value")).await;
+    cluster.sleep(10.0).await;
+    let snapshots: Vec<_> = brokers.iter().map(|id| cluster.machines[id].disk().durable_image()).collect();
+
+    put(cluster, "deleted", None).await;
+    put(cluster, "new", Some(b"value")).await;
+    cluster.until_it_is(3, BucketCluster::tiered_end).await;
+    cluster.sleep(10.0).await;
+
+    cluster.kill_all(brokers).await;
+    brokers.iter().zip(snapshots).for_each(|(id, snapshot)| cluster.machines[id].replace_disk(snapshot));
+    cluster.sleep(20.0).await;
+}
+
+fn has_old_log(cluster: &BucketCluster, id: i32) -> bool {
+    cluster.machines[&id].disk().files().iter().any(|(path, _)| path.contains("set-aside") && path.ends_with(".log"))
+}
+
+#[test]
+fn older_copies_of_all_replicas_wait_for_the_operator_and_continue_from_the_backup() {
+    for brokers in [&[2][..], &[2, 3]] {
+        with_bucket(3, KEYS, move |mut cluster| async move {
+            roll_back_compacted(&mut cluster, brokers).await;
+            cluster.start(brokers.iter().copied()).await.unwrap();
+            cluster.sleep(60.0).await;
+            assert_eq!((cluster.partition().leader, has_old_log(&cluster, 2)), (None, true));
+
+            assert!(cluster.elects_uncleanly().await);
+            assert_eq!(keys(&cluster).await, ["deleted", "new"]);
+            cluster.until_it_is(false, |it| has_old_log(it, 2)).await;
+            assert_eq!((cluster.tiered_end(), has_conflict(&cluster)), (3, false));
+        });
+    }
+}
+
+#[test]
+fn a_cluster_that_goes_back_with_its_metadata_continues_from_the_backup_or_reports_a_conflict() {
+    for is_outage in [false, true] {
+        with_bucket(1, KEYS, move |mut cluster| async move {
+            sim_cluster::expect_errors(&["does not own the bucket"]);
+            roll_back_compacted(&mut cluster, &[1]).await;
+            cluster.store.set_down(is_outage);
+            cluster.start([1]).await.unwrap();
+            cluster.until_it_is(true, |it| it.partition().leader.is_some()).await;
+            assert_eq!(cluster.offsets(1)[2], if is_outage { 1 } else { 3 });
+
+            cluster.write(TOPIC, 3).await;
+            cluster.store.set_down(false);
+            cluster.sleep(200.0).await;
+            let problems = cluster.running[&1].broker().tiering.as_ref().unwrap().problems().concat();
+            assert_eq!((problems.contains("does not fit"), cluster.tiered_end()), (is_outage, 3), "{problems}");
+        });
+    }
+}
+
+#[test]
+fn group_offsets_that_go_back_with_their_topics_do_not_return_from_the_backup() {
+    with_bucket(1, KEYS, |mut cluster| async move {
+        sim_cluster::expect_errors(&["does not own the bucket", "the log does not fit the bucket"]);
+        let offsets_end = |it: &BucketCluster| it.log(1, "__consumer_offsets").ends().log_end;
+        cluster.create(TOPIC, &[1], "").await;
+        cluster.commit(0).await;
+        cluster.sleep(10.0).await;
+        let (snapshot, end) = (cluster.machines[&1].disk().durable_image(), offsets_end(&cluster));
+
+        cluster.write(TOPIC, 3).await;
+        cluster.commit(3).await;
+        cluster.sleep(20.0).await;
+        cluster.kill(1).await;
+        cluster.machines[&1].replace_disk(snapshot);
+        cluster.start([1]).await.unwrap();
+
+        cluster.until_it_is(true, |it| it.running[&1].broker().tiering.as_ref().unwrap().problems().len() == 1).await;
+        assert!(offsets_end(&cluster) == end && cluster.head("__consumer_offsets").tiered_end > end);
+    });
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use planted_bugs::planted;
 use record::{Batches, LeaderEpoch, Offset, Timestamp};
 use storage::Log;
-use tier::format::{BatchMark, Head, LogFacts, Purpose};
+use tier::format::{BatchMark, Fit, Head, LogFacts, Purpose};
 use tier::{HeadWriter, Ownership, Tier, TierError};
 use tokio::sync::Semaphore;
 
@@ -19,21 +19,33 @@ use crate::partition::{FetchPosition, FollowerError};
 
 const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Finding {
+    /// The log may be reported as it is now.
+    Settled,
+    /// The backup must be downloaded. That waits for [`Need::Claim`], since a time limit would leave half of a log.
+    Behind,
+}
+
 pub(super) async fn consult(
     tier: &Arc<Tier>,
     replica: &Partition,
     purpose: Purpose,
     epoch: LeaderEpoch,
     need: Need,
+    has_owned_bucket: bool,
     download_turns: &Semaphore,
-) -> Result<(), TierError> {
+) -> Result<Finding, TierError> {
     let (key, ownership) = (replica.tier_key(), tier.permit.ownership());
     let is_owner = matches!(ownership, Ownership::Owner { .. });
+    if need == Need::Claim && has_owned_bucket {
+        tier.require_owner_object().await?;
+    }
     if let (Need::Claim, Ownership::Unknown(reason)) = (need, ownership) {
         // Most partitions of the internal topics are empty, and need not wait for the permit to find that out.
         let has_nothing =
             purpose == Purpose::Backup && tier.heads.load(key).await?.is_none_or(|it| it.tiered_end == Offset::ZERO);
-        return if has_nothing { Ok(()) } else { Err(TierError::NoPermit(reason)) };
+        return if has_nothing { Ok(Finding::Settled) } else { Err(TierError::NoPermit(reason)) };
     }
     let position = replica.position(epoch).ok_or(TierError::Changed)?;
     // The claim fences an old leader that still reaches the store, and could upload the offsets that the next one uses.
@@ -45,15 +57,18 @@ pub(super) async fn consult(
         Some(claimed) => Some(claimed?),
     };
     let Some(head) = head.filter(|head| head.purpose == purpose && head.tiered_end > Offset::ZERO) else {
-        return Ok(());
+        return Ok(Finding::Settled);
     };
     match compare(tier, replica, &head).await?.action(is_owner) {
         Action::Keep => {}
+        // A reset would forget that acknowledged records may be lost, and the log would take writes without consent.
+        Action::Replace { .. } if replica.log().has_unknown_end() => {}
         Action::Continue => note_lost_markers(tier, replica, &head).await?,
+        Action::Replace { .. } if purpose == Purpose::Backup && need != Need::Claim => return Ok(Finding::Behind),
         Action::Replace { sets_aside } => {
             match purpose {
                 Purpose::Tiered => reset(tier, replica, &head, &position, need, sets_aside).await?,
-                Purpose::Backup => download(tier, replica, &head, &position, download_turns).await?,
+                Purpose::Backup => download(tier, replica, &head, &position, sets_aside, download_turns).await?,
             }
             tracing::info!(
                 partition = %replica.name(), old_end = position.from.0, log_end = head.tiered_end.0,
@@ -62,7 +77,7 @@ pub(super) async fn consult(
             note_lost_markers(tier, replica, &head).await?;
         }
     }
-    Ok(())
+    Ok(Finding::Settled)
 }
 
 async fn note_lost_markers(tier: &Tier, replica: &Partition, head: &Head) -> Result<(), TierError> {
@@ -97,12 +112,24 @@ pub(crate) async fn compare(tier: &Tier, replica: &Partition, head: &Head) -> Re
         epochs: log.epochs(),
         ..LogFacts::default()
     };
+    let fit = head.fit(&facts, local, stored);
+    let may_be_in_backup = head.purpose == Purpose::Backup && fit == Fit::Shorter;
+    let is_contained = ends.log_start == ends.log_end
+        || stored.is_some()
+        || may_be_in_backup && has_same_batch(tier, replica, head, last).await?;
     Ok(Comparison {
-        fit: head.fit(&facts, local, stored),
-        is_contained: ends.log_start == ends.log_end || stored.is_some(),
+        fit,
+        is_contained,
         log_epoch: last_epoch(&log),
         head_epoch: head.last_batch.map_or(LeaderEpoch::NONE, |batch| batch.epoch),
     })
+}
+
+/// A batch that differs is no conflict in a backup, since replicas compact at different times.
+async fn has_same_batch(tier: &Tier, replica: &Partition, head: &Head, offset: Offset) -> Result<bool, TierError> {
+    let Some(local) = first_batch_from(&replica.location(), offset).await else { return Ok(false) };
+    let chunk = tier.download_chunk(replica.tier_key(), head, offset).await?;
+    Ok(chunk.and_then(|chunk| batch_at(&chunk.bytes, offset)) == Some(local))
 }
 
 fn last_epoch(log: &Log) -> LeaderEpoch {
@@ -147,6 +174,7 @@ async fn download(
     replica: &Partition,
     head: &Head,
     position: &FetchPosition,
+    sets_aside: bool,
     turns: &Semaphore,
 ) -> Result<(), TierError> {
     let (key, epoch, clock) = (replica.tier_key(), position.leader_epoch, &tier.env.clock);
@@ -156,7 +184,7 @@ async fn download(
     let start = first.unwrap_or(head.log_start).min(head.log_start);
     if position.from > Offset::ZERO || start > Offset::ZERO {
         begin_reset(replica, position)?;
-        replica.begin_at_leader_start(position, start).await.map_err(failed)?;
+        replica.empty_for_download(position, start, sets_aside).await.map_err(failed)?;
         replica.with_election(|election| election.consultation.is_resetting = false);
     }
 
@@ -196,7 +224,9 @@ async fn download(
     let end = replica.log().ends().log_end;
     // The next heartbeat must not report the log before its lost markers are known.
     begin_reset(replica, position)?;
-    replica.finish_backup(epoch, end, head.log_start).map_err(failed)
+    replica.finish_backup(epoch, end, head.log_start).map_err(failed)?;
+    replica.with_election(|election| election.downloaded_in = Some(epoch));
+    Ok(())
 }
 
 /// Withholds the replica's report until the consultation ends, unless the log was reported meanwhile.

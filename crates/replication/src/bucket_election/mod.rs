@@ -6,17 +6,20 @@ mod lost_markers;
 mod rules;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use env::Instant;
 use env::sync::Mutex;
 use metadata::configs::TopicConfig;
 use metadata::{Image, Partition as Assignment, Resource};
-use record::{BrokerId, TopicId};
+use protocol::Uuid;
+use record::{BrokerId, LeaderEpoch, TopicId};
 use tier::format::Purpose;
 use tier::{Ownership, Tier};
 use tokio::sync::Semaphore;
 
+use self::head_consultation::Finding;
 #[cfg(test)]
 pub(crate) use self::head_consultation::compare;
 pub(crate) use self::lost_markers::{LostMarker, find as find_lost_markers};
@@ -33,6 +36,8 @@ const DOWNLOAD_TURNS: usize = 2;
 #[derive(Default)]
 pub(crate) struct BucketElections {
     queue: Mutex<Queue>,
+    /// Whether the metadata says that the store must have the object `owner`.
+    has_owned_bucket: AtomicBool,
     on_reports: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
@@ -52,6 +57,8 @@ pub(crate) struct ElectionState {
     consultation: Consultation,
     /// The replica appends these when it becomes the leader, before any other batch.
     pub markers: Vec<LostMarker>,
+    /// The leader epoch in which the replica has last completed the download of its backup.
+    pub downloaded_in: Option<LeaderEpoch>,
 }
 
 impl Replicas {
@@ -81,12 +88,20 @@ impl Replicas {
         let config = configs.of(topic);
         let Some(purpose) = self.purpose_of(topic, config) else { return Report::Log };
         let Some(replica) = replica.filter(|replica| !replica.is_offline()) else { return Report::Unknown };
-        let (is_proven, log) = (replica.was_in_isr() && is_listed(assignment, node), replica.log());
+        let (is_listed, log) = (is_listed(assignment, node), replica.log());
+        let is_proven = is_listed && replica.was_in_isr();
+        let directory = Uuid(replica.directory().id().0);
+        let is_older_copy = image.brokers.find(node).is_some_and(|it| it.older_copies.0.contains(&directory));
+        let ends = log.ends();
+        let is_unfinished_copy = log.removal_horizon().end > ends.log_end;
         let standing = Standing {
             purpose,
             eligible_runs: is_proven || eligible_runs(image, assignment, node),
+            is_listed,
             is_proven,
-            has_committed: log.high_watermark_learned() > log.ends().log_start,
+            has_committed: log.high_watermark_learned() > ends.log_start,
+            is_behind: is_older_copy || is_unfinished_copy,
+            has_group_offsets: metadata::is_internal(topic) && ends.log_start < ends.log_end && !is_unfinished_copy,
             is_copy_disabled: config.remote.is_some_and(|remote| remote.is_copy_disabled),
         };
         // Where no disk can be trusted, the limit is for a store that does not respond, and not for a long queue.
@@ -94,7 +109,7 @@ impl Replicas {
         let progress_at = if is_patient { self.bucket_elections.queue.lock().succeeded_at } else { Instant::default() };
         // No leader writes to the bucket while a takeover is open, or before the cluster has its first token.
         let has_writers = image.operations.has_bucket() && !image.is_takeover_open();
-        let need = standing.need().min(if has_writers { Need::Claim } else { Need::Read });
+        let need_max = if has_writers { Need::Claim } else { Need::Read };
         let (epoch, now) = (assignment.leader_epoch, tier.env.clock.now());
         let (report, is_due) = replica.with_election(|ElectionState { consultation, .. }| {
             if consultation.epoch != Some(epoch) {
@@ -102,10 +117,13 @@ impl Replicas {
                 *consultation =
                     Consultation { epoch: Some(epoch), since: now, is_queued, is_resetting, ..Consultation::default() };
             }
+            let is_behind = standing.is_behind || consultation.is_behind;
+            let need = Standing { is_behind, ..standing }.need().min(need_max);
             let report = consultation.report(need, progress_at, now);
             (report, report != Report::Log && !std::mem::replace(&mut consultation.is_queued, true))
         });
         if is_due {
+            self.bucket_elections.has_owned_bucket.store(image.operations.has_owned_bucket(), Ordering::Relaxed);
             self.bucket_elections.enqueue(tier, replica, purpose);
         }
         report
@@ -166,7 +184,9 @@ impl BucketElections {
             });
             let Some((epoch, need)) = wanted else { continue };
             let turns = self.download_turns(replica.directory().id());
-            let outcome = Box::pin(head_consultation::consult(&tier, &replica, purpose, epoch, need, &turns)).await;
+            let has_owned = self.has_owned_bucket.load(Ordering::Relaxed);
+            let consultation = head_consultation::consult(&tier, &replica, purpose, epoch, need, has_owned, &turns);
+            let outcome = Box::pin(consultation).await;
             tracing::debug!(partition = %replica.name(), epoch = epoch.0, ?need, ?outcome, "consulted the bucket");
             if outcome.is_ok() {
                 let mut queue = self.queue.lock();
@@ -176,7 +196,10 @@ impl BucketElections {
                 (consultation.is_queued, consultation.is_resetting) = (false, false);
                 match outcome {
                     _ if consultation.epoch != Some(epoch) => {}
-                    Ok(()) => (consultation.done, consultation.problem) = (need, None),
+                    Ok(finding) => {
+                        (consultation.done, consultation.problem) = (need, None);
+                        consultation.is_behind = finding == Finding::Behind;
+                    }
                     Err(error) => consultation.problem = Some(error.to_string()),
                 }
             });

@@ -16,10 +16,17 @@ pub(super) struct Standing {
     pub purpose: Purpose,
     /// Whether this replica or another one runs, and should have every acknowledged record.
     pub eligible_runs: bool,
+    /// Whether this replica is in the ISR or the ELR.
+    pub is_listed: bool,
     /// Whether this replica is eligible, and has been in the ISR since the broker started.
     pub is_proven: bool,
     /// Whether the log has records below its high watermark. An unfinished download of a backup has none.
     pub has_committed: bool,
+    /// Whether the log is an unfinished or an older copy, or a read of the head has shown that the backup has records which it lacks.
+    pub is_behind: bool,
+    /// Whether the log has offsets of groups, and is no unfinished copy. Newer ones from the backup could lie beyond the
+    /// ends of topics that have gone back too, so that consumers would skip records.
+    pub has_group_offsets: bool,
     /// `remote.log.copy.disable`
     pub is_copy_disabled: bool,
 }
@@ -40,9 +47,12 @@ impl Standing {
     pub fn need(self) -> Need {
         planted!(ReportWithoutHead => return Need::Nothing);
         match self.purpose {
-            Purpose::Backup if self.eligible_runs || self.has_committed => Need::Nothing,
-            Purpose::Tiered if self.is_proven => Need::Nothing,
-            Purpose::Tiered if self.eligible_runs || self.is_copy_disabled => Need::Read,
+            _ if self.is_proven || self.has_group_offsets => Need::Nothing,
+            // A replica that is out of sync catches up from the leader, which is cheaper than a download.
+            Purpose::Backup if self.eligible_runs && !self.is_listed => Need::Nothing,
+            Purpose::Backup if self.is_behind => Need::Claim,
+            _ if self.eligible_runs || self.is_copy_disabled => Need::Read,
+            Purpose::Backup if self.has_committed => Need::Read,
             Purpose::Backup | Purpose::Tiered => Need::Claim,
         }
     }
@@ -60,6 +70,8 @@ pub(super) struct Consultation {
     /// Whether the controller may elect this replica by its report, so that the log must not change.
     pub is_reported: bool,
     pub was_reported: bool,
+    /// Whether the backup must be downloaded. The replica does not hold up the election of another meanwhile.
+    pub is_behind: bool,
     /// Why the last attempt has failed.
     pub problem: Option<String>,
 }
@@ -84,7 +96,7 @@ impl Consultation {
         self.need = need;
         self.is_reported = !self.is_resetting && (self.done >= need || is_over);
         self.was_reported |= self.is_reported;
-        match (self.is_reported, self.was_reported) {
+        match (self.is_reported, self.was_reported || self.is_behind) {
             (true, _) => Report::Log,
             (false, true) => Report::Unknown,
             (false, false) => Report::Withheld,
@@ -96,7 +108,7 @@ impl Consultation {
 #[derive(Clone, Debug)]
 pub(crate) struct Comparison {
     pub fit: Fit,
-    /// Whether the bucket is known to have every record on this disk.
+    /// Whether the bucket is known to have every record on this disk, or in a backup the one that supersedes it.
     pub is_contained: bool,
     /// The leader epochs of the last records.
     pub log_epoch: LeaderEpoch,
@@ -122,7 +134,7 @@ impl Comparison {
             Fit::Shorter if !self.head_epoch.is_none() && self.log_epoch > self.head_epoch => Action::Keep,
             Fit::Shorter => Action::Replace { sets_aside: !self.is_contained },
             Fit::Conflict(_) if is_owner && self.head_epoch > self.log_epoch => Action::Replace { sets_aside: true },
-            Fit::Conflict(_) => Action::Keep,
+            Fit::Conflict(_) | Fit::CompactedDifferently => Action::Keep,
         }
     }
 }
@@ -132,8 +144,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_partition_without_a_running_eligible_replica_waits_without_limit() {
+    fn only_a_replica_that_may_lack_uploaded_records_waits_without_limit() {
         let (tiered, backup) = (Standing::default(), Standing { purpose: Purpose::Backup, ..Standing::default() });
+        let eligible = Standing { eligible_runs: true, is_listed: true, ..backup };
         for (standing, need) in [
             (tiered, Need::Claim),
             (Standing { has_committed: true, ..tiered }, Need::Claim),
@@ -141,8 +154,13 @@ mod tests {
             (Standing { eligible_runs: true, ..tiered }, Need::Read),
             (Standing { eligible_runs: true, is_proven: true, ..tiered }, Need::Nothing),
             (backup, Need::Claim),
-            (Standing { eligible_runs: true, ..backup }, Need::Nothing),
-            (Standing { has_committed: true, ..backup }, Need::Nothing),
+            (Standing { has_committed: true, ..backup }, Need::Read),
+            (Standing { has_committed: true, is_behind: true, ..backup }, Need::Claim),
+            (Standing { eligible_runs: true, is_behind: true, ..backup }, Need::Nothing),
+            (Standing { has_group_offsets: true, is_behind: true, ..backup }, Need::Nothing),
+            (eligible, Need::Read),
+            (Standing { is_behind: true, ..eligible }, Need::Claim),
+            (Standing { is_proven: true, ..eligible }, Need::Nothing),
         ] {
             assert_eq!(standing.need(), need, "{standing:?}");
         }

@@ -6,6 +6,7 @@ mod task;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -25,6 +26,8 @@ pub(crate) struct Confirmation {
     old: Option<Location>,
     /// The first offset that a replica has given up, and of which the old log may have the record.
     first_given_up: OnceLock<Offset>,
+    /// Whether the old log's damaged bytes are set aside, or need not be since a replica has their records.
+    has_saved_damage: AtomicBool,
     confirmers: Confirmers,
     progress: Mutex<Progress>,
 }
@@ -69,11 +72,19 @@ impl Confirmation {
     fn begin(id: PartitionId, old: Option<Location>, confirmers: Confirmers) -> Arc<Self> {
         let confirmer = if let Confirmers::IsrWithAdded(added) = confirmers { Some(added) } else { None };
         let progress = Mutex::new(Progress { confirmed_end: Offset::ZERO, confirmer, failure: None });
-        Arc::new(Self { id, old, first_given_up: OnceLock::new(), confirmers, progress })
+        Arc::new(Self {
+            id,
+            old,
+            first_given_up: OnceLock::new(),
+            has_saved_damage: false.into(),
+            confirmers,
+            progress,
+        })
     }
 
     pub fn is_complete(&self) -> bool {
-        self.unconfirmed().is_empty()
+        let is_damaged = self.old.as_ref().is_some_and(|old| !old.log.faulty_ranges().is_empty());
+        self.unconfirmed().is_empty() && (!is_damaged || self.has_saved_damage.load(Ordering::Relaxed))
     }
 
     pub fn has_given_up_records(&self) -> bool {

@@ -1,5 +1,6 @@
 //! The task that asks for a broker's confirmations. It sends one query at a time, and pauses for as long as each took.
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use record::{BrokerId, Offset};
 use super::{Confirmation, Confirmers, Failure};
 use crate::Replicas;
 use crate::peer_connections::PeerConnections;
+use crate::repair::set_damage_aside_for_move;
 
 struct Requester {
     env: Env,
@@ -66,6 +68,11 @@ impl Requester {
                 if asked_at >= began + ROUND_TIME_MAX {
                     return asked_at;
                 }
+                if confirmation.unconfirmed().is_empty() {
+                    self.save_damage(replicas, &confirmation).await;
+                    break;
+                }
+
                 match self.confirm_some(replicas, &confirmation).await {
                     Ok((end, confirmer)) => confirmation.advance(end, confirmer),
                     Err(cause) => note_failure(replicas, &confirmation, &cause),
@@ -75,6 +82,25 @@ impl Requester {
             due_at = due_at.min(confirmation.retry_at().unwrap_or(began));
         }
         due_at
+    }
+
+    /// Sets the damaged bytes of the old log aside where the partition may lack their records. The report of what the ISR
+    /// lacks can be a heartbeat behind a move, so for a sole replica it is not asked.
+    async fn save_damage(&self, replicas: &Replicas, confirmation: &Confirmation) {
+        let Some(old) = &confirmation.old else { return };
+        let is_sole = replicas.image().topics.partition(confirmation.id).is_some_and(|it| it.replicas.len() == 1);
+        let lost = match is_sole && confirmation.confirmers != Confirmers::LocalReplica {
+            true => old.log.faulty_ranges(),
+            false => replicas.strays.lacked().of(confirmation.id).to_vec(),
+        };
+
+        // A disk that hangs must not hold up the confirmations of other logs.
+        let clock = &self.env.clock;
+        tokio::select! { biased;
+            () = set_damage_aside_for_move(&self.env, &old.log, &lost) => {}
+            () = clock.sleep_until(clock.now() + REPORT_AFTER) => {}
+        }
+        confirmation.has_saved_damage.store(true, Ordering::Relaxed);
     }
 
     /// Asks one replica after the other, until one confirms the next offsets. Returns their end, and its broker.

@@ -20,6 +20,7 @@ use crate::damage_reports::has_any_of;
 use crate::directory_moves::{Moves, Obstacle, Turn, UnmarkedMove};
 use crate::log_dir_placement::Replica;
 use crate::partition::{Location, Partition};
+use crate::repair::set_damage_aside_for_move;
 
 /// The maximum size of one read from the source log.
 const COPY_BYTES_MAX: usize = 1 << 20;
@@ -197,7 +198,9 @@ impl Copier<'_> {
             match self.wait_for(Obstacle::disk(&source.directory), read).await?.unwrap_or(Err(ReadError::Offline)) {
                 Err(ReadError::OutOfRange { .. }) => return Ok(()), // Retention has deleted the records.
                 _ if source.log.rewrites() != future.rewrites => return Ok(()),
-                Err(ReadError::Faulty { range, .. }) => return self.pass_faulty_range(&copy, range.start.max(from)),
+                Err(ReadError::Faulty { range, .. }) => {
+                    return Box::pin(self.pass_faulty_range(&copy, range.start.max(from))).await;
+                }
                 read => read.map_err(|error| Stop::Failed(error.to_string()))?,
             };
         if read.slices.is_empty() {
@@ -230,9 +233,20 @@ impl Copier<'_> {
     }
 
     /// Goes on behind records that the source cannot read. They become a faulty range of the copy.
-    fn pass_faulty_range(&self, copy: &Location, from: Offset) -> Result<(), Stop> {
+    async fn pass_faulty_range(&mut self, copy: &Location, from: Offset) -> Result<(), Stop> {
         if self.source.log.may_restore(&(from..from.next())) {
             return Err(Stop::Failed("a removed segment has yet to be restored from its open file".to_owned()));
+        }
+
+        let (env, source) = (&self.moves.env, self.source.clone());
+        let is_lost = self.is_only_replica() || !self.moves.strays.lacked().of(self.replica()).is_empty();
+        if is_lost {
+            let offsets = from..from.next();
+            let saved = set_damage_aside_for_move(env, &source.log, std::slice::from_ref(&offsets));
+            self.wait_for(Obstacle::disk(&source.directory), saved).await?;
+        }
+        if !source.log.is_faulty_at(from) {
+            return Ok(()); // It has been repaired or deleted meanwhile.
         }
 
         let unreadable = || Stop::Failed(format!("nothing can be read at offset {from}"));

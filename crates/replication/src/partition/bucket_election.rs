@@ -13,6 +13,10 @@ impl Partition {
         change(self.election.lock().get_or_insert_default())
     }
 
+    pub(crate) fn downloaded_in(&self) -> Option<LeaderEpoch> {
+        self.election.lock().as_ref()?.downloaded_in
+    }
+
     /// A producer must not continue a transaction whose marker is lost, so a new leader writes such markers before any
     /// other batch. If that fails, its search for lost markers finds them again.
     pub(super) fn append_first_markers(&self, log: &Log, epoch: LeaderEpoch) {

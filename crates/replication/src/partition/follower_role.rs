@@ -301,6 +301,27 @@ impl Partition {
         async move { self.end_truncation(begun?.await.unwrap_or(Err(TruncateError::Offline))) }
     }
 
+    /// Empties the log of a leaderless partition for the download of its backup. With `sets_aside` the old log is reported.
+    /// Otherwise the backup has its records, and it stays until the next ISR has confirmed them, or is an unfinished copy.
+    pub(crate) async fn empty_for_download(
+        &self,
+        asked: &FetchPosition,
+        start: Offset,
+        sets_aside: bool,
+    ) -> Result<(), FollowerError> {
+        let log = self.begin_truncation(asked)?;
+        self.was_in_isr.store(false, std::sync::atomic::Ordering::Relaxed);
+
+        let reset = if sets_aside {
+            log.reset_and_set_aside(start)
+        } else if log.removal_horizon().end <= log.ends().log_end {
+            log.reset_outdated(start, asked.leader_epoch)
+        } else {
+            log.reset_and_discard(start)
+        };
+        self.end_truncation(reset.await.unwrap_or(Err(TruncateError::Offline)))
+    }
+
     /// Whether the log is durable below `end`, so that a Fetch may have that offset.
     pub(crate) fn is_safe_up_to(&self, end: Offset) -> bool {
         planted!(FetchBeforeSync => return true);

@@ -12,6 +12,8 @@ use super::Partition;
 pub(super) struct TierLink {
     tier: OnceLock<Arc<Tier>>,
     tiered_end: AtomicI64,
+    /// See [`tier::format::LogFacts::compared_end`].
+    compared_end: AtomicI64,
 }
 
 impl Partition {
@@ -32,6 +34,14 @@ impl Partition {
     /// good for estimates, but not for deleting records.
     pub fn tiered_end(&self) -> Offset {
         Offset(self.tier.tiered_end.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn compared_end(&self) -> Offset {
+        Offset(self.tier.compared_end.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn set_compared_end(&self, end: Offset) {
+        self.tier.compared_end.store(end.0, Ordering::Relaxed);
     }
 
     /// Estimates what a new replica must copy, if this is the log of a tiered partition and the bucket has the rest.

@@ -47,7 +47,7 @@ const COMMIT_WAIT_MAX: Duration = Duration::from_secs(15);
 const PREPARATION_MAX: Duration = Duration::from_secs(30);
 /// The most missing ranges of a segment that are listed. Further ones are found once those can be had.
 const MISSING_RANGES_MAX: usize = 1000;
-const STOPPING: RepairError = RepairError::Postponed("the log is being closed");
+pub(super) const STOPPING: RepairError = RepairError::Postponed("the log is being closed");
 
 impl Attempt<'_> {
     pub async fn run(&mut self) -> Outcome {
@@ -123,9 +123,11 @@ impl Attempt<'_> {
     async fn verify_file(&mut self) -> Result<(), RepairError> {
         let segment = self.segment.clone();
         let known = self.status.verified_file;
+        let has_new_failure = self.segment.is_unreadable() && !self.status.is_read_failure_verified;
         let verify = move || {
             let version = segment.file_version();
-            (version, if version == known { Ok(()) } else { segment.verify() })
+            let is_due = segment.retry_bad_blocks() || has_new_failure || version != known;
+            (version, if is_due { segment.verify() } else { Ok(()) })
         };
         let (version, verified) = self.blocking(verify).await?;
         match verified {
@@ -133,6 +135,8 @@ impl Attempt<'_> {
             Ok(()) | Err(RepairError::Failed(_)) => self.status.verified_file = version,
             Err(error) => return Err(error),
         }
+
+        self.status.is_read_failure_verified = self.segment.is_unreadable();
 
         // Other replicas wait for this result.
         self.replicas.repairs().record(&self.segment, self.status.clone());

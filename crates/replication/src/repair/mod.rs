@@ -1,6 +1,7 @@
 //! Repairs the faulty ranges of this broker's replicas from the other replicas and the bucket, whatever their roles are.
 //! One task repairs one segment at a time, and the damaged partitions take turns. It decides nothing about the ISR.
 mod attempt;
+mod damaged_bytes;
 mod replica_reads;
 mod source_selection;
 mod sources;
@@ -15,7 +16,9 @@ use env::{Env, Instant};
 use storage::LogDir;
 
 use self::attempt::{Attempt, Outcome};
+pub(crate) use self::damaged_bytes::{set_damage_aside, set_damage_aside_for_move};
 use self::sources::Sources;
+pub(crate) use self::sources::require_no_copy;
 pub use self::status::Repairs;
 use crate::damage_reports::id_of;
 use crate::log_dir_placement::Replica;

@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use record::Offset;
-use storage::{CheckedChunk, KeyScan, Mismatch, RepairError};
+use record::{Batches, Offset};
+use storage::{CheckedChunk, KeyScan, Log, LogChunk, Mismatch, RepairError};
 
 use super::attempt::Attempt;
 use super::sources::{Response, Source, SourceVersion, Wanted, sources_of};
@@ -90,13 +90,23 @@ impl Attempt<'_> {
         offsets: &Range<Offset>,
         missing: &mut MissingRange,
     ) -> Option<(CheckedChunk, SourceVersion)> {
-        let log = self.segment.log();
+        let log = &self.segment.log().clone();
         let wanted = Wanted { replicas: self.replicas, partition: self.partition, log, offsets: offsets.clone() };
         match self.sources.ask(source, &wanted).await {
             Response::Found(chunk, version) => {
                 let end = chunk.offsets.end;
+                let history_start = history_start_above(log, &chunk, offsets);
                 match log.check_chunk(chunk, offsets) {
-                    Ok(checked) => return Some((checked, version)),
+                    Ok(checked) => {
+                        let Some(start) = history_start else { return Some((checked, version)) };
+                        match Box::pin(self.shares_history(source, version, start)).await {
+                            Ok(true) => return Some((checked, version)),
+                            Ok(false) => {
+                                missing.add_mismatch(source, end.min(start), "may have diverged from this log")
+                            }
+                            Err(cause) => missing.add_unavailable(source, &cause),
+                        }
+                    }
                     Err(Mismatch::Batches) => missing.add_mismatch(source, end, "has other batches there"),
                     Err(Mismatch::Epochs) => missing.add_mismatch(source, end, "has other leader epochs there"),
                     // A copy of a formerly compacted log has gaps, and no record of their cause.
@@ -113,6 +123,35 @@ impl Attempt<'_> {
             Response::Unsupported => missing.add_mismatch(source, offsets.end, "runs Kafka or an older release"),
         }
         None
+    }
+
+    /// Compares the source's first readable batch from `from` on. Two logs with the same leader epoch there agree below it.
+    async fn shares_history(
+        &mut self,
+        source: Source,
+        version: SourceVersion,
+        mut from: Offset,
+    ) -> Result<bool, String> {
+        let log = self.segment.log();
+        let log_end = log.ends().log_end;
+        while from < log_end {
+            let wanted = Wanted { replicas: self.replicas, partition: self.partition, log, offsets: from..log_end };
+            let next = match self.sources.ask(source, &wanted).await {
+                Response::Found(_, current) if current != version => return Err("is changing its log".to_owned()),
+                Response::Found(chunk, _) => {
+                    let mut batches = Batches::new(&chunk.batches).map_while(Result::ok);
+                    if let Some(batch) = batches.find(|batch| batch.next_offset() > from) {
+                        return Ok(log.epoch_at(batch.last_offset()) == Some(batch.partition_leader_epoch()));
+                    }
+                    chunk.offsets.end
+                }
+                Response::Lacking { end } => end,
+                Response::Unavailable(cause) => return Err(cause),
+                Response::Unsupported => break,
+            };
+            from = next.max(from.next());
+        }
+        Ok(false)
     }
 
     /// Returns a chunk that is compacted as far as this log, and the [`KeyScan::first_skipped`].
@@ -211,6 +250,14 @@ impl Attempt<'_> {
         }
         None
     }
+}
+
+/// The leader epochs of a copy of a compacted log begin with its first batch, so they say nothing about earlier ones.
+/// Returns where they begin, if the chunk has such a batch among the wanted offsets.
+fn history_start_above(log: &Log, chunk: &LogChunk, wanted: &Range<Offset>) -> Option<Offset> {
+    let start = log.epochs().iter().next()?.start;
+    let mut batches = Batches::new(&chunk.batches).map_while(Result::ok);
+    batches.any(|batch| wanted.start < batch.next_offset() && batch.next_offset() <= start).then_some(start)
 }
 
 impl MissingRange {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use env::{Env, Instant};
 use private_api::repair::{ReadReplica, ReplicaRead};
-use record::{BrokerId, LeaderEpoch, Offset, ProducerId};
+use record::{Batches, BrokerId, LeaderEpoch, Offset, ProducerId};
 use storage::{Log, LogChunk, UncommittedTransaction};
 use tier::format::{PartitionKey, Purpose};
 use tier::{Tier, TierError};
@@ -77,7 +77,11 @@ impl Sources {
                 }
                 (Source::Broker(id) | Source::Strays(id), _) => self.ask_broker(id, wanted).await,
                 (Source::Bucket, Some(tier)) => {
-                    let read = read_bucket(tier, wanted.partition.tier_key(), &wanted.offsets).await;
+                    let mut read = read_bucket(tier, wanted.partition.tier_key(), &wanted.offsets).await;
+                    let has_owned = wanted.replicas.image().operations.has_owned_bucket();
+                    if has_owned && matches!(read, Ok(Response::Lacking { .. })) {
+                        read = tier.require_owner_object().await.and(read);
+                    }
                     read.map_err(|error| format!("cannot be read: {error}"))
                 }
                 (Source::Bucket, None) => Err("cannot be read without `ottla.tier.url`".to_owned()),
@@ -101,6 +105,50 @@ impl Sources {
         let read = self.connections.ask(wanted.replicas, id, &query).await?;
         Ok(read.map_or(Response::Unsupported, |read| decode(read, from)))
     }
+}
+
+/// Fails unless each other replica and each stray says that it lacks these offsets. The error is a sentence.
+pub(crate) async fn require_no_copy(
+    env: &Env,
+    replicas: &Replicas,
+    partition: &Partition,
+    offsets: Range<Offset>,
+) -> Result<(), String> {
+    let (mut sources, log) = (Sources::new(env), partition.log());
+    let mut wanted = Wanted { replicas, partition, log: &log, offsets: offsets.clone() };
+    let all = sources_of(&wanted).ok_or("The partition is being deleted.")?;
+
+    for source in all.into_iter().filter(|source| *source != Source::Bucket) {
+        wanted.offsets = offsets.clone();
+        while !wanted.offsets.is_empty() {
+            let next = match sources.ask(source, &wanted).await {
+                Response::Found(chunk, _) if has_records(&chunk, &wanted.offsets) => {
+                    let remedy = match source {
+                        Source::Strays(_) => "They are in a stray log. Save them with `ottla log dump`, and delete it.",
+                        _ => {
+                            "It uploads them once it leads: make it the first replica with `ottla partition move`, and run \
+                              `ottla partition elect`."
+                        }
+                    };
+                    return Err(format!("Nothing is given up, since {source} has records there. {remedy}"));
+                }
+                Response::Found(chunk, _) => chunk.offsets.end,
+                Response::Lacking { end } => end,
+                Response::Unsupported if matches!(source, Source::Strays(_)) => break,
+                Response::Unsupported => {
+                    return Err(format!("Nothing is given up while {source} runs an older release."));
+                }
+                Response::Unavailable(cause) => return Err(format!("Nothing is given up, since {source} {cause}.")),
+            };
+            wanted.offsets.start = next.max(wanted.offsets.start.next());
+        }
+    }
+    Ok(())
+}
+
+fn has_records(chunk: &LogChunk, offsets: &Range<Offset>) -> bool {
+    let mut batches = Batches::new(&chunk.batches).map_while(Result::ok);
+    batches.any(|it| it.record_count() > 0 && it.base_offset() < offsets.end && offsets.start < it.next_offset())
 }
 
 /// The sources in the order in which they are asked, or `None` if the partition is being deleted.

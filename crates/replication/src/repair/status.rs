@@ -43,6 +43,8 @@ pub(super) struct SegmentStatus {
     pub with_deleted_keys: BTreeSet<BrokerId>,
     /// Offsets that are not faulty, and for which the last attempt has needed a source that is away.
     pub awaited: Option<Range<Offset>>,
+    /// Whether a read has gone on failing after a verification, which another one would not change.
+    pub is_read_failure_verified: bool,
     failure: Option<RepairError>,
     /// The [`DamagedSegment::file_version`] that was verified last.
     pub verified_file: Option<(i64, u64)>,
@@ -89,17 +91,20 @@ impl Repairs {
         missing.filter(|it| it.unavailable.is_none() && it.mismatch.is_none()).count()
     }
 
-    /// Returns the log's faulty ranges if each is lost, and no file has changed since that was found.
-    pub(crate) async fn all_lost(&self, log: &Arc<Log>) -> Option<Vec<Range<Offset>>> {
+    /// The ranges of which each other copy has said that it lacks them.
+    pub(crate) fn lost_offsets(&self, log: &Arc<Log>) -> Vec<Range<Offset>> {
+        let lost = self.describe(log).into_iter().filter(|range| range.repair == Some(RepairState::Lost));
+        lost.filter_map(|range| Some(Offset(range.start)..Offset(range.end?))).collect()
+    }
+
+    /// Like [`Self::lost_offsets`], but there are none if a damaged file has changed since it was verified.
+    pub(crate) async fn verified_lost_offsets(&self, log: &Arc<Log>) -> Vec<Range<Offset>> {
         for segment in log.damaged_segments() {
-            let version = segment.file_version_later().await.ok()?;
-            if version != self.verified_file(&segment) {
-                return None;
+            if segment.file_version_later().await.ok() != Some(self.verified_file(&segment)) {
+                return Vec::new();
             }
         }
-
-        let faulty = log.faulty_ranges();
-        self.describe(log).iter().all(|range| range.repair == Some(RepairState::Lost)).then_some(faulty)
+        self.lost_offsets(log)
     }
 
     /// Splits the log's faulty ranges by the state of their repair.

@@ -3,19 +3,19 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use env::spawn::run_blocking;
+use metadata::damage_report::{covers, intersection};
 use planted_bugs::planted;
 use private_api::tier::TierMode;
 use record::Offset;
-use storage::Log;
 use tier::format::{Claim, Fit, Head, Purpose};
-use tier::{Source, Tier, TierError, Uploader};
+use tier::{Ownership, Source, Tier, TierError, Uploader};
 
 use super::figures::RequestCounts;
 use super::log_source::{LogSource, stable_end};
 use super::plan::Work;
 use super::policy::Policy;
 use super::remote::{OldestObject, Remote};
+use crate::repair::set_damage_aside;
 
 /// A leadership's uploader outlives its jobs, since it must finish a write of the head whose outcome is unknown.
 pub(super) type SharedUploader = Arc<tokio::sync::Mutex<Option<Box<Uploader>>>>;
@@ -25,8 +25,6 @@ pub(super) struct Job {
     pub source: LogSource,
     pub policy: Policy,
     pub work: Work,
-    /// Whether no other replica could repair damaged records.
-    pub is_only_replica: bool,
     pub outcome: Outcome,
 }
 
@@ -58,7 +56,7 @@ impl Job {
         let (partition, epoch) = (&self.source.partition, self.source.epoch.ok_or(TierError::Changed)?);
         let new = || Box::new(Uploader::new(self.tier.clone(), partition.tier_key(), &partition.name().topic, epoch));
         let uploader = kept.get_or_insert_with(new);
-        uploader.skips_faults = self.is_only_replica;
+        uploader.skips_faults = self.source.has_no_intact_replica();
         Ok(uploader)
     }
 
@@ -125,15 +123,16 @@ impl Job {
             if generation.is_some_and(|generation| head.claim > Claim { generation, leader_epoch }) {
                 return Err(TierError::Fenced(head.claim));
             }
-            match self.tier.fit(key, &head, &self.source, &log).await? {
-                Fit::Fits => {}
-                _ if mode == TierMode::Backup => is_foreign = true,
-                Fit::Conflict(how) => return Err(TierError::Conflict(how)),
-                Fit::Shorter => {
-                    let (ours, theirs) = (log.end.0, head.tiered_end.0);
-                    let how = format!("The log ends at offset {ours}, but the bucket has records up to {theirs}.");
-                    return Err(TierError::Conflict(how));
-                }
+
+            // The head is judged as the next write would claim it.
+            let is_refused = matches!(self.tier.permit.ownership(), Ownership::NotOwner(_));
+            let generation = generation.unwrap_or(head.claim.generation.saturating_add(is_refused.into()));
+            let claimed = Head { claim: Claim { generation, leader_epoch }, ..Head::clone(&head) };
+            let fit = self.tier.fit(key, &claimed, &self.source, &log).await?;
+            fit.require(&head, &log)?;
+            is_foreign |= fit == Fit::CompactedDifferently;
+            if !is_foreign && head.may_be_compared_with(&log) {
+                self.source.partition.set_compared_end(head.tiered_end);
             }
         }
         self.note(&head, is_foreign).await
@@ -151,6 +150,10 @@ impl Job {
         self.outcome.counts.copy_errors += u64::from(uploaded.as_ref().is_err_and(|it| *it != TierError::Changed));
         let head = uploaded?;
         self.outcome.counts.copy_bytes += self.source.read_bytes.load(Ordering::Relaxed);
+        if self.outcome.remote.is_some_and(|known| known.end < head.tiered_end) {
+            self.source.partition.set_compared_end(head.tiered_end);
+        }
+
         self.adopt_start(&head)?;
         self.note_written(&head).await
     }
@@ -181,8 +184,9 @@ impl Job {
             // Tiering may just have been off, and an earlier leader's write that empties the head may still be under way.
             self.uploader(kept)?.writer.claim().await?;
         }
-        let dropped = if self.work.drops_damage { self.source.lost_ranges().await } else { None };
-        self.source.drops_damage = dropped.is_some();
+        if self.work.drops_damage {
+            self.source.droppable = self.source.lost_ranges().await;
+        }
 
         let (partition, key) = (&self.source.partition, self.source.partition.tier_key());
         let high_watermark = self.source.log()?.high_watermark_learned();
@@ -200,10 +204,13 @@ impl Job {
         let (end, log) = (confirmed?, self.source.log()?);
         partition.set_tiered_end(tiered_end);
         let before = log.ends().log_start;
-        if end > before && dropped.is_some() {
-            self.set_damage_aside(log, end).await?;
+        let dropped = intersection(&self.source.droppable, std::slice::from_ref(&(before..end.max(before))));
+        if !dropped.is_empty() {
+            let saved = set_damage_aside(&self.tier.env, log, &dropped).await;
+            saved.map_err(|error| TierError::Source(format!("The damaged bytes cannot be set aside: {error}.")))?;
+
             // The operator may have put a file back meanwhile.
-            if self.source.lost_ranges().await != dropped {
+            if !covers(&self.source.lost_ranges().await, &dropped) {
                 return Err(TierError::Changed);
             }
         }
@@ -211,17 +218,6 @@ impl Job {
             // A disk that hangs holds only the jobs of its own log directory.
             let local_start = log.delete_local_below(end).await;
             self.outcome.has_deleted_local = matches!(local_start, Ok(Ok(start)) if start > before);
-        }
-        Ok(())
-    }
-
-    /// Saves the damaged bytes below `end`, of which an operator may still read most.
-    async fn set_damage_aside(&self, log: &Arc<Log>, end: Offset) -> Result<(), TierError> {
-        for segment in log.damaged_segments().into_iter().filter(|segment| segment.offsets().end <= end) {
-            let save = move || segment.set_damage_aside(&segment.faulty_ranges());
-            let saved =
-                run_blocking(&*self.tier.env.spawn, "set damage aside", save).await.or(Err(TierError::Changed))?;
-            saved.map_err(|error| TierError::Source(format!("The damaged bytes cannot be set aside: {error}.")))?;
         }
         Ok(())
     }

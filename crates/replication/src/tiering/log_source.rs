@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use metadata::damage_report::{covers, intersection};
 use planted_bugs::planted;
 use record::{LeaderEpoch, Offset, ProducerId};
 use storage::producer_state::{AbortedTransaction, ProducerState};
@@ -23,8 +24,8 @@ pub(super) struct LogSource {
     /// The epoch in which the replica leads, or `None` for the work of a follower.
     pub epoch: Option<LeaderEpoch>,
     pub read_bytes: AtomicU64,
-    /// Whether the disk needs the space that a range holds which no replica can repair.
-    pub drops_damage: bool,
+    /// The ranges that no replica can repair, if the disk needs the space that they hold.
+    pub droppable: Vec<Range<Offset>>,
     replicas: Arc<Replicas>,
     location: Arc<Location>,
     delete_retention_ms: i64,
@@ -51,7 +52,7 @@ impl LogSource {
             purpose,
             epoch,
             read_bytes: AtomicU64::new(0),
-            drops_damage: false,
+            droppable: Vec::new(),
             replicas,
             location,
             delete_retention_ms,
@@ -69,9 +70,18 @@ impl LogSource {
         self.partition.ends(self.epoch).map_err(|_| TierError::Changed)
     }
 
-    /// The log's faulty ranges, if its repair has found that no copy has any of them.
-    pub async fn lost_ranges(&self) -> Option<Vec<Range<Offset>>> {
-        self.replicas.repairs().all_lost(&self.location.log).await
+    /// The faulty ranges of which the repair has found that no copy has them.
+    pub async fn lost_ranges(&self) -> Vec<Range<Offset>> {
+        self.replicas.repairs().verified_lost_offsets(&self.location.log).await
+    }
+
+    /// Whether no other replica could repair the records that are damaged and not uploaded yet.
+    pub fn has_no_intact_replica(&self) -> bool {
+        let untiered = self.partition.tiered_end()..Offset(i64::MAX);
+        let faulty = intersection(&self.location.log.faulty_ranges(), std::slice::from_ref(&untiered));
+        let is_lost =
+            || !faulty.is_empty() && covers(&self.replicas.repairs().lost_offsets(&self.location.log), &faulty);
+        !self.partition.has_followers() || is_lost()
     }
 
     async fn read_batches(&self, offsets: Range<Offset>, bytes_max: usize) -> Result<Bytes, TierError> {
@@ -111,6 +121,7 @@ impl Source for LogSource {
             rewrites,
             compacted_end: if is_backup { log.compacted_end() } else { Offset::ZERO },
             removal_horizon: log.removal_horizon().end,
+            compared_end: self.partition.compared_end(),
             size_bytes: log.size_bytes(),
             delete_retention_ms: self.delete_retention_ms,
         })
@@ -129,7 +140,7 @@ impl Source for LogSource {
     }
 
     fn may_drop_damaged(&self, offsets: &Range<Offset>) -> bool {
-        self.drops_damage && self.is_damaged_throughout(offsets)
+        covers(&self.droppable, std::slice::from_ref(offsets)) && self.is_damaged_throughout(offsets)
     }
 
     fn aborted(&self, offsets: Range<Offset>) -> Result<Vec<AbortedTransaction>, TierError> {

@@ -9,6 +9,7 @@ use tier::TierError;
 
 use super::Tiering;
 use super::plan::Work;
+use crate::repair::require_no_copy;
 
 impl Tiering {
     pub fn lost_ranges_count(&self) -> usize {
@@ -30,13 +31,16 @@ impl Tiering {
         ranges
     }
 
-    /// Gives up one of the [`Self::lost_ranges`], unless it has changed meanwhile.
+    /// Gives up one of the [`Self::lost_ranges`], unless it has changed meanwhile or another broker may have it.
     pub async fn give_up(&self, name: &TopicPartition, lost: &Range<Offset>) -> Result<(), TierError> {
         let (job, shared) = {
             let schedule = self.schedule.lock();
             let replica = schedule.replicas.get(name).ok_or(TierError::Changed)?;
             (self.job(replica, Work::default()), replica.uploader.clone())
         };
+
+        let asked = require_no_copy(&self.tier.env, &self.replicas, &job.source.partition, lost.clone());
+        Box::pin(asked).await.map_err(TierError::Source)?;
 
         let mut kept = shared.lock().await;
         if Box::pin(job.uploader(&mut kept)?.give_up(&job.source, lost)).await? {

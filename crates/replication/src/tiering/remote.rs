@@ -7,7 +7,7 @@ use tier::format::{Entry, Garbage, Head, Purpose};
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(super) struct Remote {
     pub purpose: Purpose,
-    /// The records are of another purpose, or a backup of another history. The next upload replaces them.
+    /// The records are of another purpose, or a backup that is compacted differently. The next upload replaces them.
     pub is_foreign: bool,
     /// Whether the head has offsets, records or records that are set aside.
     pub is_in_use: bool,

@@ -230,7 +230,6 @@ impl Tiering {
             source: LogSource::new(self.replicas.clone(), partition.clone(), policy, *epoch),
             policy: *policy,
             work,
-            is_only_replica: !partition.has_followers(),
             outcome: Outcome { remote: *remote, ..Outcome::default() },
         }
     }

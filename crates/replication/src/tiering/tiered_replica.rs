@@ -7,7 +7,7 @@ use std::time::Duration;
 use env::{Backoff, Instant};
 use private_api::tier::TierMode;
 use record::{LeaderEpoch, Offset, Timestamp};
-use storage::Log;
+use storage::{CleanerPause, Log};
 use tier::TierError;
 use tier::format::{Purpose, SWEEP_AFTER_REPAIR};
 use tokio::sync::oneshot;
@@ -17,7 +17,7 @@ use super::disk_usage::is_too_full;
 use super::job::{Outcome, SharedUploader};
 use super::log_source::stable_end;
 use super::plan::{LeaderFacts, NodeFacts, ReplicaFacts, Work};
-use super::policy::Policy;
+use super::policy::{Goal, Policy};
 use super::remote::Remote;
 use crate::Partition;
 
@@ -41,6 +41,8 @@ pub(super) struct TieredReplica {
     pub backlog: Backlog,
     /// It lasts through other failures, until the log is found to fit the head.
     pub conflict: Option<TierError>,
+    /// It is held during a conflict, since compaction would remove the batch that shows it.
+    pub cleaner_pause: Option<CleanerPause>,
     pub failure: Option<TierError>,
     /// The ranges whose objects the last sweep has found missing.
     pub missing: Vec<Range<Offset>>,
@@ -76,6 +78,7 @@ impl TieredReplica {
             remote: None,
             backlog: Backlog::default(),
             conflict: None,
+            cleaner_pause: None,
             failure: None,
             missing: Vec::new(),
             lost: Vec::new(),
@@ -108,6 +111,8 @@ impl TieredReplica {
         if directory.is_offline() || directory.is_closed() {
             return Work::default();
         }
+        self.cleaner_pause = self.conflict.is_some().then(|| location.log.pause_cleaner());
+
         let is_tiered = log.is_tiered();
         let is_disk_too_full = is_too_full(directory, node.disk_percent_max);
         let uploaded_end = self.remote.map_or(Offset::ZERO, |remote| remote.uploaded_end());
@@ -193,7 +198,7 @@ impl TieredReplica {
         self.next_job_at = now + backoff.delay(self.failures_in_a_row.min(DOUBLINGS_MAX));
         self.failures_in_a_row = self.failures_in_a_row.saturating_add(1);
         match error {
-            TierError::Conflict(_) if self.policy.wants_tiered_log() => {
+            TierError::Conflict(_) if self.policy.goal != Goal::Nothing => {
                 if self.conflict.is_none() {
                     let reason = match &error {
                         // Only a permit shows that the URL is right. Under a wrong one there is nothing to resolve.
@@ -207,7 +212,7 @@ impl TieredReplica {
                 }
                 (self.conflict, self.failure) = (Some(error), None);
             }
-            // A backup that does not fit is replaced, once the head has been read again.
+            // The topic's configs have changed since the job began.
             TierError::Conflict(_) => self.remote = None,
             // The store reports no failure while other requests succeed, such as the small writes of `owner`.
             TierError::Store(_) if self.failures_in_a_row == STORE_FAILURES_LOGGED && !node.is_outage => {

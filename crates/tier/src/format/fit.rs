@@ -5,6 +5,7 @@ use record::{BatchView, LeaderEpoch, Offset};
 use storage::leader_epochs::LeaderEpochs;
 
 use super::head::{Head, Purpose};
+use crate::error::TierError;
 
 /// Identifies a batch.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -38,6 +39,8 @@ pub struct LogFacts {
     pub compacted_end: Offset,
     /// Compaction has removed no tombstone or marker from this offset on. It is 0 if that is not known.
     pub removal_horizon: Offset,
+    /// The log was seen to have the last batch of a backup that ends here, before compaction passed it.
+    pub compared_end: Offset,
     pub size_bytes: u64,
     pub delete_retention_ms: i64,
 }
@@ -50,6 +53,22 @@ pub enum Fit {
     Shorter,
     /// The text is a sentence that says how they differ.
     Conflict(String),
+    /// A backup and its log differ only as compaction explains, so the log may replace the backup.
+    CompactedDifferently,
+}
+
+impl Fit {
+    /// Fails unless this log may write to the head.
+    pub fn require(&self, head: &Head, log: &LogFacts) -> Result<(), TierError> {
+        match self {
+            Self::Fits | Self::CompactedDifferently => Ok(()),
+            Self::Shorter => Err(TierError::Conflict(format!(
+                "The log ends at offset {}, but the bucket has records up to {}.",
+                log.end.0, head.tiered_end.0
+            ))),
+            Self::Conflict(how) => Err(TierError::Conflict(how.clone())),
+        }
+    }
 }
 
 impl Head {
@@ -65,7 +84,14 @@ impl Head {
             return Fit::Fits;
         }
         planted!(FitByEpochsAlone => let stored = stored.filter(|_| false));
-        if let Some(stored) = stored.filter(|stored| local != Some(*stored)) {
+
+        // Compaction rewrites batches, and in a copy of a compacted log an epoch may begin later. But a
+        // cluster whose disks were rolled back uses its leader epochs again, and has then claimed the bucket.
+        let may_be_compaction = self.purpose == Purpose::Backup && !self.precedes_claim();
+        let differing = stored.filter(|stored| local != Some(*stored));
+        let is_rewritten =
+            |stored: &BatchMark| local.is_none_or(|it| it.epoch == stored.epoch || it.base >= stored.end);
+        if let Some(stored) = differing.filter(|stored| !(may_be_compaction && is_rewritten(stored))) {
             return Fit::Conflict(format!(
                 "The log and the bucket have different batches at offset {}.",
                 stored.base.0
@@ -77,6 +103,9 @@ impl Head {
             // The head knows epochs only from batches, and compaction removes those.
             && (self.purpose == Purpose::Tiered || log.end >= tiered_end)
         {
+            if may_be_compaction && ours < theirs && log.epochs.iter().any(|it| it.epoch == theirs) {
+                return Fit::CompactedDifferently;
+            }
             let epochs = format!("leader epoch {} in the log, but {} in the bucket", ours.0, theirs.0);
             return Fit::Conflict(format!("Offset {} has {epochs}.", last.0));
         }
@@ -92,6 +121,34 @@ impl Head {
                 last.0, ours.0, theirs.epoch.0
             ));
         }
-        if log.end < tiered_end { Fit::Shorter } else { Fit::Fits }
+
+        if self.precedes_claim() && !self.may_be_compared_with(log) {
+            return Fit::Conflict(format!(
+                "The log may have been rolled back below offset {}, where its backup ends, and compaction has removed the \
+                 batches that would show it.",
+                tiered_end.0
+            ));
+        }
+
+        // An earlier release has left damaged records out of a backup, also at its end.
+        let has_all_batches = self.purpose == Purpose::Backup && self.last_batch.is_some_and(|it| it.end <= log.end);
+        match log.end < tiered_end {
+            true if !has_all_batches => Fit::Shorter,
+            false if differing.is_none() => Fit::Fits,
+            true | false => Fit::CompactedDifferently,
+        }
+    }
+
+    /// Whether more than leader epochs can show that the log continues this head. A log that has downloaded a backup
+    /// begins its next leader epoch exactly at the backup's end.
+    pub fn may_be_compared_with(&self, log: &LogFacts) -> bool {
+        self.last_batch.is_none_or(|batch| batch.base >= log.compacted_end)
+            || [log.compared_end, log.end].contains(&self.tiered_end)
+            || log.epochs.iter().any(|epoch| epoch.start == self.tiered_end)
+    }
+
+    /// Whether the last upload was before the bucket was last claimed or restored.
+    fn precedes_claim(&self) -> bool {
+        self.entries.last().is_some_and(|entry| entry.id.claim.generation < self.claim.generation)
     }
 }

@@ -13,10 +13,3 @@ pub(super) fn needs_whole_upload(head: &Head, log: &LogFacts, now_ms: i64) -> bo
     let is_bloated = log.compacted_end > head.log_start && head.size_bytes() / 2 >= log.size_bytes.max(1);
     !head.entries.is_empty() && (may_lack_tombstone || is_bloated)
 }
-
-/// Whether only leader epochs show that the log continues a backup from before the bucket was claimed, since compaction
-/// has passed the backup's last batch. A cluster whose disks were rolled back uses the same epochs for other records.
-pub(super) fn may_be_of_another_history(head: &Head, log: &LogFacts) -> bool {
-    let is_before_claim = head.entries.last().is_some_and(|entry| entry.id.claim.generation < head.claim.generation);
-    is_before_claim && head.last_batch.is_some_and(|batch| batch.base < log.compacted_end)
-}

@@ -16,7 +16,7 @@ impl Uploader {
     pub async fn keep_log(&mut self, source: &dyn Source) -> Result<Arc<Head>, TierError> {
         let (tier, key, log) = (self.writer.tier.clone(), self.writer.key, source.facts()?);
         let mut edit = self.writer.edit().await?;
-        if self.fit(&mut edit.head, source, &log).await? == Fit::Fits {
+        if matches!(self.fit(&mut edit.head, source, &log).await?, Fit::Fits | Fit::CompactedDifferently) {
             return self.commit(edit, source, &log).await;
         }
         let (border, log_start) = (log.local_start, edit.head.log_start);

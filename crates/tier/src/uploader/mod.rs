@@ -16,6 +16,7 @@ mod tests;
 use std::ops::Range;
 use std::sync::Arc;
 
+use planted_bugs::planted;
 use record::{LeaderEpoch, Offset};
 
 use self::copy::CopyPlan;
@@ -32,7 +33,8 @@ const MERGED_ENTRIES: usize = 32;
 
 pub struct Uploader {
     pub writer: HeadWriter,
-    /// Whether damaged records of a tiered log become a faulty entry, so that uploads go on. Set it only if no replica can repair them.
+    /// Whether damaged records of a tiered log become a faulty entry, so that uploads go on. Set it only if no
+    /// replica can repair them.
     pub skips_faults: bool,
     /// Objects with records from this offset on wait for the topic's table, and expire only by the doubled rules.
     pub held_from: Option<Offset>,
@@ -71,13 +73,11 @@ impl Uploader {
         let mut edit = self.writer.edit().await?;
         let fit = self.fit(&mut edit.head, source, &log).await?;
         let is_backup = log.purpose == Purpose::Backup && log.start == log.local_start;
-        if !is_backup {
-            require_fit(&fit, &edit.head, &log)?;
-        }
+        planted!(ShortLogReplacesBackup if is_backup && fit != Fit::Fits => let fit = Fit::CompactedDifferently);
+        fit.require(&edit.head, &log)?;
+
         let is_foreign = fit != Fit::Fits || edit.head.purpose != log.purpose;
-        let is_unproven = is_backup && backup::may_be_of_another_history(&edit.head, &log);
         let is_whole = is_foreign
-            || is_unproven
             || is_backup && (self.is_backup_incomplete || backup::needs_whole_upload(&edit.head, &log, now_ms));
         // A backup never ends below what compaction has changed, or a key could lack both its old and its new value.
         let mut at_least = if is_backup { log.compacted_end } else { Offset::ZERO };
@@ -85,16 +85,17 @@ impl Uploader {
         if is_whole {
             // The new entries should not end below the old ones.
             at_least = at_least.max(unchanged.tiered_end.min(up_to));
-            edit.head.clear(if is_foreign || is_unproven { tier.delayed_due_ms()? } else { tier.garbage_due_ms()? });
+            edit.head.clear(if is_foreign { tier.delayed_due_ms()? } else { tier.garbage_due_ms()? });
             edit.head.purpose = log.purpose;
         }
-        if up_to < at_least || is_whole && !is_foreign && up_to < unchanged.tiered_end {
+        let is_same_purpose = unchanged.purpose == log.purpose;
+        if up_to < at_least || is_whole && is_same_purpose && up_to < unchanged.tiered_end.min(log.end) {
             return Ok(unchanged);
         }
         self.writer.raise_start(&mut edit, log.start).await?;
         let offsets = edit.head.tiered_end..up_to;
         if is_whole && is_backup && offsets.is_empty() && log.end < unchanged.tiered_end {
-            // An empty log, as after the loss of all disks, is no reason to discard the backup.
+            // An empty log, as after the loss of all disks, is no reason to discard the records of another purpose.
             return Ok(unchanged);
         }
         let mut state = None;
@@ -135,7 +136,7 @@ impl Uploader {
     async fn fitting_edit(&mut self, source: &dyn Source, log: &LogFacts) -> Result<Edit, TierError> {
         let mut edit = self.writer.edit().await?;
         let fit = self.fit(&mut edit.head, source, log).await?;
-        require_fit(&fit, &edit.head, log)?;
+        fit.require(&edit.head, log)?;
         if edit.head.purpose != log.purpose {
             edit.head.clear(self.writer.tier.delayed_due_ms()?);
             edit.head.purpose = log.purpose;
@@ -211,17 +212,6 @@ impl Uploader {
                 Ok(None)
             }
         }
-    }
-}
-
-fn require_fit(fit: &Fit, head: &Head, log: &LogFacts) -> Result<(), TierError> {
-    match fit {
-        Fit::Fits => Ok(()),
-        Fit::Shorter => Err(TierError::Conflict(format!(
-            "The log ends at offset {}, but the bucket has records up to {}.",
-            log.end.0, head.tiered_end.0
-        ))),
-        Fit::Conflict(how) => Err(TierError::Conflict(how.clone())),
     }
 }
 

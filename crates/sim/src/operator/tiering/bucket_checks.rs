@@ -186,7 +186,7 @@ impl Bucket {
         let Head { claim, log_start, tiered_end, last_batch, .. } = head;
         let (entries, garbage) = (head.entries.len(), head.garbage.len());
         tracing::debug!(?claim, ?last_batch, entries, garbage, "HEAD of {place}: {}..{}", log_start.0, tiered_end.0);
-        let may_shrink = self.state().has_conflicts || !PERMANENT.contains(&place);
+        let may_shrink = self.state().has_conflicts || !PERMANENT.contains(&place) && place != COMPACTED;
         if head.claim < before.claim || head.tiered_end < before.tiered_end && !may_shrink {
             let why = format!("{:?} ended at {}, and {:?} follows", before.claim, before.tiered_end.0, head.claim);
             model.fail("a head goes back", place, head.tiered_end.0, &why);
@@ -219,7 +219,6 @@ impl Bucket {
             }
         }
         if place == COMPACTED {
-            // A backup from before a rollback is replaced only after a while, so a difference is not final.
             return model.check_keys(place, &entries, offsets.end);
         }
         entries.retain(|(offset, _)| offsets.contains(offset));

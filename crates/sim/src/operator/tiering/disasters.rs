@@ -55,8 +55,7 @@ impl Scenario {
     /// All disks go back, and the replicas must continue after the records in the bucket.
     pub(super) async fn roll_back(&mut self) -> Result<(), Failure> {
         let mut kept = Box::pin(self.return_to_backups()).await?;
-        // A backup is used only by an empty replica.
-        for (place, end) in kept.iter_mut().filter(|(place, _)| **place != COMPACTED) {
+        for (place, end) in &mut kept {
             *end = self.bucket.tiered_end(*place).max(*end);
         }
         let (since_ms, resets_before) = (self.bucket.now_ms(), self.count(ELECTION_RESETS));

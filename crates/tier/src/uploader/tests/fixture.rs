@@ -64,12 +64,13 @@ impl MemoryLog {
     fn push(&self, mut bytes: Vec<u8>) {
         let mut log = self.0.lock();
         let (base, mut batch) = (log.facts.end, BatchMut::parse(&mut bytes).unwrap());
+        let epoch = log.facts.epochs.latest().map_or(LeaderEpoch(1), |latest| latest.epoch);
         batch.set_base_offset(base);
-        batch.set_partition_leader_epoch(LeaderEpoch(1));
+        batch.set_partition_leader_epoch(epoch);
         let batch = BatchView::parse(&bytes).unwrap();
         let end = batch.next_offset();
         log.producers.apply(&batch, batch.body());
-        log.facts.epochs.assign(LeaderEpoch(1), base);
+        log.facts.epochs.assign(epoch, base);
         log.facts.end = end;
         log.batches.push((end, bytes.into()));
     }

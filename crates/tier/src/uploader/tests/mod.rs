@@ -290,12 +290,11 @@ fn switching_off_keeps_objects_for_the_delay_and_no_start_for_the_next_time() {
 }
 
 #[test]
-fn a_backup_is_replaced_when_it_is_bloated_stale_or_of_another_history() {
+fn a_backup_is_replaced_when_it_is_bloated_or_stale() {
     run(1, |cluster| async move {
         let (log, (tier, mut uploader)) = (MemoryLog::default(), cluster.leader_with(1, tiny_objects()));
         log.0.lock().facts.purpose = Purpose::Backup;
         log.0.lock().facts.delete_retention_ms = 2_000_000;
-        let empty = log.fork();
         let compact = |removed: usize| {
             let mut log = log.0.lock();
             log.batches.drain(1..1 + removed);
@@ -319,11 +318,32 @@ fn a_backup_is_replaced_when_it_is_bloated_stale_or_of_another_history() {
         compact(1);
         assert_eq!(uploader.upload(&log, end).await.unwrap().entries.len(), 18);
         cluster.check_nothing_leaks(&mut uploader, &log).await;
+    });
+}
 
-        assert_eq!(uploader.upload(&empty, Offset(0)).await.unwrap().tiered_end, end);
-        let head = uploader.upload(&empty, empty.append(1, b"b", 1)).await.unwrap();
-        assert_eq!((head.tiered_end, head.garbage.len()), (Offset(2), 18));
-        assert!(head.garbage[0].due_ms > cluster.env.clock.wall_ms() + 23 * 3_600_000);
+#[test]
+fn a_log_that_is_behind_its_backup_never_replaces_it() {
+    run(1, |cluster| async move {
+        let log = MemoryLog::default();
+        log.0.lock().facts.purpose = Purpose::Backup;
+        log.append(2, b"a", 1);
+        let rolled_back = log.fork();
+        let head = cluster.leader(1).1.upload(&log, log.append(3, b"a", 1)).await.unwrap();
+
+        // The log is shorter, then has other records in a later leader epoch, and then is compacted past them.
+        let (_, mut uploader) = cluster.leader(2);
+        let start = rolled_back.end();
+        rolled_back.0.lock().facts.epochs.assign(record::LeaderEpoch(2), start);
+        for (batches, is_compacted) in [(1, false), (5, false), (1, true)] {
+            let end = rolled_back.append(batches, b"b", 1);
+            rolled_back.0.lock().facts.compacted_end = if is_compacted { end } else { Offset::ZERO };
+            let refusal = uploader.upload(&rolled_back, end).await;
+            assert!(matches!(refusal, Err(TierError::Conflict(_))), "{refusal:?}");
+            assert_eq!(cluster.head().entries, head.entries);
+        }
+
+        assert_eq!(uploader.keep_log(&rolled_back).await.unwrap().set_aside.len(), 1);
+        assert_eq!(uploader.upload(&rolled_back, rolled_back.end()).await.unwrap().tiered_end, rolled_back.end());
     });
 }
 
@@ -340,11 +360,15 @@ fn after_a_claim_a_backup_that_cannot_be_compared_is_not_continued() {
         rolled_back.0.lock().facts.compacted_end = end;
         let (tier, mut uploader) = cluster.leader(1);
         tier.permit.set(crate::Ownership::Owner { generation: 2, until: env::Instant::NEVER });
-        let head = uploader.upload(&rolled_back, end).await.unwrap();
+        assert!(matches!(uploader.upload(&rolled_back, end).await, Err(TierError::Conflict(_))));
+        cluster.check(&log);
 
-        cluster.check(&rolled_back);
-        assert_eq!(head.tiered_end, end);
-        assert!(head.garbage[0].due_ms > cluster.env.clock.wall_ms() + 23 * 3_600_000);
+        // The log that was compared in time goes on.
+        let compared_end = log.end();
+        let end = log.append(2, b"a", 1);
+        let facts = log.facts().unwrap();
+        log.0.lock().facts = crate::format::LogFacts { compacted_end: end, compared_end, ..facts };
+        assert_eq!(uploader.upload(&log, end).await.unwrap().tiered_end, end);
     });
 }
 
@@ -352,7 +376,7 @@ fn after_a_claim_a_backup_that_cannot_be_compared_is_not_continued() {
 #[test]
 fn the_tests_find_the_planted_bugs() {
     use crate::planted_bugs::{Mutant, plant};
-    let finders: [(Mutant, fn()); 8] = [
+    let finders: [(Mutant, fn()); 9] = [
         (Mutant::AbortedByMarker, the_next_leader_continues_the_producer_state_even_if_its_object_is_lost),
         (
             Mutant::DeleteAfterUnknownOutcome,
@@ -361,7 +385,8 @@ fn the_tests_find_the_planted_bugs() {
         (Mutant::EntryBeforeObject, faults::competing_leaders_on_a_faulty_store_lose_no_record_and_leak_no_object),
         (Mutant::FitByEpochsAlone, a_rolled_back_log_with_the_same_epochs_neither_uploads_nor_deletes),
         (Mutant::HeadWithoutCondition, faults::competing_leaders_on_a_faulty_store_lose_no_record_and_leak_no_object),
-        (Mutant::NoFullUploadAfterOutage, a_backup_is_replaced_when_it_is_bloated_stale_or_of_another_history),
+        (Mutant::NoFullUploadAfterOutage, a_backup_is_replaced_when_it_is_bloated_or_stale),
+        (Mutant::ShortLogReplacesBackup, a_log_that_is_behind_its_backup_never_replaces_it),
         (Mutant::SweepIgnoresEpochs, the_sweep_deletes_only_fenced_strays_and_uploads_missing_objects_again),
         (Mutant::SweepIgnoresPages, the_sweep_deletes_only_fenced_strays_and_uploads_missing_objects_again),
     ];
