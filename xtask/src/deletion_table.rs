@@ -41,6 +41,7 @@ const EXEMPT: &[&str] = &[
     "env/",
     "node/disks/call_counting_disk",
     "sim/",
+    "storage/segment/bad_blocks",
     "tier/directory_store",
     // These remove or truncate only markers, indexes, unfinished files and others that have no records.
     "cli/plan/saved_plan",

@@ -583,12 +583,17 @@ fn a_segment_from_before_its_compaction_is_not_served_in_place_of_the_compacted_
 
         // The first attempt waits for the journal.
         let segment = replica.log.damaged_segments().remove(0);
+        let mut is_restored = false;
         for _ in 0..2 {
-            assert_ne!(segment.restore(), Ok(true));
+            is_restored |= segment.restore() == Ok(true);
             segment.verify().unwrap();
             replica.test.run_for(Duration::from_millis(10));
         }
-        assert!(replica.log.is_faulty_at(Offset(0)), "the deleted key is served");
+
+        // The segment's own file returns if it is still open, and the older one is set aside.
+        let is_set_aside = replica.test.disk.files().iter().any(|(path, _)| path.ends_with(".foreign.damaged"));
+        assert_eq!((is_restored, is_set_aside), (is_renamed, is_renamed));
+        assert_eq!(replica.log.is_faulty_at(Offset(0)), !is_renamed);
 
         assert_eq!(replica.repair(&[&compacted(4)], false), Ok(()));
         assert_eq!(replica.committed(), compacted(4).committed());

@@ -302,6 +302,8 @@ impl BrokerLifecycle {
 
     /// Asks the controller to unfence this broker, and waits until the applied metadata shows it as unfenced.
     pub async fn wait_until_unfenced(&self) {
+        self.log_reports.until_bucket_is_consulted(self.incarnation(), || self.state.lock().metadata_offset).await;
+
         self.state.lock().is_ready = true;
         self.wake.notify_one();
         self.until(|state| !state.is_fenced && state.is_unfenced).await;

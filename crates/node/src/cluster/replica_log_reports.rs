@@ -10,7 +10,7 @@ use metadata::damage_report::DamageReport;
 use metadata::load_report::{LoadReceipt, LoadReport};
 use metadata::ottla_version;
 use metadata::replica_log_comparison::{self, REPORTS_MAX};
-use metadata::{JournalPositions, LastRun, PartitionId};
+use metadata::{Image, JournalPositions, LastRun, PartitionId};
 use protocol::Uuid;
 use protocol::broker_heartbeat_request::BrokerHeartbeatRequest;
 use protocol::broker_heartbeat_response::BrokerHeartbeatResponse;
@@ -22,6 +22,9 @@ use crate::cluster::reached_brokers::ReachedBrokers;
 
 /// How often journal positions are reported. A disk restored from a copy younger than this is not detected as old.
 const POSITIONS_INTERVAL: Duration = Duration::from_secs(5);
+/// A start waits no longer for a store that is slow or down.
+const BUCKET_WAIT_MAX: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(crate) struct LogReports {
     env: Env,
@@ -116,6 +119,30 @@ impl LogReports {
         replica_log_comparison::set_reports(request, &reports);
         sent.cursor = reports.get(REPORTS_MAX - 1).map(|last| last.partition);
         sent.cursor.is_some()
+    }
+
+    /// Waits for the reports that the bucket holds back, so that the heartbeat which unfences this process also elects
+    /// its replicas, and a node that says it is ready serves them.
+    pub async fn until_bucket_is_consulted(&self, incarnation: Uuid, applied_offset: impl Fn() -> i64) {
+        let (clock, replicas) = (&self.env.clock, &self.replicas);
+        if replicas.tier().is_none() {
+            return;
+        }
+
+        // The registration ends the leader epochs of the last process. An image is visible before it is applied.
+        let is_registered = |image: &Image| {
+            image.brokers.iter().any(|it| it.incarnation == incarnation)
+                && image.position.offset.0 <= applied_offset() + 1
+        };
+        while !is_registered(&replicas.image()) {
+            clock.sleep_until(clock.now() + POLL_INTERVAL).await;
+        }
+
+        let deadline = clock.now() + BUCKET_WAIT_MAX;
+        let is_any_withheld = || replicas.log_reports(None).len() < replicas.leaderless_count().min(REPORTS_MAX);
+        while clock.now() < deadline && is_any_withheld() {
+            clock.sleep_until(clock.now() + POLL_INTERVAL).await;
+        }
     }
 
     /// Returns when a report should not wait for the heartbeat interval.
