@@ -22,6 +22,8 @@ const PERIOD_IDS: i64 = 1 << 40;
 const BURST_IDS_MAX: i64 = 10_000 * IDS_PER_MS;
 /// A ceiling leaves room for this many ids, which is 12 hours where they follow the clock.
 const HEADROOM_IDS: i64 = 1 << 32;
+/// The quorum skips at least to this epoch if it elects without a voter that may have newer metadata.
+const SKIPPED_EPOCH_MIN: i32 = 100;
 
 pub fn allocate_refused(_: &AllocateProducerIdsRequest, code: ErrorCode) -> AllocateProducerIdsResponse {
     AllocateProducerIdsResponse { error_code: code.code(), ..Default::default() }
@@ -66,10 +68,12 @@ pub fn skip_to(state: &ControllerState, next_producer_id: i64) -> Decision<()> {
 
 /// The bucket keeps the state of producers when all disks return from an earlier day. A new producer with one of their
 /// ids would have its batches acknowledged as duplicates, and lost. So with tiered topics the ids follow the clock,
-/// which protects them until the controller has read the ceiling in the bucket.
+/// which protects them until the controller has read the ceiling in the bucket. They also do once the metadata may have
+/// gone back, since the logs may then have ids of blocks that it has forgotten.
 fn first_free_id(image: &Image, wall_ms: i64) -> i64 {
     let next = image.next_producer_id.value();
-    if !image.configs.iter().any(|(_, configs)| is_tiered(configs)) {
+    let may_have_gone_back = image.position.epoch.0 >= SKIPPED_EPOCH_MIN;
+    if !may_have_gone_back && !image.configs.iter().any(|(_, configs)| is_tiered(configs)) {
         return next;
     }
     let floor = wall_ms.max(0).saturating_mul(IDS_PER_MS);
@@ -87,6 +91,13 @@ mod tests {
     use record::ProducerId;
 
     use super::*;
+
+    #[test]
+    fn a_quorum_that_has_skipped_epochs_gives_no_id_of_a_forgotten_block() {
+        let mut image = Image { next_producer_id: ProducerId(2000), ..Image::default() };
+        image.position.epoch.0 = SKIPPED_EPOCH_MIN + 2;
+        assert_eq!(first_free_id(&image, 1 << 40), (1 << 40) * IDS_PER_MS);
+    }
 
     #[test]
     fn metadata_with_a_tiered_topic_gives_new_ids_after_a_rollback() {

@@ -45,11 +45,10 @@ impl Replicas {
 
         // A whole download of the backup has the old log's records, so the election that follows it loses none of them.
         let replica = self.partition(&topic.name, old.partition);
-        let downloaded_in = replica.as_ref().and_then(|replica| replica.downloaded_in());
-        let lossy_epoch_max = old.leader_epoch.0.saturating_add((downloaded_in == Some(old.leader_epoch)).into());
+        let election = replica.as_ref().and_then(|replica| replica.election_after_download(old.leader_epoch));
 
         // A lower leader epoch means that the metadata has gone back.
-        if assignment.lossy_epoch.0 > lossy_epoch_max || assignment.leader_epoch < old.leader_epoch {
+        if assignment.lossy_epoch > election.unwrap_or(old.leader_epoch) || assignment.leader_epoch < old.leader_epoch {
             return Verdict::Report;
         }
 

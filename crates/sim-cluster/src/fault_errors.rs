@@ -96,6 +96,7 @@ pub const LOST_LOGS: FaultErrors = FaultErrors {
     errors: &[
         "a stray log is kept and not served",
         "records that may have been acknowledged",
+        "the records of an outdated log are still set aside",
         "the log does not fit the bucket",
         "their log directory is not in log.dirs any more",
     ],

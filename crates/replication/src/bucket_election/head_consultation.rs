@@ -225,7 +225,10 @@ async fn download(
     // The next heartbeat must not report the log before its lost markers are known.
     begin_reset(replica, position)?;
     replica.finish_backup(epoch, end, head.log_start).map_err(failed)?;
-    replica.with_election(|election| election.downloaded_in = Some(epoch));
+
+    // The controller elects in an epoch above those of the reported logs.
+    let next = LeaderEpoch(epoch.max(last_epoch(&replica.log())).0.saturating_add(1));
+    replica.with_election(|election| election.download_epochs = Some((epoch, next)));
     Ok(())
 }
 

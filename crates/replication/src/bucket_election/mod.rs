@@ -57,8 +57,9 @@ pub(crate) struct ElectionState {
     consultation: Consultation,
     /// The replica appends these when it becomes the leader, before any other batch.
     pub markers: Vec<LostMarker>,
-    /// The leader epoch in which the replica has last completed the download of its backup.
-    pub downloaded_in: Option<LeaderEpoch>,
+    /// The leader epoch in which the replica has last completed the download of its backup, and that of the election
+    /// which follows.
+    pub download_epochs: Option<(LeaderEpoch, LeaderEpoch)>,
 }
 
 impl Replicas {

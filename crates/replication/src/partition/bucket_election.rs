@@ -13,8 +13,10 @@ impl Partition {
         change(self.election.lock().get_or_insert_default())
     }
 
-    pub(crate) fn downloaded_in(&self) -> Option<LeaderEpoch> {
-        self.election.lock().as_ref()?.downloaded_in
+    /// The leader epoch of the election that follows a download, if the replica has completed one in `epoch`.
+    pub(crate) fn election_after_download(&self, epoch: LeaderEpoch) -> Option<LeaderEpoch> {
+        let (downloaded_in, next) = self.election.lock().as_ref()?.download_epochs?;
+        (downloaded_in == epoch).then_some(next)
     }
 
     /// A producer must not continue a transaction whose marker is lost, so a new leader writes such markers before any
