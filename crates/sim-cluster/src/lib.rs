@@ -11,5 +11,7 @@ mod wait;
 pub use cluster::{BROKER_PORT, CONTROLLER_PORT, Cluster, DATA, load_config};
 pub use launch::{Launch, RESOURCES};
 pub use running_node::RunningNode;
-pub use teardown::{Teardown, add_secret, expect_errors, expect_exits, note_exit, set_panic_hook, simulate};
+pub use teardown::{
+    Teardown, add_secret, excuse_errors_from_now, expect_errors, expect_exits, note_exit, set_panic_hook, simulate,
+};
 pub use wait::Wait;

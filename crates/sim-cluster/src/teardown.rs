@@ -59,6 +59,18 @@ pub fn expect_errors(texts: &[&'static str]) {
     with_current(|state| state.expected_errors.extend(texts));
 }
 
+/// Returns a function that excuses the ERROR lines with this text from now until its call.
+pub fn excuse_errors_from_now(text: &'static str) -> impl FnOnce() {
+    let mut known = 0;
+    with_current(|state| known = state.findings.len());
+    move || {
+        with_current(|state| {
+            let later = state.findings.split_off(known);
+            state.findings.extend(later.into_iter().filter(|finding| !finding.contains(text)));
+        });
+    }
+}
+
 /// Allows nodes to exit for a reason that contains one of these texts.
 pub fn expect_exits(texts: &[&'static str]) {
     with_current(|state| state.expected_exits.extend(texts));

@@ -244,8 +244,11 @@ impl SingleBrokerRun {
                 }
                 10..40 => {
                     self.plan_power_loss(25, CALLS_OF_A_START);
+                    let excuse = sim_cluster::excuse_errors_from_now("acknowledged records are missing on this disk");
                     self.start();
                     if self.ended_by(Duration::from_millis(500), Host::power_loss).await {
+                        // A recovery that has lost its power finds no file. The next start reports any real loss.
+                        excuse();
                         self.shared.met("crash: inside a start");
                         crashes += 1;
                         if crashes == 2 {
