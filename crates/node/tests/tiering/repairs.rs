@@ -632,36 +632,40 @@ fn a_bad_sector_in_an_index_or_a_checkpoint_costs_nothing() {
 
 #[test]
 fn uploads_pass_a_range_that_all_replicas_lack_and_it_is_not_given_up_while_a_follower_has_it_back() {
-    with_bucket(3, KEYS, |mut cluster| async move {
-        sim_cluster::expect_errors(&["remote records cannot be read"]);
-        cluster.create(TOPIC, &[2, 3], REMOTE).await;
-        cluster.store.set_down(true);
-        cluster.write(TOPIC, 10).await;
-        cluster.sleep(3.0).await;
-        let file = damage(&cluster, 3, 1).await;
-        damage(&cluster, 2, 1).await;
-        cluster.store.set_down(false);
-        cluster.until_it_is(10, BucketCluster::tiered_end).await;
+    with_bucket(
+        3,
+        &format!("{KEYS} auto.leader.rebalance.enable=false ottla.balance.after.ms=-1"),
+        |mut cluster| async move {
+            sim_cluster::expect_errors(&["remote records cannot be read"]);
+            cluster.create(TOPIC, &[2, 3], REMOTE).await;
+            cluster.store.set_down(true);
+            cluster.write(TOPIC, 10).await;
+            cluster.sleep(3.0).await;
+            let file = damage(&cluster, 3, 1).await;
+            damage(&cluster, 2, 1).await;
+            cluster.store.set_down(false);
+            cluster.until_it_is(10, BucketCluster::tiered_end).await;
 
-        // The preferred replica leads, or it would take over once it is repaired.
-        let (leader, follower) = (cluster.leader(TOPIC), 5 - cluster.leader(TOPIC));
-        cluster.move_to_brokers(&[leader, follower]).await;
-        cluster.fill_disk(leader, 95);
-        let problems = |it: &BucketCluster| it.running[&leader].broker().tiering.as_ref().unwrap().problems().concat();
-        cluster.until_it_is(true, |it| problems(it).contains("The offsets 1 to 1 were damaged")).await;
+            let (leader, follower) = (cluster.leader(TOPIC), 5 - cluster.leader(TOPIC));
+            cluster.fill_disk(leader, 95);
+            let problems =
+                |it: &BucketCluster| it.running[&leader].broker().tiering.as_ref().unwrap().problems().concat();
+            cluster.until_it_is(true, |it| problems(it).contains("The offsets 1 to 1 were damaged")).await;
 
-        // The controller learns that the leader is no longer damaged, or it would elect the repaired follower.
-        cluster.sleep(10.0).await;
-        let path = cluster.log(follower, TOPIC).directory().join(file.0.file_name().unwrap());
-        put_back(&cluster, follower, &(path, file.1));
-        until_repaired(&cluster, follower).await;
+            // A leader that is damaged or short of space would hand over to the repaired follower.
+            cluster.fill_disk(leader, 10);
+            cluster.sleep(30.0).await;
+            let path = cluster.log(follower, TOPIC).directory().join(file.0.file_name().unwrap());
+            put_back(&cluster, follower, &(path, file.1));
+            until_repaired(&cluster, follower).await;
 
-        let query = RepairTopic { topic: TOPIC.to_owned(), give_up: vec![(0, 0..3)], ..RepairTopic::default() };
-        let result = cluster.query(leader, &query).await;
-        assert_eq!((cluster.leader(TOPIC), result.is_err()), (leader, true));
-        cluster.sleep(60.0).await;
-        cluster.stop(leader).await;
-        cluster.until_it_is(true, |it| it.offsets(follower)[1] > 1).await;
-        cluster.assert_reads(follower, 0..10).await;
-    });
+            let query = RepairTopic { topic: TOPIC.to_owned(), give_up: vec![(0, 0..3)], ..RepairTopic::default() };
+            let result = cluster.query(leader, &query).await;
+            assert_eq!((cluster.leader(TOPIC), result.is_err()), (leader, true));
+            cluster.sleep(60.0).await;
+            cluster.stop(leader).await;
+            cluster.until_it_is(true, |it| it.offsets(follower)[1] > 1).await;
+            cluster.assert_reads(follower, 0..10).await;
+        },
+    );
 }
