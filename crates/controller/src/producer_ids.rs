@@ -2,7 +2,6 @@
 //! share an id. Ids that a broker does not use are not reclaimed.
 
 use metadata::Image;
-use metadata::configs::is_tiered;
 use protocol::ErrorCode;
 use protocol::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use protocol::allocate_producer_ids_response::AllocateProducerIdsResponse;
@@ -14,16 +13,14 @@ use crate::controller_state::ControllerState;
 
 /// Kafka's `ProducerIdsBlock.PRODUCER_ID_BLOCK_SIZE`.
 const BLOCK_IDS: i32 = 1000;
-/// Where the ids follow the clock, they stay behind it unless more than a hundred blocks are allocated in a second.
+/// The ids stay behind the clock unless more than a hundred blocks are allocated in a second.
 const IDS_PER_MS: i64 = 100;
 /// Ids that are ahead of the clock follow it at a distance of a multiple of this, which is 127 days.
 const PERIOD_IDS: i64 = 1 << 40;
 /// A burst of allocations may run this far ahead of the clock, so that it does not skip a period.
 const BURST_IDS_MAX: i64 = 10_000 * IDS_PER_MS;
-/// A ceiling leaves room for this many ids, which is 12 hours where they follow the clock.
+/// A ceiling leaves room for this many ids, which is 12 hours of the clock.
 const HEADROOM_IDS: i64 = 1 << 32;
-/// The quorum skips at least to this epoch if it elects without a voter that may have newer metadata.
-const SKIPPED_EPOCH_MIN: i32 = 100;
 
 pub fn allocate_refused(_: &AllocateProducerIdsRequest, code: ErrorCode) -> AllocateProducerIdsResponse {
     AllocateProducerIdsResponse { error_code: code.code(), ..Default::default() }
@@ -66,16 +63,11 @@ pub fn skip_to(state: &ControllerState, next_producer_id: i64) -> Decision<()> {
     Decision { draft, response: (), note: None }
 }
 
-/// The bucket keeps the state of producers when all disks return from an earlier day. A new producer with one of their
-/// ids would have its batches acknowledged as duplicates, and lost. So with tiered topics the ids follow the clock,
-/// which protects them until the controller has read the ceiling in the bucket. They also do once the metadata may have
-/// gone back, since the logs may then have ids of blocks that it has forgotten.
+/// The ids follow the clock, since controllers that have returned from older copies cannot know which blocks they have
+/// forgotten. The logs and the bucket still have the state of those producers, so a new producer with one of their ids
+/// would have its batches acknowledged as duplicates, and lost.
 fn first_free_id(image: &Image, wall_ms: i64) -> i64 {
     let next = image.next_producer_id.value();
-    let may_have_gone_back = image.position.epoch.0 >= SKIPPED_EPOCH_MIN;
-    if !may_have_gone_back && !image.configs.iter().any(|(_, configs)| is_tiered(configs)) {
-        return next;
-    }
     let floor = wall_ms.max(0).saturating_mul(IDS_PER_MS);
     // A restore, a quorum recovery or a wrong clock leaves the ids far ahead. They must still advance with the time.
     match next.saturating_sub(floor) % PERIOD_IDS {
@@ -86,25 +78,13 @@ fn first_free_id(image: &Image, wall_ms: i64) -> i64 {
 
 #[cfg(test)]
 mod tests {
-    use metadata::ottla_configs::config_record;
-    use metadata::{Delta, Resource};
     use record::ProducerId;
 
     use super::*;
 
     #[test]
-    fn a_quorum_that_has_skipped_epochs_gives_no_id_of_a_forgotten_block() {
-        let mut image = Image { next_producer_id: ProducerId(2000), ..Image::default() };
-        image.position.epoch.0 = SKIPPED_EPOCH_MIN + 2;
-        assert_eq!(first_free_id(&image, 1 << 40), (1 << 40) * IDS_PER_MS);
-    }
-
-    #[test]
-    fn metadata_with_a_tiered_topic_gives_new_ids_after_a_rollback() {
+    fn the_same_metadata_gives_new_ids_at_a_later_time() {
         let (mut image, now_ms) = (Image { next_producer_id: ProducerId(2000), ..Image::default() }, 1 << 40);
-        assert_eq!(first_free_id(&image, now_ms), 2000);
-        let record = config_record(&Resource::topic("letters"), None, "remote.storage.enable", Some("true"));
-        image.apply(record.into(), &mut Delta::default()).unwrap();
         let end_of_lost_block = first_free_id(&image, now_ms) + i64::from(BLOCK_IDS);
         assert!(first_free_id(&image, now_ms + 1000) >= end_of_lost_block);
         image.next_producer_id = ProducerId(end_of_lost_block);

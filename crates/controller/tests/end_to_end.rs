@@ -143,7 +143,7 @@ fn producer_ids_are_never_given_twice() {
             machine.kill();
             machine.down().await;
         }
-        assert_eq!(next, 9000);
+        assert!(next >= 9000);
     });
 }
 
