@@ -18,7 +18,7 @@ use super::fetched_batches::{self, FetchedBatches};
 use super::network::{Network, ReceivedResponse};
 use super::queued_io_action::{EventPayload, QueuedEffect};
 use super::warning_deduplication::ProblemLog;
-use crate::kraft::message::{QuorumRequest, QuorumResponse};
+use crate::kraft::message::{QuorumRequest, QuorumResponse, RequestBody};
 use crate::kraft::state_machine::{Anomaly, DIVERGED_REMEDY, Effect, RaftStateMachine, RequestFailure, Token};
 use crate::kraft::store::{SnapshotPartFile, Store, is_damage};
 
@@ -270,7 +270,13 @@ impl Driver {
                 let forget = async move { driver.store.advance_log_start(snapshot).await };
                 self.env.spawn.task("quorum-forget", Box::pin(forget));
             }
-            Effect::Send { address, correlation, request } => {
+            Effect::Send { address, correlation, mut request } => {
+                if let RequestBody::Fetch(fetch) = &mut request.body
+                    && (OffsetAndEpoch { epoch: fetch.last_epoch, offset: fetch.offset }) == self.store.recovered_end
+                    && state.truncations == 0
+                {
+                    fetch.last_crc = self.store.recovered_crc;
+                }
                 let response = self.network.send(address, request, self.request_timeout);
                 let wait = async move { driver.handle_response(correlation, response.await) };
                 self.env.spawn.task("quorum-request", Box::pin(wait));

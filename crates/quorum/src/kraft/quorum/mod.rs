@@ -194,6 +194,15 @@ impl Quorum {
         }
     }
 
+    /// The log end offset that this process has found on the disk.
+    pub fn recovered_end(&self) -> Offset {
+        self.driver.store.recovered_end.offset
+    }
+
+    pub fn durable_end(&self) -> Offset {
+        self.driver.store.log().ends().durable_end
+    }
+
     pub fn role(&self) -> Role {
         let state = self.driver.state.lock();
         let machine = &state.machine;

@@ -20,10 +20,12 @@ use protocol::update_raft_voter_request::UpdateRaftVoterRequest;
 use protocol::update_raft_voter_response::UpdateRaftVoterResponse;
 use protocol::vote_request::VoteRequest;
 use protocol::vote_response::VoteResponse;
+use record::{Batches, Offset};
 
 use super::Quorum;
 use super::queued_io_action::EventPayload;
-use crate::kraft::message::{FetchOutcome, Identity, QuorumRequest, QuorumResponse, ResponseBody};
+use crate::kraft::message::{Fetch, FetchOutcome, Identity, QuorumRequest, QuorumResponse, RequestBody, ResponseBody};
+use crate::kraft::state_machine::LEADER_LACKS_COMMITTED;
 use crate::kraft::store::{BATCH_BYTES_MAX, is_damage};
 use crate::kraft::wire::inbound::{self, RequestContext, WallClock};
 
@@ -55,8 +57,13 @@ impl Quorum {
 
     /// Handles a Fetch of the metadata log. If there is nothing new, it waits for up to the request's `max_wait_ms`.
     pub async fn fetch(&self, request: &FetchRequest, context: RequestContext<'_>) -> FetchResponse {
-        let response = self.handle_request(inbound::fetch(request, context.version)).await;
+        let decoded = inbound::fetch(request, context.version);
         let without_records = |response| inbound::fetch_response(response, Bytes::new(), context);
+        if self.has_other_last_batch(&decoded).await {
+            return without_records(QuorumResponse::Error(LEADER_LACKS_COMMITTED));
+        }
+
+        let response = self.handle_request(decoded).await;
         let QuorumResponse::Partition {
             error: ErrorCode::None, epoch, body: ResponseBody::Fetched { found, .. }, ..
         } = &response
@@ -80,6 +87,27 @@ impl Quorum {
                 without_records(QuorumResponse::Error(ErrorCode::UnknownServerError))
             }
         }
+    }
+
+    /// Whether this leader has written another batch than the follower's last one, in the same epoch and at the same offset.
+    async fn has_other_last_batch(&self, request: &QuorumRequest) -> bool {
+        let RequestBody::Fetch(Fetch { offset, last_epoch, last_crc: Some(crc), .. }) = request.body else {
+            return false;
+        };
+        let (is_own_cluster, up_to) = {
+            let machine = &self.driver.state.lock().machine;
+            (
+                request.cluster_id.as_deref().is_none_or(|id| machine.cluster_id().is_some_and(|own| own[..] == *id)),
+                machine.log().end,
+            )
+        };
+        if offset <= Offset::ZERO || !is_own_cluster || !self.driver.leads_in(request.epoch) {
+            return false;
+        }
+
+        let bytes = joined(self.driver.store.read(offset - 1, 1, up_to).await.unwrap_or_default());
+        let own = Batches::new(&bytes).next().and_then(Result::ok);
+        own.is_some_and(|own| own.partition_leader_epoch() == last_epoch && own.crc() != crc)
     }
 
     pub async fn fetch_snapshot(

@@ -215,7 +215,13 @@ async fn fetch_snapshot(quorum: &Quorum, id: OffsetAndEpoch, position: i64, byte
 
 /// Sends a Fetch from offset 0, to which a leader with a snapshot responds with the snapshot's id.
 async fn fetch(quorum: &Quorum) -> QuorumResponse {
-    let fetch = Fetch { offset: Offset(0), last_epoch: LeaderEpoch(0), high_watermark: Offset(0), wait_ms_max: 0 };
+    let fetch = Fetch {
+        offset: Offset(0),
+        last_epoch: LeaderEpoch(0),
+        last_crc: None,
+        high_watermark: Offset(0),
+        wait_ms_max: 0,
+    };
     let wire = outbound::fetch(&request(quorum, RequestBody::Fetch(fetch)), &fetch, 1 << 20, 18);
     outbound::fetch_response(quorum.fetch(&wire, RequestContext { listener: LISTENER, version: 18 }).await, LISTENER).0
 }

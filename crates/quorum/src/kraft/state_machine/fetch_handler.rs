@@ -15,7 +15,7 @@ use crate::kraft::replica::ReplicaKey;
 
 /// The error for a follower whose high watermark shows that the leader lacks committed records. Kafka's leaders never
 /// send this code for the metadata log, and its followers only log it.
-pub(super) const LEADER_LACKS_COMMITTED: ErrorCode = ErrorCode::OffsetOutOfRange;
+pub const LEADER_LACKS_COMMITTED: ErrorCode = ErrorCode::OffsetOutOfRange;
 
 /// The upper limit on a fetch's `max_wait_ms`.
 const WAIT_MAX: Duration = Duration::from_secs(30);

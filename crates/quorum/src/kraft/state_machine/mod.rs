@@ -43,6 +43,7 @@ pub use self::describe_quorum::{QuorumDescription, ReplicaDescription};
 use self::duplicate_node_detection::DuplicateCheck;
 use self::epoch_election::EpochElection;
 use self::epoch_recovery::EpochRecovery;
+pub use self::fetch_handler::LEADER_LACKS_COMMITTED;
 use self::leader_state::LeaderState;
 pub use self::output_actions::{
     Anomaly, Append, AppendError, ControlRecord, DIVERGED_REMEDY, Effect, ElectionState, Token,

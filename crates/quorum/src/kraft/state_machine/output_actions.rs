@@ -149,7 +149,7 @@ pub enum Anomaly {
     /// would otherwise keep leading partitions based on metadata that the cluster has lost.
     LeaderLacksCommitted {
         at: Address,
-        committed: Offset,
+        end: Offset,
     },
     /// The cluster was restored with `ottla quorum recover`, and this log predates that. This process leaves the
     /// quorum.
@@ -258,10 +258,10 @@ impl fmt::Display for Anomaly {
                     commands.collect::<Vec<_>>().join(" and ")
                 )
             }
-            Anomaly::LeaderLacksCommitted { at, committed } => write!(
+            Anomaly::LeaderLacksCommitted { at, end } => write!(
                 f,
-                "the active controller at {at} lacks metadata below offset {committed}, which this node knows to be \
-                 committed. {DIVERGED_REMEDY}"
+                "the active controller at {at} lacks metadata that this node has committed or fetched from an earlier \
+                 leader, below offset {end}. {DIVERGED_REMEDY}"
             ),
             Anomaly::Recovered => f.write_str(
                 "the cluster was restored with `ottla quorum recover`, and this node's metadata log is from before that. \

@@ -261,6 +261,7 @@ impl RaftStateMachine {
         Fetch {
             offset: self.log.end,
             last_epoch: self.log.last_epoch(),
+            last_crc: None,
             high_watermark: self.committed,
             wait_ms_max: self.config.timing.fetch_wait.as_millis() as i32,
         }

@@ -110,8 +110,8 @@ impl RaftStateMachine {
             self.report_peer_anomaly(peer, |at| Anomaly::FetchRefused { at });
         }
         if kind == RequestKind::Fetch && error == LEADER_LACKS_COMMITTED {
-            let committed = self.committed;
-            self.report_peer_anomaly(peer, |at| Anomaly::LeaderLacksCommitted { at, committed });
+            let end = self.log.end;
+            self.report_peer_anomaly(peer, |at| Anomaly::LeaderLacksCommitted { at, end });
         }
         NextRequest::AfterBackoff
     }

@@ -46,6 +46,10 @@ pub struct Store {
     vote_thread: IoThread,
     pub io_thread: IoThread,
     pub snapshots: SnapshotFiles,
+    /// The end of the log at startup.
+    pub recovered_end: OffsetAndEpoch,
+    /// The CRC of the batch that ends there, unless a snapshot has replaced it.
+    pub recovered_crc: Option<u32>,
 }
 
 /// The metadata log's config. Retention is off, since records may be deleted only once a snapshot covers them.

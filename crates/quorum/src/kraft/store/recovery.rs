@@ -147,9 +147,11 @@ pub fn open(env: &Env, directory: &Path, node_id: BrokerId, others: bool) -> Res
     dir.note_logs_accounted_for();
     view.has_records |= newest.is_some();
     let directory_id = Uuid(dir.id().0);
-    let store = Store {
+    let mut store = Store {
         env: env.clone(),
         dir,
+        recovered_end: view.last(),
+        recovered_crc: None,
         log: Mutex::new(log),
         votes: Arc::new(Mutex::new(votes)),
         lacks_votes: false.into(),
@@ -157,7 +159,14 @@ pub fn open(env: &Env, directory: &Path, node_id: BrokerId, others: bool) -> Res
         io_thread: IoThread::new(env, "quorum-files"),
         snapshots: files,
     };
+    store.recovered_crc = last_crc(&store);
     Ok(OpenedStore { store, start: RecoveredState { election, log: view, changes }, directory_id })
+}
+
+fn last_crc(store: &Store) -> Option<u32> {
+    let end = store.recovered_end.offset;
+    let bytes = store.read_blocking(end - 1, end).ok()?;
+    Some(Batches::new(&bytes).next()?.ok()?.crc())
 }
 
 fn offline(directory: &Path, error: &storage::Offline) -> OpenError {

@@ -213,6 +213,7 @@ pub fn fetch(wire: &FetchRequest, version: i16) -> QuorumRequest {
     let fetch = Fetch {
         offset: Offset(partition.fetch_offset),
         last_epoch: LeaderEpoch(partition.last_fetched_epoch),
+        last_crc: super::last_batch_tagged_field::decode(&wire.unknown_tagged_fields),
         high_watermark: Offset(partition.high_watermark),
         wait_ms_max: wire.max_wait_ms,
     };

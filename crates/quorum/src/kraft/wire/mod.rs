@@ -1,6 +1,7 @@
 //! Converts between the Raft state machine's messages and all versions of Kafka's protocol: [`outbound`] for requests
 //! to other replicas, and [`inbound`] for requests from them.
 pub mod inbound;
+mod last_batch_tagged_field;
 mod log_state_tagged_field;
 pub mod outbound;
 

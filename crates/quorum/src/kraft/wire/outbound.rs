@@ -215,6 +215,7 @@ pub fn fetch(request: &QuorumRequest, fetch: &Fetch, bytes_max: i32, version: i1
         topics: vec![topic],
         ..Default::default()
     };
+    wire.unknown_tagged_fields.extend(fetch.last_crc.map(super::last_batch_tagged_field::encode));
     match version {
         ..15 => wire.replica_id = request.from.id.0,
         _ => wire.replica_state.replica_id = request.from.id.0,
@@ -463,7 +464,8 @@ mod tests {
     fn a_fetch_waits_only_briefly_for_a_commit_that_an_old_leader_would_not_report() {
         let wait_ms = |high_watermark, version| {
             let (offset, last_epoch) = (Offset(9), LeaderEpoch(1));
-            let body = Fetch { offset, last_epoch, high_watermark: Offset(high_watermark), wait_ms_max: 500 };
+            let body =
+                Fetch { offset, last_epoch, last_crc: None, high_watermark: Offset(high_watermark), wait_ms_max: 500 };
             let (from, epoch) = (ReplicaKey::default(), last_epoch);
             fetch(&QuorumRequest { from, cluster_id: None, epoch, body: RequestBody::Fetch(body) }, &body, 1, version)
                 .max_wait_ms
