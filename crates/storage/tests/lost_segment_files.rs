@@ -441,6 +441,74 @@ fn a_segment_that_another_program_has_edited_is_not_sent_unchecked() {
     assert!(!may_be_sent());
 }
 
+/// The file of another partition, whose batches have the same offsets and sizes, and are a little older.
+fn other_log_s_file(offsets: std::ops::Range<i64>) -> Vec<u8> {
+    let build = |offset| {
+        let mut builder = record::BatchBuilder::default();
+        builder.append(record::Timestamp(harness::NOW.0 - 1), Some(b"key"), Some(&[9; VALUE_BYTES]));
+        let mut bytes = builder.build();
+        bytes[..8].copy_from_slice(&i64::to_be_bytes(offset));
+        bytes
+    };
+    offsets.flat_map(build).collect()
+}
+
+fn overwrite(disk: &Disk, name: &str, content: &[u8]) {
+    cut(disk, name, 0);
+    let file = disk.open(&Path::new("/data").join(name), OpenOptions::WRITE).unwrap();
+    file.write_all_at(&[IoSlice::new(content)], 0).unwrap();
+    file.sync_data().unwrap();
+}
+
+#[test]
+fn no_record_of_another_partition_s_file_is_served_and_the_right_file_ends_the_damage() {
+    for (name, offsets) in [(OLDEST, 0..4), (ACTIVE, 8..END)] {
+        for (more, is_running) in [(-1, false), (1, false), (-1, true), (0, true), (1, true)] {
+            let case = format!("{name} with {more} more batches, running: {is_running}");
+            let mut test = populated(Durability::Flush);
+            let own = test.disk.visible(format!("/data/{name}")).unwrap();
+            test.log("a").check_files().unwrap();
+
+            test.disk.set_wall_ms(123_456);
+            overwrite(&test.disk, name, &other_log_s_file(offsets.start..offsets.end + more));
+            if is_running {
+                test.log("a").check_files().unwrap();
+            } else {
+                test = open(killed(test)).unwrap();
+            }
+            test.run();
+            restore(&test).unwrap();
+            assert_lacks(&test, &offsets.clone().collect::<Vec<_>>(), END, &case);
+
+            overwrite(&test.disk, name, &own);
+            restore(&test).unwrap();
+            assert_lacks(&test, &[], END, &case);
+        }
+    }
+}
+
+#[test]
+fn a_verification_finds_another_partition_s_file_of_the_same_size() {
+    let disk = killed(populated(Durability::Flush));
+    overwrite(&disk, OLDEST, &other_log_s_file(0..4));
+    let test = open(disk).unwrap();
+    test.wait(test.log("a").verify_later(storage::VerifyCursor::at(Offset(0)))).unwrap();
+    assert_lacks(&test, &[0, 1, 2, 3], END, "verified");
+}
+
+#[test]
+fn another_partition_s_file_gives_way_to_the_open_one_that_it_has_replaced() {
+    let test = populated(Durability::Flush);
+    let expected = harness::contents(&test.log("a"));
+    env::disk::replace_file(&test.disk, &Path::new("/data").join(OLDEST), &other_log_s_file(0..5)).unwrap();
+    test.log("a").check_files().unwrap();
+    test.run();
+
+    restore(&test).unwrap();
+    assert!(harness::contents(&test.log("a")) == expected);
+    assert!(!test.log("a").may_restore(&(Offset(0)..Offset(END))));
+}
+
 #[test]
 fn a_damaged_base_offset_gets_into_no_rebuilt_index() {
     let disk = killed(populated(Durability::Flush));

@@ -17,7 +17,9 @@ impl Log {
             return Ok(());
         }
         let segments = self.state().files().segments.clone();
-        segments.iter().for_each(|segment| segment.check_modification_time());
+        for segment in segments.iter().filter(|it| it.check_modification_time() && it.has_other_first_batch()) {
+            self.scan_for_damage(segment)?;
+        }
         segments.iter().try_for_each(|segment| self.check_file(segment).map(drop))
     }
 
@@ -43,7 +45,9 @@ impl Log {
         let condition = segment.file_condition(written.position)?;
         // Nothing is appended to a rewritten segment, so a longer file may be that of another replica.
         let has_grown = segment.generation() > 0 && condition.size_bytes > written.position.into();
-        let is_suspect = !condition.is_as_written() || has_grown && !segment.is_disturbed();
+        let is_of_other_log =
+            || condition.size_bytes > segment.summary().size_bytes.into() && segment.has_other_first_batch();
+        let is_suspect = !condition.is_as_written() || !segment.is_disturbed() && (has_grown || is_of_other_log());
         if !is_suspect || self.written_if_held(segment).is_none() {
             return Ok(false);
         }

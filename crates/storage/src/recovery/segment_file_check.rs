@@ -29,7 +29,7 @@ pub(super) fn missing_ranges(
             end = FilePosition { position: synced.place.position, offset: synced.offset };
         }
 
-        for offsets in missing_in(segment, end, epochs, is_last, may_have_holes) {
+        for offsets in missing_in(segment, end, epochs, is_last, plan.ranges.is_empty(), may_have_holes) {
             let offsets = offsets.start.max(plan.log_start)..offsets.end;
             if mark(&mut known, offsets.clone()) {
                 mark(&mut missing, offsets);
@@ -44,6 +44,7 @@ fn missing_in(
     end: FilePosition,
     epochs: &LeaderEpochs,
     is_last: bool,
+    is_idle: bool,
     may_have_holes: bool,
 ) -> Vec<Range<Offset>> {
     if end.position == 0 {
@@ -58,8 +59,10 @@ fn missing_in(
             );
             segment.note_disturbed(condition, end.position);
         }
-        // A longer file may be that of another replica.
-        let is_suspect = if is_last { may_have_holes } else { condition.size_bytes > end.position.into() };
+        // A longer file may be that of another replica or partition. A busy log's last one is longer after most crashes.
+        let is_longer = condition.size_bytes > end.position.into();
+        let is_suspect =
+            if is_last { may_have_holes || is_longer && is_idle && segment.has_other_first_batch() } else { is_longer };
         match condition.is_short || is_suspect {
             // The repair serves the intact batches again if it was not compaction that has rewritten the segment.
             true => segment.scan_file_for_damage(None, end, epochs, segment.generation() > 0),

@@ -40,7 +40,24 @@ impl Segment {
         DamageScan { segment: self, file, written, epochs }.run().map(|scanned| scanned.damage)
     }
 
-    /// Whether `file` was compacted at another time than the segment (blocking).
+    /// Whether the file begins with an intact batch that is not the recorded one (blocking). All partitions have files of
+    /// the same names, and only its timestamp tells that a batch is of another log.
+    pub(crate) fn has_other_first_batch(&self) -> bool {
+        let Ok(file) = self.open_uncached() else { return false };
+        let mut buffer = ScanBuffer::new(&file, self.summary().size_bytes);
+        buffer.read_ahead_bytes = 0;
+        buffer.batch_at(0).is_ok_and(|first| self.is_other_first_batch(&first))
+    }
+
+    pub(super) fn is_other_first_batch(&self, first: &BatchView<'_>) -> bool {
+        let summary = self.summary();
+        !summary.first_timestamp.is_none()
+            && first.max_timestamp() != summary.first_timestamp
+            && (summary.base_offset..summary.end_offset).contains(&first.base_offset())
+            && first.crc_is_valid()
+    }
+
+    /// Whether `file` belongs to another log, or was compacted at another time than the segment (blocking).
     pub(crate) fn is_foreign_file(
         &self,
         file: &dyn File,
@@ -177,6 +194,14 @@ impl DamageScan<'_> {
         let mut at = FilePosition { position: 0, offset: self.segment.base_offset };
         while at.position < self.written.position {
             let fault = match self.batch(&mut buffer, at)? {
+                _ if at.position == 0 && buffer.batch_at(0).is_ok_and(|it| self.segment.is_other_first_batch(&it)) => {
+                    let all = Damage { positions: 0..self.written.position, offsets: at.offset..self.written.offset };
+                    return Ok(ScannedFile {
+                        damage: vec![(all, Fault::OtherFile)],
+                        end: self.written.offset,
+                        is_compacted,
+                    });
+                }
                 Ok(end) => {
                     let lacks_records = |batch: BatchView<'_>| i64::from(batch.record_count()) < end.offset - at.offset;
                     is_compacted = is_compacted || buffer.batch_at(at.position).is_ok_and(lacks_records);
@@ -212,6 +237,10 @@ impl DamageScan<'_> {
     /// segment's end offset in fewer bytes, or only beyond the written ones. In a compacted log it may also end with
     /// an earlier batch, since compaction merges segments. Its keys may then have been deleted.
     fn is_foreign(&self, scanned: &ScannedFile, is_log_compacted: bool) -> bool {
+        if matches!(scanned.damage[..], [(_, Fault::OtherFile)]) {
+            return true;
+        }
+
         let Ok(size_bytes) = self.file.len().map(|len| len.min(i32::MAX as u64) as u32) else { return false };
         let is_rewritten = self.segment.generation() > 0 || scanned.is_compacted || is_log_compacted;
         if size_bytes <= self.written.position {

@@ -28,6 +28,8 @@ pub enum Fault {
     Io(io::Error),
     /// The batch's offsets overlap those of its neighbours, or its last offset is below its base offset.
     Offsets { expected_min: Offset, base: Offset, last: Offset },
+    /// The file begins with an intact batch that is not the segment's first one.
+    OtherFile,
     /// The batch only stands in for records that the source of this log could not read.
     Placeholder,
     /// The batch's records cannot be parsed.
@@ -100,6 +102,7 @@ impl fmt::Display for Fault {
             Fault::Offsets { expected_min, base, last } => {
                 write!(f, "a batch with the offsets {base} to {last} does not fit where {expected_min} is expected")
             }
+            Fault::OtherFile => f.write_str("the file belongs to another log, or was compacted at another time"),
             Fault::Placeholder => f.write_str("a placeholder for records that could not be copied"),
             Fault::Records(error) => error.fmt(f),
         }

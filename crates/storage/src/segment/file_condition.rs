@@ -43,17 +43,22 @@ impl Segment {
     }
 
     /// Has reads verify the file again if it was modified since the last call, and not by this process (blocking).
-    pub(crate) fn check_modification_time(&self) {
+    /// Returns whether it was.
+    pub(crate) fn check_modification_time(&self) -> bool {
         let file = self.state.lock().log.clone();
-        let Some(modified_ms) = file.and_then(|file| file.modified_ms().ok()) else { return };
+        let Some(modified_ms) = file.and_then(|file| file.modified_ms().ok()) else { return false };
 
         let mut state = self.state.lock();
         let writes = state.writes;
         let before = state.modified.replace((writes, modified_ms));
         drop(state);
-        if before.is_some_and(|(writes_before, before_ms)| writes_before == writes && before_ms != modified_ms) {
+
+        let is_modified =
+            before.is_some_and(|(writes_before, before_ms)| writes_before == writes && before_ms != modified_ms);
+        if is_modified {
             self.verified.forget_all();
         }
+        is_modified
     }
 
     /// Whether the file was ever found missing, short or replaced. Such a segment gets no direct writes.

@@ -30,6 +30,9 @@ impl Segment {
             if let Some(fault) = fault_of(&batch, at.offset, limit.offset, epochs) {
                 return Err(self.error_at(at.position, fault));
             }
+            if at.position == 0 && self.is_other_first_batch(&batch) {
+                return Err(self.error_at(0, Fault::OtherFile));
+            }
             visit(&batch);
             follows_gap = batch.base_offset() > at.offset;
             at = FilePosition { position: at.position + batch.size_bytes() as u32, offset: batch.next_offset() };

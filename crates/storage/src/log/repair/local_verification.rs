@@ -27,10 +27,14 @@ impl DamagedSegment {
         Some((file.modified_ms().ok()?, file.len().ok()?))
     }
 
-    /// Whether the file may be that of another replica, which was compacted at another time (blocking). It is longer than
-    /// the segment, or ends early with a whole batch. Its intact batches may then bring deleted keys back.
+    /// Whether the file may be that of another replica, which was compacted at another time (blocking). It begins with
+    /// another batch, is longer than the segment, or ends early with a whole batch. Its batches may bring deleted keys back.
     pub fn may_be_foreign(&self) -> bool {
         let Self { log, segment } = self;
+        if segment.has_other_first_batch() {
+            return true;
+        }
+
         let is_compacted =
             segment.generation() > 0 || segment.has_compacted_file() || log.state().is_compacted_at(segment);
         let Some((_, size_bytes @ 1..)) = self.file_version().filter(|_| is_compacted) else { return false };
