@@ -80,6 +80,8 @@ struct Follower {
     caught_up_at: Option<Instant>,
     /// The log directory that the metadata names for this replica.
     directory: Uuid,
+    /// Whether the metadata lists this replica in the ELR.
+    is_in_elr: bool,
     stall: Stall,
     /// The high watermark in the last Fetch response. It is kept only for a follower that may serve consumers.
     high_watermark_sent: Option<Offset>,
@@ -255,6 +257,7 @@ impl Leader {
                     // An ISR member has `replica.lag.time.max.ms` from now to send its first Fetch.
                     caught_up_at: self.isr.contains(&id).then_some(self.now),
                     directory: Uuid::ZERO,
+                    is_in_elr: false,
                     stall: Stall::default(),
                     high_watermark_sent: None,
                     copy_progress: None,
@@ -263,6 +266,7 @@ impl Leader {
         }
         for follower in &mut self.followers {
             follower.directory = assignment.directory_of(follower.id).unwrap_or(Uuid::ZERO);
+            follower.is_in_elr = assignment.elr.contains(&follower.id);
             follower.copy_progress.take_if(|_| self.isr.contains(&follower.id));
             if before.contains(&follower.id) && !self.isr.contains(&follower.id) {
                 follower.leave_session();
@@ -531,9 +535,7 @@ impl Leader {
 
     /// Advances the high watermark to the lowest durable offset in the maximal ISR, which includes replicas whose
     /// addition or removal is pending. A caught-up follower outside the ISR also counts, or it might never reach the
-    /// high watermark. While the ISR is below `min.insync.replicas` (Kafka 4's strict min ISR), it passes only records of
-    /// earlier epochs that every replica has. Followers on full disks cannot join the ISR after a restart, and without
-    /// that neither consumers nor retention would get to those records.
+    /// high watermark.
     pub(crate) fn advance_high_watermark(&mut self) -> Option<Offset> {
         assert!(
             self.high_watermark <= self.local_end,
@@ -541,11 +543,11 @@ impl Leader {
         );
         let is_enough_in_sync = self.is_enough_in_sync();
         planted!(IgnoreMinIsr => let is_enough_in_sync = true);
-        let mut least = if is_enough_in_sync { self.local_end } else { self.local_end.min(self.epoch_start) };
+        let mut least = if is_enough_in_sync { self.local_end } else { self.committable_below_min_isr()? };
         if least <= self.high_watermark {
             return None;
         }
-        for follower in self.followers.iter().filter(|follower| !is_enough_in_sync || self.counts(follower)) {
+        for follower in self.followers.iter().filter(|follower| self.counts(follower)) {
             planted!(IgnoreFollowerWithoutFetch if follower.safe_end.is_none() => continue);
             least = least.min(follower.safe_end?);
         }
@@ -553,6 +555,25 @@ impl Leader {
             self.high_watermark = least;
             least
         })
+    }
+
+    /// Below `min.insync.replicas`, Kafka's high watermark stands still (strict min ISR). But followers on full disks
+    /// rejoin the ISR only after retention has freed space, and retention deletes only committed records. So records
+    /// count as committed if `min.insync.replicas` replicas have them, and so does every replica that runs or is in the
+    /// ELR. Those of this leader epoch count only while a follower is stuck, since otherwise the ISR is about to grow.
+    #[cold]
+    fn committable_below_min_isr(&self) -> Option<Offset> {
+        let is_awaited = |it: &&Follower| it.is_in_elr || self.counts(it) || self.brokers.is_active(it.id);
+        let mut copies = 1;
+        let mut end = self.local_end;
+        let mut is_any_stuck = false;
+        for follower in self.followers.iter().filter(is_awaited) {
+            copies += 1;
+            end = end.min(follower.safe_end?);
+            is_any_stuck |= !self.has_all(follower) && follower.fetched_at > follower.progressed_at + self.lag_max.time;
+        }
+
+        (copies >= self.in_sync_min()).then_some(if is_any_stuck { end } else { end.min(self.epoch_start) })
     }
 }
 

@@ -1,8 +1,9 @@
 //! Deletes the records of partitions before an offset or a time, with DeleteRecords.
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::ErrorCode;
 use protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
+use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use record::TopicPartition;
 use serde::Serialize;
 
@@ -27,13 +28,46 @@ pub async fn plan(
     partitions: &[TopicPartition],
     to: OffsetSpec,
 ) -> Result<Vec<RecordDeletion>, Error> {
-    let bounds = offset_lookup::bounds(session, partitions).await?;
+    let bounds = match offset_lookup::bounds(session, partitions).await {
+        Err(error) if error.code == Some(ErrorCode::OffsetNotAvailable) => {
+            Box::pin(committed_bounds(session, partitions)).await.ok_or(error)?
+        }
+        bounds => bounds?,
+    };
+
     let deletion = |(partition, new_start): (TopicPartition, i64)| {
         let OffsetBounds { start, end } = bounds[&partition];
         let (topic, partition) = (partition.topic.to_string(), partition.partition);
         RecordDeletion { topic, partition, start, new_start, end, deleted_offsets: new_start - start }
     };
     Ok(offset_lookup::resolve(session, partitions, to, &bounds).await?.into_iter().map(deletion).collect())
+}
+
+/// Takes the high watermarks from Fetch responses. ListOffsets withholds that of a new leader until its followers have
+/// caught up, which those on full disks do only after the deletion.
+async fn committed_bounds(
+    session: &Session,
+    partitions: &[TopicPartition],
+) -> Option<BTreeMap<TopicPartition, OffsetBounds>> {
+    let starts = offset_lookup::at(session, partitions, offset_lookup::EARLIEST).await.ok()?;
+    let mut bounds = BTreeMap::new();
+    for (leader, led) in session.client.cluster().by_leader(partitions) {
+        let topics = by_topic(
+            led,
+            |one| FetchPartition { partition: one.partition, fetch_offset: starts[one], ..Default::default() },
+            |topic, partitions| FetchTopic { topic, partitions, ..Default::default() },
+        );
+        let request = FetchRequest { max_bytes: 0, topics, ..Default::default() };
+
+        for topic in session.call_broker(leader, &request, 5..=12).await.ok()?.responses {
+            for found in topic.partitions.iter().filter(|found| found.error_code == 0) {
+                let partition = TopicPartition::new(topic.topic.as_str(), found.partition_index);
+                let start = found.log_start_offset;
+                bounds.insert(partition, OffsetBounds { start, end: found.high_watermark.max(start) });
+            }
+        }
+    }
+    partitions.iter().all(|partition| bounds.contains_key(partition)).then_some(bounds)
 }
 
 /// Sends DeleteRecords to each leader, and retries while leaders change. Returns the errors of single partitions.

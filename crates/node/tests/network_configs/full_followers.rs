@@ -1,9 +1,13 @@
 //! Tests that retention frees the full disks of followers whose leader has records that they could not store.
+use client::Session;
+use client::admin::{delete_records, topics};
+use client::offset_lookup::OffsetSpec;
+use connections::{Address, ConnectionOptions};
 use record::{BatchBuilder, Decompressor, Offset, Timestamp};
 use replication::partition::Acks;
 use storage::batch_validation::Origin;
 
-use super::cluster::{TOPIC, with_nodes};
+use super::cluster::{BROKER_PORT, Cluster, TOPIC, with_nodes};
 use super::damaged_replicas::log;
 use super::seconds;
 use super::throttles::OF_TOPIC;
@@ -14,6 +18,55 @@ const KEYS: [&str; 4] = [
     "log.retention.ms=-1",
     "log.retention.check.interval.ms=10000",
 ];
+
+fn append_on_leader(cluster: &Cluster) {
+    let now = Timestamp(cluster.client.wall_ms());
+    let mut batch = BatchBuilder::default();
+    batch.append(now, None, Some(&[0; 100_000]));
+
+    let leader = cluster.running[&1].broker().replicas.partition(TOPIC, 0).unwrap();
+    let origin = Origin::Client { produce_version: 12 };
+    leader.append(&batch.build().into(), origin, Acks::Leader, now, &mut Decompressor::default()).unwrap();
+}
+
+/// Does what `ottla topic trim --to end` does.
+fn begin_trim(cluster: &Cluster) {
+    let env = cluster.client.env();
+    let address = Address::new(cluster.machines[&1].ip().to_string(), BROKER_PORT);
+    let command = async move {
+        let session = Session::new(env, vec![address], ConnectionOptions::default());
+        let partitions = topics::select_partitions(&session, &[TOPIC.to_owned()], &[]).await.unwrap();
+        let plan = delete_records::plan(&session, &partitions, OffsetSpec::End).await.unwrap();
+        assert!(delete_records::execute(&session, &plan).await.unwrap().is_empty());
+    };
+    cluster.client.env().spawn.task("trim", Box::pin(command));
+}
+
+#[test]
+fn retention_or_a_trim_frees_a_full_follower_after_a_restart_while_the_third_replica_is_away() {
+    for trims in [false, true] {
+        with_nodes(3, &KEYS, move |mut cluster| async move {
+            sim_cluster::fault_errors::FULL_DISK.expect();
+            cluster.create(&[1, 2, 3]).await;
+            cluster.stop(3).await;
+            cluster.fill(0, 20, 100_000).await;
+            cluster.machines[&2].disk().mount("/data", 1 << 30, 1 << 30);
+            cluster.world.sleep(seconds(15.0)).await;
+            append_on_leader(&cluster);
+            cluster.until(|it| it.partition().isr.len() == 1).await;
+
+            cluster.kill_process(2).await;
+            cluster.kill_process(1).await;
+            cluster.start([1, 2]).await.unwrap();
+            cluster.until(|it| it.partition().leader.is_some()).await;
+            match trims {
+                true => begin_trim(&cluster),
+                false => cluster.set(OF_TOPIC, TOPIC, "retention.ms", "1000").await,
+            }
+            cluster.until(|it| log(it, 2).size_bytes() < 200_000).await;
+        });
+    }
+}
 
 #[test]
 fn retention_frees_full_followers_that_lack_the_leader_s_last_records() {
@@ -27,12 +80,7 @@ fn retention_frees_full_followers_that_lack_the_leader_s_last_records() {
             }
             cluster.world.sleep(seconds(15.0)).await;
 
-            let (now, mut batch) = (Timestamp(cluster.client.wall_ms()), BatchBuilder::default());
-            batch.append(now, None, Some(&[0; 100_000]));
-            let leader = cluster.running[&1].broker().replicas.partition(TOPIC, 0).unwrap();
-            let origin = Origin::Client { produce_version: 12 };
-            leader.append(&batch.build().into(), origin, Acks::Leader, now, &mut Decompressor::default()).unwrap();
-            drop(leader);
+            append_on_leader(&cluster);
             cluster.until(|it| it.partition().isr.len() == 1).await;
             if restarts {
                 for id in [2, 3, 1] {

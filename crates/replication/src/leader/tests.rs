@@ -132,6 +132,27 @@ fn below_min_isr_the_high_watermark_passes_only_older_records_that_every_replica
 }
 
 #[test]
+fn below_min_isr_the_high_watermark_passes_what_stuck_followers_have_stored() {
+    let mut leader = leader(&[LEADER]);
+    leader.local_advanced(Offset(20));
+    fetch(&mut leader, FIRST, 15, 20, 101);
+    assert_eq!(fetch(&mut leader, SECOND, 12, 20, 101), Some(Offset(10)));
+    assert_eq!(fetch(&mut leader, SECOND, 12, 20, 131), None);
+    assert_eq!(fetch(&mut leader, SECOND, 12, 20, 132), Some(Offset(12)));
+}
+
+#[test]
+fn below_min_isr_the_high_watermark_waits_for_an_absent_replica_if_it_is_in_the_elr_or_needed_for_the_minimum() {
+    for (elr, in_sync_min, expected) in [(FIRST, 2, Some(Offset(9))), (SECOND, 2, None), (FIRST, 3, None)] {
+        let mut leader = leader(&[LEADER]);
+        leader.configure(in_sync_min, LagMax::default());
+        leader.assign(&Partition { elr: [elr].into_iter().collect(), ..assignment(&[LEADER], 1) });
+        assert_eq!(leader.refresh(brokers(&[SECOND]), at(101)), None);
+        assert_eq!(fetch(&mut leader, FIRST, 9, 10, 101), expected);
+    }
+}
+
+#[test]
 fn a_move_does_not_stop_the_writes_of_a_partition_with_fewer_replicas_than_min_isr() {
     let one = |broker| Replicas::from_slice(&[broker]);
     let replicas = Replicas::from_slice(&[FIRST, LEADER]);
