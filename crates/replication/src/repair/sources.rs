@@ -124,7 +124,10 @@ pub(crate) async fn require_no_copy(
             let next = match sources.ask(source, &wanted).await {
                 Response::Found(chunk, _) if has_records(&chunk, &wanted.offsets) => {
                     let remedy = match source {
-                        Source::Strays(_) => "They are in a stray log. Save them with `ottla log dump`, and delete it.",
+                        Source::Strays(_) => {
+                            "They are in a stray log. Save them with `ottla log dump`, create the file `drop-strays` in its log \
+                             directory, and restart that broker."
+                        }
                         _ => {
                             "It uploads them once it leads: make it the first replica with `ottla partition move`, and run \
                               `ottla partition elect`."

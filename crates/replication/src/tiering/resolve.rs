@@ -101,11 +101,15 @@ impl Tiering {
         let leadership = leadership.filter(|it| Some(it.assignment.leader_epoch) == job.source.epoch);
         let leadership = leadership.ok_or(ResolveError::NotLeader)?;
         if head.purpose == Purpose::Backup {
-            return refuse(format!(
-                "A running leader cannot download the backup of {name}. If nothing was written since the log fell \
-                 behind, stop all its brokers and start them again. Otherwise read the backup in a drill of `ottla \
-                 cluster restore --read-only`, produce again what is missing, and keep the log."
-            ));
+            let remedy = match metadata::is_internal(&name.topic) {
+                true => "Newer offsets could also make consumers skip records, so keep the log.",
+                false => {
+                    "If nothing was written since the log fell behind, stop all its brokers and start them again. \
+                     Otherwise read the backup in a drill of `ottla cluster restore --read-only`, produce again what \
+                     is missing, and keep the log."
+                }
+            };
+            return refuse(format!("A running leader cannot download the backup of {name}. {remedy}"));
         }
         if head.purpose != Purpose::Tiered || head.last_batch.is_none() {
             return refuse(format!("The bucket has no records of {name}. Check ottla.tier.url, or keep the log."));
