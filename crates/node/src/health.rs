@@ -233,6 +233,7 @@ impl RunningStatus for BrokerStatus {
         notices.extend(source.broker.replicas.unknown_end_notices());
         notices.extend(source.broker.replicas.unreadable_notice());
         notices.extend(source.broker.replicas.difference_notice());
+        notices.extend(source.broker.replicas.rollback_notice());
         notices.extend(self.lifecycle.contact_problem());
         notices.extend(directories.online().filter_map(LogDir::uncleanable_notice));
         notices.extend(directories.online().filter_map(LogDir::lost_files_notice));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use broker_services::Broker;
 use metadata::{Delta, Update};
 use record::BrokerId;
-use replication::Replicas;
+use replication::{MetadataLogEnds, Replicas};
 
 use crate::cluster::broker_lifecycle::BrokerLifecycle;
 use crate::cluster::cluster_metadata::ClusterMetadata;
@@ -19,6 +19,7 @@ pub(crate) struct MetadataPublisher {
     services: Arc<Services>,
     removed_topics: Arc<DeletedTopicsFile>,
     has_old_metadata_log: bool,
+    metadata_log: MetadataLogEnds,
     /// Whether this process's registration has appeared in a metadata image yet.
     is_registered: bool,
 }
@@ -30,6 +31,12 @@ impl MetadataPublisher {
         lifecycle: &Arc<BrokerLifecycle>,
         services: &Arc<Services>,
     ) {
+        let quorum = metadata.quorum.clone();
+        let metadata_log = MetadataLogEnds {
+            recovered_end: quorum.recovered_end(),
+            durable_end: Arc::new(move || quorum.durable_end()),
+        };
+
         let mut publisher = Self {
             node_id: broker.node_id,
             replicas: broker.replicas.clone(),
@@ -37,6 +44,7 @@ impl MetadataPublisher {
             services: services.clone(),
             removed_topics: metadata.removed_topics.clone(),
             has_old_metadata_log: metadata.has_old_log,
+            metadata_log,
             is_registered: false,
         };
         metadata.subscribers.subscribe(Box::new(move |update: &Update| publisher.publish(update)));
@@ -62,8 +70,10 @@ impl MetadataPublisher {
             }
         } else if own.is_some() {
             self.is_registered = true;
+            self.replicas.check_for_rollback(image, &self.metadata_log);
             self.replicas.settle_strays(&self.removed_topics.complete(image), self.has_old_metadata_log);
             self.services.apply(&Update { delta: Delta::of_all(image), image: image.clone() });
+            self.replicas.start_log_comparison();
         }
         self.lifecycle.applied(image.position.offset.value() - 1, own.is_some_and(|own| !own.fenced));
     }

@@ -1,11 +1,12 @@
-//! Keeps the differences between in-sync replicas that `ottla topic verify` has found, for the log and for health. Nothing
-//! repairs them, since the batches on both sides are valid. They are in memory only.
+//! Keeps the differences between in-sync replicas that `ottla topic verify` or `metadata_rollback` has found, for the log
+//! and for health. Nothing repairs them, since the batches on both sides are valid. They are in memory only.
 use std::collections::BTreeMap;
 
 use env::sync::Mutex;
 use metadata::PartitionId;
-use private_api::verification::Difference;
+use private_api::verification::{Difference, Span};
 use record::BrokerId;
+use storage::VerifiedBatch;
 
 use crate::damage_reports::id_of;
 use crate::{Partition, Replicas};
@@ -27,6 +28,14 @@ impl Replicas {
         let mut all = self.differences.0.lock();
         all.retain(|(other, _), _| *other != id);
         all.extend(found);
+    }
+
+    pub(crate) fn add_difference(&self, partition: &Partition, difference: Difference) {
+        let id = id_of(&partition.log());
+        if let Some(description) = self.describe_difference(id, &difference) {
+            tracing::warn!("{description}");
+            self.differences.0.lock().insert((id, BrokerId(difference.broker)), difference);
+        }
     }
 
     pub fn has_differences(&self, partition: &Partition) -> bool {
@@ -64,4 +73,9 @@ impl Replicas {
             name.partition
         ))
     }
+}
+
+/// What replicas compare of a batch.
+pub fn span_of(batch: &VerifiedBatch) -> Span {
+    Span(batch.offsets.start.0, batch.offsets.end.0, Some((batch.leader_epoch.0, batch.crc)), batch.is_rewritten)
 }

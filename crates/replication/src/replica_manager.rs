@@ -32,6 +32,7 @@ use crate::leader::{FollowerFetch, LagMax};
 use crate::live_brokers::LiveBrokers;
 use crate::load_reporter::LoadReporter;
 use crate::log_dir_placement::{Placement, Replica};
+use crate::metadata_rollback::RollbackGuard;
 use crate::misplaced_logs;
 use crate::new_leaderships::NewLeaderships;
 use crate::partition::{FetchEffects, Location, Partition};
@@ -48,7 +49,7 @@ use crate::topic_metrics::TrafficByTopic;
 use crate::waiting_strays::WaitingStrays;
 
 pub struct Replicas {
-    env: Env,
+    pub(crate) env: Env,
     node_id: BrokerId,
     settings: ReplicationSettings,
     placement: Placement,
@@ -68,6 +69,7 @@ pub struct Replicas {
     broker_configs: BrokerConfigs,
     pub(crate) bucket_elections: Arc<BucketElections>,
     deletion_hold: DeletionHold,
+    pub(crate) rollback: Arc<RollbackGuard>,
     topics: RwLock<FxHashMap<Arc<str>, ByIndex>>,
     permits: Arc<DecompressionPermits>,
     rules: SharedRules,
@@ -147,6 +149,7 @@ impl Replicas {
             placement,
             deletion_hold: DeletionHold::new(node_id, &broker_configs),
             broker_configs,
+            rollback: Arc::default(),
             bucket_elections: Arc::default(),
             topics: RwLock::default(),
             permits: Arc::default(),

@@ -73,6 +73,10 @@ pub(crate) fn settle(
                 // The log is not judged while the directory of its replica is offline, and stays on the list.
                 let is_replica = judge.directory_of(found.topic_id, found.partition) == Ok(found.directory);
                 kept.extend(listed.filter(|_| !is_replica).map(|listed| (found.log_id, *listed)));
+                // The partition may have been created again, and have other records in the same leader epochs.
+                if listed.is_some_and(|listed| !listed.is_repair_source) {
+                    replicas.rollback.set_needs_comparison(true);
+                }
                 continue;
             };
             let location = Location { directory: directory.clone(), log: log.clone() };

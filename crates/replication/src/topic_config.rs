@@ -26,12 +26,17 @@ impl<'a> TopicConfigs<'a> {
     }
 
     pub fn of(&mut self, topic: &Arc<str>) -> &TopicConfig {
-        let resolve = || self.image.topic_config(topic, self.node, self.broker_configs);
         if self.image.configs.of(&Resource::Topic(topic.clone())).is_none() {
-            return self.without_overrides.get_or_insert_with(resolve);
+            return self.without_overrides();
         }
+        let resolve = || self.image.topic_config(topic, self.node, self.broker_configs);
         self.last.take_if(|(name, _)| name != topic);
         &self.last.get_or_insert_with(|| (topic.clone(), resolve())).1
+    }
+
+    pub fn without_overrides(&mut self) -> &TopicConfig {
+        // No topic has an empty name.
+        self.without_overrides.get_or_insert_with(|| self.image.topic_config("", self.node, self.broker_configs))
     }
 }
 

@@ -161,6 +161,10 @@ impl WaitingStrays {
     fn settle(&self, stray: &WaitingStray, assignment: &Assignment) -> Verdict {
         let Location { directory, log } = &stray.location;
         let verdict = self.final_verdict(stray, assignment);
+        if stray.confirmation.has_diverged() {
+            self.repair_sources.lock().retain(|source| source.as_ptr() != Arc::as_ptr(log));
+        }
+
         match verdict {
             Verdict::Delete => {
                 tracing::info!(partition = %log.name(), "a log is deleted: the replicas have its records");
@@ -185,7 +189,7 @@ impl WaitingStrays {
         planted!(DropStrayAtOnce => return Verdict::Delete);
         let is_complete = stray.confirmation.is_complete();
         match stray.verdict(assignment, self.node) {
-            _ if stray.confirmation.has_given_up_records() && stray.origin != Origin::Dropped => Verdict::Keep,
+            _ if stray.confirmation.has_only_copy() && stray.origin != Origin::Dropped => Verdict::Keep,
             Verdict::Delete if !is_complete || self.is_needed(&stray.location.log) => Verdict::Wait,
             verdict => verdict,
         }
@@ -202,6 +206,10 @@ impl WaitingStrays {
 
     pub fn is_repair_source(&self, log: &Arc<Log>) -> bool {
         self.repair_sources.lock().iter().any(|it| it.as_ptr() == Arc::as_ptr(log))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.waiting.lock().is_empty()
     }
 
     pub fn contains(&self, log: &Arc<Log>) -> bool {

@@ -30,6 +30,7 @@
 //! 13. A log's removal horizon is durable before the log lacks a tombstone or a transaction marker below it.
 //! 14. The local start of a tiered log passes the partition's start only at its caller's request. The directory has
 //!     format 3 before the journal has a record of such a log.
+mod applied_metadata_file;
 pub mod batch_validation;
 mod broker_epoch;
 mod bypass_threshold;

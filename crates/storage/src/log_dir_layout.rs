@@ -22,6 +22,10 @@ pub(crate) const KEPT_STRAYS: &str = "kept-strays";
 pub(crate) const REMOVAL_HORIZONS: &str = "removal-horizons";
 /// What an interrupted replacement of that file leaves.
 pub(crate) const REMOVAL_HORIZONS_NEXT: &str = "removal-horizons.tmp";
+/// The file with the metadata offset and the retention that the broker has last applied.
+pub(crate) const APPLIED_METADATA: &str = "applied-metadata";
+/// What an interrupted replacement of that file leaves.
+pub(crate) const APPLIED_METADATA_NEXT: &str = "applied-metadata.tmp";
 /// The file with the place at which the scrubber goes on.
 pub(crate) const SCRUB_POSITION: &str = "scrub-position";
 /// The subdirectory with the files of the journal, the write-ahead log shared by all partitions.

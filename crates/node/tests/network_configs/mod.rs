@@ -22,6 +22,7 @@ mod idle_partitions;
 mod late_commits;
 mod load_reports;
 mod maintenance;
+mod metadata_rollback;
 mod min_bytes;
 mod move_speed;
 mod old_replicas;

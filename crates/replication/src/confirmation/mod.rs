@@ -26,6 +26,8 @@ pub(crate) struct Confirmation {
     old: Option<Location>,
     /// The first offset that a replica has given up, and of which the old log may have the record.
     first_given_up: OnceLock<Offset>,
+    /// Whether the leader lacks the old log's last batch. It is asked only after a suspected rollback of the metadata.
+    has_diverged: OnceLock<bool>,
     /// Whether the old log's damaged bytes are set aside, or need not be since a replica has their records.
     has_saved_damage: AtomicBool,
     confirmers: Confirmers,
@@ -76,6 +78,7 @@ impl Confirmation {
             id,
             old,
             first_given_up: OnceLock::new(),
+            has_diverged: OnceLock::new(),
             has_saved_damage: false.into(),
             confirmers,
             progress,
@@ -87,8 +90,13 @@ impl Confirmation {
         self.unconfirmed().is_empty() && (!is_damaged || self.has_saved_damage.load(Ordering::Relaxed))
     }
 
-    pub fn has_given_up_records(&self) -> bool {
-        self.first_given_up.get().is_some()
+    /// Whether the old log has records that the replicas have given up, or have never had.
+    pub fn has_only_copy(&self) -> bool {
+        self.first_given_up.get().is_some() || self.has_diverged()
+    }
+
+    pub fn has_diverged(&self) -> bool {
+        self.has_diverged.get() == Some(&true)
     }
 
     pub fn notice(&self) -> Option<String> {

@@ -11,6 +11,7 @@ use record::{BrokerId, Offset};
 
 use super::{Confirmation, Confirmers, Failure};
 use crate::Replicas;
+use crate::metadata_rollback::log_comparison::{Comparison, compare};
 use crate::peer_connections::PeerConnections;
 use crate::repair::set_damage_aside_for_move;
 
@@ -117,6 +118,11 @@ impl Requester {
         let first = confirmation.progress.lock().confirmer;
         brokers.cold_sort_by_key(|broker| (Some(*broker) != first, Some(*broker) == assignment.leader));
 
+        if replicas.rollback.needs_comparison() && confirmation.confirmers == Confirmers::Isr {
+            let leader = assignment.leader.ok_or("the partition has no leader")?;
+            self.compare_last_batch(replicas, confirmation, leader).await?;
+        }
+
         let offsets = confirmation.unconfirmed();
         let mut outcome = None;
         for broker in brokers {
@@ -141,6 +147,20 @@ impl Requester {
             }
         }
         outcome.unwrap_or_else(|| Err("no replica is in sync".to_owned()))
+    }
+
+    /// If the metadata has forgotten a reassignment, the former replicas begin an empty log, and confirm any offset.
+    async fn compare_last_batch(
+        &mut self,
+        replicas: &Replicas,
+        confirmation: &Confirmation,
+        leader: BrokerId,
+    ) -> Result<(), String> {
+        let (Some(old), None) = (&confirmation.old, confirmation.has_diverged.get()) else { return Ok(()) };
+        let end = old.log.ends().log_end;
+        let found = Box::pin(compare(&mut self.connections, replicas, old, end - 1..end, leader)).await?;
+        confirmation.has_diverged.get_or_init(|| found != Comparison::NoDifference);
+        Ok(())
     }
 
     /// Returns `None` if the broker does not know the query.

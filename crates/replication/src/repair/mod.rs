@@ -17,6 +17,7 @@ use storage::LogDir;
 
 use self::attempt::{Attempt, Outcome};
 pub(crate) use self::damaged_bytes::{set_damage_aside, set_damage_aside_for_move};
+pub(crate) use self::replica_reads::HAS_DELETED;
 use self::sources::Sources;
 pub(crate) use self::sources::require_no_copy;
 pub use self::status::Repairs;

@@ -13,6 +13,8 @@ use crate::{Partition, Replicas};
 /// A follower has not diverged if its leader has accepted a Fetch within this time.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
+/// A leader gives this cause for offsets below its log start offset. Other brokers compare the text.
+pub(crate) const HAS_DELETED: &str = "has deleted these records, and this replica will follow";
 
 impl Replicas {
     pub async fn read_replica(&self, query: &ReadReplica) -> ReplicaRead {
@@ -49,7 +51,7 @@ impl Replicas {
     async fn read_partition(&self, partition: &Partition, from: Offset) -> ReplicaRead {
         let log = partition.log();
         if partition.is_leader() && from < log.ends().tiered_start {
-            return unavailable("has deleted these records, and this replica will follow");
+            return unavailable(HAS_DELETED);
         }
 
         let is_current = partition.is_leader() || self.has_heard_from_leader(partition, SILENCE_MAX);

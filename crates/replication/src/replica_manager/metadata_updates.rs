@@ -44,6 +44,7 @@ impl Replicas {
         for topic in &delta.topics_deleted {
             self.delete_topic(topic, !delta.topics_missing.contains(&topic.id));
         }
+        self.note_applied(update);
         let earlier_defaults = self.deletion_hold.configs();
         self.deletion_hold.update(&before, update);
         let defaults = self.deletion_hold.configs();
@@ -262,12 +263,12 @@ impl Replicas {
             if let Some(assigned) = wanted.directory_of(self.node_id)
                 && partition.note_assigned_directory(assigned, &self.placement)
             {
-                partition.log().configure(topic_config::log_config_of(partition.name(), config));
+                partition.log().configure(self.log_config(topic, partition.name(), config));
             }
             return Some(partition);
         }
         let name = TopicPartition::new(topic.name.clone(), index);
-        let log_config = topic_config::log_config_of(&name, config);
+        let log_config = self.log_config(topic, &name, config);
         let is_first = self.expects_logs.load(Ordering::Relaxed);
         let was_there = is_first || self.not_found.lock().contains(&(topic.id, index));
         let assigned = wanted.directory_of(self.node_id)?;
@@ -335,6 +336,10 @@ impl Replicas {
         Some(partition)
     }
 
+    fn log_config(&self, topic: &Topic, name: &TopicPartition, config: &TopicConfig) -> LogConfig {
+        topic_config::log_config_of(name, &self.rollback.restrict(topic.id, config))
+    }
+
     fn create_log(
         was_there: bool,
         directory: &LogDir,
@@ -375,7 +380,7 @@ impl Replicas {
         let Some(topic) = image.topics.by_name(name) else { return };
         for partition in self.partitions(name) {
             partition.set_rules(self.rules.of(config));
-            partition.log().configure(topic_config::log_config_of(partition.name(), config));
+            partition.log().configure(self.log_config(topic, partition.name(), config));
             let index = partition.name().partition;
             if !delta.partitions.contains(&(topic.id, index)) {
                 self.apply_partition(image, topic, index, config);

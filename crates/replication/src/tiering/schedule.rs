@@ -167,7 +167,9 @@ impl Tiering {
                 schedule.remove(&name);
                 continue;
             };
-            let (policy, epoch) = (Policy::of(&name.topic, configs.of(&name.topic)), partition.led_epoch());
+            let config = self.replicas.rollback.restrict(partition.topic_id(), configs.of(&name.topic));
+            let policy = Policy::of(&name.topic, &config);
+            let epoch = partition.led_epoch();
             match schedule.replicas.get_mut(&name) {
                 Some(known) if Arc::ptr_eq(&known.partition, &partition) && known.epoch == epoch => {
                     if known.policy == policy {

@@ -22,11 +22,13 @@ use crate::recovery::{RecoveredDirectory, recover};
 use crate::{BrokerEpoch, Log, Settings};
 
 /// What Kafka must not find, or what would be stale at the next adoption.
-const OTTLA_FILES: [&str; 12] = [
+const OTTLA_FILES: [&str; 14] = [
     log_dir_layout::JOURNAL,
     log_dir_layout::CHECKPOINTS[0],
     log_dir_layout::CHECKPOINTS[1],
     log_dir_layout::LAST_COMMIT,
+    log_dir_layout::APPLIED_METADATA,
+    log_dir_layout::APPLIED_METADATA_NEXT,
     log_dir_layout::BROKER_EPOCH,
     log_dir_layout::ACCEPT_LOSS,
     log_dir_layout::DROP_STRAYS,

@@ -249,7 +249,7 @@ impl VerifiedStep {
 }
 
 impl VerifiedBatch {
-    fn unless_empty(batch: &BatchView<'_>) -> Option<Self> {
+    pub fn unless_empty(batch: &BatchView<'_>) -> Option<Self> {
         let offsets = batch.base_offset()..batch.next_offset();
         let has_all_records = i64::from(batch.record_count()) == offsets.end - offsets.start;
         let is_rewritten = !has_all_records || batch.delete_horizon().is_some();

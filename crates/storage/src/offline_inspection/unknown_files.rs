@@ -11,7 +11,9 @@ use crate::recovery::io_error;
 use crate::recovery::plan::RecoveryPlans;
 
 /// File names that are expected in a log directory or in the metadata log's directory.
-const KNOWN: [&str; 26] = [
+const KNOWN: [&str; 28] = [
+    log_dir_layout::APPLIED_METADATA,
+    log_dir_layout::APPLIED_METADATA_NEXT,
     log_dir_layout::BROKER_EPOCH,
     log_dir_layout::KAFKA_METADATA_MOVED,
     log_dir_layout::KAFKA_METADATA,

@@ -95,7 +95,7 @@ fn spans_of(step: &VerifiedStep) -> Vec<Span> {
             spans.push(Span(end.0, batch.offsets.start.0, None, false));
         }
         end = batch.offsets.end;
-        spans.push(Span(batch.offsets.start.0, end.0, Some((batch.leader_epoch.0, batch.crc)), batch.is_rewritten));
+        spans.push(replication::span_of(batch));
     }
     if end < step.offsets.end {
         spans.push(Span(end.0, step.offsets.end.0, None, false));

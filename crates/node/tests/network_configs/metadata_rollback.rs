@@ -1,0 +1,254 @@
+//! Tests a cluster whose only controller returns from an older copy of its metadata log, while the brokers keep their logs.
+use std::path::Path;
+
+use env::disk::{create_dir_all, remove_dir_all, replace_file};
+use node::quorum_recovery::rejoin;
+use protocol::init_producer_id_request::InitProducerIdRequest;
+use record::{BatchBuilder, BrokerId, ProducerEpoch, ProducerId, Sequence, Timestamp};
+
+use super::cluster::{Cluster, TOPIC, with_nodes};
+use super::damaged_replicas::{log, strays};
+use super::seconds;
+use super::throttles::OF_TOPIC;
+use crate::test_client::records::produce_request;
+
+const METADATA: &str = "/metadata";
+const KEYS: [&str; 5] = [
+    "metadata.log.dir=/metadata",
+    "min.insync.replicas=1",
+    "log.roll.ms=100",
+    "log.retention.check.interval.ms=1000",
+    "log.cleaner.backoff.ms=1000",
+];
+
+type Files = Vec<(String, Vec<u8>)>;
+
+async fn stop(cluster: &mut Cluster, ids: &[i32]) {
+    for id in ids {
+        cluster.stop(*id).await;
+        cluster.kill_process(*id).await;
+    }
+}
+
+fn copy_metadata(cluster: &Cluster, id: i32) -> Files {
+    let disk = cluster.machines[&id].disk();
+    let names = disk.files().into_iter().map(|(name, _)| name).filter(|name| name.starts_with(METADATA));
+    names.map(|name| (name.clone(), disk.visible(&name).unwrap())).collect()
+}
+
+fn put_back(cluster: &Cluster, id: i32, files: &Files) {
+    let disk = cluster.machines[&id].disk();
+    remove_dir_all(&disk, Path::new(METADATA)).unwrap();
+    for (name, content) in files {
+        create_dir_all(&disk, Path::new(name).parent().unwrap()).unwrap();
+        replace_file(&disk, Path::new(name), content).unwrap();
+    }
+}
+
+async fn back_up_controller(cluster: &mut Cluster) -> Files {
+    stop(cluster, &[1]).await;
+    let files = copy_metadata(cluster, 1);
+    cluster.start([1]).await.unwrap();
+    files
+}
+
+async fn restore_controller(cluster: &mut Cluster, files: &Files) {
+    stop(cluster, &[1]).await;
+    put_back(cluster, 1, files);
+    cluster.start([1]).await.unwrap();
+}
+
+async fn leader(cluster: &Cluster) -> i32 {
+    cluster.until(|it| it.partition().leader.is_some()).await;
+    cluster.world.sleep(seconds(1.0)).await;
+    cluster.partition().leader.unwrap().0
+}
+
+/// Writes one record with a new idempotent producer.
+async fn write(cluster: &Cluster, value: &str) {
+    let mut wire = cluster.connect(leader(cluster).await).await;
+    let init = wire.ask(&InitProducerIdRequest { transactional_id: None, ..Default::default() }, 4).await.unwrap();
+    assert_eq!(init.error_code, 0);
+
+    let id = ProducerId(init.producer_id);
+    let mut batch = BatchBuilder::default().with_producer(id, ProducerEpoch(0), Sequence(0), false);
+    batch.append(Timestamp(cluster.client.wall_ms()), Some(b"key"), Some(value.as_bytes()));
+    wire.produce(&produce_request(TOPIC, 0, batch)).await.unwrap();
+}
+
+async fn first_value_from(cluster: &Cluster, offset: i64) -> Option<String> {
+    let read = cluster.connect(leader(cluster).await).await.fetch(TOPIC, 0, offset).await;
+    read.ok()?.into_iter().map(|(_, value)| value).next()
+}
+
+fn hold_notice(cluster: &Cluster, id: i32) -> Option<String> {
+    cluster.running[&id].broker().replicas.rollback_notice()
+}
+
+fn difference(cluster: &Cluster, id: i32) -> Option<String> {
+    cluster.running[&id].broker().replicas.difference_notice()
+}
+
+#[test]
+fn a_new_producer_s_batch_is_not_taken_for_the_duplicate_of_a_forgotten_one() {
+    with_nodes(1, &KEYS, |mut cluster| async move {
+        cluster.create(&[1]).await;
+        let older = back_up_controller(&mut cluster).await;
+        write(&cluster, "first").await;
+
+        restore_controller(&mut cluster, &older).await;
+        write(&cluster, "second").await;
+        assert_eq!(first_value_from(&cluster, 1).await.as_deref(), Some("second"));
+        assert_eq!(hold_notice(&cluster, 1), None);
+    });
+}
+
+#[test]
+fn a_config_that_has_gone_back_deletes_nothing_until_it_is_changed() {
+    for (resource, name, key, deleting, keeping) in [
+        (OF_TOPIC, TOPIC, "retention.ms", "1000", "-1"),
+        (OF_TOPIC, TOPIC, "retention.bytes", "1", "1000000"),
+        (OF_TOPIC, TOPIC, "cleanup.policy", "compact", "delete"),
+        (metadata::Resource::BROKER_TYPE, "", "log.retention.ms", "1000", "3600000"),
+    ] {
+        with_nodes(1, &KEYS, move |mut cluster| async move {
+            cluster.create(&[1]).await;
+            cluster.set(resource, name, key, deleting).await;
+            let older = back_up_controller(&mut cluster).await;
+            cluster.set(resource, name, key, keeping).await;
+            for value in ["first", "second", "third"] {
+                write(&cluster, value).await;
+            }
+
+            restore_controller(&mut cluster, &older).await;
+            for _ in 0..2 {
+                cluster.world.sleep(seconds(45.0)).await;
+                assert_eq!(first_value_from(&cluster, 0).await.as_deref(), Some("first"), "{key}");
+                assert!(hold_notice(&cluster, 1).unwrap().contains("letters has "), "{key}");
+                stop(&mut cluster, &[1]).await;
+                cluster.start([1]).await.unwrap();
+            }
+
+            cluster.set(resource, name, key, keeping).await;
+            assert_eq!(hold_notice(&cluster, 1), None, "{key}");
+            cluster.set(resource, name, key, deleting).await;
+            cluster.world.sleep(seconds(45.0)).await;
+            assert_ne!(first_value_from(&cluster, 0).await.as_deref(), Some("first"), "{key}");
+        });
+    }
+}
+
+#[test]
+fn a_retention_that_was_lowered_while_the_broker_was_down_applies() {
+    with_nodes(2, &KEYS, |mut cluster| async move {
+        cluster.create(&[2]).await;
+        write(&cluster, "first").await;
+        cluster.cut_power(2).await;
+        cluster.set(OF_TOPIC, TOPIC, "retention.ms", "1000").await;
+
+        cluster.start([2]).await.unwrap();
+        assert_eq!(hold_notice(&cluster, 2), None);
+        cluster.until(|it| log(it, 2).ends().log_start.0 == 1).await;
+    });
+}
+
+#[test]
+fn a_broker_does_not_continue_its_metadata_log_with_another_history_of_the_same_epoch() {
+    with_nodes(2, &KEYS, |mut cluster| async move {
+        sim_cluster::expect_errors(&["lacks metadata", "the metadata log has ended"]);
+        sim_cluster::expect_exits(&["lacks metadata"]);
+        let older = back_up_controller(&mut cluster).await;
+        cluster.world.sleep(seconds(5.0)).await;
+        cluster.set(metadata::Resource::BROKER_TYPE, "", "log.retention.ms", "1000").await;
+        stop(&mut cluster, &[2]).await;
+
+        restore_controller(&mut cluster, &older).await;
+        cluster.world.sleep(seconds(60.0)).await;
+        let refusal = cluster.start([2]).await.unwrap_err().0;
+        assert!(refusal.contains("`ottla quorum rejoin"), "{refusal}");
+
+        cluster.kill(2).await;
+        rejoin(&cluster.machines[&2].boot(), &cluster.config(2)).await.unwrap();
+        cluster.start([2]).await.unwrap();
+    });
+}
+
+#[test]
+fn replicas_with_different_records_in_one_leader_epoch_are_reported() {
+    with_nodes(3, &KEYS, |mut cluster| async move {
+        cluster.create(&[2, 3]).await;
+        cluster.set(OF_TOPIC, TOPIC, "unclean.leader.election.enable", "true").await;
+        write(&cluster, "common").await;
+        stop(&mut cluster, &[2, 3]).await;
+        let older = [back_up_controller(&mut cluster).await, copy_metadata(&cluster, 3)];
+
+        cluster.start([3]).await.unwrap();
+        write(&cluster, "forgotten").await;
+        stop(&mut cluster, &[3]).await;
+
+        restore_controller(&mut cluster, &older[0]).await;
+        put_back(&cluster, 3, &older[1]);
+        cluster.start([2]).await.unwrap();
+        write(&cluster, "new").await;
+
+        for _ in 0..2 {
+            cluster.start([3]).await.unwrap();
+            cluster.until(|it| it.partition().isr.contains(&BrokerId(3))).await;
+            cluster.world.sleep(seconds(10.0)).await;
+            assert!(difference(&cluster, 3).unwrap().contains("differs from that of broker 2 at offsets 1 to 1"));
+            stop(&mut cluster, &[3]).await;
+        }
+    });
+}
+
+#[test]
+fn a_log_stays_if_the_metadata_has_forgotten_the_reassignment_that_brought_it() {
+    for new_records in [0, 3] {
+        with_nodes(3, &KEYS, move |mut cluster| async move {
+            sim_cluster::expect_errors(&["a stray log is kept"]);
+            cluster.create(&[2]).await;
+            stop(&mut cluster, &[2, 3]).await;
+            let older = back_up_controller(&mut cluster).await;
+
+            cluster.start([2, 3]).await.unwrap();
+            write(&cluster, "moved").await;
+            cluster.reassign(1, &[3]).await;
+            cluster.world.sleep(seconds(15.0)).await;
+            stop(&mut cluster, &[2, 3]).await;
+
+            restore_controller(&mut cluster, &older).await;
+            [2, 3].into_iter().for_each(|id| put_back(&cluster, id, &Files::new()));
+            cluster.start([2]).await.unwrap();
+            leader(&cluster).await;
+            for _ in 0..new_records {
+                write(&cluster, "new").await;
+            }
+            cluster.reassign(1, &[1]).await;
+            cluster.until(|it| it.partition().replicas[..] == [BrokerId(1)]).await;
+
+            cluster.start([3]).await.unwrap();
+            cluster.world.sleep(seconds(30.0)).await;
+            assert_eq!(strays(&cluster, 3), 1);
+        });
+    }
+}
+
+#[test]
+fn the_loss_of_one_broker_s_metadata_log_raises_no_alarm() {
+    for replicas in [&[2, 3][..], &[2, 1]] {
+        with_nodes(3, &KEYS, move |mut cluster| async move {
+            cluster.create(&[2, 3]).await;
+            write(&cluster, "first").await;
+            stop(&mut cluster, &[3]).await;
+            write(&cluster, "second").await;
+            cluster.reassign(1, replicas).await;
+            cluster.world.sleep(seconds(5.0)).await;
+
+            put_back(&cluster, 3, &Files::new());
+            cluster.start([3]).await.unwrap();
+            cluster.world.sleep(seconds(15.0)).await;
+            assert_eq!((strays(&cluster, 3), difference(&cluster, 3), hold_notice(&cluster, 3)), (0, None, None));
+            assert!(cluster.read_file(3, "/data/applied-metadata").contains("needs-comparison false"));
+        });
+    }
+}
