@@ -47,9 +47,9 @@ pub async fn run(world: &World, hosts: &Hosts, line: &str) -> Result<String, Str
     run_with_reply(world, hosts, line, None).await
 }
 
-/// Like [`run`], but the command may ask a question, and the reply is yes.
-pub async fn run_at_terminal(world: &World, hosts: &Hosts, line: &str) -> Result<String, String> {
-    run_with_reply(world, hosts, line, Some("yes\n")).await
+/// Like [`run`], but the command may ask a question, which gets this line as its reply.
+pub async fn run_at_terminal(world: &World, hosts: &Hosts, line: &str, reply: &'static str) -> Result<String, String> {
+    run_with_reply(world, hosts, line, Some(reply)).await
 }
 
 async fn run_with_reply(

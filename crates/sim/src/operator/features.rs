@@ -6,7 +6,10 @@
 //! time implements `Workload`, and clients with tasks of their own implement `Application`. A fault is a row in `faults`.
 mod access_control;
 mod applications;
+mod backup_faults;
+mod blocked_moves;
 mod bucket_faults;
+mod choices;
 mod coordinator_moves;
 mod faults;
 mod file_damage;
@@ -14,16 +17,21 @@ mod file_faults;
 mod full_disks;
 mod health_check;
 mod last_copies;
+mod lost_nodes;
 mod node_faults;
+mod outdated_replica;
 mod plan;
+mod questions;
 mod quotas;
 mod record_census;
 mod remedies;
 mod remedy_table;
+mod replication_factors;
 mod setup;
 mod table_faults;
 #[cfg(test)]
 mod tests;
+mod unreadable_files;
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -32,6 +40,7 @@ use env::sim::{SeededRng, World};
 use env::{BoxFuture, Instant};
 
 use self::applications::Application;
+use self::choices::Circumstances;
 pub use self::faults::Fault;
 pub use self::plan::{Feature, Options, Plan, Timers};
 use super::hosts::Layout;
@@ -52,6 +61,7 @@ struct Run {
     plan: Plan,
     scenario: Scenario,
     applications: Vec<Box<dyn Application>>,
+    circumstances: Circumstances,
 }
 
 /// Runs one seed, and writes what happens into `event_log`.
@@ -68,7 +78,7 @@ pub fn run(world: World, seed: u64, shape: Shape, plan: Plan, event_log: EventLo
 
         let hosts = scenario.operator.hosts.clone();
         let model = scenario.user.model.clone();
-        let mut run = Run { plan, scenario, applications: Vec::new() };
+        let mut run = Run { plan, scenario, applications: Vec::new(), circumstances: Circumstances::default() };
         let result = tiering::guard(&hosts, &model, Box::pin(run.run(seed))).await;
         event_log.count("simulated minutes", (world.now() - Instant(0)).as_secs() / 60);
         result
@@ -127,6 +137,7 @@ impl Run {
         fault.inject(self).await?;
 
         self.scenario.bucket.store.heal();
+        Box::pin(self.restore_replication_factors()).await?;
         self.scenario.operator.until_healthy().await
     }
 

@@ -49,8 +49,9 @@ struct MonitorState {
     requires_min_isr: bool,
     /// Whether logs may be left over, because they may have records that the cluster has lost.
     allows_strays: bool,
-    /// The partition whose replication factor the operator changes, so that the rules of moves do not apply to it.
-    resized: Option<PartitionName>,
+    /// The partitions whose replication factor the operator changes, each with the partition epoch from which the rules
+    /// of moves apply to it again.
+    resized: BTreeMap<PartitionName, i32>,
     moves: Moves,
     /// The replicas that have ever been added or removed.
     moved: BTreeSet<(PartitionName, i32)>,
@@ -138,7 +139,14 @@ impl MoveMonitor {
     }
 
     pub fn allow_resizing(&self, place: PartitionName) {
-        self.state().resized = Some(place);
+        self.state().resized.insert(place, i32::MAX);
+    }
+
+    pub fn end_resizing(&self) {
+        let MonitorState { resized, newest, .. } = &mut *self.state();
+        for (place, epoch) in resized {
+            *epoch = partition_in(newest, *place).map_or(0, |partition| partition.partition_epoch.min(*epoch));
+        }
     }
 
     pub fn allow_strays(&self) {
@@ -198,7 +206,7 @@ impl MoveMonitor {
             }
             // A node that catches up applies many changes at once, and their sum need not keep the rules.
             let old = old.filter(|old| (1..=2).contains(&(partition.partition_epoch - old.partition_epoch)));
-            let Some(old) = old.filter(|_| state.resized != Some(place)) else { return Ok(()) };
+            let Some(old) = old.filter(|old| !state.is_resized(place, old)) else { return Ok(()) };
             let is_given_up =
                 |broker: &BrokerId| [before, after].iter().any(|image| state.is_given_up(image, old, *broker));
             let is_requested = old.is_reassigning() && !is_own_move(before, topic, place);
@@ -277,6 +285,10 @@ impl MoveMonitor {
 }
 
 impl MonitorState {
+    fn is_resized(&self, place: PartitionName, partition: &Partition) -> bool {
+        self.resized.get(&place).is_some_and(|epoch| partition.partition_epoch < *epoch)
+    }
+
     fn note_absences(&mut self, image: &Image, now: Instant) {
         for broker in image.brokers.iter() {
             if self.absent_since.get(&broker.id.0).is_some_and(|since| now - *since >= HEAL_AFTER) && broker.fenced {
@@ -314,8 +326,10 @@ fn check_partition(
     let fail = |kind| Err(Failure::new(kind, format!("{place}: {}", describe_partition(partition))));
     // The reassignments of an operator are pinned, and those of the controller have an entry from their first batch on.
     let has_owner = || image.operations.pinned(topic.id).contains(place.1) || is_own_move(image, topic, place);
+    // A higher replication factor pins nothing.
+    let is_growing = state.is_resized(place, partition) && partition.removing.is_empty();
     match () {
-        () if partition.is_reassigning() && !has_owner() => fail("a move has no owner"),
+        () if partition.is_reassigning() && !is_growing && !has_owner() => fail("a move has no owner"),
         () if state.requires_min_isr && partition.isr.len() < min_isr(partition) => fail("an ISR is below its minimum"),
         () => Ok(()),
     }

@@ -73,6 +73,33 @@ pub enum Fault {
     FullDisks,
     /// All replicas of a compacted partition lose the same batch, and its backup is compacted less than they are.
     OnlyInBackup,
+    /// All replicas have sectors that cannot be read, and each record keeps a copy.
+    BadSectors,
+    /// Older copies of segment files are put back on all replicas but one.
+    OlderSegmentFiles,
+
+    /// All replicas lose the same batch, and the operator puts the file back instead of giving it up.
+    OnlyInFileBackup,
+    /// Only a replica that has missed tombstones has a batch, which the operator takes with `--force`.
+    OnlyInOutdatedReplica,
+    /// A follower that min ISR needs can read none of its segments, and the operator adds a replica.
+    UnreadableFollower,
+    /// The target of a reassignment is down, and the operator cancels it.
+    OfflineTarget,
+    /// The target of a move between log directories is frozen, and the operator cancels it.
+    StuckTargetDirectory,
+    /// The disk of a follower that min ISR needs is frozen, and the operator moves its replicas.
+    StuckFollower,
+    /// A rack returns after healing has replaced it, and the operator balances the cluster.
+    ReturnedRack,
+    /// One of four brokers is lost with its disk, and the operator removes it.
+    LostBroker,
+    /// One of three brokers is lost with its disk, and the operator lowers the replication factor.
+    LostThirdBroker,
+    /// The only in-sync replica is lost with its disk, and the operator runs an unclean election.
+    LostLeader,
+    /// Two of three controllers are lost with their disks, and the operator recovers the quorum.
+    LostMajority,
 
     /// Open: a broker gets a new disk, tiering is switched off while all records are local, and that broker leads.
     SwitchOffAfterNewDisk,
@@ -124,6 +151,8 @@ impl Fault {
         use Status::{Drawn, Open, SelfTest};
         const LOCAL: &[Need] = &[Without(Tiering), ShortTimers];
         const REMOTE: &[Need] = &[With(Tiering), ShortTimers];
+        const SPARE_BROKER: &[Need] = &[With(Moves), ShortTimers];
+        const NO_SPARE_BROKER: &[Need] = &[Without(Moves), ShortTimers];
         const NEW_TABLE: &[Need] = &[With(Tables), DefaultTimers];
 
         match self {
@@ -160,6 +189,20 @@ impl Fault {
             Self::DamageOnAllReplicas => Row(Drawn, &[Without(Tables), ShortTimers], |run| Box::pin(run.damage_all_replicas())),
             Self::FullDisks => Row(Drawn, &[With(PlainRecords), ShortTimers], |run| Box::pin(run.fill_disks())),
             Self::OnlyInBackup => Row(Drawn, &[With(Compaction), With(Tiering), Without(Tables), ShortTimers], |run| Box::pin(run.leave_batch_to_backup())),
+            Self::BadSectors => Row(Drawn, &[ShortTimers], |run| Box::pin(run.scatter_bad_sectors())),
+            Self::OlderSegmentFiles => Row(Drawn, &[ShortTimers], |run| Box::pin(run.put_older_files_back())),
+
+            Self::OnlyInFileBackup => Row(Drawn, LOCAL, |run| Box::pin(run.leave_batch_to_file_backup())),
+            Self::OnlyInOutdatedReplica => Row(Drawn, &[With(Compaction), Without(Tiering), Without(Tables), ShortTimers], |run| Box::pin(run.leave_batch_to_outdated_replica())),
+            Self::UnreadableFollower => Row(Drawn, LOCAL, |run| Box::pin(run.make_follower_unreadable())),
+            Self::OfflineTarget => Row(Drawn, SPARE_BROKER, |run| Box::pin(run.move_to_offline_broker())),
+            Self::StuckTargetDirectory => Row(Drawn, &[ShortTimers], |run| Box::pin(run.move_to_frozen_directory())),
+            Self::StuckFollower => Row(Drawn, NO_SPARE_BROKER, |run| Box::pin(run.freeze_needed_follower())),
+            Self::ReturnedRack => Row(Drawn, NO_SPARE_BROKER, |run| Box::pin(run.bring_rack_back())),
+            Self::LostBroker => Row(Drawn, SPARE_BROKER, |run| Box::pin(run.lose_one_of_four_brokers())),
+            Self::LostThirdBroker => Row(Drawn, NO_SPARE_BROKER, |run| Box::pin(run.lose_one_of_three_brokers())),
+            Self::LostLeader => Row(Drawn, LOCAL, |run| Box::pin(run.lose_only_in_sync_replica())),
+            Self::LostMajority => Row(Drawn, &[Without(Moves), Without(Tiering), Without(Tables), ShortTimers], |run| Box::pin(run.lose_majority())),
 
             Self::SwitchOffAfterNewDisk => Row(Open, &[With(Tiering), Without(PlainRecords), ShortTimers], |run| Box::pin(run.switch_off_after_new_disk())),
             Self::MoveAfterLostObject => Row(Open, &[With(Tiering), With(Moves), Without(PlainRecords), ShortTimers], |run| Box::pin(run.move_after_lost_object())),

@@ -2,6 +2,7 @@
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 
+use env::sim::disk::Fault;
 use env::sim::{Disk, SeededRng};
 use env::{Disk as _, OpenOptions};
 
@@ -13,11 +14,26 @@ const CHECKED_POSITION: u64 = 21;
 
 #[derive(Clone, Debug)]
 pub enum FileDamage {
+    /// The read errors end when the broker's process does.
+    BadSector {
+        path: PathBuf,
+        position: u64,
+    },
     DeletedDirectory(PathBuf),
     DeletedFile(PathBuf),
-    FlippedBit { path: PathBuf, position: u64 },
-    Truncated { path: PathBuf, size_bytes: u64 },
-    Zeroed { path: PathBuf, position: u64, size_bytes: u64 },
+    FlippedBit {
+        path: PathBuf,
+        position: u64,
+    },
+    Truncated {
+        path: PathBuf,
+        size_bytes: u64,
+    },
+    Zeroed {
+        path: PathBuf,
+        position: u64,
+        size_bytes: u64,
+    },
 }
 
 /// Where an intact batch is on a disk.
@@ -50,10 +66,20 @@ impl FileDamage {
         Self::FlippedBit { path: batch.path.clone(), position }
     }
 
+    pub fn bad_sector(batch: &StoredBatch, chance: &mut SeededRng) -> Self {
+        Self::BadSector { path: batch.path.clone(), position: batch.position + chance.in_range(0..batch.size_bytes) }
+    }
+
     /// The damage is durable, so that no power loss undoes it.
     pub fn apply(&self, disk: &Disk) -> std::io::Result<()> {
         let sync_parent = |path: &Path| disk.sync_dir(path.parent().expect("the root is not damaged"));
         match self {
+            Self::BadSector { path, position } => {
+                disk.open(path, OpenOptions::WRITE)?.sync_data()?;
+                disk.inject(Fault::bad_sector(*position).on_path(&path.to_string_lossy()));
+                disk.evict(path);
+                Ok(())
+            }
             Self::DeletedDirectory(path) => env::disk::remove_dir_all(disk, path).and_then(|()| sync_parent(path)),
             Self::DeletedFile(path) => disk.remove_file(path).and_then(|()| sync_parent(path)),
             Self::FlippedBit { path, position } => {
@@ -78,6 +104,7 @@ impl FileDamage {
 
     pub fn name(&self) -> &'static str {
         match self {
+            Self::BadSector { .. } => "a sector goes bad",
             Self::DeletedDirectory(_) => "a directory is deleted",
             Self::DeletedFile(_) => "a file is deleted",
             Self::FlippedBit { .. } => "a bit flips",

@@ -7,8 +7,8 @@ use record::BrokerId;
 use sim_cluster::fault_errors;
 
 use super::file_damage::{FileDamage, StoredBatch, stored_batches};
+use super::questions::{QUESTIONS, UNASKED};
 use super::record_census::{Copies, RecordCensus, segments};
-use super::remedies::QUESTIONS;
 use super::{Feature, Run};
 use crate::operator::incident_fault_selection::{DiskFault, StopMethod};
 use crate::operator::tiering::producer::Producer;
@@ -120,21 +120,29 @@ impl Run {
             self.maybe_stop(replica.broker).await;
         }
 
-        let before = self.copies(place, &replicas, None).entries();
+        self.damage_all_but_last_copies(place, &replicas, Self::draw_damage);
+        self.repair_by_scrubbing(place).await?;
+        self.set_local_retention(place, LOCAL_RETENTION).await
+    }
+
+    pub(super) fn damage_all_but_last_copies(
+        &mut self,
+        place: PartitionName,
+        replicas: &[Replica],
+        draw: fn(&mut Self, &Replica, &StoredBatch) -> FileDamage,
+    ) {
+        let before = self.copies(place, replicas, None).entries();
         for replica in replicas.iter().cycle().take(DRAWS * replicas.len()) {
             let batches = self.batches(replica);
             if batches.is_empty() {
                 continue;
             }
             let batch = self.scenario.operator.chance.pick(&batches);
-            let damage = self.draw_damage(replica, batch);
-            if self.copies(place, &replicas, Some((replica.broker, &damage))).lacking(place, &before).is_empty() {
+            let damage = draw(self, replica, batch);
+            if self.copies(place, replicas, Some((replica.broker, &damage))).lacking(place, &before).is_empty() {
                 self.damage(replica.broker, &damage);
             }
         }
-
-        self.repair_by_scrubbing(place).await?;
-        self.set_local_retention(place, LOCAL_RETENTION).await
     }
 
     pub(super) async fn damage_all_replicas(&mut self) -> Result<(), Failure> {
@@ -186,7 +194,7 @@ impl Run {
         lost.retain(|offset| destroyed.contains(offset));
         if !lost.is_empty() && place != EXPIRING && self.scenario.count(QUESTIONS) == questions_before {
             let why = format!("health passes without the offsets {lost:?} of {place}");
-            return Err(self.scenario.operator.failure("records are given up without a question", &why));
+            return Err(self.scenario.operator.failure(UNASKED, &why));
         }
         self.go_on_without(place, &lost).await?;
         self.set_local_retention(place, LOCAL_RETENTION).await
@@ -214,7 +222,7 @@ impl Run {
     }
 
     /// The scrubber or `ottla topic verify` finds the damage, and often a second fault meets the repair.
-    async fn repair_by_scrubbing(&mut self, place: PartitionName) -> Result<(), Failure> {
+    pub(super) async fn repair_by_scrubbing(&mut self, place: PartitionName) -> Result<(), Failure> {
         let census = RecordCensus::take(&self.scenario);
         self.start_stopped_brokers().await?;
 
@@ -274,7 +282,7 @@ impl Run {
 
     /// Forgets the destroyed records. In a compacted log their keys are written again, since older values may be back.
     async fn go_on_without(&mut self, place: PartitionName, destroyed: &[i64]) -> Result<(), Failure> {
-        let Scenario { operator, user, workloads, .. } = &mut self.scenario;
+        let Scenario { user, workloads, .. } = &mut self.scenario;
         let records = user.model.forget_offsets(place, destroyed);
         if !destroyed.is_empty() {
             // A producer would send a destroyed batch once more, and take the response for its acknowledgement.
@@ -282,7 +290,12 @@ impl Run {
         }
 
         let keys = records.iter().filter(|_| place == COMPACTED).map(|record| record.key);
-        let mut producer = Producer::new(place).with_first_keys(keys.collect());
+        self.write_keys(place, keys.collect()).await
+    }
+
+    pub(super) async fn write_keys(&mut self, place: PartitionName, keys: Vec<u64>) -> Result<(), Failure> {
+        let Scenario { operator, user, .. } = &mut self.scenario;
+        let mut producer = Producer::new(place).with_first_keys(keys);
         while !producer.is_finished() {
             within!(operator, HEALTHY_MAX, producer.step(user).await)
                 .map_err(|why| operator.failure("no writes", &why))?;
@@ -336,7 +349,8 @@ impl Run {
 
     pub(super) async fn start_stopped_brokers(&mut self) -> Result<(), Failure> {
         let operator = &self.scenario.operator;
-        let brokers = operator.hosts.brokers();
+        let mut brokers = operator.hosts.brokers();
+        brokers.retain(|broker| !self.circumstances.lost_nodes.contains(broker));
         brokers.iter().filter(|it| !operator.hosts.is_active(**it)).for_each(|broker| operator.restart(*broker));
         operator.until("a broker does not start", HEALTHY_MAX, |it| it.hosts.serving() == brokers).await
     }
@@ -356,7 +370,7 @@ impl Run {
         (!batches.is_empty()).then(|| self.scenario.operator.chance.pick(&batches).base_offset)
     }
 
-    fn draw_damage(&mut self, replica: &Replica, batch: &StoredBatch) -> FileDamage {
+    pub(super) fn draw_damage(&mut self, replica: &Replica, batch: &StoredBatch) -> FileDamage {
         let operator = &mut self.scenario.operator;
         FileDamage::draw(batch, !operator.hosts.is_active(replica.broker), &mut operator.chance)
     }

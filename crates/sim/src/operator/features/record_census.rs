@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use env::buffer::BLOCK;
 use env::sim::Disk;
 use env::{Disk as _, OpenOptions};
 use record::{BatchView, BrokerId};
@@ -35,6 +36,10 @@ impl RecordCensus {
             expected.insert(place, entries);
         }
         Self { expected }
+    }
+
+    pub fn first_offset(&self, place: PartitionName) -> Option<i64> {
+        self.expected[&place].iter().map(|(offset, _)| *offset).min()
     }
 
     /// Fails if a record has lost its last copy, unless retention, DeleteRecords or compaction may remove it.
@@ -151,11 +156,15 @@ pub fn segments(disk: &Disk, directory: &Path) -> Vec<PathBuf> {
     paths
 }
 
-/// Unlike `Disk::visible`, this shows flipped bits.
+/// Unlike `Disk::visible`, this shows flipped bits. A block with a bad sector reads as zeros.
 pub fn read(disk: &Disk, path: &Path) -> Vec<u8> {
     let file = disk.open(path, OpenOptions::READ).expect("the file was listed");
     let mut bytes = vec![0; file.len().expect("the disk works") as usize];
-    file.read_at(&mut bytes, 0).expect("the disk works");
+    for (index, block) in bytes.chunks_mut(BLOCK).enumerate() {
+        if file.read_at(block, (index * BLOCK) as u64).is_err() {
+            block.fill(0);
+        }
+    }
     bytes
 }
 

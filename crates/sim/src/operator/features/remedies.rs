@@ -1,6 +1,6 @@
-//! An operator who does at once whatever `ottla cluster health` and `/health/ready` say, and replies yes to every
-//! question. After each step the census must find every record that it found after the fault. Output that is not in
-//! `remedy_table` fails the seed.
+//! An operator who does at once whatever `ottla cluster health` and `/health/ready` say. Where they offer a choice, the
+//! seed or the fault makes it. After each step the census must find every record that it found after the fault. Output
+//! that is not in `remedy_table` fails the seed.
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -12,22 +12,29 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::Run;
 use super::record_census::RecordCensus;
-use super::remedy_table::{ACTIONS, Action, MISLEADING, STATEMENTS, WITHOUT_ACTION};
+use super::remedy_table::{ACTIONS, Action, BROKER_STATES, CHOICES, Choice, MISLEADING, STATEMENTS, WITHOUT_ACTION};
 use crate::operator::hosts::Hosts;
 use crate::operator::incident_fault_selection::StopMethod;
 use crate::operator::tiering::PLACES;
 use crate::operator::write_history::PartitionName;
 use crate::operator::{Failure, cli_commands};
 
-pub const QUESTIONS: &str = "reached: a remedy asks before it acts";
 /// Nodes may share a machine, so the port of each one's HTTP listener ends with its id.
 pub const HTTP_PORT_PREFIX: &str = "8";
 const HTTP_TIMEOUT: Duration = Duration::from_secs(2);
 const REPAIR_MAX: Duration = Duration::from_secs(180);
 const CLAUSE_SEPARATORS: [&str; 3] = [". ", "; ", ", or "];
+/// The words that stand before the id of the broker that a line is about.
+const BROKER_PREFIXES: [&str; 4] = ["ottla broker remove ", " on broker ", " of broker ", " leave broker "];
 
-#[derive(Debug, Eq, Ord, PartialEq, PartialOrd)]
+/// Choices sort first, since the other remedies would end their problem.
+#[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Remedy {
+    Choice {
+        choice: Choice,
+        node: Option<i32>,
+        place: Option<PartitionName>,
+    },
     Command(String),
     /// It is about the node with which its line begins, or else about all brokers.
     Action {
@@ -46,18 +53,25 @@ impl Run {
         let world = self.scenario.operator.world.clone();
         let mut deadline = world.now() + REPAIR_MAX;
         let mut obeyed = BTreeSet::new();
+        let mut offered = BTreeSet::new();
         loop {
             census.check(&self.scenario, "the brokers' own repairs")?;
             let health = cli_commands::run(&world, &self.scenario.operator.hosts, "ottla cluster health").await;
             let (Ok(output) | Err(output)) = &health;
 
             for remedy in self.read_remedies(output).await? {
-                // A restart in each round would let no copy finish.
-                if matches!(remedy, Remedy::Action { action: Action::CreateFile(_) | Action::Restart, .. })
-                    && obeyed.contains(&remedy)
-                {
+                let is_due = match remedy {
+                    Remedy::Choice { .. } => {
+                        offered.insert(remedy.clone()) && self.scenario.operator.chance.happens(0.5)
+                    }
+                    // A restart in each round would let no copy finish.
+                    Remedy::Action { action: Action::CreateFile(_) | Action::Restart, .. } => !obeyed.contains(&remedy),
+                    Remedy::Action { .. } | Remedy::Command(_) => true,
+                };
+                if !is_due {
                     continue;
                 }
+
                 Box::pin(self.obey(&remedy)).await?;
                 census.check(&self.scenario, &format!("the remedy {remedy:?}"))?;
                 if obeyed.insert(remedy) {
@@ -75,6 +89,46 @@ impl Run {
             }
             self.scenario.operator.pause(1_000..4_000).await;
         }
+    }
+
+    /// Waits until health offers this choice, and takes no other remedy until health has stopped offering it.
+    pub(super) async fn choose(&mut self, choice: Choice, census: &RecordCensus) -> Result<(), Failure> {
+        let mut next = Some(self.until_advised(&format!("{choice:?}"), |it| it.is(choice)).await?);
+        let deadline = self.scenario.operator.world.now() + REPAIR_MAX;
+
+        while let Some(remedy) = next {
+            if self.scenario.operator.world.now() >= deadline {
+                return Err(self.scenario.operator.failure("a remedy does not help", &format!("{remedy:?}")));
+            }
+            Box::pin(self.obey(&remedy)).await?;
+            self.scenario.operator.pause(5_000..12_000).await;
+
+            census.check(&self.scenario, &format!("the remedy {remedy:?}"))?;
+            next = self.advice().await?.into_iter().find(|it| it.is(choice));
+        }
+        Ok(())
+    }
+
+    pub(super) async fn until_advised(
+        &mut self,
+        name: &str,
+        is_wanted: impl Fn(&Remedy) -> bool,
+    ) -> Result<Remedy, Failure> {
+        let deadline = self.scenario.operator.world.now() + REPAIR_MAX;
+        while self.scenario.operator.world.now() < deadline {
+            if let Some(remedy) = self.advice().await?.into_iter().find(&is_wanted) {
+                return Ok(remedy);
+            }
+            self.scenario.operator.pause(2_000..5_000).await;
+        }
+        Err(self.scenario.operator.failure("health does not name a remedy", name))
+    }
+
+    pub(super) async fn advice(&mut self) -> Result<BTreeSet<Remedy>, Failure> {
+        let operator = &self.scenario.operator;
+        let (Ok(output) | Err(output)) =
+            cli_commands::run(&operator.world, &operator.hosts, "ottla cluster health").await;
+        Box::pin(self.read_remedies(&output)).await
     }
 
     /// Returns the remedies in the output of `ottla cluster health`, and those of each node's `/health/ready`.
@@ -98,7 +152,8 @@ impl Run {
 
     async fn obey(&mut self, remedy: &Remedy) -> Result<(), Failure> {
         match *remedy {
-            Remedy::Command(ref line) => self.run_printed_command(line).await,
+            Remedy::Choice { choice, node, place } => self.carry_out_choice(choice, node, place).await?,
+            Remedy::Command(ref line) => self.confirm(line).await?,
             Remedy::Action { action, node, place } => {
                 for node in node.map_or(self.scenario.operator.hosts.brokers(), |node| vec![node]) {
                     self.carry_out(action, node, place).await?;
@@ -162,20 +217,13 @@ impl Run {
             }
         }
     }
-
-    /// The command may fail, since its problem may have passed.
-    async fn run_printed_command(&mut self, line: &str) {
-        let operator = &self.scenario.operator;
-        let result = cli_commands::run_at_terminal(&operator.world, &operator.hosts, line).await;
-        let (Ok(output) | Err(output)) = &result;
-
-        let name = line.split(' ').take(3).collect::<Vec<_>>().join(" ");
-        operator.note(format!("remedy: {name}"), format!("{line}\n{output}"));
-        operator.event_log.count(QUESTIONS, output.matches("[y/N]").count() as u64);
-    }
 }
 
 impl Remedy {
+    pub fn is(&self, wanted: Choice) -> bool {
+        matches!(self, Self::Choice { choice, .. } if *choice == wanted)
+    }
+
     /// The error lists the clauses that are unknown or misleading.
     pub fn all_in(text: &str) -> Result<BTreeSet<Self>, String> {
         let mut remedies = BTreeSet::new();
@@ -205,7 +253,12 @@ impl Remedy {
             _ => Self::Action { action, node, place: None },
         };
         let mut remedies: Vec<Self> = matching_rows(ACTIONS, clause).into_iter().map(with_subject).collect();
-        if !matching_rows(WITHOUT_ACTION, clause).is_empty() {
+
+        let choices = matching_rows(CHOICES, clause);
+        let node = node.or_else(|| named_broker(line));
+        let place = place.or_else(|| PLACES.into_iter().find(|place| line.contains(&format!(" {place} is damaged"))));
+        remedies.extend(choices.iter().map(|&choice| Self::Choice { choice, node, place }));
+        if !choices.is_empty() || !matching_rows(WITHOUT_ACTION, clause).is_empty() {
             return Ok(remedies);
         }
 
@@ -213,9 +266,16 @@ impl Remedy {
         let spans = clause.split('`').skip(1).step_by(2).chain([clause]);
         remedies.extend(spans.filter(|it| it.starts_with("ottla ")).map(|it| Self::Command(it.to_owned())));
 
-        let is_known = !remedies.is_empty() || STATEMENTS.iter().any(|phrase| clause.contains(phrase));
+        let state = clause.strip_prefix("broker ").and_then(|rest| rest.split_once(": "));
+        let is_state = state.is_some_and(|(_, state)| BROKER_STATES.contains(&state));
+        let is_known = !remedies.is_empty() || is_state || STATEMENTS.iter().any(|phrase| clause.contains(phrase));
         if is_known { Ok(remedies) } else { Err("is not in remedy_table.rs".to_owned()) }
     }
+}
+
+fn named_broker(line: &str) -> Option<i32> {
+    let mut rests = BROKER_PREFIXES.iter().filter_map(|prefix| line.split_once(prefix));
+    rests.find_map(|(_, rest)| rest.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok())
 }
 
 fn matching_rows<T: Copy>(table: &[(T, &[&str])], clause: &str) -> Vec<T> {

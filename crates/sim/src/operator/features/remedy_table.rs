@@ -15,6 +15,24 @@ pub enum Action {
     StartBrokers,
 }
 
+/// A remedy that is the alternative to another one, or that has a condition which only the operator can judge.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub enum Choice {
+    AddReplica,
+    Balance,
+    CancelDirectoryMoves,
+    CancelReassignments,
+    GiveUpByForce,
+    LowerReplicationFactor,
+    MoveReplicas,
+    PutFileBack,
+    RaiseDiskLimit,
+    RaiseScrubInterval,
+    RaiseSegmentBytes,
+    RecoverQuorum,
+    RemoveBroker,
+}
+
 #[rustfmt::skip]
 pub const ACTIONS: &[(Action, &[&str])] = &[
     (Action::CreateFile("accept-loss"), &["accept-loss"]),
@@ -36,6 +54,24 @@ pub const ACTIONS: &[(Action, &[&str])] = &[
     ]),
 ];
 
+/// A command in such a clause may lack its arguments, so `choices` has the whole command line.
+#[rustfmt::skip]
+pub const CHOICES: &[(Choice, &[&str])] = &[
+    (Choice::AddReplica, &["Add a replica"]),
+    (Choice::Balance, &["at once with `ottla cluster balance`"]),
+    (Choice::CancelDirectoryMoves, &["cancel them"]),
+    (Choice::CancelReassignments, &["cancel the reassignment"]),
+    (Choice::GiveUpByForce, &["give the range up with --force"]),
+    (Choice::LowerReplicationFactor, &["lower the replication factor"]),
+    (Choice::MoveReplicas, &["choose a target with", "move replicas to other brokers", "move them with"]),
+    (Choice::PutFileBack, &["Put the segment's file back"]),
+    (Choice::RaiseDiskLimit, &["raise ottla.balance.disk.percent.max"]),
+    (Choice::RaiseScrubInterval, &["raise the interval"]),
+    (Choice::RaiseSegmentBytes, &["raise segment.bytes"]),
+    (Choice::RecoverQuorum, &["a majority is lost for good", "their disks are lost for good"]),
+    (Choice::RemoveBroker, &["for a dead broker", "gone for good"]),
+];
+
 /// The remedies that need no action, by the reason. A command in such a clause is not run.
 #[rustfmt::skip]
 pub const WITHOUT_ACTION: &[(&str, &[&str])] = &[
@@ -44,7 +80,7 @@ pub const WITHOUT_ACTION: &[(&str, &[&str])] = &[
         "Check the logs of those brokers", "docs/repair.md#", "its log says what it waits for", "Its log says why",
         "neither frozen nor overloaded", "see its log", "see the log of", "the broker's log names",
         "The log and /health/ready of that broker", "the log names", "The log of broker", "The manual says what to do",
-        "with `ottla log dump`",
+        "see its advertised.listeners", "with `ottla log dump`",
     ]),
     ("The operator waits anyway.", &[
         "keep this node running until", "Wait for its end", "Wait, run the command again",
@@ -53,18 +89,11 @@ pub const WITHOUT_ACTION: &[(&str, &[&str])] = &[
         "do not delete it", "Leave the directories with a file named outdated",
         "produce only values that you know to be current",
     ]),
-    ("It is the alternative to a remedy that the operator carries out.", &[
-        "Add a replica", "at once with `ottla cluster balance`", "cancel the reassignment", "cancel them",
-        "lower the replication factor", "move replicas to other brokers", "Put the segment's file back",
-        "raise ottla.balance.disk.percent.max", "raise segment.bytes", "raise the interval",
-        "with `ottla partition move`",
+    ("Its condition does not hold: each node keeps its address, and its threads run.", &[
+        "if it runs, correct its address", "restart the node if that lasts",
     ]),
-    ("Its condition does not hold: each node comes back with its disk and its address.", &[
-        "for a dead broker", "gone for good", "if it runs, correct its address", "lost for good",
-        "restart the node if that lasts",
-    ]),
-    ("It gives up records that some copy has, so a seed that needs it fails.", &[
-        "give the range up with --force", "ottla.backup=false on a compacted one", "To elect without those records",
+    ("It gives up records that the bucket has. The store works again, so a seed that needs it fails.", &[
+        "ottla.backup=false on a compacted one", "To elect without those records",
     ]),
     ("The operator has no further machine, and has chosen those replicas on purpose.", &[
         "Add a broker in", "Choose new ones with", "leave that to the cluster",
@@ -101,6 +130,9 @@ pub const MISLEADING: &[(&str, &[&str])] = &[
     ]),
 ];
 
+/// What health says after `broker ID: `.
+pub const BROKER_STATES: [&str; 2] = ["new", "removing"];
+
 /// The clauses that advise nothing.
 #[rustfmt::skip]
 pub const STATEMENTS: &[&str] = &[
@@ -111,7 +143,8 @@ pub const STATEMENTS: &[&str] = &[
     "the broker is fenced", "the broker is stopping", "the broker's session has timed out",
     "the clock of this machine is", "the cluster time needs the clocks", "the controller quorum has no leader",
     "the node is starting", "the node waits for its cluster", "this controller has just started",
-    "too few nodes have confirmed the time",
+    "too few nodes have confirmed the time", "the cluster says that a broker is there", "not responding: ",
+    "running without their metadata log", "this node has no metadata yet", "A new cluster needs all nodes",
     // These describe the disks.
     "a read does not return", "a write does not return", "commits take much longer",
     "files that a start needs were removed", "has work and makes no progress", "have stopped fetching",
@@ -142,7 +175,8 @@ pub const STATEMENTS: &[&str] = &[
     "ottla.replica.stall.timeout.ms is 0", "so it is only cut off from the controller",
     "so only partitions below min ISR get a new replica", "The broker copies them again itself",
     "The broker is fenced, but still sends heartbeats", "The controller has just been elected",
-    "the move is tried again later", "They are still in the ISR", "They move in",
+    "the move is tried again later", "They are still in the ISR", "They move in", "Healing is off",
+    "moves between log directories wait for the disk",
     // These describe the bucket, whose errors have ended.
     "A newer leader has claimed", "A transaction of producer", "After a restart of all nodes, the controller waits",
     "are damaged on this disk", "cannot be read from the bucket", "cannot be read, because",

@@ -10,7 +10,7 @@ use super::coordinator_moves::CoordinatorMoves;
 use super::health_check::HealthCheck;
 use super::quotas::{self, GreedyProducer};
 use super::remedies::HTTP_PORT_PREFIX;
-use super::{Feature, Run, Timers};
+use super::{Fault, Feature, Run, Timers};
 use crate::clients::consumer_groups::GroupProtocol;
 use crate::clients::transactions::INTERNAL_PARTITIONS;
 use crate::clients::{registry, share_groups};
@@ -26,6 +26,7 @@ use crate::operator::tiering::{EXPIRING, LOCAL_RETENTION, PLACES, SWITCHED, Scen
 use crate::operator::write_history::{BUSY, COMPACTED, IDLE, PartitionName, TRANSACTIONAL};
 use crate::operator::{Failure, HEALTHY_MAX, Operator, within};
 
+pub const SHORT_SEGMENTS: &str = "internal.segment.bytes=4096 segment.ms=3000";
 const FOURTH_BROKER: i32 = 4;
 const DEFAULT_RETENTION_MS: i64 = 7 * 86_400_000;
 /// With default timers a head changes once in minutes.
@@ -84,6 +85,11 @@ impl Run {
         hosts.configure("ottla.http.listener", format!("{{ip}}:{HTTP_PORT_PREFIX}{{id}}"));
         if plan.has(Feature::Moves) {
             hosts.install(FOURTH_BROKER, Hardware::default());
+        }
+        if plan.faults.contains(&Fault::ReturnedRack) && !hosts.shape.has_racks {
+            for broker in hosts.brokers() {
+                hosts.install(broker, Hardware { rack: Some(format!("rack-{}", broker % 2)), ..Hardware::default() });
+            }
         }
         if plan.has(Feature::Registry) || plan.has(Feature::Tables) {
             hosts.configure(registry::LISTENER.0, registry::LISTENER.1);
@@ -148,7 +154,7 @@ impl Run {
             configs += if is_short { LOCAL_RETENTION } else { "local.retention.ms=600000" };
         }
         if is_short {
-            configs += " internal.segment.bytes=4096 segment.ms=3000";
+            configs += &format!(" {SHORT_SEGMENTS}");
         }
         configs
     }

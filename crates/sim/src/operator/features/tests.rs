@@ -2,7 +2,7 @@
 use clap::{Parser, ValueEnum};
 
 use super::remedies::Remedy;
-use super::remedy_table::Action;
+use super::remedy_table::{Action, Choice};
 use super::*;
 
 #[derive(Parser)]
@@ -25,7 +25,7 @@ fn run_fault(fault: &str) -> (Result<(), Failure>, EventLog) {
 
 #[test]
 fn seeds_draw_every_pair_of_features_with_both_timers_and_no_open_fault() {
-    let plans: Vec<Plan> = (1..=300).map(|seed| plan(seed, "").unwrap()).collect();
+    let plans: Vec<Plan> = (1..=3_000).map(|seed| plan(seed, "").unwrap()).collect();
     for timers in [Timers::Default, Timers::Short] {
         for one in Feature::value_variants() {
             for other in Feature::value_variants() {
@@ -80,6 +80,12 @@ fn a_remedy_that_is_unknown_or_misleading_is_refused() {
 
     let misleading = Remedy::all_in(&storage::Shortage::Descriptors.describe("/data"));
     assert!(misleading.unwrap_err().contains("although no limit is reached"));
+}
+
+#[test]
+fn a_command_with_a_condition_is_a_choice_about_the_broker_that_it_names() {
+    let remedies = Remedy::all_in("If the broker is gone for good, run `ottla broker remove 3`.");
+    assert_eq!(remedies, Ok([Remedy::Choice { choice: Choice::RemoveBroker, node: Some(3), place: None }].into()));
 }
 
 #[test]
