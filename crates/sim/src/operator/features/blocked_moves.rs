@@ -9,6 +9,10 @@ use crate::operator::{Failure, HEALTHY_MAX, Operator, within};
 
 pub const HEAL_SOON: &str = "ottla config set broker default ottla.heal.after.ms=8000";
 pub const HEAL_AS_USUAL: &str = "ottla config set broker default ottla.heal.after.ms=900000";
+const USUAL_DISK_LIMIT: &str = "ottla config set broker default ottla.balance.disk.percent.max=85";
+/// The limit applies only to a disk with less than 1 GiB to spare.
+const SMALL_DISK_BYTES: u64 = 4 << 30;
+const NEARLY_FULL_PERCENT: u64 = 92;
 /// Of three brokers, this one has a rack of its own.
 const ALONE_IN_RACK: i32 = 2;
 
@@ -79,17 +83,45 @@ impl Run {
         self.command(HEAL_SOON).await?;
         self.scenario.workloads.resume();
 
-        let is_healed = |operator: &Operator| {
-            let image = operator.hosts.image();
-            partition_in(&image, IDLE).is_some_and(|it| it.replicas.iter().all(|broker| broker.0 != ALONE_IN_RACK))
-        };
         self.scenario.operator.crash(ALONE_IN_RACK).await;
-        self.scenario.operator.until("a replica is not rebuilt", HEALTHY_MAX, is_healed).await?;
+        self.until_healed(ALONE_IN_RACK).await?;
         self.start_stopped_brokers().await?;
 
         self.choose(Choice::Balance, &census).await?;
         self.command(HEAL_AS_USUAL).await?;
         self.obey_health(&census).await
+    }
+
+    pub(super) async fn heal_to_nearly_full_disk(&mut self) -> Result<(), Failure> {
+        let census = self.census_at_rest().await?;
+        let replicas = self.scenario.replicas(IDLE)?;
+        self.keep_replicas(IDLE, &replicas[..2]).await?;
+        self.command(USUAL_DISK_LIMIT).await?;
+        self.command(HEAL_SOON).await?;
+        self.scenario.workloads.resume();
+
+        let (absent, target) = (replicas[1], replicas[2]);
+        self.scenario.operator.note("fault: a disk is nearly full", format!("node {target}"));
+        self.disk(target).mount("/", SMALL_DISK_BYTES, SMALL_DISK_BYTES / 100 * NEARLY_FULL_PERCENT);
+        self.scenario.operator.pause(10_000..15_000).await;
+        self.scenario.operator.crash(absent).await;
+
+        self.choose(Choice::RaiseDiskLimit, &census).await?;
+        self.until_healed(absent).await?;
+
+        self.disk(target).mount("/", SMALL_DISK_BYTES, 0);
+        self.scenario.operator.hosts.repair_disk(target);
+        self.command(HEAL_AS_USUAL).await?;
+        self.obey_health(&census).await?;
+        self.command(USUAL_DISK_LIMIT).await
+    }
+
+    async fn until_healed(&mut self, absent: i32) -> Result<(), Failure> {
+        let is_healed = |operator: &Operator| {
+            let image = operator.hosts.image();
+            partition_in(&image, IDLE).is_some_and(|it| it.replicas.iter().all(|broker| broker.0 != absent))
+        };
+        self.scenario.operator.until("a replica is not rebuilt", HEALTHY_MAX, is_healed).await
     }
 
     /// The random errors of the store end too, since health would report them.

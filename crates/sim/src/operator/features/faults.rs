@@ -92,6 +92,8 @@ pub enum Fault {
     StuckFollower,
     /// A rack returns after healing has replaced it, and the operator balances the cluster.
     ReturnedRack,
+    /// Healing has only a target whose disk is above the limit, and the operator raises the limit.
+    NearlyFullTarget,
     /// One of four brokers is lost with its disk, and the operator removes it.
     LostBroker,
     /// One of three brokers is lost with its disk, and the operator lowers the replication factor.
@@ -199,6 +201,7 @@ impl Fault {
             Self::StuckTargetDirectory => Row(Drawn, &[ShortTimers], |run| Box::pin(run.move_to_frozen_directory())),
             Self::StuckFollower => Row(Drawn, NO_SPARE_BROKER, |run| Box::pin(run.freeze_needed_follower())),
             Self::ReturnedRack => Row(Drawn, NO_SPARE_BROKER, |run| Box::pin(run.bring_rack_back())),
+            Self::NearlyFullTarget => Row(Drawn, NO_SPARE_BROKER, |run| Box::pin(run.heal_to_nearly_full_disk())),
             Self::LostBroker => Row(Drawn, SPARE_BROKER, |run| Box::pin(run.lose_one_of_four_brokers())),
             Self::LostThirdBroker => Row(Drawn, NO_SPARE_BROKER, |run| Box::pin(run.lose_one_of_three_brokers())),
             Self::LostLeader => Row(Drawn, LOCAL, |run| Box::pin(run.lose_only_in_sync_replica())),

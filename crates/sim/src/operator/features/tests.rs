@@ -16,10 +16,14 @@ fn plan(seed: u64, options: &str) -> Result<Plan, String> {
 }
 
 fn run_fault(fault: &str) -> (Result<(), Failure>, EventLog) {
-    let plan = plan(1, &format!("--only idempotent-records --timers short --faults {fault}")).unwrap();
+    run_seed(1, fault)
+}
+
+fn run_seed(seed: u64, fault: &str) -> (Result<(), Failure>, EventLog) {
+    let plan = plan(seed, &format!("--only idempotent-records --timers short --faults {fault}")).unwrap();
     let event_log = EventLog::default();
-    let settings = plan.world_settings(1);
-    let (result, _) = sim_cluster::simulate(settings, |world| run(world, 1, Shape::PLAIN, plan, event_log.clone()));
+    let settings = plan.world_settings(seed);
+    let (result, _) = sim_cluster::simulate(settings, |world| run(world, seed, Shape::PLAIN, plan, event_log.clone()));
     (result, event_log)
 }
 
@@ -86,6 +90,16 @@ fn a_remedy_that_is_unknown_or_misleading_is_refused() {
 fn a_command_with_a_condition_is_a_choice_about_the_broker_that_it_names() {
     let remedies = Remedy::all_in("If the broker is gone for good, run `ottla broker remove 3`.");
     assert_eq!(remedies, Ok([Remedy::Choice { choice: Choice::RemoveBroker, node: Some(3), place: None }].into()));
+}
+
+#[test]
+fn seeds_draw_an_alternative_that_no_fault_waits_for() {
+    let raises_segment_bytes = |seed| {
+        let (result, event_log) = run_seed(seed, "full-disks");
+        result.unwrap();
+        event_log.counts().contains_key("remedy: RaiseSegmentBytes")
+    };
+    assert!((1..=30).any(raises_segment_bytes));
 }
 
 #[test]
