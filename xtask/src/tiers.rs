@@ -206,6 +206,10 @@ const CI: &[Step] = &[
         Simulate("features --count 1 --only idempotent-records --timers short --faults removed-intact-replicas"),
         Simulate("features --count 1 --only idempotent-records --timers short --faults deleted-open-files"),
         Simulate("features --count 1 --only idempotent-records --timers short --faults damaged-journals"),
+        Simulate("features --count 1 --only idempotent-records --timers short --faults bad-sectors,older-segment-files"),
+        Simulate("features --count 1 --only idempotent-records --timers short --faults only-in-file-backup,lost-leader"),
+        Simulate("features --count 1 --only idempotent-records --timers short --faults only-in-outdated-replica"),
+        Simulate("features --count 1 --only idempotent-records --timers short --faults offline-target,lost-broker"),
     ]),
     Step("idle-partitions", "a replicated produce takes no more instructions beside 10,000 idle partitions", &[
         CountInstructions("bench/idle_instructions.py --ottla-binary"),
@@ -221,6 +225,10 @@ pub const LONG: &[Part] = &[
         Simulate("clusters --from 2 --count 1 --transactions"),
         Simulate("operators --from 106 --count 10"),
         Simulate("balancing --count 1"),
+        // Each of these faults fails its seed unless health offers its remedy, and that remedy helps.
+        Simulate("features --count 1 --only idempotent-records --faults unreadable-follower,stuck-target-directory --shape combined,2-dirs"),
+        Simulate("features --count 1 --only idempotent-records --faults stuck-follower,returned-rack,nearly-full-target"),
+        Simulate("features --count 1 --only idempotent-records --faults lost-third-broker,lost-majority"),
     ])),
     Part(5, Step("features/short-timers", "new seeds that each draw a subset of all features", &[NewSeeds(300, "features --timers short")])),
     Part(6, Step("features/hours", "the same with default timers, for simulated hours", &[
