@@ -118,6 +118,8 @@ QUERIES_NOT_GROWING = {"DescribeControllerHealth", "DescribeHealth", "IdentifyEn
 QUERIES_NOT_GROWING.add("FindCatalogEndpoint")
 # This returns one offset.
 QUERIES_NOT_GROWING.add("ConfirmRecords")
+# This returns one count.
+QUERIES_NOT_GROWING.add("HoldCleanupLimits")
 # This returns one principal.
 QUERIES_NOT_GROWING.add("FindConsoleLogin")
 # These return one read of 1 MiB, and at most 1,000 ranges.

@@ -75,6 +75,7 @@ pub use event_loop::start;
 pub use metadata_loader::OnUpdate;
 pub use mutation_quota::MutationQuota;
 pub use partitions::{attempt, set_attempt};
+pub use producer_ids::first_free_id as first_free_producer_id;
 pub use startup_config::{
     CheckBroker, ControllerOptions, ControllerTimeouts, Placement, SnapshotPolicy, TokenOptions, TopicDefaults,
 };

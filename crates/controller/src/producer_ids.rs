@@ -6,7 +6,7 @@ use protocol::ErrorCode;
 use protocol::allocate_producer_ids_request::AllocateProducerIdsRequest;
 use protocol::allocate_producer_ids_response::AllocateProducerIdsResponse;
 use protocol::producer_ids_record::ProducerIdsRecord;
-use record::BrokerId;
+use record::{BrokerId, LeaderEpoch};
 
 use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::ControllerState;
@@ -21,6 +21,7 @@ const PERIOD_IDS: i64 = 1 << 40;
 const BURST_IDS_MAX: i64 = 10_000 * IDS_PER_MS;
 /// A ceiling leaves room for this many ids, which is 12 hours of the clock.
 const HEADROOM_IDS: i64 = 1 << 32;
+const FIRST_EPOCH: LeaderEpoch = LeaderEpoch(1);
 
 pub fn allocate_refused(_: &AllocateProducerIdsRequest, code: ErrorCode) -> AllocateProducerIdsResponse {
     AllocateProducerIdsResponse { error_code: code.code(), ..Default::default() }
@@ -65,9 +66,14 @@ pub fn skip_to(state: &ControllerState, next_producer_id: i64) -> Decision<()> {
 
 /// The ids follow the clock, since controllers that have returned from older copies cannot know which blocks they have
 /// forgotten. The logs and the bucket still have the state of those producers, so a new producer with one of their ids
-/// would have its batches acknowledged as duplicates, and lost.
-fn first_free_id(image: &Image, wall_ms: i64) -> i64 {
+/// would have its batches acknowledged as duplicates, and lost. A quorum in its first epoch has never restarted, and so
+/// counts from 0 as Kafka does.
+pub fn first_free_id(image: &Image, wall_ms: i64) -> i64 {
     let next = image.next_producer_id.value();
+    if image.position.epoch <= FIRST_EPOCH {
+        return next;
+    }
+
     let floor = wall_ms.max(0).saturating_mul(IDS_PER_MS);
     // A restore, a quorum recovery or a wrong clock leaves the ids far ahead. They must still advance with the time.
     match next.saturating_sub(floor) % PERIOD_IDS {
@@ -85,6 +91,10 @@ mod tests {
     #[test]
     fn the_same_metadata_gives_new_ids_at_a_later_time() {
         let (mut image, now_ms) = (Image { next_producer_id: ProducerId(2000), ..Image::default() }, 1 << 40);
+        image.position.epoch = FIRST_EPOCH;
+        assert_eq!(first_free_id(&image, now_ms), 2000);
+
+        image.position.epoch.0 += 1;
         let end_of_lost_block = first_free_id(&image, now_ms) + i64::from(BLOCK_IDS);
         assert!(first_free_id(&image, now_ms + 1000) >= end_of_lost_block);
         image.next_producer_id = ProducerId(end_of_lost_block);

@@ -140,10 +140,10 @@ fn producer_ids_are_never_given_twice() {
                 assert_eq!((block.error_code, block.producer_id_len), (0, 1000));
                 next = block.producer_id_start + i64::from(block.producer_id_len);
             }
+            assert_eq!(next == 3000, start_number == 0, "only the first epoch counts from 0");
             machine.kill();
             machine.down().await;
         }
-        assert!(next >= 9000);
     });
 }
 

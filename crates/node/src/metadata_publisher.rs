@@ -5,7 +5,7 @@ use std::sync::Arc;
 use broker_services::Broker;
 use metadata::{Delta, Update};
 use record::BrokerId;
-use replication::{MetadataLogEnds, Replicas};
+use replication::{LocalMetadataLog, Replicas};
 
 use crate::cluster::broker_lifecycle::BrokerLifecycle;
 use crate::cluster::cluster_metadata::ClusterMetadata;
@@ -19,7 +19,7 @@ pub(crate) struct MetadataPublisher {
     services: Arc<Services>,
     removed_topics: Arc<DeletedTopicsFile>,
     has_old_metadata_log: bool,
-    metadata_log: MetadataLogEnds,
+    metadata_log: LocalMetadataLog,
     /// Whether this process's registration has appeared in a metadata image yet.
     is_registered: bool,
 }
@@ -32,9 +32,10 @@ impl MetadataPublisher {
         services: &Arc<Services>,
     ) {
         let quorum = metadata.quorum.clone();
-        let metadata_log = MetadataLogEnds {
+        let metadata_log = LocalMetadataLog {
+            directory_id: quorum.directory_id(),
             recovered_end: quorum.recovered_end(),
-            durable_end: Arc::new(move || quorum.durable_end()),
+            crc_before: Arc::new(move |end| quorum.crc_before(end)),
         };
 
         let mut publisher = Self {
@@ -73,7 +74,7 @@ impl MetadataPublisher {
             self.replicas.check_for_rollback(image, &self.metadata_log);
             self.replicas.settle_strays(&self.removed_topics.complete(image), self.has_old_metadata_log);
             self.services.apply(&Update { delta: Delta::of_all(image), image: image.clone() });
-            self.replicas.start_log_comparison();
+            self.replicas.start_rollback_tasks();
         }
         self.lifecycle.applied(image.position.offset.value() - 1, own.is_some_and(|own| !own.fenced));
     }

@@ -7,6 +7,7 @@ pub mod advertised_addresses;
 pub mod base64_bytes;
 pub mod bucket_status;
 pub mod catalog_endpoint;
+pub mod cleanup_holds;
 pub mod clients;
 pub mod confirmation;
 pub mod console_logins;

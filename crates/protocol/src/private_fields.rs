@@ -136,6 +136,10 @@ pub const QUERIES: &[(&str, &str)] = &[
     ("FindConsoleLogin", "Asks a broker whose login a cookie of its console stands for."),
     ("FindCoordinatedTransactions", "Asks which of some open transactions a broker's coordinators will end."),
     ("FlushTable", "Makes the writers of a table commit now."),
+    (
+        "HoldCleanupLimits",
+        "Tells a broker the retention and compaction that the sender keeps after a rollback of the metadata.",
+    ),
     ("IdentifyEndpoint", "Asks which node listens at an address."),
     ("list-denials", "Lists the requests that were denied recently."),
     ("ListCatalogTables", "Lists the tables of the embedded Iceberg catalog."),

@@ -55,6 +55,12 @@ impl DeletionHold {
         *state = HoldState { held, configs };
     }
 
+    /// Makes tiering resolve all configs again, which it does whenever [`Self::configs`] returns another value.
+    pub fn mark_changed(&self) {
+        let mut state = self.state.lock();
+        state.configs = Arc::new(BrokerConfigs::clone(&state.configs));
+    }
+
     pub fn notices(&self) -> Vec<String> {
         self.state.lock().held.iter().map(ToString::to_string).collect()
     }

@@ -570,7 +570,8 @@ impl Leader {
         for follower in self.followers.iter().filter(is_awaited) {
             copies += 1;
             end = end.min(follower.safe_end?);
-            is_any_stuck |= !self.has_all(follower) && follower.fetched_at > follower.progressed_at + self.lag_max.time;
+            is_any_stuck |=
+                !self.is_caught_up(follower) && follower.fetched_at > follower.progressed_at + self.lag_max.time;
         }
 
         (copies >= self.in_sync_min()).then_some(if is_any_stuck { end } else { end.min(self.epoch_start) })

@@ -52,7 +52,7 @@ pub use crate::planted_bugs::{Mutant, plant};
 pub use bucket_election::bucket_purpose;
 pub use fetcher::FetchSettings;
 pub use log_dir_placement::Placement;
-pub use metadata_rollback::MetadataLogEnds;
+pub use metadata_rollback::LocalMetadataLog;
 pub use partition::Partition;
 pub use replica_differences::span_of;
 pub use replica_manager::{Replicas, ReplicationSettings};

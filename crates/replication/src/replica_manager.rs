@@ -68,6 +68,8 @@ pub struct Replicas {
     new_leaderships: NewLeaderships,
     broker_configs: BrokerConfigs,
     pub(crate) bucket_elections: Arc<BucketElections>,
+    /// It is held while logs get their configs, so that no older config replaces a newer one.
+    configuring: Mutex<()>,
     deletion_hold: DeletionHold,
     pub(crate) rollback: Arc<RollbackGuard>,
     topics: RwLock<FxHashMap<Arc<str>, ByIndex>>,
@@ -149,6 +151,7 @@ impl Replicas {
             placement,
             deletion_hold: DeletionHold::new(node_id, &broker_configs),
             broker_configs,
+            configuring: Mutex::default(),
             rollback: Arc::default(),
             bucket_elections: Arc::default(),
             topics: RwLock::default(),

@@ -480,9 +480,11 @@ fn no_record_of_another_partition_s_file_is_served_and_the_right_file_ends_the_d
             restore(&test).unwrap();
             assert_lacks(&test, &offsets.clone().collect::<Vec<_>>(), END, &case);
 
+            append(&test.log("a"), &batch(0, 1, 100)).unwrap();
+            checkpoint(&test);
             overwrite(&test.disk, name, &own);
             restore(&test).unwrap();
-            assert_lacks(&test, &[], END, &case);
+            assert_lacks(&test, &[], END + 1, &case);
         }
     }
 }

@@ -1,5 +1,5 @@
 //! Keeps the ELR true when `min.insync.replicas` changes. ELR members have every acknowledged record only because the
-//! high watermark does not advance below min ISR, so an ELR is void once its partition can commit again.
+//! high watermark waits for them below min ISR, so an ELR is void once its partition can commit again.
 //!
 //! Kafka clears every ELR and last known leader with a ClearElrRecord. In an outage that discards the only knowledge of
 //! who has the records, so here the partitions that still cannot commit keep theirs.

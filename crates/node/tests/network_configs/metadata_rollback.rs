@@ -2,7 +2,7 @@
 use std::path::Path;
 
 use env::disk::{create_dir_all, remove_dir_all, replace_file};
-use node::quorum_recovery::rejoin;
+use node::quorum_recovery::{recover, rejoin};
 use protocol::init_producer_id_request::InitProducerIdRequest;
 use record::{BatchBuilder, BrokerId, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
@@ -139,16 +139,63 @@ fn a_config_that_has_gone_back_deletes_nothing_until_it_is_changed() {
 }
 
 #[test]
-fn a_retention_that_was_lowered_while_the_broker_was_down_applies() {
-    with_nodes(2, &KEYS, |mut cluster| async move {
-        cluster.create(&[2]).await;
-        write(&cluster, "first").await;
-        cluster.cut_power(2).await;
-        cluster.set(OF_TOPIC, TOPIC, "retention.ms", "1000").await;
+fn a_retention_that_was_lowered_while_the_broker_was_down_applies_even_if_its_metadata_log_is_lost() {
+    for loses_metadata in [false, true] {
+        with_nodes(2, &KEYS, move |mut cluster| async move {
+            cluster.create(&[2]).await;
+            write(&cluster, "first").await;
+            cluster.kill_process(2).await;
+            if loses_metadata {
+                put_back(&cluster, 2, &Files::new());
+            }
+            cluster.set(OF_TOPIC, TOPIC, "retention.ms", "1000").await;
 
-        cluster.start([2]).await.unwrap();
-        assert_eq!(hold_notice(&cluster, 2), None);
-        cluster.until(|it| log(it, 2).ends().log_start.0 == 1).await;
+            cluster.start([2]).await.unwrap();
+            assert_eq!(hold_notice(&cluster, 2), None);
+            cluster.until(|it| log(it, 2).ends().log_start.0 == 1).await;
+        });
+    }
+}
+
+#[test]
+fn a_killed_broker_notices_the_rollback_and_a_new_leader_keeps_the_earlier_retention_too() {
+    with_nodes(2, &KEYS, |mut cluster| async move {
+        sim_cluster::fault_errors::FAILED_METADATA_LOG.expect();
+        cluster.create(&[2]).await;
+        cluster.set(OF_TOPIC, TOPIC, "retention.ms", "1000").await;
+        let older = copy_metadata(&cluster, 1);
+        cluster.world.sleep(seconds(20.0)).await;
+        cluster.set(OF_TOPIC, TOPIC, "retention.ms", "-1").await;
+        write(&cluster, "first").await;
+
+        cluster.kill_process(2).await;
+        restore_controller(&mut cluster, &older).await;
+        cluster.start([2, 3]).await.unwrap();
+        cluster.until(|it| hold_notice(it, 3).is_some()).await;
+        cluster.reassign(1, &[3]).await;
+        cluster.until(|it| it.partition().leader == Some(BrokerId(3))).await;
+        cluster.world.sleep(seconds(45.0)).await;
+        assert_eq!(first_value_from(&cluster, 0).await.as_deref(), Some("first"));
+
+        cluster.set(OF_TOPIC, TOPIC, "retention.ms", "-1").await;
+        assert_eq!([1, 2, 3].map(|id| hold_notice(&cluster, id)), [None, None, None]);
+    });
+}
+
+#[test]
+fn a_quorum_recovery_from_an_older_log_keeps_the_later_retention() {
+    with_nodes(1, &KEYS, |mut cluster| async move {
+        cluster.create(&[1]).await;
+        let older = back_up_controller(&mut cluster).await;
+        cluster.set(OF_TOPIC, TOPIC, "retention.ms", "-1").await;
+        write(&cluster, "first").await;
+
+        stop(&mut cluster, &[1]).await;
+        put_back(&cluster, 1, &older);
+        cluster.kill(1).await;
+        recover(&cluster.machines[&1].boot(), &cluster.config(1), None, false).await.unwrap();
+        cluster.start([1]).await.unwrap();
+        assert!(hold_notice(&cluster, 1).unwrap().contains("letters has retention.ms=604800000, which was unlimited"));
     });
 }
 
@@ -234,17 +281,20 @@ fn a_log_stays_if_the_metadata_has_forgotten_the_reassignment_that_brought_it() 
 }
 
 #[test]
-fn the_loss_of_one_broker_s_metadata_log_raises_no_alarm() {
+fn the_comparison_of_equal_logs_raises_no_alarm_and_ends() {
     for replicas in [&[2, 3][..], &[2, 1]] {
         with_nodes(3, &KEYS, move |mut cluster| async move {
             cluster.create(&[2, 3]).await;
             write(&cluster, "first").await;
-            stop(&mut cluster, &[3]).await;
+            cluster.world.sleep(seconds(5.0)).await;
+            for directory in cluster.running[&3].directories().online() {
+                directory.write_applied_metadata("needs-comparison true\n").unwrap();
+            }
+            cluster.kill_process(3).await;
             write(&cluster, "second").await;
             cluster.reassign(1, replicas).await;
             cluster.world.sleep(seconds(5.0)).await;
 
-            put_back(&cluster, 3, &Files::new());
             cluster.start([3]).await.unwrap();
             cluster.world.sleep(seconds(15.0)).await;
             assert_eq!((strays(&cluster, 3), difference(&cluster, 3), hold_notice(&cluster, 3)), (0, None, None));

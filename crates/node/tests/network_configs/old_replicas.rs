@@ -255,7 +255,8 @@ fn a_full_disk_gives_an_outdated_log_up_only_if_two_other_replicas_are_in_sync()
             cluster.begin_slow_copy(replicas).await;
             sim_cluster::fault_errors::FULL_DISK.expect();
             cluster.machines[&3].disk().mount("/data", 1 << 30, 1 << 30);
-            cluster.world.sleep(seconds(15.0)).await;
+            // One periodic check asks for the confirmation, and the next one deletes the log.
+            cluster.world.sleep(seconds(25.0)).await;
             assert_eq!(cluster.keeps_and_reports_old_log(), (keeps, false));
             assert_eq!(cluster.running[&3].broker().replicas.outdated_logs_notice().is_some(), keeps);
         });

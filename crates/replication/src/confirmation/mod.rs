@@ -26,7 +26,7 @@ pub(crate) struct Confirmation {
     old: Option<Location>,
     /// The first offset that a replica has given up, and of which the old log may have the record.
     first_given_up: OnceLock<Offset>,
-    /// Whether the leader lacks the old log's last batch. It is asked only after a suspected rollback of the metadata.
+    /// Whether the old log's last batch was not found on the leader, which is asked only after a suspected rollback.
     has_diverged: OnceLock<bool>,
     /// Whether the old log's damaged bytes are set aside, or need not be since a replica has their records.
     has_saved_damage: AtomicBool,

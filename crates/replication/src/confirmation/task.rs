@@ -159,7 +159,7 @@ impl Requester {
         let (Some(old), None) = (&confirmation.old, confirmation.has_diverged.get()) else { return Ok(()) };
         let end = old.log.ends().log_end;
         let found = Box::pin(compare(&mut self.connections, replicas, old, end - 1..end, leader)).await?;
-        confirmation.has_diverged.get_or_init(|| found != Comparison::NoDifference);
+        confirmation.has_diverged.get_or_init(|| found != Comparison::Equal);
         Ok(())
     }
 

@@ -5,16 +5,18 @@ use std::io::ErrorKind;
 
 use metadata::Image;
 use metadata::configs::TopicConfig;
-use record::{Offset, TopicId};
+use private_api::cleanup_holds::TopicHold;
+use record::TopicId;
 use storage::LogDir;
 
 use super::cleanup_limits::CleanupLimits;
+use super::metadata_position::MetadataPosition;
 use crate::topic_config::TopicConfigs;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct AppliedMetadata {
     /// The end of the metadata log at the last change of a config or a partition.
-    pub offset: Offset,
+    pub position: MetadataPosition,
     /// Whether a start has suspected a rollback, and the logs have not been found equal to other replicas since.
     pub needs_comparison: bool,
     defaults: CleanupLimits,
@@ -58,8 +60,11 @@ impl AppliedMetadata {
         }
     }
 
-    pub fn follow_topic(&mut self, topic: TopicId, configured: CleanupLimits) {
-        self.set(topic, configured, self.effective(topic).with_changes(self.configured(topic), configured));
+    /// Returns whether the limits have changed.
+    pub fn follow_topic(&mut self, topic: TopicId, configured: CleanupLimits) -> bool {
+        let before = self.configured(topic);
+        self.set(topic, configured, self.effective(topic).with_changes(before, configured));
+        before != configured
     }
 
     pub fn forget(&mut self, topic: TopicId) {
@@ -73,6 +78,30 @@ impl AppliedMetadata {
 
     pub fn held(&self, topic: TopicId) -> Option<CleanupLimits> {
         self.held.get(&topic).copied()
+    }
+
+    pub fn has_holds(&self) -> bool {
+        !self.held.is_empty()
+    }
+
+    pub fn holds(&self) -> Vec<TopicHold> {
+        let hold = |(id, held): (&TopicId, &CleanupLimits)| TopicHold {
+            topic_id: id.0,
+            configured: self.configured(*id).0,
+            held: held.0,
+        };
+        self.held.iter().map(hold).collect()
+    }
+
+    /// Takes over another broker's hold. Returns whether a limit has risen.
+    pub fn add_hold(&mut self, hold: &TopicHold) -> bool {
+        let topic = TopicId(hold.topic_id);
+        let configured = self.configured(topic);
+        let before = self.effective(topic);
+
+        let effective = before.union(CleanupLimits(hold.held).with_changes(CleanupLimits(hold.configured), configured));
+        self.set(topic, configured, effective);
+        effective != before
     }
 
     pub fn hold_notice(&self, image: &Image) -> Option<String> {
@@ -108,7 +137,7 @@ impl AppliedMetadata {
         let mut parsed = Self::default();
         for line in text.lines() {
             match line.split(' ').collect::<Vec<_>>()[..] {
-                ["offset", offset] => parsed.offset = Offset(offset.parse().ok().filter(|offset| *offset >= 0)?),
+                ["position", offset, crc, id] => parsed.position = MetadataPosition::parse(offset, crc, id)?,
                 ["needs-comparison", value] => parsed.needs_comparison = value.parse().ok()?,
                 ["defaults", limits] => parsed.defaults = CleanupLimits::parse(limits)?,
                 ["topic", id, limits] => _ = parsed.topics.insert(id.parse().ok()?, CleanupLimits::parse(limits)?),
@@ -123,7 +152,7 @@ impl AppliedMetadata {
 
 impl fmt::Display for AppliedMetadata {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "offset {}", self.offset)?;
+        writeln!(f, "position {}", self.position)?;
         writeln!(f, "needs-comparison {}", self.needs_comparison)?;
         writeln!(f, "defaults {}", self.defaults)?;
         self.topics.iter().try_for_each(|(id, limits)| writeln!(f, "topic {id} {limits}"))?;
@@ -135,13 +164,15 @@ impl fmt::Display for AppliedMetadata {
 mod tests {
     use super::*;
 
-    const TEXT: &str = "offset 7\nneeds-comparison true\ndefaults 1,2,3,4\n\
+    const TEXT: &str = "position 7 9 BwcHBwcHBwcHBwcHBwcHBw\nneeds-comparison true\ndefaults 1,2,3,4\n\
                         topic BwcHBwcHBwcHBwcHBwcHBw 5,6,3,4\nheld BwcHBwcHBwcHBwcHBwcHBw 50,60,3,4\n";
 
     #[test]
     fn the_text_is_read_as_it_was_written() {
         assert_eq!(AppliedMetadata::parse(TEXT).unwrap().to_string(), TEXT);
-        for wrong in ["offset -1", "defaults 1,2,3", "defaults 1,2,3,-4", "held letters 1,2,3,4"] {
+        for wrong in
+            ["position -1 9 BwcHBwcHBwcHBwcHBwcHBw", "defaults 1,2,3", "defaults 1,2,3,-4", "held letters 1,2,3,4"]
+        {
             assert_eq!(AppliedMetadata::parse(wrong), None, "{wrong}");
         }
     }

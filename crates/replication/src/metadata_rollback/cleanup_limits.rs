@@ -5,7 +5,7 @@ use metadata::configs::TopicConfig;
 
 /// The values of [`KEYS`]. A greater one keeps more records, and one that `cleanup.policy` does not use is unlimited.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(super) struct CleanupLimits([i64; 4]);
+pub(super) struct CleanupLimits(pub [i64; 4]);
 
 const KEYS: [&str; 4] = ["retention.ms", "retention.bytes", "min.compaction.lag.ms", "delete.retention.ms"];
 const UNLIMITED: i64 = i64::MAX;
@@ -17,7 +17,8 @@ impl CleanupLimits {
             config.retention_ms.filter(|_| config.cleanup.delete),
             retention_bytes.filter(|_| config.cleanup.delete),
             config.cleanup.compact.then_some(config.min_compaction_lag_ms),
-            config.cleanup.compact.then_some(config.delete_retention_ms),
+            // The cleaner writes this one into the batches, so it must not be held at no limit.
+            Some(config.delete_retention_ms),
         ];
         Self(limits.map(|limit| limit.unwrap_or(UNLIMITED)))
     }

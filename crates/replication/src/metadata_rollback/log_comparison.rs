@@ -22,9 +22,9 @@ use crate::{Partition, Replicas};
 pub(crate) enum Comparison {
     /// The replica has another batch at these offsets.
     Differs(Range<i64>),
-    /// The batches that both logs can read are equal.
-    NoDifference,
-    ReplicaEndsEarlier,
+    Equal,
+    /// No batch can be compared, since one of the logs lacks these offsets or cannot read them.
+    Unknown,
 }
 
 /// Two histories differ from the start of a leader epoch on, and a log's last few epochs include that one.
@@ -53,8 +53,8 @@ pub(crate) async fn run(env: Env, replicas: Weak<Replicas>) {
                         replicas.add_difference(&partition, Difference { broker: peer.0, start, end });
                         has_difference = true;
                     }
-                    Some(Comparison::NoDifference) => {}
-                    Some(Comparison::ReplicaEndsEarlier) | None => {
+                    Some(Comparison::Equal | Comparison::Unknown) => {}
+                    None => {
                         is_complete = false;
                         continue;
                     }
@@ -106,10 +106,10 @@ async fn compare_epochs(
         return None;
     }
 
-    let mut found = Comparison::NoDifference;
+    let mut found = Comparison::Unknown;
     for start in starts {
         found = compare(connections, replicas, &location, start..high_watermark, peer).await.ok()?;
-        if found != Comparison::NoDifference {
+        if matches!(found, Comparison::Differs(_)) {
             break;
         }
     }
@@ -136,10 +136,9 @@ pub(crate) async fn compare(
     let query = ReadReplica { topic_id: log.topic_id().0, partition: log.name().partition, offset: offsets.start.0 };
     let theirs = match connections.ask(replicas, peer, &query).await {
         Ok(Some(ReplicaRead::Found(chunk))) => spans_of(&chunk.batches),
-        Ok(Some(ReplicaRead::Lacking { end: i64::MAX })) => return Ok(Comparison::ReplicaEndsEarlier),
-        Ok(Some(ReplicaRead::Lacking { .. }) | None) => return Ok(Comparison::NoDifference),
+        Ok(Some(ReplicaRead::Lacking { .. }) | None) => return Ok(Comparison::Unknown),
         Ok(Some(ReplicaRead::Unavailable(cause))) if cause == crate::repair::HAS_DELETED => {
-            return Ok(Comparison::NoDifference);
+            return Ok(Comparison::Unknown);
         }
         Ok(Some(ReplicaRead::Unavailable(cause))) | Err(cause) => return Err(format!("broker {peer} {cause}")),
     };
@@ -147,15 +146,20 @@ pub(crate) async fn compare(
     let read = async { log.read_chunk(offsets).await.unwrap_or(Err(ReadError::Offline)) };
     let ours = match replicas.read_timeout().run(directory, read).await {
         Some(Ok(chunk)) => spans_of(&chunk.batches),
-        Some(Err(ReadError::Faulty { .. })) => return Ok(Comparison::NoDifference),
+        Some(Err(ReadError::Faulty { .. })) => return Ok(Comparison::Unknown),
         Some(Err(_)) | None => return Err(format!("broker {} cannot read that log", replicas.node_and_epoch().0)),
     };
 
-    let differs = |own: &&Span| {
-        let overlapping = theirs.get(theirs.partition_point(|other| other.end() <= own.start()));
-        overlapping.is_some_and(|other| other.start() < own.end() && !other.matches(own))
-    };
-    Ok(ours.iter().find(differs).map_or(Comparison::NoDifference, |own| Comparison::Differs(own.start()..own.end())))
+    let mut found = Comparison::Unknown;
+    for own in ours {
+        let next = theirs.get(theirs.partition_point(|other| other.end() <= own.start()));
+        match next.filter(|other| other.start() < own.end()) {
+            Some(other) if other.matches(&own) => found = Comparison::Equal,
+            Some(_) => return Ok(Comparison::Differs(own.start()..own.end())),
+            None => {}
+        }
+    }
+    Ok(found)
 }
 
 fn spans_of(batches: &[u8]) -> Vec<Span> {

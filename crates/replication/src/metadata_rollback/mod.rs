@@ -2,11 +2,13 @@
 //! forgotten configs, leader epochs and reassignments, and the controllers cannot know that.
 //!
 //! Each log directory records what the broker has applied. A start whose metadata log does not continue from there
-//! suspects a rollback: it deletes no more than its earlier configs did, and compares its logs with other replicas. The
-//! node may merely have lost its own metadata log, so the suspicion alone raises no alarm.
+//! suspects a rollback: it deletes no more than its earlier configs did, and compares its logs with other replicas. Health
+//! reports only the configs and the logs that differ.
 mod applied_metadata;
 mod cleanup_limits;
 pub(crate) mod log_comparison;
+mod metadata_position;
+mod shared_holds;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -19,14 +21,14 @@ use env::spawn::run_blocking;
 use env::sync::Mutex;
 use metadata::configs::TopicConfig;
 use metadata::{Image, Resource, Update};
-use record::{Offset, TopicId};
+use record::TopicId;
 use storage::LogDir;
 use tokio::sync::Notify;
 
 use self::applied_metadata::AppliedMetadata;
 use self::cleanup_limits::CleanupLimits;
+pub use self::metadata_position::LocalMetadataLog;
 use crate::Replicas;
-use crate::partition::last_record_epoch;
 use crate::topic_config::TopicConfigs;
 
 #[derive(Default)]
@@ -35,41 +37,36 @@ pub(crate) struct RollbackGuard(Mutex<GuardState>);
 #[derive(Default)]
 struct GuardState {
     applied: AppliedMetadata,
+    /// It counts the changes of `applied` that concern more than its position.
+    config_changes: u64,
+    /// Whether the task of `shared_holds` runs.
+    is_sharing: bool,
     /// Each wakes the task that writes `applied` to one log directory.
     writers: Vec<Arc<Notify>>,
 }
 
-/// What the guard needs to know of this node's metadata log.
-#[derive(Clone)]
-pub struct MetadataLogEnds {
-    /// The log end offset that this process has found on the disk.
-    pub recovered_end: Offset,
-    pub durable_end: Arc<dyn Fn() -> Offset + Send + Sync>,
-}
-
-/// Only a quorum recovery or a restore advances the metadata log this far beyond the last change of a partition.
-const SKIPPED_OFFSETS_MIN: i64 = 1 << 31;
 const WRITE_INTERVAL_MIN: Duration = Duration::from_millis(200);
+/// Partitions change all the time in a failover, whose syncs should not wait for those of this file.
+const POSITION_DELAY: Duration = Duration::from_secs(3);
 const WRITE_BACKOFF: Duration = Duration::from_secs(5);
 
 impl Replicas {
     /// Compares the first metadata image after startup with what the log directories have recorded (blocking). It must be
     /// called before that image is applied.
-    pub fn check_for_rollback(&self, image: &Image, metadata_log: &MetadataLogEnds) {
-        let stored = self.directories().online().filter_map(AppliedMetadata::read).max_by_key(|it| it.offset);
-        let is_continued =
-            |it: &AppliedMetadata| (0..SKIPPED_OFFSETS_MIN).contains(&(metadata_log.recovered_end - it.offset));
-        let may_have_gone_back = !stored.as_ref().is_none_or(is_continued);
+    pub fn check_for_rollback(&self, image: &Image, metadata_log: &LocalMetadataLog) {
+        let stored = self.directories().online().filter_map(AppliedMetadata::read).max_by_key(|it| it.position.offset);
+        let may_have_gone_back = stored
+            .as_ref()
+            .is_some_and(|it| image.position.offset < it.position.offset || !metadata_log.continues(&it.position));
 
         let mut protected = BTreeSet::new();
         if may_have_gone_back {
-            tracing::info!("the metadata log is not the one of the last run, so the logs are checked for a rollback");
-            let logs = self.directories().online().flat_map(LogDir::logs);
-            protected = logs.filter(|log| last_record_epoch(log).is_some()).map(|log| log.topic_id()).collect_set();
+            tracing::info!("the metadata log may lack changes that this broker has applied, so its logs are checked");
+            protected = self.topics_with_records(image);
         }
 
         let mut applied = stored.unwrap_or_default();
-        applied.offset = image.position.offset;
+        applied.position.offset = image.position.offset;
         applied.needs_comparison |= may_have_gone_back;
         applied.follow_all(image, &mut self.own_topic_configs(image), &protected);
         if let Some(notice) = applied.hold_notice(image) {
@@ -83,8 +80,9 @@ impl Replicas {
         }
     }
 
-    /// Starts the comparison of logs if a rollback is suspected. The first metadata image must have been applied.
-    pub fn start_log_comparison(self: &Arc<Self>) {
+    /// Starts the tasks that a suspected rollback needs. The first metadata image must have been applied.
+    pub fn start_rollback_tasks(self: &Arc<Self>) {
+        self.start_sharing_holds();
         if self.rollback.needs_comparison() {
             self.env
                 .spawn
@@ -99,21 +97,22 @@ impl Replicas {
         }
         let mut configs = self.own_topic_configs(image);
         let mut state = self.rollback.0.lock();
-        let applied = &mut state.applied;
+        let GuardState { applied, config_changes, .. } = &mut *state;
 
-        applied.offset = image.position.offset;
+        applied.position.offset = image.position.offset;
         delta.topics_deleted.iter().for_each(|topic| applied.forget(topic.id));
         for resource in &delta.configs {
             if let Resource::Topic(name) = resource
                 && let Some(topic) = image.topics.by_name(name)
             {
-                applied.follow_topic(topic.id, CleanupLimits::of(configs.of(name)));
+                *config_changes += u64::from(applied.follow_topic(topic.id, CleanupLimits::of(configs.of(name))));
             }
         }
 
         let may_change_limits = |it: &Resource| matches!(it, Resource::Broker(_) | Resource::BrokerDefault);
         if delta.configs.iter().any(may_change_limits) && applied.has_other_defaults(&mut configs) {
             applied.follow_all(image, &mut configs, &BTreeSet::new());
+            *config_changes += 1;
         }
         state.wake_writers();
     }
@@ -121,6 +120,15 @@ impl Replicas {
     /// The health notice about configs that would delete more than those before a rollback.
     pub fn rollback_notice(&self) -> Option<String> {
         self.rollback.0.lock().applied.hold_notice(&self.image())
+    }
+
+    /// The topics of which this broker may have records, on its disks or in the bucket.
+    fn topics_with_records(&self, image: &Image) -> BTreeSet<TopicId> {
+        if self.directories().offline_count() > 0 {
+            return image.topics.iter().map(|topic| topic.id).collect_set();
+        }
+        let logs = self.directories().online().flat_map(LogDir::logs);
+        logs.filter(|log| log.ends().tiered_start < log.ends().log_end).map(|log| log.topic_id()).collect_set()
     }
 
     fn own_topic_configs<'a>(&'a self, image: &'a Image) -> TopicConfigs<'a> {
@@ -143,26 +151,26 @@ impl RollbackGuard {
     pub fn set_needs_comparison(&self, is_needed: bool) {
         let mut state = self.0.lock();
         state.applied.needs_comparison = is_needed;
+        state.config_changes += 1;
         state.wake_writers();
     }
 
     /// Each directory has a task of its own, so that a stuck disk holds up no other.
-    async fn keep_writing(self: Arc<Self>, env: Env, directory: LogDir, metadata_log: MetadataLogEnds) {
+    async fn keep_writing(self: Arc<Self>, env: Env, directory: LogDir, metadata_log: LocalMetadataLog) {
         let changed = Arc::new(Notify::new());
         self.0.lock().writers.push(changed.clone());
 
         let mut has_warned = false;
         loop {
-            // A power loss must not leave the metadata log behind this file.
+            let config_changes = self.0.lock().config_changes;
             let mut applied = self.0.lock().applied.clone();
-            let durable_end = (metadata_log.durable_end)();
-            if durable_end < applied.offset {
-                applied.offset = durable_end;
-                changed.notify_one();
-            }
-
             let target = directory.clone();
-            let write = move || target.write_applied_metadata(&applied.to_string());
+            let metadata_log = metadata_log.clone();
+            let write = move || {
+                applied.position = metadata_log.position_at(applied.position.offset);
+                target.write_applied_metadata(&applied.to_string())
+            };
+
             let pause = match run_blocking(&*env.spawn, "applied metadata", write).await {
                 Ok(Ok(true)) => WRITE_INTERVAL_MIN,
                 Ok(Ok(false)) | Err(_) => return,
@@ -178,6 +186,14 @@ impl RollbackGuard {
 
             env.clock.sleep_until(env.clock.now() + pause).await;
             changed.notified().await;
+
+            let due_at = env.clock.now() + POSITION_DELAY;
+            while self.0.lock().config_changes == config_changes {
+                tokio::select! { biased;
+                    () = env.clock.sleep_until(due_at) => break,
+                    () = changed.notified() => {}
+                }
+            }
         }
     }
 }

@@ -25,6 +25,7 @@ impl Replicas {
     /// defaults of topic configs, touches replicas that the delta does not name.
     pub fn apply(&self, update: &Update) {
         let Update { image, delta } = update;
+        let _configuring = self.configuring.lock();
         let before = self.image.swap(image.clone());
         let (is_open, is_finished) = (image.is_takeover_open(), image.operations.is_takeover_finished());
         let have_features_changed = delta.features || is_open != before.is_takeover_open();
@@ -334,6 +335,16 @@ impl Replicas {
         let mut topics = self.topics.write();
         topics.entry(topic.name.clone()).or_default().insert(index, partition.clone());
         Some(partition)
+    }
+
+    /// Applies a hold that has begun outside of a metadata update.
+    pub(crate) fn configure_logs_again(&self, topic: &Topic) {
+        let _configuring = self.configuring.lock();
+        self.deletion_hold.mark_changed();
+        let config = self.image().topic_config(&topic.name, self.node_id, &self.defaults_of_logs());
+        for partition in self.partitions(&topic.name) {
+            partition.log().configure(self.log_config(topic, partition.name(), &config));
+        }
     }
 
     fn log_config(&self, topic: &Topic, name: &TopicPartition, config: &TopicConfig) -> LogConfig {

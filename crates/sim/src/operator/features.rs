@@ -134,11 +134,21 @@ impl Run {
         }
 
         self.scenario.operator.note(format!("incident: {fault:?}"), "");
+        let lines_before = self.scenario.operator.event_log.len();
         fault.inject(self).await?;
 
         self.scenario.bucket.store.heal();
         Box::pin(self.restore_replication_factors()).await?;
-        self.scenario.operator.until_healthy().await
+        self.scenario.operator.until_healthy().await?;
+
+        // A replica that moves away before it has fetched from the first leader after an outage stays as a stray, since
+        // that election may have lost records (docs/durability.md).
+        let has_happened = |text: &str| self.scenario.operator.event_log.mentions(text, lines_before);
+        if self.plan.has(Feature::Moves) && has_happened("stop of all nodes") && has_happened("a stray log is kept") {
+            self.rest().await?;
+            Box::pin(self.repair()).await?;
+        }
+        Ok(())
     }
 
     /// Ends the load, and lets each application check its guarantees.

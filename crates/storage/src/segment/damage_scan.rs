@@ -90,6 +90,8 @@ impl Segment {
                 let scan = DamageScan { segment: self, file: &*file, written, epochs };
                 let scanned = scan.run()?;
                 self.state.lock().has_compacted_file = scanned.is_compacted;
+                // New records must not follow those of another log, since the right file would replace them too.
+                self.state.lock().is_disturbed |= scanned.is_other_file();
                 match scan.is_foreign(&scanned, is_log_compacted) {
                     true => vec![all],
                     false => scanned.damage.into_iter().map(|(damage, _)| damage).collect(),
@@ -186,6 +188,12 @@ struct ScannedFile {
     is_compacted: bool,
 }
 
+impl ScannedFile {
+    fn is_other_file(&self) -> bool {
+        matches!(self.damage[..], [(_, Fault::OtherFile)])
+    }
+}
+
 impl DamageScan<'_> {
     fn run(&self) -> Result<ScannedFile, SegmentError> {
         let mut damage = Vec::new();
@@ -237,7 +245,7 @@ impl DamageScan<'_> {
     /// segment's end offset in fewer bytes, or only beyond the written ones. In a compacted log it may also end with
     /// an earlier batch, since compaction merges segments. Its keys may then have been deleted.
     fn is_foreign(&self, scanned: &ScannedFile, is_log_compacted: bool) -> bool {
-        if matches!(scanned.damage[..], [(_, Fault::OtherFile)]) {
+        if scanned.is_other_file() {
             return true;
         }
 

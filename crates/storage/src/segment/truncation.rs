@@ -70,7 +70,9 @@ impl Segment {
         // headers after that entry are read.
         let file = self.file()?;
         let Some(greatest) = self.greatest_below(&*file, written, kept)? else {
-            return self.summary_of(&*file, kept.position, before.created);
+            // The headers are read without their checksums, and the first timestamp identifies the file.
+            let scanned = self.summary_of(&*file, kept.position, before.created)?;
+            return Ok(SegmentSummary { first_timestamp: before.first_timestamp, ..scanned });
         };
         let mut left = SegmentSummary {
             end_offset: greatest.end().offset,

@@ -37,13 +37,13 @@ fn verify_finds_damage_and_differences_and_says_what_it_could_not_read() {
         assert_eq!(row(&reports, "broker", 2)["differences"], json!([]));
         assert_eq!(row(&reports, "broker", 1)["faulty_ranges"], json!([]));
 
-        // A misdirected write has brought a valid batch of another log.
+        // A misdirected write has brought a valid batch of another log. In the first place it would count as damage.
         let disk = cluster.hosts[&3].disk();
         let foreign = disk.visible(first_segment(&cluster, 3, "rotten")).unwrap();
-        let foreign = record::BatchView::parse(&foreign).unwrap();
-        overwrite(&cluster, 3, "other", 0, foreign.bytes());
-        cluster.expect("topic verify other", 10, "differs from broker 3 at offsets 0 to 0").await;
-        cluster.expect("cluster health", 10, "other-0 differs from that of broker 3 at offsets 0 to 0").await;
+        let foreign = record::Batches::new(&foreign).nth(1).unwrap().unwrap();
+        overwrite(&cluster, 3, "other", foreign.size_bytes() as u64, foreign.bytes());
+        cluster.expect("topic verify other", 10, "differs from broker 3 at offsets 1 to 1").await;
+        cluster.expect("cluster health", 10, "other-0 differs from that of broker 3 at offsets 1 to 1").await;
 
         // This is the remedy that health prints.
         let segment = first_segment(&cluster, 3, "other");

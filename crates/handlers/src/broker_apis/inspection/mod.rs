@@ -77,6 +77,7 @@ handlers! {
     registry::describe_topic,
     registry::write,
     repair::confirm_records,
+    repair::hold_cleanup_limits,
     repair::read_replica,
     repair::topic,
     tables::commit_positions,

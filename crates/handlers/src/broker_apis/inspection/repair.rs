@@ -5,6 +5,7 @@ use std::ops::Range;
 use broker_services::required_acl_permissions::On;
 use data_plane::request_context::Call;
 use data_plane::resource_descriptions::Subjects;
+use private_api::cleanup_holds::HoldCleanupLimits;
 use private_api::confirmation::{ConfirmRecords, Confirmed};
 use private_api::health::FaultyRange;
 use private_api::repair::{RANGES_MAX, ReadReplica, RepairTopic, ReplicaRead};
@@ -19,6 +20,11 @@ use super::refusal::Refusal;
 pub(super) async fn confirm_records(call: &Call, query: ConfirmRecords) -> Result<Result<Confirmed, String>, Refusal> {
     check_is_broker(call)?;
     Ok(call.broker.replicas.confirm_records(&query).await)
+}
+
+pub(super) async fn hold_cleanup_limits(call: &Call, query: HoldCleanupLimits) -> Result<usize, Refusal> {
+    check_is_broker(call)?;
+    Ok(call.broker.replicas.hold_cleanup_limits(&query))
 }
 
 pub(super) async fn read_replica(call: &Call, query: ReadReplica) -> Result<ReplicaRead, Refusal> {

@@ -199,8 +199,9 @@ impl Quorum {
         self.driver.store.recovered_end.offset
     }
 
-    pub fn durable_end(&self) -> Offset {
-        self.driver.store.log().ends().durable_end
+    /// Reads the CRC of the batch with the last offset below `end`, if the log has it (blocking).
+    pub fn crc_before(&self, end: Offset) -> Option<u32> {
+        self.driver.store.crc_before(end)
     }
 
     pub fn role(&self) -> Role {

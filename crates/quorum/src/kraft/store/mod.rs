@@ -181,6 +181,12 @@ impl Store {
         }
     }
 
+    /// Reads the CRC of the batch with the last offset below `end`, if the log has it (blocking).
+    pub fn crc_before(&self, end: Offset) -> Option<u32> {
+        let bytes = self.read_blocking(end - 1, Offset(i64::MAX)).ok()?;
+        Some(record::Batches::new(&bytes).next()?.ok()?.crc())
+    }
+
     pub async fn close(&self) {
         self.vote_thread.stop().await;
         self.io_thread.stop().await;

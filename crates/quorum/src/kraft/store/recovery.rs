@@ -159,14 +159,8 @@ pub fn open(env: &Env, directory: &Path, node_id: BrokerId, others: bool) -> Res
         io_thread: IoThread::new(env, "quorum-files"),
         snapshots: files,
     };
-    store.recovered_crc = last_crc(&store);
+    store.recovered_crc = store.crc_before(view.end).filter(|_| view.has_records);
     Ok(OpenedStore { store, start: RecoveredState { election, log: view, changes }, directory_id })
-}
-
-fn last_crc(store: &Store) -> Option<u32> {
-    let end = store.recovered_end.offset;
-    let bytes = store.read_blocking(end - 1, end).ok()?;
-    Some(Batches::new(&bytes).next()?.ok()?.crc())
 }
 
 fn offline(directory: &Path, error: &storage::Offline) -> OpenError {

@@ -45,7 +45,7 @@ impl Operator {
 
         self.hosts.all().into_iter().filter(|node| *node != holder).for_each(|node| self.restart(node));
         self.until("no start", HEALTHY_MAX, |it| it.hosts.has_started(stale)).await?;
-        check_nothing_reused(&unseen, &self.hosts.image())
+        check_nothing_reused(&unseen, &self.hosts.image(), self.client.wall_ms())
             .map_err(|why| self.failure("an epoch or id is used twice", &why))?;
         self.world.sleep(HOLDER_LATE_BY).await;
         self.restart(holder);
@@ -72,9 +72,10 @@ impl Operator {
 }
 
 /// Checks that the recovered metadata is beyond all that the lost metadata has handed out.
-fn check_nothing_reused(lost: &Image, recovered: &Image) -> Result<(), String> {
-    if recovered.next_producer_id < lost.next_producer_id {
-        return Err(format!("the producer ids from {:?} on were allocated before", recovered.next_producer_id));
+fn check_nothing_reused(lost: &Image, recovered: &Image, wall_ms: i64) -> Result<(), String> {
+    let first_free = controller::first_free_producer_id(recovered, wall_ms);
+    if first_free < lost.next_producer_id.value() {
+        return Err(format!("the producer ids from {first_free} on were allocated before"));
     }
     if recovered.position.offset <= lost.position.offset {
         return Err(format!("the broker epochs from {:?} on were assigned before", recovered.position.offset));
