@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker_services::Broker;
-use metadata::{Delta, Update};
+use metadata::{Delta, Image, Update};
 use record::BrokerId;
 use replication::{LocalMetadataLog, Replicas};
 
@@ -22,6 +22,8 @@ pub(crate) struct MetadataPublisher {
     metadata_log: LocalMetadataLog,
     /// Whether this process's registration has appeared in a metadata image yet.
     is_registered: bool,
+    /// The last image without that registration, until then.
+    unregistered: Arc<Image>,
 }
 
 impl MetadataPublisher {
@@ -47,6 +49,7 @@ impl MetadataPublisher {
             has_old_metadata_log: metadata.has_old_log,
             metadata_log,
             is_registered: false,
+            unregistered: Arc::default(),
         };
         metadata.subscribers.subscribe(Box::new(move |update: &Update| publisher.publish(update)));
     }
@@ -71,10 +74,13 @@ impl MetadataPublisher {
             }
         } else if own.is_some() {
             self.is_registered = true;
-            self.replicas.check_for_rollback(image, &self.metadata_log);
+            let unregistered = std::mem::take(&mut self.unregistered);
+            self.replicas.check_for_rollback(&unregistered, image, &self.metadata_log);
             self.replicas.settle_strays(&self.removed_topics.complete(image), self.has_old_metadata_log);
             self.services.apply(&Update { delta: Delta::of_all(image), image: image.clone() });
             self.replicas.start_rollback_tasks();
+        } else {
+            self.unregistered = image.clone();
         }
         self.lifecycle.applied(image.position.offset.value() - 1, own.is_some_and(|own| !own.fenced));
     }

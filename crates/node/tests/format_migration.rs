@@ -153,6 +153,9 @@ async fn check_whole(home: &BrokerHost, node: &RunningNode, what: &str) {
     assert_eq!(image.features.level("eligible.leader.replicas.version"), Some(1), "{what}");
     assert!(!image.operations.is_created_with_balancing(), "{what}");
     assert_eq!(image.next_producer_id.value(), 7000, "{what}");
+
+    // A leader that was elected from outside the ISR serves once the controller knows that it has recovered.
+    home.sleep(Duration::from_secs(1)).await;
     let mut wire = home.connect().await;
     for index in 0..2 {
         let left = wire.fetch(KEPT, index, 0).await.expect("readable");

@@ -110,7 +110,7 @@ private_fields! {
     DAMAGED_REMOVAL_HORIZON = 0x0774_6cd6 in fetch_response::PartitionData;
     /// The log directories that the broker has brought back from older copies.
     OLDER_COPIES = 0x0774_6cd7 in register_broker_record::RegisterBrokerRecord;
-    /// The CRC of the last batch in the metadata log that the follower has found at its start.
+    /// The CRC of the last batch in the follower's metadata log.
     LAST_METADATA_BATCH = 0x0774_6cd8 in fetch_request::FetchRequest;
     /// The follower lacks memory for more producers. Its byte is 1 if aborted transactions are the cause.
     PRODUCER_SHORTAGE = 0x0774_6ce7 in fetch_request::FetchRequest;

@@ -162,6 +162,24 @@ fn a_replica_without_its_files_joins_the_isr_only_once_it_has_the_records() {
 }
 
 #[test]
+fn a_repair_keeps_no_batch_of_another_partition_s_file_with_the_same_timestamps() {
+    with_nodes(3, &["log.retention.ms=-1"], |mut cluster| async move {
+        sim_cluster::fault_errors::CORRUPTION.expect();
+        cluster.create(&[1, 2]).await;
+        cluster.fill(0, 3, 100).await;
+        let path = log(&cluster, 2).directory().join(format!("{:020}.log", 0));
+        cluster.stop(2).await;
+        cluster.kill_process(2).await;
+
+        let foreign = crate::test_client::records::batch_of("foreign").build();
+        env::disk::replace_file(&cluster.machines[&2].disk(), &path, &foreign).unwrap();
+        cluster.start([2]).await.unwrap();
+        cluster.until(|it| faulty(it, 2).is_empty() && is_in_isr(it, 2)).await;
+        assert_eq!(log(&cluster, 2).size_bytes(), log(&cluster, 1).size_bytes());
+    });
+}
+
+#[test]
 fn the_intact_replica_leads_and_the_isr_keeps_its_minimum() {
     with_nodes(3, &KEYS, |mut cluster| async move {
         cluster.add_machine(4);

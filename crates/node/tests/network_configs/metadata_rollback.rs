@@ -221,6 +221,51 @@ fn a_broker_does_not_continue_its_metadata_log_with_another_history_of_the_same_
 }
 
 #[test]
+fn a_running_broker_that_was_cut_off_takes_no_other_history_of_the_same_epoch() {
+    with_nodes(2, &KEYS, |mut cluster| async move {
+        sim_cluster::fault_errors::FAILED_METADATA_LOG.expect();
+        let older = back_up_controller(&mut cluster).await;
+        cluster.world.sleep(seconds(5.0)).await;
+        cluster.disconnect(1, 2);
+
+        restore_controller(&mut cluster, &older).await;
+        cluster.world.sleep(seconds(60.0)).await;
+        cluster.world.heal();
+        tokio::select! { biased;
+            reason = cluster.running[&2].failed() => assert!(reason.contains("metadata log"), "{reason}"),
+            () = cluster.world.sleep(seconds(60.0)) => panic!("the broker goes on"),
+        }
+    });
+}
+
+#[test]
+fn a_broker_that_catches_up_from_a_snapshot_holds_its_retention_only_after_a_rollback() {
+    let snapshots = ["metadata.log.max.snapshot.interval.ms=5000", "metadata.max.retention.ms=1000"];
+    for goes_back in [false, true] {
+        with_nodes(2, &[&KEYS[..], &snapshots].concat(), move |mut cluster| async move {
+            cluster.create(&[2]).await;
+            cluster.world.sleep(seconds(10.0)).await;
+            let older = back_up_controller(&mut cluster).await;
+            write(&cluster, "first").await;
+            cluster.world.sleep(seconds(10.0)).await;
+            cluster.set(OF_TOPIC, TOPIC, "retention.ms", "-1").await;
+            cluster.kill_process(2).await;
+
+            match goes_back {
+                true => restore_controller(&mut cluster, &older).await,
+                false => cluster.set(OF_TOPIC, TOPIC, "retention.ms", "1000").await,
+            }
+            cluster.world.sleep(seconds(130.0)).await;
+            cluster.start([2]).await.unwrap();
+
+            let quorum = &cluster.running[&2].broker().quorum;
+            assert_eq!(quorum.crc_before(quorum.recovered_end()), None, "a snapshot has replaced the log");
+            assert_eq!(hold_notice(&cluster, 2).is_some(), goes_back);
+        });
+    }
+}
+
+#[test]
 fn replicas_with_different_records_in_one_leader_epoch_are_reported() {
     with_nodes(3, &KEYS, |mut cluster| async move {
         cluster.create(&[2, 3]).await;

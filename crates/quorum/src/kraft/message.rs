@@ -60,7 +60,7 @@ pub enum RequestBody {
 pub struct Fetch {
     pub offset: Offset,
     pub last_epoch: LeaderEpoch,
-    /// The CRC of the last batch. The driver adds it until the log has changed since the start.
+    /// The CRC of the last batch. The driver adds it, if it knows it.
     pub last_crc: Option<u32>,
     /// The follower's high watermark. Up to Fetch version 17 the field is missing, and reads as the maximum offset.
     pub high_watermark: Offset,

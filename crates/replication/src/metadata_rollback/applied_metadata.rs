@@ -6,17 +6,19 @@ use std::io::ErrorKind;
 use metadata::Image;
 use metadata::configs::TopicConfig;
 use private_api::cleanup_holds::TopicHold;
-use record::TopicId;
+use protocol::Uuid;
+use record::{BrokerId, TopicId};
 use storage::LogDir;
 
 use super::cleanup_limits::CleanupLimits;
-use super::metadata_position::MetadataPosition;
+use super::metadata_position::{MetadataPosition, Registration};
 use crate::topic_config::TopicConfigs;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct AppliedMetadata {
     /// The end of the metadata log at the last change of a config or a partition.
     pub position: MetadataPosition,
+    pub registration: Registration,
     /// Whether a start has suspected a rollback, and the logs have not been found equal to other replicas since.
     pub needs_comparison: bool,
     defaults: CleanupLimits,
@@ -40,6 +42,17 @@ impl AppliedMetadata {
             tracing::warn!(%directory, "the file applied-metadata is damaged, and is written again");
         }
         parsed
+    }
+
+    pub fn advance_to(&mut self, image: &Image, node: BrokerId) {
+        self.position.offset = image.position.offset;
+        self.registration = Registration::of(image.brokers.find(node)).unwrap_or_default();
+    }
+
+    /// Whether an image at or beyond this position has an earlier registration, and so is of another history.
+    pub fn is_forgotten_by(&self, image: &Image, node: BrokerId) -> bool {
+        let found = Registration::of(image.brokers.find(node));
+        image.position.offset >= self.position.offset && found.is_some_and(|it| it.is_older_than(&self.registration))
     }
 
     /// Takes the limits of all topics. Those of the `protected` ones may have gone back, and so only rise.
@@ -138,6 +151,11 @@ impl AppliedMetadata {
         for line in text.lines() {
             match line.split(' ').collect::<Vec<_>>()[..] {
                 ["position", offset, crc, id] => parsed.position = MetadataPosition::parse(offset, crc, id)?,
+                ["broker-epoch", epoch] => parsed.registration.broker_epoch = epoch.parse().ok()?,
+                ["journal", id, position] => {
+                    let directory = Uuid(id.parse::<TopicId>().ok()?.0);
+                    parsed.registration.journal_positions.0.insert(directory, position.parse().ok()?);
+                }
                 ["needs-comparison", value] => parsed.needs_comparison = value.parse().ok()?,
                 ["defaults", limits] => parsed.defaults = CleanupLimits::parse(limits)?,
                 ["topic", id, limits] => _ = parsed.topics.insert(id.parse().ok()?, CleanupLimits::parse(limits)?),
@@ -153,6 +171,12 @@ impl AppliedMetadata {
 impl fmt::Display for AppliedMetadata {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "position {}", self.position)?;
+        writeln!(f, "broker-epoch {}", self.registration.broker_epoch)?;
+        self.registration
+            .journal_positions
+            .0
+            .iter()
+            .try_for_each(|(id, position)| writeln!(f, "journal {id} {position}"))?;
         writeln!(f, "needs-comparison {}", self.needs_comparison)?;
         writeln!(f, "defaults {}", self.defaults)?;
         self.topics.iter().try_for_each(|(id, limits)| writeln!(f, "topic {id} {limits}"))?;
@@ -164,7 +188,8 @@ impl fmt::Display for AppliedMetadata {
 mod tests {
     use super::*;
 
-    const TEXT: &str = "position 7 9 BwcHBwcHBwcHBwcHBwcHBw\nneeds-comparison true\ndefaults 1,2,3,4\n\
+    const TEXT: &str = "position 7 9 BwcHBwcHBwcHBwcHBwcHBw\nbroker-epoch 3\njournal BwcHBwcHBwcHBwcHBwcHBw 8\n\
+                        needs-comparison true\ndefaults 1,2,3,4\n\
                         topic BwcHBwcHBwcHBwcHBwcHBw 5,6,3,4\nheld BwcHBwcHBwcHBwcHBwcHBw 50,60,3,4\n";
 
     #[test]

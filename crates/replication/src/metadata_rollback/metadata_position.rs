@@ -2,6 +2,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use metadata::{Broker, JournalPositions};
 use protocol::Uuid;
 use record::{Offset, TopicId};
 
@@ -22,6 +23,24 @@ pub(super) struct MetadataPosition {
     pub offset: Offset,
     crc: Option<u32>,
     directory_id: Uuid,
+}
+
+/// What the metadata says of this broker. Only the broker advances it, and unlike a batch it outlasts snapshots.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Registration {
+    pub broker_epoch: i64,
+    pub journal_positions: JournalPositions,
+}
+
+impl Registration {
+    pub fn of(broker: Option<&Arc<Broker>>) -> Option<Self> {
+        broker.map(|it| Self { broker_epoch: it.epoch, journal_positions: it.journal_positions.clone() })
+    }
+
+    pub fn is_older_than(&self, other: &Self) -> bool {
+        let has_older_position = !self.journal_positions.rolled_back_from(&other.journal_positions).0.is_empty();
+        self.broker_epoch < other.broker_epoch || self.broker_epoch == other.broker_epoch && has_older_position
+    }
 }
 
 impl LocalMetadataLog {

@@ -52,12 +52,15 @@ const WRITE_BACKOFF: Duration = Duration::from_secs(5);
 
 impl Replicas {
     /// Compares the first metadata image after startup with what the log directories have recorded (blocking). It must be
-    /// called before that image is applied.
-    pub fn check_for_rollback(&self, image: &Image, metadata_log: &LocalMetadataLog) {
+    /// called before that image is applied. `unregistered` is the last image before this process has registered.
+    pub fn check_for_rollback(&self, unregistered: &Image, image: &Image, metadata_log: &LocalMetadataLog) {
         let stored = self.directories().online().filter_map(AppliedMetadata::read).max_by_key(|it| it.position.offset);
-        let may_have_gone_back = stored
-            .as_ref()
-            .is_some_and(|it| image.position.offset < it.position.offset || !metadata_log.continues(&it.position));
+        let node = self.node_and_epoch().0;
+        let may_have_gone_back = stored.as_ref().is_some_and(|stored| {
+            image.position.offset < stored.position.offset
+                || stored.is_forgotten_by(unregistered, node)
+                || !metadata_log.continues(&stored.position)
+        });
 
         let mut protected = BTreeSet::new();
         if may_have_gone_back {
@@ -66,7 +69,7 @@ impl Replicas {
         }
 
         let mut applied = stored.unwrap_or_default();
-        applied.position.offset = image.position.offset;
+        applied.advance_to(image, node);
         applied.needs_comparison |= may_have_gone_back;
         applied.follow_all(image, &mut self.own_topic_configs(image), &protected);
         if let Some(notice) = applied.hold_notice(image) {
@@ -99,7 +102,7 @@ impl Replicas {
         let mut state = self.rollback.0.lock();
         let GuardState { applied, config_changes, .. } = &mut *state;
 
-        applied.position.offset = image.position.offset;
+        applied.advance_to(image, self.node_and_epoch().0);
         delta.topics_deleted.iter().for_each(|topic| applied.forget(topic.id));
         for resource in &delta.configs {
             if let Resource::Topic(name) = resource

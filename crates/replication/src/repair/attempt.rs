@@ -264,11 +264,12 @@ impl Attempt<'_> {
     /// Returns the ticket of the replacement, or `None` if some offsets are missing and may not be given up.
     async fn write(&mut self, repair: &mut Option<SegmentRepair>) -> Result<Option<Ticket<()>>, RepairError> {
         let segment = self.segment.clone();
-        let prefers_sources = self.blocking(move || segment.may_be_foreign()).await?;
+        let (may_be_foreign, has_wrong_size) =
+            self.blocking(move || (segment.may_be_foreign(), segment.has_wrong_size())).await?;
         while let Some(remaining) = repair.as_ref().map(SegmentRepair::remaining).filter(|it| !it.is_empty()) {
             let began = self.env.clock.now();
-            let own_end = if prefers_sources {
-                Box::pin(self.copy_preferred(repair, remaining)).await?
+            let own_end = if may_be_foreign || has_wrong_size {
+                Box::pin(self.copy_preferred(repair, remaining, may_be_foreign)).await?
             } else {
                 Some(remaining.end)
             };
@@ -318,11 +319,13 @@ impl Attempt<'_> {
         &mut self,
         repair: &mut Option<SegmentRepair>,
         offsets: Range<Offset>,
+        awaits_sources: bool,
     ) -> Result<Option<Offset>, RepairError> {
         match self.find(offsets).await {
             Ok(chunk) if chunk.is_given_up() => Ok(Some(chunk.end())),
             Ok(chunk) => self.step(repair, move |repair| repair.add(&chunk)).await.map(|()| None),
-            Err(missing) => self.await_source(&missing).map(|()| Some(missing.offsets.end)),
+            Err(missing) if awaits_sources => self.await_source(&missing).map(|()| Some(missing.offsets.end)),
+            Err(missing) => Ok(Some(missing.offsets.end)),
         }
     }
 

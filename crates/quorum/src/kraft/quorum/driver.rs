@@ -17,6 +17,7 @@ use tokio::sync::{Notify, oneshot};
 use super::fetched_batches::{self, FetchedBatches};
 use super::network::{Network, ReceivedResponse};
 use super::queued_io_action::{EventPayload, QueuedEffect};
+use super::recent_batches::RecentBatches;
 use super::warning_deduplication::ProblemLog;
 use crate::kraft::message::{QuorumRequest, QuorumResponse, RequestBody};
 use crate::kraft::state_machine::{Anomaly, DIVERGED_REMEDY, Effect, RaftStateMachine, RequestFailure, Token};
@@ -44,6 +45,7 @@ pub struct DriverState {
     is_storing: bool,
     /// The number of completed log truncations and resets.
     truncations: u64,
+    pub recent_batches: RecentBatches,
     waiting: BTreeMap<Token, oneshot::Sender<QuorumResponse>>,
     next_token: Token,
     download: Option<Arc<Mutex<SnapshotPartFile>>>,
@@ -86,6 +88,7 @@ impl Driver {
         request_timeout: Duration,
         machine: RaftStateMachine,
     ) -> Arc<Driver> {
+        let recent_batches = RecentBatches::new(store.recovered_crc.map(|crc| (store.recovered_end, crc)));
         let driver = Arc::new_cyclic(|me| Driver {
             env: env.clone(),
             store,
@@ -97,6 +100,7 @@ impl Driver {
                 queue: VecDeque::new(),
                 is_storing: false,
                 truncations: 0,
+                recent_batches,
                 waiting: BTreeMap::new(),
                 next_token: 0,
                 download: None,
@@ -216,6 +220,7 @@ impl Driver {
     fn execute(&self, state: &mut DriverState, work: QueuedEffect) {
         match work {
             QueuedEffect::Append(bytes) => {
+                state.recent_batches.note_append(&bytes);
                 if let Err(error) = self.store.append(&bytes) {
                     self.fail_later(format!("nothing can be appended to the metadata log: {error}"));
                 }
@@ -258,6 +263,7 @@ impl Driver {
                 self.env.spawn.task("quorum-cut", Box::pin(cut));
             }
             Effect::Reset { to } => {
+                state.recent_batches = RecentBatches::default();
                 state.is_storing = true;
                 let reset = async move {
                     let outcome = driver.store.reset(to, driver.listener()).await;
@@ -272,10 +278,10 @@ impl Driver {
             }
             Effect::Send { address, correlation, mut request } => {
                 if let RequestBody::Fetch(fetch) = &mut request.body
-                    && (OffsetAndEpoch { epoch: fetch.last_epoch, offset: fetch.offset }) == self.store.recovered_end
-                    && state.truncations == 0
+                    && state.machine.log().has_records
                 {
-                    fetch.last_crc = self.store.recovered_crc;
+                    let end = OffsetAndEpoch { epoch: fetch.last_epoch, offset: fetch.offset };
+                    fetch.last_crc = state.recent_batches.crc_before(end);
                 }
                 let response = self.network.send(address, request, self.request_timeout);
                 let wait = async move { driver.handle_response(correlation, response.await) };

@@ -5,6 +5,7 @@ mod fetched_batches;
 mod file_checks;
 mod network;
 mod queued_io_action;
+mod recent_batches;
 mod request_handlers;
 #[cfg(test)]
 mod tests;

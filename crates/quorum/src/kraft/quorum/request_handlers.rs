@@ -20,7 +20,7 @@ use protocol::update_raft_voter_request::UpdateRaftVoterRequest;
 use protocol::update_raft_voter_response::UpdateRaftVoterResponse;
 use protocol::vote_request::VoteRequest;
 use protocol::vote_response::VoteResponse;
-use record::{Batches, Offset};
+use record::{Batches, Offset, OffsetAndEpoch};
 
 use super::Quorum;
 use super::queued_io_action::EventPayload;
@@ -94,16 +94,21 @@ impl Quorum {
         let RequestBody::Fetch(Fetch { offset, last_epoch, last_crc: Some(crc), .. }) = request.body else {
             return false;
         };
-        let (is_own_cluster, up_to) = {
-            let machine = &self.driver.state.lock().machine;
-            (
-                request.cluster_id.as_deref().is_none_or(|id| machine.cluster_id().is_some_and(|own| own[..] == *id)),
-                machine.log().end,
-            )
-        };
-        if offset <= Offset::ZERO || !is_own_cluster || !self.driver.leads_in(request.epoch) {
+        if offset <= Offset::ZERO || !self.driver.leads_in(request.epoch) {
             return false;
         }
+
+        let up_to = {
+            let state = self.driver.state.lock();
+            let own_id = state.machine.cluster_id();
+            if request.cluster_id.as_deref().is_some_and(|id| own_id.is_none_or(|own| own[..] != *id)) {
+                return false;
+            }
+            if let Some(own) = state.recent_batches.crc_before(OffsetAndEpoch { epoch: last_epoch, offset }) {
+                return own != crc;
+            }
+            state.machine.log().end
+        };
 
         let bytes = joined(self.driver.store.read(offset - 1, 1, up_to).await.unwrap_or_default());
         let own = Batches::new(&bytes).next().and_then(Result::ok);

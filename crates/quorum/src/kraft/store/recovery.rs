@@ -159,7 +159,7 @@ pub fn open(env: &Env, directory: &Path, node_id: BrokerId, others: bool) -> Res
         io_thread: IoThread::new(env, "quorum-files"),
         snapshots: files,
     };
-    store.recovered_crc = store.crc_before(view.end).filter(|_| view.has_records);
+    store.recovered_crc = store.crc_before(view.end);
     Ok(OpenedStore { store, start: RecoveredState { election, log: view, changes }, directory_id })
 }
 

@@ -43,6 +43,13 @@ impl DamagedSegment {
         size_bytes > segment.summary().size_bytes.into() || ends_with_batch
     }
 
+    /// Whether the file has content, but not the recorded size (blocking). It may just be truncated. But a producer often
+    /// gives the first batches of all partitions one timestamp, and then nothing else shows that it is another partition's.
+    pub fn has_wrong_size(&self) -> bool {
+        self.file_version()
+            .is_some_and(|(_, size_bytes)| size_bytes > 0 && size_bytes != u64::from(self.segment.summary().size_bytes))
+    }
+
     /// Like [`Self::file_version`], but on the disk reader thread.
     pub fn file_version_later(&self) -> Ticket<Option<(i64, u64)>> {
         let segment = self.clone();
