@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use broker_services::Broker;
-use metadata::{Delta, Image, Update};
+use metadata::{Delta, Update};
 use record::BrokerId;
 use replication::{LocalMetadataLog, Replicas};
 
 use crate::cluster::broker_lifecycle::BrokerLifecycle;
 use crate::cluster::cluster_metadata::ClusterMetadata;
 use crate::cluster::deleted_topics::DeletedTopicsFile;
+use crate::cluster::snapshot_registration::SnapshotRegistration;
 use crate::service_lifecycle::Services;
 
 pub(crate) struct MetadataPublisher {
@@ -22,8 +23,7 @@ pub(crate) struct MetadataPublisher {
     metadata_log: LocalMetadataLog,
     /// Whether this process's registration has appeared in a metadata image yet.
     is_registered: bool,
-    /// The last image without that registration, until then.
-    unregistered: Arc<Image>,
+    snapshot_registration: Arc<SnapshotRegistration>,
 }
 
 impl MetadataPublisher {
@@ -49,7 +49,7 @@ impl MetadataPublisher {
             has_old_metadata_log: metadata.has_old_log,
             metadata_log,
             is_registered: false,
-            unregistered: Arc::default(),
+            snapshot_registration: metadata.snapshot_registration.clone(),
         };
         metadata.subscribers.subscribe(Box::new(move |update: &Update| publisher.publish(update)));
     }
@@ -74,13 +74,10 @@ impl MetadataPublisher {
             }
         } else if own.is_some() {
             self.is_registered = true;
-            let unregistered = std::mem::take(&mut self.unregistered);
-            self.replicas.check_for_rollback(&unregistered, image, &self.metadata_log);
+            self.replicas.check_for_rollback(image, &self.metadata_log, self.snapshot_registration.last());
             self.replicas.settle_strays(&self.removed_topics.complete(image), self.has_old_metadata_log);
             self.services.apply(&Update { delta: Delta::of_all(image), image: image.clone() });
             self.replicas.start_rollback_tasks();
-        } else {
-            self.unregistered = image.clone();
         }
         self.lifecycle.applied(image.position.offset.value() - 1, own.is_some_and(|own| !own.fenced));
     }

@@ -3,11 +3,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::ErrorKind;
 
-use metadata::Image;
 use metadata::configs::TopicConfig;
+use metadata::{Image, JournalPositions};
 use private_api::cleanup_holds::TopicHold;
 use protocol::Uuid;
-use record::{BrokerId, TopicId};
+use protocol::register_broker_record::RegisterBrokerRecord;
+use record::{BrokerId, Offset, TopicId};
 use storage::LogDir;
 
 use super::cleanup_limits::CleanupLimits;
@@ -46,13 +47,14 @@ impl AppliedMetadata {
 
     pub fn advance_to(&mut self, image: &Image, node: BrokerId) {
         self.position.offset = image.position.offset;
-        self.registration = Registration::of(image.brokers.find(node)).unwrap_or_default();
+        self.registration = image.brokers.find(node).map(|broker| Registration::of(broker)).unwrap_or_default();
     }
 
-    /// Whether an image at or beyond this position has an earlier registration, and so is of another history.
-    pub fn is_forgotten_by(&self, image: &Image, node: BrokerId) -> bool {
-        let found = Registration::of(image.brokers.find(node));
-        image.position.offset >= self.position.offset && found.is_some_and(|it| it.is_older_than(&self.registration))
+    /// Whether a snapshot at or beyond this position has an earlier registration, and so is of another history.
+    pub fn is_forgotten_by(&self, snapshot_end: Offset, record: &RegisterBrokerRecord) -> bool {
+        let journal_positions = JournalPositions::of_fields(&record.unknown_tagged_fields).unwrap_or_default();
+        let found = Registration { broker_epoch: record.broker_epoch, journal_positions };
+        snapshot_end >= self.position.offset && found.is_older_than(&self.registration)
     }
 
     /// Takes the limits of all topics. Those of the `protected` ones may have gone back, and so only rise.

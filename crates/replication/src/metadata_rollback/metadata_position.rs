@@ -33,8 +33,8 @@ pub(super) struct Registration {
 }
 
 impl Registration {
-    pub fn of(broker: Option<&Arc<Broker>>) -> Option<Self> {
-        broker.map(|it| Self { broker_epoch: it.epoch, journal_positions: it.journal_positions.clone() })
+    pub fn of(broker: &Broker) -> Self {
+        Self { broker_epoch: broker.epoch, journal_positions: broker.journal_positions.clone() }
     }
 
     pub fn is_older_than(&self, other: &Self) -> bool {

@@ -21,7 +21,8 @@ use env::spawn::run_blocking;
 use env::sync::Mutex;
 use metadata::configs::TopicConfig;
 use metadata::{Image, Resource, Update};
-use record::TopicId;
+use protocol::register_broker_record::RegisterBrokerRecord;
+use record::{Offset, TopicId};
 use storage::LogDir;
 use tokio::sync::Notify;
 
@@ -52,13 +53,18 @@ const WRITE_BACKOFF: Duration = Duration::from_secs(5);
 
 impl Replicas {
     /// Compares the first metadata image after startup with what the log directories have recorded (blocking). It must be
-    /// called before that image is applied. `unregistered` is the last image before this process has registered.
-    pub fn check_for_rollback(&self, unregistered: &Image, image: &Image, metadata_log: &LocalMetadataLog) {
+    /// called before that image is applied. `in_snapshot` is the last loaded snapshot's end, and this broker in it.
+    pub fn check_for_rollback(
+        &self,
+        image: &Image,
+        metadata_log: &LocalMetadataLog,
+        in_snapshot: Option<(Offset, RegisterBrokerRecord)>,
+    ) {
         let stored = self.directories().online().filter_map(AppliedMetadata::read).max_by_key(|it| it.position.offset);
         let node = self.node_and_epoch().0;
         let may_have_gone_back = stored.as_ref().is_some_and(|stored| {
             image.position.offset < stored.position.offset
-                || stored.is_forgotten_by(unregistered, node)
+                || in_snapshot.is_some_and(|(end, broker)| stored.is_forgotten_by(end, &broker))
                 || !metadata_log.continues(&stored.position)
         });
 
