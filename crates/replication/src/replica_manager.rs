@@ -91,7 +91,7 @@ pub struct Replicas {
     /// Whether the metadata may list a replica of this broker as lost, although it still has its log.
     pub(crate) has_lost_replicas: AtomicBool,
     /// Replicas whose logs were not found at startup. They may be in an offline log directory.
-    not_found: Mutex<BTreeSet<Replica>>,
+    pub(crate) not_found: Mutex<BTreeSet<Replica>>,
     #[cfg(feature = "mutants")]
     pub watermark_over_received: bool,
     /// Another process has registered with this broker's id and replaced it.

@@ -294,16 +294,52 @@ fn replicas_with_different_records_in_one_leader_epoch_are_reported() {
 }
 
 #[test]
+fn a_late_replica_sets_its_records_aside_although_ordinary_elections_have_passed_their_epoch() {
+    with_nodes(3, &KEYS, |mut cluster| async move {
+        sim_cluster::expect_errors(&["aside"]);
+        cluster.create(&[2, 3]).await;
+        cluster.set(OF_TOPIC, TOPIC, "unclean.leader.election.enable", "true").await;
+        write(&cluster, "common").await;
+        stop(&mut cluster, &[2, 3]).await;
+        let older = back_up_controller(&mut cluster).await;
+
+        cluster.start([3]).await.unwrap();
+        write(&cluster, "forgotten").await;
+        let forgotten_epoch = cluster.partition().leader_epoch;
+        cluster.kill_process(3).await;
+
+        restore_controller(&mut cluster, &older).await;
+        cluster.start([2]).await.unwrap();
+        leader(&cluster).await;
+        cluster.reassign(1, &[2, 3, 1]).await;
+        cluster.until(|it| it.partition().isr.len() == 2).await;
+        stop(&mut cluster, &[2]).await;
+        assert!((cluster.partition().lossy_epoch..cluster.partition().leader_epoch).contains(&forgotten_epoch));
+
+        put_back(&cluster, 3, &Files::new());
+        cluster.start([3]).await.unwrap();
+        cluster.until(|it| it.running[&3].directories().online().any(|it| it.set_aside_count() == 1)).await;
+    });
+}
+
+#[test]
 fn a_log_stays_if_the_metadata_has_forgotten_the_reassignment_that_brought_it() {
     for new_records in [0, 3] {
         with_nodes(3, &KEYS, move |mut cluster| async move {
-            sim_cluster::expect_errors(&["a stray log is kept"]);
+            sim_cluster::expect_errors(&["a stray log is kept", "this log is lost"]);
+            sim_cluster::fault_errors::CORRUPTION.expect();
             cluster.create(&[2]).await;
             stop(&mut cluster, &[2, 3]).await;
             let older = back_up_controller(&mut cluster).await;
 
+            // The record gets a leader epoch that follows the last outage of the restored cluster.
             cluster.start([2, 3]).await.unwrap();
+            for _ in 0..2 {
+                stop(&mut cluster, &[2]).await;
+                cluster.start([2]).await.unwrap();
+            }
             write(&cluster, "moved").await;
+            let moved_epoch = log(&cluster, 2).latest_epoch().unwrap();
             cluster.reassign(1, &[3]).await;
             cluster.world.sleep(seconds(15.0)).await;
             stop(&mut cluster, &[2, 3]).await;
@@ -312,11 +348,20 @@ fn a_log_stays_if_the_metadata_has_forgotten_the_reassignment_that_brought_it() 
             [2, 3].into_iter().for_each(|id| put_back(&cluster, id, &Files::new()));
             cluster.start([2]).await.unwrap();
             leader(&cluster).await;
+            assert!(cluster.running[&2].broker().replicas.unknown_end_notices()[0].contains("accept-loss"));
+
+            stop(&mut cluster, &[2]).await;
+            replace_file(&cluster.machines[&2].disk(), Path::new("/data/accept-loss"), b"").unwrap();
+            cluster.start([2]).await.unwrap();
+            leader(&cluster).await;
             for _ in 0..new_records {
                 write(&cluster, "new").await;
             }
-            cluster.reassign(1, &[1]).await;
-            cluster.until(|it| it.partition().replicas[..] == [BrokerId(1)]).await;
+            for broker in [1, 2, 1] {
+                cluster.reassign(1, &[broker]).await;
+                cluster.until(|it| it.partition().replicas[..] == [BrokerId(broker)]).await;
+            }
+            assert!((cluster.partition().lossy_epoch..cluster.partition().leader_epoch).contains(&moved_epoch));
 
             cluster.start([3]).await.unwrap();
             cluster.world.sleep(seconds(30.0)).await;

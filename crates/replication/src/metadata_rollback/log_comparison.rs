@@ -39,7 +39,8 @@ pub(crate) async fn run(env: Env, replicas: Weak<Replicas>) {
     let mut has_difference = false;
 
     while let Some(replicas) = replicas.upgrade() {
-        let mut is_complete = replicas.strays.is_empty();
+        let has_all_logs = replicas.not_found.lock().is_empty();
+        let mut is_complete = has_all_logs && replicas.strays.is_empty();
         for partition in replicas.all() {
             let id = id_of(&partition.log());
             for peer in peers_of(&replicas, id) {

@@ -1,6 +1,6 @@
 //! Decides whether records that the leader lacks may have been acknowledged, and so must be saved before a truncation.
 //! The replica's own high watermark lags too much to tell, so the decision uses the history of leader elections.
-use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 
 use record::{LeaderEpoch, Offset};
 use storage::Log;
@@ -12,11 +12,17 @@ pub(super) struct Elections {
     lossy_epoch: AtomicI32,
     /// The last leader epoch in which this replica's log was seen to be a prefix of the leader's.
     matched_epoch: AtomicI32,
+    /// Whether the log may have leader epochs that the metadata has forgotten, and has used again for other elections.
+    may_be_forgotten: AtomicBool,
 }
 
 impl Default for Elections {
     fn default() -> Self {
-        Self { lossy_epoch: LeaderEpoch::NONE.0.into(), matched_epoch: LeaderEpoch::NONE.0.into() }
+        Self {
+            lossy_epoch: LeaderEpoch::NONE.0.into(),
+            matched_epoch: LeaderEpoch::NONE.0.into(),
+            may_be_forgotten: false.into(),
+        }
     }
 }
 
@@ -24,6 +30,11 @@ impl Partition {
     /// Records the last election that may have lost records. Must be called before following in the assignment's epoch.
     pub(crate) fn note_elections(&self, assignment: &metadata::Partition) {
         self.elections.lossy_epoch.store(assignment.lossy_epoch.0, Ordering::Release);
+    }
+
+    /// Makes truncations save their records until this replica has matched a leader.
+    pub(crate) fn distrust_leader_epochs(&self) {
+        self.elections.may_be_forgotten.store(true, Ordering::Release);
     }
 
     /// Records that this replica's log is a prefix of the leader's log in this epoch.
@@ -39,6 +50,10 @@ impl Partition {
     /// They were not if every later leader was elected from the ISR of a leader that was still running.
     pub(super) fn may_be_acknowledged(&self, log: &Log, from: Offset, leader_epoch: LeaderEpoch) -> bool {
         let Some(last) = last_record_epoch(log) else { return false };
+        if self.elections.may_be_forgotten.load(Ordering::Acquire) && self.matched_epoch().is_none() {
+            return true;
+        }
+
         let first = log.epoch_at(from).unwrap_or(LeaderEpoch::NONE);
         // If the leader lacks records of its own leader epoch or a later one, its disk or its metadata was rolled back.
         first.0 < self.elections.lossy_epoch.load(Ordering::Acquire) || last >= leader_epoch

@@ -289,20 +289,28 @@ impl Replicas {
         let choose = || is_incoming.then(|| self.placement.for_incoming((topic.id, index), &self.load_reporter))?;
         let place = self.placement.place(&name, topic.id, assigned, missing, choose);
         let is_new_copy = is_incoming && matches!(place, ReplicaPlace::New(_));
+
+        // A forgotten reassignment may have moved the log away. An empty leader would hide that its records are elsewhere.
+        let may_have_gone_back = was_there && self.rollback.needs_comparison();
+        let may_have_moved = may_have_gone_back && wanted.leader == Some(self.node_id);
+        let is_lost = |directory: &LogDir| may_have_moved || was_there && directory.may_lack_logs();
+
         let (directory, log) = match place {
             ReplicaPlace::Here(directory, log) => {
                 log.configure(log_config);
                 (directory, log)
             }
-            ReplicaPlace::New(directory) => match Self::create_log(was_there, &directory, name, topic, log_config) {
-                Ok(log) => (directory, log),
-                // The log directory is closing for a shutdown, or has failed and has already logged the failure.
-                Err(CreateError::Offline) => return None,
-                Err(error) => {
-                    tracing::error!(topic = %topic.name, index, ?error, "a log could not be created");
-                    return None;
+            ReplicaPlace::New(directory) => {
+                match Self::create_log(is_lost(&directory), &directory, name, topic, log_config) {
+                    Ok(log) => (directory, log),
+                    // The log directory is closing for a shutdown, or has failed and has already logged the failure.
+                    Err(CreateError::Offline) => return None,
+                    Err(error) => {
+                        tracing::error!(topic = %topic.name, index, ?error, "a log could not be created");
+                        return None;
+                    }
                 }
-            },
+            }
             ReplicaPlace::Nowhere => {
                 if is_first {
                     self.not_found.lock().insert((topic.id, index));
@@ -315,6 +323,9 @@ impl Replicas {
             Partition::new(directory, log, self.rules.of(config), self.permits.clone(), self.traffic.of(&topic.name));
         partition.set_owned_by_registry(self.image.load().operations.registry_owner() == Some(topic.id));
         partition.is_new_copy.store(is_new_copy, Ordering::Relaxed);
+        if may_have_gone_back {
+            partition.distrust_leader_epochs();
+        }
         self.lag_checks.attach(&partition);
         if let Some(tier) = self.tier() {
             partition.set_tier(tier);
@@ -352,13 +363,13 @@ impl Replicas {
     }
 
     fn create_log(
-        was_there: bool,
+        is_lost: bool,
         directory: &LogDir,
         name: TopicPartition,
         topic: &Topic,
         config: LogConfig,
     ) -> Result<Arc<Log>, CreateError> {
-        match was_there && directory.may_lack_logs() {
+        match is_lost {
             true => directory.create_lost_log(name, topic.id, config, None),
             false => directory.create_log(name, topic.id, config, None),
         }
