@@ -21,7 +21,12 @@ from programs import RELEASE, ROOT
 sys.path.insert(0, str(ROOT / "tests-clients"))
 
 from harness.broker import Broker, Ottla
-from raw_requests import create_single_replica_topic, partition_states, produce, wait_until
+from raw_requests import (
+    create_single_replica_topic,
+    partition_states,
+    produce,
+    wait_until,
+)
 
 HOME = ROOT / "target/bench/startup"
 IMAGE, VOLUME = HOME / "volume.img", HOME / "volume"
