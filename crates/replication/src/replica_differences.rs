@@ -65,8 +65,9 @@ impl Replicas {
         let name = partition.name();
         Some(format!(
             "the replica of {name} differs from that of broker {broker} at offsets {start} to {}, and no checksum tells \
-             which is right. While a right replica leads and is intact, stop all brokers with wrong records, move the \
-             wrong replica's directory out of their log directories, and start them. Keep it until \
+             which is right. Both may have acknowledged records, so save them with `ottla log dump`. While a right \
+             replica leads and is intact, stop all brokers with wrong records, move the wrong replica's directory out of \
+             their log directories, and start them. Keep it until \
              `ottla topic verify {} --partition {}` finds no difference",
             end - 1,
             name.topic,

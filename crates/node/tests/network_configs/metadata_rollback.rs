@@ -239,11 +239,11 @@ fn a_running_broker_that_was_cut_off_takes_no_other_history_of_the_same_epoch() 
 }
 
 #[test]
-fn a_broker_that_catches_up_from_a_snapshot_holds_its_retention_only_after_a_rollback() {
+fn a_broker_that_catches_up_from_a_snapshot_holds_its_retention_after_a_rollback_or_without_a_leader() {
     let snapshots = ["metadata.log.max.snapshot.interval.ms=5000", "metadata.max.retention.ms=1000"];
-    for goes_back in [false, true] {
+    for (replicas, goes_back, holds) in [(&[2, 1][..], false, false), (&[2, 1], true, true), (&[2], false, true)] {
         with_nodes(2, &[&KEYS[..], &snapshots].concat(), move |mut cluster| async move {
-            cluster.create(&[2]).await;
+            cluster.create(replicas).await;
             cluster.world.sleep(seconds(10.0)).await;
             let older = back_up_controller(&mut cluster).await;
             write(&cluster, "first").await;
@@ -252,7 +252,14 @@ fn a_broker_that_catches_up_from_a_snapshot_holds_its_retention_only_after_a_rol
             cluster.kill_process(2).await;
 
             match goes_back {
-                true => restore_controller(&mut cluster, &older).await,
+                true => {
+                    // Broker 1 must not notice the rollback first.
+                    stop(&mut cluster, &[1]).await;
+                    replace_file(&cluster.machines[&1].disk(), Path::new("/data/applied-metadata"), b"damaged")
+                        .unwrap();
+                    put_back(&cluster, 1, &older);
+                    cluster.start([1]).await.unwrap();
+                }
                 false => cluster.set(OF_TOPIC, TOPIC, "retention.ms", "1000").await,
             }
             cluster.world.sleep(seconds(130.0)).await;
@@ -260,7 +267,7 @@ fn a_broker_that_catches_up_from_a_snapshot_holds_its_retention_only_after_a_rol
 
             let quorum = &cluster.running[&2].broker().quorum;
             assert_eq!(quorum.crc_before(quorum.recovered_end()), None, "a snapshot has replaced the log");
-            assert_eq!(hold_notice(&cluster, 2).is_some(), goes_back);
+            assert_eq!(hold_notice(&cluster, 2).is_some(), holds);
         });
     }
 }

@@ -48,6 +48,10 @@ impl CleanupLimits {
     /// Describes the first key by which `configured` deletes more.
     pub fn describe_loss(self, configured: Self) -> Option<String> {
         let key = (0..KEYS.len()).find(|key| configured.0[*key] < self.0[*key])?;
+        if KEYS[key] == "min.compaction.lag.ms" && self.0[key] == UNLIMITED {
+            return Some("cleanup.policy=compact, and was not compacted".to_owned());
+        }
+
         let earlier = match self.0[key] {
             UNLIMITED => "unlimited or unused by its cleanup.policy".to_owned(),
             value => value.to_string(),

@@ -62,6 +62,7 @@ impl Replicas {
     ) {
         let stored = self.directories().online().filter_map(AppliedMetadata::read).max_by_key(|it| it.position.offset);
         let node = self.node_and_epoch().0;
+        let has_skipped_metadata = in_snapshot.as_ref().is_some_and(|(end, _)| *end > metadata_log.recovered_end);
         let may_have_gone_back = stored.as_ref().is_some_and(|stored| {
             image.position.offset < stored.position.offset
                 || in_snapshot.is_some_and(|(end, broker)| stored.is_forgotten_by(end, &broker))
@@ -72,6 +73,11 @@ impl Replicas {
         if may_have_gone_back {
             tracing::info!("the metadata log may lack changes that this broker has applied, so its logs are checked");
             protected = self.topics_with_records(image);
+        } else if has_skipped_metadata {
+            // Nothing proves that the leader's snapshot is of the same history. Where a partition has a leader, that has
+            // already applied the limits or holds them. Elsewhere this broker would be the first to delete.
+            let leaderless = image.topics.leaderless().map(|(topic, _)| topic).collect_set();
+            protected = &self.topics_with_records(image) & &leaderless;
         }
 
         let mut applied = stored.unwrap_or_default();
