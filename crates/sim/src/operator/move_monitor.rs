@@ -209,7 +209,10 @@ impl MoveMonitor {
             let Some(old) = old.filter(|old| !state.is_resized(place, old)) else { return Ok(()) };
             let is_given_up =
                 |broker: &BrokerId| [before, after].iter().any(|image| state.is_given_up(image, old, *broker));
-            let is_requested = old.is_reassigning() && !is_own_move(before, topic, place);
+            let is_requested = match old.is_reassigning() {
+                true => !is_own_move(before, topic, place),
+                false => partition.is_reassigning() && !is_own_move(after, topic, place),
+            };
             let has_given_up = check_change(old, partition, is_requested, &is_given_up).map_err(|kind| {
                 Failure::new(
                     kind,

@@ -6,7 +6,7 @@ use super::{min_isr, settled};
 
 /// Checks one or two successive changes of a partition. Returns whether they have dropped an ELR member below min ISR,
 /// which only healing may do, or the rule that they have broken. As in Kafka, a reassignment that an operator has
-/// requested completes even below min ISR.
+/// requested begins even without a leader, and completes even below min ISR.
 pub fn check_change(
     old: &Partition,
     new: &Partition,
@@ -23,7 +23,8 @@ pub fn check_change(
     if is_one_change && !after.difference(&before).all(was_in_sync) {
         return Err("a replica is removed before its successor is in sync");
     }
-    if old.leader.is_none() && new.leader.is_none() && new.replicas.iter().any(|it| !old.replicas.contains(it)) {
+    let is_leaderless = old.leader.is_none() && new.leader.is_none();
+    if is_leaderless && !is_requested && new.replicas.iter().any(|it| !old.replicas.contains(it)) {
         return Err("a partition without a leader is reassigned");
     }
 
