@@ -97,3 +97,40 @@ fn retention_frees_full_followers_that_lack_the_leader_s_last_records() {
         });
     }
 }
+
+#[test]
+fn retention_frees_the_second_full_follower_although_writes_resume_with_the_first() {
+    with_nodes(3, &KEYS[..3], |cluster| async move {
+        sim_cluster::fault_errors::FULL_DISK.expect();
+        cluster.create(&[1, 2, 3]).await;
+        (0..20).for_each(|_| append_on_leader(&cluster));
+        cluster.world.sleep(seconds(2.0)).await;
+
+        // The high watermark stays at the end of the first follower.
+        cluster.set(OF_TOPIC, TOPIC, "min.insync.replicas", "3").await;
+        for id in [2, 3] {
+            cluster.machines[&id].disk().mount("/data", 1 << 30, 1 << 30);
+            cluster.world.sleep(seconds(15.0)).await;
+            append_on_leader(&cluster);
+            cluster.world.sleep(seconds(1.0)).await;
+        }
+        cluster.until(|it| it.partition().isr.len() == 1).await;
+        assert_eq!([1, 2, 3].map(|id| log(&cluster, id).ends().log_end.0), [22, 20, 21]);
+
+        cluster.set(OF_TOPIC, TOPIC, "retention.ms", "60000").await;
+        let is_freed = |id| log(&cluster, id).size_bytes() < 200_000;
+        for _ in 0..300 {
+            if !is_freed(2) {
+                cluster.world.sleep(seconds(1.0)).await;
+            }
+        }
+        assert!(is_freed(2));
+
+        cluster.machines[&2].disk().mount("/data", 1 << 30, 0);
+        for _ in 0..12 {
+            append_on_leader(&cluster);
+            cluster.world.sleep(seconds(5.0)).await;
+        }
+        assert!(is_freed(3));
+    });
+}

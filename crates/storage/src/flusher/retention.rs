@@ -19,6 +19,8 @@ pub(super) struct PeriodicPass {
     pub due_at: Instant,
     /// The id of the last log that the pass in progress has visited.
     pub after: Option<u64>,
+    /// Until then it is repeated as on a full disk, since the disks of followers may be full.
+    hurries_until: Instant,
 }
 
 /// The most logs that one step visits.
@@ -30,7 +32,7 @@ const SHORTENED_INTERVAL_MAX: Duration = Duration::from_secs(300);
 
 impl PeriodicPass {
     pub fn new(now: Instant, interval: Duration) -> Self {
-        Self { interval, due_at: now + interval, after: None }
+        Self { interval, due_at: now + interval, after: None, hurries_until: now }
     }
 
     /// Returns the logs to visit in this step, which are none if the pass is not due.
@@ -53,7 +55,8 @@ impl Flusher {
         if self.closing.is_some() {
             return Ok(Work::Idle);
         }
-        if self.shared.is_full() && self.retention.interval <= SHORTENED_INTERVAL_MAX {
+        let lacks_space = self.shared.is_full() || now < self.retention.hurries_until;
+        if lacks_space && self.retention.interval <= SHORTENED_INTERVAL_MAX {
             self.retention.due_at = self.retention.due_at.min(now + FULL_DISK_INTERVAL);
         }
         let due = self.retention.due_at.min(self.producer_expiration.due_at(&self.shared));
@@ -64,7 +67,9 @@ impl Flusher {
         let clock = &self.shared.env.clock;
         let (expiry, wall) = (clock.expiry_ms().map(Timestamp), Timestamp(clock.wall_ms()));
         for log in self.retention.next_logs(&self.registry, now) {
-            retain(&log, expiry, wall);
+            if retain(&log, expiry, wall) == Deletion::UpToHighWatermark {
+                self.retention.hurries_until = now + SHORTENED_INTERVAL_MAX;
+            }
         }
         Ok(Work::Done)
     }
@@ -79,19 +84,27 @@ pub(super) fn must_roll_to_free_space(log: &Log, state: &LogState) -> bool {
         && state.files().active().summary().size_bytes > 0
 }
 
-fn retain(log: &Arc<Log>, expiry: Option<Timestamp>, wall: Timestamp) {
+#[derive(PartialEq)]
+enum Deletion {
+    /// No expired record is known to be left.
+    Complete,
+    /// More records expire once they are committed. A follower that has some of them frees no space before that.
+    UpToHighWatermark,
+}
+
+fn retain(log: &Arc<Log>, expiry: Option<Timestamp>, wall: Timestamp) -> Deletion {
     let listener = log.state().listener.clone();
     let is_follower = listener.as_ref().is_some_and(|listener| listener.is_follower());
     let is_under_min_isr = listener.is_some_and(|listener| listener.is_under_min_isr());
     let log_start = {
         let mut state = log.state();
         if state.gate() != AppendGate::Open || !state.is_configured {
-            return;
+            return Deletion::Complete;
         }
         if must_roll_to_free_space(log, &state) {
             drop(state);
             log.shared.give(FlusherJob::DropSegments { log: log.clone() });
-            return;
+            return Deletion::Complete;
         }
         let retained: Vec<_> = state.files().segments.iter().map(|it| RetainedSegment::of(&it.summary())).collect();
         let (config, ends) = (state.config(), state.ends());
@@ -113,11 +126,17 @@ fn retain(log: &Arc<Log>, expiry: Option<Timestamp>, wall: Timestamp) {
         };
         let expired = retention::expired_count(&view, &rules, expiry, state.held_from());
         if is_under_min_isr && retention::expires_at_high_watermark(&view, &rules, expiry, state.held_from()) {
+            // New records would keep the rest of the segment from expiring.
+            if state.files().active().base_offset() < view.high_watermark {
+                log.roll(&mut state, view.log_end, wall);
+            }
             drop(state);
-            return advance_start(log, view.high_watermark);
+
+            advance_start(log, view.high_watermark);
+            return Deletion::UpToHighWatermark;
         }
         if expired == 0 {
-            return;
+            return Deletion::Complete;
         }
         if expired == retained.len() {
             // All segments have expired, so a new active segment is rolled, as in Kafka.
@@ -131,11 +150,12 @@ fn retain(log: &Arc<Log>, expiry: Option<Timestamp>, wall: Timestamp) {
             // The log start offset has already passed these segments, but the last of them was still the active one.
             drop(state);
             log.shared.give(FlusherJob::DropSegments { log: log.clone() });
-            return;
+            return Deletion::Complete;
         }
         to
     };
     advance_start(log, log_start);
+    Deletion::Complete
 }
 
 fn advance_start(log: &Arc<Log>, log_start: Offset) {
