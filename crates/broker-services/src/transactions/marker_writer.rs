@@ -66,7 +66,8 @@ impl MarkerWriter {
         tracing::warn!(
             transactional_id = &*markers.transactional_id, partitions = ?markers.partitions,
             "a transaction cannot end, and holds up read_committed consumers: one of its partitions, or its partition of \
-             __transaction_state, has no leader or too few in-sync replicas; `ottla cluster health` says which"
+             __transaction_state, has no leader or too few in-sync replicas; `ottla cluster health` says which. If a \
+             partition has rejected its marker, restart this broker, which raises the coordinator epoch"
         );
         self.stalled_count.fetch_add(1, Ordering::Relaxed);
         ended.await;
@@ -84,11 +85,16 @@ impl MarkerWriter {
             left = match self.send_to_leaders(&marker, left, gone_at).await {
                 Ok(left) => left,
                 Err(error) => {
-                    return tracing::warn!(
+                    tracing::warn!(
                         transactional_id = &*markers.transactional_id,
                         ?error,
                         "a partition rejected a transaction marker: the next coordinator will retry"
                     );
+                    // A deposed coordinator is soon unloaded. One whose epoch has gone back is stuck, which health must show.
+                    while error == ErrorCode::TransactionCoordinatorFenced && !shard.is_unloaded() {
+                        clock.sleep_until(clock.now() + BACKOFF.max()).await;
+                    }
+                    return;
                 }
             };
             if !left.is_empty() {

@@ -1,7 +1,11 @@
 //! Tests that a node's health shows a fetcher or a coordinator shard for as long as it makes no progress.
 use std::time::Duration;
 
+use protocol::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
+use protocol::end_txn_request::EndTxnRequest;
+use protocol::init_producer_id_request::InitProducerIdRequest;
 use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use protocol::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
 
 use super::cluster::{Cluster, TOPIC, with_nodes};
 use super::several_directories::produce;
@@ -79,5 +83,51 @@ fn a_coordinator_does_not_stall_when_all_disks_are_full() {
             cluster.world.sleep(seconds(2.0)).await;
         }
         assert!(produce(&cluster, 0).await.is_err());
+    });
+}
+
+/// A partition knows a higher coordinator epoch after the metadata has gone back.
+#[test]
+fn a_transaction_whose_marker_is_fenced_is_shown_in_health_until_its_coordinator_restarts() {
+    const NOTICE: &str = "1 transactions have not been able to end";
+    with_nodes(1, &[KEYS[0], KEYS[2]], |mut cluster| async move {
+        cluster.create_named("__transaction_state", &[1]).await;
+        cluster.create(&[1]).await;
+        let mut wire = cluster.connect(1).await;
+        let transactional_id = "payments".to_owned();
+        let init = InitProducerIdRequest {
+            transactional_id: Some(transactional_id.clone()),
+            transaction_timeout_ms: 900_000,
+            ..Default::default()
+        };
+        let producer = wire.ask(&init, 2).await.unwrap();
+        assert_eq!(producer.error_code, 0);
+        let (producer_id, producer_epoch) = (producer.producer_id, producer.producer_epoch);
+
+        let topics =
+            vec![WritableTxnMarkerTopic { name: TOPIC.into(), partition_indexes: vec![0], ..Default::default() }];
+        let markers =
+            vec![WritableTxnMarker { producer_id, producer_epoch, topics, coordinator_epoch: 1, ..Default::default() }];
+        wire.ask(&WriteTxnMarkersRequest { markers, ..Default::default() }, 1).await.unwrap();
+
+        let add = AddPartitionsToTxnRequest {
+            v3_and_below_transactional_id: transactional_id.clone(),
+            v3_and_below_producer_id: producer_id,
+            v3_and_below_producer_epoch: producer_epoch,
+            v3_and_below_topics: vec![AddPartitionsToTxnTopic {
+                name: TOPIC.into(),
+                partitions: vec![0],
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        wire.ask(&add, 3).await.unwrap();
+        let end = EndTxnRequest { transactional_id, producer_id, producer_epoch, ..Default::default() };
+        assert_eq!(wire.ask(&end, 3).await.unwrap().error_code, 0);
+        until_health(&cluster, 1, |shown| shown.contains(NOTICE)).await;
+
+        cluster.kill_process(1).await;
+        cluster.start([1]).await.unwrap();
+        cluster.until(|it| super::damaged_replicas::log(it, 1).ends().log_end.0 == 2).await;
     });
 }
