@@ -2,6 +2,7 @@
 //! partitions of a log directory) begins, and the state of each log at that point. Two files are written alternately,
 //! so a torn write leaves the other intact; the sequence number and checksum identify the newest valid one.
 use std::fmt;
+use std::num::NonZeroU32;
 use std::ops::Range;
 
 use record::{LeaderEpoch, Offset, TopicId, TopicPartition};
@@ -85,17 +86,19 @@ pub(crate) enum CheckpointError {
 #[derive(Clone)]
 pub(crate) struct CheckpointBuilder {
     bytes: Vec<u8>,
+    /// The CRC of each segment's first batch. They follow the checksum, where earlier builds ignore them.
+    trailer: Vec<u8>,
     entries: u32,
     version: u16,
 }
 
 impl CheckpointBuilder {
     pub fn new() -> Self {
-        Self { bytes: vec![0; HEADER_BYTES], entries: 0, version: VERSION }
+        Self { bytes: vec![0; HEADER_BYTES], trailer: Vec::new(), entries: 0, version: VERSION }
     }
 
     pub fn size_bytes(&self) -> u64 {
-        self.bytes.len() as u64
+        (self.bytes.len() + self.trailer.len()) as u64
     }
 
     pub fn push(&mut self, entry: &CheckpointEntryView<'_>) {
@@ -114,6 +117,10 @@ impl CheckpointBuilder {
         let len = (self.bytes.len() - start - 4) as u32;
         self.bytes[start..start + 4].copy_from_slice(&len.to_be_bytes());
         self.entries += 1;
+
+        for segment in entry.segments {
+            put(&mut self.trailer, segment.first_batch_crc.map_or(0, NonZeroU32::get).to_be_bytes());
+        }
         if entry.tiered_start.is_some() {
             self.version = TIERED_VERSION;
         }
@@ -140,6 +147,12 @@ impl CheckpointBuilder {
         out[80..88].copy_from_slice(&header.journal_file_bytes.to_be_bytes());
         let crc = record::crc32c(out);
         out.extend_from_slice(&crc.to_be_bytes());
+
+        // The trailer's checksum covers the checkpoint's, so a leftover of another checkpoint does not pass.
+        let covered_from = out.len() - 4;
+        out.extend_from_slice(&self.trailer);
+        let trailer_crc = record::crc32c(&out[covered_from..]);
+        put(out, trailer_crc.to_be_bytes());
         self.bytes
     }
 }
@@ -249,7 +262,24 @@ pub(crate) fn decode_within(
     if !fields.0.is_empty() {
         return Err(CheckpointError::Content { entry: header.entries });
     }
+
+    apply_trailer(&bytes[HEADER_BYTES + encoded.len()..], &mut entries);
     Ok((header, entries))
+}
+
+/// Gives the segments the CRCs of their first batches, if the trailer is intact. `bytes` begin at the checkpoint's checksum.
+fn apply_trailer(bytes: &[u8], entries: &mut [CheckpointEntry]) {
+    let count: usize = entries.iter().map(|entry| entry.segments.len()).sum();
+    let mut fields = Fields(bytes);
+    let Some(covered) = fields.slice(4 + 4 * count) else { return };
+    if fields.u32() != Some(record::crc32c(covered)) {
+        return;
+    }
+
+    let mut crcs = Fields(&covered[4..]);
+    for segment in entries.iter_mut().flat_map(|entry| &mut entry.segments) {
+        segment.first_batch_crc = crcs.u32().and_then(NonZeroU32::new);
+    }
 }
 
 fn decode_header(head: &[u8]) -> Option<CheckpointHeader> {

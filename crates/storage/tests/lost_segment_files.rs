@@ -441,11 +441,11 @@ fn a_segment_that_another_program_has_edited_is_not_sent_unchecked() {
     assert!(!may_be_sent());
 }
 
-/// The file of another partition, whose batches have the same offsets and sizes, and are a little older.
+/// The file of another partition, whose batches have the same offsets, sizes and timestamps.
 fn other_log_s_file(offsets: std::ops::Range<i64>) -> Vec<u8> {
     let build = |offset| {
         let mut builder = record::BatchBuilder::default();
-        builder.append(record::Timestamp(harness::NOW.0 - 1), Some(b"key"), Some(&[9; VALUE_BYTES]));
+        builder.append(harness::NOW, Some(b"key"), Some(&[9; VALUE_BYTES]));
         let mut bytes = builder.build();
         bytes[..8].copy_from_slice(&i64::to_be_bytes(offset));
         bytes
@@ -489,13 +489,56 @@ fn no_record_of_another_partition_s_file_is_served_and_the_right_file_ends_the_d
     }
 }
 
+/// Whether a read of this offset is refused as faulty.
+fn is_refused(test: &Harness, offset: i64) -> bool {
+    matches!(test.log("a").read_blocking(Offset(offset), 1, Offset(END), true), Err(ReadError::Faulty { .. }))
+}
+
 #[test]
-fn a_verification_finds_another_partition_s_file_of_the_same_size() {
+fn each_reader_finds_another_partition_s_file_of_the_same_size() {
+    let readers: [fn(&Harness); 3] = [
+        |test| assert!(is_refused(test, 2)),
+        |test| drop(test.wait(test.log("a").verify_later(storage::VerifyCursor::at(Offset(0))))),
+        |test| drop(test.wait(test.log("a").verify_later(storage::VerifyCursor::at(Offset(2))))),
+    ];
+    for (index, read) in readers.into_iter().enumerate() {
+        let disk = killed(populated(Durability::Flush));
+        overwrite(&disk, OLDEST, &other_log_s_file(0..4));
+        let findings = crate::corruption_harness::verify(&disk).findings;
+        assert!(findings.iter().any(|finding| finding.is_damage() && finding.path.ends_with(OLDEST)));
+
+        let test = open(disk.durable_image()).unwrap();
+        read(&test);
+        assert_lacks(&test, &[0, 1, 2, 3], END, &format!("reader {index}"));
+    }
+}
+
+#[test]
+fn a_file_that_is_overwritten_between_two_reads_is_not_served() {
+    let test = populated(Durability::Flush);
+    assert!(!is_refused(&test, 9));
+    overwrite(&test.disk, ACTIVE, &other_log_s_file(8..END));
+    assert!(matches!(test.log("a").read(Offset(9), 1, Offset(END), true), Err(ReadError::Cold)));
+    assert!(is_refused(&test, 9));
+}
+
+#[test]
+fn the_journal_record_of_a_truncation_keeps_the_crc_of_the_first_batch() {
+    let test = populated(Durability::Flush);
+    assert_eq!(test.wait(test.log("a").truncate_to(Offset(9))), Ok(Offset(9)));
+    let test = open(killed(test)).unwrap();
+    overwrite(&test.disk, ACTIVE, &other_log_s_file(8..9));
+    assert!(is_refused(&test, 8));
+}
+
+#[test]
+fn a_damaged_trailer_of_a_checkpoint_makes_no_segment_faulty() {
     let disk = killed(populated(Durability::Flush));
-    overwrite(&disk, OLDEST, &other_log_s_file(0..4));
-    let test = open(disk).unwrap();
-    test.wait(test.log("a").verify_later(storage::VerifyCursor::at(Offset(0)))).unwrap();
-    assert_lacks(&test, &[0, 1, 2, 3], END, "verified");
+    for path in ["/data/checkpoint-0", "/data/checkpoint-1"] {
+        let trailer_at = u64::from_be_bytes(disk.visible(path).unwrap()[16..24].try_into().unwrap());
+        disk.rot(path, trailer_at, 1);
+    }
+    assert_lacks(&open(disk.durable_image()).unwrap(), &[], END, "a damaged trailer");
 }
 
 #[test]

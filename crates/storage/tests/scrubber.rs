@@ -198,11 +198,12 @@ fn damage_that_the_cleaner_finds_is_a_faulty_range_and_compaction_resumes_withou
 fn a_read_error_of_the_cleaner_is_reported_and_retried_and_the_directory_stays_online() {
     let test = Harness::new(settings());
     let log = filled(&test, "a", 11, 45_000);
-    test.disk.inject(Fault::input_output(Call::Read).on_path("04.log").times(150));
+    test.disk.inject(Fault::input_output(Call::Read).on_path("04.log").times(10_000));
     compact(&log);
     pass_seconds(&test, 100);
     assert!(log.lasting_read_failure().is_some() && test.dir.uncleanable_notice().is_some());
 
+    test.disk.clear_faults();
     pass_seconds(&test, 400);
     assert_eq!((test.dir.uncleanable_count(), test.dir.counters().compactions), (0, 1));
 }

@@ -90,6 +90,10 @@ impl BatchHeader {
         Timestamp(i64::from_be_bytes(field(&self.0, MAX_TIMESTAMP)))
     }
 
+    pub fn crc(&self) -> u32 {
+        u32::from_be_bytes(field(&self.0, CRC))
+    }
+
     pub fn as_bytes(&self) -> &[u8; HEADER_BYTES] {
         &self.0
     }

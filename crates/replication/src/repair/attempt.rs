@@ -205,7 +205,7 @@ impl Attempt<'_> {
         while !rest.is_empty() {
             let began = self.env.clock.now();
             let Ok(chunk) = self.find(rest.clone()).await else { return Ok(false) };
-            if !chunk.has_all_records() {
+            if !chunk.has_all_records() || self.segment.would_change_first_batch(&chunk) {
                 return Ok(true);
             }
             size_bytes += chunk.size_bytes();

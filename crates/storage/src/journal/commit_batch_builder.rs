@@ -93,7 +93,7 @@ impl CommitBatchBuilder {
             at += part.len();
         }
         assert_eq!(at, start + size, "the parts have the declared size");
-        record::finish(&mut self.buffer[start..at], self.incarnation, body.kind(), log_id, previous_end);
+        record::finish(&mut self.buffer[start..at], self.incarnation, body, log_id, previous_end);
         self.len = size.next_multiple_of(ALIGN) + start;
         self.buffer[at..self.len].fill(0);
         self.records += 1;

@@ -106,7 +106,7 @@ impl SegmentSurvey {
             _ => self.read_tail(visit)?,
         };
         let summary = &mut found.summary;
-        summary.first_timestamp = first.max_timestamp;
+        summary.set_first_batch(&first);
         let seen = summary.max_timestamp.max(first.max_timestamp);
         let (timestamp, offset) = entries_of_times(summary.base_offset, &times.read()?).pop()?;
         (summary.max_timestamp, summary.max_timestamp_offset) = (timestamp, offset);

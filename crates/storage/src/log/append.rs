@@ -100,6 +100,7 @@ impl Log {
             base: base_offset,
             last: last_offset,
             max_timestamp: batch.max_timestamp,
+            crc: header.crc(),
             parts: [header.as_bytes(), batch.body(bytes)],
         };
         self.put(&mut state, &new, now);
@@ -155,6 +156,7 @@ impl Log {
                 base: batch.base_offset(),
                 last: batch.last_offset(),
                 max_timestamp: batch.max_timestamp(),
+                crc: batch.crc(),
                 parts: [batch.bytes(), &[]],
             };
             let is_placeholder = crate::is_placeholder(&batch);
@@ -237,6 +239,7 @@ pub(super) struct NewBatch<'a> {
     pub base: Offset,
     pub last: Offset,
     pub max_timestamp: Timestamp,
+    pub crc: u32,
     /// The batch's bytes, as two slices to be concatenated.
     pub parts: [&'a [u8]; 2],
 }

@@ -1,5 +1,5 @@
 //! Notices segment files that another program has removed, truncated or replaced while the log is open. What they lack
-//! becomes a faulty range. Only names and sizes are compared, and a file is read only if they are wrong.
+//! becomes a faulty range. Names, sizes and the first batches of open files are compared, and only a wrong file is scanned.
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -17,8 +17,11 @@ impl Log {
             return Ok(());
         }
         let segments = self.state().files().segments.clone();
-        for segment in segments.iter().filter(|it| it.check_modification_time() && it.has_other_first_batch()) {
-            self.scan_for_damage(segment)?;
+        for segment in &segments {
+            let may_be_other_file = segment.check_modification_time() || segment.has_unidentified_file();
+            if may_be_other_file && !segment.identify_file() {
+                self.scan_for_damage(segment)?;
+            }
         }
         segments.iter().try_for_each(|segment| self.check_file(segment).map(drop))
     }

@@ -30,6 +30,7 @@ struct ExpectedSegment {
     base: Offset,
     generation: u32,
     written: FilePosition,
+    recorded: Option<SegmentSummary>,
 }
 
 /// Checks the leader epochs of successive batches, which the CRC does not cover. They must match the checkpoint up to
@@ -123,7 +124,7 @@ pub(super) fn read(
     let directory = root.join(log_dir_layout::log_dir_name(&plan.name, plan.log_id)).into();
     let files = OpenFiles::new(disk.clone(), SEGMENTS_OPEN_MAX);
     let log = InspectedLog { disk, files, directory, plan, is_rewritten: false };
-    for ExpectedSegment { base, generation, written } in log.known()? {
+    for ExpectedSegment { base, generation, written, .. } in log.known()? {
         let place = SegmentPosition { segment: base, position: 0 };
         let path = log.path(base, generation, FileKind::Log);
         out(log.range(&path, place, written.position as usize)?.unwrap_or_default(), written.offset);
@@ -223,7 +224,7 @@ impl InspectedLog<'_> {
                 FilePosition { position, offset: end_offset }
             };
             if written.position > 0 {
-                known.push(ExpectedSegment { base: *base, generation: *generation, written });
+                known.push(ExpectedSegment { base: *base, generation: *generation, written, recorded: *summary });
             }
         }
         Ok(known)
@@ -292,7 +293,7 @@ impl InspectedLog<'_> {
             let path = self.path(at.place.segment, 0, FileKind::Log);
             let Some(file) = self.open(&path)? else { return Ok(()) };
             let len = self.len(at.place.segment)?;
-            let segment = self.segment(at.place.segment, 0);
+            let segment = self.segment(at.place.segment, 0, None);
             let from = FilePosition { position: at.place.position, offset: at.offset };
             let (mut next, mut position, mut batches) = (at.offset, at.place.position, 0);
             let mut epoch_check = EpochCheck::of(self.plan);
@@ -324,14 +325,14 @@ impl InspectedLog<'_> {
         }
     }
 
-    fn segment(&self, base: Offset, generation: u32) -> Arc<Segment> {
-        let summary = SegmentSummary { generation, ..SegmentSummary::empty(base, Timestamp::NONE) };
+    fn segment(&self, base: Offset, generation: u32, recorded: Option<SegmentSummary>) -> Arc<Segment> {
+        let summary = recorded.unwrap_or(SegmentSummary { generation, ..SegmentSummary::empty(base, Timestamp::NONE) });
         Segment::new(&self.files, self.directory.clone(), summary, IndexSettings::default())
     }
 
     /// Returns the number of valid batches.
     fn verify_segment(&self, known: &ExpectedSegment, findings: &mut Vec<Finding>) -> Result<u64, OpenError> {
-        let ExpectedSegment { base, generation, written } = *known;
+        let ExpectedSegment { base, generation, written, recorded } = *known;
         let name = &self.plan.name;
         let path = self.path(base, generation, FileKind::Log);
         let found = |reason: &dyn std::fmt::Display, positions: Range<u32>, offsets: Range<Offset>| {
@@ -345,7 +346,7 @@ impl InspectedLog<'_> {
             findings.push(found(&"the file is lost", 0..written.position, base..written.offset));
             return Ok(0);
         };
-        let segment = self.segment(base, generation);
+        let segment = self.segment(base, generation, recorded);
         let none = LeaderEpochs::default();
         let entry = self.plan.entry.as_ref().filter(|entry| entry.end >= written.offset);
         let epochs = entry.map_or(&none, |entry| &entry.epochs);

@@ -40,23 +40,6 @@ impl Segment {
         DamageScan { segment: self, file, written, epochs }.run().map(|scanned| scanned.damage)
     }
 
-    /// Whether the file begins with an intact batch that is not the recorded one (blocking). All partitions have files of
-    /// the same names, and only its timestamp tells that a batch is of another log.
-    pub(crate) fn has_other_first_batch(&self) -> bool {
-        let Ok(file) = self.open_uncached() else { return false };
-        let mut buffer = ScanBuffer::new(&file, self.summary().size_bytes);
-        buffer.read_ahead_bytes = 0;
-        buffer.batch_at(0).is_ok_and(|first| self.is_other_first_batch(&first))
-    }
-
-    pub(super) fn is_other_first_batch(&self, first: &BatchView<'_>) -> bool {
-        let summary = self.summary();
-        !summary.first_timestamp.is_none()
-            && first.max_timestamp() != summary.first_timestamp
-            && (summary.base_offset..summary.end_offset).contains(&first.base_offset())
-            && first.crc_is_valid()
-    }
-
     /// Whether `file` belongs to another log, or was compacted at another time than the segment (blocking).
     pub(crate) fn is_foreign_file(
         &self,
@@ -444,7 +427,7 @@ impl ScanBuffer<'_> {
         position.checked_sub(HEADER_BYTES as u32).is_some_and(|before| self.is_hole(before))
     }
 
-    fn header_at(&mut self, position: u32) -> Result<BatchHeader, Fault> {
+    pub(super) fn header_at(&mut self, position: u32) -> Result<BatchHeader, Fault> {
         self.fill(position, HEADER_BYTES)?;
         Ok(BatchHeader::parse(self.from(position))?)
     }

@@ -25,7 +25,11 @@ impl Segment {
     /// Creates the `.log` file, which must not exist. The caller must sync the directory to make it durable.
     pub fn create(&self) -> Result<(), SegmentError> {
         let file = self.open_file(FileKind::Log, OpenOptions::CREATE_NEW)?;
-        self.state.lock().log = Some(file);
+        let mut state = self.state.lock();
+        state.log = Some(file);
+        state.is_file_identified = true;
+        drop(state);
+
         self.note_open();
         Ok(())
     }
@@ -55,7 +59,11 @@ impl Segment {
         }
         let opened = self.open_file(FileKind::Log, OpenOptions::WRITE)?;
         // If another thread opened the file first, its handle is kept: syncs must use the handle that was written to.
-        let file = self.state.lock().log.get_or_insert(opened).clone();
+        let mut state = self.state.lock();
+        let file = state.log.get_or_insert(opened).clone();
+        state.is_file_identified = false;
+        drop(state);
+
         self.note_open();
         Ok(file)
     }

@@ -7,6 +7,7 @@ mod checksum_verified_ranges;
 mod damage_scan;
 mod error;
 mod file_condition;
+mod file_identity;
 mod file_names;
 mod files;
 mod header_scan;
@@ -94,6 +95,8 @@ struct SegmentState {
     file_bytes_min: u32,
     // Whether the file was ever found missing, short or replaced.
     is_disturbed: bool,
+    // Whether the open file is new, or its first batch has been compared with the summary.
+    is_file_identified: bool,
     unlinked: Vec<UnlinkedFile>,
     // The value of `writes` and the file's modification time when they were last compared.
     modified: Option<(u64, i64)>,
@@ -145,6 +148,7 @@ impl Segment {
             has_compacted_file: false,
             file_bytes_min: 0,
             is_disturbed: false,
+            is_file_identified: false,
             unlinked: Vec::new(),
             modified: None,
         };

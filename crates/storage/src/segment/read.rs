@@ -88,6 +88,10 @@ impl Segment {
     fn try_read(&self, request: &ReadRequest, access: Access) -> Result<Search<ReadResult>, SegmentError> {
         let written = request.written;
         let Some(file) = self.file_for(access)? else { return Ok(Search::Cold) };
+        if !self.check_identity(&*file, access)? {
+            return Ok(Search::Cold);
+        }
+
         let first = match self.first_reaching(&*file, request.from, written, access)? {
             Search::Done(Some(first)) => first,
             Search::Done(None) => return Ok(Search::Done(ReadResult::End)),

@@ -76,6 +76,9 @@ impl Segment {
             if let Err(fault) = check_next(&batch, end.offset) {
                 return Ok(ScanResult { end, stop: Some(ScanStop { fault }) });
             }
+            if end.position == 0 && self.is_other_first_batch(&batch) {
+                return Ok(ScanResult { end, stop: Some(ScanStop { fault: Fault::OtherFile }) });
+            }
             let place = BatchPosition::of(&batch, end.position);
             end = place.end();
             if visit(&batch, place).is_break() {

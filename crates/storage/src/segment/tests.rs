@@ -121,7 +121,14 @@ fn indexes_count_towards_the_limit_on_open_files() {
         for index in 0..3 {
             let (offset, position) = (Offset(base + index), 5000 * index as u32);
             let (base_offset, last_offset, max_timestamp) = (offset, offset, Timestamp(index));
-            segment.note(&BatchPosition { base_offset, last_offset, max_timestamp, position, size_bytes: 5000 });
+            segment.note(&BatchPosition {
+                base_offset,
+                last_offset,
+                max_timestamp,
+                crc: 0,
+                position,
+                size_bytes: 5000,
+            });
         }
         segment.create().unwrap();
         segment.write_at(&[IoSlice::new(&[0; 15_000])], 0).unwrap();
@@ -150,7 +157,7 @@ fn no_more_segments_are_open_than_may_be_but_those_that_cannot_be_closed() {
     for segment in &segments[..40] {
         let offset = segment.base_offset();
         let (base_offset, last_offset, max_timestamp) = (offset, offset, Timestamp(0));
-        segment.note(&BatchPosition { base_offset, last_offset, max_timestamp, position: 0, size_bytes: 10 });
+        segment.note(&BatchPosition { base_offset, last_offset, max_timestamp, crc: 0, position: 0, size_bytes: 10 });
         segment.write_at(&[IoSlice::new(b"not synced")], 0).unwrap();
     }
     assert_eq!(open(), 40, "unsynced segments stay open");

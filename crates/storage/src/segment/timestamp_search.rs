@@ -75,6 +75,8 @@ impl Segment {
             return Ok(None);
         }
         let file = self.file()?;
+        self.check_identity(&*file, Access::Blocking)?;
+
         let start = match self.start_of_search(&*file, target, from, written)? {
             Some(start) => start,
             None => {

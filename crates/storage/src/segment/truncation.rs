@@ -70,9 +70,10 @@ impl Segment {
         // headers after that entry are read.
         let file = self.file()?;
         let Some(greatest) = self.greatest_below(&*file, written, kept)? else {
-            // The headers are read without their checksums, and the first timestamp identifies the file.
+            // The headers are read without their checksums, and the first batch identifies the file.
             let scanned = self.summary_of(&*file, kept.position, before.created)?;
-            return Ok(SegmentSummary { first_timestamp: before.first_timestamp, ..scanned });
+            let SegmentSummary { first_timestamp, first_batch_crc, .. } = *before;
+            return Ok(SegmentSummary { first_timestamp, first_batch_crc, ..scanned });
         };
         let mut left = SegmentSummary {
             end_offset: greatest.end().offset,

@@ -17,6 +17,10 @@ impl Segment {
         visit: &mut dyn FnMut(&BatchView<'_>),
     ) -> Result<FilePosition, SegmentError> {
         let file = self.open_uncached()?;
+        if from.position > 0 {
+            self.check_identity(&file, Access::Blocking)?;
+        }
+
         let mut buffer = ScanBuffer::new(&file, limit.position);
         buffer.fill(from.position, STEP_BYTES).map_err(|fault| self.error_at(from.position, fault))?;
         // No cache keeps what is read ahead, so the next step would read it again.

@@ -4,7 +4,7 @@
 use std::io::IoSlice;
 use std::ops::{ControlFlow, Range};
 
-use record::{HEADER_BYTES, Offset};
+use record::{BatchView, HEADER_BYTES, Offset};
 
 use super::{CheckedChunk, DamagedSegment, LOG_CHANGED, RepairError, overlap};
 use crate::log::segment_replacement::may_replace;
@@ -40,6 +40,12 @@ impl DamagedSegment {
         let start_min = state.applied_end().max(state.ends().log_start);
         ranges.retain(|range| !range.is_empty() && range.start >= start_min);
         ranges
+    }
+
+    /// Whether the file would pass for another log's with this chunk, whose first batch its source's cleaner has rewritten.
+    pub fn would_change_first_batch(&self, checked: &CheckedChunk) -> bool {
+        checked.chunk.offsets.start == self.base_offset()
+            && BatchView::parse(&checked.chunk.batches).is_ok_and(|first| self.segment.is_other_first_batch(&first))
     }
 }
 
@@ -87,7 +93,9 @@ impl InPlaceWrite {
     pub fn add(&mut self, checked: &CheckedChunk) -> Result<(), RepairError> {
         assert_eq!(checked.chunk.offsets.start, self.next, "a chunk continues the range");
         let DamagedSegment { log, segment } = &self.damaged;
-        let fits = checked.has_all_records() && checked.size_bytes() <= self.positions.len();
+        let fits = checked.has_all_records()
+            && checked.size_bytes() <= self.positions.len()
+            && !self.damaged.would_change_first_batch(checked);
 
         // Truncations and deletions of segments wait for the write as they do for a replacement. The range must be durably
         // faulty, since the write may give a short file its full size.

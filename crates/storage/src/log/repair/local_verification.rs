@@ -43,8 +43,8 @@ impl DamagedSegment {
         size_bytes > segment.summary().size_bytes.into() || ends_with_batch
     }
 
-    /// Whether the file has content, but not the recorded size (blocking). It may just be truncated. But a producer often
-    /// gives the first batches of all partitions one timestamp, and then nothing else shows that it is another partition's.
+    /// Whether the file has content, but not the recorded size (blocking). It may just be truncated. But if two
+    /// partitions begin alike, or the segment has no recorded CRC, nothing else shows that it is the other one's.
     pub fn has_wrong_size(&self) -> bool {
         self.file_version()
             .is_some_and(|(_, size_bytes)| size_bytes > 0 && size_bytes != u64::from(self.segment.summary().size_bytes))

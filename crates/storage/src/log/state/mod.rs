@@ -435,6 +435,7 @@ impl LogState {
             base_offset: new.base,
             last_offset: new.last,
             max_timestamp: new.max_timestamp,
+            crc: new.crc,
             position: place.position,
             size_bytes: size_bytes as u32,
         });

@@ -74,10 +74,12 @@ impl LogRepair {
             // A segment that the truncation has left whole keeps its recorded size, so that damage in it is noticed.
             let scanned = log.segments.back_mut().expect("pushed above");
             let is_kept = plan.log_start < summary.end_offset && summary.end_offset <= left;
-            if is_kept && scanned.summary().size_bytes < summary.size_bytes {
+            let is_other_file =
+                summary.first_batch_crc.zip(scanned.summary().first_batch_crc).is_some_and(|(own, found)| own != found);
+            if is_kept && (scanned.summary().size_bytes < summary.size_bytes || is_other_file) {
                 *scanned = self.segment(*summary);
                 log.noted = summary.end_offset;
-                has_skipped |= log.producers.end() < log.noted;
+                has_skipped |= is_other_file || log.producers.end() < log.noted;
                 log.producers.apply_nothing(log.noted);
             }
         }
