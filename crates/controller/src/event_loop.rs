@@ -159,7 +159,9 @@ impl Controller {
 
     fn take_one(&mut self, event: Event) -> Result<(), LoadError> {
         match event {
-            Event::Batch { base, end, records, .. } => self.loader.apply(base, end, &records, self.env.clock.now())?,
+            Event::Batch { base, end, append_time, records } => {
+                self.loader.apply(base, end, append_time, &records, self.env.clock.now())?
+            }
             Event::Snapshot { id, batches } => self.loader.load_snapshot(id, batches, self.env.clock.now())?,
             Event::Leading { epoch } => {
                 tracing::info!(epoch = epoch.value(), "this node is the active controller");

@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 use env::Instant;
 use metadata::{Image, LoadError, Loader, MetadataVersion, Update};
 use protocol::MetadataRecord;
-use record::{Offset, OffsetAndEpoch};
+use record::{Offset, OffsetAndEpoch, Timestamp};
 
 use crate::absences::Absences;
 use crate::controller_handle::ControllerMetrics;
@@ -70,9 +70,11 @@ impl MetadataLoader {
         &mut self,
         base: Offset,
         end: OffsetAndEpoch,
+        append_time: Timestamp,
         records: &[bytes::Bytes],
         now: Instant,
     ) -> Result<(), LoadError> {
+        self.loader.begin_batch(base, end.epoch, append_time);
         for (place, value) in records.iter().enumerate() {
             let record = MetadataRecord::decode(value).map_err(LoadError::Unreadable)?;
             let affects_absences = self.is_controller && Absences::is_affected_by(&record);

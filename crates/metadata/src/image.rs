@@ -8,7 +8,7 @@ use record::{BrokerId, OffsetAndEpoch, ProducerId, TopicId};
 
 use crate::{
     Acls, Brokers, Configs, Controllers, DelegationTokens, Features, MetadataVersion, OperationState, Partition,
-    Quotas, RemovedTopics, ScramCredentials, Topics,
+    QuorumEpochs, Quotas, RemovedTopics, ScramCredentials, Topics,
 };
 
 #[derive(Clone, Debug, Default)]
@@ -30,6 +30,7 @@ pub struct Image {
     /// Kafka's `ZkMigrationState`: 0 if the cluster never used ZooKeeper, and 3 once it has migrated. Ottla only keeps
     /// it, for a controller of Kafka 3.9 that loads Ottla's snapshot.
     pub zk_migration_state: i8,
+    pub quorum_epochs: QuorumEpochs,
     /// The image holds every record below this position.
     pub position: OffsetAndEpoch,
 }

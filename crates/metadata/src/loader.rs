@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use protocol::{MetadataRecord, MetadataRecordError};
-use record::OffsetAndEpoch;
+use record::{LeaderEpoch, Offset, OffsetAndEpoch, Timestamp};
 
-use crate::{Delta, Image, ReplayError, Update};
+use crate::{Delta, EpochStart, Image, ReplayError, Update};
 
 #[derive(Debug, Default)]
 pub struct Loader {
@@ -42,6 +42,17 @@ impl Loader {
     pub fn end_snapshot(&mut self) {
         self.is_in_snapshot = false;
         self.delta = Delta::between(&self.published, &self.image);
+    }
+
+    /// Notes the header of the next batch of the log, which may begin an epoch of the quorum.
+    pub fn begin_batch(&mut self, offset: Offset, epoch: LeaderEpoch, append_time: Timestamp) {
+        if epoch <= self.image.position.epoch {
+            return;
+        }
+        self.image.quorum_epochs.push(EpochStart { offset, append_time });
+        if let Some((before, _)) = &mut self.before_transaction {
+            before.quorum_epochs = self.image.quorum_epochs.clone();
+        }
     }
 
     /// Decodes and replays one serialized metadata record.

@@ -13,8 +13,8 @@ use protocol::{MetadataRecord, Uuid};
 use record::{BrokerId, ProducerId, TopicId};
 
 use crate::{
-    Broker, Delta, Image, JournalPositions, Limit, MetadataVersion, Partition, QuotaEntity, QuotaEntityPart,
-    RemovedTopics, Resource, ScramCredential, ScramCredentials, ScramMechanism, ottla_configs,
+    Broker, Delta, Image, JournalPositions, Limit, MetadataVersion, Partition, QuorumEpochs, QuotaEntity,
+    QuotaEntityPart, RemovedTopics, Resource, ScramCredential, ScramCredentials, ScramMechanism, ottla_configs,
 };
 
 /// Why a decoded metadata record is inconsistent with the image. The record has not been applied.
@@ -74,6 +74,9 @@ impl Image {
                 self.set_feature(record.name, record.feature_level, delta)?;
                 if let Some(removed) = RemovedTopics::of_tagged_fields(&record.unknown_tagged_fields) {
                     self.removed = self.removed.joined(&removed);
+                }
+                if let Some(epochs) = QuorumEpochs::of_tagged_fields(&record.unknown_tagged_fields) {
+                    self.quorum_epochs = epochs;
                 }
             }
             MetadataRecord::UserScramCredential(record) => {

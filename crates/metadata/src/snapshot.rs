@@ -77,8 +77,10 @@ impl SnapshotCursor {
             SnapshotCursor::Cluster => {
                 // `metadata.version` is written first, since it determines the versions of the other records.
                 let feature = |name, feature_level| FeatureLevelRecord { name, feature_level, ..Default::default() };
+                let mut unknown_tagged_fields = image.removed.to_tagged_fields();
+                image.quorum_epochs.add_to(&mut unknown_tagged_fields);
                 batch.push(FeatureLevelRecord {
-                    unknown_tagged_fields: image.removed.to_tagged_fields(),
+                    unknown_tagged_fields,
                     ..feature(MetadataVersion::FEATURE.to_owned(), version.level())
                 });
                 for (name, level) in image.features.iter().filter(|(name, _)| *name != MetadataVersion::FEATURE) {

@@ -234,6 +234,7 @@ impl RunningStatus for BrokerStatus {
         notices.extend(source.broker.replicas.unreadable_notice());
         notices.extend(source.broker.replicas.difference_notice());
         notices.extend(source.broker.replicas.rollback_notice());
+        notices.extend(source.broker.replicas.rollback_failure_notices());
         notices.extend(self.lifecycle.contact_problem());
         notices.extend(directories.online().filter_map(LogDir::uncleanable_notice));
         notices.extend(directories.online().filter_map(LogDir::lost_files_notice));

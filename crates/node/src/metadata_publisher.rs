@@ -10,7 +10,6 @@ use replication::{LocalMetadataLog, Replicas};
 use crate::cluster::broker_lifecycle::BrokerLifecycle;
 use crate::cluster::cluster_metadata::ClusterMetadata;
 use crate::cluster::deleted_topics::DeletedTopicsFile;
-use crate::cluster::snapshot_registration::SnapshotRegistration;
 use crate::service_lifecycle::Services;
 
 pub(crate) struct MetadataPublisher {
@@ -23,7 +22,6 @@ pub(crate) struct MetadataPublisher {
     metadata_log: LocalMetadataLog,
     /// Whether this process's registration has appeared in a metadata image yet.
     is_registered: bool,
-    snapshot_registration: Arc<SnapshotRegistration>,
 }
 
 impl MetadataPublisher {
@@ -49,7 +47,6 @@ impl MetadataPublisher {
             has_old_metadata_log: metadata.has_old_log,
             metadata_log,
             is_registered: false,
-            snapshot_registration: metadata.snapshot_registration.clone(),
         };
         metadata.subscribers.subscribe(Box::new(move |update: &Update| publisher.publish(update)));
     }
@@ -61,7 +58,11 @@ impl MetadataPublisher {
         if self.is_registered {
             let is_replaced = found.is_some() && own.is_none();
             let has_changed = self.replicas.set_replaced(is_replaced);
+            let has_gone_back = self.replicas.check_update_for_rollback(image);
             self.services.apply(update);
+            if has_gone_back {
+                self.replicas.start_rollback_tasks();
+            }
             if has_changed {
                 if is_replaced {
                     tracing::error!(
@@ -74,7 +75,7 @@ impl MetadataPublisher {
             }
         } else if own.is_some() {
             self.is_registered = true;
-            self.replicas.check_for_rollback(image, &self.metadata_log, self.snapshot_registration.last());
+            self.replicas.check_for_rollback(image, &self.metadata_log);
             self.replicas.settle_strays(&self.removed_topics.complete(image), self.has_old_metadata_log);
             self.services.apply(&Update { delta: Delta::of_all(image), image: image.clone() });
             self.replicas.start_rollback_tasks();

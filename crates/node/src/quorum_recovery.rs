@@ -148,6 +148,7 @@ impl StoppedNode {
         let epoch = found.epoch.unwrap_or(last.epoch).max(last.epoch).0.checked_add(RECOVERY_EPOCH_GAP);
         let epoch = epoch.ok_or_else(|| failed(source, &"its epoch is too large"))?;
         let end = OffsetAndEpoch { epoch: LeaderEpoch(epoch), offset: last.offset + OFFSET_GAP };
+        image.quorum_epochs.end_at(last.offset);
         reset_leadership(&mut image).map_err(|error| failed(source, &error))?;
         let mut recovery = Recovery {
             cluster_id: cluster_id.clone(),
@@ -224,20 +225,22 @@ impl StoppedNode {
 /// that this node did not know to be committed are included, since they may have been.
 fn replay(found: &InspectedLog) -> Result<(Image, Option<Timestamp>), metadata::LoadError> {
     let mut loader = Loader::default();
-    let mut load = |said: &BatchContent| match said {
+    let load = |loader: &mut Loader, said: &BatchContent| match said {
         BatchContent::Records(values) => values.iter().try_for_each(|value| loader.load(value)),
         BatchContent::EpochBegan | BatchContent::Quorum => Ok(()),
     };
     let (mut position, mut last_written) = (OffsetAndEpoch::default(), None);
     if let Some((id, batches)) = &found.snapshot {
-        batches.iter().try_for_each(&mut load)?;
+        batches.iter().try_for_each(|batch| load(&mut loader, batch))?;
         position = *id;
     }
     for batch in &found.batches {
         if batch.base != position.offset || batch.epoch < position.epoch {
             break;
         }
-        load(&batch.content)?;
+        loader.advance(position);
+        loader.begin_batch(batch.base, batch.epoch, batch.append_time);
+        load(&mut loader, &batch.content)?;
         (position, last_written) = (OffsetAndEpoch { epoch: batch.epoch, offset: batch.end }, Some(batch.append_time));
     }
     Ok((Image { position, ..loader.stable_image().clone() }, last_written))

@@ -112,6 +112,8 @@ private_fields! {
     OLDER_COPIES = 0x0774_6cd7 in register_broker_record::RegisterBrokerRecord;
     /// The CRC of the last batch in the follower's metadata log.
     LAST_METADATA_BATCH = 0x0774_6cd8 in fetch_request::FetchRequest;
+    /// The first offset and the time of each of the quorum's last epochs, in the first such record of a snapshot.
+    QUORUM_EPOCHS = 0x0774_6cd9 in feature_level_record::FeatureLevelRecord;
     /// The follower lacks memory for more producers. Its byte is 1 if aborted transactions are the cause.
     PRODUCER_SHORTAGE = 0x0774_6ce7 in fetch_request::FetchRequest;
 }

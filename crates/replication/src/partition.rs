@@ -30,6 +30,7 @@ mod incomplete_log;
 mod leader_restart;
 mod leader_role;
 mod load;
+mod log_start_guard;
 mod read;
 mod remote_read;
 mod tiering;
@@ -74,6 +75,7 @@ pub struct Partition {
     /// Only a replica that has been without a leader, in a cluster with a bucket, has this. It is locked after `role`.
     election: Mutex<Option<Box<ElectionState>>>,
     elections: truncation_safety::Elections,
+    log_start_guard: log_start_guard::LogStartGuard,
     tier: tiering::TierLink,
     /// A callback for when the replica rejoins the ISR. It is set while the replica is refetched onto a new disk.
     once_filled: Mutex<Option<Box<dyn FnOnce() + Send>>>,
@@ -153,6 +155,7 @@ impl Partition {
             is_new_copy: AtomicBool::new(false),
             election: Mutex::default(),
             elections: truncation_safety::Elections::default(),
+            log_start_guard: log_start_guard::LogStartGuard::default(),
             tier: tiering::TierLink::default(),
             once_filled: Mutex::default(),
             committed_listener: RwLock::default(),

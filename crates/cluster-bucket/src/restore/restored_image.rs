@@ -47,6 +47,7 @@ impl Restoration<'_> {
         planted!(RecoveryWithoutGaps => let next_producer_id = backup.next_producer_id);
         let (brokers, controllers) = Default::default();
         let mut image = Image { brokers, controllers, next_producer_id, position, ..backup.clone() };
+        image.quorum_epochs.end_at(backup.position.offset);
         apply(&mut image, controller::records_after_recovery(backup))?;
         apply(&mut image, restored_ends::records(backup, epoch, self.ends))?;
         for _ in 0..self.generations {

@@ -119,9 +119,11 @@ pub(super) fn adds_damaged(
 
     let reports = state.damage.borrow();
     let may_be_intact = |it: &BrokerId| !reports.is_damaged(id, *it) && !is_demoted(state, partition, *it);
+    // A copy of such logs looks intact. In the ISR it would take over, and the loss would pass unnoticed.
+    let has_lost_end = partition.isr.iter().all(|member| reports.has_unknown_end(id, *member));
     let must_wait = |broker: &BrokerId| {
         if !reports.is_damaged(id, *broker) {
-            return reports.is_unknown(&state.image, *broker);
+            return has_lost_end || reports.is_unknown(&state.image, *broker);
         }
         // Such a log takes no appends, or is about to be replaced with an empty one.
         if reports.has_unknown_end(id, *broker) || partition.directory_of(*broker) == Some(directory_id::LOST) {

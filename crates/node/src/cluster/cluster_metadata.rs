@@ -21,7 +21,6 @@ use crate::cluster::failure_detector::FailureDetector;
 use crate::cluster::metadata_log;
 use crate::cluster::metadata_subscribers::Subscribers;
 use crate::cluster::reached_brokers::ReachedBrokers;
-use crate::cluster::snapshot_registration::SnapshotRegistration;
 use crate::disks::log_dirs::{self, MetadataDir};
 use crate::start_error::StartError;
 
@@ -32,7 +31,6 @@ pub(crate) struct ClusterMetadata {
     pub removed_topics: Arc<DeletedTopicsFile>,
     /// Whether `ottla quorum recover` or `rejoin` has replaced this node's metadata log, and the old one is still there.
     pub has_old_log: bool,
-    pub snapshot_registration: Arc<SnapshotRegistration>,
     pub doubts: Arc<SuspectedBrokers>,
     pub links: Links,
     pub reached: Arc<ReachedBrokers>,
@@ -66,9 +64,7 @@ impl ClusterMetadata {
         let (quorum, events) = opened.map_err(|error| refused(&error))?;
         let subscribers = Arc::new(Subscribers::default());
         let removed_topics = Arc::new(DeletedTopicsFile::open(&env.disk, &directory.log()));
-        let snapshot_registration = Arc::new(SnapshotRegistration::new(config.node_id));
-        let (log, events) =
-            metadata_log::open(env, &quorum, events, &subscribers, &removed_topics, snapshot_registration.clone());
+        let (log, events) = metadata_log::open(env, &quorum, events, &subscribers, &removed_topics);
         let doubts = Arc::new(SuspectedBrokers::default());
         // A node that is configured as a single one suspects nobody, and only finds out whether it reaches added brokers.
         let is_alone = config.cluster.is_alone(config.node_id);
@@ -96,17 +92,7 @@ impl ClusterMetadata {
         }
         let has_old_log = directory.has_old_log(&*env.disk);
         let reached = failure_detector.reached.clone();
-        Ok(ClusterMetadata {
-            quorum,
-            controller,
-            subscribers,
-            removed_topics,
-            has_old_log,
-            snapshot_registration,
-            doubts,
-            links,
-            reached,
-        })
+        Ok(ClusterMetadata { quorum, controller, subscribers, removed_topics, has_old_log, doubts, links, reached })
     }
 
     /// Waits until the cluster has an id. There is no timeout, because the other nodes may be started hours later.

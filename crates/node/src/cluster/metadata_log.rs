@@ -11,7 +11,6 @@ use tokio::sync::mpsc;
 
 use crate::cluster::deleted_topics::DeletedTopicsFile;
 use crate::cluster::metadata_subscribers::Subscribers;
-use crate::cluster::snapshot_registration::SnapshotRegistration;
 
 /// The capacity of the channel of events to the controller. Further events wait in the log.
 const EVENTS_AHEAD: usize = 64;
@@ -23,10 +22,9 @@ pub(crate) fn open(
     events: kraft::Events,
     subscribers: &Arc<Subscribers>,
     removed_topics: &Arc<DeletedTopicsFile>,
-    registration: Arc<SnapshotRegistration>,
 ) -> (Arc<dyn MetadataLog>, Box<dyn metadata_log_interface::Events>) {
     let (sender, receiver) = mpsc::channel(EVENTS_AHEAD);
-    env.spawn.task("metadata events", Box::pin(forward_events(events, sender, registration)));
+    env.spawn.task("metadata events", Box::pin(forward_events(events, sender)));
     let log =
         QuorumLog { quorum: quorum.clone(), subscribers: subscribers.clone(), removed_topics: removed_topics.clone() };
     (Arc::new(log), Box::new(Receiver(receiver)))
@@ -40,11 +38,7 @@ impl metadata_log_interface::Events for Receiver {
     }
 }
 
-async fn forward_events(
-    mut events: kraft::Events,
-    sender: mpsc::Sender<metadata_log_interface::Event>,
-    registration: Arc<SnapshotRegistration>,
-) {
+async fn forward_events(mut events: kraft::Events, sender: mpsc::Sender<metadata_log_interface::Event>) {
     while let Some(event) = events.next().await {
         let event = match event {
             kraft::Event::Batch { base, end, append_time, records } => {
@@ -53,10 +47,7 @@ async fn forward_events(
             kraft::Event::Leading { epoch, .. } => metadata_log_interface::Event::Leading { epoch },
             kraft::Event::Resigned { epoch } => metadata_log_interface::Event::Resigned { epoch },
             kraft::Event::Snapshot { id, records: pieces } => match read_snapshot(pieces).await {
-                Ok(batches) => {
-                    registration.note_snapshot(id.offset, &batches);
-                    metadata_log_interface::Event::Snapshot { id, batches: Box::new(batches.into_iter()) }
-                }
+                Ok(batches) => metadata_log_interface::Event::Snapshot { id, batches: Box::new(batches.into_iter()) },
                 Err(error) => {
                     return tracing::error!(%error, at = id.offset.0, "a snapshot of the metadata is unreadable");
                 }

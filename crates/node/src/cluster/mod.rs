@@ -13,4 +13,3 @@ pub(crate) mod reached_brokers;
 pub(crate) mod registration;
 pub(crate) mod replica_log_reports;
 pub(crate) mod restart_verdict;
-pub(crate) mod snapshot_registration;

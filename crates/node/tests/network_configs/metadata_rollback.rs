@@ -21,6 +21,8 @@ const KEYS: [&str; 5] = [
     "log.cleaner.backoff.ms=1000",
 ];
 
+const SNAPSHOTS: [&str; 2] = ["metadata.log.max.snapshot.interval.ms=5000", "metadata.max.retention.ms=1000"];
+
 type Files = Vec<(String, Vec<u8>)>;
 
 async fn stop(cluster: &mut Cluster, ids: &[i32]) {
@@ -239,35 +241,114 @@ fn a_running_broker_that_was_cut_off_takes_no_other_history_of_the_same_epoch() 
 }
 
 #[test]
-fn a_broker_that_catches_up_from_a_snapshot_holds_its_retention_after_a_rollback_or_without_a_leader() {
-    let snapshots = ["metadata.log.max.snapshot.interval.ms=5000", "metadata.max.retention.ms=1000"];
-    for (replicas, goes_back, holds) in [(&[2, 1][..], false, false), (&[2, 1], true, true), (&[2], false, true)] {
-        with_nodes(2, &[&KEYS[..], &snapshots].concat(), move |mut cluster| async move {
-            cluster.create(replicas).await;
+fn a_broker_that_catches_up_from_a_snapshot_holds_its_retention_only_after_a_rollback() {
+    for (is_running, goes_back) in [(false, false), (false, true), (true, false), (true, true)] {
+        with_nodes(2, &[&KEYS[..], &SNAPSHOTS].concat(), move |mut cluster| async move {
+            cluster.create(&[2]).await;
+            write(&cluster, "first").await;
+            cluster.set(OF_TOPIC, TOPIC, "retention.ms", "60000").await;
             cluster.world.sleep(seconds(10.0)).await;
             let older = back_up_controller(&mut cluster).await;
-            write(&cluster, "first").await;
             cluster.world.sleep(seconds(10.0)).await;
             cluster.set(OF_TOPIC, TOPIC, "retention.ms", "-1").await;
-            cluster.kill_process(2).await;
 
+            take_away(&mut cluster, 2, is_running).await;
             match goes_back {
-                true => {
-                    // Broker 1 must not notice the rollback first.
-                    stop(&mut cluster, &[1]).await;
-                    replace_file(&cluster.machines[&1].disk(), Path::new("/data/applied-metadata"), b"damaged")
-                        .unwrap();
-                    put_back(&cluster, 1, &older);
-                    cluster.start([1]).await.unwrap();
-                }
-                false => cluster.set(OF_TOPIC, TOPIC, "retention.ms", "1000").await,
+                true => restore_controller(&mut cluster, &older).await,
+                false => cluster.set(OF_TOPIC, TOPIC, "retention.ms", "60000").await,
             }
-            cluster.world.sleep(seconds(130.0)).await;
-            cluster.start([2]).await.unwrap();
+            return_past_snapshot(&mut cluster, &[2], is_running).await;
 
-            let quorum = &cluster.running[&2].broker().quorum;
-            assert_eq!(quorum.crc_before(quorum.recovered_end()), None, "a snapshot has replaced the log");
-            assert_eq!(hold_notice(&cluster, 2).is_some(), holds);
+            assert_eq!(hold_notice(&cluster, 2).is_some(), goes_back, "running: {is_running}");
+            assert_eq!(first_value_from(&cluster, 0).await.is_some(), goes_back, "running: {is_running}");
+        });
+    }
+}
+
+async fn take_away(cluster: &mut Cluster, id: i32, keeps_running: bool) {
+    match keeps_running {
+        true => cluster.disconnect(1, id),
+        false => cluster.kill_process(id).await,
+    }
+}
+
+async fn return_past_snapshot(cluster: &mut Cluster, ids: &[i32], are_running: bool) {
+    cluster.world.sleep(seconds(200.0)).await;
+    match are_running {
+        true => cluster.world.heal(),
+        false => cluster.start(ids.to_vec()).await.unwrap(),
+    }
+    cluster.world.sleep(seconds(60.0)).await;
+}
+
+#[test]
+fn former_replicas_without_their_logs_take_no_writes() {
+    for (keys, are_running) in [(&[][..], false), (&SNAPSHOTS[..], false), (&SNAPSHOTS[..], true)] {
+        let has_snapshots = !keys.is_empty();
+        with_nodes(3, &[&KEYS[..], keys].concat(), move |mut cluster| async move {
+            sim_cluster::expect_errors(&["a stray log is kept", "this log is lost"]);
+            sim_cluster::fault_errors::CORRUPTION.expect();
+            cluster.create(&[2, 3]).await;
+            cluster.set(OF_TOPIC, TOPIC, "min.insync.replicas", "2").await;
+            write(&cluster, "moved").await;
+            cluster.world.sleep(seconds(10.0)).await;
+            let older = back_up_controller(&mut cluster).await;
+            cluster.reassign(1, &[1]).await;
+            cluster.world.sleep(seconds(20.0)).await;
+
+            for id in [2, 3] {
+                take_away(&mut cluster, id, are_running).await;
+                if !has_snapshots {
+                    put_back(&cluster, id, &Files::new());
+                }
+            }
+            restore_controller(&mut cluster, &older).await;
+            return_past_snapshot(&mut cluster, &[2, 3], are_running).await;
+
+            let notices = cluster.running[&leader(&cluster).await].broker().replicas.unknown_end_notices();
+            assert_eq!(
+                (notices.len(), strays(&cluster, 1)),
+                (1, 1),
+                "snapshots: {has_snapshots}, running: {are_running}"
+            );
+        });
+    }
+}
+
+#[test]
+fn a_follower_sets_aside_what_an_unaware_leader_has_deleted_by_the_restored_retention() {
+    for is_behind in [false, true] {
+        with_nodes(3, &KEYS, move |mut cluster| async move {
+            sim_cluster::expect_errors(&["aside"]);
+            cluster.create(&[2, 3]).await;
+            cluster.set(OF_TOPIC, TOPIC, "unclean.leader.election.enable", "true").await;
+            cluster.set(OF_TOPIC, TOPIC, "retention.ms", "60000").await;
+            write(&cluster, "first").await;
+            stop(&mut cluster, &[2]).await;
+            let older = back_up_controller(&mut cluster).await;
+            cluster.world.sleep(seconds(5.0)).await;
+            cluster.set(OF_TOPIC, TOPIC, "retention.ms", "-1").await;
+            stop(&mut cluster, &[3]).await;
+
+            restore_controller(&mut cluster, &older).await;
+            cluster.start([2]).await.unwrap();
+            cluster.until(|it| it.partition().leader == Some(BrokerId(2))).await;
+            if is_behind {
+                write(&cluster, "second").await;
+            }
+            cluster.world.sleep(seconds(90.0)).await;
+            assert_eq!(first_value_from(&cluster, 0).await, None);
+
+            put_back(&cluster, 3, &Files::new());
+            cluster.start([3]).await.unwrap();
+            cluster.until(|it| log(it, 3).ends().log_start == log(it, 2).ends().log_start).await;
+            cluster.world.sleep(seconds(1.0)).await;
+            assert!(cluster.running[&3].directories().online().any(|it| it.set_aside_count() == 1));
+
+            let disk = cluster.machines[&3].disk().durable_image();
+            let saved =
+                storage::set_aside_backups::batches(&disk, Path::new("/data"), log(&cluster, 3).name()).unwrap();
+            assert!(saved.len() == 1 && saved[0].windows(5).any(|it| it == b"first"), "behind: {is_behind}");
         });
     }
 }

@@ -4,23 +4,22 @@ use std::fmt;
 use std::io::ErrorKind;
 
 use metadata::configs::TopicConfig;
-use metadata::{Image, JournalPositions};
+use metadata::{EpochStart, Image};
 use private_api::cleanup_holds::TopicHold;
-use protocol::Uuid;
-use protocol::register_broker_record::RegisterBrokerRecord;
-use record::{BrokerId, Offset, TopicId};
+use record::{Offset, Timestamp, TopicId};
 use storage::LogDir;
 
 use super::cleanup_limits::CleanupLimits;
-use super::metadata_position::{MetadataPosition, Registration};
+use super::metadata_position::MetadataPosition;
 use crate::topic_config::TopicConfigs;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct AppliedMetadata {
     /// The end of the metadata log at the last change of a config or a partition.
     pub position: MetadataPosition,
-    pub registration: Registration,
-    /// Whether a start has suspected a rollback, and the logs have not been found equal to other replicas since.
+    /// The start of the quorum's epoch at that position.
+    epoch: Option<EpochStart>,
+    /// Whether a rollback was suspected, and the logs have not been found equal to other replicas since.
     pub needs_comparison: bool,
     defaults: CleanupLimits,
     /// The configured limits of the topics that do not have the defaults.
@@ -45,16 +44,17 @@ impl AppliedMetadata {
         parsed
     }
 
-    pub fn advance_to(&mut self, image: &Image, node: BrokerId) {
+    pub fn advance_to(&mut self, image: &Image) {
         self.position.offset = image.position.offset;
-        self.registration = image.brokers.find(node).map(|broker| Registration::of(broker)).unwrap_or_default();
+        self.epoch = image.quorum_epochs.before(image.position.offset);
     }
 
-    /// Whether a snapshot at or beyond this position has an earlier registration, and so is of another history.
-    pub fn is_forgotten_by(&self, snapshot_end: Offset, record: &RegisterBrokerRecord) -> bool {
-        let journal_positions = JournalPositions::of_fields(&record.unknown_tagged_fields).unwrap_or_default();
-        let found = Registration { broker_epoch: record.broker_epoch, journal_positions };
-        snapshot_end >= self.position.offset && found.is_older_than(&self.registration)
+    /// Whether the image lacks some of this metadata. Returns `None` if the quorum's epochs do not reach back that far.
+    pub fn is_forgotten_by(&self, image: &Image) -> Option<bool> {
+        if image.position.offset < self.position.offset {
+            return Some(true);
+        }
+        Some(image.quorum_epochs.before(self.position.offset)? != self.epoch?)
     }
 
     /// Takes the limits of all topics. Those of the `protected` ones may have gone back, and so only rise.
@@ -153,16 +153,15 @@ impl AppliedMetadata {
         for line in text.lines() {
             match line.split(' ').collect::<Vec<_>>()[..] {
                 ["position", offset, crc, id] => parsed.position = MetadataPosition::parse(offset, crc, id)?,
-                ["broker-epoch", epoch] => parsed.registration.broker_epoch = epoch.parse().ok()?,
-                ["journal", id, position] => {
-                    let directory = Uuid(id.parse::<TopicId>().ok()?.0);
-                    parsed.registration.journal_positions.0.insert(directory, position.parse().ok()?);
+                ["epoch", offset, time] => {
+                    let offset = Offset(offset.parse().ok()?);
+                    parsed.epoch = Some(EpochStart { offset, append_time: Timestamp(time.parse().ok()?) });
                 }
                 ["needs-comparison", value] => parsed.needs_comparison = value.parse().ok()?,
                 ["defaults", limits] => parsed.defaults = CleanupLimits::parse(limits)?,
                 ["topic", id, limits] => _ = parsed.topics.insert(id.parse().ok()?, CleanupLimits::parse(limits)?),
                 ["held", id, limits] => _ = parsed.held.insert(id.parse().ok()?, CleanupLimits::parse(limits)?),
-                // A later release may add lines.
+                // Other releases may write other lines.
                 _ => {}
             }
         }
@@ -173,12 +172,9 @@ impl AppliedMetadata {
 impl fmt::Display for AppliedMetadata {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "position {}", self.position)?;
-        writeln!(f, "broker-epoch {}", self.registration.broker_epoch)?;
-        self.registration
-            .journal_positions
-            .0
-            .iter()
-            .try_for_each(|(id, position)| writeln!(f, "journal {id} {position}"))?;
+        if let Some(EpochStart { offset, append_time }) = self.epoch {
+            writeln!(f, "epoch {offset} {}", append_time.0)?;
+        }
         writeln!(f, "needs-comparison {}", self.needs_comparison)?;
         writeln!(f, "defaults {}", self.defaults)?;
         self.topics.iter().try_for_each(|(id, limits)| writeln!(f, "topic {id} {limits}"))?;
@@ -190,7 +186,7 @@ impl fmt::Display for AppliedMetadata {
 mod tests {
     use super::*;
 
-    const TEXT: &str = "position 7 9 BwcHBwcHBwcHBwcHBwcHBw\nbroker-epoch 3\njournal BwcHBwcHBwcHBwcHBwcHBw 8\n\
+    const TEXT: &str = "position 7 9 BwcHBwcHBwcHBwcHBwcHBw\nepoch 3 8\n\
                         needs-comparison true\ndefaults 1,2,3,4\n\
                         topic BwcHBwcHBwcHBwcHBwcHBw 5,6,3,4\nheld BwcHBwcHBwcHBwcHBwcHBw 50,60,3,4\n";
 

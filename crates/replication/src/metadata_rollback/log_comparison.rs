@@ -13,6 +13,7 @@ use private_api::verification::{Difference, Span};
 use record::{Batches, BrokerId, Offset};
 use storage::{Log, ReadError, VerifiedBatch};
 
+use super::deleted_prefixes::DeletedPrefixes;
 use crate::damage_reports::id_of;
 use crate::partition::Location;
 use crate::peer_connections::PeerConnections;
@@ -32,15 +33,19 @@ const EPOCHS_COMPARED_MAX: usize = 8;
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Compares each replica once it is in sync. If one differs, the next start compares all of them again.
-pub(crate) async fn run(env: Env, replicas: Weak<Replicas>) {
+pub(crate) async fn run(env: Env, replicas: Weak<Replicas>, rollback: u64) {
     let clock = &env.clock;
     let mut connections = PeerConnections::new(&env, "log-comparison");
     let mut compared: BTreeSet<(PartitionId, BrokerId)> = BTreeSet::new();
     let mut has_difference = false;
+    let mut prefixes = DeletedPrefixes::default();
 
-    while let Some(replicas) = replicas.upgrade() {
+    let is_current = |replicas: &Arc<Replicas>| replicas.rollback.0.lock().rollbacks == rollback;
+    while let Some(replicas) = replicas.upgrade().filter(is_current) {
         let has_all_logs = replicas.not_found.lock().is_empty();
         let mut is_complete = has_all_logs && replicas.strays.is_empty();
+        is_complete &= prefixes.save_all(&replicas).await;
+
         for partition in replicas.all() {
             let id = id_of(&partition.log());
             for peer in peers_of(&replicas, id) {
@@ -65,7 +70,7 @@ pub(crate) async fn run(env: Env, replicas: Weak<Replicas>) {
             }
         }
 
-        if is_complete {
+        if is_complete && is_current(&replicas) {
             return replicas.rollback.set_needs_comparison(has_difference);
         }
         drop(replicas);

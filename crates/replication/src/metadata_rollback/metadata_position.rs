@@ -2,7 +2,6 @@
 use std::fmt;
 use std::sync::Arc;
 
-use metadata::{Broker, JournalPositions};
 use protocol::Uuid;
 use record::{Offset, TopicId};
 
@@ -25,28 +24,15 @@ pub(super) struct MetadataPosition {
     directory_id: Uuid,
 }
 
-/// What the metadata says of this broker. Only the broker advances it, and unlike a batch it outlasts snapshots.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Registration {
-    pub broker_epoch: i64,
-    pub journal_positions: JournalPositions,
-}
-
-impl Registration {
-    pub fn of(broker: &Broker) -> Self {
-        Self { broker_epoch: broker.epoch, journal_positions: broker.journal_positions.clone() }
-    }
-
-    pub fn is_older_than(&self, other: &Self) -> bool {
-        let has_older_position = !self.journal_positions.rolled_back_from(&other.journal_positions).0.is_empty();
-        self.broker_epoch < other.broker_epoch || self.broker_epoch == other.broker_epoch && has_older_position
-    }
-}
-
 impl LocalMetadataLog {
     /// This reads the log, and so blocks.
     pub(super) fn position_at(&self, offset: Offset) -> MetadataPosition {
         MetadataPosition { offset, crc: (self.crc_before)(offset), directory_id: self.directory_id }
+    }
+
+    /// Whether a snapshot has replaced the log that this process found on the disk (blocking).
+    pub(super) fn is_replaced(&self) -> bool {
+        (self.crc_before)(self.recovered_end).is_none()
     }
 
     /// The log must have caught up with the quorum (blocking). If it lacks the batch, which a snapshot may have replaced,

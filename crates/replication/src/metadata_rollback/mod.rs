@@ -1,17 +1,19 @@
 //! Protects the logs from metadata that is older than they are, as after a restore of the controllers. Such metadata has
 //! forgotten configs, leader epochs and reassignments, and the controllers cannot know that.
 //!
-//! Each log directory records what the broker has applied. A start whose metadata log does not continue from there
+//! Each log directory records what the broker has applied. A broker whose metadata does not continue from there
 //! suspects a rollback: it deletes no more than its earlier configs did, and compares its logs with other replicas. Health
 //! reports only the configs and the logs that differ.
 mod applied_metadata;
 mod cleanup_limits;
+mod deleted_prefixes;
 pub(crate) mod log_comparison;
 mod metadata_position;
 mod shared_holds;
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,16 +23,15 @@ use env::spawn::run_blocking;
 use env::sync::Mutex;
 use metadata::configs::TopicConfig;
 use metadata::{Image, Resource, Update};
-use protocol::register_broker_record::RegisterBrokerRecord;
-use record::{Offset, TopicId};
+use record::{BrokerId, TopicId};
 use storage::LogDir;
 use tokio::sync::Notify;
 
 use self::applied_metadata::AppliedMetadata;
 use self::cleanup_limits::CleanupLimits;
 pub use self::metadata_position::LocalMetadataLog;
-use crate::Replicas;
 use crate::topic_config::TopicConfigs;
+use crate::{Partition, Replicas};
 
 #[derive(Default)]
 pub(crate) struct RollbackGuard(Mutex<GuardState>);
@@ -42,6 +43,14 @@ struct GuardState {
     config_changes: u64,
     /// Whether the task of `shared_holds` runs.
     is_sharing: bool,
+    /// The brokers that know the holds, each with the broker epoch in which it was told.
+    told: BTreeMap<BrokerId, i64>,
+    /// It counts the suspected rollbacks. Only the `log_comparison` of the last one goes on.
+    rollbacks: u64,
+    /// The health notice of `deleted_prefixes`.
+    backup_notice: Option<String>,
+    /// The errors of the log directories to which `applied` cannot be written.
+    write_errors: BTreeMap<PathBuf, String>,
     /// Each wakes the task that writes `applied` to one log directory.
     writers: Vec<Arc<Notify>>,
 }
@@ -53,41 +62,24 @@ const WRITE_BACKOFF: Duration = Duration::from_secs(5);
 
 impl Replicas {
     /// Compares the first metadata image after startup with what the log directories have recorded (blocking). It must be
-    /// called before that image is applied. `in_snapshot` is the last loaded snapshot's end, and this broker in it.
-    pub fn check_for_rollback(
-        &self,
-        image: &Image,
-        metadata_log: &LocalMetadataLog,
-        in_snapshot: Option<(Offset, RegisterBrokerRecord)>,
-    ) {
+    /// called before that image is applied.
+    pub fn check_for_rollback(&self, image: &Image, metadata_log: &LocalMetadataLog) {
         let stored = self.directories().online().filter_map(AppliedMetadata::read).max_by_key(|it| it.position.offset);
-        let node = self.node_and_epoch().0;
-        let has_skipped_metadata = in_snapshot.as_ref().is_some_and(|(end, _)| *end > metadata_log.recovered_end);
-        let may_have_gone_back = stored.as_ref().is_some_and(|stored| {
-            image.position.offset < stored.position.offset
-                || in_snapshot.is_some_and(|(end, broker)| stored.is_forgotten_by(end, &broker))
-                || !metadata_log.continues(&stored.position)
+        let is_forgotten = stored.as_ref().map_or(Some(false), |stored| {
+            stored.is_forgotten_by(image).or_else(|| (!metadata_log.continues(&stored.position)).then_some(true))
         });
+        self.rollback.0.lock().applied = stored.unwrap_or_default();
 
-        let mut protected = BTreeSet::new();
-        if may_have_gone_back {
-            tracing::info!("the metadata log may lack changes that this broker has applied, so its logs are checked");
-            protected = self.topics_with_records(image);
-        } else if has_skipped_metadata {
-            // Nothing proves that the leader's snapshot is of the same history. Where a partition has a leader, that has
-            // already applied the limits or holds them. Elsewhere this broker would be the first to delete.
-            let leaderless = image.topics.leaderless().map(|(topic, _)| topic).collect_set();
-            protected = &self.topics_with_records(image) & &leaderless;
+        match is_forgotten {
+            Some(true) => self.suspect_rollback(image),
+            // Nothing proves that a snapshot of Kafka or of an earlier release is of the same history. Where a partition has
+            // a leader, that has already applied the limits or holds them. Elsewhere this broker would be the first to delete.
+            None if metadata_log.is_replaced() => {
+                let leaderless = image.topics.leaderless().map(|(topic, _)| topic).collect_set();
+                self.hold_limits(image, &(&self.topics_with_records(image) & &leaderless));
+            }
+            Some(false) | None => self.hold_limits(image, &BTreeSet::new()),
         }
-
-        let mut applied = stored.unwrap_or_default();
-        applied.advance_to(image, node);
-        applied.needs_comparison |= may_have_gone_back;
-        applied.follow_all(image, &mut self.own_topic_configs(image), &protected);
-        if let Some(notice) = applied.hold_notice(image) {
-            tracing::warn!("{notice}");
-        }
-        self.rollback.0.lock().applied = applied;
 
         for directory in self.directories().online() {
             let write = self.rollback.clone().keep_writing(self.env.clone(), directory.clone(), metadata_log.clone());
@@ -95,13 +87,50 @@ impl Replicas {
         }
     }
 
-    /// Starts the tasks that a suspected rollback needs. The first metadata image must have been applied.
+    /// Checks each later image before it is applied, since it may come from a snapshot. Returns whether it has gone back.
+    pub fn check_update_for_rollback(&self, image: &Image) -> bool {
+        if self.rollback.0.lock().applied.is_forgotten_by(image) != Some(true) {
+            return false;
+        }
+        self.suspect_rollback(image);
+        self.all().iter().for_each(|partition| self.rollback.protect(partition));
+
+        // The image expects the logs here that a forgotten reassignment has moved away.
+        let before = self.image();
+        let node = self.node_and_epoch().0;
+        let has_moved = |id: &_| before.topics.partition(*id).is_some_and(|it| !it.replicas.contains(&node));
+        self.not_found.lock().extend(image.topics.hosted_by(node).filter(has_moved));
+        true
+    }
+
+    fn suspect_rollback(&self, image: &Image) {
+        tracing::info!("the metadata log may lack changes that this broker has applied, so its logs are checked");
+        self.rollback.0.lock().rollbacks += 1;
+        self.rollback.set_needs_comparison(true);
+        self.hold_limits(image, &self.topics_with_records(image));
+    }
+
+    /// Takes the limits of the image, but lowers none of a `protected` topic.
+    fn hold_limits(&self, image: &Image, protected: &BTreeSet<TopicId>) {
+        let mut state = self.rollback.0.lock();
+        state.applied.advance_to(image);
+        state.applied.follow_all(image, &mut self.own_topic_configs(image), protected);
+        state.told.clear();
+        state.config_changes += 1;
+        state.wake_writers();
+
+        if let Some(notice) = state.applied.hold_notice(image) {
+            tracing::warn!("{notice}");
+        }
+    }
+
+    /// Starts the tasks that a suspected rollback needs. The image that has shown it must have been applied.
     pub fn start_rollback_tasks(self: &Arc<Self>) {
         self.start_sharing_holds();
         if self.rollback.needs_comparison() {
-            self.env
-                .spawn
-                .task("log comparison", Box::pin(log_comparison::run(self.env.clone(), Arc::downgrade(self))));
+            let number = self.rollback.0.lock().rollbacks;
+            let compare = log_comparison::run(self.env.clone(), Arc::downgrade(self), number);
+            self.env.spawn.task("log comparison", Box::pin(compare));
         }
     }
 
@@ -114,7 +143,7 @@ impl Replicas {
         let mut state = self.rollback.0.lock();
         let GuardState { applied, config_changes, .. } = &mut *state;
 
-        applied.advance_to(image, self.node_and_epoch().0);
+        applied.advance_to(image);
         delta.topics_deleted.iter().for_each(|topic| applied.forget(topic.id));
         for resource in &delta.configs {
             if let Resource::Topic(name) = resource
@@ -135,6 +164,15 @@ impl Replicas {
     /// The health notice about configs that would delete more than those before a rollback.
     pub fn rollback_notice(&self) -> Option<String> {
         self.rollback.0.lock().applied.hold_notice(&self.image())
+    }
+
+    /// The health notices about the writes that protect the logs from a rollback, and keep failing.
+    pub fn rollback_failure_notices(&self) -> Vec<String> {
+        let state = self.rollback.0.lock();
+        let describe = |(directory, error): (&PathBuf, &String)| {
+            format!("the file applied-metadata cannot be written in {}: {error}; check the disk", directory.display())
+        };
+        state.write_errors.iter().map(describe).chain(state.backup_notice.clone()).collect()
     }
 
     /// The topics of which this broker may have records, on its disks or in the bucket.
@@ -158,6 +196,14 @@ impl RollbackGuard {
         held.map_or(Cow::Borrowed(config), |held| Cow::Owned(held.raise(config)))
     }
 
+    /// Makes a replica from before a rollback set aside whatever its next leader lacks.
+    pub fn protect(&self, partition: &Partition) {
+        partition.distrust_leader_epochs();
+        if self.0.lock().applied.held(partition.topic_id()).is_some() {
+            partition.guard_log_start();
+        }
+    }
+
     /// Whether this broker may have logs from a history that the metadata has forgotten.
     pub fn needs_comparison(&self) -> bool {
         self.0.lock().applied.needs_comparison
@@ -175,7 +221,7 @@ impl RollbackGuard {
         let changed = Arc::new(Notify::new());
         self.0.lock().writers.push(changed.clone());
 
-        let mut has_warned = false;
+        let mut has_failed = false;
         loop {
             let config_changes = self.0.lock().config_changes;
             let mut applied = self.0.lock().applied.clone();
@@ -186,13 +232,20 @@ impl RollbackGuard {
                 target.write_applied_metadata(&applied.to_string())
             };
 
-            let pause = match run_blocking(&*env.spawn, "applied metadata", write).await {
+            let written = run_blocking(&*env.spawn, "applied metadata", write).await;
+            let failed_before = std::mem::replace(&mut has_failed, matches!(written, Ok(Err(_))));
+            self.0.lock().write_errors.remove(directory.path());
+
+            let pause = match written {
                 Ok(Ok(true)) => WRITE_INTERVAL_MIN,
                 Ok(Ok(false)) | Err(_) => return,
                 Ok(Err(error)) => {
-                    if !std::mem::replace(&mut has_warned, true) {
+                    if !failed_before {
                         let directory = directory.path().display();
                         tracing::warn!(%directory, %error, "the file applied-metadata cannot be written; retrying");
+                    } else if !env::disk::is_exhausted(&error) {
+                        // A full disk has a notice of its own.
+                        self.0.lock().write_errors.insert(directory.path().to_path_buf(), error.to_string());
                     }
                     changed.notify_one();
                     WRITE_BACKOFF

@@ -1,6 +1,5 @@
 //! Passes the held limits on to all other brokers. One with a new disk or a new replica does not know the earlier limits. As a
 //! leader it would delete by the restored ones, and its followers would take over its log start offset.
-use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -31,6 +30,13 @@ impl Replicas {
         raised.len()
     }
 
+    /// Whether the running process of another broker has been told all that this one holds.
+    pub(super) fn knows_holds(&self, broker: BrokerId) -> bool {
+        let epoch = self.image().brokers.find(broker).map(|broker| broker.epoch);
+        let state = self.rollback.0.lock();
+        !state.applied.has_holds() || state.told.get(&broker) == epoch.as_ref()
+    }
+
     pub(super) fn start_sharing_holds(self: &Arc<Self>) {
         let mut state = self.rollback.0.lock();
         if state.applied.has_holds() && !std::mem::replace(&mut state.is_sharing, true) {
@@ -43,13 +49,13 @@ impl Replicas {
 /// Tells each broker once in each of its broker epochs, for as long as any limit is held.
 async fn share(env: Env, replicas: Weak<Replicas>) {
     let mut connections = PeerConnections::new(&env, "cleanup-holds");
-    let mut told: BTreeMap<BrokerId, i64> = BTreeMap::new();
 
     while let Some(replicas) = replicas.upgrade() {
         {
             let mut state = replicas.rollback.0.lock();
             state.is_sharing = state.applied.has_holds();
             if !state.is_sharing {
+                state.told.clear();
                 return;
             }
         }
@@ -57,8 +63,8 @@ async fn share(env: Env, replicas: Weak<Replicas>) {
         let node = replicas.node_and_epoch().0;
         let brokers: Vec<_> = replicas.image().brokers.unfenced().map(|broker| (broker.id, broker.epoch)).collect();
         for (broker, epoch) in brokers {
-            if broker != node && told.get(&broker) != Some(&epoch) && tell(&mut connections, &replicas, broker).await {
-                told.insert(broker, epoch);
+            if broker != node && !replicas.knows_holds(broker) {
+                tell(&mut connections, &replicas, broker, epoch).await;
             }
         }
 
@@ -68,13 +74,17 @@ async fn share(env: Env, replicas: Weak<Replicas>) {
     }
 }
 
-/// Returns false if the broker must be told again.
-async fn tell(connections: &mut PeerConnections, replicas: &Replicas, broker: BrokerId) -> bool {
+async fn tell(connections: &mut PeerConnections, replicas: &Replicas, broker: BrokerId, epoch: i64) {
+    let config_changes = replicas.rollback.0.lock().config_changes;
     let holds = replicas.rollback.0.lock().applied.holds();
     for topics in holds.chunks(TOPICS_MAX) {
         if connections.ask(replicas, broker, &HoldCleanupLimits { topics: topics.to_vec() }).await.is_err() {
-            return false;
+            return;
         }
     }
-    true
+
+    let mut state = replicas.rollback.0.lock();
+    if state.config_changes == config_changes {
+        state.told.insert(broker, epoch);
+    }
 }

@@ -154,8 +154,7 @@ impl Partition {
             self.watch.committed_advanced(high_watermark);
         }
         if log_start > ends.tiered_start && log_start <= high_watermark {
-            // The change is not awaited: the log reports it, and the next Fetch tells the leader.
-            drop(log.advance_log_start(log_start));
+            self.take_log_start(&log, log_start);
         }
     }
 
@@ -203,7 +202,7 @@ impl Partition {
         if log_start > ends.tiered_start {
             // A leader deletes only committed records.
             log.learn_high_watermark(log_start);
-            drop(log.advance_log_start(log_start));
+            self.take_log_start(&log, log_start);
         }
     }
 
@@ -269,7 +268,9 @@ impl Partition {
         asked: &FetchPosition,
         start: Offset,
     ) -> impl Future<Output = Result<(), FollowerError>> + use<'_> {
-        let begun = self.begin_truncation(asked).map(|log| log.reset_to(start));
+        let begun = self.begin_truncation(asked).map(|log| {
+            if self.guards_records_below(start) { log.reset_and_set_aside(start) } else { log.reset_to(start) }
+        });
         async move { self.end_truncation(begun?.await.unwrap_or(Err(TruncateError::Offline))) }
     }
 
@@ -296,7 +297,13 @@ impl Partition {
         let begun = self.begin_truncation(asked).map(|log| {
             // An election must not take the new log for one that has all committed records.
             self.was_in_isr.store(false, std::sync::atomic::Ordering::Relaxed);
-            if sets_aside { log.reset_outdated(start, asked.leader_epoch) } else { log.reset_and_discard(start) }
+            if self.guards_records_below(start) {
+                log.reset_and_set_aside(start)
+            } else if sets_aside {
+                log.reset_outdated(start, asked.leader_epoch)
+            } else {
+                log.reset_and_discard(start)
+            }
         });
         async move { self.end_truncation(begun?.await.unwrap_or(Err(TruncateError::Offline))) }
     }

@@ -111,7 +111,9 @@ impl Replicas {
         let Some(partition) = self.take_replica(topic, index) else { return };
         self.stop(&partition);
 
-        let is_witnessed = !self.strays.forget_restored(id) && has_witnessed_removal(before, image, id, self.node_id);
+        let is_witnessed = !self.strays.forget_restored(id)
+            && !image.has_forgotten(before)
+            && has_witnessed_removal(before, image, id, self.node_id);
         let was_adding = |broker: &BrokerId| before.topics.partition(id).is_some_and(|it| it.adding.contains(broker));
         let origin = Origin::Reassignment { is_witnessed, added: wanted.isr.iter().copied().rfind(was_adding) };
         let location = Location { directory: partition.directory(), log: partition.log() };
@@ -290,9 +292,9 @@ impl Replicas {
         let place = self.placement.place(&name, topic.id, assigned, missing, choose);
         let is_new_copy = is_incoming && matches!(place, ReplicaPlace::New(_));
 
-        // A forgotten reassignment may have moved the log away. An empty leader would hide that its records are elsewhere.
+        // A forgotten reassignment may have moved the log away. An empty log in the ISR would hide that.
         let may_have_gone_back = was_there && self.rollback.needs_comparison();
-        let may_have_moved = may_have_gone_back && wanted.leader == Some(self.node_id);
+        let may_have_moved = may_have_gone_back && wanted.leader.is_some() && wanted.isr.contains(&self.node_id);
         let is_lost = |directory: &LogDir| may_have_moved || was_there && directory.may_lack_logs();
 
         let (directory, log) = match place {
@@ -324,7 +326,7 @@ impl Replicas {
         partition.set_owned_by_registry(self.image.load().operations.registry_owner() == Some(topic.id));
         partition.is_new_copy.store(is_new_copy, Ordering::Relaxed);
         if may_have_gone_back {
-            partition.distrust_leader_epochs();
+            self.rollback.protect(&partition);
         }
         self.lag_checks.attach(&partition);
         if let Some(tier) = self.tier() {

@@ -9,6 +9,7 @@ mod filler;
 mod in_place;
 mod key_scan;
 mod local_verification;
+pub(crate) mod prefix_backup;
 mod restoration;
 mod segment_repair;
 mod source_checks;
