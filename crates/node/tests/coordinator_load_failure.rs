@@ -34,8 +34,8 @@ fn groups_are_served_once_their_log_can_be_read_again() {
         home.machine.power_loss(); // A power loss empties the page cache, so that the load must read from the disk.
         home.machine.down().await;
 
-        // The startup also reads this log once, and tolerates that the read fails.
-        home.machine.disk().inject(Fault::input_output(Call::Read).on_path("__consumer_offsets-").times(2));
+        // The startup and the check of the file's first batch each read this log once, and tolerate that the read fails.
+        home.machine.disk().inject(Fault::input_output(Call::Read).on_path("__consumer_offsets-").times(3));
         let node = home.start_with(&config).await.expect("the log is whole");
         let mut wire = home.connect().await;
         let began = home.world.now();
