@@ -49,6 +49,18 @@ impl LeaderEpochs {
         true
     }
 
+    /// Adds the epoch of a batch in the middle of the log, unless it is known or contradicts the other entries.
+    pub(crate) fn insert(&mut self, epoch: LeaderEpoch, start: Offset) {
+        let at = self.entries.partition_point(|entry| entry.start < start);
+        let follows = self.entries[..at].last().is_none_or(|before| before.epoch < epoch);
+        let precedes = self.entries.get(at).is_none_or(|next| epoch <= next.epoch && start < next.start);
+        if follows && precedes && !epoch.is_none() {
+            let entries = Arc::make_mut(&mut self.entries);
+            entries.insert(at, EpochStart { epoch, start });
+            entries.dedup_by_key(|entry| entry.epoch);
+        }
+    }
+
     pub fn latest(&self) -> Option<EpochStart> {
         self.entries.last().copied()
     }

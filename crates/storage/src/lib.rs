@@ -66,6 +66,7 @@ mod log_registry;
 mod log_removal;
 mod memory_budget;
 mod meta_properties;
+mod missing_writes;
 pub mod offline_inspection;
 pub mod outdated_logs;
 mod page_cache_release;

@@ -26,6 +26,8 @@ pub(crate) const REMOVAL_HORIZONS_NEXT: &str = "removal-horizons.tmp";
 pub(crate) const APPLIED_METADATA: &str = "applied-metadata";
 /// What an interrupted replacement of that file leaves.
 pub(crate) const APPLIED_METADATA_NEXT: &str = "applied-metadata.tmp";
+/// The file with the checksums of the direct writes that recovery has not found.
+pub(crate) const MISSING_WRITES: &str = "missing-writes";
 /// The file with the place at which the scrubber goes on.
 pub(crate) const SCRUB_POSITION: &str = "scrub-position";
 /// The subdirectory with the files of the journal, the write-ahead log shared by all partitions.

@@ -570,3 +570,51 @@ fn a_damaged_base_offset_gets_into_no_rebuilt_index() {
     let index = test.disk.visible(Path::new("/data").join(ACTIVE).with_extension("index")).unwrap();
     assert!(!index.is_empty() && index.chunks(8).all(|entry| entry[..3] == [0; 3]));
 }
+
+/// A killed engine whose logs each have a journaled batch, and then direct writes of a later time and leader epoch.
+fn killed_after_direct_writes(last_is_journaled: bool) -> Disk {
+    let test = Harness::new(settings());
+    for (topic, fill) in [("a", 1), ("b", 2)] {
+        let log = test.create_with(topic, LogConfig::default());
+        for offset in 0..5 {
+            let is_journaled = offset == 0 || offset == 4 && last_is_journaled;
+            let value = vec![fill; if is_journaled { VALUE_BYTES } else { DIRECT_VALUE_BYTES }];
+            let mut builder = record::BatchBuilder::default();
+            builder.append(record::Timestamp(harness::NOW.0 + offset), None, Some(&value));
+
+            let bytes = builder.build().into();
+            let epoch = record::LeaderEpoch(if offset < 3 { 1 } else { 2 });
+            log.append(&harness::checked(&bytes), &bytes, epoch, harness::NOW).unwrap();
+            test.run_for(Duration::from_secs(2));
+        }
+    }
+    assert!(test.dir.counters().direct_writes >= 4);
+    killed(test)
+}
+
+#[test]
+fn only_the_right_file_brings_back_the_direct_writes_that_recovery_has_missed() {
+    for (is_swapped, restarts) in [(false, false), (false, true), (true, false), (true, true)] {
+        let case = format!("swapped: {is_swapped}, restarts: {restarts}");
+        let disk = killed_after_direct_writes(is_swapped);
+        let own = disk.visible(format!("/data/{OLDEST}")).unwrap();
+        match is_swapped {
+            true => overwrite(&disk, OLDEST, &disk.visible("/data/b-0.2/00000000000000000000.log").unwrap()),
+            false => remove(&disk, OLDEST),
+        }
+
+        let mut test = open(disk).unwrap();
+        if restarts {
+            checkpoint(&test);
+            checkpoint(&test);
+            test = open(killed(test)).unwrap();
+        }
+        restore(&test).unwrap();
+        assert!(is_refused(&test, 2) && is_refused(&test, 3), "{case}");
+
+        overwrite(&test.disk, OLDEST, &own);
+        restore(&test).unwrap();
+        assert_lacks(&test, &[], 5, &case);
+        assert!(harness::contents(&test.log("a")) == own, "{case}");
+    }
+}

@@ -22,7 +22,7 @@ use crate::recovery::{RecoveredDirectory, recover};
 use crate::{BrokerEpoch, Log, Settings};
 
 /// What Kafka must not find, or what would be stale at the next adoption.
-const OTTLA_FILES: [&str; 14] = [
+const OTTLA_FILES: [&str; 15] = [
     log_dir_layout::JOURNAL,
     log_dir_layout::CHECKPOINTS[0],
     log_dir_layout::CHECKPOINTS[1],
@@ -33,6 +33,7 @@ const OTTLA_FILES: [&str; 14] = [
     log_dir_layout::ACCEPT_LOSS,
     log_dir_layout::DROP_STRAYS,
     log_dir_layout::KEPT_STRAYS,
+    log_dir_layout::MISSING_WRITES,
     log_dir_layout::REMOVAL_HORIZONS,
     log_dir_layout::REMOVAL_HORIZONS_NEXT,
     log_dir_layout::SCRUB_POSITION,

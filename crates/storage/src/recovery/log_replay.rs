@@ -21,6 +21,7 @@ use crate::log::state::{LogPosition, LogState, RecoveredLog};
 use crate::log_dir_layout;
 use crate::log_dir_shared_state::LogDirContext;
 use crate::log_registry::LogRegistry;
+use crate::missing_writes::{MissingWrite, MissingWrites};
 use crate::producer_memory::RecoveryBudget;
 use crate::producer_state::ProducerState;
 use crate::segment::{IndexSettings, OpenFiles, Segment};
@@ -40,7 +41,22 @@ pub(super) fn repair_all(
     let mut ranges = Vec::new();
     let mut repairs = BTreeMap::new();
     let mut producer_budget = RecoveryBudget::new(shared.settings.producer_bytes_max);
+
+    let missed_before = MissingWrites::read(&*shared.env.disk, &shared.path);
+    let mut missed = MissingWrites::default();
+    let mut register = |log: Arc<Log>, writes: Vec<MissingWrite>| {
+        // This recovery's entry of a write comes last, and replaces an earlier one's.
+        for write in writes.into_iter().rev() {
+            let key = (log.log_id(), write.offsets.start);
+            if !missed.0.contains_key(&key) && log.expect_write(&write) {
+                missed.0.insert(key, write);
+            }
+        }
+        registry.insert_recovered(log);
+    };
+
     for (log_id, mut plan) in plans.logs {
+        let missing_writes = missed_before.of_log(log_id).cloned().collect();
         let directory: Arc<Path> = shared.path.join(log_dir_layout::log_dir_name(&plan.name, plan.log_id)).into();
         let is_relaxed = plan.durability == Durability::Relaxed;
         let has_dropped = plan.drops_segments();
@@ -49,7 +65,7 @@ pub(super) fn repair_all(
             let entry = plan.entry.take().expect("a log without journal records has a checkpoint entry");
             let mut log = untouched(&shared.files, &directory, entry);
             log.faulty = missing_ranges(&plan, &log.segments, &log.epochs, false);
-            registry.insert_recovered(log_of(shared, &plan, log));
+            register(log_of(shared, &plan, log), missing_writes);
             continue;
         }
         let in_tail: usize = plan.ranges.iter().map(|range| range.size_bytes as usize).sum();
@@ -68,6 +84,7 @@ pub(super) fn repair_all(
         let mut repair = LogRepair::new(shared, directory, scanned.durable_commit, &plan, mode);
         repair.switch = shared.settings.switch();
         repair.salvages = salvages;
+        repair.missing_writes = missing_writes;
         repair.begin(&mut plan)?;
         // A log's offset ranges within one journal commit get the same sort key, so that they stay in offset order.
         let (mut commit, mut journal_at) = (0, 0);
@@ -96,7 +113,8 @@ pub(super) fn repair_all(
             shared.sync_together(&segments, &[]).map_err(|error| io_error(&shared.path, &error))?;
         }
     }
-    for (plan, repair) in repairs.into_values().map(|boxed| *boxed) {
+    for (plan, mut repair) in repairs.into_values().map(|boxed| *boxed) {
+        let missing_writes = std::mem::take(&mut repair.missing_writes);
         let repaired = repair.finish()?;
         if repaired.kept_bytes + repaired.dropped_bytes > 0 {
             tracing::warn!(
@@ -112,7 +130,11 @@ pub(super) fn repair_all(
                  named accept-loss in the log directory and start again"
             );
         }
-        registry.insert_recovered(log_of(shared, &plan, repaired));
+        register(log_of(shared, &plan, repaired), missing_writes);
+    }
+
+    if missed != missed_before {
+        missed.write(&*shared.env.disk, &shared.path);
     }
     Ok(())
 }

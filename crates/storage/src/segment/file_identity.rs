@@ -29,6 +29,13 @@ impl Segment {
         self.open_uncached().is_ok_and(|file| self.begins_with_other_batch(&file))
     }
 
+    /// Like [`Self::has_other_first_batch`], but also if that batch is damaged.
+    pub(crate) fn has_other_first_header(&self) -> bool {
+        let mut bytes = [0; HEADER_BYTES];
+        let is_read = self.open_uncached().is_ok_and(|file| matches!(file.read_at(&mut bytes, 0), Ok(HEADER_BYTES)));
+        is_read && !BatchHeader::parse(&bytes).is_ok_and(|header| self.summary().may_begin_with(&header))
+    }
+
     /// Whether the file is open, as for appends, and neither a read nor a scan has looked at its first batch.
     pub(crate) fn has_unidentified_file(&self) -> bool {
         let state = self.state.lock();

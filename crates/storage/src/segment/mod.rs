@@ -53,6 +53,7 @@ pub use segment_metadata::{BatchPosition, FilePosition, SegmentSummary};
 pub use timestamp_search::TimestampOffset;
 pub(crate) use unlinked_files::UnlinkedFile;
 
+use crate::missing_writes::MissingWrite;
 use crate::segment_roll::RollState;
 
 /// A log segment, shared between threads. The lock of its state is held only briefly, and never during disk I/O.
@@ -88,6 +89,7 @@ struct SegmentState {
     truncations: u64,
     // Known damaged ranges, which scans skip.
     damage: Vec<Damage>,
+    missing_writes: Vec<MissingWrite>,
     // The positions of the blocks that cannot be read, in order.
     bad_blocks: Vec<u64>,
     has_compacted_file: bool,
@@ -144,6 +146,7 @@ impl Segment {
             synced: 0,
             truncations: 0,
             damage: Vec::new(),
+            missing_writes: Vec::new(),
             bad_blocks: Vec::new(),
             has_compacted_file: false,
             file_bytes_min: 0,
@@ -203,6 +206,31 @@ impl Segment {
         let (offset_entry, time_entry) = state.indexer.add(place);
         state.offsets.pending.extend(offset_entry);
         state.times.pending.extend(time_entry);
+    }
+
+    /// Registers a batch in a part that [`Self::skip_to`] has passed. The scan that clears its damage rebuilds the indexes.
+    pub(crate) fn note_late(&self, place: &BatchPosition) {
+        let state = &mut *self.state.lock();
+        if place.position == 0 {
+            state.summary.set_first_batch(place);
+        }
+        if place.max_timestamp > state.summary.max_timestamp {
+            state.summary.max_timestamp = place.max_timestamp;
+            state.summary.max_timestamp_offset = place.last_offset;
+            state.indexer = Indexer::new(state.indexer.interval_bytes, place.max_timestamp, place.last_offset);
+            state.times.pending.retain(|entry| entry.offset < place.base_offset);
+        }
+    }
+
+    pub(crate) fn add_missing_write(&self, write: MissingWrite) {
+        let mut state = self.state.lock();
+        state.missing_writes.push(write);
+        // The right file would replace new records too.
+        state.is_disturbed = true;
+    }
+
+    pub(crate) fn missing_writes(&self) -> Vec<MissingWrite> {
+        self.state.lock().missing_writes.clone()
     }
 
     /// Marks the file as damaged from the segment's current end up to `end`, and continues the segment there.

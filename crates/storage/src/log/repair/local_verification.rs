@@ -43,11 +43,12 @@ impl DamagedSegment {
         size_bytes > segment.summary().size_bytes.into() || ends_with_batch
     }
 
-    /// Whether the file has content, but not the recorded size (blocking). It may just be truncated. But if two
-    /// partitions begin alike, or the segment has no recorded CRC, nothing else shows that it is the other one's.
-    pub fn has_wrong_size(&self) -> bool {
-        self.file_version()
-            .is_some_and(|(_, size_bytes)| size_bytes > 0 && size_bytes != u64::from(self.segment.summary().size_bytes))
+    /// Whether the file has content, but not the recorded size or first header (blocking). It may just be damaged. But if two
+    /// partitions begin alike, or the first batch is damaged too, nothing else shows that it is the other one's.
+    pub fn has_doubtful_file(&self) -> bool {
+        let recorded_bytes = u64::from(self.segment.summary().size_bytes);
+        self.file_version().is_some_and(|(_, size_bytes)| size_bytes > 0 && size_bytes != recorded_bytes)
+            || self.segment.has_other_first_header()
     }
 
     /// Like [`Self::file_version`], but on the disk reader thread.
@@ -70,6 +71,9 @@ impl DamagedSegment {
         let mut candidates = self.faulty_ranges();
         segment.sync()?;
         file.evict_cached(0..segment.summary().size_bytes.into())?;
+        for offsets in self.recall_writes(&*file, rewrites)? {
+            subtract(&mut candidates, &offsets);
+        }
         self.scan_around_bad_blocks()?;
         for damage in segment.damage() {
             subtract(&mut candidates, &damage.offsets);

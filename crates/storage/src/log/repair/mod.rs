@@ -11,6 +11,7 @@ mod key_scan;
 mod local_verification;
 pub(crate) mod prefix_backup;
 mod restoration;
+mod returned_writes;
 mod segment_repair;
 mod source_checks;
 

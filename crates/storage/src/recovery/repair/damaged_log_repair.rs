@@ -10,6 +10,7 @@ use crate::journal::record::SegmentPosition;
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::damaged_offset_ranges::mark;
 use crate::log::state::LogPosition;
+use crate::missing_writes::MissingWrite;
 use crate::producer_snapshots::last_epoch;
 use crate::recovery::plan::JournaledRange;
 use crate::segment::{FilePosition, Segment};
@@ -127,12 +128,29 @@ impl LogRepair {
         log: &mut LogInRepair,
         segment: &Arc<Segment>,
         range: &JournaledRange,
+        crc: u32,
     ) -> Result<(), OpenError> {
-        let end = FilePosition { position: range.place.position + range.size_bytes, offset: range.to };
-        let damage = segment.scan_for_damage(end, &LeaderEpochs::default())?;
-        if log.noted >= range.to || damage.iter().any(|damage| damage.positions.end > range.place.position) {
-            return self.note_around_damage(log, segment, end);
+        let offsets = range.from..range.to;
+        let is_in_other_file = self.other_file == Some(segment.base_offset())
+            || self.missing_writes.iter().any(|known| known.is_in_other_file && known.offsets == offsets);
+        let position = range.place.position;
+        self.missing_writes.push(MissingWrite {
+            offsets,
+            position,
+            size_bytes: range.size_bytes,
+            crc,
+            is_in_other_file,
+        });
+
+        let end = FilePosition { position: position + range.size_bytes, offset: range.to };
+        if !is_in_other_file {
+            let damage = segment.scan_for_damage(end, &LeaderEpochs::default())?;
+            if log.noted >= range.to || damage.iter().any(|damage| damage.positions.end > position) {
+                return self.note_around_damage(log, segment, end);
+            }
         }
+
+        mark(&mut self.faulty, range.from..range.to);
         segment.skip_to(end);
         self.give_up(log, range.to);
         Ok(())

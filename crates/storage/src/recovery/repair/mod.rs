@@ -26,6 +26,7 @@ use crate::log::state::LogPosition;
 use crate::log_dir_layout;
 use crate::log_dir_shared_state::LogDirContext;
 use crate::memory_budget::MemoryBudget;
+use crate::missing_writes::MissingWrite;
 use crate::planted_bugs::Switch;
 use crate::producer_state::ProducerState;
 use crate::segment::{BatchPosition, FilePosition, IndexSettings, OpenFiles, Segment, SegmentSummary};
@@ -91,6 +92,11 @@ pub(crate) struct LogRepair {
     known: Vec<(Offset, u32)>,
     /// Whether the journal may have lost the log's last records, so that batches beyond its recorded end are kept.
     pub salvages: bool,
+    /// The direct writes that this recovery or an earlier one has not found.
+    pub missing_writes: Vec<MissingWrite>,
+    has_direct_writes: bool,
+    /// The base offset of the last segment whose file began with another batch than the journal's.
+    other_file: Option<Offset>,
     pub switch: Switch,
 }
 
@@ -146,6 +152,9 @@ impl LogRepair {
                 .map(|it| (it.base_offset, it.generation))
                 .collect(),
             salvages: false,
+            missing_writes: Vec::new(),
+            has_direct_writes: plan.ranges.iter().any(|range| matches!(range.source, RangeSource::Direct { .. })),
+            other_file: None,
             switch: Switch::default(),
         }
     }
@@ -322,7 +331,7 @@ impl LogRepair {
                 let Some(bytes) = self.read_direct_write(&segment, range, crc)? else {
                     if !is_dropped {
                         self.require_written()?;
-                        self.note_damaged_direct_write(log, &segment, range)?;
+                        self.note_damaged_direct_write(log, &segment, range, crc)?;
                     }
                     return Ok(());
                 };
@@ -363,6 +372,9 @@ impl LogRepair {
             log.noted = range.to;
         }
         if let Some(from) = write_from.filter(|_| !is_dropped) {
+            if from == 0 && self.has_direct_writes && segment.has_other_first_batch() {
+                self.other_file = Some(segment.base_offset());
+            }
             let [skip, end] = [from, position].map(|at| (at - range.place.position) as usize);
             self.write_or_buffer(&segment, range, from, &bytes[skip..end], budget)?;
         }
