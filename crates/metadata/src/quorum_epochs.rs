@@ -7,7 +7,7 @@ use protocol::TaggedField;
 use protocol::private_fields::QUORUM_EPOCHS;
 use record::{Offset, Timestamp};
 
-use crate::{Image, tagged_fields};
+use crate::tagged_fields;
 
 const KEPT_MAX: usize = 1_000;
 
@@ -62,14 +62,6 @@ impl QuorumEpochs {
                 to.i64(start.append_time.0);
             }
         });
-    }
-}
-
-impl Image {
-    /// Whether this image is known to be of a history that lacks some of the records in an earlier one.
-    pub fn has_forgotten(&self, earlier: &Image) -> bool {
-        let end = earlier.position.offset;
-        self.quorum_epochs.before(end).zip(earlier.quorum_epochs.before(end)).is_some_and(|(own, other)| own != other)
     }
 }
 

@@ -10,7 +10,11 @@ use replication::{LocalMetadataLog, Replicas};
 use crate::cluster::broker_lifecycle::BrokerLifecycle;
 use crate::cluster::cluster_metadata::ClusterMetadata;
 use crate::cluster::deleted_topics::DeletedTopicsFile;
+use crate::disks::failure_handler::FatalFailure;
 use crate::service_lifecycle::Services;
+
+const HAS_GONE_BACK: &str = "the metadata log has failed: the controllers have forgotten changes that this broker has \
+                             applied, and it must be started again to check its logs";
 
 pub(crate) struct MetadataPublisher {
     node_id: BrokerId,
@@ -18,6 +22,7 @@ pub(crate) struct MetadataPublisher {
     lifecycle: Arc<BrokerLifecycle>,
     services: Arc<Services>,
     removed_topics: Arc<DeletedTopicsFile>,
+    failure: FatalFailure,
     has_old_metadata_log: bool,
     metadata_log: LocalMetadataLog,
     /// Whether this process's registration has appeared in a metadata image yet.
@@ -30,6 +35,7 @@ impl MetadataPublisher {
         broker: &Broker,
         lifecycle: &Arc<BrokerLifecycle>,
         services: &Arc<Services>,
+        failure: &FatalFailure,
     ) {
         let quorum = metadata.quorum.clone();
         let metadata_log = LocalMetadataLog {
@@ -45,6 +51,7 @@ impl MetadataPublisher {
             services: services.clone(),
             removed_topics: metadata.removed_topics.clone(),
             has_old_metadata_log: metadata.has_old_log,
+            failure: failure.clone(),
             metadata_log,
             is_registered: false,
         };
@@ -53,16 +60,17 @@ impl MetadataPublisher {
 
     fn publish(&mut self, update: &Update) {
         let image = &update.image;
+        // Its logs may have leader epochs that the metadata has not reached. Only the election after a start raises those.
+        if self.is_registered && self.replicas.has_gone_back(image) {
+            return self.failure.set(HAS_GONE_BACK.to_owned());
+        }
+
         let found = image.brokers.find(self.node_id);
         let own = found.filter(|found| found.incarnation == self.lifecycle.incarnation());
         if self.is_registered {
             let is_replaced = found.is_some() && own.is_none();
             let has_changed = self.replicas.set_replaced(is_replaced);
-            let has_gone_back = self.replicas.check_update_for_rollback(image);
             self.services.apply(update);
-            if has_gone_back {
-                self.replicas.start_rollback_tasks();
-            }
             if has_changed {
                 if is_replaced {
                     tracing::error!(

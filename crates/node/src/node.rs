@@ -140,7 +140,7 @@ impl Node {
         let lifecycle = new_lifecycle(&shared, &broker, &advertised);
         shared.http_endpoints.follow(lifecycle.clone());
         let services = Arc::new(Services::of_broker(&shared, &broker, &lifecycle, &failure));
-        MetadataPublisher::subscribe(&shared.metadata, &broker, &lifecycle, &services);
+        MetadataPublisher::subscribe(&shared.metadata, &broker, &lifecycle, &services, &failure);
         join_cluster(&shared, &lifecycle).await?;
         sockets::open(&mut advertised)?;
         services.start(&shared);

@@ -31,7 +31,7 @@ impl Default for FatalFailure {
 }
 
 impl FatalFailure {
-    fn set(&self, reason: String) {
+    pub fn set(&self, reason: String) {
         if self.reason.set(reason).is_ok() {
             self.pending.close();
         }

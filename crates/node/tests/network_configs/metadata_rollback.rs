@@ -257,7 +257,7 @@ fn a_broker_that_catches_up_from_a_snapshot_holds_its_retention_only_after_a_rol
                 true => restore_controller(&mut cluster, &older).await,
                 false => cluster.set(OF_TOPIC, TOPIC, "retention.ms", "60000").await,
             }
-            return_past_snapshot(&mut cluster, &[2], is_running).await;
+            return_past_snapshot(&mut cluster, &[2], is_running, goes_back).await;
 
             assert_eq!(hold_notice(&cluster, 2).is_some(), goes_back, "running: {is_running}");
             assert_eq!(first_value_from(&cluster, 0).await.is_some(), goes_back, "running: {is_running}");
@@ -272,11 +272,20 @@ async fn take_away(cluster: &mut Cluster, id: i32, keeps_running: bool) {
     }
 }
 
-async fn return_past_snapshot(cluster: &mut Cluster, ids: &[i32], are_running: bool) {
+async fn return_past_snapshot(cluster: &mut Cluster, ids: &[i32], are_running: bool, has_gone_back: bool) {
     cluster.world.sleep(seconds(200.0)).await;
-    match are_running {
-        true => cluster.world.heal(),
-        false => cluster.start(ids.to_vec()).await.unwrap(),
+    cluster.world.heal();
+    for id in ids.iter().filter(|_| are_running && has_gone_back) {
+        sim_cluster::expect_exits(&["the controllers have forgotten"]);
+        tokio::select! { biased;
+            _ = cluster.running[id].failed() => {}
+            () = cluster.world.sleep(seconds(60.0)) => panic!("broker {id} goes on"),
+        }
+        cluster.kill_process(*id).await;
+    }
+
+    if !are_running || has_gone_back {
+        cluster.start(ids.to_vec()).await.unwrap();
     }
     cluster.world.sleep(seconds(60.0)).await;
 }
@@ -303,7 +312,7 @@ fn former_replicas_without_their_logs_take_no_writes() {
                 }
             }
             restore_controller(&mut cluster, &older).await;
-            return_past_snapshot(&mut cluster, &[2, 3], are_running).await;
+            return_past_snapshot(&mut cluster, &[2, 3], are_running, true).await;
 
             let notices = cluster.running[&leader(&cluster).await].broker().replicas.unknown_end_notices();
             assert_eq!(
@@ -351,6 +360,37 @@ fn a_follower_sets_aside_what_an_unaware_leader_has_deleted_by_the_restored_rete
             assert!(saved.len() == 1 && saved[0].windows(5).any(|it| it == b"first"), "behind: {is_behind}");
         });
     }
+}
+
+#[test]
+fn a_follower_reports_what_an_unaware_leader_has_compacted_by_the_restored_policy() {
+    with_nodes(3, &KEYS, |mut cluster| async move {
+        cluster.create(&[2, 3]).await;
+        for (key, value) in [
+            ("unclean.leader.election.enable", "true"),
+            ("min.compaction.lag.ms", "60000"),
+            ("cleanup.policy", "compact"),
+        ] {
+            cluster.set(OF_TOPIC, TOPIC, key, value).await;
+        }
+        for value in ["first", "second", "third"] {
+            write(&cluster, value).await;
+        }
+        stop(&mut cluster, &[2]).await;
+        let older = back_up_controller(&mut cluster).await;
+        cluster.world.sleep(seconds(5.0)).await;
+        cluster.set(OF_TOPIC, TOPIC, "cleanup.policy", "delete").await;
+        stop(&mut cluster, &[3]).await;
+
+        restore_controller(&mut cluster, &older).await;
+        cluster.start([2]).await.unwrap();
+        cluster.world.sleep(seconds(120.0)).await;
+        assert_ne!(first_value_from(&cluster, 0).await.as_deref(), Some("first"));
+
+        put_back(&cluster, 3, &Files::new());
+        cluster.start([3]).await.unwrap();
+        cluster.until(|it| difference(it, 3).is_some()).await;
+    });
 }
 
 #[test]

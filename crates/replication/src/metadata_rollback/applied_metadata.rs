@@ -95,6 +95,10 @@ impl AppliedMetadata {
         self.held.get(&topic).copied()
     }
 
+    pub fn holds_compaction(&self, topic: TopicId) -> bool {
+        self.configured(topic).compacts() && !self.effective(topic).compacts()
+    }
+
     pub fn has_holds(&self) -> bool {
         !self.held.is_empty()
     }

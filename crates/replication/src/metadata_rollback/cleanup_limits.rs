@@ -35,6 +35,11 @@ impl CleanupLimits {
         }
     }
 
+    pub fn compacts(self) -> bool {
+        let [_, _, compaction_lag_ms, _] = self.0;
+        compaction_lag_ms < UNLIMITED
+    }
+
     /// The limits that keep whatever either keeps.
     pub fn union(self, other: Self) -> Self {
         Self(std::array::from_fn(|key| self.0[key].max(other.0[key])))

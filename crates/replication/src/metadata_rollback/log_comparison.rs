@@ -33,15 +33,14 @@ const EPOCHS_COMPARED_MAX: usize = 8;
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Compares each replica once it is in sync. If one differs, the next start compares all of them again.
-pub(crate) async fn run(env: Env, replicas: Weak<Replicas>, rollback: u64) {
+pub(crate) async fn run(env: Env, replicas: Weak<Replicas>) {
     let clock = &env.clock;
     let mut connections = PeerConnections::new(&env, "log-comparison");
     let mut compared: BTreeSet<(PartitionId, BrokerId)> = BTreeSet::new();
     let mut has_difference = false;
     let mut prefixes = DeletedPrefixes::default();
 
-    let is_current = |replicas: &Arc<Replicas>| replicas.rollback.0.lock().rollbacks == rollback;
-    while let Some(replicas) = replicas.upgrade().filter(is_current) {
+    while let Some(replicas) = replicas.upgrade() {
         let has_all_logs = replicas.not_found.lock().is_empty();
         let mut is_complete = has_all_logs && replicas.strays.is_empty();
         is_complete &= prefixes.save_all(&replicas).await;
@@ -70,7 +69,7 @@ pub(crate) async fn run(env: Env, replicas: Weak<Replicas>, rollback: u64) {
             }
         }
 
-        if is_complete && is_current(&replicas) {
+        if is_complete {
             return replicas.rollback.set_needs_comparison(has_difference);
         }
         drop(replicas);
@@ -156,9 +155,14 @@ pub(crate) async fn compare(
         Some(Err(_)) | None => return Err(format!("broker {} cannot read that log", replicas.node_and_epoch().0)),
     };
 
+    // The other replica may have compacted by a restored policy what this one keeps.
+    let must_be_equal = replicas.rollback.0.lock().applied.holds_compaction(log.topic_id());
     let mut found = Comparison::Unknown;
     for own in ours {
         let next = theirs.get(theirs.partition_point(|other| other.end() <= own.start()));
+        if must_be_equal && !own.3 && next.is_some_and(|other| other.start() >= own.start() && other.2 != own.2) {
+            return Ok(Comparison::Differs(own.start()..own.end()));
+        }
         match next.filter(|other| other.start() < own.end()) {
             Some(other) if other.matches(&own) => found = Comparison::Equal,
             Some(_) => return Ok(Comparison::Differs(own.start()..own.end())),

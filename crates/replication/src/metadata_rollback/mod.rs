@@ -45,8 +45,6 @@ struct GuardState {
     is_sharing: bool,
     /// The brokers that know the holds, each with the broker epoch in which it was told.
     told: BTreeMap<BrokerId, i64>,
-    /// It counts the suspected rollbacks. Only the `log_comparison` of the last one goes on.
-    rollbacks: u64,
     /// The health notice of `deleted_prefixes`.
     backup_notice: Option<String>,
     /// The errors of the log directories to which `applied` cannot be written.
@@ -87,25 +85,13 @@ impl Replicas {
         }
     }
 
-    /// Checks each later image before it is applied, since it may come from a snapshot. Returns whether it has gone back.
-    pub fn check_update_for_rollback(&self, image: &Image) -> bool {
-        if self.rollback.0.lock().applied.is_forgotten_by(image) != Some(true) {
-            return false;
-        }
-        self.suspect_rollback(image);
-        self.all().iter().for_each(|partition| self.rollback.protect(partition));
-
-        // The image expects the logs here that a forgotten reassignment has moved away.
-        let before = self.image();
-        let node = self.node_and_epoch().0;
-        let has_moved = |id: &_| before.topics.partition(*id).is_some_and(|it| !it.replicas.contains(&node));
-        self.not_found.lock().extend(image.topics.hosted_by(node).filter(has_moved));
-        true
+    /// Whether a later image, which may come from a snapshot, lacks changes that this process has applied.
+    pub fn has_gone_back(&self, image: &Image) -> bool {
+        self.rollback.0.lock().applied.is_forgotten_by(image) == Some(true)
     }
 
     fn suspect_rollback(&self, image: &Image) {
         tracing::info!("the metadata log may lack changes that this broker has applied, so its logs are checked");
-        self.rollback.0.lock().rollbacks += 1;
         self.rollback.set_needs_comparison(true);
         self.hold_limits(image, &self.topics_with_records(image));
     }
@@ -115,21 +101,17 @@ impl Replicas {
         let mut state = self.rollback.0.lock();
         state.applied.advance_to(image);
         state.applied.follow_all(image, &mut self.own_topic_configs(image), protected);
-        state.told.clear();
-        state.config_changes += 1;
-        state.wake_writers();
 
         if let Some(notice) = state.applied.hold_notice(image) {
             tracing::warn!("{notice}");
         }
     }
 
-    /// Starts the tasks that a suspected rollback needs. The image that has shown it must have been applied.
+    /// Starts the tasks that a suspected rollback needs. The first metadata image must have been applied.
     pub fn start_rollback_tasks(self: &Arc<Self>) {
         self.start_sharing_holds();
         if self.rollback.needs_comparison() {
-            let number = self.rollback.0.lock().rollbacks;
-            let compare = log_comparison::run(self.env.clone(), Arc::downgrade(self), number);
+            let compare = log_comparison::run(self.env.clone(), Arc::downgrade(self));
             self.env.spawn.task("log comparison", Box::pin(compare));
         }
     }

@@ -14,8 +14,6 @@ pub(super) struct Elections {
     matched_epoch: AtomicI32,
     /// Whether the log may have leader epochs that the metadata has forgotten, and has used again for other elections.
     may_be_forgotten: AtomicBool,
-    /// The leader epoch of this replica when that was noticed. A late response of its leader proves nothing.
-    forgotten_epoch: AtomicI32,
 }
 
 impl Default for Elections {
@@ -24,7 +22,6 @@ impl Default for Elections {
             lossy_epoch: LeaderEpoch::NONE.0.into(),
             matched_epoch: LeaderEpoch::NONE.0.into(),
             may_be_forgotten: false.into(),
-            forgotten_epoch: LeaderEpoch::NONE.0.into(),
         }
     }
 }
@@ -37,16 +34,12 @@ impl Partition {
 
     /// Makes truncations save their records until this replica has matched a leader.
     pub(crate) fn distrust_leader_epochs(&self) {
-        self.elections.forgotten_epoch.store(self.leader_epoch().0, Ordering::Release);
         self.elections.may_be_forgotten.store(true, Ordering::Release);
-        self.elections.matched_epoch.store(LeaderEpoch::NONE.0, Ordering::Release);
     }
 
     /// Records that this replica's log is a prefix of the leader's log in this epoch.
     pub(crate) fn note_match(&self, leader_epoch: LeaderEpoch) {
-        if leader_epoch.0 != self.elections.forgotten_epoch.load(Ordering::Acquire) {
-            self.elections.matched_epoch.store(leader_epoch.0, Ordering::Release);
-        }
+        self.elections.matched_epoch.store(leader_epoch.0, Ordering::Release);
     }
 
     pub(crate) fn matched_epoch(&self) -> LeaderEpoch {

@@ -111,9 +111,7 @@ impl Replicas {
         let Some(partition) = self.take_replica(topic, index) else { return };
         self.stop(&partition);
 
-        let is_witnessed = !self.strays.forget_restored(id)
-            && !image.has_forgotten(before)
-            && has_witnessed_removal(before, image, id, self.node_id);
+        let is_witnessed = !self.strays.forget_restored(id) && has_witnessed_removal(before, image, id, self.node_id);
         let was_adding = |broker: &BrokerId| before.topics.partition(id).is_some_and(|it| it.adding.contains(broker));
         let origin = Origin::Reassignment { is_witnessed, added: wanted.isr.iter().copied().rfind(was_adding) };
         let location = Location { directory: partition.directory(), log: partition.log() };
