@@ -28,6 +28,8 @@ pub(crate) const APPLIED_METADATA: &str = "applied-metadata";
 pub(crate) const APPLIED_METADATA_NEXT: &str = "applied-metadata.tmp";
 /// The file with the checksums of the direct writes that recovery has not found.
 pub(crate) const MISSING_WRITES: &str = "missing-writes";
+/// What an interrupted replacement of that file leaves.
+pub(crate) const MISSING_WRITES_NEXT: &str = "missing-writes.tmp";
 /// The file with the place at which the scrubber goes on.
 pub(crate) const SCRUB_POSITION: &str = "scrub-position";
 /// The subdirectory with the files of the journal, the write-ahead log shared by all partitions.

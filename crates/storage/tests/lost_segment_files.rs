@@ -618,3 +618,21 @@ fn only_the_right_file_brings_back_the_direct_writes_that_recovery_has_missed() 
         assert!(harness::contents(&test.log("a")) == own, "{case}");
     }
 }
+
+#[test]
+fn a_file_that_ends_within_a_missing_direct_write_brings_its_whole_batches_back() {
+    let test = open(killed(populated(Durability::Flush))).unwrap();
+    for tag in 0..2 {
+        append(&test.log("a"), &batch(tag, 1, DIRECT_VALUE_BYTES)).unwrap();
+    }
+    test.run_for(Duration::from_secs(2));
+    assert_eq!(test.dir.counters().direct_writes, 1);
+    let disk = killed(test);
+    let own = disk.visible(format!("/data/{ACTIVE}")).unwrap();
+    cut(&disk, ACTIVE, 0);
+
+    let test = open(disk).unwrap();
+    overwrite(&test.disk, ACTIVE, &own[..own.len() - 100]);
+    restore(&test).unwrap();
+    assert_lacks(&test, &[END + 1], END + 2, "a short file");
+}

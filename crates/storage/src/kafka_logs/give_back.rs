@@ -22,7 +22,7 @@ use crate::recovery::{RecoveredDirectory, recover};
 use crate::{BrokerEpoch, Log, Settings};
 
 /// What Kafka must not find, or what would be stale at the next adoption.
-const OTTLA_FILES: [&str; 15] = [
+const OTTLA_FILES: [&str; 16] = [
     log_dir_layout::JOURNAL,
     log_dir_layout::CHECKPOINTS[0],
     log_dir_layout::CHECKPOINTS[1],
@@ -34,6 +34,7 @@ const OTTLA_FILES: [&str; 15] = [
     log_dir_layout::DROP_STRAYS,
     log_dir_layout::KEPT_STRAYS,
     log_dir_layout::MISSING_WRITES,
+    log_dir_layout::MISSING_WRITES_NEXT,
     log_dir_layout::REMOVAL_HORIZONS,
     log_dir_layout::REMOVAL_HORIZONS_NEXT,
     log_dir_layout::SCRUB_POSITION,

@@ -11,7 +11,7 @@ use crate::recovery::io_error;
 use crate::recovery::plan::RecoveryPlans;
 
 /// File names that are expected in a log directory or in the metadata log's directory.
-const KNOWN: [&str; 29] = [
+const KNOWN: [&str; 30] = [
     log_dir_layout::APPLIED_METADATA,
     log_dir_layout::APPLIED_METADATA_NEXT,
     log_dir_layout::BROKER_EPOCH,
@@ -27,6 +27,7 @@ const KNOWN: [&str; 29] = [
     log_dir_layout::DROP_STRAYS,
     log_dir_layout::KEPT_STRAYS,
     log_dir_layout::MISSING_WRITES,
+    log_dir_layout::MISSING_WRITES_NEXT,
     log_dir_layout::REMOVAL_HORIZONS,
     log_dir_layout::REMOVAL_HORIZONS_NEXT,
     log_dir_layout::JOURNAL,

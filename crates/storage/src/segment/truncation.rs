@@ -96,7 +96,10 @@ impl Segment {
             file.size_bytes = file.size_bytes.min(left.size_bytes);
             file.size_bytes > 0
         });
-        state.missing_writes.retain(|write| write.offsets.start < left.end_offset);
+        // The checksum of a write says nothing about a part of it.
+        state.missing_writes.retain(|write| {
+            write.offsets.end <= left.end_offset || write.is_in_other_file && write.offsets.start < left.end_offset
+        });
         state.truncations += 1;
         self.verified.forget(left.size_bytes..u32::MAX);
         state.damage.retain_mut(|damage| {

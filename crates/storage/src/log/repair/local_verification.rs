@@ -71,10 +71,12 @@ impl DamagedSegment {
         let mut candidates = self.faulty_ranges();
         segment.sync()?;
         file.evict_cached(0..segment.summary().size_bytes.into())?;
-        for offsets in self.recall_writes(&*file, rewrites)? {
-            subtract(&mut candidates, &offsets);
-        }
+        let missing_writes = self.recall_writes(&*file, rewrites)?;
         self.scan_around_bad_blocks()?;
+
+        for write in missing_writes.iter().filter(|write| self.has_other_batches_at(write)) {
+            subtract(&mut candidates, &write.offsets);
+        }
         for damage in segment.damage() {
             subtract(&mut candidates, &damage.offsets);
         }

@@ -1,10 +1,8 @@
 //! Compares a segment's file with the checksums of the [direct writes that recovery has missed](crate::missing_writes).
-use std::ops::Range;
-
 use env::File;
-use record::{Batches, Offset};
+use record::Batches;
 
-use super::{DamagedSegment, LOG_CHANGED, RepairError};
+use super::{DamagedSegment, LOG_CHANGED, RepairError, overlap};
 use crate::log::Log;
 use crate::missing_writes::MissingWrite;
 use crate::segment::BatchPosition;
@@ -28,9 +26,14 @@ impl Log {
 }
 
 impl DamagedSegment {
-    /// Tells the log the timestamps and leader epochs of the writes that the file has again (blocking). Returns the offsets
-    /// of the others, whose batches prove nothing by being valid.
-    pub(super) fn recall_writes(&self, file: &dyn File, rewrites: u64) -> Result<Vec<Range<Offset>>, RepairError> {
+    /// Whether no damage explains that the file lacks this write, so that its valid batches are others.
+    pub(super) fn has_other_batches_at(&self, write: &MissingWrite) -> bool {
+        let is_damaged = self.segment.damage().iter().any(|it| overlap(&it.offsets, &write.offsets).is_some());
+        write.is_in_other_file || !is_damaged
+    }
+
+    /// Tells the log the timestamps and leader epochs of the writes that the file has again (blocking). Returns the others.
+    pub(super) fn recall_writes(&self, file: &dyn File, rewrites: u64) -> Result<Vec<MissingWrite>, RepairError> {
         let Self { log, segment } = self;
         let mut missing = Vec::new();
         for write in segment.missing_writes() {
@@ -39,7 +42,7 @@ impl DamagedSegment {
             crate::disk_reader::note_progress();
             let is_truncated = segment.summary().end_offset < write.offsets.end;
             if is_truncated || !is_read || record::crc32c(&bytes) != write.crc {
-                missing.push(write.offsets);
+                missing.push(write);
                 continue;
             }
 
