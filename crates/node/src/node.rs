@@ -141,7 +141,7 @@ impl Node {
         shared.http_endpoints.follow(lifecycle.clone());
         let services = Arc::new(Services::of_broker(&shared, &broker, &lifecycle, &failure));
         MetadataPublisher::subscribe(&shared.metadata, &broker, &lifecycle, &services, &failure);
-        join_cluster(&shared, &lifecycle).await?;
+        join_cluster(&shared, &lifecycle, &failure).await?;
         sockets::open(&mut advertised)?;
         services.start(&shared);
         crate::activity_sampler::start(&broker);
@@ -272,7 +272,11 @@ fn new_lifecycle(shared: &SharedServer, broker: &Broker, advertised: &Listeners)
 }
 
 /// Registers the broker, starts its heartbeats, and waits until the controller has unfenced it.
-async fn join_cluster(shared: &SharedServer, lifecycle: &Arc<BrokerLifecycle>) -> Result<(), StartError> {
+async fn join_cluster(
+    shared: &SharedServer,
+    lifecycle: &Arc<BrokerLifecycle>,
+    failure: &FatalFailure,
+) -> Result<(), StartError> {
     let joined = async {
         lifecycle.register(&shared.to_controller).await?;
         if let Some(written) = lifecycle.log_reports.note_epoch(lifecycle.epoch()) {
@@ -292,6 +296,7 @@ async fn join_cluster(shared: &SharedServer, lifecycle: &Arc<BrokerLifecycle>) -
     tokio::select! { biased;
         () = shared.metadata.controller.ended() => Err(log_ended(&shared.metadata.quorum)),
         joined = joined => joined,
+        reason = failure.wait() => Err(StartError(reason)),
     }
 }
 
