@@ -57,6 +57,7 @@ pub const FAILED_DIRECTORY: FaultErrors = FaultErrors {
         "records cannot be read",
         "records of a share group cannot be read",
         "the file kept-strays cannot be written",
+        "the log cannot be compacted",
         "the log directory could not be closed cleanly",
         "the log directory goes offline",
         "the log directory is offline",
