@@ -82,6 +82,12 @@ pub trait File: Send + Sync {
         Ok(())
     }
 
+    /// Frees the blocks of this range, which then reads as zeros, without changing the length. The error is `Unsupported`
+    /// if the file system cannot do that, or if the file has another hard link, which may be somebody's backup.
+    fn punch_hole(&self, _range: Range<u64>) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// The inode number, which tells whether a path still leads to this file. This does not block.
     fn id(&self) -> Option<u64> {
         None

@@ -294,3 +294,21 @@ fn a_file_in_the_working_directory_is_replaced() {
     replaced.unwrap();
     assert_eq!(content.unwrap(), b"content");
 }
+
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
+#[test]
+fn a_hole_reads_as_zeros_and_spares_a_file_with_another_hard_link() {
+    on_both("hole", |disk, dir| {
+        let path = dir.join("a");
+        write(disk, &path, &[1; 20_000]);
+        let file = disk.open(&path, OpenOptions::WRITE).unwrap();
+        file.punch_hole(100..15_000).unwrap();
+
+        // The simulated disk has no hard links.
+        if file.raw_fd().is_some() {
+            std::fs::hard_link(&path, dir.join("b")).unwrap();
+            assert_eq!(kind(file.punch_hole(0..20_000)), ErrorKind::Unsupported);
+        }
+        assert!(read_file(disk, &path, 20_000).unwrap() == [&[1; 100][..], &[0; 14_900], &[1; 5000]].concat());
+    });
+}

@@ -71,6 +71,14 @@ pub fn preallocate(file: &fs::File, range: Range<u64>) -> io::Result<()> {
     }
 }
 
+pub fn punch_hole(file: &fs::File, range: Range<u64>) -> io::Result<()> {
+    let flags = rustix::fs::FallocateFlags::KEEP_SIZE | rustix::fs::FallocateFlags::PUNCH_HOLE;
+    match rustix::io::retry_on_intr(|| rustix::fs::fallocate(file, flags, range.start, range.end - range.start)) {
+        Err(Errno::OPNOTSUPP) => Err(io::ErrorKind::Unsupported.into()),
+        punched => Ok(punched?),
+    }
+}
+
 pub fn file_system(path: &Path) -> Option<Box<dyn FileSystem>> {
     Some(Box::new(syncfs::FileSystem::of(path)?))
 }

@@ -41,6 +41,10 @@ pub fn preallocate(_file: &fs::File, _range: Range<u64>) -> io::Result<()> {
     Ok(())
 }
 
+pub fn punch_hole(_file: &fs::File, _range: Range<u64>) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 /// The bytes that one thread reads are not counted.
 pub fn disk_bytes_read() -> u64 {
     0

@@ -275,6 +275,13 @@ impl File for OpenFile {
         os::preallocate(&self.file, range)
     }
 
+    fn punch_hole(&self, range: Range<u64>) -> io::Result<()> {
+        if self.file.metadata()?.nlink() > 1 {
+            return Err(io::Error::new(io::ErrorKind::Unsupported, "the file has another hard link"));
+        }
+        os::punch_hole(&self.file, range)
+    }
+
     fn modified_ms(&self) -> io::Result<i64> {
         let modified = self.file.metadata()?.modified()?;
         Ok(match modified.duration_since(UNIX_EPOCH) {

@@ -135,6 +135,10 @@ impl File for Counting<Arc<dyn File>> {
         self.count(self.inner.preallocate(range))
     }
 
+    fn punch_hole(&self, range: Range<u64>) -> io::Result<()> {
+        self.count(self.inner.punch_hole(range))
+    }
+
     fn modified_ms(&self) -> io::Result<i64> {
         self.count(self.inner.modified_ms())
     }

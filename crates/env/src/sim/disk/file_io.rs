@@ -128,6 +128,32 @@ impl DiskState {
         Ok(())
     }
 
+    /// Whole pages are gone at once. The parts at the edges are overwritten with zeros, which a power loss may undo.
+    pub fn punch_hole(&mut self, inode: InodeId, path: &Arc<str>, range: Range<u64>) -> io::Result<()> {
+        self.mutate(Call::Write, path, |state| {
+            state.faults.check(Call::Write, path)?;
+            let end = range.end.min(state.file(inode).visible.len);
+            let before_bytes = state.file(inode).allocated_bytes();
+
+            for (index, within, part) in split(range.start, end.saturating_sub(range.start) as usize) {
+                let file = state.file_mut(inode);
+                if within.len() == PAGE {
+                    file.visible.set_page(index, None);
+                    file.durable.set_page(index, None);
+                } else if file.visible.page(index).is_some() {
+                    let zeros = [IoSlice::new(&[0; PAGE])];
+                    let at = range.start + part.start as u64;
+                    state.write_pages(inode, path, WriteCursor::new(&zeros), within.len(), at)?;
+                }
+            }
+            state.faults.heal(inode, range);
+
+            let volume = state.file(inode).volume;
+            state.volumes.0[volume].used_bytes -= before_bytes - state.file(inode).allocated_bytes();
+            Ok(())
+        })
+    }
+
     pub fn set_len(&mut self, inode: InodeId, path: &Arc<str>, len: u64) -> io::Result<()> {
         self.mutate(Call::SetLen, path, |state| {
             state.faults.check(Call::SetLen, path)?;

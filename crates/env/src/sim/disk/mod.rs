@@ -487,6 +487,11 @@ impl File for OpenFile {
         self.disk.state().preallocate(self.inode, range.end)
     }
 
+    fn punch_hole(&self, range: Range<u64>) -> io::Result<()> {
+        self.check_writable()?;
+        self.disk.state().punch_hole(self.inode, &self.path, range)
+    }
+
     fn modified_ms(&self) -> io::Result<i64> {
         let state = self.disk.state();
         state.check_power()?;
