@@ -188,6 +188,27 @@ def a_full_follower_deletes_with_its_leader(cluster, kind):
     expect_equal(cluster.consume("kept"), written, "the records")
 
 
+def a_trim_within_the_active_segment_frees_its_blocks(cluster, kind):
+    cluster.voters = [1]
+    volume = mount(cluster[1], kind)
+    cluster.start_all(ALONE)
+    cluster.create_topic("trimmed", [[1]])
+    live = cluster.produce("trimmed", 500, size=RECORD_BYTES)[490:]
+    wait_until(lambda: segment_bytes(cluster[1], "trimmed") > 500 * RECORD_BYTES, "the segment is written")
+    [segment] = cluster[1].files("trimmed-*/*.log")
+
+    with kept_full(volume):
+        done = cluster.ottla("topic", "trim", "trimmed", "--to", "490", "--yes")
+        expect_equal(done.returncode, 0, f"the exit code after {done.stderr}")
+        wait_until(lambda: cluster[1].expect_running() or segment.stat().st_blocks * 512 < 16 * MIB, "the blocks are free")
+        cluster.kill(1)
+        expect_equal(start_and_read(cluster, "trimmed"), live, "the records")
+
+    cluster.stop(1)
+    verified = cluster.run_ottla("log", "verify", cluster[1].data)
+    expect_equal(verified.returncode, 0, f"the exit code after {verified.stdout}")
+
+
 def on(kind, check):
     def scenario(cluster):
         check(cluster, kind)
@@ -200,5 +221,6 @@ if __name__ == "__main__":
     if INSIDE not in os.environ:
         variables = os.environ | {INSIDE: "1", "PATH": f"{os.environ['PATH']}:/usr/sbin:/sbin"}
         os.execvpe("unshare", ["unshare", "--mount", sys.executable, *sys.argv], variables)
-    checks = (a_producer_fills_the_disk, another_program_keeps_the_disk_full, a_full_follower_deletes_with_its_leader)
+    checks = (a_producer_fills_the_disk, another_program_keeps_the_disk_full, a_full_follower_deletes_with_its_leader,
+              a_trim_within_the_active_segment_frees_its_blocks)
     run(*(on(kind, check) for check in checks for kind in MKFS), side_by_side=2, all_need=["plain"])

@@ -18,6 +18,7 @@ const DELETING_CALLS: &[&str] = &[
     ".delete_log(",
     ".delete_records(",
     ".empty_for_copy(",
+    ".punch_hole(",
     ".raise_start(",
     ".remove_file(",
     ".remove_files(",

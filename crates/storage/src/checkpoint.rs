@@ -2,7 +2,6 @@
 //! partitions of a log directory) begins, and the state of each log at that point. Two files are written alternately,
 //! so a torn write leaves the other intact; the sequence number and checksum identify the newest valid one.
 use std::fmt;
-use std::num::NonZeroU32;
 use std::ops::Range;
 
 use record::{LeaderEpoch, Offset, TopicId, TopicPartition};
@@ -13,7 +12,7 @@ use crate::leader_epochs::LeaderEpochs;
 use crate::log::state::LogPosition;
 use crate::producer_memory::RecoveryBudget;
 use crate::producer_state::{ProducerState, Snapshot, SnapshotInfo};
-use crate::segment::SegmentSummary;
+use crate::segment::{FileIdentity, SegmentSummary};
 use crate::settings::Durability;
 
 const MAGIC: &[u8; 8] = b"OTTLACKP";
@@ -86,7 +85,7 @@ pub(crate) enum CheckpointError {
 #[derive(Clone)]
 pub(crate) struct CheckpointBuilder {
     bytes: Vec<u8>,
-    /// The CRC of each segment's first batch. They follow the checksum, where earlier builds ignore them.
+    /// The identity of each segment's file. They follow the checksum, where earlier builds ignore them.
     trailer: Vec<u8>,
     entries: u32,
     version: u16,
@@ -119,7 +118,7 @@ impl CheckpointBuilder {
         self.entries += 1;
 
         for segment in entry.segments {
-            put(&mut self.trailer, segment.first_batch_crc.map_or(0, NonZeroU32::get).to_be_bytes());
+            put(&mut self.trailer, segment.identity.encode().to_be_bytes());
         }
         if entry.tiered_start.is_some() {
             self.version = TIERED_VERSION;
@@ -267,7 +266,7 @@ pub(crate) fn decode_within(
     Ok((header, entries))
 }
 
-/// Gives the segments the CRCs of their first batches, if the trailer is intact. `bytes` begin at the checkpoint's checksum.
+/// Gives the segments the identities of their files, if the trailer is intact. `bytes` begin at the checkpoint's checksum.
 fn apply_trailer(bytes: &[u8], entries: &mut [CheckpointEntry]) {
     let count: usize = entries.iter().map(|entry| entry.segments.len()).sum();
     let mut fields = Fields(bytes);
@@ -278,7 +277,7 @@ fn apply_trailer(bytes: &[u8], entries: &mut [CheckpointEntry]) {
 
     let mut crcs = Fields(&covered[4..]);
     for segment in entries.iter_mut().flat_map(|entry| &mut entry.segments) {
-        segment.first_batch_crc = crcs.u32().and_then(NonZeroU32::new);
+        segment.identity = crcs.u32().map_or(FileIdentity::Unknown, FileIdentity::decode);
     }
 }
 

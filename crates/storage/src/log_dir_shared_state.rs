@@ -71,6 +71,7 @@ pub(crate) struct LogDirContext {
     is_full: AtomicBool,
     /// Whether the operator has accepted data loss with an `accept-loss` file. The next checkpoint records that.
     pub has_accepted_loss: AtomicBool,
+    pub unsaved_missing_writes: Mutex<Option<crate::missing_writes::MissingWrites>>,
     /// Whether the `may-lack-logs` file may go, once a checkpoint that begins from now on is complete.
     pub removes_lost_logs_marker: AtomicBool,
     /// Whether the committer must look for a journal file that another program has removed.
@@ -229,6 +230,7 @@ impl LogDirContext {
             shortage: Mutex::default(),
             is_full: AtomicBool::new(false),
             has_accepted_loss: AtomicBool::new(false),
+            unsaved_missing_writes: Mutex::default(),
             removes_lost_logs_marker: AtomicBool::new(false),
             restores_journal: AtomicBool::new(false),
             lacks_journal_file: AtomicBool::new(false),

@@ -12,6 +12,7 @@ use record::Offset;
 
 use crate::journal::record::Fields;
 use crate::log_dir_layout::MISSING_WRITES;
+use crate::log_dir_shared_state::LogDirContext;
 
 /// This is enough for two million writes.
 const FILE_BYTES_MAX: u64 = 80 << 20;
@@ -43,8 +44,8 @@ impl MissingWrites {
         decoded.unwrap_or_default()
     }
 
-    /// A full disk must not stop the start, so after an error only this process knows the writes.
-    pub fn write(&self, disk: &dyn Disk, directory: &Path) {
+    /// A full disk must not stop the start, so after an error each checkpoint tries again.
+    pub fn write(self, shared: &LogDirContext) {
         let mut bytes = Vec::new();
         for ((log_id, _), write) in &self.0 {
             bytes.extend(log_id.to_be_bytes());
@@ -54,8 +55,9 @@ impl MissingWrites {
         }
         bytes.extend(record::crc32c(&bytes).to_be_bytes());
 
-        if let Err(error) = replace_file(disk, &directory.join(MISSING_WRITES), &bytes) {
-            tracing::warn!(directory = %directory.display(), %error, "the file missing-writes cannot be written");
+        if let Err(error) = replace_file(&*shared.env.disk, &shared.path.join(MISSING_WRITES), &bytes) {
+            tracing::warn!(directory = %shared.path.display(), %error, "the file missing-writes cannot be written");
+            *shared.unsaved_missing_writes.lock() = Some(self);
         }
     }
 

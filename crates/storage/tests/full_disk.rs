@@ -378,3 +378,19 @@ fn the_broker_epoch_is_replaced() {
         test.disk.exhaust(Exhausted::Both);
     }
 }
+
+#[test]
+fn the_applied_metadata_is_recorded_on_a_full_disk() {
+    let test = Harness::new(settings());
+    test.dir.write_applied_metadata("topic 0\n").unwrap();
+    test.disk.exhaust(Exhausted::Both);
+
+    for lines in ["topic 1\n".repeat(1000), "topic 2\n".to_owned()] {
+        assert!(test.dir.write_applied_metadata(&lines).unwrap());
+        let restarted = Harness::on(test.disk.durable_image(), settings()).unwrap();
+        assert_eq!(restarted.dir.read_applied_metadata().unwrap(), lines);
+    }
+
+    corruption_harness::flip(&test.disk, "applied-metadata", 20, 1);
+    assert_eq!(test.dir.read_applied_metadata().unwrap(), "topic 0\n");
+}

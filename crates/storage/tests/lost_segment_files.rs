@@ -636,3 +636,70 @@ fn a_file_that_ends_within_a_missing_direct_write_brings_its_whole_batches_back(
     restore(&test).unwrap();
     assert_lacks(&test, &[END + 1], END + 2, "a short file");
 }
+
+#[test]
+fn another_partition_s_file_is_refused_although_both_begin_with_the_same_markers() {
+    use crate::consumer::{self, MARKER};
+    for (markers, truncates) in [(1, false), (3, false), (3, true)] {
+        let test = Harness::new(settings());
+        for (topic, tag) in [("a", 1), ("b", 2)] {
+            let log = test.create(topic);
+            (0..markers).for_each(|id| assert!(consumer::append(&log, consumer::end(id, 1, true), MARKER).is_ok()));
+            if truncates {
+                append(&log, &batch(3 - tag, 1, 100)).unwrap();
+                checkpoint(&test);
+                assert_eq!(test.wait(log.truncate_to(Offset(markers))), Ok(Offset(markers)));
+            }
+        }
+        checkpoint(&test);
+
+        let test = open(killed(test)).unwrap();
+        append(&test.log("a"), &batch(1, 1, 100)).unwrap();
+        append(&test.log("b"), &batch(2, 1, 100)).unwrap();
+        checkpoint(&test);
+        assert!(!is_refused(&test, markers));
+
+        let disk = killed(test);
+        overwrite(&disk, OLDEST, &disk.visible("/data/b-0.2/00000000000000000000.log").unwrap());
+        assert!(is_refused(&open(disk).unwrap(), markers), "{markers} markers, truncates: {truncates}");
+    }
+}
+
+#[test]
+fn the_cleaner_does_not_compact_another_partition_s_file() {
+    let disk = killed(populated(Durability::Flush));
+    overwrite(&disk, OLDEST, &other_log_s_file(0..4));
+    let test = open(disk).unwrap();
+    test.log("a").configure(LogConfig { compacts: true, ..LogConfig::default() });
+    test.log("a").learn_high_watermark(Offset(END));
+
+    test.dir.compact();
+    test.run_for(Duration::from_secs(20));
+    assert_lacks(&test, &[0, 1, 2, 3], END, "the cleaner");
+}
+
+#[test]
+fn the_backup_of_a_prefix_has_the_bytes_of_its_faulty_ranges() {
+    let disk = killed(populated(Durability::Flush));
+    disk.rot(format!("/data/{OLDEST}"), VALUE_BYTES as u64 + 500, 1);
+    let test = open(disk.durable_image()).unwrap();
+
+    let mut backup = storage::PrefixBackup::below(test.log("a"), Offset(4));
+    assert!((0..10).any(|_| backup.advance().unwrap()));
+    let saved = test.disk.files().into_iter().filter(|(path, _)| path.contains("set-aside"));
+    assert_eq!(saved.map(|(_, size_bytes)| size_bytes).sum::<u64>(), other_log_s_file(0..4).len() as u64);
+}
+
+#[test]
+fn missing_writes_that_a_start_could_not_record_are_recorded_once_there_is_space() {
+    let disk = killed_after_direct_writes(false);
+    cut(&disk, OLDEST, VALUE_BYTES as u64 + 500);
+    disk.exhaust(Exhausted::Inodes);
+    let test = open(disk).unwrap();
+    let is_recorded = || test.disk.status(Path::new("/data/missing-writes")).is_ok();
+    assert!(!is_recorded());
+
+    test.disk.set_free_bytes(1 << 30);
+    checkpoint(&test);
+    assert!(is_recorded());
+}

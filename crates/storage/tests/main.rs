@@ -25,6 +25,7 @@ mod follower;
 mod full_disk;
 mod fuzz;
 mod give_back;
+mod holes;
 mod journal_bypass;
 mod kafka_append;
 mod kafka_cleaner;

@@ -33,10 +33,11 @@ struct History {
     committed: BTreeMap<Offset, u64>,
 }
 
-fn read_at_random(seed: u64, settings: &Settings) {
+/// With `has_holes` the segments are large, and the disk is full for a while after each DeleteRecords.
+fn read_at_random(seed: u64, settings: &Settings, has_holes: bool) {
     let mut chance = SeededRng::new(seed);
     let mut test = Harness::new(settings.clone());
-    let config = LogConfig { segment_bytes: 6 << 10, ..LogConfig::default() };
+    let config = LogConfig { segment_bytes: if has_holes { 60 << 10 } else { 6 << 10 }, ..LogConfig::default() };
     test.create_with("t", config.clone());
     let mut history = vec![(Offset::ZERO, History::default())];
     let mut epochs = BTreeMap::new();
@@ -73,9 +74,16 @@ fn read_at_random(seed: u64, settings: &Settings) {
             }
             2 => {
                 let to = log.ends().log_start.0 + chance.in_range(0..20) as i64;
+                let to = if has_holes { to.max(log.ends().log_end.0 - 25) } else { to };
                 log.learn_high_watermark(Offset(to));
                 if to <= log.ends().log_end.0 {
                     test.wait(log.advance_log_start(Offset(to))).unwrap();
+                }
+                if has_holes {
+                    test.run_for(std::time::Duration::from_secs(20));
+                    test.disk.set_free_bytes(0);
+                    test.run_for(std::time::Duration::from_secs(20));
+                    test.disk.set_free_bytes(1 << 30);
                 }
                 continue;
             }
@@ -135,7 +143,8 @@ fn check(log: &Log, history: &History, chance: &mut SeededRng, seed: u64) {
 #[test]
 fn readers_of_committed_data_get_all_of_it_and_nothing_else() {
     for seed in 0..60 {
-        read_at_random(seed, &settings());
+        read_at_random(seed, &settings(), false);
+        read_at_random(seed, &settings(), true);
     }
 }
 

@@ -94,6 +94,13 @@ impl BatchHeader {
         u32::from_be_bytes(field(&self.0, CRC))
     }
 
+    /// Whether the batch has records for consumers, unlike a control batch or one that compaction has emptied.
+    #[inline]
+    pub fn has_data(&self) -> bool {
+        i16::from_be_bytes(field(&self.0, ATTRIBUTES)) & CONTROL == 0
+            && i32::from_be_bytes(field(&self.0, RECORD_COUNT)) > 0
+    }
+
     pub fn as_bytes(&self) -> &[u8; HEADER_BYTES] {
         &self.0
     }

@@ -264,11 +264,11 @@ impl Attempt<'_> {
     /// Returns the ticket of the replacement, or `None` if some offsets are missing and may not be given up.
     async fn write(&mut self, repair: &mut Option<SegmentRepair>) -> Result<Option<Ticket<()>>, RepairError> {
         let segment = self.segment.clone();
-        let (may_be_foreign, has_doubtful_file) =
-            self.blocking(move || (segment.may_be_foreign(), segment.has_doubtful_file())).await?;
+        let (may_be_foreign, differs_from_summary) =
+            self.blocking(move || (segment.may_be_foreign(), segment.differs_from_summary())).await?;
         while let Some(remaining) = repair.as_ref().map(SegmentRepair::remaining).filter(|it| !it.is_empty()) {
             let began = self.env.clock.now();
-            let own_end = if may_be_foreign || has_doubtful_file {
+            let own_end = if may_be_foreign || differs_from_summary {
                 Box::pin(self.copy_preferred(repair, remaining, may_be_foreign)).await?
             } else {
                 Some(remaining.end)

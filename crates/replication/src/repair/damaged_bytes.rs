@@ -12,15 +12,12 @@ use super::attempt::STOPPING;
 
 /// Copies the bytes of the faulty ranges that overlap any of `offsets` to `set-aside/`.
 pub(crate) async fn set_damage_aside(env: &Env, log: &Arc<Log>, offsets: &[Range<Offset>]) -> Result<(), RepairError> {
-    for segment in log.damaged_segments() {
-        let mut ranges = segment.faulty_ranges();
-        ranges.retain(|range| offsets.iter().any(|it| it.start < range.end && range.start < it.end));
-        if !ranges.is_empty() {
-            let save = move || segment.set_damage_aside(&ranges);
-            run_blocking(&*env.spawn, "set damage aside", save).await.or(Err(STOPPING))??;
-        }
+    if offsets.is_empty() || log.faulty_ranges().is_empty() {
+        return Ok(());
     }
-    Ok(())
+
+    let (log, offsets) = (log.clone(), offsets.to_vec());
+    run_blocking(&*env.spawn, "set damage aside", move || log.set_damage_aside(&offsets)).await.or(Err(STOPPING))?
 }
 
 /// A move must go on without the copy, since its purpose may be to empty a full or failing disk.

@@ -236,7 +236,11 @@ impl LogCleaner {
         // A log with a faulty range is compacted again after its repair. Retention or a deletion may have removed the files.
         let is_explained = {
             let state = log.state();
-            !state.faulty.is_empty()
+            // The next run skips damage below the log start offset, such as a hole.
+            let hole_end = source.and_then(|source| source.hole_end(state.ends().log_start));
+            let is_deleted = matches!((error, hole_end), (CompactionError::Source { position, .. }, Some(end)) if *position < end.position);
+            is_deleted
+                || !state.faulty.is_empty()
                 || state.gate() == AppendGate::Deleted
                 || source.is_some_and(|source| !state.files().holds(source))
         };

@@ -412,6 +412,12 @@ impl Flusher {
             self.shared.want_compaction();
         }
         self.shared.counters.checkpoints.add(1);
+
+        let unsaved = self.shared.unsaved_missing_writes.lock().take();
+        if let Some(missing_writes) = unsaved {
+            missing_writes.write(&self.shared);
+        }
+
         // A replay from the earlier position would find the damage again.
         if has_advanced && self.shared.has_accepted_loss.swap(false, Ordering::Relaxed) {
             self.shared.remove_marker_file(log_dir_layout::ACCEPT_LOSS);

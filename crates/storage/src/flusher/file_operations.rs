@@ -8,6 +8,7 @@ use std::time::Duration;
 use planted_bugs::planted;
 use record::{Offset, Timestamp};
 
+use super::holes::PlannedHole;
 use super::retention::must_roll_to_free_space;
 use super::truncation::Truncation;
 use super::{FlushError, Flusher, FlusherJob, StepResult, Work, fatal};
@@ -41,6 +42,7 @@ pub(super) struct Unlink {
     log: Arc<Log>,
     /// The files of dropped segments that begin below this offset are deleted. Others wait for a later checkpoint.
     below: Offset,
+    hole: Option<PlannedHole>,
     sequence: u64,
 }
 
@@ -48,7 +50,7 @@ impl Unlink {
     /// Schedules the file deletion for all segments that have fallen below the log start offset so far.
     pub fn new(log: Arc<Log>, sequence: u64) -> Self {
         let below = log.state().files().segments[0].base_offset();
-        Self { log, below, sequence }
+        Self { log, below, hole: None, sequence }
     }
 }
 
@@ -116,7 +118,8 @@ impl Flusher {
             }
             state.drop_below_log_start(&self.shared.budget)
         };
-        if dropped.is_empty() {
+        let hole = PlannedHole::of(&log, &log.state()).filter(|_| self.logs_awaiting_holes.insert(log.log_id()));
+        if dropped.is_empty() && hole.is_none() {
             return;
         }
         if has_unsynced {
@@ -127,7 +130,7 @@ impl Flusher {
         }
         // A checkpoint in progress may still list the dropped segments, so it does not count.
         let under_way = u64::from(self.checkpointing.is_some());
-        self.unlinks.push_back(Unlink::new(log, self.checkpoints.sequence + under_way + 2));
+        self.unlinks.push_back(Unlink { hole, ..Unlink::new(log, self.checkpoints.sequence + under_way + 2) });
         let at = self.now() + self.unlink_wait();
         self.unlink_checkpoint_at.get_or_insert(at);
     }
@@ -143,7 +146,12 @@ impl Flusher {
     /// Starts deleting segment files below the log start offset, once both checkpoint files have their producer state.
     fn begin_unlink(&mut self) -> StepResult {
         if self.unlinks.front().is_some_and(|unlink| unlink.sequence <= self.checkpoints.sequence) {
-            let Unlink { log, below, .. } = self.unlinks.pop_front().expect("checked above");
+            let Unlink { log, below, hole, .. } = self.unlinks.pop_front().expect("checked above");
+            if let Some(hole) = hole {
+                self.logs_awaiting_holes.remove(&log.log_id());
+                hole.punch(&log)?;
+            }
+
             let removed = log.state().take_dropped(below);
             self.change = Some(FileOperation::remove_segments(log, removed));
             return Ok(Work::Done);

@@ -4,6 +4,7 @@
 mod checkpoint_writer;
 mod file_operations;
 mod free_space;
+mod holes;
 mod journal_files;
 mod last_commit_writer;
 mod own_files;
@@ -106,6 +107,8 @@ pub(crate) struct Flusher {
     /// Truncations that are waiting for their journal record to become durable, by log id.
     planned: BTreeMap<u64, truncation::PlannedTruncation>,
     unlinks: VecDeque<file_operations::Unlink>,
+    /// The ids of the logs that have a hole planned in `unlinks`.
+    logs_awaiting_holes: BTreeSet<u64>,
     unlink_checkpoint_at: Option<Instant>,
     journal_file: Option<NewJournalFile>,
     last_commit: LastCommitWriter,
@@ -221,6 +224,7 @@ impl Flusher {
             plans: VecDeque::new(),
             planned: BTreeMap::new(),
             unlinks,
+            logs_awaiting_holes: BTreeSet::new(),
             unlink_checkpoint_at,
             journal_file: None,
             last_commit: LastCommitWriter::default(),

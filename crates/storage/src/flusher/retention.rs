@@ -6,6 +6,7 @@ use std::time::Duration;
 use env::Instant;
 use record::{Offset, Timestamp};
 
+use super::holes::{PlannedHole, may_free_early};
 use super::{Flusher, FlusherJob, StepResult, Work};
 use crate::coverage_counters::RareState;
 use crate::log::Log;
@@ -20,7 +21,7 @@ pub(super) struct PeriodicPass {
     /// The id of the last log that the pass in progress has visited.
     pub after: Option<u64>,
     /// Until then it is repeated as on a full disk, since the disks of followers may be full.
-    hurries_until: Instant,
+    frequent_until: Instant,
 }
 
 /// The most logs that one step visits.
@@ -32,7 +33,7 @@ const SHORTENED_INTERVAL_MAX: Duration = Duration::from_secs(300);
 
 impl PeriodicPass {
     pub fn new(now: Instant, interval: Duration) -> Self {
-        Self { interval, due_at: now + interval, after: None, hurries_until: now }
+        Self { interval, due_at: now + interval, after: None, frequent_until: now }
     }
 
     /// Returns the logs to visit in this step, which are none if the pass is not due.
@@ -55,7 +56,7 @@ impl Flusher {
         if self.closing.is_some() {
             return Ok(Work::Idle);
         }
-        let lacks_space = self.shared.is_full() || now < self.retention.hurries_until;
+        let lacks_space = self.shared.is_full() || now < self.retention.frequent_until;
         if lacks_space && self.retention.interval <= SHORTENED_INTERVAL_MAX {
             self.retention.due_at = self.retention.due_at.min(now + FULL_DISK_INTERVAL);
         }
@@ -68,7 +69,12 @@ impl Flusher {
         let (expiry, wall) = (clock.expiry_ms().map(Timestamp), Timestamp(clock.wall_ms()));
         for log in self.retention.next_logs(&self.registry, now) {
             if retain(&log, expiry, wall) == Deletion::UpToHighWatermark {
-                self.retention.hurries_until = now + SHORTENED_INTERVAL_MAX;
+                self.retention.frequent_until = now + SHORTENED_INTERVAL_MAX;
+            }
+
+            let needs_hole = self.shared.is_full() && PlannedHole::of(&log, &log.state()).is_some();
+            if needs_hole && !self.is_planning(&log) {
+                self.shared.give(FlusherJob::DropSegments { log });
             }
         }
         Ok(Work::Done)
@@ -77,9 +83,7 @@ impl Flusher {
 
 /// Whether the disk is full, and all records of the active segment are deleted. Kafka would keep it until it expires.
 pub(super) fn must_roll_to_free_space(log: &Log, state: &LogState) -> bool {
-    log.shared.is_full()
-        && log.shared.settings.segment_preallocation_bytes == 0
-        && state.gate() == AppendGate::Open
+    may_free_early(log, state)
         && state.ends().log_start == state.ends().log_end
         && state.files().active().summary().size_bytes > 0
 }

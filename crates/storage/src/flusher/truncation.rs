@@ -168,6 +168,7 @@ impl Flusher {
         let newer = producer_snapshots::newest(disk, &log.directory(), log.log_id(), &epochs, (from, end));
         let newer = newer.map_err(|error| io_error("a log's directory cannot be read", &error))?;
         let producers = newer.or(known).unwrap_or_else(|| ProducerState::new(first));
+        let producers = producers_after_hole(log, producers.end()).unwrap_or(producers);
         let from = producers.end();
         let (segments, tail) = {
             let state = log.state();
@@ -424,6 +425,21 @@ impl TruncationPlan {
         log.record(operation);
         (log, PlannedTruncation { outcome, backup_dir: backup.map(|backup| backup.directory), sender })
     }
+}
+
+/// The producer state at the end of the log's hole, if a replay from `from` on would meet one (blocking).
+fn producers_after_hole(log: &Log, from: Offset) -> Option<ProducerState> {
+    let state = log.state();
+    let first = state.files().segments[0].clone();
+    let written = state.written_of(&first);
+    let log_start = state.ends().log_start;
+    drop(state);
+
+    if from < log_start && first.damage().is_empty() && first.may_have_hole(written) {
+        log.scan_for_damage(&first).ok()?;
+    }
+    let end = first.hole_end(log_start).filter(|end| from < end.offset)?;
+    Some(log.state().producers.rewound_to(end.offset))
 }
 
 /// Returns the positions of a segment's batches that are only in memory.

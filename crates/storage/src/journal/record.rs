@@ -1,14 +1,13 @@
 //! The format of journal records. Each concerns one log, and carries that log's previous end offset so that replay
 //! detects gaps. Its checksum is seeded with the incarnation (a random number drawn at each startup), so stale records
 //! in a reused file are rejected.
-use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use ::record::{LeaderEpoch, Offset, Timestamp, TopicId};
 
 use crate::TieredState;
 use crate::log::state::StartChange;
-use crate::segment::SegmentSummary;
+use crate::segment::{FileIdentity, SegmentSummary};
 use crate::settings::Durability;
 
 pub(crate) const HEAD_BYTES: usize = 32;
@@ -163,11 +162,11 @@ impl<'a> JournalRecord<'a> {
             return None;
         }
         let mut fields = Fields(&whole[HEAD_BYTES..]);
-        let first_batch_crc = NonZeroU32::new(u32::from_be_bytes(head[12..16].try_into().ok()?));
+        let identity = FileIdentity::decode(u32::from_be_bytes(head[12..16].try_into().ok()?));
         let record = JournalRecord {
             log_id: u64::from_be_bytes(head[16..24].try_into().ok()?),
             previous_end: Offset(i64::from_be_bytes(head[24..32].try_into().ok()?)),
-            body: decode_body(head[8], first_batch_crc, &mut fields)?,
+            body: decode_body(head[8], identity, &mut fields)?,
         };
         let rest = bytes.get(size.next_multiple_of(ALIGN)..).unwrap_or_default();
         Some((record, rest))
@@ -182,7 +181,7 @@ pub(crate) fn finish(record: &mut [u8], incarnation: u64, body: &Body<'_>, log_i
     record[9..16].fill(0);
     // Earlier builds ignore these bytes, and would take a longer body for damage.
     if let Body::Replace { summary, .. } | Body::Truncation { left: summary, .. } = body {
-        record[12..16].copy_from_slice(&summary.first_batch_crc.map_or(0, NonZeroU32::get).to_be_bytes());
+        record[12..16].copy_from_slice(&summary.identity.encode().to_be_bytes());
     }
     record[16..24].copy_from_slice(&log_id.to_be_bytes());
     record[24..32].copy_from_slice(&previous_end.0.to_be_bytes());
@@ -194,7 +193,7 @@ fn checksum(incarnation: u64, bytes: &[u8]) -> u32 {
     record::crc32c_of_parts([&incarnation.to_be_bytes()[..], bytes])
 }
 
-fn decode_body<'a>(kind: u8, first_batch_crc: Option<NonZeroU32>, fields: &mut Fields<'a>) -> Option<Body<'a>> {
+fn decode_body<'a>(kind: u8, identity: FileIdentity, fields: &mut Fields<'a>) -> Option<Body<'a>> {
     let body = match kind {
         1 => Body::Create {
             topic_id: TopicId(fields.take()?),
@@ -222,7 +221,7 @@ fn decode_body<'a>(kind: u8, first_batch_crc: Option<NonZeroU32>, fields: &mut F
             from: fields.offset()?,
             to: fields.offset()?,
             compacted_end: fields.offset()?,
-            summary: SegmentSummary { first_batch_crc, ..fields.summary()? },
+            summary: SegmentSummary { identity, ..fields.summary()? },
         },
         9 => Body::Synced { end: fields.offset()?, place: fields.place()?, durability: fields.durability()? },
         10 => Body::Faulty { from: fields.offset()?, to: fields.offset()? },
@@ -231,7 +230,7 @@ fn decode_body<'a>(kind: u8, first_batch_crc: Option<NonZeroU32>, fields: &mut F
             high_watermark: fields.offset()?,
             epoch: LeaderEpoch(fields.i32()?),
             set_aside: fields.u32()?,
-            left: SegmentSummary { first_batch_crc, ..fields.summary()? },
+            left: SegmentSummary { identity, ..fields.summary()? },
         },
         12 | 15 => Body::Reset {
             log_start: fields.offset()?,
@@ -251,7 +250,7 @@ fn put_place(out: &mut Vec<u8>, place: &SegmentPosition) {
     out.extend_from_slice(&place.position.to_be_bytes());
 }
 
-/// Encodes a segment summary for a journal record or a checkpoint, each of which has `first_batch_crc` elsewhere.
+/// Encodes a segment summary for a journal record or a checkpoint, each of which has `identity` elsewhere.
 pub(crate) fn put_summary(out: &mut Vec<u8>, summary: &SegmentSummary) {
     for number in [
         summary.base_offset.0,
@@ -328,7 +327,7 @@ impl<'a> Fields<'a> {
             end_offset: self.offset()?,
             created: Timestamp(self.i64()?),
             first_timestamp: Timestamp(self.i64()?),
-            first_batch_crc: None,
+            identity: FileIdentity::Unknown,
             max_timestamp: Timestamp(self.i64()?),
             max_timestamp_offset: self.offset()?,
             size_bytes: self.u32()?,

@@ -2,12 +2,15 @@
 //! the file system where that is reliable, and otherwise file by file.
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, IoSlice};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use env::disk::{DirEntry, FileSystem, remove_dir_all};
 use env::{Disk, File, OpenOptions};
 
 use super::ConversionError;
+use crate::segment::STEP_BYTES;
 
 pub(super) struct FileWriter<'a> {
     pub disk: &'a dyn Disk,
@@ -50,6 +53,27 @@ impl<'a> FileWriter<'a> {
         }
         self.disk.inherit_owner(path).map_err(ConversionError::at(path))?;
         self.include_file(path, &*file)
+    }
+
+    /// Fills an empty file with these bytes of `source`, and returns it.
+    pub fn copy_into(
+        &mut self,
+        path: &Path,
+        source: &dyn File,
+        positions: Range<u64>,
+    ) -> Result<Arc<dyn File>, ConversionError> {
+        let file = self.disk.open(path, OpenOptions::WRITE).map_err(ConversionError::at(path))?;
+        let copy_step = |at: u64| {
+            let mut bytes = vec![0; STEP_BYTES.min((positions.end - at) as usize)];
+            if source.read_at(&mut bytes, at)? < bytes.len() {
+                return Err(ErrorKind::UnexpectedEof.into());
+            }
+            file.write_all_at(&[IoSlice::new(&bytes)], at - positions.start)
+        };
+        positions.clone().step_by(STEP_BYTES).try_for_each(copy_step).map_err(ConversionError::at(path))?;
+
+        self.include_file(path, &*file)?;
+        Ok(file)
     }
 
     /// Makes a file's content durable, now or by the next [`Self::sync`].

@@ -19,7 +19,7 @@ use super::{ConversionError, producer_replay, text_files, transaction_index};
 use crate::leader_epochs::LeaderEpochs;
 use crate::producer_snapshots::{self, StoredSnapshot};
 use crate::producer_state::ProducerState;
-use crate::segment::{FileKind, Segment, file_name, parse_file_name};
+use crate::segment::{FileKind, Segment, SegmentSummary, file_name, parse_file_name};
 use crate::{Log, LogConfig};
 
 struct LogStaging<'a, 'w> {
@@ -53,7 +53,9 @@ pub(super) fn stage_log(
     for segment in &segments {
         let summary = segment.summary();
         // The indexes are then built around the damage, so that Kafka finds the batches behind it.
-        if faulty.iter().any(|range| range.start < summary.end_offset && summary.base_offset < range.end) {
+        if faulty.iter().any(|range| range.start < summary.end_offset && summary.base_offset < range.end)
+            || summary.base_offset < ends.log_start && segment.may_have_hole(summary.end())
+        {
             segment.scan_for_damage(summary.end(), &epochs)?;
         }
     }
@@ -144,6 +146,9 @@ impl LogStaging<'_, '_> {
             _ => {}
         }
         self.writer.include_file(&path, &*file)?;
+        if let Some(hole_end) = segment.hole_end(self.log.ends().log_start) {
+            return self.segment_without_hole(for_kafka, &*file, hole_end.position);
+        }
         if *summary != segment.summary() {
             return self.reshaped_segment(for_kafka, &*file);
         }
@@ -165,18 +170,41 @@ impl LogStaging<'_, '_> {
         Ok(complete.end)
     }
 
+    /// Stages a copy of the batches from position `start` on, since Kafka's recovery would truncate the log at a hole.
+    fn segment_without_hole(
+        &mut self,
+        for_kafka: &KafkaSegment,
+        source: &dyn File,
+        start: u32,
+    ) -> Result<Offset, ConversionError> {
+        let whole = for_kafka.summary;
+        let name = file_name(whole.base_offset, 0, FileKind::Log);
+        let path = self.directory.join(format!("{name}{STAGED}"));
+        self.stage(name, &[])?;
+        let copy = self.writer.copy_into(&path, source, start.into()..whole.size_bytes.into())?;
+
+        let intact = self.log.make_segment(&LogConfig::default(), whole);
+        self.stage_indexes(intact.summary_of(&*copy, whole.size_bytes - start, whole.created)?, &*copy)
+    }
+
+    /// Returns the offset after the file's last batch.
+    fn stage_indexes(&mut self, summary: SegmentSummary, file: &dyn File) -> Result<Offset, ConversionError> {
+        let complete = self.log.make_segment(&LogConfig::default(), summary).complete_indexes(file, &[], &[])?;
+        self.stage(file_name(summary.base_offset, 0, FileKind::OffsetIndex), &complete.offsets)?;
+        self.stage(file_name(summary.base_offset, 0, FileKind::TimeIndex), &complete.times)?;
+        Ok(complete.end)
+    }
+
     /// Plans that a segment gets another base offset or size, and stages new indexes. Ottla's files stay valid.
     fn reshaped_segment(&mut self, for_kafka: &KafkaSegment, file: &dyn File) -> Result<Offset, ConversionError> {
         let KafkaSegment { source, summary } = for_kafka;
-        let complete = self.log.make_segment(&LogConfig::default(), *summary).complete_indexes(file, &[], &[])?;
-        self.stage(file_name(summary.base_offset, 0, FileKind::OffsetIndex), &complete.offsets)?;
-        self.stage(file_name(summary.base_offset, 0, FileKind::TimeIndex), &complete.times)?;
+        let end = self.stage_indexes(*summary, file)?;
         let name = file_name(source.base_offset(), source.generation(), FileKind::Log);
         if summary.size_bytes < source.summary().size_bytes {
             self.plan.truncate(&format!("{}/{name}", self.folder), summary.size_bytes);
         }
         self.keep(name, file_name(summary.base_offset, 0, FileKind::Log));
-        Ok(complete.end)
+        Ok(end)
     }
 
     /// Writes the part of an index file that differs from its `old` content.
@@ -237,6 +265,7 @@ impl LogStaging<'_, '_> {
                 Some(StoredSnapshot::Ottla(state)) => state,
                 None if index < needed_from || is_damaged => continue,
                 None if producers.is_empty() => ProducerState::new(base),
+                None if known.is_none() && segments[0].hole_end(ends.log_start).is_some() => producers.rewound_to(base),
                 None => {
                     let from = known.as_ref().map_or(first, |known| known.end().next()).min(base);
                     let start = stored.range(from..base).rev().find_map(read).map(StoredSnapshot::into_state).or(known);

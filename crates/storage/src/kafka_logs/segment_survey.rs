@@ -8,8 +8,8 @@ use env::{Disk, File, OpenOptions};
 use record::{BatchError, HEADER_BYTES, LeaderEpoch, Offset, Timestamp};
 
 use crate::segment::{
-    BatchPosition, Fault, FileKind, REBUILD_STEP_BYTES, Segment, SegmentError, SegmentSummary, entries_of_offsets,
-    entries_of_times,
+    BatchPosition, Fault, FileIdentity, FileKind, REBUILD_STEP_BYTES, Segment, SegmentError, SegmentSummary,
+    entries_of_offsets, entries_of_times,
 };
 
 /// The open files of a segment. Opening starts their reads, so those of many open segments overlap.
@@ -87,6 +87,15 @@ impl SegmentSurvey {
         Ok(first)
     }
 
+    fn identity(&self) -> Result<FileIdentity, SegmentError> {
+        let mut identity = None;
+        self.segment.visit_headers(&*self.log, 0..self.size_bytes, HEADER_BYTES, &mut |place, _| {
+            identity = FileIdentity::of(place);
+            if identity.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        Ok(identity.unwrap_or(FileIdentity::Pending))
+    }
+
     pub fn read_all(&self, visit: Visit<'_>) -> Result<SurveyedSegment, SegmentError> {
         self.read_from(0, REBUILD_STEP_BYTES, visit)
     }
@@ -107,6 +116,9 @@ impl SegmentSurvey {
         };
         let summary = &mut found.summary;
         summary.set_first_batch(&first);
+        if !first.has_data {
+            summary.identity = self.identity().ok()?;
+        }
         let seen = summary.max_timestamp.max(first.max_timestamp);
         let (timestamp, offset) = entries_of_times(summary.base_offset, &times.read()?).pop()?;
         (summary.max_timestamp, summary.max_timestamp_offset) = (timestamp, offset);

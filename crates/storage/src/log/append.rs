@@ -101,6 +101,7 @@ impl Log {
             last: last_offset,
             max_timestamp: batch.max_timestamp,
             crc: header.crc(),
+            has_data: header.has_data(),
             parts: [header.as_bytes(), batch.body(bytes)],
         };
         self.put(&mut state, &new, now);
@@ -157,6 +158,7 @@ impl Log {
                 last: batch.last_offset(),
                 max_timestamp: batch.max_timestamp(),
                 crc: batch.crc(),
+                has_data: record::BatchHeader::of(&batch).has_data(),
                 parts: [batch.bytes(), &[]],
             };
             let is_placeholder = crate::is_placeholder(&batch);
@@ -240,6 +242,7 @@ pub(super) struct NewBatch<'a> {
     pub last: Offset,
     pub max_timestamp: Timestamp,
     pub crc: u32,
+    pub has_data: bool,
     /// The batch's bytes, as two slices to be concatenated.
     pub parts: [&'a [u8]; 2],
 }

@@ -120,6 +120,11 @@ fn segment(
         let batch = match BatchView::parse(&bytes) {
             Ok(batch) => batch,
             Err(error) => {
+                if let Some(end) = end_of_hole(file, at)? {
+                    out(Line::new().number("position", at).number("hole", end - at));
+                    at = end;
+                    continue;
+                }
                 out(Line::new().number("position", at).number("left", len - at).text("damaged", error));
                 return Ok(());
             }
@@ -130,6 +135,30 @@ fn segment(
         at += batch.size_bytes() as u64;
     }
     Ok(())
+}
+
+/// The position of the batch that follows the zeros at `start`, if there are both.
+fn end_of_hole(file: &dyn File, start: u64) -> std::io::Result<Option<u64>> {
+    /// A batch's length is not zero, and ends here.
+    const LENGTH_END: u64 = 12;
+
+    let mut bytes = vec![0; crate::segment::STEP_BYTES];
+    let mut zeros_end = start;
+    loop {
+        let read = file.read_at(&mut bytes, zeros_end)?;
+        let zeros = bytes[..read].iter().take_while(|byte| **byte == 0).count();
+        zeros_end += zeros as u64;
+        if zeros < bytes.len() {
+            break;
+        }
+    }
+
+    for position in zeros_end.saturating_sub(LENGTH_END).max(start + HEADER_BYTES as u64)..=zeros_end {
+        if crate::segment::has_intact_batch(file, position) {
+            return Ok(Some(position));
+        }
+    }
+    Ok(None)
 }
 
 fn batch_line(batch: &BatchView<'_>, position: u64) -> Line {

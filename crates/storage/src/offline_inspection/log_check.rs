@@ -351,7 +351,9 @@ impl InspectedLog<'_> {
         let entry = self.plan.entry.as_ref().filter(|entry| entry.end >= written.offset);
         let epochs = entry.map_or(&none, |entry| &entry.epochs);
         let damage = segment.find_damage(&*file, written, epochs)?;
-        for (damage, fault) in &damage {
+        for (damage, fault) in
+            damage.iter().filter(|(it, fault)| !fault.is_hole() || it.offsets.end > self.plan.log_start)
+        {
             findings.push(found(fault, damage.positions.clone(), damage.offsets.clone()));
         }
         let damage: Vec<_> = damage.into_iter().map(|(damage, _)| damage).collect();
@@ -412,6 +414,8 @@ impl InspectedLog<'_> {
     ) -> Result<(), OpenError> {
         let name = &self.plan.name;
         let from = record.previous_end;
+        // A hole may have taken the place of deleted records.
+        let segments = if from < self.plan.log_start { &[] } else { segments };
         match &record.body {
             ScannedBody::Data { end, place, journal, size_bytes } => {
                 let bytes = scanner.data(*journal, *size_bytes)?;

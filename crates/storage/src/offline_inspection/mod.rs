@@ -143,7 +143,8 @@ pub fn verify(disk: &Arc<dyn Disk>, path: &Path, _held: &InspectionLock) -> Resu
             Err(error) => report.findings.push(Finding::of(path.join(log_dir_layout::JOURNAL), error, Remedy::Refused)),
         }
         unknown_files::verify(&**disk, path, &plans, header.next_log_id, &mut report.findings)?;
-        report.was_clean = header.is_clean && scanned.damage.is_empty();
+        report.was_clean =
+            header.is_clean && scanned.end.number == header.durable_commit + 1 && scanned.damage.is_empty();
     }
 
     let marker = path.join(log_dir_layout::MAY_LACK_LOGS);

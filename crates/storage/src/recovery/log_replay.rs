@@ -134,7 +134,7 @@ pub(super) fn repair_all(
     }
 
     if missed != missed_before {
-        missed.write(&*shared.env.disk, &shared.path);
+        missed.write(shared);
     }
     Ok(())
 }

@@ -66,7 +66,7 @@ impl Segment {
         epochs: &LeaderEpochs,
         is_log_compacted: bool,
     ) -> Result<Vec<Damage>, SegmentError> {
-        let truncations = self.state.lock().truncations;
+        let truncations = self.state.lock().log_truncations;
         let all = Damage { positions: 0..written.position, offsets: self.base_offset..written.offset };
         let found = match file.map_or_else(|| self.file(), Ok) {
             Ok(file) => {
@@ -86,7 +86,7 @@ impl Segment {
         };
         if found != self.damage() {
             // The indexes are rebuilt below, since they may stop at the damage or be wrong themselves.
-            if self.state.lock().truncations != truncations {
+            if self.state.lock().log_truncations != truncations {
                 return Ok(Vec::new()); // The segment was truncated during the scan, so the damage may be gone.
             }
             self.invalidate_indexes(written)?;
@@ -183,16 +183,13 @@ impl DamageScan<'_> {
         let mut is_compacted = false;
         let mut buffer = ScanBuffer::new(self.file, self.written.position);
         let mut at = FilePosition { position: 0, offset: self.segment.base_offset };
+        if self.segment.is_other_file(&mut buffer).map_err(|error| self.segment.error_at(0, error))? {
+            let all = Damage { positions: 0..self.written.position, offsets: at.offset..self.written.offset };
+            return Ok(ScannedFile { damage: vec![(all, Fault::OtherFile)], end: self.written.offset, is_compacted });
+        }
+
         while at.position < self.written.position {
             let fault = match self.batch(&mut buffer, at)? {
-                _ if at.position == 0 && buffer.batch_at(0).is_ok_and(|it| self.segment.is_other_first_batch(&it)) => {
-                    let all = Damage { positions: 0..self.written.position, offsets: at.offset..self.written.offset };
-                    return Ok(ScannedFile {
-                        damage: vec![(all, Fault::OtherFile)],
-                        end: self.written.offset,
-                        is_compacted,
-                    });
-                }
                 Ok(end) => {
                     let lacks_records = |batch: BatchView<'_>| i64::from(batch.record_count()) < end.offset - at.offset;
                     is_compacted = is_compacted || buffer.batch_at(at.position).is_ok_and(lacks_records);

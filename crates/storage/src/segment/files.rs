@@ -312,7 +312,7 @@ impl SegmentState {
         self.synced < self.writes
     }
 
-    fn is_in_use(&self) -> bool {
+    pub(super) fn is_in_use(&self) -> bool {
         self.log.as_ref().is_some_and(|file| Arc::strong_count(file) > 1)
     }
 }

@@ -11,6 +11,7 @@ mod file_identity;
 mod file_names;
 mod files;
 mod header_scan;
+mod hole;
 mod index;
 mod index_completion;
 mod index_entry;
@@ -39,6 +40,8 @@ use env::sync::Mutex;
 pub(crate) use error::is_unreadable;
 pub use error::{Fault, SegmentError};
 pub(crate) use file_condition::FileCondition;
+pub use file_identity::FileIdentity;
+pub(crate) use file_identity::IDENTITY_BYTES;
 pub use file_names::{FileKind, file_name, parse_file_name};
 pub(crate) use header_scan::REBUILD_STEP_BYTES;
 use index::SparseIndex;
@@ -47,7 +50,7 @@ pub(crate) use index_entry::{entries_of_offsets, entries_of_times};
 pub use open_files::OpenFiles;
 pub use read::{FileRange, ReadRequest, ReadResult};
 use record::{Offset, Timestamp};
-pub(crate) use scan::{STEP_BYTES, check_next};
+pub(crate) use scan::{STEP_BYTES, check_next, has_intact_batch};
 pub use scan::{ScanResult, ScanStop};
 pub use segment_metadata::{BatchPosition, FilePosition, SegmentSummary};
 pub use timestamp_search::TimestampOffset;
@@ -87,12 +90,16 @@ struct SegmentState {
     synced: u64,
     // Increases with each truncation or index invalidation, so that results of concurrent file reads can be discarded.
     truncations: u64,
+    // Increases with each truncation only.
+    log_truncations: u64,
     // Known damaged ranges, which scans skip.
     damage: Vec<Damage>,
     missing_writes: Vec<MissingWrite>,
     // The positions of the blocks that cannot be read, in order.
     bad_blocks: Vec<u64>,
     has_compacted_file: bool,
+    // A further hole frees nothing unless records at or above this offset are deleted.
+    punched_below: Offset,
     // How far this process has written the file. A direct write may lie beyond the log's written position.
     file_bytes_min: u32,
     // Whether the file was ever found missing, short or replaced.
@@ -145,10 +152,12 @@ impl Segment {
             writes: 0,
             synced: 0,
             truncations: 0,
+            log_truncations: 0,
             damage: Vec::new(),
             missing_writes: Vec::new(),
             bad_blocks: Vec::new(),
             has_compacted_file: false,
+            punched_below: summary.base_offset,
             file_bytes_min: 0,
             is_disturbed: false,
             is_file_identified: false,
@@ -243,6 +252,9 @@ impl Segment {
                 state.damage.push(damage);
             }
             (state.summary.size_bytes, state.summary.end_offset) = (end.position, end.offset);
+            if state.summary.identity == FileIdentity::Pending {
+                state.summary.identity = FileIdentity::Unknown;
+            }
         }
     }
 

@@ -67,6 +67,10 @@ impl Segment {
     ) -> Result<ScanResult, SegmentError> {
         let mut end = from;
         let mut buffer = ScanBuffer::new(file, up_to);
+        if from.position == 0 && self.is_other_file(&mut buffer).map_err(|error| self.error_at(0, error))? {
+            return Ok(ScanResult { end, stop: Some(ScanStop { fault: Fault::OtherFile }) });
+        }
+
         while end.position < up_to {
             let batch = match buffer.batch_at(end.position) {
                 Ok(batch) => batch,
@@ -75,9 +79,6 @@ impl Segment {
             };
             if let Err(fault) = check_next(&batch, end.offset) {
                 return Ok(ScanResult { end, stop: Some(ScanStop { fault }) });
-            }
-            if end.position == 0 && self.is_other_first_batch(&batch) {
-                return Ok(ScanResult { end, stop: Some(ScanStop { fault: Fault::OtherFile }) });
             }
             let place = BatchPosition::of(&batch, end.position);
             end = place.end();
@@ -111,6 +112,14 @@ impl Segment {
         loop {
             let position = headers.position();
             match headers.next() {
+                // The scan has skipped damage that another thread has just found.
+                HeaderStep::Batch(BatchPosition { position: found, base_offset: base, last_offset: last, .. })
+                    if found != position =>
+                {
+                    return Err(
+                        self.error_at(position, Fault::Offsets { expected_min: summary.end_offset, base, last })
+                    );
+                }
                 HeaderStep::Batch(place) => summary.add(&place),
                 HeaderStep::End | HeaderStep::Cold => return Ok(()),
                 HeaderStep::Fault(fault) => return Err(self.error_at(position, fault)),
@@ -130,6 +139,13 @@ pub(crate) fn check_next(batch: &BatchView<'_>, expected_min: Offset) -> Result<
         return Err(Fault::Offsets { expected_min, base, last });
     }
     Ok(())
+}
+
+/// Whether a batch with a valid CRC begins at this position.
+pub(crate) fn has_intact_batch(file: &dyn File, position: u64) -> bool {
+    let size_bytes = file.len().unwrap_or(0).min(i32::MAX as u64);
+    position < size_bytes
+        && ScanBuffer::new(file, size_bytes as u32).batch_at(position as u32).is_ok_and(|batch| batch.crc_is_valid())
 }
 
 impl<'a> ScanBuffer<'a> {

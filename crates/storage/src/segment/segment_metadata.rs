@@ -1,8 +1,8 @@
 //! Plain metadata about a segment and its batches, as used by appends, indexes and checkpoints.
 
-use std::num::NonZeroU32;
-
 use record::{BatchHeader, BatchView, Offset, Timestamp};
+
+use super::FileIdentity;
 
 /// The position of a batch in its segment, with the header fields that indexes and retention need.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -11,6 +11,7 @@ pub struct BatchPosition {
     pub last_offset: Offset,
     pub max_timestamp: Timestamp,
     pub crc: u32,
+    pub has_data: bool,
     pub position: u32,
     pub size_bytes: u32,
 }
@@ -28,8 +29,7 @@ pub struct SegmentSummary {
     pub created: Timestamp,
     /// The max timestamp of the first batch, which time-based rolling uses, or `NONE` if there is none.
     pub first_timestamp: Timestamp,
-    /// It identifies the file. Earlier builds record none, and then `first_timestamp` has to do.
-    pub first_batch_crc: Option<NonZeroU32>,
+    pub identity: FileIdentity,
     /// `NONE` if no record has a timestamp.
     pub max_timestamp: Timestamp,
     /// The last offset of the first batch that has `max_timestamp`.
@@ -55,6 +55,7 @@ impl BatchPosition {
             last_offset: header.last_offset(),
             max_timestamp: header.max_timestamp(),
             crc: header.crc(),
+            has_data: header.has_data(),
             position,
             // The cast is safe, since a batch's length field has only 31 bits.
             size_bytes: header.size_bytes() as u32,
@@ -75,22 +76,26 @@ impl SegmentSummary {
             size_bytes: 0,
             created,
             first_timestamp: Timestamp::NONE,
-            first_batch_crc: None,
+            identity: FileIdentity::Unknown,
             max_timestamp: Timestamp::NONE,
             max_timestamp_offset: Offset::NONE,
         }
     }
 
+    /// Registers the first batch without those that follow it.
     pub(crate) fn set_first_batch(&mut self, first: &BatchPosition) {
         self.first_timestamp = first.max_timestamp;
-        self.first_batch_crc = NonZeroU32::new(first.crc);
+        self.identity = FileIdentity::of(first).unwrap_or(FileIdentity::Unknown);
     }
 
     /// Updates the summary with the next batch.
     pub fn add(&mut self, place: &BatchPosition) {
         assert_eq!(place.position, self.size_bytes, "a batch goes where the one before it ended");
         if self.size_bytes == 0 {
-            self.set_first_batch(place);
+            self.first_timestamp = place.max_timestamp;
+        }
+        if self.size_bytes == 0 || self.identity == FileIdentity::Pending {
+            self.identity = FileIdentity::of(place).unwrap_or(FileIdentity::Pending);
         }
         if place.max_timestamp > self.max_timestamp {
             (self.max_timestamp, self.max_timestamp_offset) = (place.max_timestamp, place.last_offset);

@@ -126,6 +126,7 @@ fn indexes_count_towards_the_limit_on_open_files() {
                 last_offset,
                 max_timestamp,
                 crc: 0,
+                has_data: true,
                 position,
                 size_bytes: 5000,
             });
@@ -157,7 +158,15 @@ fn no_more_segments_are_open_than_may_be_but_those_that_cannot_be_closed() {
     for segment in &segments[..40] {
         let offset = segment.base_offset();
         let (base_offset, last_offset, max_timestamp) = (offset, offset, Timestamp(0));
-        segment.note(&BatchPosition { base_offset, last_offset, max_timestamp, crc: 0, position: 0, size_bytes: 10 });
+        segment.note(&BatchPosition {
+            base_offset,
+            last_offset,
+            max_timestamp,
+            crc: 0,
+            has_data: true,
+            position: 0,
+            size_bytes: 10,
+        });
         segment.write_at(&[IoSlice::new(b"not synced")], 0).unwrap();
     }
     assert_eq!(open(), 40, "unsynced segments stay open");

@@ -127,7 +127,15 @@ impl Segment {
                 }
             }
         };
-        let Some(place) = place else { return Ok(None) };
+        let Some(mut place) = place else { return Ok(None) };
+        if place.max_timestamp < summary.max_timestamp {
+            // That batch is damaged or in a hole, so the maximum of the others counts.
+            self.each_batch(&*file, written, &self.damage(), &mut |other, _| {
+                if other.max_timestamp > place.max_timestamp {
+                    place = *other;
+                }
+            });
+        }
         self.with_batch(&*file, &place, |batch| {
             TimestampOffset::find(batch, batch.max_timestamp(), batch.base_offset(), decompressor)
         })

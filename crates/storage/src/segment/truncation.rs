@@ -37,6 +37,9 @@ impl Segment {
             })
         };
         let mut left = self.keep(&before, written, kept)?;
+        if kept.position > 0 {
+            left.identity = self.identity_within(kept.position);
+        }
         if to >= written.offset {
             tail.take_while(|place| place.last_offset < to).for_each(|place| left.add(&place));
         }
@@ -72,8 +75,7 @@ impl Segment {
         let Some(greatest) = self.greatest_below(&*file, written, kept)? else {
             // The headers are read without their checksums, and the first batch identifies the file.
             let scanned = self.summary_of(&*file, kept.position, before.created)?;
-            let SegmentSummary { first_timestamp, first_batch_crc, .. } = *before;
-            return Ok(SegmentSummary { first_timestamp, first_batch_crc, ..scanned });
+            return Ok(SegmentSummary { first_timestamp: before.first_timestamp, ..scanned });
         };
         let mut left = SegmentSummary {
             end_offset: greatest.end().offset,
@@ -101,6 +103,7 @@ impl Segment {
             write.offsets.end <= left.end_offset || write.is_in_other_file && write.offsets.start < left.end_offset
         });
         state.truncations += 1;
+        state.log_truncations += 1;
         self.verified.forget(left.size_bytes..u32::MAX);
         state.damage.retain_mut(|damage| {
             damage.positions.end = damage.positions.end.min(left.size_bytes);

@@ -25,6 +25,9 @@ impl Segment {
         buffer.fill(from.position, STEP_BYTES).map_err(|fault| self.error_at(from.position, fault))?;
         // No cache keeps what is read ahead, so the next step would read it again.
         buffer.read_ahead_bytes = 0;
+        if from.position == 0 && self.is_other_file(&mut buffer).map_err(|error| self.error_at(0, error))? {
+            return Err(self.error_at(0, Fault::OtherFile));
+        }
 
         let enough = from.position.saturating_add(STEP_BYTES as u32).min(limit.position);
         let mut at = from;
@@ -33,9 +36,6 @@ impl Segment {
             let batch = buffer.batch_at(at.position).map_err(|fault| self.error_at(at.position, fault))?;
             if let Some(fault) = fault_of(&batch, at.offset, limit.offset, epochs) {
                 return Err(self.error_at(at.position, fault));
-            }
-            if at.position == 0 && self.is_other_first_batch(&batch) {
-                return Err(self.error_at(0, Fault::OtherFile));
             }
             visit(&batch);
             follows_gap = batch.base_offset() > at.offset;

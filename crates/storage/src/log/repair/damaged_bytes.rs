@@ -3,21 +3,34 @@
 use std::io::{ErrorKind, IoSlice};
 use std::ops::Range;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use env::OpenOptions;
 use env::disk::{create_dir_all, ends_writeback_window};
 use record::Offset;
 
 use super::{DamagedSegment, RepairError, overlap};
+use crate::Log;
 use crate::log_dir_layout::{SET_ASIDE, log_dir_name};
 use crate::segment::STEP_BYTES;
 
 /// File systems allow no longer name, so that of a long topic loses its beginning.
 const NAME_BYTES_MAX: usize = 255;
 
+impl Log {
+    /// Durably copies the bytes of the faulty ranges that overlap any of `offsets` (blocking).
+    pub fn set_damage_aside(self: &Arc<Self>, offsets: &[Range<Offset>]) -> Result<(), RepairError> {
+        self.damaged_segments().iter().try_for_each(|segment| {
+            let mut ranges = segment.faulty_ranges();
+            ranges.retain(|range| offsets.iter().any(|it| overlap(it, range).is_some()));
+            segment.set_damage_aside(&ranges)
+        })
+    }
+}
+
 impl DamagedSegment {
     /// Durably copies the damaged parts of the file that overlap these offsets (blocking).
-    pub fn set_damage_aside(&self, given_up: &[Range<Offset>]) -> Result<(), RepairError> {
+    pub(super) fn set_damage_aside(&self, given_up: &[Range<Offset>]) -> Result<(), RepairError> {
         let damage = self.segment.damage();
         let is_located = |lost: &Range<Offset>| damage.iter().any(|it| overlap(&it.offsets, lost).is_some());
         if !given_up.iter().all(is_located) {

@@ -4,11 +4,11 @@
 use std::io::IoSlice;
 use std::ops::{ControlFlow, Range};
 
-use record::{BatchView, HEADER_BYTES, Offset};
+use record::{HEADER_BYTES, Offset};
 
 use super::{CheckedChunk, DamagedSegment, LOG_CHANGED, RepairError, overlap};
 use crate::log::segment_replacement::may_replace;
-use crate::segment::FilePosition;
+use crate::segment::{FilePosition, IDENTITY_BYTES};
 
 pub struct InPlaceWrite {
     damaged: DamagedSegment,
@@ -44,8 +44,15 @@ impl DamagedSegment {
 
     /// Whether the file would pass for another log's with this chunk, whose first batch its source's cleaner has rewritten.
     pub fn would_change_first_batch(&self, checked: &CheckedChunk) -> bool {
-        checked.chunk.offsets.start == self.base_offset()
-            && BatchView::parse(&checked.chunk.batches).is_ok_and(|first| self.segment.is_other_first_batch(&first))
+        let chunk = &checked.chunk;
+        match (chunk.offsets.start - self.base_offset()) as usize {
+            0 => self.segment.summary().owns_start(&chunk.batches) == Some(false),
+            // The few batches before it may all be transaction markers.
+            before if before <= IDENTITY_BYTES as usize / HEADER_BYTES => {
+                chunk.views().any(|batch| batch.delete_horizon().is_some())
+            }
+            _ => false,
+        }
     }
 }
 

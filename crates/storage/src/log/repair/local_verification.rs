@@ -45,7 +45,7 @@ impl DamagedSegment {
 
     /// Whether the file has content, but not the recorded size or first header (blocking). It may just be damaged. But if two
     /// partitions begin alike, or the first batch is damaged too, nothing else shows that it is the other one's.
-    pub fn has_doubtful_file(&self) -> bool {
+    pub fn differs_from_summary(&self) -> bool {
         let recorded_bytes = u64::from(self.segment.summary().size_bytes);
         self.file_version().is_some_and(|(_, size_bytes)| size_bytes > 0 && size_bytes != recorded_bytes)
             || self.segment.has_other_first_header()

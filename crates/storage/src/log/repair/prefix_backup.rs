@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use env::disk::create_dir_all;
 use env::{File, OpenOptions};
-use record::Offset;
+use record::{Offset, Timestamp};
 
 use super::RepairError;
+use crate::LogConfig;
 use crate::log::{Log, ReadError};
 use crate::log_dir_layout::{SET_ASIDE, log_dir_name};
 use crate::segment::{FileKind, file_name};
@@ -26,6 +27,20 @@ pub struct PrefixBackup {
     file: Option<(Arc<dyn File>, u64)>,
 }
 
+impl Log {
+    /// Whether the log's own retention gives up all records below `end`, whichever segments they are in.
+    pub async fn has_expired_below(self: &Arc<Self>, end: Offset) -> bool {
+        let LogConfig { deletes, retention_ms, retention_bytes, .. } = *self.state().config();
+        if deletes && u64::try_from(retention_bytes).is_ok_and(|bytes| bytes <= self.size_bytes_from(end)) {
+            return true;
+        }
+
+        let now_ms = self.shared.env.clock.expiry_ms().filter(|_| deletes && retention_ms >= 0);
+        let Some(now_ms) = now_ms else { return false };
+        matches!(self.offset_for_timestamp(Timestamp(now_ms.saturating_sub(retention_ms)), end).await, Ok(Ok(None)))
+    }
+}
+
 impl PrefixBackup {
     pub fn below(log: Arc<Log>, end: Offset) -> Self {
         // A copy that begins again after a restart overwrites the unfinished one.
@@ -36,6 +51,10 @@ impl PrefixBackup {
 
     pub fn is_of(&self, log: &Arc<Log>) -> bool {
         Arc::ptr_eq(&self.log, log)
+    }
+
+    pub fn end(&self) -> Offset {
+        self.remaining.end
     }
 
     /// Durably copies the next MiB (blocking). Returns whether the backup is complete. It may be retried after an error.
@@ -49,13 +68,15 @@ impl PrefixBackup {
 
         self.remaining.start = match self.log.read_chunk_blocking(&(from..ends.log_end)) {
             Ok(chunk) => {
-                let batches = record::Batches::new(&chunk.batches).map_while(Result::ok);
-                let wanted = batches.take_while(|batch| batch.base_offset() < self.remaining.end);
+                let wanted = chunk.views().take_while(|batch| batch.base_offset() < self.remaining.end);
                 let size_bytes: usize = wanted.map(|batch| batch.size_bytes()).sum();
                 self.append(from, &chunk.batches[..size_bytes])?;
                 chunk.offsets.end
             }
-            Err(ReadError::Faulty { range, .. }) => range.end,
+            Err(ReadError::Faulty { range, .. }) => {
+                self.log.set_damage_aside(std::slice::from_ref(&range))?;
+                range.end
+            }
             Err(error) => return Err(error.into()),
         };
         Ok(false)

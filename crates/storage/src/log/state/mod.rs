@@ -436,6 +436,7 @@ impl LogState {
             last_offset: new.last,
             max_timestamp: new.max_timestamp,
             crc: new.crc,
+            has_data: new.has_data,
             position: place.position,
             size_bytes: size_bytes as u32,
         });

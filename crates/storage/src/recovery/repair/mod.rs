@@ -29,7 +29,7 @@ use crate::memory_budget::MemoryBudget;
 use crate::missing_writes::MissingWrite;
 use crate::planted_bugs::Switch;
 use crate::producer_state::ProducerState;
-use crate::segment::{BatchPosition, FilePosition, IndexSettings, OpenFiles, Segment, SegmentSummary};
+use crate::segment::{BatchPosition, FilePosition, IDENTITY_BYTES, IndexSettings, OpenFiles, Segment, SegmentSummary};
 use crate::settings::Durability;
 
 pub(crate) struct RepairedLog {
@@ -372,7 +372,7 @@ impl LogRepair {
             log.noted = range.to;
         }
         if let Some(from) = write_from.filter(|_| !is_dropped) {
-            if from == 0 && self.has_direct_writes && segment.has_other_first_batch() {
+            if from < IDENTITY_BYTES && self.has_direct_writes && segment.has_other_first_batch() {
                 self.other_file = Some(segment.base_offset());
             }
             let [skip, end] = [from, position].map(|at| (at - range.place.position) as usize);

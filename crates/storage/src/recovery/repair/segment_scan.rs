@@ -15,7 +15,7 @@ use crate::log::state::LogPosition;
 use crate::producer_snapshots::{self, StoredSnapshot};
 use crate::producer_state::ProducerState;
 use crate::recovery::plan::RecoveryPlan;
-use crate::segment::{FilePosition, Segment, SegmentSummary};
+use crate::segment::{FileIdentity, FilePosition, Segment, SegmentSummary};
 
 impl LogRepair {
     /// Builds the log from its state in the checkpoint, as far as later truncations have left that valid.
@@ -71,14 +71,20 @@ impl LogRepair {
             let until = summary.end_offset.min(left);
             self.note_active(&mut log, until)?;
 
-            // A segment that the truncation has left whole keeps its recorded size, so that damage in it is noticed.
+            // The segment keeps its recorded size, so that damage is noticed, and the batches after it or after a hole stay.
+            let Some(recorded) = recorded_below(left, summary, plan, entry.synced) else { continue };
             let scanned = log.segments.back_mut().expect("pushed above");
-            let is_kept = plan.log_start < summary.end_offset && summary.end_offset <= left;
-            let is_other_file =
-                summary.first_batch_crc.zip(scanned.summary().first_batch_crc).is_some_and(|(own, found)| own != found);
-            if is_kept && (scanned.summary().size_bytes < summary.size_bytes || is_other_file) {
-                *scanned = self.segment(*summary);
-                log.noted = summary.end_offset;
+            let is_other_file = matches!(
+                (recorded.identity, scanned.summary().identity),
+                (FileIdentity::Crc(own), FileIdentity::Crc(found)) if own != found
+            );
+            if scanned.summary().size_bytes < recorded.size_bytes || is_other_file {
+                *scanned = self.segment(recorded);
+                log.noted = recorded.end_offset;
+                if !is_other_file && log.producers.end() < log.noted {
+                    // The log's own instance must not learn of damage that is not marked as faulty.
+                    replay_after_hole(&self.segment(recorded), plan.log_start, &mut log.producers, producers)?;
+                }
                 has_skipped |= is_other_file || log.producers.end() < log.noted;
                 log.producers.apply_nothing(log.noted);
             }
@@ -246,4 +252,55 @@ impl LogRepair {
         }
         Ok(())
     }
+}
+
+/// The part of a checkpoint's segment below `end`, which is the truncation offset or the recovery point `synced`.
+/// Returns `None` if its size is not recorded, or if the segment is deleted.
+fn recorded_below(
+    end: Offset,
+    whole: &SegmentSummary,
+    plan: &RecoveryPlan,
+    synced: LogPosition,
+) -> Option<SegmentSummary> {
+    if let Some(left) = plan.left.filter(|left| left.base_offset == whole.base_offset && left.end_offset == end) {
+        return Some(left);
+    }
+    if synced.offset == end && synced.place.segment == whole.base_offset {
+        // The old max timestamp makes retention delete nothing early.
+        let max_timestamp_offset = whole.max_timestamp_offset.min(end - 1);
+        return Some(SegmentSummary {
+            end_offset: end,
+            size_bytes: synced.place.position,
+            max_timestamp_offset,
+            ..*whole
+        });
+    }
+    (plan.log_start < whole.end_offset && whole.end_offset <= end).then_some(*whole)
+}
+
+/// Brings `producers` to the end of the segment, if only a hole has stopped their replay. `later` is a later state.
+fn replay_after_hole(
+    segment: &Segment,
+    log_start: Offset,
+    producers: &mut ProducerState,
+    later: &ProducerState,
+) -> Result<(), OpenError> {
+    let end = segment.summary().end();
+    if segment.base_offset() >= log_start || !segment.may_have_hole(end) {
+        return Ok(());
+    }
+
+    segment.scan_for_damage(end, &LeaderEpochs::default())?;
+    let Some(start) = segment.hole_end(log_start) else { return Ok(()) };
+    if producers.end() < start.offset {
+        *producers = later.rewound_to(start.offset);
+    }
+
+    segment.scan(start, end.position, &mut |batch, _| {
+        if batch.next_offset() > producers.end() {
+            producers.apply(batch, batch.body());
+        }
+        ControlFlow::Continue(())
+    })?;
+    Ok(())
 }

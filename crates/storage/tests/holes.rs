@@ -1,0 +1,216 @@
+//! Tests the holes that free deleted records on a full disk, in a segment that still has live ones. No reader of the
+//! segment may take a hole for a loss.
+use std::path::Path;
+use std::time::Duration;
+
+use env::Disk as _;
+use env::sim::disk::Exhausted;
+use env::sim::{Disk, SeededRng};
+use record::{BatchBuilder, Batches, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use storage::offline_inspection::{DumpDepth, dump};
+use storage::{LogConfig, Settings, Slice, VerifyCursor};
+
+use crate::corruption_harness::verify;
+use crate::harness::{self, Harness, NOW, append, contents, contents_from};
+use crate::kafka_directory::{adopted, given_back};
+
+const FILE: &str = "/data/t-0.1/00000000000000000000.log";
+const START: Offset = Offset(30);
+const END: Offset = Offset(40);
+const PATIENCE: Duration = Duration::from_secs(20);
+
+fn settings() -> Settings {
+    Settings { journal_file_bytes: 128 << 10, direct_bytes: 9 << 10, direct_batch_bytes: 0, ..harness::settings() }
+}
+
+/// Every other batch bypasses the journal. The timestamps rise, but the highest one is at offset 10.
+fn batch_at(offset: i64) -> bytes::Bytes {
+    let mut builder =
+        BatchBuilder::default().with_producer(ProducerId(7), ProducerEpoch(0), Sequence(offset as i32), false);
+    let value = vec![1; if offset % 2 == 0 { 10_000 } else { 700 }];
+    builder.append(Timestamp(NOW.0 + if offset == 10 { 99 } else { offset }), Some(&[offset as u8]), Some(&value));
+    builder.build().into()
+}
+
+/// Returns an engine with a full disk, and the batches from `START` on.
+fn filled() -> (Harness, Vec<u8>) {
+    let test = Harness::new(settings());
+    let log = test.create("t");
+    log.configure(LogConfig::default());
+    for offset in 0..END.0 {
+        append(&log, &batch_at(offset)).unwrap();
+        test.run_for(Duration::from_millis(100));
+    }
+    test.run_for(PATIENCE);
+
+    test.disk.exhaust(Exhausted::Both);
+    (test, contents_from(&log, START))
+}
+
+fn trim(test: &Harness, start: Offset) {
+    test.log("t").learn_high_watermark(start);
+    assert_eq!(test.wait(test.log("t").advance_log_start(start)), Ok(start));
+}
+
+fn has_hole(disk: &Disk) -> bool {
+    disk.visible(FILE).unwrap()[20_000..140_000].iter().all(|byte| *byte == 0)
+}
+
+/// Returns the disk of a killed engine that has punched a hole, and the live batches.
+fn punched() -> (Disk, Vec<u8>) {
+    let (test, live) = filled();
+    trim(&test, START);
+    test.run_for(PATIENCE);
+    assert!(has_hole(&test.disk));
+
+    test.process.end();
+    (test.disk.kill(), live)
+}
+
+fn open(disk: Disk) -> Harness {
+    let test = Harness::on(disk, settings()).unwrap();
+    test.log("t").configure(LogConfig::default());
+    test
+}
+
+fn remove_all(disk: &Disk, suffix: &str) {
+    for (path, _) in disk.files().into_iter().filter(|(path, _)| path.ends_with(suffix)) {
+        disk.remove_file(path.as_ref()).unwrap();
+    }
+}
+
+fn assert_whole(test: &Harness, live: &[u8]) {
+    let log = test.log("t");
+    assert!(contents(&log) == live);
+    assert!(append(&log, &batch_at(log.ends().log_end.0 - 1)).unwrap().is_duplicate);
+    assert!(log.faulty_ranges().is_empty() && !test.dir.is_offline());
+}
+
+#[test]
+fn a_power_loss_at_any_step_of_a_hole_costs_no_live_record() {
+    let (test, live) = filled();
+    trim(&test, START);
+
+    let mut rng = SeededRng::new(1);
+    let mut steps_with_hole = 0;
+    for _ in 0..300 {
+        while test.process.step_any() {
+            let restarted = open(test.disk.fork().power_loss(&mut rng));
+            restarted.run_for(PATIENCE);
+            assert!(has_hole(&restarted.disk));
+            assert_whole(&restarted, &live);
+            restarted.process.end();
+
+            steps_with_hole += usize::from(has_hole(&test.disk));
+            if steps_with_hole == 3 {
+                return assert_whole(&test, &live);
+            }
+        }
+        test.process.set_now(test.process.next_timer().unwrap());
+    }
+    panic!("no hole was punched");
+}
+
+#[test]
+fn no_hole_is_punched_while_the_disk_has_space_or_a_fetch_is_sending_the_records() {
+    let (test, _) = filled();
+    test.disk.set_free_bytes(1 << 30);
+    trim(&test, START);
+    test.run_for(20 * PATIENCE);
+    assert!(!has_hole(&test.disk));
+
+    let (test, _) = filled();
+    let read = test.log("t").read_blocking(Offset(8), 50_000, END, true).unwrap();
+    trim(&test, START);
+    test.run_for(PATIENCE);
+    assert!(matches!(&read.slices[..], [Slice::File(slice)] if slice.read_checked().unwrap().len() == read.size_bytes));
+
+    drop(read);
+    test.run_for(PATIENCE);
+    assert!(has_hole(&test.disk));
+}
+
+#[test]
+fn each_reader_passes_a_hole_after_a_restart_with_or_without_indexes() {
+    let readers: [fn(&Harness); 5] = [
+        |_| {},
+        |test| assert_eq!(test.wait(test.log("t").offset_for_timestamp(NOW, END)).unwrap().unwrap().offset, START),
+        |test| assert_eq!(test.wait(test.log("t").offset_of_max_timestamp(END)).unwrap().unwrap().offset, END - 1),
+        |test| {
+            let step = test.wait(test.log("t").verify_later(VerifyCursor::at(Offset::ZERO))).unwrap();
+            assert_eq!(step.offsets, START..END);
+        },
+        |test| {
+            test.run_for(PATIENCE);
+            let writes = test.disk.operations();
+            test.run_for(PATIENCE);
+            assert_eq!(test.disk.operations(), writes, "the hole is not punched again and again");
+        },
+    ];
+    for (read, lost) in readers.into_iter().flat_map(|read| [(read, "nothing"), (read, "index")]) {
+        let (disk, live) = punched();
+        remove_all(&disk, lost);
+        let test = open(disk);
+        read(&test);
+        assert_whole(&test, &live);
+    }
+}
+
+#[test]
+fn a_truncation_and_a_start_that_repeats_it_keep_the_batches_and_producers_after_a_hole() {
+    let (disk, live) = punched();
+    let test = open(disk);
+    assert_eq!(test.wait(test.log("t").truncate_to(START + 2)), Ok(START + 2));
+    let live = &live[..batch_at(START.0).len() + batch_at(START.0 + 1).len()];
+    assert_whole(&test, live);
+    test.process.end();
+
+    let disk = test.disk.kill();
+    remove_all(&disk, ".snapshot");
+    assert_whole(&open(disk), live);
+}
+
+#[test]
+fn damage_just_after_a_hole_costs_only_its_own_batch() {
+    let (disk, live) = punched();
+    disk.rot(FILE, (disk.visible(FILE).unwrap().len() - live.len() + 10_400) as u64, 1);
+    let test = open(disk.durable_image());
+
+    test.wait(test.dir.read_cold(&test.log("t"), START + 1, 1, END, true)).unwrap_err();
+    assert_eq!(test.log("t").faulty_ranges(), std::slice::from_ref(&(START + 1..START + 2)));
+}
+
+#[test]
+fn the_offline_tools_and_kafka_get_the_batches_after_a_hole() {
+    let (disk, live) = punched();
+    assert!(verify(&disk).findings.iter().all(|finding| !finding.is_damage() && !finding.path.ends_with(FILE)));
+
+    let mut lines = 0;
+    let mut count = |_| {
+        lines += 1;
+        true
+    };
+    dump(&disk, Path::new(FILE), DumpDepth::default(), &|_| None, &mut count).unwrap();
+    assert_eq!(lines, 13, "the first batch, the hole, the batch that it spares, and the live ones");
+
+    disk.set_free_bytes(1 << 30);
+    let disk = given_back(&disk);
+    let file = disk.visible(FILE.replace("t-0.1", "t-0")).unwrap();
+    assert!(file.ends_with(&live) && Batches::new(&file).all(|batch| batch.is_ok()));
+    assert_whole(&adopted(&disk), &live);
+}
+
+#[test]
+fn the_cleaner_compacts_a_segment_with_a_hole() {
+    let (disk, live) = punched();
+    disk.set_free_bytes(1 << 30);
+    let test = open(disk);
+    let log = test.log("t");
+    log.configure(LogConfig { compacts: true, dirty_ratio_min: 0.1, segment_bytes: 100_000, ..LogConfig::default() });
+    append(&log, &batch_at(END.0)).unwrap();
+    log.learn_high_watermark(END + 1);
+
+    test.run_for(10 * PATIENCE);
+    assert!(test.dir.counters().compactions > 0);
+    assert!(contents(&log).starts_with(&live) && log.faulty_ranges().is_empty());
+}
