@@ -147,8 +147,8 @@ impl Replicas {
             };
             Some(format!(
                 "{} takes no writes{others}: acknowledged records from offset {} on may be lost, and no other replica is \
-                 known to have them. To give up such records of all logs in {}, create the file accept-loss there and \
-                 restart this broker",
+                 known to have them (strays do not count). To give up such records of all logs in {}, create the file \
+                 accept-loss there and restart this broker",
                 first.name(),
                 first.log().ends().log_end,
                 directory.path().display()

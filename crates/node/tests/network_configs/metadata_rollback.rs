@@ -326,7 +326,7 @@ fn former_replicas_without_their_logs_take_no_writes() {
 
 #[test]
 fn a_follower_sets_aside_what_an_unaware_leader_has_deleted_by_the_restored_retention() {
-    for is_behind in [false, true] {
+    for (is_behind, is_corrected) in [(false, false), (true, false), (false, true), (true, true)] {
         with_nodes(3, &KEYS, move |mut cluster| async move {
             sim_cluster::expect_errors(&["aside"]);
             cluster.create(&[2, 3]).await;
@@ -347,6 +347,9 @@ fn a_follower_sets_aside_what_an_unaware_leader_has_deleted_by_the_restored_rete
             }
             cluster.world.sleep(seconds(90.0)).await;
             assert_eq!(first_value_from(&cluster, 0).await, None);
+            if is_corrected {
+                cluster.set(OF_TOPIC, TOPIC, "retention.ms", "-1").await;
+            }
 
             put_back(&cluster, 3, &Files::new());
             cluster.start([3]).await.unwrap();

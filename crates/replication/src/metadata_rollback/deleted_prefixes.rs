@@ -13,8 +13,8 @@ use crate::{Partition, Replicas};
 pub(super) struct DeletedPrefixes {
     /// The replicas whose leader knew the hold in an earlier pass, and so has named its last log start offset since.
     with_leader: BTreeSet<PartitionId>,
-    /// The backups that have failed, each with its end offset.
-    unfinished: BTreeMap<PartitionId, (Offset, PrefixBackup)>,
+    /// The backups that have failed.
+    unfinished: BTreeMap<PartitionId, PrefixBackup>,
 }
 
 impl DeletedPrefixes {
@@ -35,7 +35,7 @@ impl DeletedPrefixes {
                     notice = Some(format!(
                         "the leader of {} has deleted the records below offset {start}, perhaps by a retention that has \
                          gone back. This broker keeps them until it can set them aside, but {cause}. Enlarge the \
-                         disk; to give them up instead, set the earlier retention again and restart this broker",
+                         disk; to give them up instead, lower the retention of the topic",
                         partition.name()
                     ));
                 }
@@ -53,13 +53,13 @@ impl DeletedPrefixes {
     async fn save(&mut self, replicas: &Replicas, partition: &Partition, end: Offset) -> Result<Offset, String> {
         let log = partition.log();
         let id = id_of(&log);
-        if end <= log.ends().log_start {
+        if end <= log.ends().log_start || log.has_expired_below(end).await {
             return Ok(end);
         }
 
         let env = &replicas.env;
-        let resumed = self.unfinished.remove(&id).filter(|(_, backup)| backup.is_of(&log));
-        let (end, mut backup) = resumed.unwrap_or_else(|| (end, PrefixBackup::below(log, end)));
+        let resumed = self.unfinished.remove(&id).filter(|backup| backup.is_of(&log));
+        let mut backup = resumed.unwrap_or_else(|| PrefixBackup::below(log, end));
         loop {
             let began = env.clock.now();
             let step = run_blocking(&*env.spawn, "prefix backup", move || (backup.advance(), backup));
@@ -67,10 +67,10 @@ impl DeletedPrefixes {
             (outcome, backup) = step.await.map_err(|_| "the broker is stopping")?;
 
             match outcome {
-                Ok(true) => return Ok(end),
+                Ok(true) => return Ok(backup.end()),
                 Ok(false) => env.clock.sleep_until(env.clock.now() + env.clock.now().since(began)).await,
                 Err(error) => {
-                    self.unfinished.insert(id, (end, backup));
+                    self.unfinished.insert(id, backup);
                     return Err(error.to_string());
                 }
             }
@@ -78,12 +78,15 @@ impl DeletedPrefixes {
     }
 }
 
-/// Whether the replica leads, or has fetched from a leader that knows the hold.
+/// Whether the replica leads and knows where its bucket starts, or has fetched from a leader that knows the hold.
 fn has_informed_leader(replicas: &Replicas, partition: &Partition, named_start: Offset) -> bool {
     let image = replicas.image();
     let node = replicas.node_and_epoch().0;
     let Some(assignment) = image.topics.partition(id_of(&partition.log())) else { return false };
 
     let has_fetched = assignment.isr.contains(&node) || named_start > Offset::ZERO;
-    assignment.leader.is_some_and(|leader| leader == node || has_fetched && replicas.knows_holds(leader))
+    assignment.leader.is_some_and(|leader| match leader == node {
+        true => !partition.awaits_bucket_start(),
+        false => has_fetched && replicas.knows_holds(leader),
+    })
 }

@@ -181,9 +181,8 @@ impl RollbackGuard {
     /// Makes a replica from before a rollback set aside whatever its next leader lacks.
     pub fn protect(&self, partition: &Partition) {
         partition.distrust_leader_epochs();
-        if self.0.lock().applied.held(partition.topic_id()).is_some() {
-            partition.guard_log_start();
-        }
+        // No hold shows it if the restored retention has deleted records, and has been corrected since.
+        partition.guard_log_start();
     }
 
     /// Whether this broker may have logs from a history that the metadata has forgotten.

@@ -282,6 +282,7 @@ impl Partition {
         state: TieredState,
         sets_aside: bool,
     ) -> Result<(), FollowerError> {
+        let sets_aside = sets_aside || self.guards_records_below(state.start);
         let reset = self.begin_truncation(asked)?.reset_to_tiered(state, sets_aside);
         self.end_truncation(reset.await.unwrap_or(Err(TruncateError::Offline)))
     }
@@ -297,7 +298,7 @@ impl Partition {
         let begun = self.begin_truncation(asked).map(|log| {
             // An election must not take the new log for one that has all committed records.
             self.was_in_isr.store(false, std::sync::atomic::Ordering::Relaxed);
-            if self.guards_records_below(start) {
+            if self.guards_against_copy(start) {
                 log.reset_and_set_aside(start)
             } else if sets_aside {
                 log.reset_outdated(start, asked.leader_epoch)
@@ -319,7 +320,7 @@ impl Partition {
         let log = self.begin_truncation(asked)?;
         self.was_in_isr.store(false, std::sync::atomic::Ordering::Relaxed);
 
-        let reset = if sets_aside {
+        let reset = if sets_aside || self.guards_against_copy(start) {
             log.reset_and_set_aside(start)
         } else if log.removal_horizon().end <= log.ends().log_end {
             log.reset_outdated(start, asked.leader_epoch)

@@ -135,6 +135,11 @@ impl Job {
                 self.source.partition.set_compared_end(head.tiered_end);
             }
         }
+
+        // A higher start is adopted by the next retention check.
+        if is_foreign || head.log_start <= self.source.log()?.ends().tiered_start {
+            self.source.partition.note_bucket_start();
+        }
         self.note(&head, is_foreign).await
     }
 
@@ -170,11 +175,9 @@ impl Job {
     /// Moves the partition's start to that of a head that fits the log.
     pub fn adopt_start(&self, head: &Head) -> Result<(), TierError> {
         let (ends, log) = (self.source.leader_ends()?, self.source.log()?);
-        let start = head.log_start.min(ends.high_watermark);
-        if head.purpose == Purpose::Tiered && log.is_tiered() && start > ends.log_start {
-            tracing::info!(partition = %log.name(), log_start = start.0, "the log start follows that of the bucket");
-            // The result is ignored, since the next check compares the two starts again.
-            drop(log.advance_log_start(start));
+        if head.purpose == Purpose::Tiered && log.is_tiered() {
+            // The next check compares the two starts again.
+            self.source.partition.take_bucket_start(log, head.log_start.min(ends.high_watermark));
         }
         Ok(())
     }
@@ -193,6 +196,11 @@ impl Job {
         let log_end = self.source.log()?.ends().log_end;
         let confirmed = self.tier.confirmed_end(key, &self.source, border).await;
         let head = self.tier.heads.cached(key).filter(|head| head.purpose == Purpose::Tiered);
+        // What the bucket has deleted by a retention that has gone back is set aside first.
+        if head.as_ref().is_some_and(|head| partition.guards_records_below(head.log_start)) {
+            return Err(TierError::Changed);
+        }
+
         let tiered_end = head.map_or(Offset::ZERO, |head| head.tiered_end);
         planted!(DeleteLocalWithoutFit => let confirmed = Ok(tiered_end.min(border)));
 

@@ -66,6 +66,57 @@ async fn skip_tiered_records(partition: &Partition) {
 }
 
 #[test]
+fn a_guarded_follower_sets_aside_what_the_bucket_has_deleted_before_it_skips_to_the_tiered_end() {
+    for (is_guarded, start, backups) in [(true, 10, 1), (true, 0, 0), (false, 10, 0)] {
+        simulate(move |world| async move {
+            let partition = follower_in(&world.host("broker").env());
+            take(&partition, &batch(0, 15)).await;
+            if is_guarded {
+                partition.guard_log_start();
+            }
+
+            let mut state = TieredState { start: Offset(start), end: Offset(100), ..TieredState::default() };
+            state.epochs.assign(EPOCH, state.start);
+            let asked = partition.position(EPOCH).expect("it follows");
+            partition.begin_at_tiered(&asked, state, false).await.expect("it follows in this epoch");
+            assert_eq!(partition.directory().set_aside_count(), backups);
+        });
+    }
+}
+
+#[test]
+fn after_a_rollback_a_log_that_has_missed_a_compaction_is_set_aside_for_good() {
+    for has_space in [true, false] {
+        simulate(move |world| async move {
+            let partition = follower_in(&world.host("broker").env());
+            take(&partition, &batch(0, 15)).await;
+            partition.guard_log_start();
+            assert!(partition.release_log_start(Offset::ZERO));
+
+            let asked = partition.position(EPOCH).expect("it follows");
+            partition.empty_for_copy(&asked, Offset::ZERO, has_space).await.expect("it follows in this epoch");
+            assert_eq!(partition.directory().set_aside_count(), 1);
+        });
+    }
+}
+
+#[test]
+fn a_guarded_replica_keeps_the_records_below_the_start_of_the_bucket() {
+    simulate(|world| async move {
+        let partition = follower_in(&world.host("broker").env());
+        skip_tiered_records(&partition).await;
+        take(&partition, &batch(100, 5)).await;
+        partition.guard_log_start();
+        assert!(partition.awaits_bucket_start());
+
+        partition.take_bucket_start(&partition.log(), Offset(105));
+        world.sleep(Duration::from_secs(1)).await;
+        assert!(!partition.awaits_bucket_start());
+        assert_eq!((partition.log().ends().log_start, partition.guarded_log_start()), (Offset(100), Some(Offset(105))));
+    });
+}
+
+#[test]
 fn a_follower_of_a_tiered_partition_never_takes_its_local_start_for_the_partition_s() {
     simulate(|world| async move {
         let env = world.host("broker").env();
