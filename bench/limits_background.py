@@ -34,6 +34,7 @@ POLL_SECONDS = 0.2
 # The work's last writes may still be under way when its result shows.
 AFTERMATH_SECONDS = 2
 
+SETTLE_SECONDS = 6
 WORKS = ("copy from another broker", "copy between log directories", "compaction", "download of a backup", "deletion", "checkpoints")
 P99, ALARMS = "producer's p99, ms", "alarms"
 TARGETS = {f"{work}: {figure}": at_most(bound) for work in WORKS for figure, bound in ((P99, 100), (ALARMS, 0))}
@@ -113,6 +114,8 @@ class Round:
         for directory in self.directories:
             shutil.rmtree(directory)
         os.sync()
+        # A virtual machine's disk may stall seconds after so much page cache is freed, which is no work of the broker.
+        time.sleep(SETTLE_SECONDS)
         self.broker.start()
         self.create_paced()
 
