@@ -1,6 +1,7 @@
 //! Deletes the records of partitions before an offset or a time, with DeleteRecords.
 use std::collections::{BTreeMap, BTreeSet};
 
+use env::join::{BoxedFuture, join_all};
 use protocol::ErrorCode;
 use protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
@@ -77,7 +78,8 @@ pub async fn execute(session: &Session, plan: &[RecordDeletion]) -> Result<Vec<E
         plan.map(|it| (TopicPartition::new(it.topic.as_str(), it.partition), it.new_start)).collect();
     let deadline = session.deadline();
     loop {
-        let (mut errors, mut retriable) = (Vec::new(), BTreeSet::new());
+        // A leader that waits for a follower must not hold up the deletions of the others.
+        let mut calls: Vec<BoxedFuture<'_, _>> = Vec::new();
         for (leader, partitions) in session.client.cluster().by_leader(starts.keys()) {
             let topics = by_topic(
                 partitions,
@@ -89,7 +91,12 @@ pub async fn execute(session: &Session, plan: &[RecordDeletion]) -> Result<Vec<E
                 |name, partitions| DeleteRecordsTopic { name, partitions, ..Default::default() },
             );
             let request = DeleteRecordsRequest { topics, timeout_ms: session.timeout_ms(), ..Default::default() };
-            for topic in session.call_broker(leader, &request, 0..=2).await?.topics {
+            calls.push(Box::pin(async move { session.call_broker(leader, &request, 0..=2).await }));
+        }
+
+        let (mut errors, mut retriable) = (Vec::new(), BTreeSet::new());
+        for response in join_all(calls).await {
+            for topic in response?.topics {
                 for result in topic.partitions.iter().filter(|result| result.error_code != 0) {
                     let partition = TopicPartition::new(topic.name.as_str(), result.partition_index);
                     errors.push(Error::from_code(&partition_name(&partition), result.error_code, None));

@@ -1,21 +1,29 @@
 //! Handles DeleteRecords like `ReplicaManager.deleteRecords`. It responds once the new log start offset is durable.
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker_services::error_codes;
 use broker_services::required_acl_permissions::On;
 use data_plane::request_context::{Call, RequestResult};
 use env::Instant;
+use env::join::{BoxedFuture, join_all};
 use protocol::ErrorCode;
 use protocol::delete_records_request::DeleteRecordsRequestView;
 use protocol::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsResponse, DeleteRecordsTopicResult,
 };
 use record::Offset;
+use replication::Partition;
 use replication::partition::DeleteRecordsError;
 
 /// The special offset that means "delete up to the high watermark".
 const ALL: i64 = -1;
+/// This many deletions share a commit of the journal, of which a full disk has only a limited number.
+const CONCURRENT_MAX: usize = 256;
+
+/// A partition, and the offset below which its leader has deleted the records.
+type LocalOutcome = Result<(Arc<Partition>, Offset), ErrorCode>;
 
 pub async fn handle(call: Call) -> RequestResult {
     let request: DeleteRecordsRequestView<'_> = call.request()?;
@@ -28,13 +36,23 @@ pub async fn handle(call: Call) -> RequestResult {
     }
     let clock = &*call.broker.env.clock;
     let deadline = clock.now() + Duration::from_millis(request.timeout_ms.max(0) as u64);
+
+    // All deletions are made before any is awaited, so that one round of fetches takes them to the followers.
+    let mut outcomes = Vec::new();
+    for (name, offsets) in &wanted {
+        match call.check(On::Topic(name)) {
+            Ok(()) => delete_all(&call, name, offsets, &mut outcomes).await,
+            Err(error) => outcomes.extend(offsets.keys().map(|_| Err(error))),
+        }
+    }
+
+    let mut outcomes = outcomes.into_iter();
     let mut topics = Vec::with_capacity(wanted.len());
     for (name, offsets) in wanted {
-        let allowed = call.check(On::Topic(name));
         let mut partitions = Vec::with_capacity(offsets.len());
-        for (index, offset) in offsets {
-            let deleted = match allowed {
-                Ok(()) => delete(&call, name, index, offset, deadline).await,
+        for (index, outcome) in offsets.into_keys().zip(&mut outcomes) {
+            let deleted = match outcome {
+                Ok((partition, offset)) => await_followers(&call, &partition, offset, deadline).await,
                 Err(error) => Err(error),
             };
             let (low_watermark, error) = deleted.unwrap_or_else(|error| (Offset(-1), error));
@@ -58,14 +76,18 @@ fn is_only_compacted(call: &Call, topic: &str) -> bool {
     cleanup.compact && !cleanup.delete
 }
 
-/// Deletes records and returns the low watermark, with REQUEST_TIMED_OUT if some replicas lag behind.
-async fn delete(
-    call: &Call,
-    topic: &str,
-    index: i32,
-    offset: i64,
-    deadline: Instant,
-) -> Result<(Offset, ErrorCode), ErrorCode> {
+async fn delete_all(call: &Call, topic: &str, offsets: &BTreeMap<i32, i64>, outcomes: &mut Vec<LocalOutcome>) {
+    let mut offsets = offsets.iter();
+    while offsets.len() > 0 {
+        let mut deletions: Vec<BoxedFuture<'_, LocalOutcome>> = Vec::new();
+        for (index, offset) in offsets.by_ref().take(CONCURRENT_MAX) {
+            deletions.push(Box::pin(delete(call, topic, *index, *offset)));
+        }
+        outcomes.extend(join_all(deletions).await);
+    }
+}
+
+async fn delete(call: &Call, topic: &str, index: i32, offset: i64) -> LocalOutcome {
     let partition = call.broker.partition(topic, index)?;
     if metadata::is_internal(topic) {
         return Err(ErrorCode::InvalidTopicException);
@@ -83,6 +105,16 @@ async fn delete(
         DeleteRecordsError::NotLeader => ErrorCode::NotLeaderOrFollower,
         DeleteRecordsError::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
     })?;
+    Ok((partition, offset))
+}
+
+/// Returns the low watermark, with REQUEST_TIMED_OUT if some replicas lag behind.
+async fn await_followers(
+    call: &Call,
+    partition: &Partition,
+    offset: Offset,
+    deadline: Instant,
+) -> Result<(Offset, ErrorCode), ErrorCode> {
     match partition.until_deleted(offset, &*call.broker.env.clock, deadline).await {
         None => Err(ErrorCode::NotLeaderOrFollower),
         Some(low_watermark) if low_watermark < offset => Ok((low_watermark, ErrorCode::RequestTimedOut)),
