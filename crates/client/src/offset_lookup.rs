@@ -41,6 +41,9 @@ pub(crate) const EARLIEST: i64 = -2;
 /// The first offset on the leader's disk. Brokers before Kafka 3.5 refuse it.
 pub(crate) const EARLIEST_LOCAL: i64 = -4;
 
+const UNKNOWN_END: &str = "a new leader knows the end offset only once its followers have caught up; until then, \
+                           records can be read from the start, without an end";
+
 /// A partition's log start offset, and the offset after its last record.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct OffsetBounds {
@@ -171,6 +174,9 @@ async fn list(
             let partition = TopicPartition::new(topic.name.as_str(), result.partition_index);
             match Error::check(&partition_name(&partition), code.code(), None) {
                 Ok(()) => drop(offsets.insert(partition, result.offset)),
+                Err(error) if code == ErrorCode::OffsetNotAvailable => {
+                    retriable = Some(error.hint(UNKNOWN_END.to_owned()))
+                }
                 Err(error) if code.is_retriable() => retriable = Some(error),
                 Err(error) => return Err(error),
             }

@@ -217,6 +217,13 @@ pub async fn positions(
     committed: &Offsets,
     is_read_committed: bool,
 ) -> Result<BTreeMap<TopicPartition, Position>, Error> {
+    // This needs no end offset, which a new leader withholds for as long as its followers' disks are full.
+    if range == (OffsetRange { start: OffsetSpec::Start, end: None }) {
+        let starts = offset_lookup::at(session, partitions, offset_lookup::EARLIEST).await?;
+        let position = |it: &TopicPartition| Position { next: *committed.get(it).unwrap_or(&starts[it]), end: None };
+        return Ok(partitions.iter().map(|it| (it.clone(), position(it))).collect());
+    }
+
     let whole = offset_lookup::bounds(session, partitions).await?;
     let mut bounds = whole.clone();
     if is_read_committed {
