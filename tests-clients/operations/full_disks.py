@@ -209,6 +209,36 @@ def a_trim_within_the_active_segment_frees_its_blocks(cluster, kind):
     expect_equal(verified.returncode, 0, f"the exit code after {verified.stdout}")
 
 
+def a_full_former_leader_frees_the_space_to_set_its_tail_aside(cluster, kind):
+    cluster.voters = [1, 2, 3]
+    volume = mount(cluster[1], kind)
+    cluster.start_all()
+    cluster.create_topic("trimmed", [[1, 2, 3]])
+    cluster.produce("trimmed", 1000, size=RECORD_BYTES)
+
+    producer = Producer(cluster.client_config() | {"acks": 1})
+    producer.produce("trimmed", b"connects")
+    producer.flush(15)
+    cluster.kill(2, 3)
+    for _ in range(300):
+        producer.produce("trimmed", bytes(RECORD_BYTES))
+    wait_until(lambda: segment_bytes(cluster[1], "trimmed") > 1300 * RECORD_BYTES, "the tail is written")
+    cluster.kill(1)
+
+    # The backup of the tail can begin, but does not fit.
+    with (volume / "other").open("wb") as file:
+        os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(volume).free - 8 * MIB)
+    cluster.start(2, 3)
+    wait_until(lambda: cluster.partitions("trimmed")[0][0] in (2, 3), "another broker leads")
+    done = cluster.ottla(*DELETIONS["trimmed"])
+    expect_equal(done.returncode, 0, f"the exit code after {done.stderr}")
+
+    cluster.start(1)
+    wait_until(lambda: cluster[1].expect_running() or 1 in cluster.partitions("trimmed")[0][1], "broker 1 is in sync")
+    saved_bytes = sum(path.stat().st_size for path in cluster[1].files("set-aside/*/*.log"))
+    expect(saved_bytes > 300 * RECORD_BYTES, f"only {saved_bytes} bytes are set aside")
+
+
 def on(kind, check):
     def scenario(cluster):
         check(cluster, kind)
@@ -222,5 +252,5 @@ if __name__ == "__main__":
         variables = os.environ | {INSIDE: "1", "PATH": f"{os.environ['PATH']}:/usr/sbin:/sbin"}
         os.execvpe("unshare", ["unshare", "--mount", sys.executable, *sys.argv], variables)
     checks = (a_producer_fills_the_disk, another_program_keeps_the_disk_full, a_full_follower_deletes_with_its_leader,
-              a_trim_within_the_active_segment_frees_its_blocks)
+              a_trim_within_the_active_segment_frees_its_blocks, a_full_former_leader_frees_the_space_to_set_its_tail_aside)
     run(*(on(kind, check) for check in checks for kind in MKFS), side_by_side=2, all_need=["plain"])

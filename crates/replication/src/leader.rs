@@ -559,22 +559,29 @@ impl Leader {
 
     /// Below `min.insync.replicas`, Kafka's high watermark stands still (strict min ISR). But followers on full disks
     /// rejoin the ISR only after retention has freed space, and retention deletes only committed records. So records
-    /// count as committed if `min.insync.replicas` replicas have them, and so does every replica that runs or is in the
-    /// ELR. Those of this leader epoch count only while a follower is stuck, since otherwise the ISR is about to grow.
+    /// count as committed if `min.insync.replicas` replicas have them, and so does every replica that is in the ELR or
+    /// catching up. Those of this leader epoch count only while a follower is stuck, since otherwise the ISR is about to grow.
     #[cold]
     fn committable_below_min_isr(&self) -> Option<Offset> {
-        let is_awaited = |it: &&Follower| it.is_in_elr || self.counts(it) || self.brokers.is_active(it.id);
-        let mut copies = 1;
+        let is_electable = |it: &Follower| it.is_in_elr || self.counts(it);
+        let mut copy_ends = vec![self.local_end];
         let mut end = self.local_end;
         let mut is_any_stuck = false;
-        for follower in self.followers.iter().filter(is_awaited) {
-            copies += 1;
-            end = end.min(follower.safe_end?);
-            is_any_stuck |=
+        for follower in self.followers.iter().filter(|it| is_electable(it) || self.brokers.is_active(it.id)) {
+            let safe_end = follower.safe_end?;
+            let is_stuck =
                 !self.is_caught_up(follower) && follower.fetched_at > follower.progressed_at + self.lag_max.time;
+
+            copy_ends.push(safe_end);
+            is_any_stuck |= is_stuck;
+            if is_electable(follower) || !is_stuck {
+                end = end.min(safe_end);
+            }
         }
 
-        (copies >= self.in_sync_min()).then_some(if is_any_stuck { end } else { end.min(self.epoch_start) })
+        copy_ends.sort_unstable();
+        let end = end.min(copy_ends[copy_ends.len().checked_sub(self.in_sync_min())?]);
+        Some(if is_any_stuck { end } else { end.min(self.epoch_start) })
     }
 }
 

@@ -362,6 +362,11 @@ impl LogDir {
         self.inner.shared.is_full()
     }
 
+    /// Whether the disk is full, or has lacked space in the last minutes.
+    pub fn is_short_of_space(&self) -> bool {
+        self.inner.shared.is_short_of_space()
+    }
+
     /// What has run out, while the directory refuses Produce requests.
     pub fn shortage(&self) -> Option<Shortage> {
         self.inner.shared.shortage()

@@ -69,6 +69,8 @@ pub(crate) struct LogDirContext {
     shortage: Mutex<Option<Shortage>>,
     /// Whether there is a `shortage`. Each append reads this, without a lock.
     is_full: AtomicBool,
+    /// Whether the disk was full in the last minutes, or had no space for the backup of a truncation.
+    pub was_short_of_space: AtomicBool,
     /// Whether the operator has accepted data loss with an `accept-loss` file. The next checkpoint records that.
     pub has_accepted_loss: AtomicBool,
     pub unsaved_missing_writes: Mutex<Option<crate::missing_writes::MissingWrites>>,
@@ -229,6 +231,7 @@ impl LogDirContext {
             observed: DiskObservations::default(),
             shortage: Mutex::default(),
             is_full: AtomicBool::new(false),
+            was_short_of_space: AtomicBool::new(false),
             has_accepted_loss: AtomicBool::new(false),
             unsaved_missing_writes: Mutex::default(),
             removes_lost_logs_marker: AtomicBool::new(false),
@@ -307,6 +310,11 @@ impl LogDirContext {
     /// Whether something has run out, apart from the space needed for produce requests that were already accepted.
     pub fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Relaxed)
+    }
+
+    /// Whether deleted records give up their space early. That outlasts a full disk, which the first few of them end.
+    pub fn is_short_of_space(&self) -> bool {
+        self.is_full() || self.was_short_of_space.load(Ordering::Relaxed)
     }
 
     pub fn shortage(&self) -> Option<Shortage> {

@@ -214,3 +214,46 @@ fn the_cleaner_compacts_a_segment_with_a_hole() {
     assert!(test.dir.counters().compactions > 0);
     assert!(contents(&log).starts_with(&live) && log.faulty_ranges().is_empty());
 }
+
+#[test]
+fn a_batch_that_contains_the_log_start_stays_readable_between_a_hole_and_damage() {
+    let test = Harness::new(settings());
+    let log = test.create("t");
+    log.configure(LogConfig::default());
+    let mut builder = BatchBuilder::default();
+    for _ in 0..2 {
+        builder.append(NOW, None, Some(&[1; 5_000]));
+    }
+    let batch: bytes::Bytes = builder.build().into();
+    for _ in 0..20 {
+        append(&log, &batch).unwrap();
+        test.run_for(Duration::from_secs(1));
+    }
+
+    test.disk.exhaust(Exhausted::Both);
+    trim(&test, Offset(33));
+    test.run_for(PATIENCE);
+    assert!(has_hole(&test.disk));
+    test.process.end();
+
+    let disk = test.disk.kill();
+    disk.rot(FILE, (18 * batch.len() + 500) as u64, 1);
+    let test = open(disk.durable_image());
+    test.wait(test.dir.read_cold(&test.log("t"), Offset(36), 1, END, true)).unwrap_err();
+    assert_eq!(test.log("t").faulty_ranges(), std::slice::from_ref(&(Offset(36)..Offset(38))));
+}
+
+#[test]
+fn holes_are_punched_for_some_minutes_after_the_disk_was_full() {
+    for (minutes, is_punched) in [(1, true), (6, false)] {
+        let (test, _) = filled();
+        trim(&test, Offset(1));
+        test.run_for(PATIENCE);
+        test.disk.set_free_bytes(1 << 30);
+        test.run_for(Duration::from_secs(60 * minutes));
+
+        trim(&test, START);
+        test.run_for(PATIENCE);
+        assert_eq!(has_hole(&test.disk), is_punched);
+    }
+}

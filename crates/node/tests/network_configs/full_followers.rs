@@ -1,7 +1,8 @@
 //! Tests that retention frees the full disks of followers whose leader has records that they could not store.
 use client::Session;
 use client::admin::{delete_records, topics};
-use client::offset_lookup::OffsetSpec;
+use client::consumer::positions;
+use client::offset_lookup::{OffsetRange, OffsetSpec, Offsets};
 use connections::{Address, ConnectionOptions};
 use record::{BatchBuilder, Decompressor, Offset, Timestamp};
 use replication::partition::Acks;
@@ -11,6 +12,7 @@ use super::cluster::{BROKER_PORT, Cluster, TOPIC, with_nodes};
 use super::damaged_replicas::log;
 use super::seconds;
 use super::throttles::OF_TOPIC;
+use crate::test_client::records::produce_request;
 
 const KEYS: [&str; 4] = [
     "metadata.log.dir=/metadata",
@@ -29,12 +31,15 @@ fn append_on_leader(cluster: &Cluster) {
     leader.append(&batch.build().into(), origin, Acks::Leader, now, &mut Decompressor::default()).unwrap();
 }
 
-/// Does what `ottla topic trim --to end` does.
-fn begin_trim(cluster: &Cluster) {
-    let env = cluster.client.env();
+fn session(cluster: &Cluster) -> Session {
     let address = Address::new(cluster.machines[&1].ip().to_string(), BROKER_PORT);
+    Session::new(cluster.client.env(), vec![address], ConnectionOptions::default())
+}
+
+/// Does what `ottla topic trim --to end` does.
+pub fn begin_trim(cluster: &Cluster) {
+    let session = session(cluster);
     let command = async move {
-        let session = Session::new(env, vec![address], ConnectionOptions::default());
         let partitions = topics::select_partitions(&session, &[TOPIC.to_owned()], &[]).await.unwrap();
         let plan = delete_records::plan(&session, &partitions, OffsetSpec::End).await.unwrap();
         assert!(delete_records::execute(&session, &plan).await.unwrap().is_empty());
@@ -132,5 +137,60 @@ fn retention_frees_the_second_full_follower_although_writes_resume_with_the_firs
             cluster.world.sleep(seconds(5.0)).await;
         }
         assert!(is_freed(3));
+    });
+}
+
+#[test]
+fn acknowledged_records_are_read_after_a_kill_although_one_full_follower_lacks_them() {
+    with_nodes(3, &KEYS, |mut cluster| async move {
+        sim_cluster::fault_errors::FULL_DISK.expect();
+        cluster.create(&[1, 2, 3]).await;
+        for id in [3, 2] {
+            (0..10).for_each(|_| append_on_leader(&cluster));
+            cluster.until(|it| it.partition().isr.len() == id as usize).await;
+            cluster.world.sleep(seconds(1.0)).await;
+            cluster.machines[&id].disk().mount("/data", 1 << 30, 1 << 30);
+            cluster.world.sleep(seconds(15.0)).await;
+        }
+        append_on_leader(&cluster);
+        cluster.until(|it| it.partition().isr.len() == 1).await;
+
+        for id in [2, 3, 1] {
+            cluster.kill_process(id).await;
+        }
+        cluster.start([1, 2, 3]).await.unwrap();
+        cluster.world.sleep(seconds(60.0)).await;
+        assert_eq!([1, 2, 3].map(|id| log(&cluster, id).ends().log_end.0), [21, 20, 10]);
+        assert_eq!(cluster.connect(1).await.fetch(TOPIC, 0, 19).await.unwrap().len(), 1);
+
+        let session = session(&cluster);
+        let partitions = topics::select_partitions(&session, &[TOPIC.to_owned()], &[]).await.unwrap();
+        for end in [None, Some(OffsetSpec::End)] {
+            let range = OffsetRange { start: OffsetSpec::Start, end };
+            let found = positions(&session, range, &partitions, &Offsets::new(), false).await;
+            assert_eq!(found.is_ok(), end.is_none(), "only the end offset is unknown");
+        }
+    });
+}
+
+#[test]
+fn a_trim_of_many_partitions_waits_once_for_their_followers() {
+    with_nodes(3, &KEYS, |cluster| async move {
+        let names: Vec<String> = (0..24).map(|number| format!("topic-{number}")).collect();
+        for (name, replicas) in names.iter().zip([[1, 2], [2, 3], [3, 1]].iter().cycle()) {
+            cluster.create_named(name, replicas).await;
+            let mut batch = BatchBuilder::default();
+            batch.append(Timestamp(cluster.client.wall_ms()), None, None);
+            cluster.connect(replicas[0]).await.produce(&produce_request(name, 0, batch)).await.unwrap();
+        }
+
+        let session = session(&cluster);
+        let partitions = topics::select_partitions(&session, &names, &[]).await.unwrap();
+        let plan = delete_records::plan(&session, &partitions, OffsetSpec::End).await.unwrap();
+        assert!(plan.iter().all(|it| it.deleted_offsets == 1));
+
+        let began = cluster.world.now();
+        assert!(delete_records::execute(&session, &plan).await.unwrap().is_empty());
+        assert!(cluster.world.now().since(began) < seconds(2.0));
     });
 }

@@ -8,6 +8,7 @@ use record::{BatchBuilder, BrokerId, ProducerEpoch, ProducerId, Sequence, Timest
 
 use super::cluster::{Cluster, TOPIC, with_nodes};
 use super::damaged_replicas::{log, strays};
+use super::full_followers::begin_trim;
 use super::seconds;
 use super::throttles::OF_TOPIC;
 use crate::test_client::records::produce_request;
@@ -361,6 +362,45 @@ fn a_follower_sets_aside_what_an_unaware_leader_has_deleted_by_the_restored_rete
             let saved =
                 storage::set_aside_backups::batches(&disk, Path::new("/data"), log(&cluster, 3).name()).unwrap();
             assert!(saved.len() == 1 && saved[0].windows(5).any(|it| it == b"first"), "behind: {is_behind}");
+        });
+    }
+}
+
+#[test]
+fn a_full_follower_outside_the_isr_is_freed_by_a_later_trim_or_by_its_own_retention() {
+    for trims in [true, false] {
+        with_nodes(3, &KEYS, move |mut cluster| async move {
+            sim_cluster::fault_errors::FULL_DISK.expect();
+            cluster.create(&[1, 3]).await;
+            write(&cluster, "first").await;
+            cluster.machines[&3].disk().mount("/data", 1 << 30, 1 << 30);
+            cluster.world.sleep(seconds(15.0)).await;
+            stop(&mut cluster, &[2, 3]).await;
+            write(&cluster, "second").await;
+
+            let older = back_up_controller(&mut cluster).await;
+            cluster.start([3]).await.unwrap();
+            cluster.set(OF_TOPIC, TOPIC, "max.message.bytes", "2000000").await;
+            cluster.world.sleep(seconds(5.0)).await;
+            stop(&mut cluster, &[3]).await;
+            restore_controller(&mut cluster, &older).await;
+            put_back(&cluster, 3, &Files::new());
+
+            if trims {
+                cluster.start([3]).await.unwrap();
+                cluster.world.sleep(seconds(30.0)).await;
+                begin_trim(&cluster);
+            } else {
+                leader(&cluster).await;
+                begin_trim(&cluster);
+                cluster.until(|it| log(it, 1).ends().log_start.0 == 2).await;
+                cluster.start([3]).await.unwrap();
+                cluster.world.sleep(seconds(30.0)).await;
+                assert_eq!(log(&cluster, 3).ends().log_start.0, 0, "the guard keeps the record");
+                cluster.set(OF_TOPIC, TOPIC, "retention.ms", "1000").await;
+            }
+            cluster.until(|it| log(it, 3).ends().log_start.0 == 2).await;
+            assert!(cluster.running[&3].directories().online().all(|it| it.set_aside_count() == 0));
         });
     }
 }

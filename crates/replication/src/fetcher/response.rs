@@ -60,7 +60,7 @@ impl Fetcher {
             for data in topic.partitions {
                 let key = (TopicId(topic.topic_id.0), data.partition_index);
                 let Some(asked) = self.asked(key, plan) else { continue };
-                if data.error_code == 0 && asked.partition.is_disk_full() {
+                if data.error_code == 0 && asked.partition.is_short_of_space() {
                     asked.follow_deletions(&data);
                 }
                 match ErrorCode::from_code(data.error_code) {
@@ -76,7 +76,13 @@ impl Fetcher {
                     Some(ErrorCode::None) => match self.may_append(&asked, &data) {
                         Ok(()) => match self.append(&asked, &data, response, plan).await {
                             Ok(end) => self.note_progress(key, &asked.position, end, &data),
-                            Err(error) => self.failed(&asked, &error),
+                            Err(error) => match asked.partition.note_hidden_divergence(&asked.position, &error) {
+                                Some((epoch, end)) => {
+                                    self.partitions().mark_unanswered(key);
+                                    repairs.push((asked, Repair::Truncate { epoch, end }));
+                                }
+                                None => self.failed(&asked, &error),
+                            },
                         },
                         Err(Obstacle::Outdated(repair)) => repairs.push((asked, repair)),
                         Err(Obstacle::Wait(reason)) => self.delay_for(&asked, reason),

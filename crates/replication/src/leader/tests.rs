@@ -133,12 +133,17 @@ fn below_min_isr_the_high_watermark_passes_only_older_records_that_every_replica
 
 #[test]
 fn below_min_isr_the_high_watermark_passes_what_stuck_followers_have_stored() {
-    let mut leader = leader(&[LEADER]);
-    leader.local_advanced(Offset(20));
-    fetch(&mut leader, FIRST, 15, 20, 101);
-    assert_eq!(fetch(&mut leader, SECOND, 12, 20, 101), Some(Offset(10)));
-    assert_eq!(fetch(&mut leader, SECOND, 12, 20, 131), None);
-    assert_eq!(fetch(&mut leader, SECOND, 12, 20, 132), Some(Offset(12)));
+    for (elr, in_sync_min, expected) in [(FIRST, 2, 15), (SECOND, 2, 12), (FIRST, 3, 12)] {
+        let mut leader = leader(&[LEADER]);
+        leader.configure(in_sync_min, LagMax::default());
+        leader.assign(&Partition { elr: [elr].into_iter().collect(), ..assignment(&[LEADER], 1) });
+        leader.local_advanced(Offset(20));
+
+        fetch(&mut leader, FIRST, 15, 20, 101);
+        assert_eq!(fetch(&mut leader, SECOND, 12, 20, 101), Some(Offset(10)));
+        assert_eq!(fetch(&mut leader, SECOND, 12, 20, 131), None);
+        assert_eq!(fetch(&mut leader, SECOND, 12, 20, 132), Some(Offset(expected)));
+    }
 }
 
 #[test]

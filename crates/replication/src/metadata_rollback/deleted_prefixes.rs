@@ -53,7 +53,7 @@ impl DeletedPrefixes {
     async fn save(&mut self, replicas: &Replicas, partition: &Partition, end: Offset) -> Result<Offset, String> {
         let log = partition.log();
         let id = id_of(&log);
-        if end <= log.ends().log_start || log.has_expired_below(end).await {
+        if end <= log.ends().log_start || log.has_expired_below(end).await.unwrap_or(false) {
             return Ok(end);
         }
 
@@ -84,7 +84,7 @@ fn has_informed_leader(replicas: &Replicas, partition: &Partition, named_start: 
     let node = replicas.node_and_epoch().0;
     let Some(assignment) = image.topics.partition(id_of(&partition.log())) else { return false };
 
-    let has_fetched = assignment.isr.contains(&node) || named_start > Offset::ZERO;
+    let has_fetched = assignment.isr.contains(&node) || named_start > Offset::ZERO || partition.has_leader_start();
     assignment.leader.is_some_and(|leader| match leader == node {
         true => !partition.awaits_bucket_start(),
         false => has_fetched && replicas.knows_holds(leader),

@@ -174,6 +174,10 @@ impl Partition {
         self.location.load().directory.refuses_produce()
     }
 
+    pub(crate) fn is_short_of_space(&self) -> bool {
+        self.location.load().directory.is_short_of_space()
+    }
+
     /// Deletes the records below the leader's log start offset, as far as they are known to be the same as the leader's.
     /// `diverging` is the response's diverging epoch with its end offset.
     pub(crate) fn follow_log_start(
@@ -204,6 +208,7 @@ impl Partition {
             log.learn_high_watermark(log_start);
             self.take_log_start(&log, log_start);
         }
+        self.note_leader_start();
     }
 
     /// Truncates this log after a diverging epoch response: in the leader's log, `epoch` ends at offset `end`. The next
@@ -261,17 +266,25 @@ impl Partition {
         (to, Some(truncation))
     }
 
-    /// Empties the log and restarts it at the leader's log start offset, which is above all local records. The reset
-    /// begins with the call, and the future must be awaited.
+    /// Empties the log and restarts it at the leader's log start offset, which is above all local records. Unless they
+    /// are guarded, the reset begins with the call. The future must be awaited.
     pub(crate) fn begin_at_leader_start(
         &self,
         asked: &FetchPosition,
         start: Offset,
     ) -> impl Future<Output = Result<(), FollowerError>> + use<'_> {
-        let begun = self.begin_truncation(asked).map(|log| {
-            if self.guards_records_below(start) { log.reset_and_set_aside(start) } else { log.reset_to(start) }
-        });
-        async move { self.end_truncation(begun?.await.unwrap_or(Err(TruncateError::Offline))) }
+        let begun = self
+            .begin_truncation(asked)
+            .map(|log| ((!self.guards_records_below(start)).then(|| log.reset_to(start)), log));
+        async move {
+            let (unguarded, log) = begun?;
+            let reset = match unguarded {
+                Some(reset) => reset,
+                None if log.has_expired_below(start).await.unwrap_or(false) => log.reset_to(start),
+                None => log.reset_and_set_aside(start),
+            };
+            self.end_truncation(reset.await.unwrap_or(Err(TruncateError::Offline)))
+        }
     }
 
     /// Empties the log and continues it from the leader's `state`, which ends above all local records. They are backed

@@ -11,6 +11,7 @@ pub(super) struct LogStartGuard {
     /// The highest log start offset that a leader or the bucket has named while the guard is on.
     start: AtomicI64,
     has_bucket_start: AtomicBool,
+    has_leader_start: AtomicBool,
     was_on: AtomicBool,
 }
 
@@ -18,7 +19,7 @@ const OFF: i64 = -1;
 
 impl Default for LogStartGuard {
     fn default() -> Self {
-        Self { start: OFF.into(), has_bucket_start: false.into(), was_on: false.into() }
+        Self { start: OFF.into(), has_bucket_start: false.into(), has_leader_start: false.into(), was_on: false.into() }
     }
 }
 
@@ -70,6 +71,15 @@ impl Partition {
 
     pub(crate) fn note_bucket_start(&self) {
         self.log_start_guard.has_bucket_start.store(true, Ordering::Release);
+    }
+
+    /// Records that a leader has named its log start offset to a follower that lacks the space to join the ISR.
+    pub(super) fn note_leader_start(&self) {
+        self.log_start_guard.has_leader_start.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn has_leader_start(&self) -> bool {
+        self.log_start_guard.has_leader_start.load(Ordering::Acquire)
     }
 
     /// The change is not awaited: the log reports it, and the next Fetch tells the leader.

@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 
 use record::{LeaderEpoch, Offset};
-use storage::Log;
+use storage::{AppendError, Log};
 
-use super::Partition;
+use super::{FetchPosition, FollowerError, Partition};
 
 pub(super) struct Elections {
     /// The last leader epoch whose election may have lost records: see [`metadata::Partition::lossy_epoch`].
@@ -35,6 +35,26 @@ impl Partition {
     /// Makes truncations save their records until this replica has matched a leader.
     pub(crate) fn distrust_leader_epochs(&self) {
         self.elections.may_be_forgotten.store(true, Ordering::Release);
+    }
+
+    /// A leader sees no divergence within a leader epoch that was used twice, but its batches may not continue this log.
+    /// Returns the diverging epoch and its end offset if `error` shows that, and makes the truncation save its records.
+    pub(crate) fn note_hidden_divergence(
+        &self,
+        asked: &FetchPosition,
+        error: &FollowerError,
+    ) -> Option<(LeaderEpoch, Offset)> {
+        let last_epoch = asked.last_epoch.filter(|_| self.elections.may_be_forgotten.load(Ordering::Acquire))?;
+        let diverging = match *error {
+            FollowerError::Append(AppendError::OldEpoch { found, .. }) if !found.is_none() && found < last_epoch => {
+                (found, asked.from)
+            }
+            FollowerError::Append(AppendError::NotContiguous { found, .. }) => (last_epoch, found),
+            _ => return None,
+        };
+
+        self.note_match(LeaderEpoch::NONE);
+        Some(diverging)
     }
 
     /// Records that this replica's log is a prefix of the leader's log in this epoch.

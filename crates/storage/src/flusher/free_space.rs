@@ -28,6 +28,7 @@ pub(crate) struct SpaceDemand {
 }
 
 const SPACE_CHECK: Duration = Duration::from_secs(1);
+const SHORTAGE_AFTERMATH: Duration = Duration::from_secs(300);
 const UNCHECKED_BYTES_MIN: u64 = 256 << 10;
 /// Segments are preallocated in steps of this size, and with at most this fraction of their volume.
 const PREALLOCATION_STEP_BYTES: u64 = 64 << 10;
@@ -84,6 +85,12 @@ impl Flusher {
         }
         self.space_at = now + SPACE_CHECK;
 
+        if self.shared.is_full() {
+            self.note_lack_of_space();
+        } else if now >= self.short_of_space_until {
+            self.shared.was_short_of_space.store(false, Relaxed);
+        }
+
         let of_checkpoints = self.preallocate_checkpoints().err().map(|error| Shortage::of(&error));
         let space = match self.shared.env.disk.space(&self.shared.path) {
             Ok(space) => space,
@@ -106,6 +113,11 @@ impl Flusher {
         let retry_at = self.full_until.or(self.journal_file_retry_at).or(self.checkpoint_retry_at);
         let of_last_write = retry_at.and_then(|_| self.shared.shortage());
         self.shared.set_shortage(of_last_write.or(of_checkpoints).or(lacks_bytes.then_some(Shortage::Bytes)));
+    }
+
+    pub(super) fn note_lack_of_space(&mut self) {
+        self.short_of_space_until = self.now() + SHORTAGE_AFTERMATH;
+        self.shared.was_short_of_space.store(true, Relaxed);
     }
 
     /// Reports that a write has met a shortage, and returns when to retry it.

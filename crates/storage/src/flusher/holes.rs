@@ -16,7 +16,7 @@ pub(super) struct PlannedHole {
 }
 
 impl PlannedHole {
-    /// Returns `None` unless the disk is full, and a hole may free some of it.
+    /// Returns `None` unless the disk is short of space, and a hole may free some.
     pub fn of(log: &Log, state: &LogState) -> Option<Self> {
         let segment = &state.files().segments[0];
         let ends = state.ends();
@@ -49,7 +49,7 @@ impl PlannedHole {
             Ok(0) => {}
             Ok(size_bytes) => tracing::info!(
                 log = %log.name(), segment = %segment.base_offset(), size_bytes,
-                "the disk is full, so a hole takes the place of the segment's deleted records"
+                "the disk is short of space, so a hole takes the place of the segment's deleted records"
             ),
             // The next attempt skips what this scan finds, which may be the hole of an earlier process.
             Err(error) if error.is_damage() => drop(log.scan_for_damage(&segment)),
@@ -65,7 +65,9 @@ impl PlannedHole {
     }
 }
 
-/// Whether the disk is full, and the log may give up space that Kafka would keep. The metadata log needs its blocks.
+/// Whether the disk is short of space, and the log may free what Kafka would keep. The metadata log needs its blocks.
 pub(super) fn may_free_early(log: &Log, state: &LogState) -> bool {
-    log.shared.is_full() && log.shared.settings.segment_preallocation_bytes == 0 && state.gate() == AppendGate::Open
+    log.shared.is_short_of_space()
+        && log.shared.settings.segment_preallocation_bytes == 0
+        && state.gate() == AppendGate::Open
 }

@@ -137,6 +137,9 @@ pub(crate) struct Flusher {
     segment_preallocation_bytes: u64,
     /// When the free disk space is next checked.
     space_at: Instant,
+    short_of_space_until: Instant,
+    /// Until then no truncation begins a backup while the disk is full.
+    backup_retry_at: Instant,
     retention: PeriodicPass,
     producer_expiration: ProducerExpiration,
     /// When the backups of truncated records in `set-aside/` are next counted.
@@ -242,6 +245,8 @@ impl Flusher {
             checkpoint_allocated_bytes: 0,
             segment_preallocation_bytes: 0,
             space_at: now,
+            short_of_space_until: now,
+            backup_retry_at: now,
             retention,
             producer_expiration,
             set_aside_at: now,

@@ -56,7 +56,7 @@ impl Flusher {
         if self.closing.is_some() {
             return Ok(Work::Idle);
         }
-        let lacks_space = self.shared.is_full() || now < self.retention.frequent_until;
+        let lacks_space = self.shared.is_short_of_space() || now < self.retention.frequent_until;
         if lacks_space && self.retention.interval <= SHORTENED_INTERVAL_MAX {
             self.retention.due_at = self.retention.due_at.min(now + FULL_DISK_INTERVAL);
         }
@@ -72,7 +72,7 @@ impl Flusher {
                 self.retention.frequent_until = now + SHORTENED_INTERVAL_MAX;
             }
 
-            let needs_hole = self.shared.is_full() && PlannedHole::of(&log, &log.state()).is_some();
+            let needs_hole = self.shared.is_short_of_space() && PlannedHole::of(&log, &log.state()).is_some();
             if needs_hole && !self.is_planning(&log) {
                 self.shared.give(FlusherJob::DropSegments { log });
             }
@@ -81,7 +81,7 @@ impl Flusher {
     }
 }
 
-/// Whether the disk is full, and all records of the active segment are deleted. Kafka would keep it until it expires.
+/// Whether space is short, and all records of the active segment are deleted. Kafka would keep it until it expires.
 pub(super) fn must_roll_to_free_space(log: &Log, state: &LogState) -> bool {
     may_free_early(log, state)
         && state.ends().log_start == state.ends().log_end

@@ -6,6 +6,7 @@ use std::io::ErrorKind;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use planted_bugs::planted;
 use record::{BatchView, Offset};
@@ -83,6 +84,8 @@ enum TruncationStage {
 
 /// How many bytes one step reads while it rebuilds the producer state.
 const STEP_BYTES: u32 = 1 << 20;
+/// A file system may take seconds to refuse a write. This leaves time to free space between two failing backups.
+const BACKUP_BACKOFF: Duration = Duration::from_secs(10);
 
 impl Flusher {
     /// Whether a truncation of this log is being prepared, so that its files must not change.
@@ -110,6 +113,11 @@ impl Flusher {
         {
             return refuse(sender, error);
         }
+        if sets_aside && self.shared.is_full() && self.now() < self.backup_retry_at {
+            self.refuse_backup(&log, sender);
+            return Ok(());
+        }
+
         let outdated = if let TruncationTarget::Reset { outdated, .. } = goal { outdated } else { None };
         let backup = match sets_aside.then(|| self.begin_backup(&log, outdated)).transpose() {
             Ok(backup) => backup,
@@ -143,6 +151,11 @@ impl Flusher {
             resolve(sender, Err(TruncateError::ResetRequired));
             return Ok(());
         }
+        if sets_aside && !self.has_space_for(segment.summary().size_bytes.saturating_sub(left.size_bytes)) {
+            self.refuse_backup(&log, sender);
+            return Ok(());
+        }
+
         let (producers, files, tail) = match self.find_producers(&log, &left) {
             Ok(replay) => replay,
             Err(error) => return refuse(sender, error),
@@ -150,6 +163,18 @@ impl Flusher {
         let outcome = TruncationOutcome::Truncation { left, producers };
         self.plans.push_back(TruncationPlan { log, sender, outcome, files, tail, backup });
         Ok(())
+    }
+
+    fn has_space_for(&self, bytes: u32) -> bool {
+        let space = self.shared.env.disk.space(&self.shared.path);
+        !space.is_ok_and(|space| space.free_bytes < bytes.into() && space.total_bytes > 0)
+    }
+
+    /// Ends a truncation whose backup does not fit. It must not wait, since a paused log frees no space.
+    fn refuse_backup(&mut self, log: &Log, sender: TruncationSender) {
+        self.note_lack_of_space();
+        log.open_gate(&mut log.state());
+        resolve(sender, Err(TruncateError::Paused));
     }
 
     /// Returns the latest known producer state before the truncation offset, and the data to replay on top of it.
@@ -234,10 +259,10 @@ impl Flusher {
                 _ => false,
             };
             if lacks_space {
-                // A paused log could free no space. The backup has only copies so far.
+                // The backup has only copies so far.
                 drop(env::disk::remove_dir_all(&*self.shared.env.disk, &backup.directory));
-                plan.log.open_gate(&mut plan.log.state());
-                resolve(plan.sender, Err(TruncateError::Paused));
+                self.backup_retry_at = self.now() + BACKUP_BACKOFF;
+                self.refuse_backup(&plan.log, plan.sender);
                 return Ok(Work::Done);
             }
             plan.backup = Some(backup);

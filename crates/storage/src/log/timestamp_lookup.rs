@@ -5,6 +5,7 @@ use std::sync::Arc;
 use record::{BatchView, Decompressor, Offset, Timestamp};
 
 use super::{Log, ReadError};
+use crate::LogConfig;
 use crate::in_memory_log_tail::TailBatch;
 use crate::log_dir_shared_state::Ticket;
 use crate::segment::{FilePosition, Segment, TimestampOffset};
@@ -32,6 +33,26 @@ impl Log {
     ) -> Ticket<Result<Option<TimestampOffset>, ReadError>> {
         let log = self.clone();
         self.shared.read_later(move || log.in_files(|| log.find_max_timestamp(up_to)))
+    }
+
+    /// Finds out whether the log's own retention gives up all records below `end`, whichever segments they are in.
+    pub fn has_expired_below(self: &Arc<Self>, end: Offset) -> Ticket<bool> {
+        let log = self.clone();
+        self.shared.read_later(move || {
+            let LogConfig { deletes, retention_ms, retention_bytes, .. } = *log.state().config();
+            if deletes && u64::try_from(retention_bytes).is_ok_and(|bytes| bytes <= log.size_bytes_from(end)) {
+                return true;
+            }
+
+            let now_ms = log.shared.env.clock.expiry_ms().filter(|_| deletes && retention_ms >= 0);
+            let Some(now_ms) = now_ms else { return false };
+            let oldest_kept = Timestamp(now_ms.saturating_sub(retention_ms));
+
+            // A search by time finds no record without a timestamp, however young it is.
+            let lacks_timestamps =
+                log.view().0.iter().any(|(it, _)| it.base_offset() < end && it.summary().max_timestamp.is_none());
+            !lacks_timestamps && matches!(log.in_files(|| log.find_timestamp(oldest_kept, end)), Ok(None))
+        })
     }
 
     /// Runs `find`, and retries if it failed while a truncation or compaction removed a file.

@@ -284,7 +284,8 @@ impl DamageScan<'_> {
             let start = FilePosition { position, offset: header.base_offset() };
             let is_inside = (offset_min..=to.offset).contains(&start.offset)
                 && header.size_bytes() <= (to.position - position) as usize;
-            if !is_inside || self.epochs.epoch_for(start.offset) != Some(header.partition_leader_epoch()) {
+            // The epochs begin at the log start offset, which may lie within a batch.
+            if !is_inside || self.epochs.epoch_for(header.last_offset()) != Some(header.partition_leader_epoch()) {
                 continue;
             }
             let end = match buffer.batch_at(position) {

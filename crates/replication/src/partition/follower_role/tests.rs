@@ -329,3 +329,27 @@ fn a_log_that_can_only_be_reset_is_set_aside_whole() {
         assert_eq!(kept.len(), 3);
     });
 }
+
+#[test]
+fn after_a_rollback_a_batch_that_does_not_continue_the_log_shows_a_reused_leader_epoch() {
+    const OLDER: LeaderEpoch = LeaderEpoch(1);
+    const REUSED: LeaderEpoch = LeaderEpoch(2);
+    for fetched in [batch_in(OLDER, 15, 5), batch_in(OLDER, 10, 9), batch_in(REUSED, 12, 9)] {
+        simulate(move |world| async move {
+            let partition = follower(&world);
+            take(&partition, &batch_in(OLDER, 0, 10)).await;
+            take(&partition, &batch_in(REUSED, 10, 5)).await;
+            partition.note_match(EPOCH);
+
+            let asked = partition.position(EPOCH).expect("it follows");
+            let error = partition.append_fetched(&asked, &fetched, Timestamp(1)).await.expect_err("it does not fit");
+            assert_eq!(partition.note_hidden_divergence(&asked, &error), None);
+
+            partition.distrust_leader_epochs();
+            let (epoch, end) = partition.note_hidden_divergence(&asked, &error).expect("the logs diverge");
+            partition.truncate_to_leader(&asked, epoch, end).await.expect("it follows in this epoch");
+            assert_eq!(take(&partition, &batch_in(OLDER, 10, 9)).await, Offset(19));
+            assert_eq!(partition.directory().set_aside_count(), 1);
+        });
+    }
+}

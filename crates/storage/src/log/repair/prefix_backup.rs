@@ -6,10 +6,9 @@ use std::sync::Arc;
 
 use env::disk::create_dir_all;
 use env::{File, OpenOptions};
-use record::{Offset, Timestamp};
+use record::Offset;
 
 use super::RepairError;
-use crate::LogConfig;
 use crate::log::{Log, ReadError};
 use crate::log_dir_layout::{SET_ASIDE, log_dir_name};
 use crate::segment::{FileKind, file_name};
@@ -25,20 +24,6 @@ pub struct PrefixBackup {
     remaining: Range<Offset>,
     /// The newest file of the backup, and how far it is written.
     file: Option<(Arc<dyn File>, u64)>,
-}
-
-impl Log {
-    /// Whether the log's own retention gives up all records below `end`, whichever segments they are in.
-    pub async fn has_expired_below(self: &Arc<Self>, end: Offset) -> bool {
-        let LogConfig { deletes, retention_ms, retention_bytes, .. } = *self.state().config();
-        if deletes && u64::try_from(retention_bytes).is_ok_and(|bytes| bytes <= self.size_bytes_from(end)) {
-            return true;
-        }
-
-        let now_ms = self.shared.env.clock.expiry_ms().filter(|_| deletes && retention_ms >= 0);
-        let Some(now_ms) = now_ms else { return false };
-        matches!(self.offset_for_timestamp(Timestamp(now_ms.saturating_sub(retention_ms)), end).await, Ok(Ok(None)))
-    }
 }
 
 impl PrefixBackup {

@@ -38,7 +38,11 @@ impl SegmentRepair {
     pub fn begin(damaged: DamagedSegment, may_give_up: bool) -> Result<Self, RepairError> {
         let log = damaged.log.clone();
         let old = damaged.segment.summary();
-        damaged.check_space(old.size_bytes.into())?;
+
+        // Deleted records are not copied, so a hole needs no space.
+        let log_start = log.ends().log_start;
+        let hole = damaged.segment.damage().into_iter().rfind(|damage| damage.offsets.end <= log_start);
+        damaged.check_space(old.size_bytes.saturating_sub(hole.map_or(0, |hole| hole.positions.end)).into())?;
 
         // A compaction that is still running may write the next generation.
         let pause = log.pause_cleaner();
