@@ -229,12 +229,12 @@ def a_full_former_leader_frees_the_space_to_set_its_tail_aside(cluster, kind):
     with (volume / "other").open("wb") as file:
         os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(volume).free - 8 * MIB)
     cluster.start(2, 3)
-    wait_until(lambda: cluster.partitions("trimmed")[0][0] in (2, 3), "another broker leads")
+    wait_until(lambda: any(leader in (2, 3) for leader, _ in cluster.partitions("trimmed")), "another broker leads")
     done = cluster.ottla(*DELETIONS["trimmed"])
     expect_equal(done.returncode, 0, f"the exit code after {done.stderr}")
 
     cluster.start(1)
-    wait_until(lambda: cluster[1].expect_running() or 1 in cluster.partitions("trimmed")[0][1], "broker 1 is in sync")
+    wait_until(lambda: any(1 in isr for _, isr in cluster.partitions("trimmed", via=[2])), "broker 1 is in sync")
     saved_bytes = sum(path.stat().st_size for path in cluster[1].files("set-aside/*/*.log"))
     expect(saved_bytes > 300 * RECORD_BYTES, f"only {saved_bytes} bytes are set aside")
 

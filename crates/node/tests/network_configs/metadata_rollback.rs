@@ -372,6 +372,7 @@ fn a_full_follower_outside_the_isr_is_freed_by_a_later_trim_or_by_its_own_retent
         with_nodes(3, &KEYS, move |mut cluster| async move {
             sim_cluster::fault_errors::FULL_DISK.expect();
             cluster.create(&[1, 3]).await;
+            cluster.set(OF_TOPIC, TOPIC, "unclean.leader.election.enable", "true").await;
             write(&cluster, "first").await;
             cluster.machines[&3].disk().mount("/data", 1 << 30, 1 << 30);
             cluster.world.sleep(seconds(15.0)).await;
