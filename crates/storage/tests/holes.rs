@@ -7,12 +7,13 @@ use env::Disk as _;
 use env::sim::disk::Exhausted;
 use env::sim::{Disk, SeededRng};
 use record::{BatchBuilder, Batches, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use storage::kafka_logs::{DamagedLogs, prepare_give_back};
 use storage::offline_inspection::{DumpDepth, dump};
 use storage::{LogConfig, Settings, Slice, VerifyCursor};
 
 use crate::corruption_harness::verify;
 use crate::harness::{self, Harness, NOW, append, contents, contents_from};
-use crate::kafka_directory::{adopted, given_back};
+use crate::kafka_directory::{adopted, env, given_back, root};
 
 const FILE: &str = "/data/t-0.1/00000000000000000000.log";
 const START: Offset = Offset(30);
@@ -256,4 +257,15 @@ fn holes_are_punched_for_some_minutes_after_the_disk_was_full() {
         test.run_for(PATIENCE);
         assert_eq!(has_hole(&test.disk), is_punched);
     }
+}
+
+#[test]
+fn kafka_gets_no_hole_before_damage_since_it_would_truncate_the_intact_batches_between_them() {
+    let (disk, live) = punched();
+    disk.rot(FILE, (disk.visible(FILE).unwrap().len() - live.len() + 10_400) as u64, 1);
+    let disk = disk.durable_image();
+    disk.set_free_bytes(1 << 30);
+
+    let refusal = prepare_give_back(&env(&disk), root(), &settings(), DamagedLogs::Keep).unwrap_err();
+    assert!(refusal.to_string().contains("has both a hole and damaged records"), "{refusal}");
 }

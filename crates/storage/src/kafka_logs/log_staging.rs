@@ -34,6 +34,8 @@ struct LogStaging<'a, 'w> {
 }
 
 const INDEXES: [FileKind; 2] = [FileKind::OffsetIndex, FileKind::TimeIndex];
+const HOLE_AND_DAMAGE: &str = "the segment has both a hole and damaged records, and Kafka's recovery would truncate it at \
+                               the hole; start Ottla, run `ottla topic verify`, and let it repair the records or give them up";
 
 pub(super) fn stage_log(
     writer: &mut FileWriter<'_>,
@@ -52,11 +54,17 @@ pub(super) fn stage_log(
     let faulty = log.faulty_ranges();
     for segment in &segments {
         let summary = segment.summary();
+        let may_have_hole = summary.base_offset < ends.log_start && segment.may_have_hole(summary.end());
         // The indexes are then built around the damage, so that Kafka finds the batches behind it.
         if faulty.iter().any(|range| range.start < summary.end_offset && summary.base_offset < range.end)
-            || summary.base_offset < ends.log_start && segment.may_have_hole(summary.end())
+            || may_have_hole
         {
             segment.scan_for_damage(summary.end(), &epochs)?;
+        }
+
+        let has_hole = may_have_hole && segment.damage().first().is_some_and(|it| it.offsets.end <= ends.log_start);
+        if has_hole && segment.hole_end(ends.log_start).is_none() {
+            return Err(ConversionError::new(&segment.path(FileKind::Log), HOLE_AND_DAMAGE));
         }
     }
     let for_kafka = segment_layout::for_kafka(writer.disk, log, &segments)?;
