@@ -14,7 +14,7 @@ const sleep = ms => new Promise(resolve => setTimeout(resolve, ms))
 async function eventually(condition, what, secondsMax = 90) {
   const deadline = Date.now() + secondsMax * 1000
   while (!(await condition())) {
-    assert.ok(Date.now() < deadline, `not within ${secondsMax} s: ${what}`)
+    assert.ok(Date.now() < deadline, `not within ${secondsMax} s: ${typeof what === 'function' ? what() : what}`)
     await sleep(50)
   }
 }

@@ -87,7 +87,7 @@ class Member {
   }
 
   async has(count) {
-    await eventually(() => this.error || this.found.length >= count, `${count} records, ${this.found.length} have come`, 60)
+    await eventually(() => this.error || this.found.length >= count, () => `${count} records, ${this.found.length} have come`, 60)
     assert.ok(!this.error, this.error)
   }
 

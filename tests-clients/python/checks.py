@@ -30,11 +30,11 @@ def kill_and_restart_broker():
 
 
 def eventually(condition, what, seconds_max=90, between=lambda: time.sleep(0.1)):
-    """Waits until `condition()` is true, and returns its value."""
+    """Waits until `condition()` is true, and returns its value. `what` may be a function, which is called at the timeout."""
     deadline = time.monotonic() + seconds_max
     while not (found := condition()):
         if time.monotonic() > deadline:
-            raise AssertionError(f"not within {seconds_max} s: {what}")
+            raise AssertionError(f"not within {seconds_max} s: {what() if callable(what) else what}")
         between()
     return found
 

@@ -8,7 +8,9 @@ import os
 import sys
 from pathlib import Path
 
-from checks import eventually, kill_and_restart_broker, run, unique
+from confluent_kafka.admin import AdminClient
+
+from checks import BOOTSTRAP, eventually, kill_and_restart_broker, run, unique
 from connect_worker import Worker
 
 JARS, LOG4J, PORT = sys.argv[1:]
@@ -30,13 +32,22 @@ def received():
     return SINK.read_text().splitlines() if SINK.exists() else []
 
 
+def difference():
+    """Says how the sink's file differs from the source's, so that a failure tells late lines from lost or reordered ones."""
+    found = received()
+    distinct = list(dict.fromkeys(found))
+    counts = f"{len(SENT)} lines were sent, and the sink has {len(distinct)} and {len(found) - len(distinct)} repeats"
+    misplaced = [f"; {actual!r} stands in the place of {sent!r}" for actual, sent in zip(distinct, SENT) if actual != sent]
+    return counts + "".join(misplaced[:1])
+
+
 def all_arrive(repeats_allowed):
     def arrived():
         found = received()
         # The lines are in order, and a crash may only repeat a stretch of earlier ones.
         return (len(found) >= len(SENT) and list(dict.fromkeys(found)) == SENT
                 and (repeats_allowed or len(found) == len(SENT)))
-    eventually(arrived, f"{len(SENT)} lines, {len(received())} have come", 60)
+    eventually(arrived, difference, 60)
 
 
 def starts_and_makes_its_topics():
@@ -53,6 +64,15 @@ def source_and_sink():
     # worker had to begin at line 448.
     all_in_one = {"batch.size": "100000"}
     WORKER.connect("lines-in", "Source", file=str(SOURCE), topic=topic, **one_partition, **all_in_one)
+
+    # The source creates the topic with its first record. A sink that came earlier would have it created with the broker's
+    # four partitions, among which lines have no order.
+    admin = AdminClient({"bootstrap.servers": BOOTSTRAP})
+    def partitions():
+        found = admin.list_topics(timeout=60).topics.get(topic)
+        return found and list(found.partitions)
+    assert eventually(partitions, "the source creates its topic") == [0]
+
     WORKER.connect("lines-out", "Sink", file=str(SINK), topics=topic)
     all_arrive(repeats_allowed=False)
 

@@ -66,7 +66,7 @@ class Reader:
         def comes():
             self.read()
             return self.next >= count
-        eventually(comes, f"line {count} is read, {self.next} have come", ARRIVE_SECONDS_MAX)
+        eventually(comes, lambda: f"line {count} is read, {self.next} have come", ARRIVE_SECONDS_MAX)
 
 
 def starts():
