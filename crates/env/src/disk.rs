@@ -166,6 +166,13 @@ pub struct Space {
     pub file_system_id: u64,
 }
 
+impl Space {
+    /// Whether so many more bytes do not fit. A tmpfs without a size limit reports 0 of 0 bytes free, and lacks nothing.
+    pub fn lacks(&self, bytes: u64) -> bool {
+        self.total_bytes > 0 && self.free_bytes < bytes
+    }
+}
+
 /// Whether `free_bytes` are so many that `bytes` do not matter, however full the file system is in percent.
 pub fn is_ample(free_bytes: u64, bytes: u64) -> bool {
     /// This is room for one more segment of the default size.

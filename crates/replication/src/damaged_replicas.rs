@@ -116,7 +116,7 @@ impl Replicas {
 
         let directory = partition.directory();
         let needed_bytes = log.size_bytes() + reserved_bytes + self.replaced.bytes_to_copy(&directory);
-        let is_too_full = directory.space().is_some_and(|it| it.total_bytes > 0 && it.free_bytes < needed_bytes);
+        let is_too_full = directory.space().is_some_and(|it| it.lacks(needed_bytes));
         is_too_full.then_some("its disk has no room for a second log; free space, or move it to another broker")
     }
 

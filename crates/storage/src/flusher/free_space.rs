@@ -108,8 +108,7 @@ impl Flusher {
         let unchecked_bytes = (space.free_bytes.saturating_sub(needed_bytes) / 4).max(UNCHECKED_BYTES_MIN);
         self.shared.demand.unchecked_bytes_left.store(unchecked_bytes as i64, Relaxed);
 
-        // A tmpfs without a size limit reports 0 of 0 bytes free.
-        let lacks_bytes = space.free_bytes < needed_bytes && space.total_bytes > 0;
+        let lacks_bytes = space.lacks(needed_bytes);
         let retry_at = self.full_until.or(self.journal_file_retry_at).or(self.checkpoint_retry_at);
         let of_last_write = retry_at.and_then(|_| self.shared.shortage());
         self.shared.set_shortage(of_last_write.or(of_checkpoints).or(lacks_bytes.then_some(Shortage::Bytes)));

@@ -166,8 +166,7 @@ impl Flusher {
     }
 
     fn has_space_for(&self, bytes: u32) -> bool {
-        let space = self.shared.env.disk.space(&self.shared.path);
-        !space.is_ok_and(|space| space.free_bytes < bytes.into() && space.total_bytes > 0)
+        !self.shared.env.disk.space(&self.shared.path).is_ok_and(|space| space.lacks(bytes.into()))
     }
 
     /// Ends a truncation whose backup does not fit. It must not wait, since a paused log frees no space.

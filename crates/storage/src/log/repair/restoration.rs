@@ -110,8 +110,7 @@ impl DamagedSegment {
         }
 
         let size_bytes = positions.iter().map(|range| range.len() as u64).sum::<u64>();
-        let space = shared.env.disk.space(&shared.path)?;
-        if size_bytes > 0 && space.total_bytes > 0 && space.free_bytes < size_bytes {
+        if shared.env.disk.space(&shared.path)?.lacks(size_bytes) {
             return Err(NO_SPACE);
         }
 
