@@ -294,8 +294,16 @@ impl Fetcher {
                 // Retention has deleted the next records, or the log was truncated. Reset the position to the log's
                 // start or end, unless it is only a follower that lacks the offset.
                 let only = [partition.clone()];
-                let bounds = offset_lookup::bounds(session, &only).await?[&partition];
                 let position = self.positions.get_mut(&partition).expect("only assigned partitions report errors");
+
+                // This case needs no end offset, which a new leader withholds while its followers' disks are full.
+                let start = offset_lookup::at(session, &only, offset_lookup::EARLIEST).await?[&partition];
+                if position.next < start {
+                    position.next = start;
+                    return Ok(());
+                }
+
+                let bounds = offset_lookup::bounds(session, &only).await?[&partition];
                 let is_reset = self.resets_to_start && position.next > bounds.end;
                 position.next = if is_reset { bounds.start } else { position.next.max(bounds.start).min(bounds.end) };
                 Ok(())

@@ -1,10 +1,11 @@
 //! Tests that retention frees the full disks of followers whose leader has records that they could not store.
 use client::Session;
 use client::admin::{delete_records, topics};
-use client::consumer::positions;
+use client::consumer::fetcher::{Fetcher, Flow, Position};
+use client::consumer::{RecordSink, positions};
 use client::offset_lookup::{OffsetRange, OffsetSpec, Offsets};
 use connections::{Address, ConnectionOptions};
-use record::{BatchBuilder, Decompressor, Offset, Timestamp};
+use record::{BatchBuilder, Decompressor, Offset, Record, Timestamp, TopicPartition};
 use replication::partition::Acks;
 use storage::batch_validation::Origin;
 
@@ -34,6 +35,20 @@ fn append_on_leader(cluster: &Cluster) {
 fn session(cluster: &Cluster) -> Session {
     let address = Address::new(cluster.machines[&1].ip().to_string(), BROKER_PORT);
     Session::new(cluster.client.env(), vec![address], ConnectionOptions::default())
+}
+
+struct NoRecords;
+
+impl RecordSink for NoRecords {
+    fn write(&mut self, _: &TopicPartition, _: &Record<'_>) -> std::io::Result<Flow> {
+        panic!("the response has a record");
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        Ok(())
+    }
+
+    fn warn(&mut self, _: &str) {}
 }
 
 /// Does what `ottla topic trim --to end` does.
@@ -170,6 +185,17 @@ fn acknowledged_records_are_read_after_a_kill_although_one_full_follower_lacks_t
             let found = positions(&session, range, &partitions, &Offsets::new(), false).await;
             assert_eq!(found.is_ok(), end.is_none(), "only the end offset is unknown");
         }
+
+        // A consumer whose next records are deleted goes on without the end offset too.
+        let plan = delete_records::plan(&session, &partitions, OffsetSpec::End).await.unwrap();
+        let deletion = delete_records::RecordDeletion { new_start: 5, ..plan.into_iter().next().unwrap() };
+        assert!(delete_records::execute(&session, &[deletion]).await.unwrap().is_empty());
+
+        let mut fetcher = Fetcher::new([(partitions[0].clone(), Position { next: 0, end: None })].into());
+        fetcher.dispatch(&session, cluster.world.now());
+        let completion = fetcher.completion().await;
+        fetcher.complete(&session, completion, &mut NoRecords).await.unwrap();
+        assert_eq!(fetcher.positions()[&partitions[0]].next, 5);
     });
 }
 
