@@ -49,7 +49,12 @@ impl Partition {
             FollowerError::Append(AppendError::OldEpoch { found, .. }) if !found.is_none() && found < last_epoch => {
                 (found, asked.from)
             }
-            FollowerError::Append(AppendError::NotContiguous { found, .. }) => (last_epoch, found),
+            // The two histories may differ from the epoch's first record on, also where their batches end alike.
+            FollowerError::Append(AppendError::NotContiguous { found, .. }) => {
+                let log = self.log();
+                let epoch_start = log.epochs().iter().find(|it| it.epoch == last_epoch).map_or(found, |it| it.start);
+                (last_epoch, epoch_start.max(log.ends().log_start).min(found))
+            }
             _ => return None,
         };
 

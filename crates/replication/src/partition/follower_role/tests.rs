@@ -338,7 +338,8 @@ fn after_a_rollback_a_batch_that_does_not_continue_the_log_shows_a_reused_leader
         simulate(move |world| async move {
             let partition = follower(&world);
             take(&partition, &batch_in(OLDER, 0, 10)).await;
-            take(&partition, &batch_in(REUSED, 10, 5)).await;
+            take(&partition, &batch_in(REUSED, 10, 2)).await;
+            take(&partition, &batch_in(REUSED, 12, 3)).await;
             partition.note_match(EPOCH);
 
             let asked = partition.position(EPOCH).expect("it follows");
