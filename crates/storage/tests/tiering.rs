@@ -276,3 +276,23 @@ fn a_directory_of_format_3_is_opened() {
         assert!(append(&log, &idempotent_batch(0, 7, 9)).unwrap().is_duplicate);
     }
 }
+
+#[test]
+fn the_size_from_an_offset_is_measured_before_retention_relies_on_it() {
+    let test = Harness::new(settings());
+    let log = test.create_with("t", LogConfig { retention_ms: -1, retention_bytes: 10_000, ..LogConfig::default() });
+    let small = harness::batch(0, 50, 1);
+    for batch in [&harness::batch(0, 1, 20_000), &small, &small] {
+        append(&log, batch).unwrap();
+    }
+
+    // The last batch is only in memory at first, and then in the segment's file.
+    assert_eq!(test.wait(log.measure_size_from(Offset(51))), small.len() as u64);
+    test.dir.checkpoint();
+    test.run_for(Duration::from_secs(2));
+    assert_eq!(test.wait(log.measure_size_from(Offset(51))), small.len() as u64);
+
+    assert!(log.size_bytes_from(Offset(1)) > 10_000, "the estimate takes all records for equally large");
+    assert!(!test.wait(log.has_expired_below(Offset(1))));
+    assert_eq!(log.size_bytes_from(Offset(1)), 2 * small.len() as u64, "the estimate has learned from the measurement");
+}

@@ -6,6 +6,7 @@ use env::{Env, ObjectStores, Objects};
 use protocol::ErrorCode;
 use protocol::delete_topics_request::DeleteTopicsRequest;
 use protocol::fetch_request::FetchRequest;
+use record::{BatchBuilder, Timestamp};
 
 use super::fixture::*;
 
@@ -88,6 +89,29 @@ fn local_retention_deletes_from_the_disks_and_retention_from_both_tiers() {
             cluster.assert_reads(1, expected[0]..10).await;
         });
     }
+}
+
+#[test]
+fn small_records_after_large_uploaded_ones_do_not_make_retention_delete_too_much() {
+    with_bucket(1, "", |cluster| async move {
+        cluster.create(TOPIC, &[1], TIERED).await;
+        cluster.configure("ottla.tier.lag.max.ms=30000").await;
+        cluster.write(TOPIC, 3).await;
+        cluster.until_it_is(3, BucketCluster::tiered_end).await;
+        cluster.configure("ottla.tier.lag.max.ms=3600000").await;
+
+        // These have nearly all offsets of the segment, and 3 % of its bytes.
+        let mut small = BatchBuilder::default();
+        (0..120).for_each(|_| small.append(Timestamp(cluster.now_ms()), None, None));
+        cluster.produce(TOPIC, small).await;
+
+        cluster.configure("retention.bytes=20000").await;
+        cluster.sleep(60.0).await;
+        assert_eq!((cluster.tiered_end(), cluster.offsets(1)), (3, [0, 0, 123]));
+
+        cluster.configure("retention.bytes=500").await;
+        cluster.until_it_is([3, 3, 123], |it| it.offsets(1)).await;
+    });
 }
 
 #[test]

@@ -165,7 +165,10 @@ impl Job {
 
     async fn retain(&mut self, uploader: &mut Uploader) -> Result<(), TierError> {
         let tiered_end = uploader.writer.claim().await?.tiered_end;
-        let untiered_bytes = self.source.log()?.size_bytes_from(tiered_end);
+        let untiered_bytes = match self.policy.total.retention_bytes {
+            ..0 => 0,
+            _ => self.source.log()?.measure_size_from(tiered_end).await.unwrap_or(0),
+        };
         uploader.held_from = self.source.log()?.held_from();
         let head = uploader.retain(&self.source, &self.policy.total, untiered_bytes).await?;
         self.adopt_start(&head)?;

@@ -10,6 +10,7 @@ mod read_failures;
 pub(crate) mod repair;
 mod retention_hold;
 mod segment_replacement;
+mod size_lookup;
 pub(crate) mod state;
 mod tiering;
 mod timestamp_lookup;

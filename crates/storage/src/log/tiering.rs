@@ -98,17 +98,6 @@ impl Log {
     pub fn segment_summaries(&self) -> Vec<SegmentSummary> {
         self.state().files().segments.iter().map(|segment| segment.summary()).collect()
     }
-
-    /// Estimates the size of the records from `offset` on. Within a segment, all records count as equally large.
-    pub fn size_bytes_from(&self, offset: Offset) -> u64 {
-        let state = self.state();
-        let size_bytes = |summary: SegmentSummary| {
-            let (all, above) = (summary.end_offset - summary.base_offset, summary.end_offset - offset);
-            (f64::from(summary.size_bytes) * (above as f64 / all.max(1) as f64).clamp(0.0, 1.0)) as u64
-        };
-        let files = state.files();
-        files.segments.range(files.index_of(offset)..).map(|segment| size_bytes(segment.summary())).sum()
-    }
 }
 
 impl LogState {

@@ -40,7 +40,7 @@ impl Log {
         let log = self.clone();
         self.shared.read_later(move || {
             let LogConfig { deletes, retention_ms, retention_bytes, .. } = *log.state().config();
-            if deletes && u64::try_from(retention_bytes).is_ok_and(|bytes| bytes <= log.size_bytes_from(end)) {
+            if deletes && u64::try_from(retention_bytes).is_ok_and(|bytes| bytes <= log.measure_size_blocking(end)) {
                 return true;
             }
 

@@ -100,6 +100,8 @@ struct SegmentState {
     has_compacted_file: bool,
     // A further hole frees nothing unless records at or above this offset are deleted.
     punched_below: Offset,
+    // The last offset whose position was looked up to measure the log. Only estimates rely on it.
+    measured: FilePosition,
     // How far this process has written the file. A direct write may lie beyond the log's written position.
     file_bytes_min: u32,
     // Whether the file was ever found missing, short or replaced.
@@ -158,6 +160,7 @@ impl Segment {
             bad_blocks: Vec::new(),
             has_compacted_file: false,
             punched_below: summary.base_offset,
+            measured: FilePosition { position: 0, offset: summary.base_offset },
             file_bytes_min: 0,
             is_disturbed: false,
             is_file_identified: false,
@@ -202,6 +205,20 @@ impl Segment {
 
     pub fn summary(&self) -> SegmentSummary {
         self.state.lock().summary
+    }
+
+    /// Estimates the size of the records from `offset` on, without reading the file.
+    pub(crate) fn estimate_size_from(&self, offset: Offset) -> u64 {
+        let SegmentState { summary, measured, .. } = *self.state.lock();
+        let start = FilePosition { position: 0, offset: self.base_offset };
+        let known = if measured.offset <= offset { measured } else { start };
+
+        let share = (summary.end_offset - offset) as f64 / (summary.end_offset - known.offset).max(1) as f64;
+        (f64::from(summary.size_bytes.saturating_sub(known.position)) * share.clamp(0.0, 1.0)) as u64
+    }
+
+    pub(crate) fn note_measured(&self, measured: FilePosition) {
+        self.state.lock().measured = measured;
     }
 
     pub fn set_index_settings(&self, settings: IndexSettings) {
