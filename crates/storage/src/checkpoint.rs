@@ -21,6 +21,11 @@ const VERSION: u16 = 2;
 const TIERED_VERSION: u16 = 3;
 /// The bit of an entry's durability byte which says that the start of the partition follows.
 const TIERED: u8 = 0x80;
+/// The version of a checkpoint with a log that may have a hole. Older builds must refuse it, since their recovery can
+/// truncate a segment at its hole. Unlike the format in `meta.properties`, it can be raised on a full disk.
+const HOLE_VERSION: u16 = 4;
+/// The bit of an entry's durability byte which says that a segment may have a hole.
+const MAY_HAVE_HOLE: u8 = 0x40;
 const HEADER_BYTES: usize = 88;
 /// The most bytes read from a checkpoint file, so that a bogus file cannot exhaust memory.
 pub(crate) const FILE_BYTES_MAX: u64 = 4 << 30;
@@ -56,6 +61,8 @@ pub(crate) struct CheckpointEntry {
     /// The start of the partition, if the log is tiered.
     pub tiered_start: Option<Offset>,
     pub log_start: Offset,
+    /// Whether a hole below `log_start` has been planned in one of the segments.
+    pub may_have_hole: bool,
     pub high_watermark: Offset,
     /// The number of the last journal commit whose non-append operations (such as truncations) this state reflects.
     pub lsn: u64,
@@ -121,7 +128,10 @@ impl CheckpointBuilder {
             put(&mut self.trailer, segment.identity.encode().to_be_bytes());
         }
         if entry.tiered_start.is_some() {
-            self.version = TIERED_VERSION;
+            self.version = self.version.max(TIERED_VERSION);
+        }
+        if entry.may_have_hole {
+            self.version = HOLE_VERSION;
         }
     }
 
@@ -150,7 +160,7 @@ impl CheckpointBuilder {
         // The trailer's checksum covers the checkpoint's, so a leftover of another checkpoint does not pass.
         let covered_from = out.len() - 4;
         out.extend_from_slice(&self.trailer);
-        let trailer_crc = record::crc32c(&out[covered_from..]);
+        let trailer_crc = trailer_checksum(&out[covered_from..]);
         put(out, trailer_crc.to_be_bytes());
         self.bytes
     }
@@ -166,6 +176,7 @@ pub(crate) struct CheckpointEntryView<'a> {
     pub synced: LogPosition,
     pub tiered_start: Option<Offset>,
     pub log_start: Offset,
+    pub may_have_hole: bool,
     pub high_watermark: Offset,
     pub lsn: u64,
     pub compacted_end: Offset,
@@ -180,7 +191,8 @@ impl CheckpointEntryView<'_> {
         put(out, self.log_id.to_be_bytes());
         put(out, self.topic_id.0);
         put(out, self.name.partition.to_be_bytes());
-        put(out, [durability_code(self.durability) | self.tiered_start.map_or(0, |_| TIERED)]);
+        let flags = self.tiered_start.map_or(0, |_| TIERED) | if self.may_have_hole { MAY_HAVE_HOLE } else { 0 };
+        put(out, [durability_code(self.durability) | flags]);
         if let Some(start) = self.tiered_start {
             put(out, start.0.to_be_bytes());
         }
@@ -226,7 +238,7 @@ pub(crate) fn verify(bytes: &[u8]) -> Result<(CheckpointHeader, &[u8]), Checkpoi
     }
     let mut fields = Fields(&head[8..]);
     let (version, total) = (fields.u16().unwrap_or(0), u64::from_be_bytes(head[16..24].try_into().expect("8 bytes")));
-    if !(VERSION..=TIERED_VERSION).contains(&version) {
+    if !(VERSION..=HOLE_VERSION).contains(&version) {
         return Err(CheckpointError::Version { version });
     }
     // Leftover bytes of an older, longer checkpoint may follow.
@@ -271,7 +283,7 @@ fn apply_trailer(bytes: &[u8], entries: &mut [CheckpointEntry]) {
     let count: usize = entries.iter().map(|entry| entry.segments.len()).sum();
     let mut fields = Fields(bytes);
     let Some(covered) = fields.slice(4 + 4 * count) else { return };
-    if fields.u32() != Some(record::crc32c(covered)) {
+    if fields.u32() != Some(trailer_checksum(covered)) {
         return;
     }
 
@@ -279,6 +291,11 @@ fn apply_trailer(bytes: &[u8], entries: &mut [CheckpointEntry]) {
     for segment in entries.iter_mut().flat_map(|entry| &mut entry.segments) {
         segment.identity = crcs.u32().map_or(FileIdentity::Unknown, FileIdentity::decode);
     }
+}
+
+/// It is inverted, so that this build and those that identify a file by its very first batch ignore each other's trailers.
+fn trailer_checksum(covered: &[u8]) -> u32 {
+    !record::crc32c(covered)
 }
 
 fn decode_header(head: &[u8]) -> Option<CheckpointHeader> {
@@ -307,7 +324,7 @@ fn decode_entry(fields: &mut Fields<'_>) -> Option<CheckpointEntry> {
     let topic_id = TopicId(fields.take()?);
     let partition = fields.i32()?;
     let flags = fields.u8()?;
-    let durability = Fields(&[flags & !TIERED]).durability()?;
+    let durability = Fields(&[flags & !(TIERED | MAY_HAVE_HOLE)]).durability()?;
     let tiered_start = if flags & TIERED == 0 { None } else { Some(fields.offset()?) };
     let topic_len = fields.u16()?;
     let topic = std::str::from_utf8(fields.slice(topic_len.into())?).ok()?;
@@ -338,6 +355,7 @@ fn decode_entry(fields: &mut Fields<'_>) -> Option<CheckpointEntry> {
         synced: LogPosition { offset: synced?, place },
         tiered_start,
         log_start: log_start?,
+        may_have_hole: flags & MAY_HAVE_HOLE != 0,
         high_watermark: high_watermark?,
         lsn,
         compacted_end,
@@ -356,7 +374,7 @@ impl fmt::Display for CheckpointError {
             CheckpointError::Magic => f.write_str("not a checkpoint"),
             CheckpointError::Short { bytes, needed } => write!(f, "{bytes} bytes instead of {needed}"),
             CheckpointError::Version { version } => {
-                write!(f, "format version {version}; this build knows {VERSION} and {TIERED_VERSION}")
+                write!(f, "format version {version}; this build knows {VERSION} to {HOLE_VERSION}")
             }
         }
     }

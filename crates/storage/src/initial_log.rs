@@ -55,6 +55,7 @@ impl InitialLog<'_> {
             synced: LogPosition { offset: end, place },
             tiered_start: None,
             log_start: self.start,
+            may_have_hole: false,
             high_watermark: self.start,
             // A log of LSN 0 counts as not durable. This is the commit with which the first start opens the journal.
             lsn: 1,

@@ -1,6 +1,6 @@
 //! Tests the holes that free deleted records on a full disk, in a segment that still has live ones. No reader of the
 //! segment may take a hole for a loss.
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use env::Disk as _;
@@ -12,6 +12,7 @@ use storage::offline_inspection::{DumpDepth, dump};
 use storage::{LogConfig, Settings, Slice, VerifyCursor};
 
 use crate::corruption_harness::verify;
+use crate::directory_archive;
 use crate::harness::{self, Harness, NOW, append, contents, contents_from};
 use crate::kafka_directory::{adopted, env, given_back, root};
 
@@ -268,4 +269,80 @@ fn kafka_gets_no_hole_before_damage_since_it_would_truncate_the_intact_batches_b
 
     let refusal = prepare_give_back(&env(&disk), root(), &settings(), DamagedLogs::Keep).unwrap_err();
     assert!(refusal.to_string().contains("has both a hole and damaged records"), "{refusal}");
+}
+
+/// An earlier build opens a directory if it knows the version of either checkpoint.
+fn checkpoint_versions(disk: &Disk) -> [u8; 2] {
+    ["/data/checkpoint-0", "/data/checkpoint-1"].map(|path| disk.visible(path).unwrap()[9])
+}
+
+#[test]
+fn earlier_builds_are_kept_out_from_before_a_hole_is_punched_until_its_segment_is_gone() {
+    let (test, _) = filled();
+    assert_eq!(checkpoint_versions(&test.disk), [2, 2]);
+
+    trim(&test, START);
+    while !has_hole(&test.disk) {
+        if !test.process.step_any() {
+            test.process.set_now(test.process.next_timer().unwrap());
+        }
+    }
+    assert_eq!(checkpoint_versions(&test.disk.durable_image()), [4, 4]);
+    test.process.end();
+
+    // A process that has never seen the disk full knows of the hole only from the checkpoint.
+    let mut disk = test.disk.kill();
+    disk.set_free_bytes(1 << 30);
+    for _ in 0..2 {
+        let test = open(disk);
+        test.close();
+        disk = test.disk.durable_image();
+    }
+    assert_eq!(checkpoint_versions(&disk), [4, 4]);
+
+    let test = open(disk);
+    test.log("t").configure(LogConfig { segment_bytes: 100_000, ..LogConfig::default() });
+    append(&test.log("t"), &batch_at(END.0)).unwrap();
+    trim(&test, END);
+    test.run_for(PATIENCE);
+    test.close();
+    assert!(test.disk.visible(FILE).is_none());
+    assert!(checkpoint_versions(&test.disk).contains(&2));
+}
+
+/// The values are zeros, which the archive leaves out.
+fn write_directory_with_hole(archive: &Path) {
+    let test = Harness::new(settings());
+    let log = test.create_with("t", LogConfig::default());
+    for sequence in 0..10 {
+        let mut builder =
+            BatchBuilder::default().with_producer(ProducerId(7), ProducerEpoch(0), Sequence(sequence), false);
+        builder.append(NOW, None, Some(&[0; 10_000]));
+        append(&log, &builder.build().into()).unwrap();
+        test.run_for(Duration::from_secs(1));
+    }
+
+    test.disk.exhaust(Exhausted::Both);
+    trim(&test, Offset(7));
+    test.run_for(PATIENCE);
+    test.close();
+    directory_archive::write(&test.disk, archive);
+}
+
+/// The archive must never change. `OTTLA_WRITE_HOLE=FILE` writes such an archive with the current build, and tests that.
+#[test]
+fn a_kept_directory_with_a_hole_is_opened() {
+    let written = std::env::var_os("OTTLA_WRITE_HOLE").map(PathBuf::from);
+    let written = written.inspect(|path| write_directory_with_hole(path));
+    let archive =
+        written.unwrap_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/directory_with_hole.txt"));
+
+    let disk = directory_archive::read(&archive);
+    assert_eq!(checkpoint_versions(&disk), [4, 4]);
+    assert!(disk.visible(FILE).unwrap()[15_000..55_000].iter().all(|byte| *byte == 0));
+
+    let test = open(disk);
+    let live = contents(&test.log("t"));
+    assert_eq!(Batches::new(&live).map(|batch| batch.unwrap().base_offset().0).collect::<Vec<_>>(), [7, 8, 9]);
+    assert!(test.log("t").faulty_ranges().is_empty());
 }

@@ -542,6 +542,40 @@ fn a_damaged_trailer_of_a_checkpoint_makes_no_segment_faulty() {
 }
 
 #[test]
+fn a_trailer_with_a_plain_checksum_is_that_of_an_earlier_build_and_is_ignored() {
+    let disk = killed(populated(Durability::Flush));
+    for name in ["checkpoint-0", "checkpoint-1"] {
+        let mut bytes = disk.visible(format!("/data/{name}")).unwrap();
+        let trailer_at = u64::from_be_bytes(bytes[16..24].try_into().unwrap()) as usize;
+        bytes.truncate(trailer_at);
+
+        // Each of the two logs has three segments.
+        bytes.extend([7; 6 * 4]);
+        bytes.extend(record::crc32c(&bytes[trailer_at - 4..]).to_be_bytes());
+        overwrite(&disk, name, &bytes);
+    }
+    assert_lacks(&open(disk).unwrap(), &[], END, "an earlier build's trailer");
+}
+
+#[test]
+fn a_batch_that_a_crash_has_left_beyond_the_end_does_not_identify_the_file() {
+    use crate::consumer::{self, MARKER};
+    let test = Harness::new(settings());
+    assert!(consumer::append(&test.create("a"), consumer::end(1, 1, true), MARKER).is_ok());
+    checkpoint(&test);
+
+    let disk = killed(test);
+    let mut unacknowledged = batch(1, 1, 100).to_vec();
+    unacknowledged[..8].copy_from_slice(&1_i64.to_be_bytes());
+    overwrite(&disk, OLDEST, &[disk.visible(format!("/data/{OLDEST}")).unwrap(), unacknowledged].concat());
+
+    let test = open(disk).unwrap();
+    append(&test.log("a"), &batch(2, 1, 100)).unwrap();
+    let read = test.log("a").read_blocking(Offset(0), 1, Offset(1), true);
+    assert_eq!(read.map(|read| read.end).ok(), Some(Offset(1)));
+}
+
+#[test]
 fn another_partition_s_file_gives_way_to_the_open_one_that_it_has_replaced() {
     let test = populated(Durability::Flush);
     let expected = harness::contents(&test.log("a"));

@@ -1,7 +1,7 @@
 //! Writes checkpoints. The flusher first syncs to segments everything that the journal held when the checkpoint began,
 //! then captures the state of each log, and overwrites the older checkpoint file. Journal files that neither checkpoint
 //! needs can then be reused.
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::IoSlice;
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -33,6 +33,8 @@ pub(crate) struct Checkpoints {
     pub sequence: u64,
     /// Where journal replay begins for the newer checkpoint.
     pub start: JournalCursor,
+    /// By log id, the offset below which a hole may lie. Checkpoints say so while they list a segment from there.
+    pub holes_below: BTreeMap<u64, Offset>,
 }
 
 pub(super) struct PendingCheckpoint {
@@ -357,6 +359,9 @@ impl Flusher {
             }
             let summaries: Vec<SegmentSummary> =
                 state.files().dropped.iter().chain(&state.files().segments).map(|segment| segment.summary()).collect();
+            let holes_below = self.checkpoints.holes_below.get(&log.log_id());
+            let may_have_hole = holes_below.is_some_and(|below| summaries[0].base_offset < *below);
+
             builder.push(&CheckpointEntryView {
                 log_id: log.log_id(),
                 topic_id: log.topic_id(),
@@ -366,6 +371,7 @@ impl Flusher {
                 synced: state.ends().synced,
                 tiered_start: state.ends().tiered_start,
                 log_start: state.ends().log_start,
+                may_have_hole,
                 high_watermark: log.high_watermark_learned(),
                 lsn: state.lsn(),
                 compacted_end: state.compaction.compacted_end(),

@@ -122,6 +122,11 @@ impl Flusher {
         if dropped.is_empty() && hole.is_none() {
             return;
         }
+        if let Some(hole) = &hole {
+            // Both checkpoints announce the hole before it is punched.
+            let below = self.checkpoints.holes_below.entry(log.log_id()).or_insert(hole.below);
+            *below = hole.below.max(*below);
+        }
         if has_unsynced {
             self.shared.settings.reached(RareState::DropOfUnsynced);
         }
@@ -174,6 +179,7 @@ impl Flusher {
 
     fn begin_remove(&mut self, log: Arc<Log>) {
         self.registry.remove(log.log_id());
+        self.checkpoints.holes_below.remove(&log.log_id());
         let of_log = (log.log_id(), Offset(i64::MIN))..=(log.log_id(), Offset(i64::MAX));
         self.dirty.extract_if(of_log, |_, _| true).for_each(drop);
         self.dirty_directories.remove(&log.directory());

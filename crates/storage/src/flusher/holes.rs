@@ -12,7 +12,7 @@ use crate::segment::Segment;
 pub(super) struct PlannedHole {
     segment: Weak<Segment>,
     /// The records below this offset are deleted and synced, so no later checkpoint replays them.
-    below: Offset,
+    pub below: Offset,
 }
 
 impl PlannedHole {

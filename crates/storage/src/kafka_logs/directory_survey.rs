@@ -219,6 +219,7 @@ impl KafkaSurvey {
             synced: LogPosition { offset: end, place },
             tiered_start: log.tiered_start,
             log_start,
+            may_have_hole: false,
             high_watermark,
             lsn: FIRST_LSN,
             // Kafka's cleaner also begins again if its offset lies outside the log.

@@ -178,6 +178,7 @@ fn entry_lines(entry: &CheckpointEntry) -> Vec<Line> {
             .number("compactedBelow", entry.compacted_end.0),
     ];
     lines.extend(entry.tiered_start.map(|start| Line::inner().number("tieredStart", start.0)));
+    lines.extend(entry.may_have_hole.then(|| Line::inner().flag("mayHaveHole", true)));
     lines.extend(entry.segments.iter().map(|summary| segment_fields(Line::inner(), summary)));
     let epoch = |start: EpochStart| Line::inner().number("leaderEpoch", start.epoch.0).number("from", start.start.0);
     lines.extend(entry.epochs.iter().map(epoch));

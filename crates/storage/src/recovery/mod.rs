@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use checkpoint_loader::{open_journal, read_checkpoints};
+use env::collections::Collect;
 use env::{Disk, Env, OpenOptions};
 pub use error::OpenError;
 pub(crate) use error::{io_error, journal_error};
@@ -104,6 +105,8 @@ pub(crate) fn recover(env: &Env, path: &Path, settings: Settings) -> Result<Reco
         scanned.end_before(scanned.commits.len() - 1);
     });
     make_durable(shared, &journal_files, &mut scanner, &scanned)?;
+    let with_holes = found.entries.iter().filter(|entry| entry.may_have_hole);
+    let holes_below = with_holes.map(|entry| (entry.log_id, entry.log_start)).collect_map();
     let mut plans = RecoveryPlans::new(found.entries, header.next_log_id);
     let records = scanned.records.iter().filter(|record| is_replayed(&shared.settings, record));
     plans.replay(records, &scanned.damage).map_err(|error| journal_error(&shared.path, &error))?;
@@ -151,6 +154,7 @@ pub(crate) fn recover(env: &Env, path: &Path, settings: Settings) -> Result<Reco
         older: 1 - found.newest,
         sequence: header.sequence,
         start: header.journal_start,
+        holes_below,
     };
     let shared = shared.clone();
     Ok(RecoveredDirectory {

@@ -142,11 +142,17 @@ impl Segment {
         state.log.is_some() && !state.is_file_identified && state.damage.is_empty()
     }
 
-    /// Fails if `file` belongs to another log. Returns false if the check would block and may not.
+    /// Fails if `file` belongs to another log. Returns false if the check would block and may not. Beyond `written` the file
+    /// may have an unacknowledged batch from before a crash.
     ///
     /// The disk is read once after the file was opened. Later calls look only in the page cache, where the content is if
     /// another program has just overwritten the file.
-    pub(super) fn check_identity(&self, file: &dyn File, access: Access) -> Result<bool, SegmentError> {
+    pub(super) fn check_identity(
+        &self,
+        file: &dyn File,
+        written: FilePosition,
+        access: Access,
+    ) -> Result<bool, SegmentError> {
         let state = self.state.lock();
         if state.damage.first().is_some_and(|damage| damage.positions.start == 0) {
             return Ok(true);
@@ -161,7 +167,7 @@ impl Segment {
         };
         let compared = match compare(&mut [0; HEADER_BYTES]) {
             Ok(Some(None)) => {
-                compare(&mut vec![0; (IDENTITY_BYTES as usize + HEADER_BYTES).min(summary.size_bytes as usize)])
+                compare(&mut vec![0; (IDENTITY_BYTES as usize + HEADER_BYTES).min(written.position as usize)])
             }
             compared => compared,
         };

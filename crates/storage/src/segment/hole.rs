@@ -1,6 +1,6 @@
 //! Frees the blocks of deleted records in a segment that still has live ones, which only a full disk needs. The hole
 //! covers whole batches, and spares those that identify the file and at least one deleted batch before the live ones.
-//! Nothing records it: readers treat it as damage below the log start offset, which they skip and nobody repairs.
+//! Nothing records its place: readers treat it as damage below the log start offset, which they skip and nobody repairs.
 use std::io::ErrorKind;
 use std::ops::ControlFlow;
 
@@ -59,7 +59,7 @@ impl Segment {
     /// The hole ends at a batch with an index entry, so the lookup of a live offset never begins before it.
     fn plan_hole(&self, offset: Offset, written: FilePosition) -> Result<Option<Damage>, SegmentError> {
         let file = self.file()?;
-        self.check_identity(&*file, Access::Blocking)?;
+        self.check_identity(&*file, written, Access::Blocking)?;
         let Some(start) = self.hole_start(&*file, written)? else { return Ok(None) };
 
         // This lookup meets an earlier hole if the index ends there.

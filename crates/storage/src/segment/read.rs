@@ -88,7 +88,7 @@ impl Segment {
     fn try_read(&self, request: &ReadRequest, access: Access) -> Result<Search<ReadResult>, SegmentError> {
         let written = request.written;
         let Some(file) = self.file_for(access)? else { return Ok(Search::Cold) };
-        if !self.check_identity(&*file, access)? {
+        if !self.check_identity(&*file, written, access)? {
             return Ok(Search::Cold);
         }
 

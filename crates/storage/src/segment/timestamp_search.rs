@@ -75,7 +75,7 @@ impl Segment {
             return Ok(None);
         }
         let file = self.file()?;
-        self.check_identity(&*file, Access::Blocking)?;
+        self.check_identity(&*file, written, Access::Blocking)?;
 
         let start = match self.start_of_search(&*file, target, from, written)? {
             Some(start) => start,

@@ -18,7 +18,7 @@ impl Segment {
     ) -> Result<FilePosition, SegmentError> {
         let file = self.open_uncached()?;
         if from.position > 0 {
-            self.check_identity(&file, Access::Blocking)?;
+            self.check_identity(&file, limit, Access::Blocking)?;
         }
 
         let mut buffer = ScanBuffer::new(&file, limit.position);
