@@ -50,9 +50,10 @@ impl Partition {
                 (found, asked.from)
             }
             // The two histories may differ from the epoch's first record on, also where their batches end alike.
-            FollowerError::Append(AppendError::NotContiguous { found, .. }) => {
+            FollowerError::Append(AppendError::NotContiguous { expected, found }) if expected == asked.from => {
                 let log = self.log();
-                let epoch_start = log.epochs().iter().find(|it| it.epoch == last_epoch).map_or(found, |it| it.start);
+                let overlapped = log.epochs().iter().take_while(|it| it.start <= found).last();
+                let epoch_start = overlapped.map_or(found, |it| it.start);
                 (last_epoch, epoch_start.max(log.ends().log_start).min(found))
             }
             _ => return None,

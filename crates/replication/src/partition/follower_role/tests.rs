@@ -334,12 +334,18 @@ fn a_log_that_can_only_be_reset_is_set_aside_whole() {
 fn after_a_rollback_a_batch_that_does_not_continue_the_log_shows_a_reused_leader_epoch() {
     const OLDER: LeaderEpoch = LeaderEpoch(1);
     const REUSED: LeaderEpoch = LeaderEpoch(2);
-    for fetched in [batch_in(OLDER, 15, 5), batch_in(OLDER, 10, 9), batch_in(REUSED, 12, 9)] {
+    for (fetched, last_epoch) in [
+        (batch_in(OLDER, 15, 5), REUSED),
+        (batch_in(OLDER, 10, 9), REUSED),
+        (batch_in(REUSED, 12, 9), REUSED),
+        (batch_in(REUSED, 12, 9), LeaderEpoch(3)),
+    ] {
         simulate(move |world| async move {
             let partition = follower(&world);
             take(&partition, &batch_in(OLDER, 0, 10)).await;
             take(&partition, &batch_in(REUSED, 10, 2)).await;
-            take(&partition, &batch_in(REUSED, 12, 3)).await;
+            take(&partition, &batch_in(REUSED, 12, 2)).await;
+            take(&partition, &batch_in(last_epoch, 14, 1)).await;
             partition.note_match(EPOCH);
 
             let asked = partition.position(EPOCH).expect("it follows");
