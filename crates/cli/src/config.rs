@@ -86,6 +86,10 @@ pub struct ChangeOptions {
     #[arg(short = 'd', long)]
     dry_run: bool,
 
+    /// Do not ask before a backup is given up that may have the only copy
+    #[arg(short, long)]
+    yes: bool,
+
     /// Output format: a table or JSON
     #[arg(short, long, value_enum, default_value_t)]
     output: Output,
@@ -165,16 +169,23 @@ impl ChangeOptions {
             match configs::preview(&session, &resource, &changes).await {
                 Ok(preview) => {
                     let risks = change_risks::of_configs(&session, &resource, &preview, None).await;
+                    let must_ask =
+                        !self.dry_run && change_risks::may_delete_only_copy(&session, &resource, &preview).await;
                     previews.extend(preview);
-                    found.push((resource, risks));
+                    found.push((resource, risks, must_ask));
                 }
                 Err(error) => failures.push(error),
             }
         }
         Table::of(&["TYPE", "NAME", "KEY", "OLD", "OLD_ORIGIN", "NEW"], previews).print(self.output, console)?;
         console.flush()?;
-        for (resource, risks) in found {
+        for (resource, risks, must_ask) in found {
             risks.iter().for_each(|risk| console.warn_once(format!("{resource}: {risk}")));
+            if must_ask {
+                let question = format!("{resource} lacks a leader; give up the records that only its backup has?");
+                console.confirm(&env, self.yes, &question, &format!("{resource} was not changed")).await?;
+            }
+
             match configs::alter(&session, &resource, &changes, self.dry_run).await {
                 Ok(()) if self.dry_run => console.say(&format!("the change to {resource} is valid")),
                 Ok(()) => console.say(&format!("changed {resource}")),

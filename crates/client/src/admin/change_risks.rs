@@ -106,6 +106,19 @@ pub async fn of_configs(
     risks
 }
 
+/// Whether the change deletes a topic's backup while a partition has no leader, so that it may have the only copy.
+pub async fn may_delete_only_copy(session: &Session, resource: &Resource, changes: &[ChangePreview]) -> bool {
+    let is_off = |value: &Option<String>| value.as_deref().is_some_and(|it| it.trim().eq_ignore_ascii_case("false"));
+    let ends_backup =
+        |change: &ChangePreview| change.key == "ottla.backup" && is_off(&change.new) && !is_off(&change.old);
+    if resource.kind != ResourceKind::Topic || !changes.iter().any(ends_backup) {
+        return false;
+    }
+
+    let topic = topic_status::one(&impatient(session), &resource.name).await;
+    !topic.is_ok_and(|topic| topic.partitions.iter().all(|partition| partition.leader >= 0))
+}
+
 /// Returns the risks of the settings of a new topic.
 pub async fn of_new_topic(session: &Session, settings: &TopicSettings) -> Vec<String> {
     let lowering = settings.configs.iter().filter_map(|(name, value)| {
@@ -256,7 +269,9 @@ fn judge(key: &ConfigKey, old: Option<&str>, new: Option<&str>, after: &Afterwar
         "remote.log.copy.disable" if gains("true") => {
             ("New records stay on the disks, and a restore from the bucket will lack them.", [None; 2])
         }
-        "ottla.backup" if gains("false") => ("A restore from the bucket will lack the topic's records.", [None; 2]),
+        "ottla.backup" if gains("false") => {
+            ("The topic's backup will be deleted, and a restore from the bucket will lack its records.", [None; 2])
+        }
         "durability" if gains("relaxed") => (
             "Records are acknowledged before they are on disk, so a power loss of all replicas loses the newest.",
             [None; 2],

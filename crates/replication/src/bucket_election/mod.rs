@@ -152,8 +152,9 @@ impl Replicas {
         };
         Some(format!(
             "the election of {topic}-{index}{others} waits for the bucket, which may have records that the running \
-             replicas lack. {reason} To elect without those records, set remote.log.copy.disable=true on a tiered \
-             topic, or ottla.backup=false on a compacted one"
+             replicas lack. {reason} To elect without those records, set remote.log.copy.disable=true \
+             local.retention.ms=-2 local.retention.bytes=-2 on a tiered topic, or ottla.backup=false on a compacted one, \
+             which deletes its backup"
         ))
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Parser;
@@ -13,6 +14,7 @@ use env::sim::{Host, Settings, World};
 use env::{BoxFuture, Env};
 use serde_json::Value;
 use sim_cluster::Wait;
+use tier::simulated_store::SimulatedStore;
 use tokio::sync::{Mutex, oneshot};
 
 use crate::harness::{CapturedOutput, CommandOutput, row};
@@ -98,6 +100,17 @@ impl Cluster {
 
         // The controller accepts no operation before each broker has reported its load.
         self.sleep(3).await;
+    }
+
+    /// Gives the nodes that start from now on a bucket.
+    pub async fn add_store(&self) -> SimulatedStore {
+        let store = SimulatedStore::new(1);
+        store.set_clock(self.env.clock.clone());
+        self.overrides.borrow_mut().push("ottla.tier.url=s3://logs".to_owned());
+
+        let shared = store.clone();
+        self.nodes.lock().await.wrap_env = Arc::new(move |env, id| Env { stores: Some(shared.stores_for(id)), ..env });
+        store
     }
 
     pub async fn stop(&self, id: i32) {

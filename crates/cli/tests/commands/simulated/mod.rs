@@ -1,6 +1,7 @@
 //! Runs the commands that need several brokers against a simulated cluster. OTTLA_TEST_BOOTSTRAP has no effect here.
 mod activity;
 mod brokers;
+mod bucket_elections;
 mod cluster;
 mod groups;
 mod hanging_transactions;
