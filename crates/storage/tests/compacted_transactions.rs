@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use env::sim::SeededRng;
 use record::{Batches, Offset};
-use storage::producer_state::TransactionVersion;
+use storage::producer_state::{ABORTED_BYTES, TransactionVersion};
 use storage::{Log, LogConfig, Settings};
 
 use crate::consumer::{CLIENT, MARKER, append, end, fetch, plain, transactional};
@@ -18,6 +18,21 @@ fn quick() -> Settings {
     settings
 }
 
+const PRODUCER_BYTES_MAX: usize = 800 << 10;
+
+/// Another log takes so much memory that the cleaner forgets aborted transactions early, and no producer is evicted.
+fn pile_up_aborts(test: &Harness) {
+    let log = test.create("aborts");
+    for epoch in 0..(PRODUCER_BYTES_MAX / 16 * 6 / ABORTED_BYTES + 1) as i16 {
+        append(&log, transactional(1, epoch, 0, None, None), CLIENT).unwrap();
+        append(&log, end(1, epoch + 1, false), MARKER).unwrap();
+        if epoch % 50 == 0 {
+            test.run();
+        }
+    }
+    test.run();
+}
+
 fn compact_at_random(seed: u64) -> Coverage {
     let mut chance = SeededRng::new(seed);
     // With frequent snapshots a truncation starts from a recent one. With few, it rereads compacted segments.
@@ -26,7 +41,14 @@ fn compact_at_random(seed: u64) -> Coverage {
     let mut settings = Settings { snapshot_bytes, ..quick() };
     // With a small offset map, a cleaner run stops in the middle of a segment.
     settings.compaction.key_bytes_max = *chance.pick(&[300, 1 << 20]);
+    let is_memory_short = seed % 6 == 1;
+    if is_memory_short {
+        settings.producer_bytes_max = PRODUCER_BYTES_MAX;
+    }
     let mut model = Model::new(settings, version);
+    if is_memory_short {
+        pile_up_aborts(&model.test);
+    }
     for value in 0..1200 {
         // Over time new producers appear and old ones stop writing.
         let oldest = value as i64 / 150;

@@ -1,5 +1,6 @@
 //! Producer states and aborted transactions stay within their budget on leaders, on followers and in recovery.
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use record::{BatchBuilder, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
@@ -213,6 +214,71 @@ fn a_producer_that_aborts_too_much_is_refused_and_no_aborted_transaction_is_drop
     log.learn_high_watermark(log_end);
     test.wait(log.advance_log_start(log_end)).unwrap();
     transact(&log, 2, count, false).expect("the memory is free again");
+}
+
+fn abort(log: &Log, epochs: Range<i16>) {
+    for epoch in epochs {
+        consumer::append(log, transactional(1, epoch, 0, Some(b"key"), Some(b"aborted")), CLIENT).unwrap();
+        consumer::append(log, end(1, epoch + 1, false), MARKER).unwrap();
+    }
+}
+
+/// Returns a compacted log with 400 aborted transactions and one committed record, which is idle and checkpointed.
+fn compacted_with_aborts(test: &Harness, segment_bytes: u32) -> Arc<Log> {
+    let log =
+        test.create_with("t", LogConfig { compacts: true, deletes: false, segment_bytes, ..LogConfig::default() });
+    abort(&log, 0..400);
+    consumer::append(&log, consumer::plain(Some(b"other"), Some(b"committed")), CLIENT).unwrap();
+    test.run_for(MINUTE);
+
+    test.dir.checkpoint();
+    test.run_for(MINUTE);
+    log.learn_high_watermark(log.ends().log_end);
+    test.run_for(MINUTE);
+    log
+}
+
+fn listed(log: &Log) -> usize {
+    log.aborted_transactions(Offset::ZERO..log.ends().log_end).unwrap().len()
+}
+
+#[test]
+fn the_aborted_transactions_of_an_idle_compacted_log_go_once_their_memory_is_short() {
+    let test = Harness::new(settings());
+    let log = compacted_with_aborts(&test, 1 << 30);
+    assert_eq!((listed(&log), test.dir.counters().compactions), (400, 0));
+    let rewrites = log.rewrites();
+
+    abort(&test.create("not-compacted"), 0..350);
+    test.run_for(5 * MINUTE);
+    assert_eq!((listed(&log), test.dir.counters().compactions), (0, 2));
+
+    // A fetch that has read the old segment must not rely on the new list.
+    assert!(log.aborted_unless_rewritten(Offset::ZERO..Offset(1), rewrites).unwrap().is_none());
+    let mut seen = Vec::new();
+    let mut next = Offset::ZERO;
+    while next < log.ends().log_end {
+        next = consumer::fetch(&log, next, 1 << 20, &mut seen);
+    }
+    assert!(matches!(&seen[..], [only] if only.value.as_deref() == Some(b"committed")));
+}
+
+#[test]
+fn a_small_dirty_segment_does_not_keep_the_aborted_transactions_of_the_compacted_part() {
+    let test = Harness::new(settings());
+    let log = compacted_with_aborts(&test, 60_000);
+    for key in 0..2 {
+        consumer::append(&log, consumer::plain(Some(&[key]), Some(&[0; 31_000])), CLIENT).unwrap();
+    }
+    log.configure(LogConfig { compacts: true, deletes: false, dirty_ratio_min: 0.99, ..LogConfig::default() });
+    test.run_for(MINUTE);
+    log.learn_high_watermark(log.ends().log_end);
+    test.run_for(MINUTE);
+    assert_eq!((listed(&log), test.dir.counters().compactions), (400, 1));
+
+    abort(&test.create("not-compacted"), 0..350);
+    test.run_for(5 * MINUTE);
+    assert!(listed(&log) < 64, "{} are left", listed(&log));
 }
 
 #[test]

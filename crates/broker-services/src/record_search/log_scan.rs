@@ -156,13 +156,15 @@ impl LogScan {
 
     fn read_chunk(&mut self, env: &Env, scan: &mut Scan) -> Result<Vec<Bytes>, ReadError> {
         let (from, read_before) = (Offset(scan.next_offset()), env.disk.bytes_read());
+        let rewrites = self.log.rewrites();
         let read = self.log.read_blocking(from, self.chunk_bytes, self.visible_end, true)?;
         if read.slices.is_empty() {
             // Compaction has left no batch up to the next segment, or up to the end.
             scan.advance_to(if read.end > from { read.end.0 } else { self.visible_end.0 });
             return Ok(Vec::new());
         }
-        self.set_transactions(scan, &self.log.aborted_transactions(from..read.end)?);
+        let Some(aborted) = self.log.aborted_unless_rewritten(from..read.end, rewrites)? else { return Ok(Vec::new()) };
+        self.set_transactions(scan, &aborted);
         let mut batches = Vec::with_capacity(read.slices.len());
         for slice in read.slices {
             batches.push(match slice {

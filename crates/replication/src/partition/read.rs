@@ -199,6 +199,7 @@ impl Partition {
                 Visibility::Replica(follower) => Some((follower, location.log.removal_horizon())),
                 _ => None,
             };
+            let rewrites = fetched.aborted.is_some().then(|| location.log.rewrites());
             let read = match location.log.read(fetch.from, fetch.bytes_max, up_to, fetch.minimum_one) {
                 // This rare path is boxed to keep the future of a Fetch small.
                 Err(storage::ReadError::Cold) => Box::pin(find_cold(location, fetch, up_to, timeout)).await,
@@ -219,9 +220,10 @@ impl Partition {
                     return Ok(fetched);
                 }
             }
-            if fetched.aborted.is_some() && read.size_bytes > 0 {
-                match location.log.aborted_transactions(fetch.from..read.end) {
-                    Ok(aborted) => fetched.aborted = Some(aborted),
+            if let Some(rewrites) = rewrites.filter(|_| read.size_bytes > 0) {
+                match location.log.aborted_unless_rewritten(fetch.from..read.end, rewrites) {
+                    Ok(Some(aborted)) => fetched.aborted = Some(aborted),
+                    Ok(None) => return Ok(fetched),
                     Err(error) => return self.fetch_remote(ReadError::Log(error), role, fetch, up_to, fetched),
                 }
             }

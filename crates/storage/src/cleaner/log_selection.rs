@@ -108,6 +108,7 @@ impl LogCleaner {
             epoch_starts: state.epochs.iter().map(|epoch| epoch.start).filter(|start| *start > log_start).collect(),
             aborted: aborted.iter().filter(|aborted| aborted.first_offset < choice.end).copied().collect(),
             is_aborted_list_durable: choice.first_dirty > forgotten_at,
+            forgets_aborted_early: self.shared.producer_memory.wants_aborted_removed(),
         };
         let config = state.config().clone();
         drop(state);
@@ -159,10 +160,17 @@ fn choice(log: &Log, state: &LogState, now: Timestamp) -> Option<CleanableRange>
         replaceable_below: bounds.into_iter().min().expect("the array is not empty"),
         held_from: state.held_from(),
     };
+
+    let is_memory_short = log.shared.producer_memory.wants_aborted_removed();
+    let is_worth = |aborts: usize| is_memory_short && aborts >= state.aborts_worth_compaction();
+    let compacted_aborts = state.producers.aborted_count_below(cleanable.compacted_end);
+    let closed_aborts = state.producers.aborted_count_below(state.files().active().base_offset());
     let rules = CleanableRules {
         dirty_ratio_min: state.config().dirty_ratio_min,
         lag_ms_min: state.config().compaction_lag_ms_min,
         lag_ms_max: state.config().compaction_lag_ms_max,
+        is_urgent: is_worth(closed_aborts.saturating_sub(compacted_aborts)),
+        repeats: is_worth(compacted_aborts) && state.compaction.may_repeat,
     };
     Some(find_cleanable(&cleanable, &rules, now))
 }

@@ -120,6 +120,7 @@ impl LogCleaner {
             Ok(CleanerProgress::Done) => {
                 self.shared.counters.compactions.add(1);
                 log.forget_cleaner_failure();
+                log.state().compaction.may_repeat = !run.is_repeat();
                 self.backoff_since = None;
             }
             Err(error) => return self.fail(&log, &run, &error),

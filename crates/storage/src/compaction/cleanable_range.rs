@@ -27,7 +27,7 @@ pub struct LogToClean<'a> {
     pub held_from: Option<Offset>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct CleanableRules {
     /// `min.cleanable.dirty.ratio`
     pub dirty_ratio_min: f64,
@@ -35,6 +35,10 @@ pub struct CleanableRules {
     pub lag_ms_min: i64,
     /// `max.compaction.lag.ms`
     pub lag_ms_max: i64,
+    /// Whether any dirty segment is due, because memory for its aborted transactions is short.
+    pub is_urgent: bool,
+    /// Whether the compacted part is due by itself, because only a second run takes aborted transactions off the list.
+    pub repeats: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -90,7 +94,10 @@ fn due(
     let dirty_bytes: u64 = if end > first_dirty { dirty.map(size).sum() } else { 0 };
     let all_bytes = clean_bytes + dirty_bytes;
     let dirty_ratio = if all_bytes == 0 { 0.0 } else { dirty_bytes as f64 / all_bytes as f64 };
-    let is_due = dirty_bytes > 0 && (is_overdue || dirty_ratio > rules.dirty_ratio_min);
+    let is_due = match dirty_bytes {
+        0 => rules.repeats && end == first_dirty && clean_bytes > 0,
+        _ => is_overdue || rules.is_urgent || rules.repeats || dirty_ratio > rules.dirty_ratio_min,
+    };
     CleanableRange { first_dirty, end, dirty_ratio, is_overdue, is_due, awaits_checkpoint: false }
 }
 

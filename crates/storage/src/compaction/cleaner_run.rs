@@ -34,6 +34,8 @@ pub struct CleanerInput {
     /// Whether recovery can no longer restore an entry that was removed from the log's aborted transaction list. Until
     /// then, abort markers are retained and no further entries are removed, so that this eventually becomes true.
     pub is_aborted_list_durable: bool,
+    /// Whether entries are removed all the same, because their memory is short. That only delays the removal of markers.
+    pub forgets_aborted_early: bool,
 }
 
 /// Creates an empty segment for the cleaner to write.
@@ -128,9 +130,12 @@ impl CleanerRun {
             Some(segment) => CleanerPhase::Keys(ReadCursor { source: first, written: part.readable_start(segment) }),
             None => CleanerPhase::Done,
         };
+
+        let mut transactions = CleanedTransactions::new(part.aborted.iter().copied(), part.is_aborted_list_durable);
+        transactions.forgets_early = part.forgets_aborted_early;
         CleanerRun {
             keys: OffsetMap::new(part.first_dirty, rules.key_bytes_max),
-            transactions: CleanedTransactions::new(part.aborted.iter().copied(), part.is_aborted_list_durable),
+            transactions,
             part,
             make,
             rules,
@@ -162,6 +167,11 @@ impl CleanerRun {
             CleanerPhase::Done => return Ok(CleanerProgress::Done),
         }
         Ok(CleanerProgress::More)
+    }
+
+    /// Whether the run only goes over records that were compacted before.
+    pub fn is_repeat(&self) -> bool {
+        self.part.first_dirty >= self.part.end
     }
 
     /// Returns the bytes read and written since the last call.

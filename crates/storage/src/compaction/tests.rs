@@ -228,7 +228,7 @@ fn closed(sizes: &[u32]) -> Vec<SegmentSummary> {
 #[test]
 fn what_is_due_goes_by_dirt_and_by_age() {
     let segments = closed(&[400, 500, 300, 900, 50]);
-    let rules = CleanableRules { dirty_ratio_min: 0.5, lag_ms_min: 0, lag_ms_max: i64::MAX };
+    let rules = CleanableRules { dirty_ratio_min: 0.5, lag_ms_max: i64::MAX, ..Default::default() };
     let log = |compacted_end: i64| LogToClean {
         segments: &segments,
         log_start: Offset(0),
@@ -300,7 +300,7 @@ fn compaction_waits_for_a_table_for_seven_days_or_until_the_maximum_lag() {
             replaceable_below: Offset(400),
             held_from: Some(Offset(position)),
         };
-        let rules = CleanableRules { dirty_ratio_min: 0.0, lag_ms_min: 0, lag_ms_max };
+        let rules = CleanableRules { lag_ms_max, ..Default::default() };
         let range = find_cleanable(&log, &rules, Timestamp(now_ms));
         assert_eq!(range.is_due.then_some(range.end.0), expected, "from {position} at {now_ms}");
     }
@@ -393,6 +393,7 @@ fn run_over(
         epoch_starts: Vec::new(),
         aborted: Vec::new(),
         is_aborted_list_durable: true,
+        forgets_aborted_early: false,
     };
     CleanerRun::new(part, make, rules, now)
 }

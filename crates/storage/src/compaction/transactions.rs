@@ -14,6 +14,8 @@ pub struct CleanedTransactions {
     aborted: BTreeMap<(ProducerId, Offset), AbortedTransaction>,
     /// See [`super::CleanerInput::is_aborted_list_durable`].
     is_aborted_list_durable: bool,
+    /// See [`super::CleanerInput::forgets_aborted_early`].
+    pub(super) forgets_early: bool,
     /// Producers with a transactional batch that no marker has followed yet.
     unfinished: BTreeSet<ProducerId>,
     findings: TransactionFindings,
@@ -48,6 +50,7 @@ impl CleanedTransactions {
         CleanedTransactions {
             aborted,
             is_aborted_list_durable,
+            forgets_early: false,
             unfinished: BTreeSet::new(),
             findings: TransactionFindings::default(),
         }
@@ -75,10 +78,13 @@ impl CleanedTransactions {
             return TransactionRemains::Batches;
         }
         let listed = self.aborted.get(&(marker.producer_id(), marker.last_offset()));
+        if self.is_aborted_list_durable || self.forgets_early {
+            self.findings.marker_only.extend(listed);
+        }
+
         if !self.is_aborted_list_durable {
             return if committed { TransactionRemains::Nothing } else { TransactionRemains::Listed };
         }
-        self.findings.marker_only.extend(listed);
         if listed.is_some() { TransactionRemains::Listed } else { TransactionRemains::Nothing }
     }
 

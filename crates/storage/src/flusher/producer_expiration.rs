@@ -1,7 +1,9 @@
-//! Forgets idle producers: after `producer.id.expiration.ms`, and earlier while their memory is short.
+//! Forgets idle producers: after `producer.id.expiration.ms`, and earlier while their memory is short. Then it also rolls
+//! the compacted logs that have many aborted transactions in their active segment, so that the cleaner can remove those.
 use std::time::Duration;
 
 use env::Instant;
+use record::Timestamp;
 
 use super::retention::PeriodicPass;
 use crate::log::Log;
@@ -62,6 +64,9 @@ impl ProducerExpiration {
         }
         for log in self.eviction.next_logs(registry, now) {
             evict(&log, now, expiry_ms.filter(|_| now >= self.retries_until), self.idle_times[0]);
+            if shared.producer_memory.wants_aborted_removed() {
+                roll_for_cleaner(&log);
+            }
         }
         if self.eviction.after.is_some() {
             return;
@@ -111,4 +116,24 @@ fn evict(log: &Log, now: Instant, expiry_ms: Option<i64>, idle: Duration) {
     state.producers.remove_expired(now, idle);
     state.producers.keep_newest(FEW, &|entry| old.include_last_of(entry));
     state.verifications.remove_idle(now, idle);
+}
+
+fn roll_for_cleaner(log: &Log) {
+    let mut state = log.state();
+    if state.gate() != AppendGate::Open || !state.is_configured || !state.config().compacts {
+        return;
+    }
+
+    let active_base = state.files().active().base_offset();
+    let active_aborts = state.producers.aborted().len() - state.producers.aborted_count_below(active_base);
+    if active_aborts >= state.aborts_worth_compaction() {
+        let log_end = state.ends().log_end;
+        log.roll(&mut state, log_end, Timestamp(log.shared.env.clock.wall_ms()));
+    }
+
+    // An earlier pass may have rolled the log while its last records were not synced.
+    let Some(closed) = state.files().segments.iter().nth_back(1).cloned() else { return };
+    if state.ends().synced.place.segment.min(state.files().sealed_below) <= closed.base_offset() {
+        log.finish_closed_segment(&mut state, &closed);
+    }
 }

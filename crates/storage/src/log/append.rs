@@ -90,7 +90,7 @@ impl Log {
             return Ok(original);
         }
         let adds_state = match &batch.producer {
-            Some(producer) if batch.marker.is_none() => {
+            Some(producer) if batch.marker.is_none() && !producer.first_sequence.is_none() => {
                 self.admit_state(&state, producer).map_err(AppendError::StateRefused)?
             }
             _ => false,
@@ -222,6 +222,18 @@ impl Log {
         state.roll(segment);
         if state.config().compacts {
             self.shared.cleanable.insert(self.log_id());
+        }
+    }
+
+    /// Has a closed segment sealed and passed by the recovery point, which in an idle log no further write would do.
+    pub(crate) fn finish_closed_segment(&self, state: &mut LogState, segment: &Segment) {
+        let end = state.offsets_of(segment).end;
+        let ends = *state.ends();
+        if ends.synced.offset >= end && ends.written.place.segment >= end {
+            state.segment_is_synced(segment.base_offset(), ends.written);
+        }
+        if state.queues.join_ready() {
+            self.shared.work.lock().ready.push_back(self.me.clone());
         }
     }
 

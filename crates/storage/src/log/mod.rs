@@ -335,6 +335,17 @@ impl Log {
         }
     }
 
+    /// Like [`Self::aborted_transactions`] for records that were read after [`Self::rewrites`] returned `rewrites`. Returns
+    /// `None` if they must be read again, since a compaction may have taken their transactions off the list meanwhile.
+    pub fn aborted_unless_rewritten(
+        &self,
+        range: Range<Offset>,
+        rewrites: u64,
+    ) -> Result<Option<Vec<AbortedTransaction>>, ReadError> {
+        let aborted = self.aborted_transactions(range)?;
+        Ok((self.rewrites() == rewrites).then_some(aborted))
+    }
+
     /// Whether all appends and operations are durable and, unless `leaves_tail` is set, written to segments.
     pub(crate) fn is_settled(&self, leaves_tail: bool) -> bool {
         let state = self.state();

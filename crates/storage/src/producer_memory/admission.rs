@@ -1,5 +1,6 @@
-//! Decides whether a leader takes a batch that adds producer state while memory is short. Markers, coordinators' batches
-//! and the batches of an open transaction are always taken, and so are those of a known idempotent producer.
+//! Decides whether a leader takes a batch that adds producer state while memory is short. Markers and the batches of an
+//! open transaction are always taken, and so are those of a known idempotent producer. A coordinator's batch cannot be
+//! refused either, so a TxnOffsetCommit request is checked before it reaches the group coordinator.
 use std::fmt;
 use std::sync::atomic::Ordering;
 
@@ -33,12 +34,13 @@ impl Log {
         }
     }
 
+    /// Like the check of an append, for the batch that the group coordinator would write for a TxnOffsetCommit request.
+    pub fn admit_offset_commit(&self, batch: &ProducerBatch) -> Result<bool, StateRefusal> {
+        self.admit_state(&self.state(), batch)
+    }
+
     #[cold]
     fn check_state(&self, state: &LogState, batch: &ProducerBatch) -> Result<bool, StateRefusal> {
-        if batch.first_sequence.is_none() {
-            return Ok(false);
-        }
-
         let memory = &self.shared.producer_memory;
         let aborted = state.producers.aborted();
         let entry = state.producers.producer(batch.id);
@@ -132,7 +134,7 @@ impl fmt::Display for StateRefusal {
         f.write_str(match self {
             StateRefusal::AbortedTransactions => {
                 "A replica has no memory for more aborted transactions (ottla.client.state.bytes), so no transaction \
-                 can begin on this partition until retention has removed some."
+                 can begin on this partition until retention or compaction has removed some."
             }
             StateRefusal::EvictedProducer => {
                 "The partition had more producers than it could keep (ottla.client.state.bytes), so it cannot tell \

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use env::Instant;
 use record::Offset;
 
-use super::{ProducerMemory, StateRefusal};
+use super::{FEW, ProducerMemory, StateRefusal};
 use crate::log::{Log, LogState};
 use crate::producer_state::ABORTED_BYTES;
 
@@ -51,6 +51,13 @@ impl Drop for ProducerCharge {
 impl LogState {
     pub fn producer_bytes(&self) -> usize {
         self.producers.size_bytes() + self.verifications.size_bytes()
+    }
+
+    /// How many aborted transactions must go for an early compaction to be worth it, which rewrites the whole log.
+    pub fn aborts_worth_compaction(&self) -> usize {
+        const REWRITTEN_BYTES_PER_ABORT_MAX: usize = 1 << 20;
+        let size_bytes: usize = self.files().segments.iter().map(|it| it.summary().size_bytes as usize).sum();
+        FEW.max(size_bytes / REWRITTEN_BYTES_PER_ABORT_MAX)
     }
 
     pub fn charge_producers_to(&mut self, memory: Arc<ProducerMemory>) {

@@ -97,6 +97,11 @@ impl ProducerMemory {
         self.used_bytes() >= level.of(self.bytes_max())
     }
 
+    /// Whether aborted transactions have a part in a shortage, so that compaction should remove them early.
+    pub fn wants_aborted_removed(&self) -> bool {
+        self.has_reached(Level::Relieved) && self.aborted_have_reached(Level::Watched)
+    }
+
     fn aborted_have_reached(&self, level: Level) -> bool {
         self.aborted_bytes.load(Ordering::Relaxed) >= level.of(self.bytes_max())
     }

@@ -261,6 +261,11 @@ impl ProducerState {
         &self.transactions.aborted
     }
 
+    /// The number of aborted transactions whose markers lie below `end`.
+    pub(crate) fn aborted_count_below(&self, end: Offset) -> usize {
+        self.aborted().partition_point(|aborted| aborted.last_offset < end)
+    }
+
     /// Replaces the aborted transactions, which Kafka keeps apart from its snapshots. They must be in marker order.
     pub(crate) fn set_aborted(&mut self, aborted: Vec<AbortedTransaction>) {
         self.transactions.aborted = aborted;

@@ -162,15 +162,7 @@ impl DamagedSegment {
             return false;
         }
 
-        // In an idle log no further sync would move the recovery point into the next segment.
-        let end = state.offsets_of(segment).end;
-        let ends = *state.ends();
-        if ends.synced.offset >= end && ends.written.place.segment >= end {
-            state.segment_is_synced(segment.base_offset(), ends.written);
-        }
-        if state.queues.join_ready() {
-            log.shared.work.lock().ready.push_back(Arc::downgrade(log));
-        }
+        log.finish_closed_segment(&mut state, segment);
         drop(state);
 
         log.shared.want_checkpoint();
@@ -197,7 +189,7 @@ impl DamagedSegment {
 
 impl LogState {
     /// The offsets for which a segment stands, from the log start offset on.
-    fn offsets_of(&self, segment: &Segment) -> Range<Offset> {
+    pub(super) fn offsets_of(&self, segment: &Segment) -> Range<Offset> {
         let base = segment.base_offset();
         let segments = &self.files().segments;
         let next = segments.get(segments.partition_point(|other| other.base_offset() <= base));

@@ -18,6 +18,8 @@ pub(crate) struct CompactionState {
     pub pauses: u32,
     /// Whether a complete copy is about to replace the log, which forbids truncations.
     pub is_sealed: bool,
+    /// Whether another run over the compacted part may take aborted transactions off the list.
+    pub may_repeat: bool,
     pub checkpointed: CheckpointCoverage,
     pub failure: Option<Box<CleanerFailure>>,
 }
@@ -33,6 +35,7 @@ impl CompactionState {
             is_being_copied: false,
             pauses: 0,
             is_sealed: false,
+            may_repeat: true,
             checkpointed: CheckpointCoverage::default(),
             failure: None,
         }
