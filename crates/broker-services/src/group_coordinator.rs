@@ -7,7 +7,7 @@ use coordinator::group::{
     Caller, DeletedTopic, GroupConfig, GroupRecord, GroupRequest, GroupResponse, GroupShard, GroupSummary,
     PatternMatches, ShareInitialization, UnresolvedPatterns, topic_changes,
 };
-use coordinator::runtime::Now;
+use coordinator::runtime::{GrowthCause, Now};
 use coordinator::transaction::Producer;
 use env::Env;
 use env::sync::Mutex;
@@ -163,7 +163,7 @@ impl GroupCoordinators {
             if !shard.charge.admits(growth, now.at) {
                 return vec![(ticket, request.out_of_memory())];
             }
-            if growth.size_bytes > 0 {
+            if growth.size_bytes > 0 && growth.cause != GrowthCause::PendingOffsets {
                 let host = caller.host.trim_start_matches('/');
                 self.memory().creators.note_added(&caller.client_id, host, growth.size_bytes);
             }

@@ -12,6 +12,9 @@ use crate::state_creators::StateCreators;
 const ESTIMATED_PARTS: usize = 16;
 /// However few partitions a broker leads, they may take one in this many parts of the budget.
 const LED_PARTS_MAX: usize = 4;
+/// Pending offsets are not estimated below one in this many parts of their limit, since estimates cause measurements.
+/// They take less than ten times the memory of the offsets that they replace.
+const UNWATCHED_PARTS: usize = 16;
 
 pub struct CoordinatorMemory {
     bytes_max: usize,
@@ -54,6 +57,7 @@ impl CoordinatorMemory {
         match cause {
             GrowthCause::Known => bytes_max,
             GrowthCause::Newcomer => bytes_max / 4 * 3,
+            GrowthCause::PendingOffsets => bytes_max.saturating_mul(2),
         }
     }
 }
@@ -68,7 +72,13 @@ impl ShardCharge {
         if growth.size_bytes == 0 {
             return true;
         }
-        if self.memory.used_bytes.load(Ordering::Relaxed) >= self.memory.limit_bytes(growth.cause) {
+
+        let used_bytes = self.memory.used_bytes.load(Ordering::Relaxed);
+        let limit_bytes = self.memory.limit_bytes(growth.cause);
+        if growth.cause == GrowthCause::PendingOffsets && used_bytes < limit_bytes / UNWATCHED_PARTS {
+            return true;
+        }
+        if used_bytes >= limit_bytes {
             self.memory.creators.note_refused(now);
             return false;
         }

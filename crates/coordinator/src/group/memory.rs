@@ -1,10 +1,12 @@
 //! Estimates the memory that groups and their members take, and what a request would add to it. A request that only
 //! replaces state adds nothing, so running members can always send heartbeats, rebalance and commit.
+use env::collections::Collect;
 use protocol::Message;
 use protocol::join_group_request::JoinGroupRequest;
 use protocol::sync_group_request::SyncGroupRequest;
 
 use super::classic::Member;
+use super::offsets::PENDING_BYTES;
 use super::share::ShareGroup;
 use super::{Caller, ClassicGroup, ConsumerGroup, GroupRequest, Groups, ShareGroupRequest, StreamsGroup};
 use crate::runtime::{Growth, GrowthCause};
@@ -38,6 +40,10 @@ impl<T> Groups<T> {
 
     pub fn growth(&self, caller: &Caller, request: &GroupRequest) -> Growth {
         let Some((group_id, size_bytes)) = self.added_bytes(caller, request) else { return Growth::default() };
+        if let (GroupRequest::TxnOffsetCommit { request, .. }, 0) = (request, size_bytes) {
+            let count: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
+            return Growth { size_bytes: count * PENDING_BYTES, cause: GrowthCause::PendingOffsets };
+        }
         if self.shares.contains(group_id) || self.is_of_another_type(group_id) {
             return Growth { size_bytes, cause: GrowthCause::Known };
         }
@@ -52,7 +58,9 @@ impl<T> Groups<T> {
                 let member = group.and_then(|group| group.members.get(request.member_id.as_str()));
                 let topics = request.subscribed_topic_names.as_deref().unwrap_or_default();
                 let size_bytes = match member {
-                    Some(member) => names_growth(topics, &member.metadata.subscribed_topic_names),
+                    Some(member) => {
+                        self.subscription_growth(topics, &member.metadata.subscribed_topic_names, ASSIGNED_BYTES)
+                    }
                     None => joining_bytes(caller, request) + self.partitions_of(topics) * ASSIGNED_BYTES,
                 };
                 (&request.group_id, size_bytes)
@@ -75,7 +83,9 @@ impl<T> Groups<T> {
                 let member = group.and_then(|group| group.members.get(request.member_id.as_str()));
                 let topics = request.subscribed_topic_names.as_deref().unwrap_or_default();
                 let size_bytes = match member {
-                    Some(member) => names_growth(topics, &member.metadata.subscribed_topic_names),
+                    Some(member) => {
+                        self.subscription_growth(topics, &member.metadata.subscribed_topic_names, SHARE_PARTITION_BYTES)
+                    }
                     None => joining_bytes(caller, request) + self.partitions_of(topics) * SHARE_PARTITION_BYTES,
                 };
                 (&request.group_id, size_bytes)
@@ -116,8 +126,19 @@ impl<T> Groups<T> {
         }
     }
 
-    fn partitions_of(&self, topics: &[String]) -> usize {
-        topics.iter().filter_map(|name| self.image.topics.by_name(name)).map(|topic| topic.partitions.len()).sum()
+    /// What a member adds that subscribes to `topics` now. Without any, its subscription stays as it was.
+    fn subscription_growth(&self, topics: &[String], before: &[String], partition_bytes: usize) -> usize {
+        if topics.is_empty() {
+            return 0;
+        }
+
+        let known = before.iter().collect_set();
+        let added_partitions = self.partitions_of(topics.iter().filter(|name| !known.contains(name)));
+        excess(names_bytes(topics), names_bytes(before)) + added_partitions * partition_bytes
+    }
+
+    fn partitions_of<'n>(&self, topics: impl IntoIterator<Item = &'n String>) -> usize {
+        topics.into_iter().filter_map(|name| self.image.topics.by_name(name)).map(|topic| topic.partitions.len()).sum()
     }
 }
 
@@ -180,10 +201,6 @@ fn sync_growth<T>(group: &ClassicGroup<T>, request: &SyncGroupRequest) -> usize 
     }
     // An assignment names the topics that the subscriptions do, so one of their size is expected.
     size_bytes.saturating_sub(group.members.values().map(|member| MEMBER_BYTES + 2 * protocols_bytes(member)).sum())
-}
-
-fn names_growth(names: &[String], before: &[String]) -> usize {
-    if names.is_empty() { 0 } else { excess(names_bytes(names), names_bytes(before)) }
 }
 
 /// What a member's new metadata adds. Metadata that is smaller than the member itself may change freely.

@@ -15,4 +15,6 @@ pub enum GrowthCause {
     /// A group or a transactional id that exists.
     #[default]
     Known,
+    /// A transaction that commits offsets which exist. Their memory is free again when it ends.
+    PendingOffsets,
 }

@@ -1,12 +1,18 @@
 //! Tests the limits on the producers, groups and transactional ids that clients leave on a broker.
+use protocol::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
 use protocol::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
+use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::delete_groups_request::DeleteGroupsRequest;
+use protocol::end_txn_request::EndTxnRequest;
 use protocol::find_coordinator_request::FindCoordinatorRequest;
 use protocol::init_producer_id_request::InitProducerIdRequest;
 use protocol::join_group_request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::produce_request::ProduceRequest;
 use protocol::share_group_heartbeat_request::ShareGroupHeartbeatRequest;
+use protocol::txn_offset_commit_request::{
+    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
 use protocol::{ErrorCode, Message, Request, Uuid};
 use record::{BatchBuilder, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
@@ -30,6 +36,8 @@ const COORDINATORS: &[&str] = &[
     "transaction.state.log.num.partitions=3",
     "transaction.state.log.replication.factor=1",
 ];
+const WIDE: &str = "wide";
+const WIDE_PARTITIONS: i32 = 20;
 /// How health shows the id of the client that `send` plays.
 const SHOWN_CLIENT: &str = "the client \"job??rm???b?-";
 
@@ -178,12 +186,7 @@ fn a_follower_that_has_evicted_producers_neither_repeats_nor_reorders_their_batc
 
 /// Sends numbered requests until one is refused, and returns its number. The estimate must cover the heap's growth.
 async fn flood<R: Request + Sync>(cluster: &Cluster, version: i16, request: impl Fn(usize) -> R) -> usize {
-    cluster.create(&[1]).await;
-    let mut wire = cluster.connect(1).await;
-    for key_type in [0, 1] {
-        wire.ask(&FindCoordinatorRequest { key: "any".to_owned(), key_type, ..Default::default() }, 3).await;
-    }
-    cluster.world.sleep(seconds(5.0)).await;
+    let mut wire = connect_to_coordinators(cluster).await;
     let broker = cluster.running[&1].broker();
     let heap_bytes = || live_bytes() - (broker.activity.bytes() + broker.groups.rebalances_bytes()) as isize;
     let before_bytes = heap_bytes();
@@ -272,6 +275,146 @@ fn new_transactional_ids_are_refused_and_known_ones_go_on() {
     with_nodes(1, COORDINATORS, move |cluster| async move {
         flood(&cluster, 4, init).await;
         assert_eq!(send(&mut cluster.connect(1).await, 0, &init(0), 4).await, ErrorCode::None);
+    });
+}
+
+/// Has the internal topics created, and returns a connection to their coordinator.
+async fn connect_to_coordinators(cluster: &Cluster) -> TestConnection {
+    cluster.create(&[1]).await;
+    let mut wire = cluster.connect(1).await;
+    for key_type in [0, 1] {
+        wire.ask(&FindCoordinatorRequest { key: "any".to_owned(), key_type, ..Default::default() }, 3).await;
+    }
+    cluster.world.sleep(seconds(5.0)).await;
+    wire
+}
+
+/// Registers a transactional producer, and returns the request that aborts its transaction.
+async fn init_producer(wire: &mut TestConnection, name: &str) -> EndTxnRequest {
+    let transactional_id = Some(name.to_owned());
+    let init = InitProducerIdRequest { transactional_id, transaction_timeout_ms: 100_000, ..Default::default() };
+    let producer_id = wire.ask(&init, 2).await.expect("a response").producer_id;
+    EndTxnRequest { transactional_id: name.to_owned(), producer_id, ..Default::default() }
+}
+
+/// Sends a group's offsets of [`WIDE`] to the producer's transaction, and returns the error of the TxnOffsetCommit request.
+async fn send_offsets(
+    cluster: &Cluster,
+    wire: &mut TestConnection,
+    producer: &EndTxnRequest,
+    group: usize,
+) -> ErrorCode {
+    let EndTxnRequest { transactional_id, producer_id, .. } = producer.clone();
+    let group_id = commit(group).group_id;
+    let add = AddOffsetsToTxnRequest { transactional_id, group_id, producer_id, ..Default::default() };
+    while send(wire, 0, &add, 3).await == ErrorCode::ConcurrentTransactions {
+        cluster.world.sleep(seconds(0.005)).await;
+    }
+
+    let AddOffsetsToTxnRequest { transactional_id, group_id, .. } = add;
+    let offset = |partition_index| TxnOffsetCommitRequestPartition { partition_index, ..Default::default() };
+    let partitions = (0..WIDE_PARTITIONS).map(offset).collect();
+    let topics = vec![TxnOffsetCommitRequestTopic { name: WIDE.to_owned(), partitions, ..Default::default() }];
+    let request = TxnOffsetCommitRequest { transactional_id, group_id, producer_id, topics, ..Default::default() };
+    send(wire, 0, &request, 2).await
+}
+
+async fn abort_offset_commit(cluster: &Cluster, wire: &mut TestConnection, producer: &EndTxnRequest) -> ErrorCode {
+    let error = send_offsets(cluster, wire, producer, 0).await;
+    assert_eq!(send(wire, 0, producer, 3).await, ErrorCode::None);
+    error
+}
+
+#[test]
+fn the_offsets_of_open_transactions_are_limited() {
+    with_nodes(1, &[COORDINATORS, &[SMALL]].concat(), |cluster| async move {
+        let mut wire = connect_to_coordinators(&cluster).await;
+        create_wide_topic(&cluster, &mut wire).await;
+        let commit_all = |number| {
+            let offset = |partition_index| OffsetCommitRequestPartition { partition_index, ..Default::default() };
+            let partitions = (0..WIDE_PARTITIONS).map(offset).collect();
+            let topics = vec![OffsetCommitRequestTopic { name: WIDE.to_owned(), partitions, ..Default::default() }];
+            OffsetCommitRequest { topics, ..commit(number) }
+        };
+        let mut groups = 0;
+        while send(&mut wire, 0, &commit_all(groups), 8).await == ErrorCode::None {
+            groups += 1;
+        }
+
+        let producer = init_producer(&mut wire, "job").await;
+        let mut errors = Vec::new();
+        for group in 0..groups {
+            errors.push(send_offsets(&cluster, &mut wire, &producer, group).await);
+        }
+        assert_eq!((errors[0], errors[groups - 1]), (ErrorCode::None, ErrorCode::CoordinatorNotAvailable));
+        assert_eq!(send(&mut wire, 0, &commit_all(0), 8).await, ErrorCode::None, "plain commits go on");
+    });
+}
+
+async fn create_wide_topic(cluster: &Cluster, wire: &mut TestConnection) {
+    let topic = CreatableTopic {
+        name: WIDE.to_owned(),
+        num_partitions: WIDE_PARTITIONS,
+        replication_factor: 1,
+        ..Default::default()
+    };
+    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
+    assert_eq!(send(wire, 0, &request, 7).await, ErrorCode::None);
+    cluster.world.sleep(seconds(2.0)).await;
+}
+
+#[test]
+fn members_that_subscribe_to_further_topics_are_limited() {
+    with_nodes(1, &[COORDINATORS, &[SMALL]].concat(), |cluster| async move {
+        let mut wire = connect_to_coordinators(&cluster).await;
+        create_wide_topic(&cluster, &mut wire).await;
+        let mut members = Vec::new();
+        for number in 0..10 {
+            let join = ShareGroupHeartbeatRequest {
+                group_id: format!("group-{number}"),
+                member_id: Uuid([7; 16]).to_string(),
+                subscribed_topic_names: Some(vec![TOPIC.to_owned()]),
+                ..Default::default()
+            };
+            let joined = wire.ask(&join, 1).await.expect("a response");
+            assert_eq!(code(joined.error_code), ErrorCode::None);
+            members.push(ShareGroupHeartbeatRequest { member_epoch: joined.member_epoch, ..join });
+        }
+
+        let mut errors = Vec::new();
+        for member in &members {
+            let wider =
+                ShareGroupHeartbeatRequest { subscribed_topic_names: Some(vec![WIDE.to_owned()]), ..member.clone() };
+            errors.push(send(&mut wire, 0, &wider, 1).await);
+        }
+        assert_eq!((errors[0], errors[9]), (ErrorCode::None, ErrorCode::CoordinatorNotAvailable));
+        assert_eq!(send(&mut wire, 0, &members[9], 1).await, ErrorCode::None, "the member goes on as it was");
+    });
+}
+
+#[test]
+fn aborted_offset_commits_are_refused_at_the_limit_until_compaction_has_removed_them() {
+    with_nodes(1, &[COORDINATORS, &[SMALL]].concat(), |cluster| async move {
+        let mut wire = connect_to_coordinators(&cluster).await;
+        create_wide_topic(&cluster, &mut wire).await;
+        let producer = init_producer(&mut wire, "job").await;
+
+        // The limit is 800 aborted transactions.
+        let mut count = 0;
+        while abort_offset_commit(&cluster, &mut wire, &producer).await == ErrorCode::None {
+            count += 1;
+            assert!(count < 900, "no abort is refused");
+        }
+        assert_eq!(abort_offset_commit(&cluster, &mut wire, &producer).await, ErrorCode::CoordinatorNotAvailable);
+        let broker = cluster.running[&1].broker();
+        let problems = broker.client_state_notices().problems;
+        assert!(count > 700 && problems[0].contains(SHOWN_CLIENT), "{count}: {problems:?}");
+        assert_eq!(send(&mut wire, 0, &batch(1 << 20, 0), 9).await, ErrorCode::None, "other topics take new producers");
+
+        cluster.world.sleep(seconds(90.0)).await;
+        let notices = broker.client_state_notices();
+        assert!(notices.problems.is_empty() && notices.advice.is_empty(), "{notices:?}");
+        assert_eq!(abort_offset_commit(&cluster, &mut wire, &producer).await, ErrorCode::None);
     });
 }
 

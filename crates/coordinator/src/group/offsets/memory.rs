@@ -8,7 +8,7 @@ const TOPIC_BYTES: usize = 1088;
 /// The memory for an offset without its metadata, in a map whose nodes are half full.
 const OFFSET_BYTES: usize = 224;
 /// The memory for an offset of an open transaction, which has a map node of its own.
-const PENDING_BYTES: usize = 1 << 10;
+pub(in crate::group) const PENDING_BYTES: usize = 1 << 10;
 /// Metadata up to this size may always replace shorter metadata.
 const SMALL_METADATA_BYTES: usize = 128;
 

@@ -17,6 +17,7 @@ use protocol::offset_commit_value::OffsetCommitValue;
 use record::{ProducerId, TopicId};
 
 pub(crate) use commit::Committer;
+pub(super) use memory::PENDING_BYTES;
 
 use crate::group::GroupRecord;
 

@@ -15,8 +15,8 @@ use protocol::txn_offset_commit_response::{
 };
 use protocol::{ErrorCode, Uuid, View};
 use record::{ProducerEpoch, ProducerId, Sequence, TopicId};
-use storage::VerificationGuard;
-use storage::producer_state::ProducerBatch;
+use storage::producer_state::{PRODUCER_BYTES, ProducerBatch};
+use storage::{Log, VerificationGuard};
 
 /// The first TxnOffsetCommit version that identifies topics by id.
 const IDS_SINCE: i16 = 6;
@@ -131,6 +131,8 @@ async fn verify(call: &Call, request: &TxnOffsetCommitRequest) -> Result<Verific
     let Some(guard) = begun.map_err(|error| error_codes::of_producer(&error))? else {
         return Ok(VerificationGuard::NONE);
     };
+    admit(call, &partition.log(), &batch)?;
+
     let partitions = Partitions::from([(OFFSETS_TOPIC.to_owned(), [index].into())]);
     let verdicts = broker.transactions.verify(&request.transactional_id, producer, partitions, adds).await;
     match verdicts.into_values().next().unwrap_or(ErrorCode::None) {
@@ -140,4 +142,18 @@ async fn verify(call: &Call, request: &TxnOffsetCommitRequest) -> Result<Verific
         ErrorCode::TransactionAbortable if call.version < SAYS_ABORTABLE_SINCE => Err(ErrorCode::InvalidTxnState),
         error => Err(error),
     }
+}
+
+/// Refuses a transaction for whose producer or abort the offsets partition has no memory, as a Produce request would be.
+fn admit(call: &Call, log: &Log, batch: &ProducerBatch) -> Result<(), ErrorCode> {
+    let creators = &call.broker.producer_creators;
+    let Ok(adds_state) = log.admit_offset_commit(batch) else {
+        creators.note_refused(call.broker.env.clock.now());
+        return Err(ErrorCode::CoordinatorNotAvailable);
+    };
+
+    if adds_state {
+        creators.note_added(call.client_id(), &call.peer.host(), PRODUCER_BYTES);
+    }
+    Ok(())
 }
