@@ -210,6 +210,7 @@ const CI: &[Step] = &[
         Simulate("features --count 1 --only idempotent-records --timers short --faults only-in-file-backup,lost-leader"),
         Simulate("features --count 1 --only idempotent-records --timers short --faults only-in-outdated-replica"),
         Simulate("features --count 1 --only idempotent-records --timers short --faults offline-target,lost-broker"),
+        Simulate("features --count 1 --only idempotent-records --timers short --faults restored-retention"),
     ]),
     Step("idle-partitions", "a replicated produce takes no more instructions beside 10,000 idle partitions", &[
         CountInstructions("bench/idle_instructions.py --ottla-binary"),

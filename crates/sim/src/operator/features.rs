@@ -27,6 +27,7 @@ mod record_census;
 mod remedies;
 mod remedy_table;
 mod replication_factors;
+mod restored_metadata;
 mod setup;
 mod table_faults;
 #[cfg(test)]

@@ -10,7 +10,7 @@ use super::remedy_table::Choice;
 use crate::clients::log_dirs;
 use crate::operator::Failure;
 use crate::operator::tiering::{PLACES, SWITCHED};
-use crate::operator::write_history::PartitionName;
+use crate::operator::write_history::{IDLE, PartitionName};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -64,6 +64,9 @@ impl Run {
             (Choice::RecoverQuorum, ..) if lost_voters > 1 => Box::pin(self.recover_quorum()).await?,
             (Choice::RemoveBroker, Some(broker), _) if lost_nodes.contains(&broker) => {
                 self.confirm(&format!("ottla broker remove {broker}")).await?;
+            }
+            (Choice::SetEarlierRetention, ..) => {
+                self.confirm(&format!("ottla config set topic {} retention.ms=-1", IDLE.0)).await?;
             }
             _ => return Ok(()),
         }

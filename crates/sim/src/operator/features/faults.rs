@@ -102,6 +102,8 @@ pub enum Fault {
     LostLeader,
     /// Two of three controllers are lost with their disks, and the operator recovers the quorum.
     LostMajority,
+    /// All metadata logs are restored from before a retention was raised, and the operator raises it again.
+    RestoredRetention,
 
     /// Open: a broker gets a new disk, tiering is switched off while all records are local, and that broker leads.
     SwitchOffAfterNewDisk,
@@ -206,6 +208,7 @@ impl Fault {
             Self::LostThirdBroker => Row(Drawn, NO_SPARE_BROKER, |run| Box::pin(run.lose_one_of_three_brokers())),
             Self::LostLeader => Row(Drawn, LOCAL, |run| Box::pin(run.lose_only_in_sync_replica())),
             Self::LostMajority => Row(Drawn, &[Without(Moves), Without(Tiering), Without(Tables), ShortTimers], |run| Box::pin(run.lose_majority())),
+            Self::RestoredRetention => Row(Drawn, &[Without(Tiering), Without(Tables), ShortTimers], |run| Box::pin(run.restore_older_retention())),
 
             Self::SwitchOffAfterNewDisk => Row(Open, &[With(Tiering), Without(PlainRecords), ShortTimers], |run| Box::pin(run.switch_off_after_new_disk())),
             Self::MoveAfterLostObject => Row(Open, &[With(Tiering), With(Moves), Without(PlainRecords), ShortTimers], |run| Box::pin(run.move_after_lost_object())),

@@ -31,6 +31,7 @@ pub enum Choice {
     RaiseSegmentBytes,
     RecoverQuorum,
     RemoveBroker,
+    SetEarlierRetention,
 }
 
 #[rustfmt::skip]
@@ -70,6 +71,7 @@ pub const CHOICES: &[(Choice, &[&str])] = &[
     (Choice::RaiseSegmentBytes, &["raise segment.bytes"]),
     (Choice::RecoverQuorum, &["a majority is lost for good", "their disks are lost for good"]),
     (Choice::RemoveBroker, &["for a dead broker", "gone for good"]),
+    (Choice::SetEarlierRetention, &["Set the earlier value again"]),
 ];
 
 /// The remedies that need no action, by the reason. A command in such a clause is not run.
@@ -145,6 +147,7 @@ pub const STATEMENTS: &[&str] = &[
     "the node is starting", "the node waits for its cluster", "this controller has just started",
     "too few nodes have confirmed the time", "the cluster says that a broker is there", "not responding: ",
     "running without their metadata log", "this node has no metadata yet", "A new cluster needs all nodes",
+    "the metadata may have gone back",
     // These describe the disks.
     "a read does not return", "a write does not return", "commits take much longer",
     "files that a start needs were removed", "has work and makes no progress", "have stopped fetching",
