@@ -422,6 +422,53 @@ fn a_source_with_other_transactions_is_refused() {
     }
 }
 
+/// Returns a log that starts at offset 2, within a transaction, and a copy that has never seen the offsets below that.
+fn trimmed_within_a_transaction(writes_again: bool, commits: bool) -> [Replica; 2] {
+    let original = Replica::with(uncompacted(), |test, log| {
+        append(log, transactional(1, 0, 0, None, Some(b"first")), CLIENT).unwrap();
+        for offset in 1..7 {
+            let is_transactional = writes_again && offset == 4;
+            let batch = if is_transactional { transactional(1, 0, 1, None, None) } else { plain(None, Some(b"value")) };
+            append(log, batch, CLIENT).unwrap();
+        }
+        append(log, end(1, 1, commits), MARKER).unwrap();
+        append(log, plain(None, Some(b"last")), CLIENT).unwrap();
+        test.run();
+
+        log.learn_high_watermark(Offset(9));
+        test.wait(log.advance_log_start(Offset(2))).unwrap();
+    });
+    let copy = Replica::with(uncompacted(), |test, log| {
+        test.wait(log.reset_to(Offset(2))).unwrap();
+        log.append_as_follower(&contents(&original.log).into(), NOW).unwrap();
+    });
+    [original, copy]
+}
+
+#[test]
+fn a_copy_that_has_missed_the_start_of_an_aborted_transaction_repairs_the_original_and_is_repaired_by_it() {
+    for (writes_again, damaged) in [false, true].into_iter().flat_map(|again| [(again, 0), (again, 1)]) {
+        for lost in (2..9).flat_map(|start| (start + 1..=9).map(move |end| start..end)) {
+            let replicas = trimmed_within_a_transaction(writes_again, false);
+            let (replica, source) = (&replicas[damaged], &replicas[1 - damaged]);
+            replica.damage(lost.clone());
+            assert_eq!(replica.repair(&[source], false), Ok(()), "{writes_again} {damaged} {lost:?}");
+            assert!(contents(&replica.log) == contents(&source.log));
+        }
+    }
+}
+
+#[test]
+fn a_transaction_from_below_the_log_start_must_still_have_the_same_outcome() {
+    for (commits, damaged) in [false, true].into_iter().flat_map(|commits| [(commits, 0), (commits, 1)]) {
+        let replica = &trimmed_within_a_transaction(true, commits)[damaged];
+        replica.damage([4]);
+        for source in &trimmed_within_a_transaction(true, !commits) {
+            assert_eq!(replica.repair(&[source], false), Err(Stop::Mismatch(Mismatch::Transactions)));
+        }
+    }
+}
+
 #[test]
 fn whichever_range_is_given_up_each_transaction_keeps_its_outcome_on_every_copy() {
     for lost in (0..12).flat_map(|start| (start + 1..=12).map(move |end| start..end)) {

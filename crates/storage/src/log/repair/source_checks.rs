@@ -179,13 +179,31 @@ fn has_same_transactions(state: &LogState, chunk: &LogChunk, markers: &BTreeSet<
         let marker = if it.marker < offsets.end { it.marker } else { NO_MARKER };
         UncommittedTransaction { first_offset: it.first_offset.max(offsets.start), marker, ..*it }
     };
+
+    // A replica that was copied after a transaction's first records were deleted or compacted knows it from a later offset,
+    // or not at all. Both copies then need only agree on the chunk's own batches.
+    let deleted_end = state.ends().log_start.max(state.applied_end()).max(chunk.compacted_end);
+    let first_batch = |it: &UncommittedTransaction| {
+        let mut batches = chunk.views().map(|batch| (batch.producer_id(), batch.base_offset()));
+        batches.find(|(id, offset)| it.contains(*id, *offset))
+    };
+    let differs_only_in_start = |it: &UncommittedTransaction, those: &[UncommittedTransaction]| {
+        let is_same = |other: &&UncommittedTransaction| {
+            other.producer_id == it.producer_id && clipped(other).marker == clipped(it).marker
+        };
+        let agrees = |other: &UncommittedTransaction| {
+            it.first_offset.min(other.first_offset) < deleted_end && first_batch(other) == first_batch(it)
+        };
+        it.first_offset < deleted_end && first_batch(it).is_none() || those.iter().filter(is_same).any(agrees)
+    };
+
     // A copy forgets an aborted transaction once compaction has removed its records.
     let are_among = |these: &[UncommittedTransaction], those: &[UncommittedTransaction], forgotten_end: Offset| {
-        let those = those.iter().map(clipped).collect_set();
+        let known = those.iter().map(clipped).collect_set();
         let matters = |it: &&UncommittedTransaction| {
             it.first_offset < offsets.end && it.marker >= offsets.start.max(forgotten_end)
         };
-        these.iter().filter(matters).all(|it| those.contains(&clipped(it)))
+        these.iter().filter(matters).all(|it| known.contains(&clipped(it)) || differs_only_in_start(it, those))
     };
     are_among(&ours, &chunk.uncommitted, chunk.compacted_end)
         && are_among(&chunk.uncommitted, &ours, state.compaction.compacted_end())
