@@ -43,6 +43,11 @@ impl LateTransactions {
         }
     }
 
+    /// For how long the checks have seen this transaction hold back the partition's consumers.
+    pub fn open_for(&self, name: &TopicPartition, start: Offset, now: Instant) -> Duration {
+        self.0.lock().open_since.get(&(name.clone(), start)).map_or(Duration::ZERO, |since| now.since(*since))
+    }
+
     pub fn notice(&self, replicas: &Replicas, timeout_max: Duration, now: Instant) -> Option<String> {
         let open_max = timeout_max + CHECK_INTERVAL;
         let late: Vec<_> = {

@@ -86,6 +86,7 @@ pub async fn timeout_max(session: &Session) -> Option<Duration> {
 }
 
 /// Finds the hanging transactions that have written no record for longer than `idle`, in the named topics or in all.
+/// A timestamp that lies ahead says nothing about that, so only the coordinators judge such a transaction.
 pub async fn find_hanging(session: &Session, names: &[String], idle: Duration) -> PartialResult<OpenTransaction> {
     let partitions = if names.is_empty() {
         let cluster = session.client.metadata(Topics::All).await?;
@@ -98,7 +99,7 @@ pub async fn find_hanging(session: &Session, names: &[String], idle: Duration) -
     };
     let (mut found, mut errors) = open_on(session, &partitions).await?;
     let now_ms = session.env.clock.wall_ms();
-    found.retain(|open| is_longer(now_ms - open.last_record_ms, idle));
+    found.retain(|open| open.last_record_ms > now_ms || is_longer(now_ms - open.last_record_ms, idle));
     if found.is_empty() {
         return Ok((found, errors));
     }

@@ -313,11 +313,11 @@ impl Log {
         (state.producers.len(), open.map(|(_, entry)| entry.last_timestamp).min())
     }
 
-    /// Returns the producer and the first offset of each open transaction whose last record is older than `since`.
-    pub fn transactions_idle_since(&self, since: Timestamp) -> Vec<(ProducerId, Offset)> {
+    /// Returns the producer, the first offset and the last timestamp of each open transaction.
+    pub fn open_transactions(&self) -> Vec<(ProducerId, Offset, Timestamp)> {
         let state = self.state();
-        let idle = state.producers.producers().filter(|(_, entry)| entry.last_timestamp < since);
-        idle.filter_map(|(id, entry)| Some((id, entry.txn_first_offset?))).collect()
+        let producers = state.producers.producers();
+        producers.filter_map(|(id, entry)| Some((id, entry.txn_first_offset?, entry.last_timestamp))).collect()
     }
 
     pub fn first_unstable_offset(&self) -> Option<Offset> {

@@ -12,6 +12,7 @@ use serde_json::json;
 
 use super::cluster::{Cluster, with_brokers};
 use super::health::{HTTP, get};
+use crate::harness::CommandOutput;
 
 const ID: &str = "payments";
 const TOPIC: &str = "orders";
@@ -36,8 +37,8 @@ impl Cluster {
         panic!("broker {broker} refuses {:?}", R::KEY);
     }
 
-    /// Opens a transaction that broker 2 coordinates, on a partition that broker 4 leads. Its record looks late at once.
-    async fn open_transaction(&self) {
+    /// Opens a transaction that broker 2 coordinates, on a partition that broker 4 leads.
+    async fn open_transaction(&self, timestamp_ahead_ms: i64) {
         self.call(1, &FindCoordinatorRequest { key: ID.to_owned(), key_type: 1, ..Default::default() }).await;
         self.expect("partition move __transaction_state --to 2", 0, "").await;
         let transactional_id = Some(ID.to_owned());
@@ -57,7 +58,7 @@ impl Cluster {
         let epoch = ProducerEpoch(producer.producer_epoch);
         let mut batch =
             BatchBuilder::default().with_producer(ProducerId(producer.producer_id), epoch, Sequence(0), true);
-        batch.append(Timestamp(self.env.clock.wall_ms() - 2 * i64::from(TIMEOUT_MS)), None, Some(b"open"));
+        batch.append(Timestamp(self.env.clock.wall_ms() + timestamp_ahead_ms), None, Some(b"open"));
         let data = PartitionProduceData { records: Some(batch.build().into()), ..Default::default() };
         let data = TopicProduceData { name: TOPIC.to_owned(), partition_data: vec![data], ..Default::default() };
         let produce = ProduceRequest {
@@ -73,7 +74,17 @@ impl Cluster {
 
 #[test]
 fn a_transaction_hangs_only_if_no_coordinator_will_end_it_and_the_remedy_frees_consumers() {
-    with_brokers(0, &[], async |cluster| {
+    // The record looks late at once.
+    lose_marker(-2 * i64::from(TIMEOUT_MS));
+}
+
+#[test]
+fn a_hanging_transaction_is_found_although_its_timestamp_lies_ahead() {
+    lose_marker(3_000_000);
+}
+
+fn lose_marker(timestamp_ahead_ms: i64) {
+    with_brokers(0, &[], async move |cluster| {
         let mut keys = ["num.partitions", "replication.factor", "min.isr"]
             .map(|key| format!("transaction.state.log.{key}=1"))
             .to_vec();
@@ -84,7 +95,7 @@ fn a_transaction_hangs_only_if_no_coordinator_will_end_it_and_the_remedy_frees_c
         cluster.expect("topic create orders -p 1 -r 2", 0, "").await;
         cluster.expect("partition move orders --to 4,3", 0, "").await;
         cluster.run("partition elect orders").await;
-        cluster.open_transaction().await;
+        cluster.open_transaction(timestamp_ahead_ms).await;
         cluster.expect("cluster health", 0, "healthy").await;
 
         // A coordinator that is away may still commit the transaction.
@@ -106,8 +117,10 @@ fn a_transaction_hangs_only_if_no_coordinator_will_end_it_and_the_remedy_frees_c
         let consume = "consume orders --format %o, --isolation read_committed --exit";
         assert_eq!(cluster.run(consume).await.out, "");
         assert_eq!(cluster.json("transaction list --hanging").await[0]["start_offset"], 0);
+        let is_named =
+            |health: &CommandOutput| health.code != 0 && health.out.contains("repair.md#hanging-transactions");
         let health = cluster.run("cluster health").await;
-        assert!(health.code != 0 && health.out.contains("repair.md#hanging-transactions"), "{}", health.out);
+        assert_eq!(is_named(&health), timestamp_ahead_ms < 0, "{}", health.out);
 
         // The replica that replaces broker 4's may become the leader, which then begins to measure again.
         let readiness = async || {
@@ -123,6 +136,8 @@ fn a_transaction_hangs_only_if_no_coordinator_will_end_it_and_the_remedy_frees_c
         let responses = readiness().await;
         assert!(responses.contains(notice), "{responses}");
 
+        let health = cluster.run("cluster health").await;
+        assert!(is_named(&health), "{}", health.out);
         cluster.obey(&health.out, "transaction abort").await;
         cluster.sleep(15).await;
         assert!(!readiness().await.contains(notice));

@@ -10,7 +10,9 @@ use super::refusal::Refusal;
 
 pub(super) async fn list(call: &Call, _: ListLateTransactions) -> Result<Vec<LateTransaction>, Refusal> {
     check_cluster(call)?;
-    let late_ms = call.broker.env.clock.wall_ms() - call.broker.transactions.timeout_max().as_millis() as i64;
+    let timeout_max = call.broker.transactions.timeout_max();
+    let late_ms = call.broker.env.clock.wall_ms() - timeout_max.as_millis() as i64;
+    let now = call.broker.env.clock.now();
 
     // The list is ordered by the records that each transaction holds back, the most first.
     let mut found: Vec<(i64, LateTransaction)> = Vec::new();
@@ -22,7 +24,13 @@ pub(super) async fn list(call: &Call, _: ListLateTransactions) -> Result<Vec<Lat
         }
 
         let name = replica.name();
-        for (producer, start) in replica.log().transactions_idle_since(record::Timestamp(late_ms)) {
+        for (producer, start, last_timestamp) in replica.log().open_transactions() {
+            // The producer chooses the timestamp, which may lie ahead.
+            let open_for = call.broker.late_transactions.open_for(name, start, now);
+            if last_timestamp.0 >= late_ms && open_for <= timeout_max {
+                continue;
+            }
+
             let held_back = ends.high_watermark.0 - start.0;
             let topic = name.topic.to_string();
             let late =
