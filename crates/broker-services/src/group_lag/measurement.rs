@@ -16,7 +16,6 @@ use super::record_times::WaitingRecord;
 use super::state::RecordTimes;
 use crate::broker::Broker;
 use crate::future_combinators::{BoxedFuture, join_all, yield_now};
-use crate::share::persister::share_key;
 
 /// A group with its offsets, sorted by topic and partition.
 pub(super) struct MeasuredGroup {
@@ -156,7 +155,7 @@ impl MeasuredGroup {
         let partitions =
             topics.flat_map(|(topic_id, indexes)| indexes.iter().map(|&index| (*topic_id, index))).collect();
         let (persister, group_id) = (&broker.share_persister, &self.summary.group_id);
-        let states = persister.each(partitions, |id| persister.read_summary(share_key(group_id, id))).await;
+        let states = persister.each(group_id, partitions, |share| persister.read_summary(share)).await;
         self.offsets.extend(states.into_iter().filter_map(|((topic_id, index), state)| {
             let state = state.ok()?;
             let finished = state.delivery_complete_count.max(0).into();

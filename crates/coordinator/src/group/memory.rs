@@ -19,7 +19,7 @@ const MEMBERSHIP_BYTES: usize = 3 << 10;
 const MEMBER_BYTES: usize = 1 << 10;
 /// The memory for an assigned partition or task: in the target, in the member's assignment and in the group's index.
 const ASSIGNED_BYTES: usize = 160;
-/// The memory for a share group's partition, with its state on the share coordinator.
+/// The memory for a share group's partition, with its state on the share coordinator, but without the group's id.
 const SHARE_PARTITION_BYTES: usize = 512;
 /// The memory for a name in a list or a set, without its text.
 const NAME_BYTES: usize = 64;
@@ -76,17 +76,18 @@ impl<T> Groups<T> {
             }
             GroupRequest::ShareGroup(ShareGroupRequest::AlterOffsets(request)) => {
                 let partitions: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
-                (&request.group_id, partitions * SHARE_PARTITION_BYTES)
+                (&request.group_id, partitions * share_partition_bytes(&request.group_id))
             }
             GroupRequest::ShareGroupHeartbeat(request) if request.member_epoch >= 0 => {
                 let group = self.shares.get(&request.group_id);
                 let member = group.and_then(|group| group.members.get(request.member_id.as_str()));
                 let topics = request.subscribed_topic_names.as_deref().unwrap_or_default();
+                let partition_bytes = share_partition_bytes(&request.group_id);
                 let size_bytes = match member {
                     Some(member) => {
-                        self.subscription_growth(topics, &member.metadata.subscribed_topic_names, SHARE_PARTITION_BYTES)
+                        self.subscription_growth(topics, &member.metadata.subscribed_topic_names, partition_bytes)
                     }
-                    None => joining_bytes(caller, request) + self.partitions_of(topics) * SHARE_PARTITION_BYTES,
+                    None => joining_bytes(caller, request) + self.partitions_of(topics) * partition_bytes,
                 };
                 (&request.group_id, size_bytes)
             }
@@ -165,7 +166,12 @@ fn share_bytes(group_id: &str, group: &ShareGroup) -> usize {
     let members = group.members.iter().map(|(id, member)| member_bytes(group_id, id) + message_bytes(&member.metadata));
     let topics = group.topics.iter().flat_map(|topics| topics.initialized.values().chain(topics.initializing.values()));
     let partitions: usize = topics.map(|topic| topic.partitions.len()).sum();
-    MEMBERSHIP_BYTES + members.sum::<usize>() + partitions * SHARE_PARTITION_BYTES
+    MEMBERSHIP_BYTES + members.sum::<usize>() + partitions * share_partition_bytes(group_id)
+}
+
+/// Each request and record about a share partition has a copy of the group's id.
+fn share_partition_bytes(group_id: &str) -> usize {
+    SHARE_PARTITION_BYTES + group_id.len()
 }
 
 fn streams_bytes(group_id: &str, group: &StreamsGroup) -> usize {

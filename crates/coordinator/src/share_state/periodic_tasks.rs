@@ -16,6 +16,8 @@ pub(crate) enum Timer {
 
 /// The snapshot scan yields after this many records, so that requests are served in between.
 const RECORDS_MAX: usize = 1000;
+/// It also yields once the group ids in its records take this many bytes.
+const GROUP_ID_BYTES_MAX: usize = 1 << 20;
 const CONTINUE_DELAY: Duration = Duration::from_millis(1);
 
 impl<T> ShareStates<T> {
@@ -38,6 +40,7 @@ impl<T> ShareStates<T> {
         let is_quiet = from.is_none() && self.entries.values().all(|entry| is_cold(&entry.state));
         let interval_ms = self.config.cold_snapshot_interval.as_millis() as i64;
         let from = from.map_or(Bound::Unbounded, Bound::Excluded);
+        let mut group_id_bytes = 0;
         for (share, entry) in self.entries.range((from, Bound::Unbounded)).filter(|_| !is_quiet) {
             if now.wall_ms.saturating_sub(entry.state.written_ms) < interval_ms {
                 continue;
@@ -45,7 +48,9 @@ impl<T> ShareStates<T> {
             let snapshot_epoch = entry.state.snapshot_epoch.wrapping_add(1);
             let snapshot = Snapshot { snapshot_epoch, written_ms: now.wall_ms, ..entry.state.clone() };
             step.record(ShareStateRecord { share: share.clone(), change: StateChange::Snapshot(snapshot) });
-            if step.records().len() >= RECORDS_MAX {
+
+            group_id_bytes += share.group_id.len();
+            if step.records().len() >= RECORDS_MAX || group_id_bytes >= GROUP_ID_BYTES_MAX {
                 self.snapshotted_up_to = Some(share.clone());
                 break;
             }

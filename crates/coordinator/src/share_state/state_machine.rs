@@ -57,14 +57,14 @@ impl<T> StateMachine for ShareStates<T> {
                 entry.note_epochs(snapshot.leader_epoch, snapshot.state_epoch);
             }
             (StateChange::Snapshot(snapshot), None) => {
-                self.entries.insert(record.share.clone(), StateEntry::of(snapshot.clone(), at));
+                self.insert(&record.share, StateEntry::of(snapshot.clone(), at));
             }
             (StateChange::Update(update), Some(entry)) => entry.update(update),
             (StateChange::Update(update), None) => {
                 // The snapshot for this update is missing. Keep the partial state rather than none.
                 let mut entry = StateEntry::of(Snapshot::before(update), at);
                 entry.update(update);
-                self.entries.insert(record.share.clone(), entry);
+                self.insert(&record.share, entry);
             }
         }
     }
@@ -97,6 +97,14 @@ impl<T> ShareStates<T> {
             needed_from: None,
             handles: PhantomData,
         }
+    }
+
+    /// The partitions of a group share one copy of its id, which may be long.
+    fn insert(&mut self, share: &ShareKey, entry: StateEntry) {
+        let neighbours = [self.entries.range(..share).next_back(), self.entries.range(share..).next()];
+        let known_id = neighbours.into_iter().flatten().map(|(key, _)| &key.group_id).find(|id| **id == share.group_id);
+        let group_id = known_id.unwrap_or(&share.group_id).clone();
+        self.entries.insert(ShareKey { group_id, ..*share }, entry);
     }
 
     pub fn loaded(&mut self, now: Now) {
@@ -155,5 +163,33 @@ impl StateEntry {
     fn note_epochs(&mut self, leader_epoch: i32, state_epoch: i32) {
         self.leader_epoch_max = self.leader_epoch_max.max(leader_epoch);
         self.state_epoch_max = self.state_epoch_max.max(state_epoch);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_partitions_of_a_group_share_its_id_in_whichever_order_they_are_loaded() {
+        let mut states = ShareStates::<()>::new(Arc::default());
+        let snapshot = Snapshot {
+            snapshot_epoch: 0,
+            state_epoch: 0,
+            leader_epoch: 0,
+            start_offset: Offset::ZERO,
+            delivery_complete_count: 0,
+            created_ms: 0,
+            written_ms: 0,
+            batches: Vec::new(),
+        };
+        for partition in [5, 1, 9, 3] {
+            for group_id in ["a", "b", "c"] {
+                let share = ShareKey { group_id: group_id.into(), topic_id: Uuid([1; 16]), partition };
+                states.apply(&ShareStateRecord { share, change: StateChange::Snapshot(snapshot.clone()) });
+            }
+        }
+        assert_eq!(states.len(), 12);
+        assert!(states.entries.keys().all(|key| Arc::strong_count(&key.group_id) == 4));
     }
 }

@@ -364,6 +364,32 @@ async fn create_wide_topic(cluster: &Cluster, wire: &mut TestConnection) {
 }
 
 #[test]
+fn share_groups_with_long_ids_are_limited_also_after_a_restart() {
+    with_nodes(1, COORDINATORS, |mut cluster| async move {
+        let mut wire = connect_to_coordinators(&cluster).await;
+        create_wide_topic(&cluster, &mut wire).await;
+        let join = |number: usize| ShareGroupHeartbeatRequest {
+            group_id: format!("{number:x<30000}"),
+            member_id: Uuid([7; 16]).to_string(),
+            subscribed_topic_names: Some(vec![WIDE.to_owned()]),
+            ..Default::default()
+        };
+        let mut groups = 0;
+        while send(&mut wire, 0, &join(groups), 1).await == ErrorCode::None {
+            groups += 1;
+            cluster.world.sleep(seconds(11.0)).await;
+        }
+
+        // Each group has 20 partitions, and the limit is 1,125,000 bytes.
+        assert_eq!(groups, 2);
+        cluster.kill(1).await;
+        cluster.start([1]).await.unwrap();
+        cluster.world.sleep(seconds(11.0)).await;
+        assert_eq!(send(&mut cluster.connect(1).await, 0, &join(groups), 1).await, ErrorCode::CoordinatorNotAvailable);
+    });
+}
+
+#[test]
 fn members_that_subscribe_to_further_topics_are_limited() {
     with_nodes(1, &[COORDINATORS, &[SMALL]].concat(), |cluster| async move {
         let mut wire = connect_to_coordinators(&cluster).await;

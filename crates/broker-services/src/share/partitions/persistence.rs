@@ -8,7 +8,7 @@ use super::share_partition::LeaderSharePartition;
 use crate::share::persister::{self, SharePersister, WriteState};
 
 pub fn key_of(led: &LeaderSharePartition) -> ShareKey {
-    persister::share_key(&led.key.group_id, (Uuid(led.key.topic.0), led.key.partition))
+    ShareKey { group_id: led.key.group_id.clone(), topic_id: Uuid(led.key.topic.0), partition: led.key.partition }
 }
 
 pub async fn write(

@@ -11,7 +11,7 @@ pub use coordinator::share_state::{ReadState, StateBatch, StateSummary, WriteSta
 use coordinator::share_state::{ShareKey, ShareStateError, ShareStateRequest, ShareStateResponse, StateOperation};
 use env::{Backoff, Env};
 use metadata::SHARE_GROUP_STATE_TOPIC;
-use protocol::{ErrorCode, Uuid};
+use protocol::ErrorCode;
 use record::{BrokerId, Offset, TopicId};
 use tokio::sync::Mutex;
 
@@ -146,10 +146,6 @@ impl SharePersister {
             creator.create(&names, None, &Requester::local()).await;
         }
     }
-}
-
-pub fn share_key(group_id: &str, (topic_id, partition): (Uuid, i32)) -> ShareKey {
-    ShareKey { group_id: group_id.into(), topic_id, partition }
 }
 
 /// Whether the topic partition exists in the metadata image.

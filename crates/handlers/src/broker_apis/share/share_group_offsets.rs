@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_services::required_acl_permissions::{self, On};
-use broker_services::share::persister::{StateSummary, share_key};
+use broker_services::share::persister::StateSummary;
 use coordinator::group::{ShareGroupRequest, ShareGroupResponse, ShareInitialization, SharePartitions};
 use data_plane::request_context::{Call, RequestResult};
 use env::collections::Collect;
@@ -125,7 +125,7 @@ async fn summaries(call: &Call, group_id: &str, asked: &SharePartitions) -> Summ
     };
     let (there, gone): (Vec<_>, Vec<_>) = partitions.partition(|(topic_id, index)| exists(*topic_id, *index));
     summaries.extend(gone.into_iter().map(|partition| (partition, None)));
-    let found = persister.each(there, |id| persister.read_summary(share_key(group_id, id)));
+    let found = persister.each(group_id, there, |share| persister.read_summary(share));
     summaries.extend(found.await.into_iter().map(|(partition, summary)| (partition, summary.ok())));
     summaries
 }
