@@ -132,3 +132,41 @@ fn idle_partitions_cost_one_read_for_each_new_leader_and_a_failover_spreads_thos
         assert!(cluster.store.changes().iter().all(|change| change.node == "1"));
     });
 }
+
+#[test]
+fn full_disks_free_the_uploaded_part_of_a_segment_that_has_an_open_transaction() {
+    with_bucket(3, "metadata.log.dir=/metadata ottla.tier.lag.max.ms=2000", |mut cluster| async move {
+        sim_cluster::fault_errors::FULL_DISK.expect();
+        cluster.create(TOPIC, &[2, 3], TIERED).await;
+        cluster.configure("segment.bytes=1048576 internal.segment.bytes=1048576").await;
+        cluster.write(TOPIC, 20).await;
+        cluster.begin_transaction("open", cluster.now_ms()).await;
+        cluster.until_it_is(20, BucketCluster::tiered_end).await;
+        assert_eq!(cluster.log(2, TOPIC).segments(), 1);
+
+        for id in [2, 3] {
+            cluster.machines[&id].disk().mount("/data", 1 << 30, 1 << 30);
+        }
+        for id in [2, 3] {
+            let file = cluster.log(id, TOPIC).directory().join("00000000000000000000.log");
+            let has_hole = |it: &BucketCluster| {
+                it.machines[&id].disk().visible(&file).unwrap()[20_000..180_000].iter().all(|byte| *byte == 0)
+            };
+            cluster.until_it_is(true, has_hole).await;
+            assert_eq!(cluster.offsets(id), [0, 20, 21]);
+        }
+        cluster.assert_reads(2, 0..21).await;
+
+        // A new replica begins within the leader's first segment too.
+        for id in [2, 3] {
+            cluster.kill(id).await;
+            cluster.machines[&id].disk().mount("/data", 1 << 30, 0);
+        }
+        cluster.start([2, 3]).await.unwrap();
+        cluster.until_it_is(2, |it| it.partition().isr.len()).await;
+        cluster.sleep(5.0).await;
+        cluster.write(TOPIC, 1).await;
+        cluster.move_to_brokers(&[1]).await;
+        cluster.assert_reads(1, 0..22).await;
+    });
+}

@@ -48,6 +48,8 @@ pub(super) struct ReplicaFacts<'a> {
     /// Whether this leader's last sweep has seen the log's present faulty ranges, or `None` if it has not swept.
     pub is_damage_swept: Option<bool>,
     pub is_disk_too_full: bool,
+    /// Whether the disk is full or just was, so that a hole frees the uploaded part of a segment.
+    pub is_short_of_space: bool,
     /// The border below which local retention or a full disk would delete segments.
     pub local_border: Option<Offset>,
     /// The offset from which the total retention waits for the topic's table.
@@ -188,9 +190,10 @@ impl ReplicaFacts<'_> {
         border
     }
 
-    /// The last segment border up to `end`, if the disk has records below it.
+    /// The last offset up to `end` below which records can leave the disk, if it has any there.
     fn border_below(&self, end: Offset) -> Option<Offset> {
-        let border = self.segments.iter().map(|segment| segment.base_offset).rfind(|base| *base <= end);
+        let base = self.segments.iter().map(|segment| segment.base_offset).rfind(|base| *base <= end);
+        let border = if self.is_short_of_space { Some(end) } else { base };
         border.filter(|border| *border > self.ends.log_start)
     }
 

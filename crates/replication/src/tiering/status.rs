@@ -271,6 +271,9 @@ impl TieredReplica {
                 TierState::Waiting,
                 &format!("A transaction of producer {producer_id} is open from offset {first_offset} on."),
             ),
+            _ if self.partition.ends(None).is_ok_and(|ends| ends.last_stable_offset < ends.high_watermark) => {
+                because(TierState::Waiting, "A transaction has ended, and its marker waits for the followers.")
+            }
             _ if matches!(self.phase, Phase::Queued) => {
                 because(TierState::Waiting, "Other partitions are being uploaded first.")
             }

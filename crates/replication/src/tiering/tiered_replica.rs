@@ -141,6 +141,7 @@ impl TieredReplica {
             is_damaged: !damage.is_empty(),
             is_damage_swept: self.swept_damage.as_ref().map(|swept| *swept == damage),
             is_disk_too_full,
+            is_short_of_space: directory.is_short_of_space(),
             local_border,
             held_from: log.held_from(),
         };

@@ -33,14 +33,15 @@ impl Log {
         self.change_start(self.state(), StartChange::Tiered(is_tiered), sender);
     }
 
-    /// Deletes from this disk the whole segments below both `offset` and the high watermark. The caller must know that
-    /// the bucket has their records. The result is the local start, once it is durable. A log that is not tiered
-    /// deletes nothing.
+    /// Deletes from this disk the whole segments below both `offset` and the high watermark, and while space is short also
+    /// a part of one. The caller must know that the bucket has those records. The result is the local start, once it is
+    /// durable. A log that is not tiered deletes nothing.
     pub fn delete_local_below(&self, offset: Offset) -> Ticket<Result<Offset, LogStartError>> {
         let (sender, ticket) = oneshot::channel();
         let state = self.state();
         let end = offset.min(self.high_watermark_learned()).min(state.log_start_max());
-        let border = state.files().segments[state.files().index_of(end)].base_offset();
+        let base = state.files().segments[state.files().index_of(end)].base_offset();
+        let border = if self.shared.is_short_of_space() { end } else { base };
         self.change_start(state, StartChange::Local(border.min(end).max(Offset::ZERO)), sender);
         ticket
     }
@@ -48,7 +49,8 @@ impl Log {
     /// Returns the segment border below which local retention would delete, if the bucket had all records. A segment's
     /// age counts from its greatest timestamp or its closing, whichever is earlier. With `is_urgent` all closed segments
     /// are wanted. An expired active segment is rolled, but only when it is the last one left, so that an outage of
-    /// the store does not multiply segments.
+    /// the store does not multiply segments. On a full disk all records are wanted, since a segment with an open transaction
+    /// may be uploaded to its end only once the followers have space again.
     pub fn local_deletion_wanted(
         &self,
         rules: &RetentionRules,
@@ -60,6 +62,10 @@ impl Log {
             return None;
         }
         let (log_start, log_end) = (state.ends().log_start, state.ends().log_end);
+        if is_urgent && self.shared.is_short_of_space() {
+            return (log_end > log_start).then_some(log_end);
+        }
+
         let files = state.files();
         let summaries: Vec<_> = files.segments.range(files.index_of(log_start)..).map(|it| it.summary()).collect();
         let retained = |(index, summary): (usize, &SegmentSummary)| {

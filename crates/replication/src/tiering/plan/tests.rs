@@ -77,6 +77,7 @@ fn decide<T>(configs: &str, change: Change, decision: fn(&ReplicaFacts<'_>) -> T
         is_damaged: false,
         is_damage_swept: None,
         is_disk_too_full: case.is_disk_too_full,
+        is_short_of_space: false,
         local_border: case.local_border,
         held_from: None,
     })
