@@ -86,7 +86,6 @@ pub async fn timeout_max(session: &Session) -> Option<Duration> {
 }
 
 /// Finds the hanging transactions that have written no record for longer than `idle`, in the named topics or in all.
-/// A timestamp that lies ahead says nothing about that, so only the coordinators judge such a transaction.
 pub async fn find_hanging(session: &Session, names: &[String], idle: Duration) -> PartialResult<OpenTransaction> {
     let partitions = if names.is_empty() {
         let cluster = session.client.metadata(Topics::All).await?;
@@ -99,13 +98,16 @@ pub async fn find_hanging(session: &Session, names: &[String], idle: Duration) -
     };
     let (mut found, mut errors) = open_on(session, &partitions).await?;
     let now_ms = session.env.clock.wall_ms();
-    found.retain(|open| open.last_record_ms > now_ms || is_longer(now_ms - open.last_record_ms, idle));
+    found.retain(|open| is_longer(now_ms - open.last_record_ms, idle));
     if found.is_empty() {
         return Ok((found, errors));
     }
     let producers: BTreeSet<i64> = found.iter().map(|open| open.producer_id).collect_set();
     let transactions = transactions::all(session, &[], &Vec::from_iter(producers)).await?;
     found.retain(|open| owner(&transactions, open.producer_id, &open.topic_partition()).is_none());
+    if !found.is_empty() {
+        require_coordinators(session).await?;
+    }
 
     // A transaction that ended between the two requests is unknown to its coordinator too, but is no longer open.
     let partitions: Vec<TopicPartition> = found.iter().map(OpenTransaction::topic_partition).collect();
@@ -131,7 +133,22 @@ pub async fn find(session: &Session, partition: &TopicPartition, start_offset: i
 /// Returns the transactional id whose coordinator will end the transaction, or `None` if the transaction is hanging.
 pub async fn transactional_id(session: &Session, open: &OpenTransaction) -> Result<Option<String>, Error> {
     let transactions = transactions::all(session, &[], &[open.producer_id]).await?;
-    Ok(owner(&transactions, open.producer_id, &open.topic_partition()).map(|transaction| transaction.id.clone()))
+    match owner(&transactions, open.producer_id, &open.topic_partition()) {
+        Some(transaction) => Ok(Some(transaction.id.clone())),
+        None => require_coordinators(session).await.map(|()| None),
+    }
+}
+
+/// Fails if a coordinator is known to be away, since no other broker lists the transactions that it may still commit.
+async fn require_coordinators(session: &Session) -> Result<(), Error> {
+    const TOPIC: &str = "__transaction_state";
+    // Later requests are routed by this metadata, so it must have all topics.
+    let cluster = session.client.metadata(Topics::All).await?;
+    let Some(topic) = cluster.topic(TOPIC) else { return Ok(()) };
+    let Some(leaderless) = topic.partitions.iter().find(|partition| partition.leader < 0) else { return Ok(()) };
+
+    let message = format!("{TOPIC}/{} has no leader, and may have a transaction that still commits", leaderless.index);
+    Err(Error::new(message).hint("start the brokers that `ottla cluster health` names".to_owned()))
 }
 
 /// Aborts a transaction on one partition by sending an abort marker to the leader. Retries while leaders change.

@@ -102,6 +102,11 @@ fn lose_marker(timestamp_ahead_ms: i64) {
         cluster.kill(2).await;
         cluster.sleep(15).await;
         assert_eq!(cluster.run("cluster health -o json").await.json()["transactions_hanging"], json!([]));
+        let away = "__transaction_state/0 has no leader";
+        cluster.expect("transaction abort --topic orders --partition 0 --start-offset 0 --dry-run", 0, away).await;
+        if timestamp_ahead_ms < 0 {
+            cluster.expect("transaction list --hanging", 1, away).await;
+        }
         cluster.start([2]).await;
 
         // The transaction times out, and only broker 4 gets the marker.
@@ -116,7 +121,8 @@ fn lose_marker(timestamp_ahead_ms: i64) {
 
         let consume = "consume orders --format %o, --isolation read_committed --exit";
         assert_eq!(cluster.run(consume).await.out, "");
-        assert_eq!(cluster.json("transaction list --hanging").await[0]["start_offset"], 0);
+        let listed = cluster.json("transaction list --hanging").await;
+        assert_eq!(listed[0]["start_offset"] == 0, timestamp_ahead_ms < 0, "the list goes by timestamps, as Kafka's");
         let is_named =
             |health: &CommandOutput| health.code != 0 && health.out.contains("repair.md#hanging-transactions");
         let health = cluster.run("cluster health").await;
