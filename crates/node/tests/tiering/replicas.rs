@@ -134,6 +134,22 @@ fn idle_partitions_cost_one_read_for_each_new_leader_and_a_failover_spreads_thos
 }
 
 #[test]
+fn a_full_disk_uploads_and_frees_an_active_segment_in_spite_of_the_copy_lag() {
+    with_bucket(2, "metadata.log.dir=/metadata", |cluster| async move {
+        sim_cluster::fault_errors::FULL_DISK.expect();
+        cluster.create(TOPIC, &[2], &format!("{TIERED} remote.copy.lag.ms=3600000")).await;
+        cluster.write(TOPIC, 2).await;
+        cluster.sleep(10.0).await;
+        assert_eq!(cluster.tiered_end(), 0);
+
+        cluster.machines[&2].disk().mount("/data", 1 << 30, 1 << 30);
+        cluster.until_it_is([0, 2, 2], |it| it.offsets(2)).await;
+        cluster.until_it_is(0, |it| it.log(2, TOPIC).size_bytes()).await;
+        cluster.assert_reads(2, 0..2).await;
+    });
+}
+
+#[test]
 fn full_disks_free_the_uploaded_part_of_a_segment_that_has_an_open_transaction() {
     with_bucket(3, "metadata.log.dir=/metadata ottla.tier.lag.max.ms=2000", |mut cluster| async move {
         sim_cluster::fault_errors::FULL_DISK.expect();

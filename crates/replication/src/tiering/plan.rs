@@ -164,7 +164,8 @@ impl ReplicaFacts<'_> {
     fn upload_end(&self, leader: &LeaderFacts, remote: &Remote) -> Option<Offset> {
         // The next check would come too late.
         let is_overdue = leader.lag.is_some_and(|lag| lag + self.node.task_interval >= self.node.lag_max);
-        let end = match is_overdue && self.policy.copy_lag.is_none() {
+        let needs_space = self.is_tiered && self.is_short_of_space && self.is_disk_too_full;
+        let end = match needs_space || is_overdue && self.policy.copy_lag.is_none() {
             true => leader.stable_end,
             false => self.due_border(leader.stable_end)?,
         };

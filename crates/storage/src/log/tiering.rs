@@ -62,10 +62,6 @@ impl Log {
             return None;
         }
         let (log_start, log_end) = (state.ends().log_start, state.ends().log_end);
-        if is_urgent && self.shared.is_short_of_space() {
-            return (log_end > log_start).then_some(log_end);
-        }
-
         let files = state.files();
         let summaries: Vec<_> = files.segments.range(files.index_of(log_start)..).map(|it| it.summary()).collect();
         let retained = |(index, summary): (usize, &SegmentSummary)| {
@@ -82,7 +78,12 @@ impl Log {
             self.roll(&mut state, log_end, Timestamp(self.shared.env.clock.wall_ms()));
             return Some(log_end);
         }
-        let border = segments[if is_urgent { closed } else { expired.min(closed) }].base_offset;
+
+        let border = match is_urgent {
+            true if self.shared.is_short_of_space() => log_end,
+            true => segments[closed].base_offset,
+            false => segments[expired.min(closed)].base_offset,
+        };
         (border > log_start).then_some(border)
     }
 
