@@ -194,19 +194,24 @@ fn has_same_transactions(state: &LogState, chunk: &LogChunk, markers: &BTreeSet<
         let agrees = |other: &UncommittedTransaction| {
             it.first_offset.min(other.first_offset) < deleted_end && first_batch(other) == first_batch(it)
         };
-        it.first_offset < deleted_end && first_batch(it).is_none() || those.iter().filter(is_same).any(agrees)
+        those.iter().filter(is_same).any(agrees)
     };
+    let has_no_records = |it: &UncommittedTransaction| it.first_offset < deleted_end && first_batch(it).is_none();
 
     // A copy forgets an aborted transaction once compaction has removed its records.
-    let are_among = |these: &[UncommittedTransaction], those: &[UncommittedTransaction], forgotten_end: Offset| {
+    let unmatched = |these: &[UncommittedTransaction], those: &[UncommittedTransaction], forgotten_end: Offset| {
         let known = those.iter().map(clipped).collect_set();
         let matters = |it: &&UncommittedTransaction| {
             it.first_offset < offsets.end && it.marker >= offsets.start.max(forgotten_end)
         };
-        these.iter().filter(matters).all(|it| known.contains(&clipped(it)) || differs_only_in_start(it, those))
+        let differs = |it: &&UncommittedTransaction| !known.contains(&clipped(it)) && !differs_only_in_start(it, those);
+        these.iter().filter(matters).filter(differs).copied().collect::<Vec<_>>()
     };
-    are_among(&ours, &chunk.uncommitted, chunk.compacted_end)
-        && are_among(&chunk.uncommitted, &ours, state.compaction.compacted_end())
+    let only_ours = unmatched(&ours, &chunk.uncommitted, chunk.compacted_end);
+    let only_theirs = unmatched(&chunk.uncommitted, &ours, state.compaction.compacted_end());
+
+    // If this log has never seen an abort marker of the chunk, it may have taken earlier records for committed.
+    only_ours.iter().all(has_no_records) && only_theirs.iter().all(|it| has_no_records(it) && it.marker >= offsets.end)
 }
 
 impl LogState {
