@@ -22,7 +22,7 @@ const KEYS: [&str; 4] = [
     "log.retention.check.interval.ms=10000",
 ];
 
-fn append_on_leader(cluster: &Cluster) {
+pub fn append_on_leader(cluster: &Cluster) {
     let now = Timestamp(cluster.client.wall_ms());
     let mut batch = BatchBuilder::default();
     batch.append(now, None, Some(&[0; 100_000]));

@@ -15,7 +15,7 @@ mod distant_brokers;
 mod failover;
 mod fetchers;
 mod follower_reads;
-mod full_followers;
+pub mod full_followers;
 mod handler_memory;
 mod held_workers;
 mod idle_partitions;

@@ -5,6 +5,7 @@ use protocol::init_producer_id_request::InitProducerIdRequest;
 use record::{BatchBuilder, BrokerId, ProducerEpoch, ProducerId, Sequence};
 
 use super::fixture::*;
+use crate::network_configs::full_followers::append_on_leader;
 
 /// Four closed segments are uploaded, and the last of them stays on the disk.
 const ONE_CLOSED_SEGMENT: &str = "remote.storage.enable=true local.retention.bytes=30000";
@@ -184,5 +185,32 @@ fn full_disks_free_the_uploaded_part_of_a_segment_that_has_an_open_transaction()
         cluster.write(TOPIC, 1).await;
         cluster.move_to_brokers(&[1]).await;
         cluster.assert_reads(1, 0..22).await;
+    });
+}
+
+#[test]
+fn health_names_the_way_out_if_a_full_follower_cannot_take_the_marker_that_uploads_wait_for() {
+    with_bucket(2, "metadata.log.dir=/metadata ottla.tier.lag.max.ms=2000", |cluster| async move {
+        sim_cluster::fault_errors::FULL_DISK.expect();
+        cluster.create(TOPIC, &[1, 2], &format!("{TIERED} min.insync.replicas=2")).await;
+        cluster.configure("segment.bytes=1048576 internal.segment.bytes=1048576").await;
+        let abort = cluster.begin_transaction("open", cluster.now_ms()).await;
+        cluster.write(TOPIC, 5).await;
+
+        cluster.machines[&2].disk().mount("/data", 1 << 30, 1 << 30);
+        cluster.sleep(15.0).await;
+        append_on_leader(&cluster);
+        cluster.end_transaction(&abort).await;
+
+        let names_remedy = |it: &BucketCluster| {
+            let tiering = it.running[&1].broker().tiering.as_ref().expect("it has a store");
+            tiering.problems().iter().any(|problem| problem.contains("set min.insync.replicas=1"))
+        };
+        cluster.until_it_is(true, names_remedy).await;
+        assert_eq!((cluster.tiered_end(), cluster.offsets(2)), (0, [0, 0, 6]));
+
+        cluster.configure("min.insync.replicas=1").await;
+        cluster.until_it_is(true, |it| it.offsets(2)[1] >= 6).await;
+        cluster.until_it_is(false, names_remedy).await;
     });
 }

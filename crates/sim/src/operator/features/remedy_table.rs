@@ -101,6 +101,7 @@ pub const WITHOUT_ACTION: &[(&str, &[&str])] = &[
         "Add a broker in", "Choose new ones with", "leave that to the cluster",
         "Their replicas were assigned explicitly",
     ]),
+    ("The operator enlarges the disks instead, since the checks rely on two copies.", &["set min.insync.replicas=1"]),
     ("The scenario has made the interval seconds long.", &["check whether the disk is slow or overloaded"]),
 ];
 
