@@ -293,7 +293,8 @@ fn apply_trailer(bytes: &[u8], entries: &mut [CheckpointEntry]) {
     }
 }
 
-/// It is inverted, so that this build and those that identify a file by its very first batch ignore each other's trailers.
+/// The CRC is inverted, so that earlier builds ignore the trailer. They identify a segment by its first batch of any kind, and
+/// would take one that begins with a transaction marker for another partition's.
 fn trailer_checksum(covered: &[u8]) -> u32 {
     !record::crc32c(covered)
 }

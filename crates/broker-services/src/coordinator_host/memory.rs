@@ -12,8 +12,8 @@ use crate::state_creators::StateCreators;
 const ESTIMATED_PARTS: usize = 16;
 /// However few partitions a broker leads, they may take one in this many parts of the budget.
 const LED_PARTS_MAX: usize = 4;
-/// Pending offsets are not estimated below one in this many parts of their limit, since estimates cause measurements.
-/// They take less than ten times the memory of the offsets that they replace.
+/// Pending offsets are not charged while the use is below one in this many parts of their limit, since each charge brings
+/// the next measurement closer. They cannot reach the limit from there: they take less than ten times the committed ones.
 const UNWATCHED_PARTS: usize = 16;
 
 pub struct CoordinatorMemory {

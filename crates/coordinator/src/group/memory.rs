@@ -1,5 +1,6 @@
 //! Estimates the memory that groups and their members take, and what a request would add to it. A request that only
-//! replaces state adds nothing, so running members can always send heartbeats, rebalance and commit.
+//! replaces state adds nothing, so running members can always send heartbeats, rebalance and commit. Only the offsets of an
+//! open transaction are charged although they exist, since they are kept beside the committed ones.
 use env::collections::Collect;
 use protocol::Message;
 use protocol::join_group_request::JoinGroupRequest;

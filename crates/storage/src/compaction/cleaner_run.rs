@@ -34,7 +34,8 @@ pub struct CleanerInput {
     /// Whether recovery can no longer restore an entry that was removed from the log's aborted transaction list. Until
     /// then, abort markers are retained and no further entries are removed, so that this eventually becomes true.
     pub is_aborted_list_durable: bool,
-    /// Whether entries are removed all the same, because their memory is short. That only delays the removal of markers.
+    /// Whether entries leave the aborted transaction list although it is not durable, because memory for it is short. That
+    /// only delays the removal of abort markers.
     pub forgets_aborted_early: bool,
 }
 

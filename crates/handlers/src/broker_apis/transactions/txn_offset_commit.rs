@@ -144,7 +144,7 @@ async fn verify(call: &Call, request: &TxnOffsetCommitRequest) -> Result<Verific
     }
 }
 
-/// Refuses a transaction for whose producer or abort the offsets partition has no memory, as a Produce request would be.
+/// Refuses the request, as Produce does, if the broker has no memory for a new producer state or another aborted transaction.
 fn admit(call: &Call, log: &Log, batch: &ProducerBatch) -> Result<(), ErrorCode> {
     let creators = &call.broker.producer_creators;
     let Ok(adds_state) = log.admit_offset_commit(batch) else {
