@@ -29,21 +29,30 @@ enum LostBatch {
 }
 
 /// How much of the log before and after a lost range is searched for the transactions that reach into it.
-const SEARCH_BYTES_MAX: u64 = 2 << 30;
+pub(super) const SEARCH_BYTES_MAX: u64 = 2 << 30;
 
 impl OpenTransactions {
     /// Reads the log from the last producer snapshot up to `offset` (blocking). With `skips_damage` it leaves out the
     /// transactions that reach into a faulty range.
     pub fn at(log: &Log, offset: Offset, skips_damage: bool) -> Result<Self, RepairError> {
-        let mut open = Self::default();
         let mut from = search_start(log, offset);
         if let Some(faulty) = log.faulty_ranges().iter().rfind(|range| skips_damage && range.start < offset) {
             from = from.max(faulty.end.min(offset));
         }
         if from >= offset && skips_damage {
-            return Ok(open);
+            return Ok(Self::default());
         }
+        Self::read(log, from..offset, false)
+    }
 
+    /// Like [`Self::at`], but a transaction that reaches into a faulty range counts as open behind it.
+    pub fn across_damage(log: &Log, offset: Offset) -> Result<Self, RepairError> {
+        Self::read(log, search_start(log, offset)..offset, true)
+    }
+
+    fn read(log: &Log, offsets: Range<Offset>, passes_damage: bool) -> Result<Self, RepairError> {
+        let Range { start: mut from, end: offset } = offsets;
+        let mut open = Self::default();
         let disk = &*log.shared.env.disk;
         if let Some(snapshot) =
             producer_snapshots::newest(disk, &log.directory, log.log_id(), &log.epochs(), (from, offset))?
@@ -54,11 +63,22 @@ impl OpenTransactions {
         }
 
         while from < offset {
-            let chunk = log.read_chunk_blocking(&(from..offset))?;
-            chunk.views().for_each(|batch| open.apply(&batch));
-            from = chunk.offsets.end;
+            match log.read_chunk_blocking(&(from..offset)) {
+                Ok(chunk) => {
+                    chunk.views().for_each(|batch| open.apply(&batch));
+                    from = chunk.offsets.end;
+                }
+                Err(ReadError::Faulty { range, .. }) if passes_damage => from = range.end,
+                Err(ReadError::Corrupt { .. } | ReadError::Io(_)) if passes_damage => from = segment_end(log, from),
+                Err(error) => return Err(error.into()),
+            }
         }
         Ok(open)
+    }
+
+    /// An offset within the producer's open transaction.
+    pub fn offset_of(&self, id: ProducerId) -> Option<Offset> {
+        self.by_producer.get(&id).map(|(_, offset)| *offset)
     }
 
     pub fn apply(&mut self, batch: &BatchView<'_>) {
@@ -197,6 +217,12 @@ fn last_batches_within(log: &Log, lost: &Range<Offset>) -> BTreeMap<Offset, (Pro
         }
     }
     found
+}
+
+fn segment_end(log: &Log, offset: Offset) -> Offset {
+    let state = log.state();
+    let files = state.files();
+    state.offsets_of(&files.segments[files.index_of(offset)]).end.max(offset.next())
 }
 
 fn search_start(log: &Log, offset: Offset) -> Offset {

@@ -1,6 +1,6 @@
 //! Clears the faulty offsets that are intact in the segment's own file. The operator may have put the file back, or a
 //! crash may have brought back a range that was repaired.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -9,11 +9,12 @@ use env::OpenOptions;
 use env::collections::Collect;
 use record::{BatchView, Offset, ProducerId};
 
-use super::filler::marker_of;
+use super::filler::{SEARCH_BYTES_MAX, marker_of};
 use super::source_checks::has_epoch_of;
+use super::unseen_markers::{ListedTransactions, MarkerCheck};
 use super::{DamagedSegment, LOG_CHANGED, RepairError, overlap};
 use crate::Ticket;
-use crate::log::ReadError;
+use crate::log::{Log, ReadError};
 use crate::range_set::{subtract, unite};
 use crate::segment::{FileKind, FilePosition};
 
@@ -137,15 +138,14 @@ impl DamagedSegment {
         let Self { log, segment } = self;
         let state = log.state();
         let written = state.written_of(segment);
-        let ends_log = written.offset == state.ends().log_end;
         let epochs = state.epochs.clone();
         let compacted_end = state.compaction.compacted_end();
         let offsets = state.offsets_of(segment);
-        let uncommitted = state.uncommitted_within(&offsets);
+        let listed = ListedTransactions::within(&state, &offsets);
+        let mut markers = MarkerCheck::new(&state, &offsets);
         drop(state);
 
-        let markers = uncommitted.iter().map(|it| ((it.producer_id, it.first_offset), it.marker)).collect_map();
-        let mut transactions = TransactionCheck { markers, open: BTreeMap::new(), agrees: true };
+        let mut transactions = TransactionCheck { listed, open: BTreeMap::new(), agrees: true };
         let max_timestamp = segment.summary().max_timestamp;
         let mut intact = Vec::new();
         for (from, up_to) in self.undamaged_parts(written) {
@@ -158,6 +158,7 @@ impl DamagedSegment {
                     return ControlFlow::Continue(());
                 };
                 transactions.apply(batch);
+                markers.apply(batch, candidates.iter().any(|range| range.contains(&served.start)));
 
                 let is_placeholder = crate::is_placeholder(batch);
                 let is_known = batch.max_timestamp() <= max_timestamp && has_epoch_of(&epochs, batch, &served);
@@ -171,8 +172,16 @@ impl DamagedSegment {
             })?;
         }
 
-        let knows_open = transactions.open.iter().all(|(id, first)| transactions.marker_for(*id, *first).is_some());
-        Ok(if transactions.agrees && (knows_open || !ends_log) { intact } else { Vec::new() })
+        if intact.is_empty() || !transactions.agrees || !may_commit(log, transactions.unlisted_open(), written.offset)?
+        {
+            return Ok(Vec::new());
+        }
+
+        // Damage before such a marker may hide one that explains it, so it says nothing against the other batches.
+        for marker in markers.contradicting_markers(log)? {
+            subtract(&mut intact, &(marker..marker.next()));
+        }
+        Ok(intact)
     }
 
     /// The start and the end of each part of the file around its damage.
@@ -190,8 +199,7 @@ impl DamagedSegment {
 
 /// Compares the transactions in a file with those that the log knows as aborted or open.
 struct TransactionCheck {
-    /// The markers of the latter, by their producers and first offsets.
-    markers: BTreeMap<(ProducerId, Offset), Offset>,
+    listed: ListedTransactions,
     /// The first offset of each transaction that is open at this point of the file.
     open: BTreeMap<ProducerId, Offset>,
     agrees: bool,
@@ -204,17 +212,38 @@ impl TransactionCheck {
         if let Some(marker) = marker_of(batch) {
             let expected = (!marker.committed).then_some(offset);
             self.agrees &= match self.open.remove(&id) {
-                Some(first) => self.marker_for(id, first) == expected,
-                None => [None, expected].contains(&self.marker_for(id, offset)),
+                Some(first) => self.listed.marker_for(id, first) == expected,
+                None => [None, expected].contains(&self.listed.marker_for(id, offset)),
             };
         } else if batch.is_transactional() && batch.record_count() > 0 {
             self.open.entry(id).or_insert(offset);
         }
     }
 
-    /// The marker of the producer's aborted or open transaction that contains `offset`.
-    fn marker_for(&self, id: ProducerId, offset: Offset) -> Option<Offset> {
-        let (_, marker) = self.markers.range((id, Offset(i64::MIN))..=(id, offset)).next_back()?;
-        (*marker >= offset).then_some(*marker)
+    /// The producers whose transactions go on behind the file, and which the log takes for committed.
+    fn unlisted_open(&self) -> BTreeSet<ProducerId> {
+        let unlisted = self.open.iter().filter(|(id, first)| self.listed.marker_for(**id, **first).is_none());
+        unlisted.map(|(id, _)| *id).collect_set()
     }
+}
+
+/// Whether the next marker of each of these producers from `from` on may be a commit (blocking). The search ends at damage,
+/// which may have those markers.
+fn may_commit(log: &Log, mut producers: BTreeSet<ProducerId>, from: Offset) -> Result<bool, RepairError> {
+    let mut rest = from..log.ends().log_end;
+    let mut read_bytes = 0;
+    while !producers.is_empty() && !rest.is_empty() && read_bytes < SEARCH_BYTES_MAX {
+        let chunk = match log.read_chunk_blocking(&rest) {
+            Err(ReadError::Faulty { .. } | ReadError::Corrupt { .. } | ReadError::Io(_)) => return Ok(true),
+            read => read?,
+        };
+        for batch in chunk.views() {
+            if marker_of(&batch).is_some_and(|marker| producers.remove(&batch.producer_id()) && !marker.committed) {
+                return Ok(false);
+            }
+        }
+        read_bytes += chunk.batches.len() as u64;
+        rest.start = chunk.offsets.end;
+    }
+    Ok(producers.is_empty() || !rest.is_empty())
 }

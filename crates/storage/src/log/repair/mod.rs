@@ -14,6 +14,7 @@ mod restoration;
 mod returned_writes;
 mod segment_repair;
 mod source_checks;
+mod unseen_markers;
 
 use std::ops::Range;
 use std::sync::Arc;

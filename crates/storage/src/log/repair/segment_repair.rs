@@ -8,6 +8,7 @@ use env::disk::ends_writeback_window;
 use record::{Batches, Offset};
 
 use super::filler::OpenTransactions;
+use super::unseen_markers::MarkerCheck;
 use super::{CheckedChunk, DamagedSegment, LOG_CHANGED, NO_SPACE, RepairError};
 use crate::Ticket;
 use crate::log::{CleanerPause, ReadError};
@@ -25,12 +26,20 @@ pub struct SegmentRepair {
     rewrites: u64,
     /// They are known only if offsets may be given up, or compaction may have removed markers.
     transactions: Option<OpenTransactions>,
+    markers: MarkerCheck,
     /// The chunks may lack tombstones or transaction markers below this offset.
     removed_end: Option<Offset>,
     /// The offsets that were given up, here or by the source.
     given_up: Vec<Range<Offset>>,
     /// It also keeps the cleaner from taking the new files for leftovers.
     _pause: CleanerPause,
+}
+
+/// Where batches come from. Those that stand in for given-up offsets are built from what this log knows.
+#[derive(Clone, Copy, Eq, PartialEq)]
+enum Origin {
+    OtherCopy,
+    ThisLog,
 }
 
 impl SegmentRepair {
@@ -49,9 +58,11 @@ impl SegmentRepair {
         let state = log.state();
         let generation = state.files().segments.iter().map(|segment| segment.generation()).max().unwrap_or(0) + 2;
         let summary = SegmentSummary { generation, ..SegmentSummary::empty(old.base_offset, old.created) };
+        let offsets = state.offsets_of(&damaged.segment);
         let mut repair = Self {
             target: log.make_segment(state.config(), summary),
-            remaining: state.offsets_of(&damaged.segment),
+            markers: MarkerCheck::new(&state, &offsets),
+            remaining: offsets,
             verified: summary.end(),
             rewrites: state.compaction.rewrites(),
             transactions: None,
@@ -101,7 +112,7 @@ impl SegmentRepair {
                     size_bytes += batch.size_bytes();
                     copied_end = copied_end.max(batch.next_offset());
                 }
-                self.write(&chunk.batches[..size_bytes], copied_end).map(|()| None)
+                self.write(&chunk.batches[..size_bytes], copied_end, Origin::ThisLog).map(|()| None)
             }
             Err(ReadError::Faulty { range, .. }) => Ok(Some(start..range.end.min(end))),
             Err(ReadError::Io(_)) => Ok(Some(start..end)),
@@ -120,7 +131,7 @@ impl SegmentRepair {
             self.removed_end = Some(chunk.removal_horizon.min(chunk.offsets.end));
         }
 
-        self.write(&chunk.batches, chunk.offsets.end)?;
+        self.write(&chunk.batches, chunk.offsets.end, Origin::OtherCopy)?;
         chunk.views().for_each(|batch| self.damaged.log.recall_producer(&batch, self.rewrites));
         Ok(())
     }
@@ -139,12 +150,20 @@ impl SegmentRepair {
         let transactions = self.transactions.as_ref().expect("the repair was begun to give offsets up");
         let filler = transactions.filler(log, &lost)?;
         unite(&mut self.given_up, lost);
-        self.write(&filler, end)
+        self.write(&filler, end, Origin::ThisLog)
     }
 
-    /// Fails if the whole new segment mixes a batch of one copy with the gap that its marker has left in another.
+    /// Fails if the whole new segment has a marker whose transaction has another outcome in this log, or mixes a batch of one
+    /// copy with the gap that its marker has left in another.
     pub fn check_markers(&self) -> Result<(), RepairError> {
         let log = &self.damaged.log;
+        if let Some(offset) = self.markers.contradicting_markers(log)?.first() {
+            return Err(RepairError::Failed(format!(
+                "this log has never seen the transaction marker at offset {offset}, and may have another outcome for its \
+                 transaction"
+            )));
+        }
+
         let has_lost_markers = self.removed_end.is_some() || log.removal_horizon().end > self.target.base_offset();
         match &self.transactions {
             Some(open) if has_lost_markers && open.lack_marker(log, self.remaining.end)? => Err(RepairError::Failed(
@@ -217,7 +236,7 @@ impl SegmentRepair {
     }
 
     /// Appends verified batches, which stand for the offsets up to `end`.
-    fn write(&mut self, batches: &[u8], end: Offset) -> Result<(), RepairError> {
+    fn write(&mut self, batches: &[u8], end: Offset, origin: Origin) -> Result<(), RepairError> {
         assert!(self.remaining.start < end && end <= self.remaining.end, "a write advances within the segment");
         self.check_log()?;
 
@@ -233,6 +252,7 @@ impl SegmentRepair {
                 return Err(RepairError::Failed(format!("the batch at offset {} does not fit", batch.base_offset())));
             }
             self.target.note(&BatchPosition::of(&batch, summary.size_bytes));
+            self.markers.apply(&batch, origin == Origin::OtherCopy);
             if let Some(transactions) = &mut self.transactions {
                 transactions.apply(&batch);
             }

@@ -166,7 +166,8 @@ fn is_before_history(epochs: &LeaderEpochs, offset: Offset, epoch: LeaderEpoch) 
     epochs.iter().next().is_some_and(|first| offset < first.start && epoch <= first.epoch)
 }
 
-/// A log whose journal was damaged has never seen the batches, and would serve aborted ones as committed.
+/// A log whose journal was damaged has never seen the batches, and would serve aborted ones as committed. The chunk's markers
+/// may also decide on earlier batches, which [`super::unseen_markers`] checks.
 fn has_same_transactions(state: &LogState, chunk: &LogChunk, markers: &BTreeSet<Offset>) -> bool {
     let offsets = &chunk.offsets;
     let ours = state.uncommitted_within(offsets);
@@ -175,43 +176,60 @@ fn has_same_transactions(state: &LogState, chunk: &LogChunk, markers: &BTreeSet<
         return false;
     }
 
-    let clipped = |it: &UncommittedTransaction| {
-        let marker = if it.marker < offsets.end { it.marker } else { NO_MARKER };
-        UncommittedTransaction { first_offset: it.first_offset.max(offsets.start), marker, ..*it }
-    };
-
-    // A replica that was copied after a transaction's first records were deleted or compacted knows it from a later offset,
-    // or not at all. Both copies then need only agree on the chunk's own batches.
     let deleted_end = state.ends().log_start.max(state.applied_end()).max(chunk.compacted_end);
-    let first_batch = |it: &UncommittedTransaction| {
-        let mut batches = chunk.views().map(|batch| (batch.producer_id(), batch.base_offset()));
-        batches.find(|(id, offset)| it.contains(*id, *offset))
-    };
-    let differs_only_in_start = |it: &UncommittedTransaction, those: &[UncommittedTransaction]| {
-        let is_same = |other: &&UncommittedTransaction| {
-            other.producer_id == it.producer_id && clipped(other).marker == clipped(it).marker
-        };
-        let agrees = |other: &UncommittedTransaction| {
-            it.first_offset.min(other.first_offset) < deleted_end && first_batch(other) == first_batch(it)
-        };
-        those.iter().filter(is_same).any(agrees)
-    };
-    let has_no_records = |it: &UncommittedTransaction| it.first_offset < deleted_end && first_batch(it).is_none();
+    let comparison = TransactionComparison { chunk, deleted_end };
+    comparison.are_known(&ours, &chunk.uncommitted, chunk.compacted_end)
+        && comparison.are_known(&chunk.uncommitted, &ours, state.compaction.compacted_end())
+}
 
-    // A copy forgets an aborted transaction once compaction has removed its records.
-    let unmatched = |these: &[UncommittedTransaction], those: &[UncommittedTransaction], forgotten_end: Offset| {
-        let known = those.iter().map(clipped).collect_set();
-        let matters = |it: &&UncommittedTransaction| {
-            it.first_offset < offsets.end && it.marker >= offsets.start.max(forgotten_end)
-        };
-        let differs = |it: &&UncommittedTransaction| !known.contains(&clipped(it)) && !differs_only_in_start(it, those);
-        these.iter().filter(matters).filter(differs).copied().collect::<Vec<_>>()
-    };
-    let only_ours = unmatched(&ours, &chunk.uncommitted, chunk.compacted_end);
-    let only_theirs = unmatched(&chunk.uncommitted, &ours, state.compaction.compacted_end());
+/// Compares what two copies list as aborted or open within a chunk.
+struct TransactionComparison<'a> {
+    chunk: &'a LogChunk,
+    /// A replica that was copied after a transaction's first records were deleted or compacted knows it from a later offset,
+    /// or not at all. For one that begins below this offset, both copies need only agree on the chunk's own batches.
+    deleted_end: Offset,
+}
 
-    // If this log has never seen an abort marker of the chunk, it may have taken earlier records for committed.
-    only_ours.iter().all(has_no_records) && only_theirs.iter().all(|it| has_no_records(it) && it.marker >= offsets.end)
+impl TransactionComparison<'_> {
+    /// Whether the copy that lists `those` agrees on all of `these`. It has forgotten the aborted transactions below
+    /// `forgotten_end`, since compaction has removed their records.
+    fn are_known(
+        &self,
+        these: &[UncommittedTransaction],
+        those: &[UncommittedTransaction],
+        forgotten_end: Offset,
+    ) -> bool {
+        let offsets = &self.chunk.offsets;
+        let known = those.iter().map(|it| self.clipped(it)).collect_set();
+
+        let mut relevant =
+            these.iter().filter(|it| it.first_offset < offsets.end && it.marker >= offsets.start.max(forgotten_end));
+        relevant.all(|it| {
+            known.contains(&self.clipped(it))
+                || it.first_offset < self.deleted_end && self.first_batch(it).is_none()
+                || those.iter().any(|other| self.differ_only_in_start(it, other))
+        })
+    }
+
+    fn differ_only_in_start(&self, one: &UncommittedTransaction, other: &UncommittedTransaction) -> bool {
+        one.producer_id == other.producer_id
+            && self.clipped(one).marker == self.clipped(other).marker
+            && one.first_offset.min(other.first_offset) < self.deleted_end
+            && self.first_batch(one) == self.first_batch(other)
+    }
+
+    /// The part of a transaction that lies within the chunk.
+    fn clipped(&self, transaction: &UncommittedTransaction) -> UncommittedTransaction {
+        let offsets = &self.chunk.offsets;
+        let marker = if transaction.marker < offsets.end { transaction.marker } else { NO_MARKER };
+        UncommittedTransaction { first_offset: transaction.first_offset.max(offsets.start), marker, ..*transaction }
+    }
+
+    /// The offset of a transaction's first data batch in the chunk.
+    fn first_batch(&self, transaction: &UncommittedTransaction) -> Option<Offset> {
+        let first = self.chunk.views().find(|batch| transaction.contains(batch.producer_id(), batch.base_offset()));
+        first.map(|batch| batch.base_offset())
+    }
 }
 
 impl LogState {

@@ -1,4 +1,6 @@
 //! Tests the repair of faulty ranges from other copies of a log, and the ranges that are given up.
+mod unseen_markers;
+
 use std::io::IoSlice;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -452,14 +454,7 @@ fn a_copy_that_has_missed_the_start_of_an_aborted_transaction_repairs_the_origin
             let replicas = trimmed_within_a_transaction(writes_again, false);
             let (replica, source) = (&replicas[damaged], &replicas[1 - damaged]);
             replica.damage(lost.clone());
-            let repaired = replica.repair(&[source], false);
-
-            // This copy cannot know that it has no record which the marker aborts, so it has to be copied again.
-            if damaged == 1 && !writes_again && lost.contains(&7) {
-                assert_eq!(repaired, Err(Stop::Mismatch(Mismatch::Transactions)), "{lost:?}");
-                continue;
-            }
-            assert_eq!(repaired, Ok(()), "{writes_again} {damaged} {lost:?}");
+            assert_eq!(replica.repair(&[source], false), Ok(()), "{writes_again} {damaged} {lost:?}");
             assert!(contents(&replica.log) == contents(&source.log));
         }
     }
