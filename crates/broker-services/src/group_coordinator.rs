@@ -24,8 +24,8 @@ use storage::batch_validation::Origin;
 use tokio::sync::oneshot;
 
 use crate::coordinator_host::{
-    Coordinator, CoordinatorHost, CoordinatorMemory, CoordinatorRecord, PartitionLog, Responses, Shard,
-    delegate_to_shard,
+    Coordinator, CoordinatorHost, CoordinatorLimits, CoordinatorMemory, CoordinatorRecord, PartitionLog, Responses,
+    Shard, delegate_to_shard,
 };
 use crate::future_combinators::yield_now;
 use crate::share::persister::SharePersister;
@@ -55,7 +55,7 @@ impl GroupCoordinators {
         replicas: Arc<Replicas>,
         config: GroupConfig,
         persister: SharePersister,
-        memory_bytes_max: usize,
+        limits: CoordinatorLimits,
     ) -> Self {
         let GroupConfig { serves_consumer_protocol, serves_streams_protocol, .. } = config;
         let (config, rng, image) = (Arc::new(config), env.rng.clone(), Arc::<Mutex<Arc<Image>>>::default());
@@ -81,7 +81,7 @@ impl GroupCoordinators {
                 around.spawn.task("share group initialization", Box::pin(initialize));
             }
         });
-        let host = CoordinatorHost::new(env, replicas.clone(), make, after_use, memory_bytes_max);
+        let host = CoordinatorHost::new(env, replicas.clone(), make, after_use, limits);
         Self {
             host,
             image,

@@ -33,5 +33,6 @@ pub mod transaction_marker;
 pub mod transactions;
 
 pub use self::broker::{Broker, NodeAddress, ReplicaSelector, Settings};
+pub use self::coordinator_host::CoordinatorLimits;
 #[cfg(feature = "mutants")]
 pub use crate::planted_bugs::{Mutant, plant};

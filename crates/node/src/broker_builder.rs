@@ -87,7 +87,7 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
         replicas.clone(),
         component_settings::group_config(config),
         share_persister.clone(),
-        memory.groups_bytes(),
+        memory.group_limits(),
     );
     let share_settings = component_settings::share_group_settings(config);
     let share_sessions = ShareSessions::new(share_settings.sessions_max);
@@ -119,7 +119,7 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
     let transactions = TransactionCoordinators::new(
         around,
         component_settings::transaction_config(config),
-        memory.transactional_ids_bytes(),
+        memory.transactional_id_limits(),
     );
     let telemetry = Arc::new(Telemetry::new(config.network.telemetry_bytes_max));
     let registry = Arc::new(RegistryService::new(RegistryContext {

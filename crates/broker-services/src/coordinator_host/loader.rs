@@ -13,17 +13,30 @@ const READ_BYTES: usize = 256 << 10;
 /// The maximum decompressed size of a batch. The batches that a coordinator writes are far smaller.
 const BATCH_BYTES_MAX: usize = 256 << 20;
 
+pub(super) enum LoadError {
+    /// The state does not fit beside that of the other shards.
+    OutOfMemory,
+    Unreadable(String),
+}
+
+impl From<String> for LoadError {
+    fn from(reason: String) -> Self {
+        Self::Unreadable(reason)
+    }
+}
+
 /// Replays the whole log and returns its end offset. Records above the high watermark are included, because a leader
 /// never truncates them and so they will be committed.
-pub(super) async fn replay<C: Coordinator>(shard: &Shard<C>, image: &Image) -> Result<Offset, String> {
+pub(super) async fn replay<C: Coordinator>(shard: &Shard<C>, image: &Image) -> Result<Offset, LoadError> {
     let partition = shard.partition();
     let ends = partition.ends(Some(shard.epoch())).map_err(|error| format!("{error:?}"))?;
     if partition.log().has_unknown_end() {
         shard.set_loading_at(ends.log_end);
-        return Err(format!("acknowledged records from offset {} on may be lost", ends.log_end));
+        return Err(format!("acknowledged records from offset {} on may be lost", ends.log_end).into());
     }
 
     let mut decompressor = Decompressor::default();
+    let mut charge = shard.charge.begin_load();
     let mut from = ends.log_start;
     // The leader epochs of a partition that was created after a restore begin at 0, and say nothing about that restore.
     let mut restores = image.restores();
@@ -54,7 +67,10 @@ pub(super) async fn replay<C: Coordinator>(shard: &Shard<C>, image: &Image) -> R
             }
         }
         if from == before {
-            return Err(format!("nothing can be read at offset {from}, below the end {}", ends.log_end));
+            return Err(format!("nothing can be read at offset {from}, below the end {}", ends.log_end).into());
+        }
+        if !charge.admits(bytes.len(), || shard.measure()) {
+            return Err(LoadError::OutOfMemory);
         }
     }
     restores.into_iter().for_each(|restore| shard.replay_restore(restore));

@@ -9,7 +9,7 @@ mod state_machine;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -23,9 +23,9 @@ use record::LeaderEpoch;
 use replication::{Partition, Replicas};
 use tokio::sync::{Notify, oneshot};
 
-use self::loader::replay;
-pub use self::memory::CoordinatorMemory;
+use self::loader::{LoadError, replay};
 use self::memory::ShardCharge;
+pub use self::memory::{CoordinatorLimits, CoordinatorMemory};
 pub use self::partition_writer::{CoordinatorRecord, PartitionLog};
 pub use self::shard::Shard;
 pub(crate) use self::stalls::STALL_MIN;
@@ -73,6 +73,8 @@ struct HostedShards<C: Coordinator> {
     /// The number of partitions of the internal topic, or 0 before the topic exists.
     partitions: i32,
     shards: BTreeMap<i32, Arc<Shard<C>>>,
+    /// The led partitions whose last load has run out of memory.
+    without_memory: BTreeSet<i32>,
 }
 
 impl<C: Coordinator> CoordinatorHost<C> {
@@ -81,20 +83,20 @@ impl<C: Coordinator> CoordinatorHost<C> {
         replicas: Arc<Replicas>,
         make: Box<dyn Fn() -> C + Send + Sync>,
         after_use: Box<AfterUse<C>>,
-        memory_bytes_max: usize,
+        limits: CoordinatorLimits,
     ) -> Self {
         let inner = Arc::new(HostInner {
             env,
             replicas,
             make,
             after_use,
-            state: Mutex::new(HostedShards { partitions: 0, shards: BTreeMap::new() }),
+            state: Mutex::new(HostedShards { partitions: 0, shards: BTreeMap::new(), without_memory: BTreeSet::new() }),
             wake: Notify::new(),
             next_wakeup: AtomicU64::new(u64::MAX),
             has_new_leader: AtomicBool::new(false),
             stalls: Mutex::default(),
             closed: AtomicBool::new(false),
-            memory: CoordinatorMemory::new(memory_bytes_max),
+            memory: CoordinatorMemory::new(limits),
             checks: AtomicU64::new(0),
         });
         inner.env.spawn.task(C::SERVES, Box::pin(run_timers(inner.clone())));
@@ -175,7 +177,9 @@ impl<C: Coordinator> CoordinatorHost<C> {
             shard.mark_committed();
             inner.wake.notify_one();
         }
-        let waits = shards.iter().filter_map(|shard| Some((shard.index(), shard.wait()?))).collect();
+        let without_memory = inner.state.lock().without_memory.clone();
+        let with_memory = shards.iter().filter(|shard| !without_memory.contains(&shard.index()));
+        let waits = with_memory.filter_map(|shard| Some((shard.index(), shard.wait()?))).collect();
         let unchanged = inner.stalls.lock().update::<C>(waits, now);
         for shard in shards.iter().filter(|shard| unchanged.contains(&shard.index())) {
             shard.partition().directory().wake_threads();
@@ -186,11 +190,16 @@ impl<C: Coordinator> CoordinatorHost<C> {
         shards.iter().filter(has_turn).for_each(|shard| shard.measure());
     }
 
-    /// Describes the shards that have work and make no progress, for the health check.
+    /// Describes the shards that lack memory, or have work and make no progress, for the health check.
     pub fn notice(&self) -> Option<String> {
+        let of_memory = memory_notice::<C>(&self.inner.state.lock().without_memory);
         let mut stalled = self.inner.stalls.lock().stalled();
         stalled.retain(|(index, _)| self.shard(*index).is_some_and(|shard| shard.wait().is_some()));
-        stalls::notice::<C>(&stalled)
+
+        match (of_memory, stalls::notice::<C>(&stalled)) {
+            (Some(of_memory), Some(of_stalls)) => Some(format!("{of_memory}; {of_stalls}")),
+            (of_memory, of_stalls) => of_memory.or(of_stalls),
+        }
     }
 
     /// Unloads all shards and fails their pending requests. No request is served afterwards.
@@ -220,6 +229,9 @@ impl<C: Coordinator> HostInner<C> {
             if let Some(epoch) = replica.led_epoch() {
                 state.shards.insert(index, self.start(replica, epoch));
             }
+        }
+        if !state.shards.contains_key(&index) {
+            state.without_memory.remove(&index);
         }
         drop(state);
         if let Some(shard) = before {
@@ -292,7 +304,10 @@ impl<C: Coordinator> HostInner<C> {
     }
 
     fn forget_all(&self) {
-        let shards = std::mem::take(&mut self.state.lock().shards);
+        let mut state = self.state.lock();
+        let shards = std::mem::take(&mut state.shards);
+        state.without_memory.clear();
+        drop(state);
         shards.into_values().for_each(|shard| shard.resign());
     }
 }
@@ -335,25 +350,54 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(10);
 
 async fn load<C: Coordinator>(inner: Arc<HostInner<C>>, shard: Arc<Shard<C>>) {
     let replayed = replay(&shard, &inner.replicas.image()).await;
+    let index = shard.index();
+    let lacks_memory = matches!(replayed, Err(LoadError::OutOfMemory));
+
+    // A load that a change of the leader or a shutdown has interrupted is no failure.
+    let (is_current, lacked_memory) = {
+        let mut state = inner.state.lock();
+        let is_current = state.shards.get(&index).is_some_and(|it| Arc::ptr_eq(it, &shard));
+        let lacked_memory = is_current && state.without_memory.remove(&index);
+        if is_current && lacks_memory {
+            state.without_memory.insert(index);
+        }
+        (is_current, lacked_memory)
+    };
+
+    // A coordinator must not serve from incomplete state. Clients get COORDINATOR_LOAD_IN_PROGRESS meanwhile.
     match replayed {
         Ok(end) => {
             shard.loaded(&*inner.env.clock, end);
             inner.after(&shard);
             inner.wake.notify_one();
+            return;
         }
-        // A coordinator must not serve from incomplete state. Clients get COORDINATOR_LOAD_IN_PROGRESS meanwhile.
-        Err(reason) => {
+        Err(_) if !is_current || shard.partition().led_epoch() != Some(shard.epoch()) => {}
+        Err(LoadError::OutOfMemory) if lacked_memory => {}
+        Err(LoadError::OutOfMemory) => {
+            tracing::error!("{}", memory_notice::<C>(&[index].into()).expect("it names a partition"));
+        }
+        Err(LoadError::Unreadable(reason)) => {
             let partition = shard.partition().name();
-            // A load that a change of the leader or a shutdown has interrupted is no failure.
-            let is_current = inner.state.lock().shards.get(&shard.index()).is_some_and(|it| Arc::ptr_eq(it, &shard));
-            if is_current && shard.partition().led_epoch() == Some(shard.epoch()) {
-                tracing::error!(%partition, reason, "the {} of this partition cannot be loaded; the next attempt is in 10 s", C::SERVES);
-            }
-            let clock = &*inner.env.clock;
-            clock.sleep_until(clock.now() + RETRY_BACKOFF).await;
-            // Resigning discards the partly loaded state.
-            shard.resign();
-            inner.lead_or_resign(shard.index());
+            tracing::error!(%partition, reason, "the {} of this partition cannot be loaded; the next attempt is in 10 s", C::SERVES);
         }
     }
+
+    // The loads of other shards may fit without this one.
+    shard.discard_loaded((inner.make)());
+    let clock = &*inner.env.clock;
+    clock.sleep_until(clock.now() + RETRY_BACKOFF).await;
+    shard.resign();
+    inner.lead_or_resign(index);
+}
+
+fn memory_notice<C: Coordinator>(indexes: &BTreeSet<i32>) -> Option<String> {
+    let first = indexes.first()?;
+    let others = if indexes.len() > 1 { format!(" and {} more partitions", indexes.len() - 1) } else { String::new() };
+    Some(format!(
+        "the {} in {}-{first}{others} are kept but not served, since this broker has no memory to load them: start the \
+         brokers that are down, or give this one more memory (ottla.client.state.bytes)",
+        C::SERVES,
+        C::TOPIC
+    ))
 }

@@ -116,6 +116,15 @@ impl<C: Coordinator> Shard<C> {
         self.machine.lock().as_mut().map_or(Ok(()), |machine| machine.replay(batch, record))
     }
 
+    /// Frees what a failed load has replayed. The `empty` machine goes on telling clients that the load is in progress.
+    pub(super) fn discard_loaded(&self, empty: C) {
+        let mut machine = self.machine.lock();
+        let Some(partly_loaded) = machine.as_mut().map(|machine| std::mem::replace(machine, empty)) else { return };
+        self.charge.set_measured(0);
+        drop(machine);
+        send::<C>(partly_loaded.resign());
+    }
+
     pub(super) fn replay_restore(&self, ends: RestoredEnds<'_>) {
         if let Some(machine) = &mut *self.machine.lock() {
             machine.replay_restore(ends);

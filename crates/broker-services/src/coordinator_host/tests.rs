@@ -75,7 +75,8 @@ impl Hosted {
     fn start() -> Self {
         let (broker, update) = TestBroker::start();
         let (env, replicas) = (broker.env.clone(), broker.replicas.clone());
-        let host = CoordinatorHost::new(env, replicas, Box::new(Tally::default), Box::new(|_| {}), usize::MAX);
+        let host =
+            CoordinatorHost::new(env, replicas, Box::new(Tally::default), Box::new(|_| {}), CoordinatorLimits::NONE);
         host.apply(&update);
         broker.process.run_all();
         Self { broker, host }

@@ -16,7 +16,8 @@ use storage::batch_validation::Origin;
 use tokio::sync::oneshot;
 
 use crate::coordinator_host::{
-    Coordinator, CoordinatorHost, CoordinatorRecord, PartitionLog, Responses, Shard, delegate_to_shard,
+    Coordinator, CoordinatorHost, CoordinatorLimits, CoordinatorRecord, PartitionLog, Responses, Shard,
+    delegate_to_shard,
 };
 
 type StateMachine = ShareStateShard<oneshot::Sender<ShareStateResponse>>;
@@ -40,7 +41,7 @@ impl ShareCoordinators {
             }
         });
         // The state of share partitions is charged to their groups.
-        Self { host: CoordinatorHost::new(env, replicas, make, after_use, usize::MAX) }
+        Self { host: CoordinatorHost::new(env, replicas, make, after_use, CoordinatorLimits::NONE) }
     }
 
     /// Applies a metadata update: deleted topics, and leadership changes of `__share_group_state`.

@@ -21,8 +21,8 @@ use super::marker_writer::MarkerWriter;
 use super::verification::{self, VerificationRequest};
 use crate::channels::request_batcher::RequestBatcher;
 use crate::coordinator_host::{
-    Coordinator, CoordinatorHost, CoordinatorMemory, CoordinatorRecord, PartitionLog, Responses, Shard,
-    delegate_to_shard,
+    Coordinator, CoordinatorHost, CoordinatorLimits, CoordinatorMemory, CoordinatorRecord, PartitionLog, Responses,
+    Shard, delegate_to_shard,
 };
 use crate::features::TRANSACTION_VERSION;
 
@@ -37,7 +37,7 @@ pub struct TransactionCoordinators {
 }
 
 impl TransactionCoordinators {
-    pub fn new(context: TransactionContext, config: TransactionConfig, memory_bytes_max: usize) -> Self {
+    pub fn new(context: TransactionContext, config: TransactionConfig, limits: CoordinatorLimits) -> Self {
         let context = Arc::new(context);
         let config = Arc::new(config);
         let writer = MarkerWriter::new(context.clone());
@@ -64,7 +64,7 @@ impl TransactionCoordinators {
             }
         });
         Self {
-            host: CoordinatorHost::new(env, context.replicas.clone(), make, after_use, memory_bytes_max),
+            host: CoordinatorHost::new(env, context.replicas.clone(), make, after_use, limits),
             remote: verification::remote(&context),
             context,
             config,

@@ -305,9 +305,12 @@ impl<T> GroupShard<T> {
         exists.then(|| groups.rebalances.list(group_id, now)).ok_or(ErrorCode::GroupIdNotFound)
     }
 
-    /// Estimates the memory of the loaded state. It visits all of it.
+    /// Estimates the memory of the state, also during the load. It visits all of it.
     pub fn size_bytes(&self) -> usize {
-        self.state.machine().map_or(0, Groups::size_bytes)
+        match &self.state {
+            ShardState::Loading(loading) => loading.groups.size_bytes(),
+            state => state.machine().map_or(0, Groups::size_bytes),
+        }
     }
 
     /// Estimates what a request would add to [`Self::size_bytes`].

@@ -201,7 +201,10 @@ impl<T> TransactionShard<T> {
 
     /// Estimates the memory of the loaded state. It visits all of it.
     pub fn size_bytes(&self) -> usize {
-        self.state.machine().map_or(0, Transactions::size_bytes)
+        match &self.state {
+            ShardState::Loading(transactions) => transactions.size_bytes(),
+            state => state.machine().map_or(0, Transactions::size_bytes),
+        }
     }
 
     /// Estimates what a request would add to [`Self::size_bytes`].

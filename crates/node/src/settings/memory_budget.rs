@@ -1,6 +1,6 @@
 //! Divides the memory of this process (the host's, or its cgroup limit) among everything that buffers data for clients.
 //! What is left is for partitions. All of it, with the process itself, stays an eighth below the limit.
-use broker_services::activity;
+use broker_services::{CoordinatorLimits, activity};
 use network::handler_memory::HandlerLimits;
 use node_config::Config;
 
@@ -47,6 +47,8 @@ const SMALL_BYTES: u64 = 1 << 30;
 /// The size of the send and the receive buffer of a socket on a small host. Kafka's default is 100 KiB.
 const SOCKET_BYTES: usize = 128 << 10;
 const CLIENT_STATE_BYTES_MIN: u64 = 256 << 10;
+/// Coordinators load this many times their budgets. By default that is five eighths of the memory.
+const LOADED_BUDGETS_MAX: usize = 5;
 /// Recovery takes about 300 bytes for each journal record that it replays, and may have to begin a checkpoint earlier.
 const BYTES_PER_JOURNAL_RECORD: u64 = 1536;
 /// What a node without partitions and clients needs.
@@ -112,12 +114,21 @@ impl MemoryBudget {
         self.client_state_bytes / 2
     }
 
-    pub fn groups_bytes(&self) -> usize {
-        self.client_state_bytes / 8 * 3
+    pub fn group_limits(&self) -> CoordinatorLimits {
+        self.coordinator_limits(3)
     }
 
-    pub fn transactional_ids_bytes(&self) -> usize {
-        self.client_state_bytes / 8
+    pub fn transactional_id_limits(&self) -> CoordinatorLimits {
+        self.coordinator_limits(1)
+    }
+
+    /// A small configured budget keeps no stored state from being loaded, as long as the host has the memory.
+    fn coordinator_limits(&self, eighths: usize) -> CoordinatorLimits {
+        let at_least_default_bytes = self.client_state_bytes.max((self.machine_bytes / 4) as usize);
+        CoordinatorLimits {
+            bytes_max: self.client_state_bytes / 8 * eighths,
+            loaded_bytes_max: (at_least_default_bytes / 8 * eighths).saturating_mul(LOADED_BUDGETS_MAX),
+        }
     }
 
     /// How many records the journals of all log directories may gain before their checkpoints begin.
@@ -210,7 +221,8 @@ mod tests {
             let producers = memory.producer_budget(&config).unwrap();
             let partitions_bytes = memory.partitions_bytes(&config) as usize;
             // Coordinators refuse newcomers from three quarters of their parts.
-            let coordinators_bytes = (memory.groups_bytes() + memory.transactional_ids_bytes()) / 4 * 3;
+            let coordinators_bytes =
+                (memory.group_limits().bytes_max + memory.transactional_id_limits().bytes_max) / 4 * 3;
             for alone_bytes in [partitions_bytes, coordinators_bytes] {
                 assert_eq!(producers.left_beside(alone_bytes), memory.producers_bytes());
             }

@@ -235,6 +235,45 @@ fn new_groups_are_refused_and_no_offset_is_dropped_even_with_less_memory() {
 }
 
 #[test]
+fn groups_that_exceed_the_memory_of_the_host_are_kept_and_reported_while_the_others_are_served() {
+    with_nodes(1, &COORDINATORS[1..], |mut cluster| async move {
+        const GROUPS: usize = 240;
+        sim_cluster::expect_errors(&["no memory to load them"]);
+        let mut wire = connect_to_coordinators(&cluster).await;
+        create_wide_topic(&cluster, &mut wire).await;
+        for number in 0..GROUPS {
+            let partition = |partition_index| OffsetCommitRequestPartition {
+                partition_index,
+                committed_metadata: Some("m".repeat(4000)),
+                ..Default::default()
+            };
+            let partitions = (0..WIDE_PARTITIONS).map(partition).collect();
+            let topics = vec![OffsetCommitRequestTopic { name: WIDE.to_owned(), partitions, ..Default::default() }];
+            assert_eq!(send(&mut wire, 0, &OffsetCommitRequest { topics, ..commit(number) }, 8).await, ErrorCode::None);
+        }
+
+        // With 32 MiB, two of the three partitions fit.
+        for (memory_mib, served) in [(32, GROUPS / 3 * 2), (64, GROUPS)] {
+            cluster.kill(1).await;
+            cluster.resources.memory_bytes = memory_mib << 20;
+            cluster.start([1]).await.unwrap();
+            cluster.world.sleep(seconds(45.0)).await;
+
+            let groups = &cluster.running[&1].broker().groups;
+            let is_served = |number: &usize| groups.summary(&commit(*number).group_id).is_ok();
+            assert_eq!((0..GROUPS).filter(is_served).count(), served);
+            let notice = cluster.running[&1].broker().coordinator_notices().next();
+            assert_eq!(notice.as_ref().map(|it| it.contains("no memory to load")), (served < GROUPS).then_some(true));
+
+            if let Some(unserved) = (0..GROUPS).find(|number| !is_served(number)) {
+                let error = send(&mut cluster.connect(1).await, 0, &commit(unserved), 8).await;
+                assert_eq!(error, ErrorCode::CoordinatorLoadInProgress);
+            }
+        }
+    });
+}
+
+#[test]
 fn the_groups_of_three_full_coordinators_fit_on_one() {
     with_nodes(3, &[SMALL, "offsets.topic.num.partitions=3"], |mut cluster| async move {
         cluster.create(&[1]).await;
