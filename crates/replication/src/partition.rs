@@ -450,8 +450,7 @@ impl storage::LogListener for LogEvents {
     }
 
     fn is_under_min_isr(&self) -> bool {
-        let Some(partition) = self.0.upgrade() else { return false };
-        matches!(&*partition.role.lock(), Role::Leader(leader) if !leader.is_enough_in_sync())
+        self.0.upgrade().is_some_and(|partition| partition.is_under_min_isr())
     }
 
     fn is_copied_below(&self, end: Offset, now: Instant) -> bool {

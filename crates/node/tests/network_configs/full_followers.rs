@@ -27,7 +27,8 @@ pub fn append_on_leader(cluster: &Cluster) {
     let mut batch = BatchBuilder::default();
     batch.append(now, None, Some(&[0; 100_000]));
 
-    let leader = cluster.running[&1].broker().replicas.partition(TOPIC, 0).unwrap();
+    let leader_id = cluster.partition().leader.expect("the partition has a leader").0;
+    let leader = cluster.running[&leader_id].broker().replicas.partition(TOPIC, 0).unwrap();
     let origin = Origin::Client { produce_version: 12 };
     leader.append(&batch.build().into(), origin, Acks::Leader, now, &mut Decompressor::default()).unwrap();
 }

@@ -1,6 +1,8 @@
 //! Tests the replicas of tiered partitions: where they begin, what they know there, damage, and what idle ones cost.
 use protocol::ErrorCode;
+use protocol::end_txn_request::EndTxnRequest;
 use protocol::fetch_request::FetchRequest;
+use protocol::fetch_response::PartitionData;
 use protocol::init_producer_id_request::InitProducerIdRequest;
 use record::{BatchBuilder, BrokerId, ProducerEpoch, ProducerId, Sequence};
 
@@ -188,29 +190,45 @@ fn full_disks_free_the_uploaded_part_of_a_segment_that_has_an_open_transaction()
     });
 }
 
+/// Broker 2 is full, and cannot take the marker. That comes before or after it has left the ISR.
 #[test]
-fn health_names_the_way_out_if_a_full_follower_cannot_take_the_marker_that_uploads_wait_for() {
-    with_bucket(2, "metadata.log.dir=/metadata ottla.tier.lag.max.ms=2000", |cluster| async move {
-        sim_cluster::fault_errors::FULL_DISK.expect();
-        cluster.create(TOPIC, &[1, 2], &format!("{TIERED} min.insync.replicas=2")).await;
-        cluster.configure("segment.bytes=1048576 internal.segment.bytes=1048576").await;
-        let abort = cluster.begin_transaction("open", cluster.now_ms()).await;
-        cluster.write(TOPIC, 5).await;
+fn a_full_follower_frees_the_records_of_a_transaction_whose_marker_it_cannot_take() {
+    for (committed, ends_late) in [(false, false), (false, true), (true, false), (true, true)] {
+        with_bucket(3, "metadata.log.dir=/metadata", move |mut cluster| async move {
+            sim_cluster::fault_errors::FULL_DISK.expect();
+            cluster.create(TOPIC, &[3, 2], &format!("{TIERED} min.insync.replicas=2")).await;
+            cluster.configure("segment.bytes=1048576 internal.segment.bytes=1048576").await;
+            let end = EndTxnRequest { committed, ..cluster.begin_transaction("open", cluster.now_ms()).await };
+            cluster.write(TOPIC, 5).await;
 
-        cluster.machines[&2].disk().mount("/data", 1 << 30, 1 << 30);
-        cluster.sleep(15.0).await;
-        append_on_leader(&cluster);
-        cluster.end_transaction(&abort).await;
+            cluster.machines[&2].disk().mount("/data", 1 << 30, 1 << 30);
+            cluster.sleep(15.0).await;
+            append_on_leader(&cluster);
+            if ends_late {
+                cluster.until_it_is(1, |it| it.partition().isr.len()).await;
+                cluster.sleep(30.0).await;
+                assert_eq!(cluster.tiered_end(), 0, "an open transaction is not uploaded");
+            }
+            cluster.end_transaction(&end).await;
+            cluster.until_it_is([0, 6, 6], |it| it.offsets(2)).await;
+            assert_eq!(cluster.tiered_end(), 6);
+            assert!(!ends_late || cluster.offsets(3)[2] == 8, "the retries of the marker are refused");
+            assert_eq!(read_committed(&cluster, 3).await.last_stable_offset, 0);
 
-        let names_remedy = |it: &BucketCluster| {
-            let tiering = it.running[&1].broker().tiering.as_ref().expect("it has a store");
-            tiering.problems().iter().any(|problem| problem.contains("set min.insync.replicas=1"))
-        };
-        cluster.until_it_is(true, names_remedy).await;
-        assert_eq!((cluster.tiered_end(), cluster.offsets(2)), (0, [0, 0, 6]));
+            // The marker is lost with its leader, and the next one gets it from the coordinator.
+            cluster.kill(3).await;
+            cluster.machines[&2].disk().mount("/data", 1 << 30, 0);
+            cluster.until_it_is(Some(BrokerId(2)), |it| it.partition().leader).await;
+            cluster.configure("min.insync.replicas=1").await;
+            cluster.until_it_is(None, |it| it.log(2, TOPIC).first_unstable_offset()).await;
 
-        cluster.configure("min.insync.replicas=1").await;
-        cluster.until_it_is(true, |it| it.offsets(2)[1] >= 6).await;
-        cluster.until_it_is(false, names_remedy).await;
-    });
+            let data = read_committed(&cluster, 2).await;
+            assert_eq!(offsets_in(&data), Ok((0..6).collect()));
+            assert_eq!(data.aborted_transactions.unwrap().len(), usize::from(!committed));
+        });
+    }
+}
+
+async fn read_committed(cluster: &BucketCluster, id: i32) -> PartitionData {
+    cluster.fetch(id, &FetchRequest { isolation_level: 1, ..fetch_request(&[(TOPIC, 0)]) }).await
 }

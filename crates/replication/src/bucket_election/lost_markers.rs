@@ -1,6 +1,6 @@
-//! Ends the transactions whose markers were lost with the disks. Only records below the last stable offset are uploaded,
-//! so a transaction that overlaps an object had ended, and its coordinator sends no other marker. If it is open in a log
-//! that fits the head, the leader writes the marker: abort if the footer lists the transaction, and otherwise commit.
+//! Ends the transactions whose markers were lost with the disks. A transaction that overlaps an object had ended before
+//! the upload, and its coordinator may send no other marker. If it is open in a log that fits the head, the leader writes
+//! the marker: abort if the footer lists the transaction, and otherwise commit.
 use std::sync::Arc;
 use std::time::Duration;
 

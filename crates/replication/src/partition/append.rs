@@ -6,7 +6,7 @@ use bytes::Bytes;
 use record::{BatchView, Decompressor, LeaderEpoch, Offset, Timestamp};
 use storage::batch_validation::{self, Origin, ValidateError, Validated};
 use storage::producer_state::{ProducerBatch, ProducerError};
-use storage::{AppendedBatch, VerificationGuard};
+use storage::{AppendedBatch, Log, VerificationGuard};
 
 use super::{Partition, Role};
 use crate::batch_validation::{ValidationProgress, validated};
@@ -292,7 +292,7 @@ impl Partition {
             (true, None) if batch.marker.is_none() => return Err(AppendError::OwnedByRegistry),
             _ => {}
         }
-        if acks == Acks::All && !leader.is_enough_in_sync() {
+        if acks == Acks::All && !leader.is_enough_in_sync() && !releases_uploads(batch, &location.log) {
             return Err(AppendError::NotEnoughReplicas { in_sync_min: leader.in_sync_min() });
         }
         if self.is_paused.load(Ordering::Relaxed) {
@@ -339,4 +339,12 @@ impl Partition {
             Acks::All => Err(AppendError::NotEnoughReplicasAfterAppend),
         }
     }
+}
+
+/// Whether the batch ends a transaction for which the uploads of a tiered log wait. Followers with full disks return to the ISR
+/// only after those uploads, so it is appended without them. It is not acknowledged, and its retries are refused as usual.
+#[cold]
+fn releases_uploads(batch: &Validated, log: &Log) -> bool {
+    let Some(producer) = batch.producer.filter(|_| batch.marker.is_some()) else { return false };
+    log.is_tiered() && log.has_open_transaction(producer.id)
 }

@@ -140,6 +140,10 @@ impl Partition {
         self.is_leader_throttled.store(is_listed, Ordering::Relaxed);
     }
 
+    pub(crate) fn is_under_min_isr(&self) -> bool {
+        matches!(&*self.role.lock(), Role::Leader(leader) if !leader.is_enough_in_sync())
+    }
+
     pub(crate) fn has_followers(&self) -> bool {
         matches!(&*self.role.lock(), Role::Leader(leader) if leader.followers().next().is_some())
     }

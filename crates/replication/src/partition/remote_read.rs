@@ -129,7 +129,7 @@ impl Partition {
     }
 
     /// Whether every replica in the ISR has this offset on its disk. The leader does not know their local starts, but
-    /// none is above the tiered end, which is not above the last stable offset.
+    /// none is above the tiered end, which is not above the high watermark.
     pub(super) fn is_local_everywhere(&self, from: Offset) -> bool {
         let log = self.log();
         if !log.is_tiered() {
@@ -139,7 +139,7 @@ impl Partition {
         let tiered_end = cached.map_or(Offset::ZERO, |head| head.tiered_end).max(self.tiered_end());
         // A new leader learns the tiered end soon, unless the store fails.
         if tiered_end == Offset::ZERO && self.tier().is_none_or(|tier| tier.bucket.problem().is_some()) {
-            return self.ends(None).is_ok_and(|ends| from >= ends.last_stable_offset.max(ends.local_start));
+            return self.ends(None).is_ok_and(|ends| from >= ends.high_watermark);
         }
         from >= tiered_end.max(log.ends().log_start)
     }

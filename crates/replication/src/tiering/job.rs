@@ -147,7 +147,7 @@ impl Job {
         let log = self.source.log()?.clone();
         let pause = (self.source.purpose == Purpose::Backup).then(|| log.pause_cleaner());
         // A backup must have all that a compaction may have used, so its end is taken after the pause.
-        let end = if pause.is_some() { stable_end(&self.source.leader_ends()?, &log) } else { end };
+        let end = if pause.is_some() { stable_end(&self.source.leader_ends()?, &log, false) } else { end };
         self.source.read_bytes.store(0, Ordering::Relaxed);
         self.outcome.counts.copy_requests += 1;
         let uploaded = uploader.upload(&self.source, end).await;

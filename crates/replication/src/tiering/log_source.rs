@@ -31,9 +31,14 @@ pub(super) struct LogSource {
     delete_retention_ms: i64,
 }
 
-/// The offset below which a leader's records may be uploaded.
-pub(super) fn stable_end(ends: &ReplicaEnds, log: &Log) -> Offset {
-    let end = ends.last_stable_offset;
+/// The offset below which a leader's records may be uploaded. That is the last stable offset, unless a tiered log
+/// `lacks_followers`: their disks may be too full for a marker until the records before it are uploaded. Its outcome is final
+/// all the same, since a coordinator sends markers only once it has stored its decision.
+pub(super) fn stable_end(ends: &ReplicaEnds, log: &Log, lacks_followers: bool) -> Offset {
+    let end = match lacks_followers && log.is_tiered() {
+        true => log.first_undecided_offset().map_or(ends.high_watermark, |first| first.min(ends.high_watermark)),
+        false => ends.last_stable_offset,
+    };
     planted!(UploadToHighWatermark => let end = ends.high_watermark);
     end.min(log.ends().durable_end)
 }
@@ -144,7 +149,14 @@ impl Source for LogSource {
     }
 
     fn aborted(&self, offsets: Range<Offset>) -> Result<Vec<AbortedTransaction>, TierError> {
-        self.log()?.aborted_transactions(offsets).map_err(tier_error)
+        let log = self.log()?;
+        // An earlier leader may have uploaded these records after a marker that this log has yet to get.
+        let awaits_marker = log.first_undecided_offset().is_some_and(|first| first < offsets.end);
+        planted!(UploadToHighWatermark => let awaits_marker = false);
+        if awaits_marker {
+            return Err(TierError::Changed);
+        }
+        log.aborted_transactions(offsets).map_err(tier_error)
     }
 
     fn producers_at_local_start(&self) -> SourceFuture<'_, Option<ProducerState>> {

@@ -61,6 +61,8 @@ pub(super) struct LeaderFacts {
     pub high_watermark: Offset,
     /// The records below this offset are durable, and their transactions have ended.
     pub stable_end: Offset,
+    /// The followers' disks may be full then, and only an upload lets them free space.
+    pub is_under_min_isr: bool,
     pub compacted_end: Offset,
     pub untiered_bytes: u64,
     pub lag: Option<Duration>,
@@ -165,7 +167,8 @@ impl ReplicaFacts<'_> {
         // The next check would come too late.
         let is_overdue = leader.lag.is_some_and(|lag| lag + self.node.task_interval >= self.node.lag_max);
         let needs_space = self.is_tiered && self.is_short_of_space && self.is_disk_too_full;
-        let end = match needs_space || is_overdue && self.policy.copy_lag.is_none() {
+        let is_awaited = self.is_tiered && leader.is_under_min_isr;
+        let end = match needs_space || (is_overdue || is_awaited) && self.policy.copy_lag.is_none() {
             true => leader.stable_end,
             false => self.due_border(leader.stable_end)?,
         };

@@ -272,10 +272,7 @@ impl TieredReplica {
                 &format!("A transaction of producer {producer_id} is open from offset {first_offset} on."),
             ),
             _ if self.partition.ends(None).is_ok_and(|ends| ends.last_stable_offset < ends.high_watermark) => {
-                let reason = "A transaction has ended, and its marker waits for the followers. If their disks are full, \
-                              enlarge the disks, or set min.insync.replicas=1 on the topic until they have space, with \
-                              which one broker alone acknowledges records.";
-                because(TierState::Waiting, reason)
+                because(TierState::Waiting, "A transaction has ended, and its marker waits for the followers.")
             }
             _ if matches!(self.phase, Phase::Queued) => {
                 because(TierState::Waiting, "Other partitions are being uploaded first.")

@@ -152,9 +152,11 @@ impl TieredReplica {
                 self.backlog.committed(end, before(now, node.task_interval.min(node.lag_max)), node.lag_max);
             }
             self.backlog.settled(uploaded_end.max(ends.log_start));
+            let is_under_min_isr = self.partition.is_under_min_isr();
             facts.leader = Some(LeaderFacts {
                 high_watermark: leader.high_watermark,
-                stable_end: stable_end(&leader, log),
+                stable_end: stable_end(&leader, log, is_under_min_isr),
+                is_under_min_isr,
                 compacted_end: log.compacted_end(),
                 untiered_bytes: log.size_bytes_from(uploaded_end),
                 lag: self.backlog.lag(now),

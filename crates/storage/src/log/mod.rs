@@ -320,8 +320,17 @@ impl Log {
         producers.filter_map(|(id, entry)| Some((id, entry.txn_first_offset?, entry.last_timestamp))).collect()
     }
 
+    pub fn has_open_transaction(&self, id: ProducerId) -> bool {
+        self.state().producers.producer(id).is_some_and(|entry| entry.txn_first_offset.is_some())
+    }
+
     pub fn first_unstable_offset(&self) -> Option<Offset> {
         self.state().producers.first_unstable_offset()
+    }
+
+    /// Like [`Self::first_unstable_offset`], but without the transactions whose markers only wait for their replication.
+    pub fn first_undecided_offset(&self) -> Option<Offset> {
+        self.state().producers.first_undecided_offset()
     }
 
     /// Returns the aborted transactions with records in `range`, for `read_committed` fetches. Fails if `range` begins

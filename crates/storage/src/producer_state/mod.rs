@@ -251,6 +251,11 @@ impl ProducerState {
         self.transactions.first_unstable_offset()
     }
 
+    /// The first offset of the oldest transaction that is open.
+    pub fn first_undecided_offset(&self) -> Option<Offset> {
+        self.transactions.open.keys().next().copied()
+    }
+
     /// Returns the aborted transactions with records in `range`, in the order of their markers.
     pub fn aborted_within(&self, range: Range<Offset>) -> Vec<AbortedTransaction> {
         self.transactions.aborted_within(range)

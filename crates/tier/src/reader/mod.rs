@@ -129,7 +129,7 @@ impl Tier {
                 }
             } else {
                 let loaded = self.reader.chunks.lock().loaded(key, next);
-                let Some(chunk) = loaded.filter(|_| next < fetch.remote_end) else { break };
+                let Some(chunk) = loaded.filter(|it| next < fetch.remote_end && read.agrees_with(it)) else { break };
                 chunk
             };
             let size_before = read.size_bytes;
@@ -228,6 +228,13 @@ impl Tier {
 }
 
 impl RemoteRead {
+    /// Whether the next chunk lists each aborted transaction that reaches into it. If an operator's abort marker was lost
+    /// after the upload, none follows, and a consumer would skip the producer's later records in the same response.
+    fn agrees_with(&self, next: &LoadedChunk) -> bool {
+        let mut unfinished = self.aborted.iter().filter(|aborted| aborted.last_offset >= next.offsets.start);
+        unfinished.all(|aborted| next.aborted.iter().any(|other| other.producer_id == aborted.producer_id))
+    }
+
     /// Adds the chunk's batches that end above `from`, within the limits. Returns whether the chunk has no more to give.
     fn take(&mut self, chunk: &LoadedChunk, from: Offset, fetch: &RemoteFetch<'_>) -> bool {
         let (mut taken, mut is_finished) = (0..0, true);

@@ -26,6 +26,8 @@ struct Fixture {
     store: SimulatedStore,
     tier: Arc<Tier>,
     name: TopicPartition,
+    /// What the footers of further objects list.
+    aborted: Vec<AbortedTransaction>,
 }
 
 /// Timestamps rise by 10, except that the record at offset 100 is far ahead.
@@ -54,7 +56,7 @@ impl Fixture {
         let (env, store) = (world.env(), SimulatedStore::new(1));
         let bucket = Bucket::new(&env, store.objects_for(&env, 1), "");
         let tier = Tier::new(&env, bucket, TierSettings { buffer_bytes_max: 8 << 20, ..settings });
-        Self { world, store, tier, name: TopicPartition::new("letters", 0) }
+        Self { world, store, tier, name: TopicPartition::new("letters", 0), aborted: vec![ABORTED] }
     }
 
     async fn put(&self, name: &str, bytes: Bytes) {
@@ -63,7 +65,7 @@ impl Fixture {
 
     async fn put_object(&self, offsets: Range<i64>, chunk_records: i64, random: u64) -> Entry {
         let (id, mut bytes) = (id(offsets.start, random, ObjectKind::Segment), Vec::new());
-        let aborted = overlapping(&[ABORTED], &(Offset(offsets.start)..Offset(offsets.end))).collect();
+        let aborted = overlapping(&self.aborted, &(Offset(offsets.start)..Offset(offsets.end))).collect();
         let mut footer = Footer { chunks: Vec::new(), aborted };
         for start in offsets.clone().step_by(chunk_records as usize) {
             let (position, end) = (bytes.len(), offsets.end.min(start + chunk_records));
@@ -225,6 +227,22 @@ fn consumers_share_downloads_and_a_slow_one_wastes_none() {
         it.upload(3).await;
         it.consume_all(vec![0..192; 10], Duration::from_secs(20)).await;
         assert_eq!(it.downloaded_per_byte_read(), 0.1);
+    });
+}
+
+#[test]
+fn a_read_ends_before_an_object_that_does_not_continue_its_aborted_transaction() {
+    simulate(|mut it| async move {
+        let mut head = Head::default();
+        it.append(&mut head, 1).await;
+        it.aborted.clear();
+        it.append(&mut head, 1).await;
+        it.consume(56..76, ROUND_TRIP).await;
+
+        for (from, end, aborted) in [(62, 64, vec![ABORTED]), (64, 68, vec![])] {
+            let read = it.read(it.fetch(from, 128)).await.unwrap();
+            assert_eq!((read.end, read.aborted), (Offset(end), aborted));
+        }
     });
 }
 

@@ -75,7 +75,7 @@ pub(super) async fn copy(
                 return Err(TierError::Faulty(range.clone()));
             }
             object.offsets.end = range.end.min(up_to);
-            // All that is uploaded is stable, and the footers have the outcomes. No second marker would ever come.
+            // All uploaded transactions have ended, and the footers have the outcomes. No second marker may ever come.
             if let Some(state) = &mut plan.state {
                 state.producers.forget_open_transactions();
             }

@@ -61,7 +61,7 @@ impl Uploader {
         }
     }
 
-    /// Uploads from the tiered end toward `up_to`, below which all must be durable and stable at the time of the call.
+    /// Uploads from the tiered end toward `up_to`, below which all must be durable, committed, and in no open transaction.
     /// One call uploads at most about 256 MiB, so call again while the returned head's tiered end advances. The head's
     /// log start follows the log's. If it is the greater one, a tiered partition must follow it.
     ///

@@ -101,7 +101,6 @@ pub const WITHOUT_ACTION: &[(&str, &[&str])] = &[
         "Add a broker in", "Choose new ones with", "leave that to the cluster",
         "Their replicas were assigned explicitly",
     ]),
-    ("The operator enlarges the disks instead, since the checks rely on two copies.", &["set min.insync.replicas=1"]),
     ("The scenario has made the interval seconds long.", &["check whether the disk is slow or overloaded"]),
 ];
 
@@ -122,7 +121,7 @@ pub const MISLEADING: &[(&str, &[&str])] = &[
         "upgrade the older of the two nodes",
     ]),
     ("no limit is reached", &[
-        "limit on open files", "make the application reuse", "Raise or delete the throttle",
+        "give this one more memory", "limit on open files", "make the application reuse", "Raise or delete the throttle",
         "raise or remove the throttle", "stop the aborts", "the disk quota for", "with more memory",
     ]),
     ("no valid batch is forged", &["move the wrong replica"]),
