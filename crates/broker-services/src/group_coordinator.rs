@@ -266,7 +266,14 @@ async fn match_patterns(env: Env, shard: Arc<Shard<StateMachine>>, group: Unreso
         }
         matched.insert(pattern, topics);
     }
-    shard.with(&*env.clock, |machine, log, now| ((), machine.patterns_resolved(log, &group.group_id, &matched, now)));
+
+    shard.with(&*env.clock, |machine, log, now| {
+        if !shard.charge.admits(machine.pattern_growth(&group.group_id, &matched), now.at) {
+            machine.postpone_patterns(&group.group_id);
+            return ((), Vec::new());
+        }
+        ((), machine.patterns_resolved(log, &group.group_id, &matched, now))
+    });
 }
 
 async fn initialize(

@@ -81,7 +81,7 @@ impl CoordinatorMemory {
         match cause {
             GrowthCause::Known => bytes_max,
             GrowthCause::Newcomer => bytes_max / 4 * 3,
-            GrowthCause::PendingOffsets => bytes_max.saturating_mul(2),
+            GrowthCause::Assignment | GrowthCause::PendingOffsets => bytes_max.saturating_mul(2),
         }
     }
 }

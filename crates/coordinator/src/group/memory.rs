@@ -1,6 +1,6 @@
 //! Estimates the memory that groups and their members take, and what a request would add to it. A request that only
-//! replaces state adds nothing, so running members can always send heartbeats, rebalance and commit. Only the offsets of an
-//! open transaction are charged although they exist, since they are kept beside the committed ones.
+//! replaces state adds nothing, so running members can always send heartbeats, rebalance and commit. The offsets of an open
+//! transaction are charged although they exist, since they are kept beside the committed ones.
 use env::collections::Collect;
 use protocol::Message;
 use protocol::join_group_request::JoinGroupRequest;
@@ -9,7 +9,9 @@ use protocol::sync_group_request::SyncGroupRequest;
 use super::classic::Member;
 use super::offsets::PENDING_BYTES;
 use super::share::ShareGroup;
-use super::{Caller, ClassicGroup, ConsumerGroup, GroupRequest, Groups, ShareGroupRequest, StreamsGroup};
+use super::{
+    Caller, ClassicGroup, ConsumerGroup, GroupRequest, Groups, PatternMatches, ShareGroupRequest, StreamsGroup,
+};
 use crate::runtime::{Growth, GrowthCause};
 
 /// The memory for an empty group without its id, in a map whose nodes are half full.
@@ -46,9 +48,42 @@ impl<T> Groups<T> {
             return Growth { size_bytes: count * PENDING_BYTES, cause: GrowthCause::PendingOffsets };
         }
         if self.shares.contains(group_id) || self.is_of_another_type(group_id) {
-            return Growth { size_bytes, cause: GrowthCause::Known };
+            let cause = if size_bytes > 0 { GrowthCause::Known } else { GrowthCause::Assignment };
+            return Growth { size_bytes: size_bytes + self.assignment_growth(group_id, request), cause };
         }
         Growth { size_bytes: GROUP_BYTES + group_id.len() + size_bytes, cause: GrowthCause::Newcomer }
+    }
+
+    /// What the names that a group's regexes match would add to it.
+    pub fn pattern_growth(&self, group_id: &str, matched: &PatternMatches) -> Growth {
+        let known = self.consumers.get(group_id).into_iter().flat_map(|group| group.patterns.values());
+        let known_bytes: usize = known.map(|pattern| names_bytes(&pattern.topics)).sum();
+        let size_bytes = names_bytes(matched.values().flatten()).saturating_sub(known_bytes);
+        Growth { size_bytes, cause: GrowthCause::Assignment }
+    }
+
+    /// What a request adds by assigning partitions that its group subscribes to and does not have yet. A regex has matched
+    /// them, or a topic has got them since the members joined.
+    fn assignment_growth(&self, group_id: &str, request: &GroupRequest) -> usize {
+        let may_assign = |epoch: i32, assignment_epoch: i32| assignment_epoch < epoch || self.stale.contains(group_id);
+        match request {
+            GroupRequest::ConsumerGroupHeartbeat(_) | GroupRequest::JoinGroup(_) => {
+                let group = self.consumers.get(group_id).filter(|it| may_assign(it.epoch, it.assignment_epoch));
+                let Some(group) = group else { return 0 };
+                let assigned: usize = group.members.iter().map(|(id, _)| group.target(id).len()).sum();
+                self.partitions_of(group.subscribed_topics()).saturating_sub(assigned) * ASSIGNED_BYTES
+            }
+            GroupRequest::ShareGroupHeartbeat(_) => {
+                let Some(group) = self.shares.get(group_id) else { return 0 };
+                let added = self.partitions_of(group.subscribed_topics()).saturating_sub(share_partitions(group));
+                added * share_partition_bytes(group_id)
+            }
+            GroupRequest::StreamsGroupHeartbeat(_) => {
+                let group = self.streams.get(group_id).filter(|it| may_assign(it.epoch, it.assignment_epoch));
+                group.map_or(0, |group| group.unassigned_tasks(&self.image)) * ASSIGNED_BYTES
+            }
+            _ => 0,
+        }
     }
 
     /// Returns the group of a request that can add state, and what it adds to that group.
@@ -92,6 +127,7 @@ impl<T> Groups<T> {
                 };
                 (&request.group_id, size_bytes)
             }
+            GroupRequest::StreamsGroupHeartbeat(request) if request.member_epoch > 0 => (&request.group_id, 0),
             GroupRequest::StreamsGroupHeartbeat(request) if request.member_epoch == 0 => {
                 let group = self.streams.get(&request.group_id);
                 let is_member = group.is_some_and(|group| group.members.contains_key(request.member_id.as_str()));
@@ -139,8 +175,9 @@ impl<T> Groups<T> {
         excess(names_bytes(topics), names_bytes(before)) + added_partitions * partition_bytes
     }
 
-    fn partitions_of<'n>(&self, topics: impl IntoIterator<Item = &'n String>) -> usize {
-        topics.into_iter().filter_map(|name| self.image.topics.by_name(name)).map(|topic| topic.partitions.len()).sum()
+    fn partitions_of(&self, names: impl IntoIterator<Item = impl AsRef<str>>) -> usize {
+        let topics = names.into_iter().filter_map(|name| self.image.topics.by_name(name.as_ref()));
+        topics.map(|topic| topic.partitions.len()).sum()
     }
 }
 
@@ -165,9 +202,12 @@ fn consumer_bytes(group_id: &str, group: &ConsumerGroup) -> usize {
 
 fn share_bytes(group_id: &str, group: &ShareGroup) -> usize {
     let members = group.members.iter().map(|(id, member)| member_bytes(group_id, id) + message_bytes(&member.metadata));
+    MEMBERSHIP_BYTES + members.sum::<usize>() + share_partitions(group) * share_partition_bytes(group_id)
+}
+
+fn share_partitions(group: &ShareGroup) -> usize {
     let topics = group.topics.iter().flat_map(|topics| topics.initialized.values().chain(topics.initializing.values()));
-    let partitions: usize = topics.map(|topic| topic.partitions.len()).sum();
-    MEMBERSHIP_BYTES + members.sum::<usize>() + partitions * share_partition_bytes(group_id)
+    topics.map(|topic| topic.partitions.len()).sum()
 }
 
 /// Each request and record about a share partition has a copy of the group's id.

@@ -211,6 +211,17 @@ impl<T> GroupShard<T> {
         self.state.machine_mut().map(Groups::take_unresolved_patterns).unwrap_or_default()
     }
 
+    /// Estimates what [`Self::patterns_resolved`] would add to [`Self::size_bytes`].
+    pub fn pattern_growth(&self, group_id: &str, matched: &PatternMatches) -> Growth {
+        self.state.machine().map(|groups| groups.pattern_growth(group_id, matched)).unwrap_or_default()
+    }
+
+    pub fn postpone_patterns(&mut self, group_id: &str) {
+        if let Some(groups) = self.state.machine_mut() {
+            groups.postpone_patterns(group_id);
+        }
+    }
+
     pub fn patterns_resolved(
         &mut self,
         log: &mut dyn PartitionWriter<GroupRecord>,

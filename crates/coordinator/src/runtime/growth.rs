@@ -15,6 +15,8 @@ pub enum GrowthCause {
     /// A group or a transactional id that exists.
     #[default]
     Known,
+    /// A group whose unchanged subscriptions have come to include more topics or partitions.
+    Assignment,
     /// A transaction that commits offsets which exist. Their memory is free again when it ends.
     PendingOffsets,
 }

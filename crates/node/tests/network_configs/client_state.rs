@@ -391,12 +391,11 @@ fn the_offsets_of_open_transactions_are_limited() {
 }
 
 async fn create_wide_topic(cluster: &Cluster, wire: &mut TestConnection) {
-    let topic = CreatableTopic {
-        name: WIDE.to_owned(),
-        num_partitions: WIDE_PARTITIONS,
-        replication_factor: 1,
-        ..Default::default()
-    };
+    create_topic(cluster, wire, WIDE_PARTITIONS).await;
+}
+
+async fn create_topic(cluster: &Cluster, wire: &mut TestConnection, num_partitions: i32) {
+    let topic = CreatableTopic { name: WIDE.to_owned(), num_partitions, replication_factor: 1, ..Default::default() };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
     assert_eq!(send(wire, 0, &request, 7).await, ErrorCode::None);
     cluster.world.sleep(seconds(2.0)).await;
@@ -426,6 +425,59 @@ fn share_groups_with_long_ids_are_limited_also_after_a_restart() {
         cluster.world.sleep(seconds(11.0)).await;
         assert_eq!(send(&mut cluster.connect(1).await, 0, &join(groups), 1).await, ErrorCode::CoordinatorNotAvailable);
     });
+}
+
+/// The topic gets its partitions after the members have joined. Without a regex they have named it.
+#[test]
+fn partitions_that_no_request_announces_are_limited() {
+    for (is_share_group, has_regex) in [(false, false), (false, true), (true, false)] {
+        let keys = [COORDINATORS, &[SMALL, "group.consumer.assignment.interval.ms=0"]].concat();
+        with_nodes(1, &keys, move |cluster| async move {
+            let mut wire = connect_to_coordinators(&cluster).await;
+            let mut epochs = [0; 10];
+            let mut errors = [ErrorCode::None; 10];
+            for round in 0..4 {
+                for (number, epoch) in epochs.iter_mut().enumerate() {
+                    let (group_id, member_id) = (format!("group-{number}"), Uuid([7; 16]).to_string());
+                    let names = (round == 0).then(|| vec![WIDE.to_owned()]);
+                    let (error_code, next_epoch) = if is_share_group {
+                        let request = ShareGroupHeartbeatRequest {
+                            group_id,
+                            member_id,
+                            member_epoch: *epoch,
+                            subscribed_topic_names: names,
+                            ..Default::default()
+                        };
+                        wire.ask(&request, 1).await.map(|it| (it.error_code, it.member_epoch)).unwrap()
+                    } else {
+                        let request = ConsumerGroupHeartbeatRequest {
+                            group_id,
+                            member_id,
+                            member_epoch: *epoch,
+                            rebalance_timeout_ms: 60_000,
+                            topic_partitions: (round == 0).then(Vec::new),
+                            subscribed_topic_regex: (round == 0 && has_regex).then(|| "w.*".to_owned()),
+                            subscribed_topic_names: names.filter(|_| !has_regex),
+                            ..Default::default()
+                        };
+                        wire.ask(&request, 1).await.map(|it| (it.error_code, it.member_epoch)).unwrap()
+                    };
+                    errors[number] = code(error_code);
+                    *epoch = next_epoch.max(*epoch);
+                }
+
+                if round == 0 {
+                    assert_eq!(errors, [ErrorCode::None; 10]);
+                    create_topic(&cluster, &mut wire, 200).await;
+                }
+                cluster.world.sleep(seconds(11.0)).await;
+            }
+
+            let [_, groups, _] = cluster.running[&1].broker().client_state_uses();
+            assert!(groups.used_bytes < 4 * groups.limit_bytes, "{groups:?}");
+            assert_eq!((errors[0], errors[9]), (ErrorCode::None, ErrorCode::CoordinatorNotAvailable));
+        });
+    }
 }
 
 #[test]

@@ -69,6 +69,13 @@ impl<T> Groups<T> {
         groups.collect()
     }
 
+    /// Has a group's regexes resolved again after a later heartbeat, since there is no memory for what they match.
+    pub fn postpone_patterns(&mut self, group_id: &str) {
+        if self.consumers.contains_key(group_id) {
+            self.outdated.insert(group_id.into());
+        }
+    }
+
     /// Writes the resolved regexes. In the meantime the group may have been deleted or have changed its regexes.
     pub fn patterns_resolved(&mut self, group_id: &str, matched: &PatternMatches, now: Now, step: &mut Step<Self>) {
         self.begin_operation(now);

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use metadata::Image;
 use protocol::streams_group_metadata_value::StreamsGroupMetadataValue;
 
+use super::configured_topology::ConfiguredTopology;
 use super::member::{CurrentAssignment, Member};
 use super::record::StreamsChange;
 use super::tasks::{Task, TaskRole, TaskSet, tasks_of};
@@ -87,6 +89,13 @@ impl Default for StreamsGroup {
 }
 
 impl StreamsGroup {
+    /// How many more active tasks the topology has with these topics than the target assignment.
+    pub fn unassigned_tasks(&self, image: &Image) -> usize {
+        let configured = self.topology.as_ref().and_then(|topology| ConfiguredTopology::of(topology, image).ok());
+        let tasks: usize = configured.iter().flat_map(|it| it.tasks.values()).map(|count| *count as usize).sum();
+        tasks.saturating_sub(self.targets.values().map(|target| target.active.len()).sum())
+    }
+
     pub fn state(&self) -> StreamsGroupState {
         let topology_epoch = self.topology.as_ref().map(|topology| topology.epoch);
         match () {
