@@ -310,7 +310,7 @@ impl Attempt<'_> {
             }
             clock.sleep_until(clock.now() + POLL_INTERVAL).await;
         }
-        Err(RepairError::Postponed("the file removal-horizons cannot be written"))
+        Err(RepairError::Postponed("a checkpoint or the file removal-horizons cannot be written"))
     }
 
     /// Copies the beginning of these offsets from a source, since the segment's file may be another replica's. If no source

@@ -120,6 +120,22 @@ impl LogState {
             range.start = range.start.max(log_start);
             !range.is_empty()
         });
+        self.settle_unseen();
+    }
+
+    /// Whether a faulty range has batches that the producer state has never seen.
+    pub(super) fn has_unseen_batches(&self) -> bool {
+        self.producers.unseen().is_some()
+    }
+
+    /// Ends the doubt about transactions once the unseen batches are repaired, given up or deleted.
+    pub(super) fn settle_unseen(&mut self) {
+        let Some(unseen) = self.producers.unseen() else { return };
+        match self.faulty.iter().rfind(|range| range.start < unseen.end) {
+            None => self.producers.forget_unseen(),
+            Some(last) if last.end <= unseen.first_in_doubt => self.producers.release_unseen(),
+            Some(_) => {}
+        }
     }
 
     pub(crate) fn unmark_from(&mut self, end: Offset) {

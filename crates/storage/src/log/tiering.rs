@@ -93,12 +93,9 @@ impl Log {
         let state = self.state();
         let ends = state.ends().public();
         let (start, end) = (ends.tiered_start, ends.log_start);
-        TieredState {
-            start,
-            end,
-            epochs: state.epochs.within(&(start..end)),
-            producers: state.producers.rewound_to(end),
-        }
+        let mut producers = state.producers.rewound_to(end);
+        producers.forget_unseen();
+        TieredState { start, end, epochs: state.epochs.within(&(start..end)), producers }
     }
 
     /// Describes the segments, oldest first. The last is the active one, and each was closed when the next was created.

@@ -40,6 +40,9 @@ impl ProducerState {
             self.evict_for(id);
             self.producers.insert(id, entry);
         }
+        if let Some(unseen) = delta.transactions.unseen {
+            self.add_unseen(unseen);
+        }
         self.transactions.open = delta.transactions.open;
         self.transactions.aborted.extend(delta.transactions.aborted);
     }

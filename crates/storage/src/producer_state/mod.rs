@@ -12,6 +12,7 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 mod transactions;
+mod unseen_batches;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -28,6 +29,7 @@ use record::{BatchView, Offset, ProducerEpoch, ProducerId, Records, Sequence, Ti
 pub use snapshot::{Snapshot, SnapshotError, SnapshotInfo};
 use transactions::Transactions;
 pub use transactions::{AbortedTransaction, CompletedTxn};
+pub(crate) use unseen_batches::{OutcomeCorrection, UnseenBatches};
 
 /// The producer fields of a batch header.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -166,6 +168,9 @@ impl ProducerState {
         }
         let aborted = before.transactions.aborted.iter().filter(|aborted| aborted.last_offset < end);
         self.transactions.aborted = aborted.copied().collect();
+        if let Some(unseen) = before.unseen() {
+            self.add_unseen(unseen.below(end));
+        }
     }
 
     /// The state at the earlier offset `end`, without a replay of the log. It lacks the producers whose retained batches
@@ -246,14 +251,14 @@ impl ProducerState {
         self.producers.retain(|id, entry| entry.txn_first_offset.is_some() || is_kept(*id));
     }
 
-    /// The first offset of the oldest transaction that is open, or whose marker is not yet below the high watermark.
+    /// The first offset of the oldest transaction that is undecided, or whose marker is not yet below the high watermark.
     pub fn first_unstable_offset(&self) -> Option<Offset> {
         self.transactions.first_unstable_offset()
     }
 
-    /// The first offset of the oldest transaction that is open.
+    /// The first offset of the oldest transaction that is open, or whose outcome is in doubt.
     pub fn first_undecided_offset(&self) -> Option<Offset> {
-        self.transactions.open.keys().next().copied()
+        self.transactions.first_undecided_offset()
     }
 
     /// Returns the aborted transactions with records in `range`, in the order of their markers.

@@ -8,9 +8,9 @@ use std::fmt;
 
 use record::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
-use super::ProducerState;
 use super::entry::{BATCHES_MAX, BatchMetadata, ProducerEntry};
 use super::transactions::AbortedTransaction;
+use super::{ProducerState, UnseenBatches};
 use crate::journal::record::Fields;
 
 /// The header fields of a producer snapshot.
@@ -56,7 +56,6 @@ const ABORTED_BYTES: usize = 32;
 
 impl Snapshot {
     pub fn encode(state: &ProducerState, info: &SnapshotInfo) -> Vec<u8> {
-        let transactions = &state.transactions.unreplicated;
         let mut out = Vec::with_capacity(size_bytes(state));
         out.extend_from_slice(&MAGIC);
         out.extend_from_slice(&version_of(state).to_be_bytes());
@@ -67,12 +66,14 @@ impl Snapshot {
         out.extend_from_slice(&state.end.0.to_be_bytes());
         out.extend_from_slice(&info.last_leader_epoch.0.to_be_bytes());
         out.extend_from_slice(&(state.producers.len() as u32).to_be_bytes());
-        out.extend_from_slice(&(transactions.len() as u32).to_be_bytes());
+        out.extend_from_slice(&(transaction_count(state) as u32).to_be_bytes());
         put_crc(&mut out);
         for (id, entry) in &state.producers {
             put_producer(&mut out, *id, entry);
         }
-        for (first, (id, marker)) in transactions {
+        let unreplicated = state.transactions.unreplicated.iter().map(|(first, (id, marker))| (*id, *first, *marker));
+        let unseen = state.unseen().map(|unseen| (ProducerId::NONE, unseen.first_in_doubt, unseen.end));
+        for (id, first, marker) in unseen.into_iter().chain(unreplicated) {
             for field in [id.0, first.0, marker.0] {
                 out.extend_from_slice(&field.to_be_bytes());
             }
@@ -115,6 +116,11 @@ fn version_of(state: &ProducerState) -> u16 {
     if state.transactions.aborted.is_empty() { VERSION } else { ABORTED_VERSION }
 }
 
+/// Unseen batches are stored as a decided transaction without a producer, which earlier releases forget as such.
+fn transaction_count(state: &ProducerState) -> usize {
+    state.transactions.unreplicated.len() + usize::from(state.unseen().is_some())
+}
+
 fn size_bytes(state: &ProducerState) -> usize {
     let aborted_bytes = match state.transactions.aborted.len() {
         0 => 0,
@@ -124,7 +130,7 @@ fn size_bytes(state: &ProducerState) -> usize {
     HEADER_BYTES
         + state.producers.len() * PRODUCER_BYTES
         + batches * BATCH_BYTES
-        + state.transactions.unreplicated.len() * TRANSACTION_BYTES
+        + transaction_count(state) * TRANSACTION_BYTES
         + aborted_bytes
         + TRAILER_BYTES
 }
@@ -194,7 +200,10 @@ fn decode_checked(bytes: &[u8], version: u16) -> Option<Snapshot> {
     }
     for _ in 0..transactions {
         let (id, first, marker) = (ProducerId(fields.i64()?), Offset(fields.i64()?), Offset(fields.i64()?));
-        state.transactions.unreplicated.insert(first, (id, marker));
+        match id {
+            ProducerId::NONE => state.add_unseen(UnseenBatches { first_in_doubt: first, end: marker }),
+            _ => _ = state.transactions.unreplicated.insert(first, (id, marker)),
+        }
     }
     let aborted = if version == ABORTED_VERSION { fields.i32()? } else { 0 };
     for _ in 0..aborted {

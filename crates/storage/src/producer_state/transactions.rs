@@ -6,6 +6,8 @@ use std::ops::Range;
 
 use record::{Offset, ProducerId};
 
+use super::UnseenBatches;
+
 /// A committed or aborted transaction that has records on this partition.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct CompletedTxn {
@@ -35,11 +37,13 @@ pub(super) struct Transactions {
     pub(super) unreplicated: BTreeMap<Offset, (ProducerId, Offset)>,
     /// The aborted transactions that the log still holds, in the order of their markers.
     pub(super) aborted: Vec<AbortedTransaction>,
+    /// It is set while the log has faulty ranges whose batches were never applied.
+    pub(super) unseen: Option<UnseenBatches>,
 }
 
 impl Transactions {
     pub(super) fn is_empty(&self) -> bool {
-        self.open.is_empty() && self.unreplicated.is_empty() && self.aborted.is_empty()
+        self.open.is_empty() && self.unreplicated.is_empty() && self.aborted.is_empty() && self.unseen.is_none()
     }
 
     pub(super) fn begin(&mut self, id: ProducerId, first: Offset) {
@@ -105,9 +109,13 @@ impl Transactions {
         open.chain(ended.map(|(first, (id, _))| (*id, *first))).chain(aborted).collect()
     }
 
+    pub(super) fn first_undecided_offset(&self) -> Option<Offset> {
+        let open = self.open.keys().next().copied();
+        open.into_iter().chain(self.unseen.and_then(UnseenBatches::held_offset)).min()
+    }
+
     pub(super) fn first_unstable_offset(&self) -> Option<Offset> {
-        let open = self.open.keys().next();
-        let unreplicated = self.unreplicated.keys().next();
-        open.into_iter().chain(unreplicated).min().copied()
+        let unreplicated = self.unreplicated.keys().next().copied();
+        self.first_undecided_offset().into_iter().chain(unreplicated).min()
     }
 }

@@ -135,17 +135,22 @@ impl Replica {
     fn repair(&self, sources: &[&Replica], gives_up: bool) -> Result<(), Stop> {
         self.log.damaged_segments().iter().try_for_each(DamagedSegment::verify)?;
         for segment in self.log.damaged_segments() {
-            self.until(|| segment.prepare().then_some(()))?;
-            let mut repair = SegmentRepair::begin(segment, gives_up)?;
-            if let Err(stop) = self.write(&mut repair, sources, gives_up) {
-                repair.discard()?;
-                return Err(stop);
-            }
-            let mut ticket = self.until(|| repair.replace().transpose())??;
-            self.until(|| ticket.try_recv().ok())?;
-            repair.complete();
+            self.repair_segment(segment, sources, gives_up)?;
         }
         self.test.run_for(Duration::from_millis(10));
+        Ok(())
+    }
+
+    fn repair_segment(&self, segment: DamagedSegment, sources: &[&Replica], gives_up: bool) -> Result<(), Stop> {
+        self.until(|| segment.prepare().then_some(()))?;
+        let mut repair = SegmentRepair::begin(segment, gives_up)?;
+        if let Err(stop) = self.write(&mut repair, sources, gives_up) {
+            repair.discard()?;
+            return Err(stop);
+        }
+        let mut ticket = self.until(|| repair.replace().transpose())??;
+        self.until(|| ticket.try_recv().ok())?;
+        repair.complete();
         Ok(())
     }
 

@@ -56,29 +56,8 @@ impl History {
         })
     }
 
-    /// A log that has recovered from a kill, after which the first marker was damaged in its journal.
-    fn with_damaged_journal(self) -> Replica {
-        let test = Harness::new(Settings { journal_file_bytes: 512 << 10, journal_bytes_max: 8 << 20, ..quick() });
-        let log = test.create_with("t", uncompacted());
-        self.write(&test, &log, None);
-        test.run_for(Duration::from_millis(100));
-        let written = contents(&log);
-        let marker = Batches::new(&written).nth(self.marker_offset() as usize).unwrap().unwrap();
-
-        assert_eq!(test.dir.counters().checkpoints, 0, "only the journal has the marker");
-        test.process.end();
-        let disk = test.disk.kill().durable_image();
-        for (path, _) in disk.files() {
-            let content = disk.visible(&path).unwrap();
-            if let Some(position) = content.windows(marker.size_bytes()).position(|bytes| bytes == marker.bytes()) {
-                disk.rot(path, (position + marker.size_bytes() - 1) as u64, 1);
-            }
-        }
-
-        let replica = Replica::on(disk);
-        replica.log.configure(config());
-        assert_eq!(replica.faulty(), [self.marker_offset()]);
-        replica
+    fn with_unseen(self, offsets: &[i64]) -> Replica {
+        with_damaged_journal(&self.batches(), offsets)
     }
 
     fn with_file_put_back(self, unseen_offset: i64) -> Replica {
@@ -104,25 +83,180 @@ fn histories() -> impl Iterator<Item = History> {
     outcomes.into_iter().flat_map(|commits| GAPS.map(|gap| History { commits, gap }))
 }
 
-#[test]
-fn a_marker_that_the_log_has_never_seen_is_taken_only_if_it_changes_no_outcome() {
-    for history in histories() {
-        let source = history.compacted_source();
-        let replica = history.with_damaged_journal();
-        let result = replica.repair(&[&source], false);
+/// A log that has recovered from a kill, after which these batches were damaged in its journal.
+fn with_damaged_journal(batches: &[(Vec<u8>, Origin)], offsets: &[i64]) -> Replica {
+    let test = Harness::new(Settings { journal_file_bytes: 512 << 10, journal_bytes_max: 8 << 20, ..quick() });
+    let log = test.create_with("t", uncompacted());
+    for (bytes, origin) in batches {
+        append(&log, bytes.clone(), *origin).unwrap();
+        test.run();
+    }
+    test.run_for(Duration::from_millis(100));
+    let written = contents(&log);
 
-        if history.commits == [true, true] {
-            assert_eq!(result, Ok(()), "{history:?}");
-            assert!(source.committed().starts_with(&replica.committed()));
-        } else {
-            let cause = format!("never seen the transaction marker at offset {}", history.marker_offset());
-            assert!(
-                matches!(&result, Err(Stop::Repair(it)) if it.to_string().contains(&cause)),
-                "{history:?} {result:?}"
-            );
-            assert_eq!(replica.faulty(), [history.marker_offset()]);
+    assert_eq!(test.dir.counters().checkpoints, 0, "only the journal has the batches");
+    test.process.end();
+    let disk = test.disk.kill().durable_image();
+    for batch in Batches::new(&written).flatten().filter(|batch| offsets.contains(&batch.base_offset().0)) {
+        flip_last_bit(&disk, batch.bytes());
+    }
+
+    let replica = Replica::on(disk);
+    replica.log.configure(uncompacted());
+    assert_eq!(replica.faulty(), offsets);
+    replica
+}
+
+impl Replica {
+    /// Like [`Self::damage`], for a log whose files have gaps.
+    fn damage_batch(&self, whole: &Replica, offset: i64) {
+        let written = contents(&whole.log);
+        flip_last_bit(&self.test.disk, Batches::new(&written).nth(offset as usize).unwrap().unwrap().bytes());
+        assert!(self.faulty().contains(&offset));
+        self.test.run_for(Duration::from_millis(10));
+    }
+}
+
+/// Damages the batch in each file that has it.
+fn flip_last_bit(disk: &Disk, batch: &[u8]) {
+    for (path, _) in disk.files() {
+        let content = disk.visible(&path).unwrap();
+        if let Some(position) = content.windows(batch.len()).position(|bytes| bytes == batch) {
+            disk.rot(&path, (position + batch.len() - 1) as u64, 1);
         }
     }
+}
+
+fn restarted(replica: &Replica) -> Replica {
+    replica.test.run();
+    Replica::on(replica.test.disk.durable_image())
+}
+
+fn aborted(replica: &Replica) -> Vec<(i64, i64, i64)> {
+    let aborted = replica.log.aborted_transactions(Offset::ZERO..replica.log.ends().log_end).unwrap();
+    aborted.iter().map(|it| (it.producer_id.0, it.first_offset.0, it.last_offset.0)).collect()
+}
+
+#[test]
+fn a_marker_that_the_log_has_never_seen_corrects_the_outcome_that_was_in_doubt() {
+    for history in histories() {
+        let source = history.compacted_source();
+        let replica = history.with_unseen(&[history.marker_offset()]);
+        replica.test.close();
+        let replica = Replica::on(replica.test.disk.kill());
+        replica.log.configure(config());
+        replica.log.learn_high_watermark(replica.log.ends().log_end);
+        assert_eq!(replica.log.first_undecided_offset(), Some(Offset(DATA_OFFSET)), "{history:?}");
+        assert_eq!(replica.log.first_unstable_offset(), Some(Offset(DATA_OFFSET)));
+
+        assert_eq!(replica.repair(&[&source], false), Ok(()), "{history:?}");
+        for replica in [&replica, &restarted(&replica)] {
+            assert_eq!(replica.faulty(), []);
+            assert!(source.committed().starts_with(&replica.committed()), "{history:?}");
+        }
+    }
+}
+
+/// The log is like one that an earlier release has recovered, which does not know what it has missed.
+#[test]
+fn a_marker_that_changes_an_outcome_is_refused_unless_that_is_in_doubt() {
+    for history in histories() {
+        let replica = Replica::with(config(), |test, log| history.write(test, log, Some(history.marker_offset())));
+        replica.damage([history.marker_offset()]);
+        let result = replica.repair(&[&history.compacted_source()], false);
+
+        let cause = format!("never seen the transaction marker at offset {}", history.marker_offset());
+        match history.commits {
+            [true, true] => assert_eq!(result, Ok(())),
+            _ => assert!(matches!(&result, Err(Stop::Repair(it)) if it.to_string().contains(&cause)), "{history:?}"),
+        }
+    }
+}
+
+/// Three producers write and end transactions, some of them empty, among other records.
+fn random_batches(rng: &mut SeededRng) -> Vec<(Vec<u8>, Origin)> {
+    let mut producers = [(0, 0); 3];
+    let mut batches = Vec::new();
+    for _ in 0..40 {
+        let id = (rng.next_u64() % 3) as usize;
+        let (epoch, sequence) = &mut producers[id];
+        batches.push(match rng.next_u64() % 8 {
+            0..3 => {
+                *sequence += 1;
+                (transactional(id as i64, *epoch, *sequence - 1, None, Some(&[0; 300])), CLIENT)
+            }
+            3..6 => {
+                (*epoch, *sequence) = (*epoch + 1, 0);
+                (end(id as i64, *epoch, rng.next_u64().is_multiple_of(2)), MARKER)
+            }
+            _ => (plain(None, Some(&[0; 600])), CLIENT),
+        });
+    }
+
+    let last_markers = (0..).zip(producers).map(|(id, (epoch, _))| end(id, epoch + 1, id == 0));
+    batches.extend(last_markers.map(|marker| (marker, MARKER)));
+    batches.push((plain(None, None), CLIENT));
+    batches
+}
+
+#[test]
+fn replicas_that_have_each_missed_other_batches_repair_each_other() {
+    for seed in 0..60 {
+        let mut rng = SeededRng::new(seed);
+        let batches = random_batches(&mut rng);
+        let whole = with_damaged_journal(&batches, &[]);
+
+        let mut unseen = [Vec::new(), Vec::new()];
+        for offset in 1..batches.len() as i64 - 1 {
+            if let Some(offsets) = unseen.get_mut((rng.next_u64() % 12) as usize) {
+                offsets.push(offset);
+            }
+        }
+        let replicas = unseen.each_ref().map(|offsets| with_damaged_journal(&batches, offsets));
+
+        // The first replica also loses a batch that it has seen.
+        let rotten = (rng.next_u64() % batches.len() as u64) as i64;
+        let replicas = replicas.map(|replica| {
+            replica.test.close();
+            Replica::on(replica.test.disk.kill())
+        });
+        if !unseen.iter().flatten().any(|offset| *offset == rotten) {
+            replicas[0].damage_batch(&whole, rotten);
+        }
+
+        // A segment may have to wait until its source knows the same transactions.
+        for (replica, source) in [(0, 1), (1, 0), (0, 1)].map(|(one, other)| (&replicas[one], &replicas[other])) {
+            for segment in replica.log.damaged_segments() {
+                drop(replica.repair_segment(segment, &[source], false));
+            }
+        }
+        for replica in &replicas {
+            for replica in [replica, &restarted(replica)] {
+                assert_eq!(
+                    (replica.faulty(), aborted(replica)),
+                    (vec![], aborted(&whole)),
+                    "{seed} {unseen:?} {rotten}"
+                );
+                assert_eq!(replica.committed(), whole.committed(), "{seed} {unseen:?}");
+            }
+        }
+    }
+}
+
+/// The source knows that the transaction is aborted, and has lost the batch behind its data too.
+#[test]
+fn a_range_that_is_given_up_does_not_commit_the_unseen_records_before_it() {
+    let batches = History { commits: [false, true], gap: 2 }.batches();
+    let source = restarted(&with_damaged_journal(&batches, &[]));
+    let committed: Vec<_> = source.committed().into_iter().filter(|offset| *offset != 2).collect();
+    source.test.close();
+    let source = Replica::on(source.test.disk.kill());
+    source.damage([2]);
+
+    let replica = with_damaged_journal(&batches, &[DATA_OFFSET, 2]);
+    assert_eq!(replica.repair(&[&source], true), Ok(()));
+    assert_eq!(replica.committed(), committed);
+    assert_eq!(replica.copy(uncompacted()).committed(), committed);
 }
 
 #[test]

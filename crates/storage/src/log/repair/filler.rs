@@ -20,6 +20,8 @@ use crate::producer_state::{AbortedTransaction, BatchMetadata};
 pub(super) struct OpenTransactions {
     /// The producer's epoch, and an offset within its transaction.
     by_producer: BTreeMap<ProducerId, (ProducerEpoch, Offset)>,
+    /// The first offset of each of those transactions, as far as the log was read.
+    first_offsets: BTreeMap<ProducerId, Offset>,
 }
 
 /// A lost batch without which a copy of the log would get another producer state.
@@ -60,6 +62,7 @@ impl OpenTransactions {
             from = snapshot.end();
             let known = snapshot.producers().filter_map(|(id, it)| Some((id, (it.epoch, it.txn_first_offset?))));
             open.by_producer.extend(known);
+            open.first_offsets.extend(open.by_producer.iter().map(|(id, (_, first))| (*id, *first)));
         }
 
         while from < offset {
@@ -81,18 +84,30 @@ impl OpenTransactions {
         self.by_producer.get(&id).map(|(_, offset)| *offset)
     }
 
+    pub fn into_first_offsets(self) -> BTreeMap<ProducerId, Offset> {
+        self.first_offsets
+    }
+
     pub fn apply(&mut self, batch: &BatchView<'_>) {
         if batch.is_control() {
             self.by_producer.remove(&batch.producer_id());
+            self.first_offsets.remove(&batch.producer_id());
         } else if batch.is_transactional() {
+            self.first_offsets.entry(batch.producer_id()).or_insert(batch.base_offset());
             self.by_producer.insert(batch.producer_id(), (batch.producer_epoch(), batch.last_offset()));
         }
     }
 
     /// Returns the batches for the `lost` offsets, at whose start these transactions are open (blocking). Each
-    /// transaction keeps the outcome that the log knows, and each producer its sequence.
-    pub fn filler(&self, log: &Log, lost: &Range<Offset>) -> Result<Vec<u8>, RepairError> {
-        let uncommitted = log.state().uncommitted_within(lost);
+    /// transaction keeps the outcome that the log knows or has `learned` from a source, and each producer its sequence.
+    pub fn filler(
+        &self,
+        log: &Log,
+        lost: &Range<Offset>,
+        learned: &[UncommittedTransaction],
+    ) -> Result<Vec<u8>, RepairError> {
+        let mut uncommitted = log.state().uncommitted_within(lost);
+        uncommitted.extend(learned.iter().filter(|it| it.first_offset < lost.start && lost.start <= it.marker));
         let mut needed = last_batches_within(log, lost);
         for aborted in uncommitted.iter().filter(|it| lost.contains(&it.marker)) {
             needed.insert(aborted.marker, (aborted.producer_id, LostBatch::Marker { committed: false }));

@@ -11,7 +11,7 @@ use record::{BatchView, Offset, ProducerId};
 
 use super::filler::{SEARCH_BYTES_MAX, marker_of};
 use super::source_checks::has_epoch_of;
-use super::unseen_markers::{ListedTransactions, MarkerCheck};
+use super::unseen_markers::{ListedTransactions, MarkerCheck, SearchEnd, search_from};
 use super::{DamagedSegment, LOG_CHANGED, RepairError, overlap};
 use crate::Ticket;
 use crate::log::{Log, ReadError};
@@ -230,20 +230,14 @@ impl TransactionCheck {
 /// Whether the next marker of each of these producers from `from` on may be a commit (blocking). The search ends at damage,
 /// which may have those markers.
 fn may_commit(log: &Log, mut producers: BTreeSet<ProducerId>, from: Offset) -> Result<bool, RepairError> {
-    let mut rest = from..log.ends().log_end;
-    let mut read_bytes = 0;
-    while !producers.is_empty() && !rest.is_empty() && read_bytes < SEARCH_BYTES_MAX {
-        let chunk = match log.read_chunk_blocking(&rest) {
-            Err(ReadError::Faulty { .. } | ReadError::Corrupt { .. } | ReadError::Io(_)) => return Ok(true),
-            read => read?,
-        };
-        for batch in chunk.views() {
-            if marker_of(&batch).is_some_and(|marker| producers.remove(&batch.producer_id()) && !marker.committed) {
-                return Ok(false);
-            }
-        }
-        read_bytes += chunk.batches.len() as u64;
-        rest.start = chunk.offsets.end;
+    if producers.is_empty() {
+        return Ok(true);
     }
-    Ok(producers.is_empty() || !rest.is_empty())
+
+    let mut is_aborted = false;
+    let search_end = search_from(log, from, SEARCH_BYTES_MAX, &mut |batch| {
+        is_aborted = marker_of(batch).is_some_and(|marker| producers.remove(&batch.producer_id()) && !marker.committed);
+        if is_aborted || producers.is_empty() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })?;
+    Ok(!is_aborted && search_end != SearchEnd::LogEnd)
 }

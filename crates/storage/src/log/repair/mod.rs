@@ -9,6 +9,7 @@ mod filler;
 mod in_place;
 mod key_scan;
 mod local_verification;
+mod outcome_correction;
 pub(crate) mod prefix_backup;
 mod restoration;
 mod returned_writes;
@@ -84,6 +85,7 @@ impl Log {
         for damage in segment.damage() {
             mark(&mut state.faulty, damage.offsets.start.max(log_start)..damage.offsets.end);
         }
+        state.settle_unseen();
 
         if state.faulty.is_empty() {
             self.shared.damaged.remove(self.log_id());

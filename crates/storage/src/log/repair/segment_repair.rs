@@ -4,12 +4,14 @@ use std::io::IoSlice;
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
+use env::collections::ColdSort;
 use env::disk::ends_writeback_window;
 use record::{Batches, Offset};
 
 use super::filler::OpenTransactions;
+use super::outcome_correction::OutcomeTracker;
 use super::unseen_markers::MarkerCheck;
-use super::{CheckedChunk, DamagedSegment, LOG_CHANGED, NO_SPACE, RepairError};
+use super::{CheckedChunk, DamagedSegment, LOG_CHANGED, NO_SPACE, RepairError, UncommittedTransaction};
 use crate::Ticket;
 use crate::log::{CleanerPause, ReadError};
 use crate::range_set::unite;
@@ -27,6 +29,10 @@ pub struct SegmentRepair {
     /// They are known only if offsets may be given up, or compaction may have removed markers.
     transactions: Option<OpenTransactions>,
     markers: MarkerCheck,
+    /// It is there if the log may never have seen the recovered batches. They then correct it, and are not checked.
+    outcomes: Option<OutcomeTracker>,
+    /// The aborted and open transactions that go on behind the chunks which such a log has got so far.
+    learned: Vec<UncommittedTransaction>,
     /// The chunks may lack tombstones or transaction markers below this offset.
     removed_end: Option<Offset>,
     /// The offsets that were given up, here or by the source.
@@ -62,6 +68,8 @@ impl SegmentRepair {
         let mut repair = Self {
             target: log.make_segment(state.config(), summary),
             markers: MarkerCheck::new(&state, &offsets),
+            outcomes: None,
+            learned: Vec::new(),
             remaining: offsets,
             verified: summary.end(),
             rewrites: state.compaction.rewrites(),
@@ -72,7 +80,11 @@ impl SegmentRepair {
             damaged,
         };
         let is_compacted = state.applied_end() > repair.remaining.start;
+        let has_unseen = state.has_unseen_batches();
         drop(state);
+        if has_unseen {
+            repair.outcomes = Some(OutcomeTracker::begin(&log, &repair.remaining)?);
+        }
         if may_give_up || is_compacted {
             repair.transactions = Some(OpenTransactions::at(&log, repair.remaining.start, !may_give_up)?);
         }
@@ -127,6 +139,12 @@ impl SegmentRepair {
         if checked.is_given_up() {
             unite(&mut self.given_up, chunk.offsets.clone());
         }
+        if self.outcomes.is_some() {
+            self.learned.extend(&chunk.uncommitted);
+            self.learned.retain(|it| it.marker >= chunk.offsets.end);
+            self.learned.cold_sort();
+            self.learned.dedup();
+        }
         if !checked.has_all_tombstones() {
             self.removed_end = Some(chunk.removal_horizon.min(chunk.offsets.end));
         }
@@ -148,7 +166,7 @@ impl SegmentRepair {
         }
 
         let transactions = self.transactions.as_ref().expect("the repair was begun to give offsets up");
-        let filler = transactions.filler(log, &lost)?;
+        let filler = transactions.filler(log, &lost, &self.learned)?;
         unite(&mut self.given_up, lost);
         self.write(&filler, end, Origin::ThisLog)
     }
@@ -179,6 +197,9 @@ impl SegmentRepair {
         self.check_log()?;
         self.target.seal()?;
         self.sync_and_read_back()?;
+        if let Some(outcomes) = self.outcomes.take() {
+            outcomes.correct(&self.damaged.log, self.rewrites)?;
+        }
         self.damaged.set_damage_aside(&self.given_up)?;
         self.damaged.sync_names()?;
         // The operator may have removed the file while it was open.
@@ -187,13 +208,13 @@ impl SegmentRepair {
     }
 
     /// Has the journal record the replacement, without blocking. `None` means that the caller must ask again, since the
-    /// removal horizon is being written. With a ticket the files belong to the log, and must not be discarded.
+    /// removal horizon or the producer state is being written. With a ticket the files belong to the log, and must not be discarded.
     pub fn replace(&self) -> Result<Option<Ticket<()>>, RepairError> {
         let DamagedSegment { log, segment } = &self.damaged;
         assert!(self.is_whole() && self.verified == self.target.summary().end(), "the new segment was read back");
         self.check_log()?;
         // Without the file of horizons, a start would take every later generation for compacted.
-        if !log.store_removal_horizon(self.removed_end.unwrap_or(Offset::ZERO)) {
+        if !log.store_removal_horizon(self.removed_end.unwrap_or(Offset::ZERO)) || !log.has_durable_producers() {
             return Ok(None);
         }
 
@@ -252,7 +273,10 @@ impl SegmentRepair {
                 return Err(RepairError::Failed(format!("the batch at offset {} does not fit", batch.base_offset())));
             }
             self.target.note(&BatchPosition::of(&batch, summary.size_bytes));
-            self.markers.apply(&batch, origin == Origin::OtherCopy);
+            match &mut self.outcomes {
+                Some(outcomes) => outcomes.apply(&batch),
+                None => self.markers.apply(&batch, origin == Origin::OtherCopy),
+            }
             if let Some(transactions) = &mut self.transactions {
                 transactions.apply(&batch);
             }

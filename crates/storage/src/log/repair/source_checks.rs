@@ -1,6 +1,5 @@
 //! Decides whether a chunk of another copy may become a part of this log. Both must have the same leader epochs and
 //! transactions there, and their mix must bring back no key that compaction has deleted.
-use std::collections::BTreeSet;
 use std::ops::Range;
 
 use env::collections::Collect;
@@ -73,18 +72,20 @@ impl Log {
         let source_applied_end = chunk.compacted_end.max(chunk.removal_horizon);
         let mut chunk = self.clip(chunk, wanted)?;
         chunk.removal_horizon = chunk.removal_horizon.min(chunk.last_gap_end());
-        let markers = chunk.views().filter(BatchView::is_control).map(|batch| batch.base_offset()).collect_set();
 
         let state = self.state();
         if is_compacted_by_other_history(&state, &chunk) {
             return Err(Mismatch::Epochs);
         }
-        if !has_same_transactions(&state, &chunk, &markers) {
+
+        // While this log's outcomes are in doubt, batches that no copy has compacted decide on their transactions alone.
+        let from = chunk.offsets.start;
+        let applied_end = state.applied_end();
+        let decides_outcomes = state.has_unseen_batches() && applied_end <= from && chunk.last_gap_end() == from;
+        if !has_listed_markers(&state, &chunk) || !decides_outcomes && !has_same_transactions(&state, &chunk) {
             return Err(Mismatch::Transactions);
         }
 
-        let from = chunk.offsets.start;
-        let applied_end = state.applied_end();
         let has_values = chunk.views().any(|batch| !batch.is_control() && batch.record_count() > 0);
         let is_compacted_less = has_values && from.max(chunk.compacted_end) < applied_end;
         let has_deleted_values = has_values && from.max(source_applied_end) < state.former_horizon();
@@ -166,16 +167,17 @@ fn is_before_history(epochs: &LeaderEpochs, offset: Offset, epoch: LeaderEpoch) 
     epochs.iter().next().is_some_and(|first| offset < first.start && epoch <= first.epoch)
 }
 
+/// A consumer that is told of an aborted transaction skips its producer's records until it sees the marker.
+fn has_listed_markers(state: &LogState, chunk: &LogChunk) -> bool {
+    let markers = chunk.views().filter(BatchView::is_control).map(|batch| batch.base_offset()).collect_set();
+    let ours = state.uncommitted_within(&chunk.offsets);
+    ours.iter().all(|it| !chunk.offsets.contains(&it.marker) || markers.contains(&it.marker))
+}
+
 /// A log whose journal was damaged has never seen the batches, and would serve aborted ones as committed. The chunk's markers
 /// may also decide on earlier batches, which [`super::unseen_markers`] checks.
-fn has_same_transactions(state: &LogState, chunk: &LogChunk, markers: &BTreeSet<Offset>) -> bool {
-    let offsets = &chunk.offsets;
-    let ours = state.uncommitted_within(offsets);
-    // A consumer that is told of an aborted transaction skips its producer's records until it sees the marker.
-    if ours.iter().any(|it| offsets.contains(&it.marker) && !markers.contains(&it.marker)) {
-        return false;
-    }
-
+fn has_same_transactions(state: &LogState, chunk: &LogChunk) -> bool {
+    let ours = state.uncommitted_within(&chunk.offsets);
     let deleted_end = state.ends().log_start.max(state.applied_end()).max(chunk.compacted_end);
     let comparison = TransactionComparison { chunk, deleted_end };
     comparison.are_known(&ours, &chunk.uncommitted, chunk.compacted_end)

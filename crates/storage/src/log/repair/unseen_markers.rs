@@ -3,14 +3,14 @@
 //!
 //! The lists of two copies do not always show this: a copy forgets an aborted transaction once it has compacted it.
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 
 use env::collections::Collect;
 use record::{BatchView, Offset, ProducerId};
 
 use super::RepairError;
 use super::filler::{OpenTransactions, marker_of};
-use crate::log::{Log, LogState};
+use crate::log::{Log, LogState, ReadError};
 
 /// The markers of a log's aborted and open transactions, by their producers and first offsets.
 pub(super) struct ListedTransactions(BTreeMap<(ProducerId, Offset), Offset>);
@@ -26,6 +26,15 @@ pub(super) struct MarkerCheck {
     /// The unlisted abort markers that are their producers' first batches in the segment.
     undecided: BTreeMap<ProducerId, Offset>,
     contradicting: Vec<Offset>,
+}
+
+#[derive(Eq, PartialEq)]
+pub(super) enum SearchEnd {
+    Faulty(Range<Offset>),
+    Found,
+    LogEnd,
+    /// A read has failed, or the search has reached its limit.
+    Unread,
 }
 
 impl ListedTransactions {
@@ -102,4 +111,32 @@ impl MarkerCheck {
         }
         Ok(found)
     }
+}
+
+/// Visits the log's batches from `from` on, until `visit` has found what it seeks (blocking).
+pub(super) fn search_from(
+    log: &Log,
+    from: Offset,
+    bytes_max: u64,
+    visit: &mut dyn FnMut(&BatchView<'_>) -> ControlFlow<()>,
+) -> Result<SearchEnd, RepairError> {
+    let mut rest = from..log.ends().log_end;
+    let mut read_bytes = 0;
+    while !rest.is_empty() {
+        let chunk = match log.read_chunk_blocking(&rest) {
+            Err(ReadError::Faulty { range, .. }) => return Ok(SearchEnd::Faulty(range)),
+            Err(ReadError::Corrupt { .. } | ReadError::Io(_)) => return Ok(SearchEnd::Unread),
+            read => read?,
+        };
+        if chunk.views().any(|batch| visit(&batch).is_break()) {
+            return Ok(SearchEnd::Found);
+        }
+
+        read_bytes += chunk.batches.len() as u64;
+        if read_bytes >= bytes_max {
+            return Ok(SearchEnd::Unread);
+        }
+        rest.start = chunk.offsets.end;
+    }
+    Ok(SearchEnd::LogEnd)
 }

@@ -610,6 +610,7 @@ impl LogState {
             self.files.durable_segment.filter(|durable_segment| *durable_segment <= left.base_offset);
         self.epochs.truncate_from_end(to);
         self.producers = producers;
+        self.settle_unseen();
         self.snapshots.truncate(to);
         self.compaction.truncate(to, left.base_offset);
         self.table_position = self.table_position.min(to);

@@ -51,6 +51,12 @@ impl SnapshotSchedule {
 }
 
 impl LogState {
+    /// Notes a change of the producer state that no replay of the journal repeats.
+    pub(in crate::log) fn producers_corrected(&mut self) {
+        self.snapshots.taken = None;
+        self.compaction.checkpointed.producers_learned();
+    }
+
     /// Copies the producer state before the active segment is closed. Kafka keeps only the snapshots at which a segment
     /// begins, so without this one, giving the log back would have to read the whole segment.
     pub(super) fn snapshot_before_roll(&mut self) {

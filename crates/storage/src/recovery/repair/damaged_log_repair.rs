@@ -93,7 +93,7 @@ impl LogRepair {
     fn give_up(&mut self, log: &mut LogInRepair, until: Offset) {
         if log.noted < until {
             mark(&mut self.faulty, log.noted..until);
-            log.producers.apply_nothing(until);
+            log.producers.apply_unseen(until);
             log.noted = until;
         }
     }
