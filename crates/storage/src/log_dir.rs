@@ -66,6 +66,12 @@ impl LogDir {
         let registry = Arc::new(recovered.registry);
         shared.producer_memory.set_registry(&registry);
         shared.load_horizons(&registry.after(None, usize::MAX));
+
+        // A checkpoint may begin as soon as the flusher runs, and writes out only the tails that are queued.
+        for log in registry.after(None, usize::MAX) {
+            log.schedule_flush(&mut log.state());
+        }
+
         let flusher = Flusher::new(shared.clone(), registry.clone(), recovered.checkpoints, properties.clone());
         let committer = Committer::new(shared.clone(), recovered.journal);
         shared.set_handles(WorkerHandles {
@@ -77,9 +83,6 @@ impl LogDir {
                 .map(|_| env.spawn.worker("syncer", Box::new(Syncer { shared: shared.clone() })))
                 .collect(),
         });
-        for log in registry.after(None, usize::MAX) {
-            log.schedule_flush(&mut log.state());
-        }
         if wants_checkpoint {
             shared.want_checkpoint();
         }

@@ -292,3 +292,37 @@ fn no_crash_turns_the_placeholder_of_a_lost_log_into_an_empty_log() {
         }
     }
 }
+
+/// Spawns threads that begin their work before the spawning one goes on.
+struct HeadStartSpawn(Arc<SimProcess>);
+
+impl Spawn for HeadStartSpawn {
+    fn task(&self, name: &'static str, future: BoxFuture<()>) {
+        self.0.task(name, future);
+    }
+
+    fn worker(&self, name: &'static str, worker: Box<dyn Worker>) -> WorkerHandle {
+        let handle = self.0.worker(name, worker);
+        while self.0.step_named(name) {}
+        handle
+    }
+}
+
+#[test]
+fn a_checkpoint_that_is_due_at_the_start_keeps_the_records_that_only_the_journal_has() {
+    let test = Harness::new(harness::settings());
+    append(&test.create("a"), &batch(1, 1, 10)).unwrap();
+    test.run();
+    test.process.end();
+
+    let (disk, process) = (test.disk.kill(), SimProcess::new(1));
+    let env = env::Env { spawn: Arc::new(HeadStartSpawn(process.clone())), ..harness::env_on(&disk, &process) };
+    let settings = Settings { checkpoint_bytes: 1, ..harness::settings() };
+    let dir = storage::LogDir::open(&env, Path::new(harness::ROOT), &harness::identity(), settings).unwrap();
+    let test = Harness { disk, process, dir };
+    test.run();
+    assert_eq!(test.dir.counters().checkpoints, 1);
+
+    let log = restart(test, &harness::settings()).log("a");
+    assert_eq!((log.ends().log_end, log.faulty_ranges()), (Offset(1), Vec::new()));
+}
