@@ -8,8 +8,6 @@ use storage::Slice;
 use super::shard::Shard;
 use super::state_machine::Coordinator;
 
-/// All shards of a starting broker load at once, each with a buffer of this size.
-const READ_BYTES: usize = 256 << 10;
 /// The maximum decompressed size of a batch. The batches that a coordinator writes are far smaller.
 const BATCH_BYTES_MAX: usize = 256 << 20;
 
@@ -45,7 +43,7 @@ pub(super) async fn replay<C: Coordinator>(shard: &Shard<C>, image: &Image) -> R
         shard.set_loading_at(from);
         let fetch = Fetch {
             from,
-            bytes_max: READ_BYTES,
+            bytes_max: charge.read_bytes(),
             minimum_one: true,
             visibility: Visibility::Debugging,
             leader_epoch: Some(shard.epoch()),

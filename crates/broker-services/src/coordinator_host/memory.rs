@@ -17,6 +17,9 @@ const LED_PARTS_MAX: usize = 4;
 const UNWATCHED_PARTS: usize = 16;
 /// A record adds at most about this many times its size to the state. The most is for a new group with one offset.
 const STATE_BYTES_PER_LOG_BYTE: usize = 64;
+/// All shards of a starting broker load at once. Each reads one in this many parts of their limit at a time, or this size.
+const READ_PARTS: usize = 512;
+const READ_BYTES_MAX: usize = 256 << 10;
 
 #[derive(Clone, Copy, Debug)]
 pub struct CoordinatorLimits {
@@ -129,6 +132,10 @@ impl ShardCharge {
 }
 
 impl LoadCharge<'_> {
+    pub fn read_bytes(&self) -> usize {
+        (self.memory.limits.loaded_bytes_max / READ_PARTS).min(READ_BYTES_MAX)
+    }
+
     /// Charges replayed records, and returns whether the load may go on. It calls `measure` only if the limit may be reached.
     pub fn admits(&mut self, log_bytes: usize, measure: impl FnOnce()) -> bool {
         let CoordinatorMemory { limits, used_bytes, unmeasured_bytes, .. } = self.memory;

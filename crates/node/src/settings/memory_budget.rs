@@ -47,8 +47,8 @@ const SMALL_BYTES: u64 = 1 << 30;
 /// The size of the send and the receive buffer of a socket on a small host. Kafka's default is 100 KiB.
 const SOCKET_BYTES: usize = 128 << 10;
 const CLIENT_STATE_BYTES_MIN: u64 = 256 << 10;
-/// Coordinators load this many times their budgets. By default that is five eighths of the memory.
-const LOADED_BUDGETS_MAX: usize = 5;
+/// Coordinators load up to five eighths of the memory, less this much for the process and the loads themselves.
+const LOAD_HEADROOM_BYTES: u64 = 40 << 20;
 /// Recovery takes about 300 bytes for each journal record that it replays, and may have to begin a checkpoint earlier.
 const BYTES_PER_JOURNAL_RECORD: u64 = 1536;
 /// What a node without partitions and clients needs.
@@ -124,10 +124,12 @@ impl MemoryBudget {
 
     /// A small configured budget keeps no stored state from being loaded, as long as the host has the memory.
     fn coordinator_limits(&self, eighths: usize) -> CoordinatorLimits {
-        let at_least_default_bytes = self.client_state_bytes.max((self.machine_bytes / 4) as usize);
+        let available_bytes = (self.machine_bytes / 8 * 5).saturating_sub(LOAD_HEADROOM_BYTES) as usize;
+        // Running groups may take twice their budget. The coordinators have four eighths of the whole.
+        let loaded_bytes = available_bytes.max(self.client_state_bytes / 4 * 5);
         CoordinatorLimits {
             bytes_max: self.client_state_bytes / 8 * eighths,
-            loaded_bytes_max: (at_least_default_bytes / 8 * eighths).saturating_mul(LOADED_BUDGETS_MAX),
+            loaded_bytes_max: loaded_bytes / 4 * eighths,
         }
     }
 

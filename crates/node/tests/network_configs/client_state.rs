@@ -252,8 +252,8 @@ fn groups_that_exceed_the_memory_of_the_host_are_kept_and_reported_while_the_oth
             assert_eq!(send(&mut wire, 0, &OffsetCommitRequest { topics, ..commit(number) }, 8).await, ErrorCode::None);
         }
 
-        // With 32 MiB, two of the three partitions fit.
-        for (memory_mib, served) in [(32, GROUPS / 3 * 2), (64, GROUPS)] {
+        // With 32 MiB, one of the three partitions fits.
+        for (memory_mib, served) in [(32, GROUPS / 3), (128, GROUPS)] {
             cluster.kill(1).await;
             cluster.resources.memory_bytes = memory_mib << 20;
             cluster.start([1]).await.unwrap();
