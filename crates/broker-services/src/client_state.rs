@@ -83,6 +83,13 @@ impl Broker {
                  names the topic and the remedy"
             ));
         }
+        if let Some(directory) = self.replicas.directories().online().find(|it| it.producer_memory().stops_followers) {
+            notices.problems.push(format!(
+                "followers on this broker copy no more aborted transactions, of which the topic {} has the most: \
+                 {MORE_MEMORY}, or move those replicas to a larger one",
+                heaviest_topic(directory)
+            ));
+        }
         if let Some(directory) = self.refusing_directory() {
             notices.problems.push(format!(
                 "batches that may be retries are refused for 10 minutes, since their producers had to be forgotten; \

@@ -26,6 +26,8 @@ pub struct Settings {
     pub memory_bytes_max: usize,
     /// The memory limit for producer states and aborted transactions.
     pub producer_bytes_max: usize,
+    /// Aborted transactions cannot be shed, so followers stop copying them once they take this much memory.
+    pub aborted_bytes_max: usize,
     /// A log's buffered batches are written to their segment once they total this many bytes.
     pub segment_write_bytes: usize,
     /// Buffered batches that total less than `segment_write_bytes` are written to their segment after this delay.
@@ -78,6 +80,7 @@ impl Default for Settings {
             commit_bytes_max: 4 << 20,
             memory_bytes_max: 512 << 20,
             producer_bytes_max: 1 << 30,
+            aborted_bytes_max: usize::MAX,
             segment_write_bytes: 256 << 10,
             segment_write_delay: Duration::from_secs(1),
             snapshot_bytes: 32 << 20,

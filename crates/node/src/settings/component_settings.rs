@@ -41,6 +41,7 @@ pub(crate) fn settings(config: &Config, memory: &MemoryBudget, open_files_max: u
     storage::Settings {
         new_journal_file_bytes_max: config.log.journal_file_bytes,
         memory_bytes_max: memory.tails_bytes,
+        aborted_bytes_max: memory.aborted_bytes_max() / config.log_dirs.len().max(1),
         producer_bytes_max: memory.producers_bytes() / config.log_dirs.len().max(1),
         checkpoint_records: memory.journal_records_max() / config.log_dirs.len().max(1) as u64,
         commit_bytes_max: memory.commit_batch_bytes,

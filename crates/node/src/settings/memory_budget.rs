@@ -114,6 +114,11 @@ impl MemoryBudget {
         self.client_state_bytes / 2
     }
 
+    /// The memory for aborted transactions from which followers copy no more. Leaders refuse them long before.
+    pub fn aborted_bytes_max(&self) -> usize {
+        ((self.machine_bytes / 6) as usize).max(self.producers_bytes() / 4 * 5)
+    }
+
     pub fn group_limits(&self) -> CoordinatorLimits {
         self.coordinator_limits(3)
     }

@@ -14,9 +14,15 @@ use protocol::txn_offset_commit_request::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use protocol::{ErrorCode, Message, Request, Uuid};
-use record::{BatchBuilder, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use record::builder::end_txn_marker;
+use record::control_records::EndTxnMarker;
+use record::{BatchBuilder, Decompressor, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use replication::partition::Acks;
+use storage::batch_validation::Origin;
+use storage::producer_state::TransactionVersion;
 
 use super::cluster::{Cluster, TOPIC, with_nodes};
+use super::damaged_replicas::log;
 use super::seconds;
 use crate::live_heap::live_bytes;
 use crate::test_client::TestConnection;
@@ -152,6 +158,45 @@ fn a_leader_refuses_new_producers_for_a_follower_with_less_memory() {
         cluster.world.sleep(seconds(660.0)).await;
         assert_eq!(cluster.connect(1).await.produce(&batch(250, 0)).await, Ok(251));
     });
+}
+
+#[test]
+fn a_follower_stops_before_the_aborted_transactions_of_a_larger_leader_exhaust_its_memory() {
+    const ABORTS: i32 = 40_000;
+    with_nodes(2, &[], |mut cluster| async move {
+        cluster.create(&[1, 2]).await;
+        cluster.kill(2).await;
+        cluster.until(|cluster| cluster.partition().isr.len() == 1).await;
+        append_aborted(&cluster, ABORTS).await;
+
+        for (memory_mib, is_enough) in [(16, false), (128, true)] {
+            cluster.resources.memory_bytes = memory_mib << 20;
+            cluster.start([2]).await.unwrap();
+            cluster.world.sleep(seconds(30.0)).await;
+
+            assert_eq!(log(&cluster, 2).ends().log_end.0 == 2 * i64::from(ABORTS), is_enough);
+            let problems = cluster.running[&2].broker().client_state_notices().problems;
+            assert_eq!(problems.iter().any(|it| it.contains("copy no more aborted")), !is_enough, "{problems:?}");
+            cluster.kill(2).await;
+        }
+    });
+}
+
+async fn append_aborted(cluster: &Cluster, count: i32) {
+    let leader = cluster.running[&1].broker().replicas.partition(TOPIC, 0).unwrap();
+    let (id, epoch, now) = (ProducerId(1), ProducerEpoch(0), Timestamp(cluster.client.wall_ms()));
+    let abort = end_txn_marker(now, id, epoch, EndTxnMarker { committed: false, coordinator_epoch: 0 });
+    for sequence in 0..count {
+        let mut data = BatchBuilder::default().with_producer(id, epoch, Sequence(sequence), true);
+        data.append(now, None, None);
+        let client = Origin::Client { produce_version: 11 };
+        for (bytes, origin) in [(data.build(), client), (abort.clone(), Origin::Marker(TransactionVersion::Legacy))] {
+            leader.append(&bytes.into(), origin, Acks::Leader, now, &mut Decompressor::default()).unwrap();
+        }
+        if sequence % 1000 == 0 {
+            cluster.world.sleep(seconds(0.1)).await;
+        }
+    }
 }
 
 #[test]

@@ -146,7 +146,7 @@ impl Fetcher {
     /// Appends the partition's records, if it has any, and returns the log end offset.
     async fn append(
         &self,
-        Asked { partition, position: asked }: &Asked,
+        asked_partition @ Asked { partition, position: asked }: &Asked,
         data: &PartitionDataView<'_>,
         response: &Response<FetchRequest>,
         plan: &FetchPlan,
@@ -155,6 +155,11 @@ impl Fetcher {
         if let Some(records) = data.records.filter(|records| !records.is_empty()) {
             if partition.is_disk_full() && !partition.follows_on_full_disk(records.len()) {
                 return Err(FollowerError::OutOfSpace);
+            }
+            if !partition.log().has_memory_to_copy(records) {
+                // The leader's deletions may free that memory.
+                asked_partition.follow_deletions(data);
+                return Err(FollowerError::OutOfMemory);
             }
             let writes = (self.lane == Lane::CatchUp).then_some(&self.common.catch_up_writes);
             if let Some(writes) = writes
@@ -247,6 +252,7 @@ impl Fetcher {
             FollowerError::Append(storage::AppendError::Deleted)
             | FollowerError::Truncate(storage::TruncateError::Deleted) => self.delay(key, asked.leader_epoch),
             FollowerError::Append(storage::AppendError::Paused | storage::AppendError::UnknownEnd { .. })
+            | FollowerError::OutOfMemory
             | FollowerError::OutOfSpace
             | FollowerError::SlowDirectory
             | FollowerError::Truncate(storage::TruncateError::Paused) => self.delay_for(failed, error),

@@ -31,6 +31,8 @@ pub(crate) enum FollowerError {
     },
     /// The metadata or the log has changed since the request was sent, so the response is ignored.
     StaleResponse,
+    /// The response has more aborted transactions than this broker has memory for.
+    OutOfMemory,
     OutOfSpace,
     /// The log directory has not made room for the records in time.
     SlowDirectory,
@@ -414,6 +416,7 @@ impl std::fmt::Display for FollowerError {
             Self::LaterEpoch(epoch) => write!(f, "a fetched batch has the later leader epoch {epoch}"),
             Self::OldMessageFormat { magic } => write!(f, "a fetched message has the format v{magic}"),
             Self::StaleResponse => f.write_str("the fetch response is stale"),
+            Self::OutOfMemory => f.write_str("its broker has no memory for more aborted transactions"),
             Self::OutOfSpace => f.write_str("its log directory lacks space, inodes or file descriptors"),
             Self::SlowDirectory => f.write_str("its log directory is too slow to take the records"),
             Self::Truncate(error) => error.fmt(f),

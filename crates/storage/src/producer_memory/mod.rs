@@ -12,10 +12,13 @@ use std::time::Duration;
 pub use admission::StateRefusal;
 pub(crate) use charge::ProducerCharge;
 use env::Instant;
+use record::Batches;
 pub(crate) use shedding::RecoveryBudget;
 
 use crate::log::Log;
+use crate::log::repair::marker_of;
 use crate::log_dir::LogDir;
+use crate::log_dir_shared_state::LogDirContext;
 use crate::log_registry::LogRegistry;
 
 /// A producer that has been idle for this long retries nothing any more. By default, Java's producer gives up after two
@@ -67,6 +70,8 @@ pub struct ProducerMemoryUse {
     pub limit_bytes: usize,
     /// Whether a possible retry of an evicted producer was refused within the last minute.
     pub refuses_evicted: bool,
+    /// Whether followers copy no further aborted transactions.
+    pub stops_followers: bool,
 }
 
 impl ProducerMemory {
@@ -140,11 +145,29 @@ impl LogDir {
             aborted_bytes: memory.aborted_bytes.load(Ordering::Relaxed),
             limit_bytes: Level::Limit.of(memory.bytes_max()),
             refuses_evicted: refused_at.0 > 0 && self.shared().env.clock.now() < refused_at + REFUSAL_REPORTED,
+            stops_followers: self.shared().stops_followers(),
         }
     }
 }
 
+impl LogDirContext {
+    fn stops_followers(&self) -> bool {
+        self.producer_memory.aborted_bytes.load(Ordering::Relaxed) >= self.settings.aborted_bytes_max
+    }
+}
+
 impl Log {
+    /// Whether a follower has the memory for these batches. A leader with far more may have taken too many aborts.
+    pub fn has_memory_to_copy(&self, batches: &[u8]) -> bool {
+        if !self.shared.stops_followers() {
+            return true;
+        }
+
+        let markers = Batches::new(batches).map_while(Result::ok).filter_map(|batch| marker_of(&batch));
+        let aborts = markers.filter(|marker| !marker.committed).count();
+        aborts == 0 || self.state().producers.aborted_len() + aborts < FEW
+    }
+
     /// The memory that the log's producers and aborted transactions take.
     pub fn producer_bytes(&self) -> usize {
         self.state().producer_bytes()

@@ -296,7 +296,7 @@ pub(super) fn is_empty_batch(batch: &BatchView<'_>) -> bool {
     batch.record_count() == 0 && !batch.has_producer_id() && !batch.is_control()
 }
 
-pub(super) fn marker_of(batch: &BatchView<'_>) -> Option<EndTxnMarker> {
+pub(crate) fn marker_of(batch: &BatchView<'_>) -> Option<EndTxnMarker> {
     if !batch.is_control() {
         return None;
     }

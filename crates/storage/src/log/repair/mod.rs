@@ -23,6 +23,7 @@ use std::{fmt, io};
 
 pub use chunk::{LogChunk, UncommittedTransaction};
 use env::disk::is_exhausted;
+pub(crate) use filler::marker_of;
 pub use filler::remote_filler;
 pub use in_place::InPlaceWrite;
 pub use key_scan::KeyScan;
