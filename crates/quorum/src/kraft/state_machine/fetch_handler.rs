@@ -21,6 +21,8 @@ pub const LEADER_LACKS_COMMITTED: ErrorCode = ErrorCode::OffsetOutOfRange;
 const WAIT_MAX: Duration = Duration::from_secs(30);
 /// The maximum number of delayed fetches. Further fetches get an immediate response.
 const DELAYED_FETCHES_MAX: usize = 10_000;
+/// A fetch with an epoch that is further ahead causes no election, so that one request cannot use up the epochs.
+const FORGOTTEN_EPOCHS_MAX: i32 = 1000;
 
 impl RaftStateMachine {
     /// Checks that this replica is the leader of `epoch` (Kafka's `validateLeaderOnlyRequest`).
@@ -44,7 +46,11 @@ impl RaftStateMachine {
         }
         let error = self.check_leads(epoch);
         if error != ErrorCode::None {
-            return self.respond(token, self.response_for(from, error, ResponseBody::Nothing));
+            self.respond(token, self.response_for(from, error, ResponseBody::Nothing));
+            if self.is_overtaken_by(epoch, fetch) {
+                self.become_unattached(epoch, None, now);
+            }
+            return;
         }
         let response = self.serve(from, fetch, now);
         let EpochState::Leader(leading) = &mut self.state else { unreachable!("a fetch does not end a leadership") };
@@ -68,6 +74,13 @@ impl RaftStateMachine {
         }
         let until = now + Duration::from_millis(fetch.wait_ms_max as u64).min(WAIT_MAX);
         leading.delayed.push(DelayedFetch { token, from, fetch, until });
+    }
+
+    /// Whether a replica is in a later epoch than this leader, without records of it. The voters that began that epoch may
+    /// have been restored from older copies, and the replica follows nobody until there is an election above it.
+    fn is_overtaken_by(&self, epoch: LeaderEpoch, fetch: Fetch) -> bool {
+        let is_ahead = (1..=FORGOTTEN_EPOCHS_MAX).contains(&epoch.0.saturating_sub(self.epoch.0));
+        is_ahead && fetch.last_epoch <= self.epoch && matches!(self.state, EpochState::Leader(_))
     }
 
     /// Validates a fetch, records the follower's progress, and builds the response.

@@ -85,6 +85,27 @@ fn the_wait_names_the_absent_voter_and_ends_in_an_epoch_that_no_lost_leader_had(
     }
 }
 
+/// Only a broker remembers an election, since the voters that have begun it are restored.
+#[test]
+fn an_observer_in_a_forgotten_epoch_gets_a_leader() {
+    for seed in seeds(20) {
+        let (mut world, _) = three(seed, None);
+        let observer = world.add_node(4);
+        world.start(observer);
+        world.assert_converges();
+
+        world.crash(observer);
+        let election = &mut world.nodes[observer].disk.election;
+        (election.epoch.0, election.leader) = (election.epoch.0 + 2, None);
+        let forgotten = election.epoch;
+        world.start(observer);
+        world.run_ms(3 * WAIT_MS);
+
+        assert!(world.machine(world.leader().expect("a leader is elected")).epoch() > forgotten, "seed {seed}");
+        world.assert_converges();
+    }
+}
+
 /// One of five voters is gone for good. The three that lack the records are a majority, but the fourth must win.
 #[test]
 fn after_the_wait_the_best_log_that_is_there_wins() {
