@@ -42,6 +42,8 @@ struct Session<C> {
     /// The session epoch that the next request must have.
     epoch: i32,
     connection: Weak<C>,
+    /// Whether a request with the final epoch has been accepted.
+    is_closing: bool,
     /// The partitions in the order in which they are read. A partition that returned records moves to the end.
     order: BTreeMap<u64, SharePartitionId>,
     next_place: u64,
@@ -109,10 +111,7 @@ impl<C> ShareSessions<C> {
     ) -> Result<Vec<RequestedSharePartition>, ErrorCode> {
         let mut sessions = self.sessions.lock();
         match request.epoch {
-            EPOCH_FINAL => match sessions.contains_key(&request.key) {
-                true => Ok(Vec::new()),
-                false => Err(ErrorCode::ShareSessionNotFound),
-            },
+            EPOCH_FINAL => Self::begin_closing(&mut sessions, &request.key).map(|()| Vec::new()),
             EPOCH_INITIAL if request.acknowledges => Err(ErrorCode::InvalidRequest),
             EPOCH_INITIAL => {
                 // The member's old session is replaced, but the records that it has acquired stay acquired.
@@ -141,12 +140,17 @@ impl<C> ShareSessions<C> {
         let mut sessions = self.sessions.lock();
         match epoch {
             EPOCH_INITIAL => Err(ErrorCode::InvalidShareSessionEpoch),
-            EPOCH_FINAL if sessions.contains_key(key) => Ok(()),
+            EPOCH_FINAL => Self::begin_closing(&mut sessions, key),
             epoch => {
                 Self::expected(&mut sessions, key, epoch)?.epoch = next_epoch(epoch);
                 Ok(())
             }
         }
+    }
+
+    fn begin_closing(sessions: &mut BTreeMap<SessionKey, Session<C>>, key: &SessionKey) -> Result<(), ErrorCode> {
+        sessions.get_mut(key).ok_or(ErrorCode::ShareSessionNotFound)?.is_closing = true;
+        Ok(())
     }
 
     fn expected<'s>(
@@ -173,9 +177,13 @@ impl<C> ShareSessions<C> {
         Ok(answers.iter().map(|answer| session.update_result(answer)).collect())
     }
 
-    /// Closes a session, or returns `None` if there is no such session.
+    /// Closes the session after its final request. Returns `None` if it is gone, or its member has opened another while that
+    /// request waited for its acknowledgements.
     pub fn end(&self, key: &SessionKey) -> Option<ClosedSession> {
         let mut sessions = self.sessions.lock();
+        if !sessions.get(key)?.is_closing {
+            return None;
+        }
         sessions.remove_entry(key).map(|(key, session)| self.close(key, session))
     }
 
@@ -228,7 +236,14 @@ impl<C> ShareSessions<C> {
 impl<C> Session<C> {
     fn new(connection: Weak<C>) -> Self {
         let epoch = next_epoch(EPOCH_INITIAL);
-        Self { epoch, connection, order: BTreeMap::new(), next_place: 0, partitions: BTreeMap::new() }
+        Self {
+            epoch,
+            connection,
+            is_closing: false,
+            order: BTreeMap::new(),
+            next_place: 0,
+            partitions: BTreeMap::new(),
+        }
     }
 
     fn update(&mut self, request: &SessionRequest, must_respond: bool) {

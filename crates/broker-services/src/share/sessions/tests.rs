@@ -104,12 +104,28 @@ fn the_end_of_an_old_connection_spares_the_new_session_of_its_member() {
     assert!(is_unused(&sessions, "g"));
 }
 
+fn close_session<C>(sessions: &ShareSessions<C>) -> Option<ClosedSession> {
+    sessions.acknowledge(&key("m"), EPOCH_FINAL).unwrap();
+    sessions.end(&key("m"))
+}
+
+#[test]
+fn a_slow_final_request_does_not_close_the_member_s_next_session() {
+    let (sessions, first, second) = (ShareSessions::new(10), Arc::new(1), Arc::new(2));
+    sessions.begin(&request(0, &[0], &[]), &first).unwrap();
+    sessions.acknowledge(&key("m"), EPOCH_FINAL).unwrap();
+    sessions.begin(&request(0, &[0], &[]), &second).unwrap();
+
+    assert!(sessions.end(&key("m")).is_none());
+    assert_eq!(sessions.acknowledge(&key("m"), 1), Ok(()));
+}
+
 #[test]
 fn a_group_is_in_use_until_its_closed_sessions_have_released_their_records() {
     let (sessions, first, second) = (ShareSessions::new(10), Arc::new(1), Arc::new(2));
     sessions.begin(&request(0, &[0], &[]), &first).unwrap();
     sessions.begin(&SessionRequest { key: key("n"), ..request(0, &[0], &[]) }, &second).unwrap();
-    let by_request = sessions.end(&key("m"));
+    let by_request = close_session(&sessions);
     drop(sessions.end_all_of(&second));
     assert!(!is_unused(&sessions, "g"));
     assert!(is_unused(&sessions, "other"));
@@ -127,7 +143,7 @@ fn the_last_release_unloads_a_group_whose_last_connection_has_ended_meanwhile() 
     let open = || sessions.begin(&request(0, &[0], &[]), &connection).unwrap();
     let close = || {
         open();
-        sessions.end(&key("m")).unwrap()
+        close_session(&sessions).unwrap()
     };
     let unloads = |session: ClosedSession| {
         let mut is_unloaded = false;
@@ -150,7 +166,7 @@ fn a_connection_has_a_group_until_it_ends_whether_the_session_goes_on_or_not() {
     let (sessions, connection) = (ShareSessions::new(10), Arc::new(()));
     assert_eq!(sessions.take_group_of(&connection), None);
     sessions.begin(&request(0, &[0], &[]), &connection).unwrap();
-    sessions.end(&key("m"));
+    close_session(&sessions);
     assert_eq!(sessions.take_group_of(&connection).as_deref(), Some("g"));
     assert_eq!(sessions.take_group_of(&connection), None);
 }
