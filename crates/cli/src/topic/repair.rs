@@ -101,6 +101,10 @@ fn announce(lost: &[FaultyReplicaRange], is_forced: bool, console: &mut Console)
         "warning: transactions may lose some of their records, and in a compacted topic older values and deleted keys \
          may come back. Your backups, set-aside/ and some stray logs were not searched",
     );
+    console.say(
+        "warning: a transaction whose marker was lost in a damaged journal gets the outcome of its producer's next marker, \
+         which may be the wrong one. Without another it stays open, and `ottla transaction list --hanging` names it",
+    );
     if lost.iter().any(|it| it.range.topic == TRANSACTION_STATE_TOPIC) {
         console.say(
             "warning: the coordinator may forget open transactions, which then hold back read_committed consumers. \

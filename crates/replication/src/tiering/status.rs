@@ -258,6 +258,7 @@ impl TieredReplica {
             };
             return (TierState::Blocked, Some(reason));
         }
+        let is_held_back = self.partition.ends(None).is_ok_and(|ends| ends.last_stable_offset < ends.high_watermark);
         let (state, reason) = match (mode, open) {
             _ if self.epoch.is_none() => (TierState::UpToDate, None),
             _ if matches!(self.phase, Phase::Running { is_upload: true, .. }) => (TierState::Uploading, None),
@@ -271,7 +272,10 @@ impl TieredReplica {
                 TierState::Waiting,
                 &format!("A transaction of producer {producer_id} is open from offset {first_offset} on."),
             ),
-            _ if self.partition.ends(None).is_ok_and(|ends| ends.last_stable_offset < ends.high_watermark) => {
+            _ if is_held_back && !self.partition.log().faulty_ranges().is_empty() => {
+                because(TierState::Waiting, "A transaction may have ended among records that are damaged on this disk.")
+            }
+            _ if is_held_back => {
                 because(TierState::Waiting, "A transaction has ended, and its marker waits for the followers.")
             }
             _ if matches!(self.phase, Phase::Queued) => {
