@@ -243,6 +243,43 @@ fn replicas_that_have_each_missed_other_batches_repair_each_other() {
     }
 }
 
+#[test]
+fn the_files_of_a_backup_correct_the_only_replica_in_any_order() {
+    for seed in 0..60 {
+        let mut rng = SeededRng::new(seed);
+        let batches = random_batches(&mut rng);
+        let whole = with_damaged_journal(&batches, &[]);
+        whole.test.close();
+        let whole = Replica::on(whole.test.disk.kill());
+
+        // Recovery may put a batch beside a segment's border into the other segment, which no backup then fits.
+        let bases: Vec<_> = whole.log.segment_summaries().iter().map(|segment| segment.base_offset.0).collect();
+        let inner = (1..batches.len() as i64 - 1).filter(|it| !bases.contains(it) && !bases.contains(&(it + 1)));
+        let unseen: Vec<_> = inner.filter(|_| rng.next_u64().is_multiple_of(8)).collect();
+        let replica = with_damaged_journal(&batches, &unseen);
+        replica.test.close();
+        let replica = Replica::on(replica.test.disk.kill());
+
+        let mut paths = whole.segment_files();
+        if seed % 2 == 0 {
+            paths.reverse();
+        }
+        for path in paths {
+            let disk = &replica.test.disk;
+            let file = disk.open(&path, OpenOptions::WRITE).or_else(|_| disk.open(&path, OpenOptions::CREATE_NEW));
+            let file = file.unwrap();
+            file.write_all_at(&[IoSlice::new(&whole.test.disk.visible(&path).unwrap())], 0).unwrap();
+            replica.log.damaged_segments().iter().try_for_each(DamagedSegment::verify).unwrap();
+        }
+
+        for replica in [&replica, &restarted(&replica)] {
+            replica.log.damaged_segments().iter().try_for_each(DamagedSegment::verify).unwrap();
+            assert_eq!((replica.faulty(), aborted(replica)), (vec![], aborted(&whole)), "{seed} {unseen:?}");
+            assert_eq!(replica.committed(), whole.committed(), "{seed} {unseen:?}");
+        }
+    }
+}
+
 /// The source knows that the transaction is aborted, and has lost the batch behind its data too.
 #[test]
 fn a_range_that_is_given_up_does_not_commit_the_unseen_records_before_it() {

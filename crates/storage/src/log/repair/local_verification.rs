@@ -10,6 +10,7 @@ use env::collections::Collect;
 use record::{BatchView, Offset, ProducerId};
 
 use super::filler::{SEARCH_BYTES_MAX, marker_of};
+use super::outcome_correction::OutcomeTracker;
 use super::source_checks::has_epoch_of;
 use super::unseen_markers::{ListedTransactions, MarkerCheck, SearchEnd, search_from};
 use super::{DamagedSegment, LOG_CHANGED, RepairError, overlap};
@@ -133,7 +134,8 @@ impl DamagedSegment {
     }
 
     /// Returns the candidates for which the file has batches that agree with the log's state. A valid checksum is not
-    /// enough, since recovery skips batches that it cannot trust, and a copy skips what its source lacks.
+    /// enough, since recovery skips batches that it cannot trust, and a copy skips what its source lacks. Outcomes that are
+    /// in doubt are corrected instead.
     fn known_batches(&self, candidates: &[Range<Offset>], rewrites: u64) -> Result<Vec<Range<Offset>>, RepairError> {
         let Self { log, segment } = self;
         let state = log.state();
@@ -143,14 +145,21 @@ impl DamagedSegment {
         let offsets = state.offsets_of(segment);
         let listed = ListedTransactions::within(&state, &offsets);
         let mut markers = MarkerCheck::new(&state, &offsets);
+        let has_unseen = state.has_unseen_batches();
         drop(state);
 
+        let faulty = self.faulty_ranges();
+        let scanned_offsets = offsets.start..written.offset.max(offsets.start);
+        let mut outcomes = has_unseen.then(|| OutcomeTracker::begin(log, &scanned_offsets)).transpose()?;
         let mut transactions = TransactionCheck { listed, open: BTreeMap::new(), agrees: true };
         let max_timestamp = segment.summary().max_timestamp;
         let mut intact = Vec::new();
         for (from, up_to) in self.undamaged_parts(written) {
             let mut next = from.offset;
             transactions.open.clear();
+            if let Some(outcomes) = outcomes.as_mut().filter(|_| from.offset > offsets.start) {
+                outcomes.pass_damage(from.offset);
+            }
             segment.scan(from, up_to, &mut |batch, _| {
                 let start = if batch.base_offset() <= compacted_end { next } else { batch.base_offset() };
                 next = batch.next_offset();
@@ -168,10 +177,21 @@ impl DamagedSegment {
                         unite(&mut intact, cleared);
                     }
                 }
+
+                let has_batch = |ranges: &[Range<Offset>]| ranges.iter().any(|range| range.contains(&served.start));
+                match &mut outcomes {
+                    Some(outcomes) if has_batch(&faulty) && !has_batch(&intact) => outcomes.pass_damage(next),
+                    Some(outcomes) => outcomes.apply(batch),
+                    None => {}
+                }
                 ControlFlow::Continue(())
             })?;
         }
 
+        if let Some(outcomes) = outcomes.filter(|_| !intact.is_empty()) {
+            outcomes.correct(log, rewrites)?;
+            return Ok(intact);
+        }
         if intact.is_empty() || !transactions.agrees || !may_commit(log, transactions.unlisted_open(), written.offset)?
         {
             return Ok(Vec::new());

@@ -26,7 +26,7 @@ pub(super) struct OutcomeTracker {
     /// The index of each split among the corrections for which its producer's next batch is still to come.
     unfinished_splits: BTreeMap<ProducerId, usize>,
     corrections: Vec<OutcomeCorrection>,
-    /// The faulty ranges behind the segment that hide how a transaction goes on. Their repair must correct the log too.
+    /// The remaining faulty ranges that may hide how a transaction goes on. Their repair must correct the log too.
     later_doubts: Vec<UnseenBatches>,
 }
 
@@ -58,6 +58,12 @@ impl OutcomeTracker {
                 *next_first_offset = Some(offset);
             }
         }
+    }
+
+    /// Continues at `end`, behind offsets that stay faulty. The transactions that reach into them stay in doubt.
+    pub fn pass_damage(&mut self, end: Offset) {
+        let first_in_doubt = std::mem::take(&mut self.open).into_values().min().unwrap_or(end);
+        self.later_doubts.push(UnseenBatches { first_in_doubt, end });
     }
 
     fn apply_marker(&mut self, id: ProducerId, marker: Offset, committed: bool) {
@@ -128,8 +134,7 @@ impl OutcomeTracker {
                 SearchEnd::Unread => return Err(RepairError::Postponed("later records cannot be read now")),
                 SearchEnd::Faulty(range) => {
                     from = range.end.min(log.ends().log_end);
-                    let first_in_doubt = std::mem::take(&mut self.open).into_values().min().unwrap_or(from);
-                    self.later_doubts.push(UnseenBatches { first_in_doubt, end: from });
+                    self.pass_damage(from);
                 }
             }
         }
