@@ -36,6 +36,8 @@ pub(crate) enum FollowerError {
     OutOfSpace,
     /// The log directory has not made room for the records in time.
     SlowDirectory,
+    /// The leader's log starts within the next batch, and this log has yet to delete its records below that.
+    StartWithinBatch,
     Truncate(TruncateError),
 }
 
@@ -419,6 +421,9 @@ impl std::fmt::Display for FollowerError {
             Self::OutOfMemory => f.write_str("its broker has no memory for more aborted transactions"),
             Self::OutOfSpace => f.write_str("its log directory lacks space, inodes or file descriptors"),
             Self::SlowDirectory => f.write_str("its log directory is too slow to take the records"),
+            Self::StartWithinBatch => {
+                f.write_str("it has yet to delete the records below the leader's log start offset")
+            }
             Self::Truncate(error) => error.fmt(f),
         }
     }
