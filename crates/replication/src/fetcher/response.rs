@@ -7,7 +7,7 @@ use connections::{Attempt, CallError, Connection, Response};
 use protocol::ErrorCode;
 use protocol::fetch_request::FetchRequest;
 use protocol::fetch_response::PartitionDataView;
-use record::{Batches, LeaderEpoch, Offset, Timestamp, TopicId};
+use record::{LeaderEpoch, Offset, Timestamp, TopicId};
 
 use super::lag::Progress;
 use super::plan::FetchPlan;
@@ -27,15 +27,6 @@ impl Asked {
         let diverging = &data.diverging_epoch;
         let diverging = (diverging.epoch >= 0).then_some((LeaderEpoch(diverging.epoch), Offset(diverging.end_offset)));
         self.partition.follow_log_start(&self.position, Offset(data.log_start_offset), diverging);
-    }
-
-    /// Whether this log ends at the leader's log start offset, which lies within a batch. Its last records are then of an
-    /// earlier leader, and no divergence shows that. Once they are deleted too, the empty log restarts at that batch.
-    fn ends_within_first_batch(&self, data: &PartitionDataView<'_>, records: &[u8]) -> bool {
-        let FetchPosition { from, log_start, .. } = self.position;
-        data.log_start_offset == from.0
-            && log_start < from
-            && matches!(Batches::new(records).next(), Some(Ok(batch)) if batch.base_offset() < from)
     }
 }
 
@@ -165,8 +156,7 @@ impl Fetcher {
             if partition.is_disk_full() && !partition.follows_on_full_disk(records.len()) {
                 return Err(FollowerError::OutOfSpace);
             }
-            if asked_partition.ends_within_first_batch(data, records) {
-                asked_partition.follow_deletions(data);
+            if partition.follow_start_within_batch(asked, Offset(data.log_start_offset), records) {
                 return Err(FollowerError::StartWithinBatch);
             }
             if !partition.log().has_memory_to_copy(records) {

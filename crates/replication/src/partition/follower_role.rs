@@ -215,6 +215,20 @@ impl Partition {
         self.note_leader_start();
     }
 
+    /// Deletes all records and returns true if this log ends at the leader's log start offset, and that lies within the first of
+    /// the fetched `records`. The last ones are then of an earlier leader, and no divergence shows that. The empty log restarts at
+    /// that batch. After a rollback of the metadata they may have been acknowledged, so they are left to a truncation.
+    pub(crate) fn follow_start_within_batch(&self, asked: &FetchPosition, log_start: Offset, records: &[u8]) -> bool {
+        let follows = log_start == asked.from
+            && asked.log_start < asked.from
+            && matches!(Batches::new(records).next(), Some(Ok(batch)) if batch.base_offset() < asked.from)
+            && !self.distrusts_leader_epochs();
+        if follows {
+            self.follow_log_start(asked, log_start, None);
+        }
+        follows
+    }
+
     /// Truncates this log after a diverging epoch response: in the leader's log, `epoch` ends at offset `end`. The next
     /// Fetch reveals any remaining divergence. The truncation begins with the call, and the future must be awaited.
     pub(crate) fn truncate_to_leader(

@@ -37,6 +37,10 @@ impl Partition {
         self.elections.may_be_forgotten.store(true, Ordering::Release);
     }
 
+    pub(super) fn distrusts_leader_epochs(&self) -> bool {
+        self.elections.may_be_forgotten.load(Ordering::Acquire)
+    }
+
     /// A leader sees no divergence within a leader epoch that was used twice, but its batches may not continue this log.
     /// Returns the diverging epoch and its end offset if `error` shows that, and makes the truncation save its records.
     pub(crate) fn note_hidden_divergence(
@@ -44,7 +48,7 @@ impl Partition {
         asked: &FetchPosition,
         error: &FollowerError,
     ) -> Option<(LeaderEpoch, Offset)> {
-        let last_epoch = asked.last_epoch.filter(|_| self.elections.may_be_forgotten.load(Ordering::Acquire))?;
+        let last_epoch = asked.last_epoch.filter(|_| self.distrusts_leader_epochs())?;
         let diverging = match *error {
             FollowerError::Append(AppendError::OldEpoch { found, .. }) if !found.is_none() && found < last_epoch => {
                 (found, asked.from)
@@ -76,7 +80,7 @@ impl Partition {
     /// They were not if every later leader was elected from the ISR of a leader that was still running.
     pub(super) fn may_be_acknowledged(&self, log: &Log, from: Offset, leader_epoch: LeaderEpoch) -> bool {
         let Some(last) = last_record_epoch(log) else { return false };
-        if self.elections.may_be_forgotten.load(Ordering::Acquire) && self.matched_epoch().is_none() {
+        if self.distrusts_leader_epochs() && self.matched_epoch().is_none() {
             return true;
         }
 

@@ -360,3 +360,27 @@ fn after_a_rollback_a_batch_that_does_not_continue_the_log_shows_a_reused_leader
         });
     }
 }
+
+#[test]
+fn a_log_that_ends_within_the_leader_s_first_batch_is_deleted_unless_the_metadata_has_gone_back() {
+    for has_gone_back in [false, true] {
+        simulate(move |world| async move {
+            let partition = follower(&world);
+            take(&partition, &batch_in(LeaderEpoch(2), 0, 15)).await;
+            if has_gone_back {
+                partition.distrust_leader_epochs();
+            }
+
+            let (asked, fetched) = (partition.position(EPOCH).expect("it follows"), batch(12, 9));
+            if !partition.follow_start_within_batch(&asked, Offset(15), &fetched) {
+                let error = partition.append_fetched(&asked, &fetched, Timestamp(1)).await.expect_err("it overlaps");
+                let (epoch, end) = partition.note_hidden_divergence(&asked, &error).expect("the logs diverge");
+                partition.truncate_to_leader(&asked, epoch, end).await.expect("it follows in this epoch");
+            }
+            world.sleep(Duration::from_secs(1)).await;
+
+            assert_eq!(take(&partition, &fetched).await, Offset(21));
+            assert_eq!(partition.directory().set_aside_count(), usize::from(has_gone_back));
+        });
+    }
+}
