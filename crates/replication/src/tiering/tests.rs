@@ -9,7 +9,7 @@ use private_api::tier::{DescribeTier, Keep, PartitionTier, TierState};
 use protocol::Uuid;
 use protocol::config_record::ConfigRecord;
 use protocol::topic_record::TopicRecord;
-use record::{BatchBuilder, LeaderEpoch, Timestamp, TopicId};
+use record::{BatchBuilder, LeaderEpoch, Offset, Timestamp, TopicId};
 use storage::{ConfiguredDir, Identity, Log, LogDir, LogDirs};
 use tier::simulated_store::{Faults, SimulatedStore};
 use tier::{Bucket, Ownership, TierSettings};
@@ -313,5 +313,27 @@ fn a_new_leader_fences_the_old_one_before_it_deletes_by_a_head_that_may_be_empti
         let key = tier::format::PartitionKey { topic: TOPIC, index: 0 };
         let head = broker.tiering.tier.heads.load(key).await.unwrap().unwrap();
         assert_eq!((broker.offsets(), head.claim.leader_epoch), ((0, 4, Some(5)), LeaderEpoch(2)));
+    });
+}
+
+#[test]
+fn no_object_is_written_again_while_one_of_its_transactions_lacks_its_marker() {
+    simulate(Settings::seed(1), |world| async move {
+        let mut broker = Broker::new(&world, &SimulatedStore::new(1), "broker", TIERED);
+        broker.elect(&[BrokerId(2), NODE], 1);
+        broker.append(2, b"value");
+
+        let (id, epoch) = (record::ProducerId(7), record::ProducerEpoch(0));
+        let mut batch = BatchBuilder::default().with_producer(id, epoch, record::Sequence(0), true);
+        (batch.base_offset, batch.partition_leader_epoch) = (Offset(2), LeaderEpoch(1));
+        batch.append(Timestamp(1), None, None);
+        broker.log().append_as_follower(&batch.build().into(), Timestamp(1)).unwrap();
+
+        let replicas = broker.tiering.replicas.clone();
+        let partition = replicas.partition("letters", 0).unwrap();
+        let policy = policy::tests::policy("letters", TIERED);
+        let source = log_source::LogSource::new(replicas, partition, &policy, None);
+        assert_eq!(tier::Source::aborted(&source, Offset(0)..Offset(2)), Ok(Vec::new()));
+        assert_eq!(tier::Source::aborted(&source, Offset(0)..Offset(3)), Err(tier::TierError::Changed));
     });
 }
