@@ -1,5 +1,6 @@
 //! Tests the limits on the producers, groups and transactional ids that clients leave on a broker.
 use protocol::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
+use protocol::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
 use protocol::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
 use protocol::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::delete_groups_request::DeleteGroupsRequest;
@@ -407,6 +408,37 @@ async fn abort_offset_commit(cluster: &Cluster, wire: &mut TestConnection, produ
     let error = send_offsets(cluster, wire, producer, 0).await;
     assert_eq!(send(wire, 0, producer, 3).await, ErrorCode::None);
     error
+}
+
+#[test]
+fn transactions_without_records_are_refused_before_they_lock_out_the_producers_of_other_topics() {
+    with_nodes(1, COORDINATORS, |cluster| async move {
+        let mut wire = connect_to_coordinators(&cluster).await;
+        create_wide_topic(&cluster, &mut wire).await;
+        let partitions = (0..WIDE_PARTITIONS).collect();
+        let topic = AddPartitionsToTxnTopic { name: WIDE.to_owned(), partitions, ..Default::default() };
+
+        for number in 0.. {
+            assert!(number < 200, "the markers of {number} producers are far beyond the limit");
+            let abort = init_producer(&mut wire, &format!("id-{number}")).await;
+            let add = AddPartitionsToTxnRequest {
+                v3_and_below_transactional_id: abort.transactional_id.clone(),
+                v3_and_below_producer_id: abort.producer_id,
+                v3_and_below_topics: vec![topic.clone()],
+                ..Default::default()
+            };
+            match send(&mut wire, number, &add, 3).await {
+                ErrorCode::CoordinatorNotAvailable => break,
+                error => assert_eq!(error, ErrorCode::None),
+            }
+            assert_eq!(send(&mut wire, number, &abort, 3).await, ErrorCode::None);
+            cluster.world.sleep(seconds(0.1)).await;
+        }
+
+        let problems = cluster.running[&1].broker().client_state_notices().problems;
+        assert!(problems[0].contains(SHOWN_CLIENT) && problems[0].contains(WIDE), "{problems:?}");
+        assert_eq!(wire.produce(&batch(1, 0)).await, Ok(0));
+    });
 }
 
 #[test]

@@ -34,8 +34,8 @@ impl Log {
         }
     }
 
-    /// Like the check of an append, for the batch that the group coordinator would write for a TxnOffsetCommit request.
-    pub fn admit_offset_commit(&self, batch: &ProducerBatch) -> Result<bool, StateRefusal> {
+    /// Like the check of an append, for a batch that a request will lead to.
+    pub fn admit_later_batch(&self, batch: &ProducerBatch) -> Result<bool, StateRefusal> {
         self.admit_state(&self.state(), batch)
     }
 

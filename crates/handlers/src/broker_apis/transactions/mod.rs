@@ -1,4 +1,5 @@
 //! The handlers for transactions and producer ids.
+mod producer_admission;
 pub(crate) mod producer_requests;
 pub(crate) mod transaction_admin;
 pub(crate) mod txn_offset_commit;

@@ -23,6 +23,7 @@ use protocol::init_producer_id_request::InitProducerIdRequestView;
 use protocol::init_producer_id_response::InitProducerIdResponse;
 use record::{ProducerEpoch, ProducerId};
 
+use super::producer_admission::admit_markers;
 use crate::broker_apis::auto_topic_creation;
 
 // The first versions that return PRODUCER_FENCED instead of INVALID_PRODUCER_EPOCH (KIP-588).
@@ -157,6 +158,10 @@ fn refused(call: &Call, partitions: &Partitions) -> Option<PartitionErrors> {
 }
 
 async fn add(call: &Call, transactional_id: &str, producer: Producer, partitions: Partitions) -> PartitionErrors {
+    if let Err(error) = admit_markers(call, producer, &partitions) {
+        return same_for_all(&partitions, error);
+    }
+
     let (transactional_id, added) = (transactional_id.to_owned(), partitions.clone());
     let request = TransactionRequest::AddPartitions { transactional_id, producer, partitions: added, version: 0 };
     let error = call.broker.transactions.request(request).await.into_added().err().unwrap_or(ErrorCode::None);

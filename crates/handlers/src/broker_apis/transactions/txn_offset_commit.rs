@@ -15,8 +15,10 @@ use protocol::txn_offset_commit_response::{
 };
 use protocol::{ErrorCode, Uuid, View};
 use record::{ProducerEpoch, ProducerId, Sequence, TopicId};
-use storage::producer_state::{PRODUCER_BYTES, ProducerBatch};
-use storage::{Log, VerificationGuard};
+use storage::VerificationGuard;
+use storage::producer_state::ProducerBatch;
+
+use super::producer_admission::admit;
 
 /// The first TxnOffsetCommit version that identifies topics by id.
 const IDS_SINCE: i16 = 6;
@@ -142,18 +144,4 @@ async fn verify(call: &Call, request: &TxnOffsetCommitRequest) -> Result<Verific
         ErrorCode::TransactionAbortable if call.version < SAYS_ABORTABLE_SINCE => Err(ErrorCode::InvalidTxnState),
         error => Err(error),
     }
-}
-
-/// Refuses the request, as Produce does, if the broker has no memory for a new producer state or another aborted transaction.
-fn admit(call: &Call, log: &Log, batch: &ProducerBatch) -> Result<(), ErrorCode> {
-    let creators = &call.broker.producer_creators;
-    let Ok(adds_state) = log.admit_offset_commit(batch) else {
-        creators.note_refused(call.broker.env.clock.now());
-        return Err(ErrorCode::CoordinatorNotAvailable);
-    };
-
-    if adds_state {
-        creators.note_added(call.client_id(), &call.peer.host(), PRODUCER_BYTES);
-    }
-    Ok(())
 }
