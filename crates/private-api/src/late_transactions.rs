@@ -8,8 +8,8 @@ use crate::Query;
 /// The most transactions that one broker lists. They are those that hold back the most records.
 pub const TRANSACTIONS_MAX: usize = 100;
 
-/// Lists the open transactions whose last record is older than `transaction.max.timeout.ms`, on the partitions that the
-/// broker leads and the caller may describe.
+/// Lists the open transactions whose last record is older than a minute or `transaction.max.timeout.ms`, on the
+/// partitions that the broker leads and the caller may describe.
 #[derive(Deserialize, Serialize)]
 pub struct ListLateTransactions {}
 

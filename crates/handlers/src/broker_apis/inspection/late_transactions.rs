@@ -1,4 +1,6 @@
 //! Responds to the queries by which a health check finds hanging transactions.
+use std::time::Duration;
+
 use data_plane::request_context::Call;
 use metadata::TRANSACTION_STATE_TOPIC;
 use private_api::late_transactions::{
@@ -8,10 +10,13 @@ use private_api::late_transactions::{
 use super::activity::{check_cluster, each_replica};
 use super::refusal::Refusal;
 
+/// A younger transaction may be unknown to a coordinator that has been replaced, and has not learned that yet.
+const IDLE_MAX: Duration = Duration::from_secs(60);
+
 pub(super) async fn list(call: &Call, _: ListLateTransactions) -> Result<Vec<LateTransaction>, Refusal> {
     check_cluster(call)?;
-    let timeout_max = call.broker.transactions.timeout_max();
-    let late_ms = call.broker.env.clock.wall_ms() - timeout_max.as_millis() as i64;
+    let idle_max = call.broker.transactions.timeout_max().min(IDLE_MAX);
+    let late_ms = call.broker.env.clock.wall_ms() - idle_max.as_millis() as i64;
     let now = call.broker.env.clock.now();
 
     // The list is ordered by the records that each transaction holds back, the most first.
@@ -27,7 +32,7 @@ pub(super) async fn list(call: &Call, _: ListLateTransactions) -> Result<Vec<Lat
         for (producer, start, last_timestamp) in replica.log().open_transactions() {
             // The producer chooses the timestamp, which may lie ahead.
             let open_for = call.broker.late_transactions.open_for(name, start, now);
-            if last_timestamp.0 >= late_ms && open_for <= timeout_max {
+            if last_timestamp.0 >= late_ms && open_for <= idle_max {
                 continue;
             }
 
