@@ -1,5 +1,5 @@
 //! Estimates the memory that groups and their members take, and what a request would add to it. A request that only
-//! replaces state adds nothing, so running members can always send heartbeats, rebalance and commit. The offsets of an open
+//! replaces state adds nothing, so running members go on unless their group is to grow. The offsets of an open
 //! transaction are charged although they exist, since they are kept beside the committed ones.
 use env::collections::Collect;
 use protocol::Message;
