@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::Query;
+use crate::repair::TransactionInDoubt;
 
 #[derive(Deserialize, Serialize)]
 pub struct DescribeHealth {}
@@ -34,7 +35,7 @@ pub const FAULTY_RANGES_MAX: usize = 100;
 pub const NOT_ON_DISK: &str = "they were damaged at their upload, and are no longer on the disk";
 
 /// The offsets of a replica whose records are damaged.
-#[derive(Clone, Debug, Deserialize, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub struct FaultyRange {
     pub topic: String,
     pub partition: i32,
@@ -45,6 +46,12 @@ pub struct FaultyRange {
     pub repair: Option<RepairState>,
     /// What holds the repair up.
     pub detail: Option<String>,
+    /// Whether the range may have transaction markers that the replica has never seen.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_hide_markers: bool,
+    /// The transactions that have stopped the last give-up. Health does not list them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub in_doubt: Vec<TransactionInDoubt>,
 }
 
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]

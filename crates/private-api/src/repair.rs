@@ -1,6 +1,8 @@
 //! The queries with which replicas repair their faulty ranges from each other, and with which an operator gives up the
 //! ranges that nobody has.
+use std::fmt;
 use std::ops::Range;
+use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
@@ -45,7 +47,7 @@ pub struct ReplicaChunk {
     pub removal_horizon: i64,
 }
 
-/// The most ranges in a [`RepairTopic`] and in its result.
+/// The most ranges or outcomes in a [`RepairTopic`], and the most ranges in its result.
 pub const RANGES_MAX: usize = 1000;
 
 /// Lists the faulty ranges of a broker's replicas of a topic, which needs Describe on it. To give ranges up needs Delete.
@@ -60,9 +62,48 @@ pub struct RepairTopic {
     pub give_up: Vec<(i32, Range<i64>)>,
     /// A leader then takes a copy that is compacted differently, and disregards the others that do not fit its log.
     pub is_forced: bool,
+    /// Whether each of these transactions in doubt is committed or aborted.
+    pub outcomes: Vec<(TransactionPlace, bool)>,
 }
 
 impl Query for RepairTopic {
     const NAME: &'static str = "RepairTopic";
     type Result = Vec<FaultyRange>;
+}
+
+/// Names a transaction by its last record before a lost range.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
+pub struct TransactionPlace {
+    pub partition: i32,
+    pub last_offset: i64,
+}
+
+/// The fields are those of `storage::TransactionInDoubt`.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct TransactionInDoubt {
+    pub place: TransactionPlace,
+    pub producer: i64,
+    pub first_offset: i64,
+    pub lost_start: i64,
+    pub next_marker: Option<(i64, bool)>,
+    pub has_later_records: bool,
+    /// The outcome with which the give-up has failed, if one was stated.
+    pub stated_commit: Option<bool>,
+}
+
+impl fmt::Display for TransactionPlace {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.partition, self.last_offset)
+    }
+}
+
+impl FromStr for TransactionPlace {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let parse = |(partition, offset): (&str, &str)| {
+            Some(Self { partition: partition.parse().ok()?, last_offset: offset.parse().ok()? })
+        };
+        text.split_once(':').and_then(parse).ok_or("expected PARTITION:OFFSET, as --give-up prints it")
+    }
 }

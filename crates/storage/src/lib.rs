@@ -98,7 +98,7 @@ pub use kept_strays::{KeptStray, KeptStrays};
 pub use log::repair::prefix_backup::PrefixBackup;
 pub use log::repair::{
     CheckedChunk, DamagedSegment, InPlaceWrite, KeyScan, LogChunk, Mismatch, RepairError, SegmentRepair,
-    UncommittedTransaction, remote_filler,
+    StatedOutcomes, TransactionInDoubt, UncommittedTransaction, remote_filler,
 };
 pub use log::{
     AppendError, AppendedBatch, CleanerPause, FileSlice, Log, LogListener, LogOffsets, LogStartError, Read, ReadError,

@@ -114,8 +114,7 @@ mod tests {
     /// The report names each of its fields, so that a new kind of finding does not compile until it is added here.
     fn report_with_every_problem() -> HealthReport {
         let notice = || NodeNotice { node: 1, text: String::new() };
-        let range =
-            FaultyRange { topic: "t".to_owned(), partition: 0, start: 0, end: None, repair: None, detail: None };
+        let range = FaultyRange { topic: "t".to_owned(), ..FaultyRange::default() };
         let blocked =
             |cause| Blocked { reason: Reason::Heal, broker: None, cause, partitions: 1, message: String::new() };
         let mut nodes = NodeFindings::default();

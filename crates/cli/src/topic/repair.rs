@@ -1,15 +1,20 @@
 //! `ottla topic repair` shows the damaged records of a topic and the state of their repair, and gives up those that no
 //! replica has.
+use std::collections::BTreeMap;
+
 use clap::Args;
 use client::admin::node_health::FaultyReplicaRange;
 use client::admin::topic_repair::{GiveUpOutcome, TopicRepair};
+use client::admin::transactions_in_doubt;
 use env::Env;
+use env::collections::Collect;
 use metadata::TRANSACTION_STATE_TOPIC;
+use private_api::repair::{TransactionInDoubt, TransactionPlace};
 
 use crate::command_error::{Exit, Failure};
 use crate::connection_args::ConnectionArgs;
 use crate::standard_streams::Console;
-use crate::table_output::{Output, Table, counted};
+use crate::table_output::{Output, Table, counted, printable};
 
 #[derive(Args, Debug)]
 pub struct Repair {
@@ -29,6 +34,14 @@ pub struct Repair {
     #[arg(long, requires = "give_up")]
     force: bool,
 
+    /// Commit these transactions in doubt, which an earlier --give-up has listed; separated by commas
+    #[arg(long, requires = "give_up", value_delimiter = ',', value_name = "PARTITION:OFFSET")]
+    commit: Vec<TransactionPlace>,
+
+    /// Abort these transactions in doubt
+    #[arg(long, requires = "give_up", value_delimiter = ',', value_name = "PARTITION:OFFSET")]
+    abort: Vec<TransactionPlace>,
+
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
@@ -45,9 +58,10 @@ const REFUSED: &str = "nothing was given up";
 
 impl Repair {
     pub async fn run(self, env: Env, console: &mut Console) -> Result<(), Failure> {
+        let outcomes = self.outcomes()?;
         let session = self.connect.session(&env, console)?;
-        let repair =
-            TopicRepair { session: &session, topic: self.topic, partitions: self.partition, is_forced: self.force };
+        let (topic, partitions) = (self.topic, self.partition);
+        let repair = TopicRepair { session: &session, topic, partitions, is_forced: self.force, outcomes };
         let damage = if self.give_up { repair.describe_settled().await? } else { repair.describe().await? };
         Table::of(&["TOPIC", "PARTITION", "BROKER", "START", "END", "REPAIR", "DETAIL"], &damage.ranges)
             .print(self.output, console)?;
@@ -68,7 +82,9 @@ impl Repair {
             return Err(refusal(first));
         }
 
+        let stated = with_stated_outcomes(&repair, &lost)?;
         let offsets = announce(&lost, self.force, console);
+        show_doubts(&repair, stated, console).await;
         if !self.yes && !console.input_is_terminal {
             return Err(Failure::usage(REFUSED).remedy("without a terminal, --yes confirms the loss"));
         }
@@ -79,11 +95,74 @@ impl Repair {
                 console.say(&format!("{verb} {offsets}"));
                 Ok(())
             }
+            GiveUpOutcome::InDoubt(in_doubt) => {
+                let failure = doubt_failure(&in_doubt);
+                show_doubts(&repair, in_doubt, console).await;
+                Err(failure)
+            }
             GiveUpOutcome::Refused(range) => Err(refusal(&range)),
             GiveUpOutcome::Unfinished(range) => Err(Failure::unfinished(format!("the time is up. {range}"))
                 .remedy("a segment that is being written is finished; run the command again with a longer --timeout")),
         }
     }
+
+    fn outcomes(&self) -> Result<BTreeMap<TransactionPlace, bool>, Failure> {
+        if let Some(place) = self.commit.iter().find(|place| self.abort.contains(place)) {
+            return Err(Failure::usage(format!("transaction {place} is named by both --commit and --abort")));
+        }
+
+        let mut outcomes = BTreeMap::new();
+        outcomes.extend(self.commit.iter().map(|place| (*place, true)));
+        outcomes.extend(self.abort.iter().map(|place| (*place, false)));
+        Ok(outcomes)
+    }
+}
+
+/// The transactions that the flags name. Each must be one that an earlier run has found in doubt.
+fn with_stated_outcomes(
+    repair: &TopicRepair<'_>,
+    lost: &[FaultyReplicaRange],
+) -> Result<Vec<TransactionInDoubt>, Failure> {
+    let find = |place: &TransactionPlace| {
+        let mut listed = lost.iter().flat_map(|it| &it.range.in_doubt);
+        listed.find(|it| it.place == *place).cloned().ok_or_else(|| {
+            Failure::usage(format!("{REFUSED}, since no transaction {place} is known to be in doubt"))
+                .remedy("run the command without it, which lists the transactions that are in doubt now")
+        })
+    };
+    repair.outcomes.keys().map(find).collect()
+}
+
+async fn show_doubts(repair: &TopicRepair<'_>, in_doubt: Vec<TransactionInDoubt>, console: &mut Console) {
+    for doubt in transactions_in_doubt::describe(repair.session, &repair.topic, in_doubt).await {
+        let effect = match repair.outcomes.get(&doubt.transaction.place) {
+            Some(true) => " With --commit, read_committed consumers get these records.",
+            Some(false) => {
+                " With --abort, read_committed consumers never get these records, and compaction removes them."
+            }
+            None => "",
+        };
+        console.say(&printable(&format!("{doubt}{effect}")));
+    }
+}
+
+fn doubt_failure(in_doubt: &[TransactionInDoubt]) -> Failure {
+    let unstated = in_doubt.iter().filter(|it| it.stated_commit.is_none());
+    let unstated: Vec<String> = unstated.map(|it| it.place).collect_set().iter().map(ToString::to_string).collect();
+    if unstated.is_empty() {
+        let what = "the offsets behind these transactions are not given up, since the stated outcomes need more markers \
+                    than were lost";
+        return Failure::usage(what)
+            .remedy("some of them have ended with their next marker, so state its outcome for those");
+    }
+
+    Failure::usage("the offsets behind these transactions are not given up, since their outcomes are in doubt").remedy(
+        format!(
+            "run the command again, and name each of {} after --commit or --abort. \
+         docs/repair.md#transactions-in-doubt says how to find an outcome",
+            unstated.join(",")
+        ),
+    )
 }
 
 /// Says what will be lost, and returns how much that is.
@@ -100,10 +179,6 @@ fn announce(lost: &[FaultyReplicaRange], is_forced: bool, console: &mut Console)
     console.say(
         "warning: transactions may lose some of their records, and in a compacted topic older values and deleted keys \
          may come back. Your backups, set-aside/ and some stray logs were not searched",
-    );
-    console.say(
-        "warning: a transaction whose marker was lost in a damaged journal gets the outcome of its producer's next marker, \
-         which may be the wrong one. Without another it stays open, and `ottla transaction list --hanging` names it",
     );
     if lost.iter().any(|it| it.range.topic == TRANSACTION_STATE_TOPIC) {
         console.say(

@@ -50,6 +50,7 @@ pub mod topics;
 pub mod traffic;
 mod transaction_health;
 pub mod transactions;
+pub mod transactions_in_doubt;
 pub mod users;
 pub mod verification;
 

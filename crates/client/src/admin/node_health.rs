@@ -168,7 +168,7 @@ impl std::fmt::Display for NodeNotice {
 
 impl std::fmt::Display for FaultyReplicaRange {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let FaultyRange { topic, partition, start, end, repair, detail } = &self.range;
+        let FaultyRange { topic, partition, start, end, repair, detail, .. } = &self.range;
         let last = end.map_or("its end".to_owned(), |end| end.saturating_sub(1).to_string());
         write!(f, "On broker {}, {topic}-{partition} is damaged from offset {start} to {last}.", self.broker)?;
 

@@ -1,11 +1,12 @@
 //! Lists the faulty ranges of a topic's replicas, and has the brokers give up those that no replica has. Each broker looks
 //! at the other replicas and the bucket itself, once more while it writes.
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use env::collections::Collect;
 use private_api::health::{FaultyRange, RepairState};
-use private_api::repair::RepairTopic;
+use private_api::repair::{RepairTopic, TransactionInDoubt, TransactionPlace};
 use protocol::ErrorCode;
 
 use super::node_health::FaultyReplicaRange;
@@ -19,6 +20,8 @@ pub struct TopicRepair<'a> {
     pub partitions: Vec<i32>,
     /// See [`RepairTopic::is_forced`].
     pub is_forced: bool,
+    /// Whether each of these transactions in doubt is to be committed.
+    pub outcomes: BTreeMap<TransactionPlace, bool>,
 }
 
 #[derive(Default)]
@@ -31,6 +34,8 @@ pub struct TopicDamage {
 
 pub enum GiveUpOutcome {
     Done,
+    /// These transactions need outcomes, or their stated ones need more markers than can have been lost.
+    InDoubt(Vec<TransactionInDoubt>),
     /// A source that may have this range cannot be read any more.
     Refused(FaultyReplicaRange),
     /// This range was still faulty at the timeout.
@@ -75,8 +80,8 @@ impl TopicRepair<'_> {
         }
     }
 
-    /// The ranges that may be given up. They are those of one replica of each partition, if possible the leader's, from
-    /// which the others then repair.
+    /// The ranges that may be given up. They are those of one replica of each partition, from which the others then repair.
+    /// If possible that is one which knows the outcomes of its transactions, and then the leader.
     pub fn lost(&self, damage: &TopicDamage) -> Vec<FaultyReplicaRange> {
         let leads = |it: &FaultyReplicaRange| damage.leaders.get(&it.range.partition) == Some(&it.broker);
         let lost = damage.ranges.iter().filter(|it| match it.range.repair {
@@ -85,13 +90,16 @@ impl TopicRepair<'_> {
             Some(RepairState::Repairing | RepairState::Waiting) | None => false,
         });
 
+        let replica_of = |it: &FaultyReplicaRange| (it.range.partition, it.broker);
+        let in_doubt = damage.ranges.iter().filter(|it| it.range.may_hide_markers).map(replica_of).collect_set();
         let mut chosen = BTreeMap::new();
         for range in lost.clone() {
-            if leads(range) || !chosen.contains_key(&range.range.partition) {
-                chosen.insert(range.range.partition, range.broker);
-            }
+            let needs_force = range.range.repair == Some(RepairState::NeedsCopy);
+            let rank = (needs_force, !in_doubt.contains(&replica_of(range)), leads(range), Reverse(range.broker));
+            let best = chosen.entry(range.range.partition).or_insert(rank);
+            *best = rank.max(*best);
         }
-        lost.filter(|it| chosen[&it.range.partition] == it.broker).cloned().collect()
+        lost.filter(|it| chosen[&it.range.partition].3 == Reverse(it.broker)).cloned().collect()
     }
 
     /// Gives up these ranges and no others, and waits until no replica has them as faulty. After a refusal or an error
@@ -104,7 +112,7 @@ impl TopicRepair<'_> {
         }
 
         let outcome = self.renew_until_settled(&queries, lost).await;
-        if matches!(outcome, Ok(GiveUpOutcome::Refused(_)) | Err(_)) {
+        if matches!(outcome, Ok(GiveUpOutcome::InDoubt(_) | GiveUpOutcome::Refused(_)) | Err(_)) {
             let mut withdrawn = Ok(());
             for (broker, mut query) in queries {
                 query.give_up.iter_mut().for_each(|(_, offsets)| offsets.end = offsets.start);
@@ -123,6 +131,8 @@ impl TopicRepair<'_> {
         let deadline = self.session.deadline();
         loop {
             let mut is_written = true;
+            let mut are_all_stopped = true;
+            let mut in_doubt = Vec::new();
             for (&broker, query) in queries {
                 let mut left = inspect::ask(self.session, broker, query).await?;
                 left.retain(|range| lost.iter().any(|it| it.broker == broker && overlap(&it.range, range)));
@@ -130,6 +140,18 @@ impl TopicRepair<'_> {
                 if let Some(range) = left.iter().find(|range| range.repair == Some(RepairState::Waiting)) {
                     return Ok(GiveUpOutcome::Refused(FaultyReplicaRange { broker, range: range.clone() }));
                 }
+
+                // A list with other outcomes is that of an earlier run.
+                for ranges in left.chunk_by(|one, other| one.partition == other.partition) {
+                    let listed: Vec<_> = ranges.iter().flat_map(|range| range.in_doubt.clone()).collect();
+                    let is_current = listed.iter().all(|it| it.stated_commit == self.outcomes.get(&it.place).copied());
+                    are_all_stopped &= is_current && !listed.is_empty();
+                    in_doubt.extend(listed.into_iter().filter(|_| is_current));
+                }
+            }
+            let is_late = self.session.env.clock.now() + 2 * POLL_INTERVAL >= deadline;
+            if !in_doubt.is_empty() && (are_all_stopped || is_late) {
+                return Ok(GiveUpOutcome::InDoubt(in_doubt));
             }
 
             let ranges = self.describe().await?.ranges;
@@ -149,6 +171,7 @@ impl TopicRepair<'_> {
             partitions: self.partitions.clone(),
             give_up: Vec::new(),
             is_forced: self.is_forced,
+            outcomes: self.outcomes.iter().map(|(place, commits)| (*place, *commits)).collect(),
         }
     }
 

@@ -27,7 +27,7 @@ const IDS_PER_REQUEST: usize = 1000;
 const KEY_TYPE_TRANSACTION: i8 = 1;
 
 /// A transactional id with its current or last transaction.
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 pub struct Transaction {
     #[serde(rename = "transactional_id")]
     pub id: String,

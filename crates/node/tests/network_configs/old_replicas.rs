@@ -378,7 +378,7 @@ fn an_outdated_log_that_has_the_leader_s_damaged_records_stays_and_brings_no_del
         assert_eq!(cluster.replica_on(3).log().high_watermark_learned(), Offset(3));
 
         let give_up = vec![(0, 0..cluster.replica_on(2).log().faulty_ranges()[0].end.0)];
-        let query = RepairTopic { topic: TOPIC.to_owned(), partitions: Vec::new(), give_up, is_forced: true };
+        let query = RepairTopic { topic: TOPIC.to_owned(), give_up, is_forced: true, ..RepairTopic::default() };
         damaged_replicas::give_up(&cluster, 2, &query).await;
         cluster.until(|cluster| cluster.partition().isr.len() == 2).await;
         assert!(cluster.live_keys(2).contains("first"));
@@ -434,7 +434,7 @@ fn a_log_that_has_applied_a_tombstone_is_not_replaced_by_a_copy_of_a_leader_that
         assert!(Arc::ptr_eq(&cluster.replica_on(2).log(), &follower), "the follower has copied the deleted key");
 
         let give_up = vec![(0, 2..leader.faulty_ranges()[0].end.0)];
-        let query = RepairTopic { topic: TOPIC.to_owned(), partitions: Vec::new(), give_up, is_forced: true };
+        let query = RepairTopic { topic: TOPIC.to_owned(), give_up, is_forced: true, ..RepairTopic::default() };
         damaged_replicas::give_up(&cluster, 3, &query).await;
         cluster.until(|cluster| cluster.partition().isr.len() == 2).await;
         assert!(cluster.live_keys(2).contains("first"));

@@ -47,7 +47,7 @@ async fn first_range(cluster: &BucketCluster, id: i32) -> FaultyRange {
 }
 
 async fn give_up(cluster: &BucketCluster, id: i32, is_forced: bool) {
-    let query = RepairTopic { topic: TOPIC.to_owned(), partitions: Vec::new(), give_up: vec![(0, 0..3)], is_forced };
+    let query = RepairTopic { topic: TOPIC.to_owned(), give_up: vec![(0, 0..3)], is_forced, ..RepairTopic::default() };
     cluster.query(id, &query).await.unwrap();
 }
 

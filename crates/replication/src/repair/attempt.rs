@@ -8,7 +8,7 @@ use std::time::Duration;
 use env::spawn::run_blocking;
 use env::{Env, Instant};
 use record::{BrokerId, Offset};
-use storage::{DamagedSegment, InPlaceWrite, KeyScan, RepairError, SegmentRepair, Ticket};
+use storage::{DamagedSegment, InPlaceWrite, KeyScan, RepairError, SegmentRepair, Ticket, TransactionInDoubt};
 
 use super::source_selection::MissingRange;
 use super::sources::{Source, SourceVersion, Sources};
@@ -278,10 +278,7 @@ impl Attempt<'_> {
             {
                 match self.find(offsets).await {
                     Ok(chunk) => self.step(repair, move |repair| repair.add(&chunk)).await?,
-                    Err(missing) if self.may_give_up(&missing) => {
-                        let end = missing.offsets.end;
-                        self.step(repair, move |repair| repair.give_up(end)).await?;
-                    }
+                    Err(missing) if self.give_up(repair, &missing).await? => {}
                     Err(_) => return Ok(None),
                 }
             }
@@ -342,6 +339,24 @@ impl Attempt<'_> {
             tracing::warn!(%partition, from = %lost.start, to = %lost.end, "damaged records are given up");
         }
         tracing::info!(%partition, segment = %self.segment.base_offset(), "a damaged segment is repaired");
+    }
+
+    /// Returns false without the operator's consent, or without the outcomes of the transactions in doubt.
+    async fn give_up(
+        &mut self,
+        repair: &mut Option<SegmentRepair>,
+        missing: &MissingRange,
+    ) -> Result<bool, RepairError> {
+        let Some(consent) = self.consent.clone().filter(|_| self.may_give_up(missing)) else { return Ok(false) };
+        let (end, outcomes) = (missing.offsets.end, consent.outcomes.clone());
+        match self.step(repair, move |repair| repair.give_up(end, &outcomes)).await {
+            Err(RepairError::InDoubt(transactions)) => {
+                let stated = |it: &TransactionInDoubt| consent.outcomes.get(&it.last_offset).copied();
+                self.status.in_doubt = transactions.iter().map(|it| (it.clone(), stated(it))).collect();
+                Ok(false)
+            }
+            given_up => given_up.map(|()| true),
+        }
     }
 
     fn may_give_up(&self, missing: &MissingRange) -> bool {

@@ -67,7 +67,17 @@ impl Replicas {
         if version != Some(self.repairs().verified_file(&segment)) || !log.is_faulty_at(from) {
             return unavailable("has yet to verify its own file");
         }
-        ReplicaRead::Lacking { end: end.min(segment.offsets().end.0) }
+
+        let end = end.min(segment.offsets().end.0);
+        match log.read_unrecorded_tail(from).await {
+            Ok(Ok(None)) => ReplicaRead::Lacking { end },
+            Ok(Ok(Some(tail))) if tail.offsets.start > from => {
+                ReplicaRead::Lacking { end: end.min(tail.offsets.start.0) }
+            }
+            Ok(Ok(Some(tail))) if is_current => ReplicaRead::Found(encode(tail)),
+            Ok(Ok(Some(_))) => unavailable("has not yet compared its log with a leader's"),
+            Ok(Err(_)) | Err(_) => unavailable("cannot read the end of its own file"),
+        }
     }
 }
 

@@ -1,7 +1,9 @@
-//! Reads the records of a faulty range from one source: another replica, the bucket, or the strays of a broker.
+//! Reads the records of a faulty range from one source: another replica, the bucket, the strays of a broker, or the
+//! end of a file that was put back.
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use env::{Env, Instant};
@@ -26,7 +28,7 @@ pub(super) struct Sources {
 pub(super) struct Wanted<'a> {
     pub replicas: &'a Replicas,
     pub partition: &'a Partition,
-    pub log: &'a Log,
+    pub log: &'a Arc<Log>,
     pub offsets: Range<Offset>,
 }
 
@@ -36,6 +38,8 @@ pub(super) enum Source {
     Bucket,
     /// This broker or one that is no replica. It may still have an earlier log of the partition.
     Strays(BrokerId),
+    /// The log's own files, beyond the ends that it has recorded for them.
+    UnrecordedTail,
 }
 
 /// It changes when a source is compacted, or responds from another log or backup.
@@ -84,6 +88,7 @@ impl Sources {
                     }
                     read.map_err(|error| format!("cannot be read: {error}"))
                 }
+                (Source::UnrecordedTail, _) => read_unrecorded_tail(wanted).await,
                 (Source::Bucket, None) => Err("cannot be read without `ottla.tier.url`".to_owned()),
             }
         });
@@ -155,7 +160,7 @@ fn has_records(chunk: &LogChunk, offsets: &Range<Offset>) -> bool {
 }
 
 /// The sources in the order in which they are asked, or `None` if the partition is being deleted.
-pub(super) fn sources_of(Wanted { replicas, log, .. }: &Wanted<'_>) -> Option<Vec<Source>> {
+pub(super) fn sources_of(Wanted { replicas, log, offsets, .. }: &Wanted<'_>) -> Option<Vec<Source>> {
     let image = replicas.image();
     let node = replicas.node_and_epoch().0;
     let assignment = image.topics.partition(id_of(log))?;
@@ -166,7 +171,17 @@ pub(super) fn sources_of(Wanted { replicas, log, .. }: &Wanted<'_>) -> Option<Ve
     let is_uploaded = log.is_tiered() || replicas.tier().is_some() && bucket_purpose(topic, &config).is_some();
     let active = image.brokers.iter().filter(|broker| broker.is_active()).map(|broker| broker.id);
     let strays = [node].into_iter().chain(active.filter(|id| !assignment.replicas.contains(id))).map(Source::Strays);
-    Some(others.chain(is_uploaded.then_some(Source::Bucket)).chain(strays).collect())
+    let tail = log.may_hide_markers_from(offsets.start).then_some(Source::UnrecordedTail);
+    Some(others.chain(is_uploaded.then_some(Source::Bucket)).chain(strays).chain(tail).collect())
+}
+
+async fn read_unrecorded_tail(Wanted { log, offsets, .. }: &Wanted<'_>) -> Result<Response, String> {
+    let read = log.read_unrecorded_tail(offsets.start).await.map_err(|_| "is being closed")?;
+    match read.map_err(|error| format!("cannot be read: {error}"))? {
+        Some(chunk) if chunk.offsets.start <= offsets.start => Ok(Response::Found(chunk, [0; 2])),
+        Some(chunk) => Ok(Response::Lacking { end: chunk.offsets.start }),
+        None => Ok(LACKS_ALL),
+    }
 }
 
 async fn read_bucket(tier: &Tier, key: PartitionKey, offsets: &Range<Offset>) -> Result<Response, TierError> {
@@ -231,6 +246,7 @@ impl fmt::Display for Source {
         match self {
             Self::Broker(id) | Self::Strays(id) => write!(f, "broker {id}"),
             Self::Bucket => f.write_str("the bucket"),
+            Self::UnrecordedTail => f.write_str("the file that was put back"),
         }
     }
 }

@@ -9,9 +9,9 @@ use env::collections::Collect;
 use env::sync::Mutex;
 use env::{Clock, Instant};
 use private_api::health::{FaultyRange, RepairState};
-use private_api::repair::{RANGES_MAX, RepairTopic};
+use private_api::repair::{RANGES_MAX, RepairTopic, TransactionInDoubt, TransactionPlace};
 use record::{BrokerId, Offset};
-use storage::{DamagedSegment, Log, RepairError};
+use storage::{DamagedSegment, Log, RepairError, StatedOutcomes};
 
 use super::source_selection::MissingRange;
 use crate::damage_reports::id_of;
@@ -46,6 +46,8 @@ pub(super) struct SegmentStatus {
     /// Whether a read has gone on failing after a verification, which another one would not change.
     pub is_read_failure_verified: bool,
     failure: Option<RepairError>,
+    /// The transactions that have stopped the last give-up, each with the outcome that was stated for it.
+    pub in_doubt: Vec<(storage::TransactionInDoubt, Option<bool>)>,
     /// The [`DamagedSegment::file_version`] that was verified last.
     pub verified_file: Option<(i64, u64)>,
     pub preparing_since: Option<Instant>,
@@ -60,6 +62,7 @@ pub(super) struct SegmentStatus {
 pub(super) struct Consent {
     pub ranges: Vec<Range<Offset>>,
     pub is_forced: bool,
+    pub outcomes: StatedOutcomes,
 }
 
 /// The command renews its consent while it runs.
@@ -117,6 +120,8 @@ impl Repairs {
             end,
             repair: Some(repair),
             detail,
+            may_hide_markers: log.may_hide_markers_from(start),
+            in_doubt: Vec::new(),
         };
 
         let mut ranges: Vec<FaultyRange> = Vec::new();
@@ -134,6 +139,25 @@ impl Repairs {
         if log.faulty_ranges().last().is_some_and(|last| last.end == Offset(i64::MAX)) {
             let detail = "the log may have lost its last records".to_owned();
             ranges.push(range(log.ends().log_end, None, RepairState::NeedsCopy, Some(detail)));
+        }
+        ranges
+    }
+
+    /// Like [`Self::describe`], with the transactions in doubt.
+    fn describe_with_doubts(&self, log: &Arc<Log>) -> Vec<FaultyRange> {
+        let mut ranges = self.describe(log);
+        for (transaction, stated_commit) in self.statuses(log).into_iter().flat_map(|(_, status)| status.in_doubt) {
+            let lost_start = transaction.lost_start.0;
+            let Some(range) = ranges.iter_mut().rfind(|range| range.start <= lost_start) else { continue };
+            range.in_doubt.push(TransactionInDoubt {
+                place: TransactionPlace { partition: range.partition, last_offset: transaction.last_offset.0 },
+                producer: transaction.producer_id.0,
+                first_offset: transaction.first_offset.0,
+                lost_start,
+                next_marker: transaction.next_marker.map(|(offset, commits)| (offset.0, commits)),
+                has_later_records: transaction.has_later_records(),
+                stated_commit,
+            });
         }
         ranges
     }
@@ -185,11 +209,15 @@ impl Repairs {
     fn allow(&self, log: &Log, consent: Consent) -> bool {
         let now = self.clock.now();
         let is_new = self.consent(log, now).is_none_or(|before| *before != consent);
+        let is_withdrawal = consent.ranges.iter().all(Range::is_empty);
         self.with_log(log, |log| {
             log.consent = Some((Arc::new(consent), now + CONSENT_TIME));
             for segment in log.segments.values_mut().filter(|_| is_new) {
                 segment.due_at = now;
                 segment.verified_file = None;
+                if !is_withdrawal {
+                    segment.in_doubt.clear();
+                }
             }
         })
         .is_some_and(|()| is_new)
@@ -218,7 +246,11 @@ impl Replicas {
             let index = log.name().partition;
             let allowed = query.give_up.iter().filter(|(partition, _)| *partition == index);
             let ranges: Vec<_> = allowed.map(|(_, offsets)| Offset(offsets.start)..Offset(offsets.end)).collect();
-            if !ranges.is_empty() && self.repairs().allow(&log, Consent { ranges, is_forced: query.is_forced }) {
+            let outcomes = query.outcomes.iter().filter(|(place, _)| place.partition == index);
+            let outcomes = outcomes.map(|(place, commits)| (Offset(place.last_offset), *commits)).collect_map();
+
+            let consent = Consent { ranges, is_forced: query.is_forced, outcomes };
+            if !consent.ranges.is_empty() && self.repairs().allow(&log, consent) {
                 changed.insert(index);
             }
         }
@@ -226,7 +258,8 @@ impl Replicas {
     }
 
     pub fn describe_repairs(&self, query: &RepairTopic) -> Vec<FaultyRange> {
-        self.damaged_logs_of(query).iter().flat_map(|log| self.repairs().describe(log)).take(RANGES_MAX).collect()
+        let logs = self.damaged_logs_of(query);
+        logs.iter().flat_map(|log| self.repairs().describe_with_doubts(log)).take(RANGES_MAX).collect()
     }
 
     fn damaged_logs_of(&self, query: &RepairTopic) -> Vec<Arc<Log>> {

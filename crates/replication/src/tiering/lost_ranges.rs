@@ -68,5 +68,6 @@ fn describe(name: &TopicPartition, offsets: &Range<Offset>) -> FaultyRange {
         end: Some(offsets.end.0),
         repair: Some(RepairState::Lost),
         detail: Some(NOT_ON_DISK.to_owned()),
+        ..FaultyRange::default()
     }
 }

@@ -132,7 +132,10 @@ impl LogState {
     pub(super) fn settle_unseen(&mut self) {
         let Some(unseen) = self.producers.unseen() else { return };
         match self.faulty.iter().rfind(|range| range.start < unseen.end) {
-            None => self.producers.forget_unseen(),
+            None => {
+                self.producers.end_transactions_below(self.ends().log_start);
+                self.producers.forget_unseen();
+            }
             Some(last) if last.end <= unseen.first_in_doubt => self.producers.release_unseen(),
             Some(_) => {}
         }

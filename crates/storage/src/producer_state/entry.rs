@@ -86,7 +86,7 @@ impl ProducerEntry {
     }
 
     /// The offset of the last record, or `NONE` if no batch of the current epoch is known.
-    pub(super) fn last_offset(&self) -> Offset {
+    pub(crate) fn last_offset(&self) -> Offset {
         self.batches().last().map_or(Offset::NONE, |batch| batch.last_offset)
     }
 

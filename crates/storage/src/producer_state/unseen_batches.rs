@@ -20,6 +20,8 @@ pub(crate) enum OutcomeCorrection {
     /// The marker lies within what the state takes for one aborted or open transaction. The rest of that begins at
     /// `next_first_offset`, if it has records.
     Split { id: ProducerId, marker: Offset, committed: bool, next_first_offset: Option<Offset> },
+    /// The offset has another batch than the abort marker that the state lists.
+    Unlist { marker: Offset },
 }
 
 impl UnseenBatches {
@@ -60,6 +62,15 @@ impl ProducerState {
         }
     }
 
+    /// Ends the open transactions whose records are all deleted. Their markers may have been deleted unseen, and they would
+    /// then hold the last stable offset for ever.
+    pub(crate) fn end_transactions_below(&mut self, log_start: Offset) {
+        self.transactions.open.retain(|first_offset, id| {
+            let entry = self.producers.get_mut(id).filter(|it| it.last_offset().max(*first_offset) < log_start);
+            entry.map(|entry| entry.txn_first_offset = None).is_none()
+        });
+    }
+
     pub(crate) fn forget_unseen(&mut self) {
         self.transactions.unseen = None;
     }
@@ -76,6 +87,7 @@ impl ProducerState {
                         self.list_aborted(id, first_offset, marker);
                     }
                 }
+                OutcomeCorrection::Unlist { marker } => self.transactions.aborted.retain(|it| it.last_offset != marker),
             }
         }
 

@@ -1,4 +1,5 @@
 //! Tests the repair of faulty ranges from other copies of a log, and the ranges that are given up.
+mod transactions_in_doubt;
 mod unseen_markers;
 
 use std::io::IoSlice;
@@ -14,7 +15,7 @@ use storage::batch_validation::Origin;
 use storage::producer_state::TransactionVersion;
 use storage::{
     CheckedChunk, DamagedSegment, InPlaceWrite, KeyScan, Log, LogChunk, LogConfig, Mismatch, ReadError, RepairError,
-    SegmentRepair, Settings,
+    SegmentRepair, Settings, StatedOutcomes,
 };
 
 use crate::consumer::{CLIENT, MARKER, append, end, fetch, plain, transactional};
@@ -25,6 +26,8 @@ use crate::transaction_model::{DELETE_RETENTION_MS, config};
 struct Replica {
     test: Harness,
     log: Arc<Log>,
+    /// What the operator states when offsets are given up.
+    outcomes: StatedOutcomes,
 }
 
 #[derive(Debug, PartialEq)]
@@ -76,7 +79,7 @@ impl Replica {
     fn on(disk: Disk) -> Self {
         let test = Harness::on(disk, quick()).unwrap();
         test.run();
-        Self { log: test.log("t"), test }
+        Self { log: test.log("t"), test, outcomes: StatedOutcomes::new() }
     }
 
     fn segment_files(&self) -> Vec<PathBuf> {
@@ -157,9 +160,13 @@ impl Replica {
     fn write(&self, repair: &mut SegmentRepair, sources: &[&Replica], gives_up: bool) -> Result<(), Stop> {
         while !repair.is_whole() {
             let Some(wanted) = repair.copy_own(repair.remaining().end)? else { continue };
+            if let Some(tail) = self.test.wait(self.log.read_unrecorded_tail(wanted.start))? {
+                repair.add(&self.log.check_chunk(tail, &wanted).map_err(Stop::Mismatch)?)?;
+                continue;
+            }
             match sources.iter().find(|source| source.chunk(wanted.start).is_ok()) {
                 Some(source) => repair.add(&self.take(source, &wanted)?)?,
-                None if gives_up => repair.give_up(wanted.end)?,
+                None if gives_up => repair.give_up(wanted.end, &self.outcomes)?,
                 None => return Err(Stop::Missing(wanted)),
             }
         }

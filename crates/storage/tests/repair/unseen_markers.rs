@@ -3,21 +3,21 @@ use super::*;
 
 /// The outcomes of two transactions of one producer, and how many other records precede the first marker.
 #[derive(Clone, Copy, Debug)]
-struct History {
-    commits: [bool; 2],
-    gap: i64,
+pub(super) struct History {
+    pub commits: [bool; 2],
+    pub gap: i64,
 }
 
 /// The first gap keeps a transaction within a segment. The second spreads it over three.
 const GAPS: [i64; 2] = [0, 25];
-const DATA_OFFSET: i64 = 1;
+pub(super) const DATA_OFFSET: i64 = 1;
 
 impl History {
-    fn marker_offset(self) -> i64 {
+    pub fn marker_offset(self) -> i64 {
         DATA_OFFSET + self.gap + 1
     }
 
-    fn batches(self) -> Vec<(Vec<u8>, Origin)> {
+    pub fn batches(self) -> Vec<(Vec<u8>, Origin)> {
         let other = |key: u8| (plain(Some(&[key]), Some(&[0; 200])), CLIENT);
         let mut batches = vec![other(0), (transactional(1, 0, 0, Some(b"key1"), Some(b"value1")), CLIENT)];
         batches.extend((1..=self.gap).map(|key| other(key as u8)));
@@ -56,7 +56,7 @@ impl History {
         })
     }
 
-    fn with_unseen(self, offsets: &[i64]) -> Replica {
+    pub fn with_unseen(self, offsets: &[i64]) -> Replica {
         with_damaged_journal(&self.batches(), offsets)
     }
 
@@ -71,20 +71,23 @@ impl History {
 /// Damages a batch, puts the files of the `whole` log in place, and has them verified.
 fn put_back(replica: &Replica, damaged_offset: i64, whole: &Replica) {
     replica.damage([damaged_offset]);
-    for path in replica.segment_files() {
-        let file = replica.test.disk.open(&path, OpenOptions::WRITE).unwrap();
-        file.write_all_at(&[IoSlice::new(&whole.test.disk.visible(&path).unwrap())], 0).unwrap();
-    }
+    replica.segment_files().iter().for_each(|path| put_file_back(replica, path, whole));
     replica.log.damaged_segments()[0].verify().unwrap();
 }
 
-fn histories() -> impl Iterator<Item = History> {
+pub(super) fn put_file_back(replica: &Replica, path: &Path, whole: &Replica) {
+    let disk = &replica.test.disk;
+    let file = disk.open(path, OpenOptions::WRITE).or_else(|_| disk.open(path, OpenOptions::CREATE_NEW)).unwrap();
+    file.write_all_at(&[IoSlice::new(&whole.test.disk.visible(path).unwrap())], 0).unwrap();
+}
+
+pub(super) fn histories() -> impl Iterator<Item = History> {
     let outcomes = [[false, false], [false, true], [true, false], [true, true]];
     outcomes.into_iter().flat_map(|commits| GAPS.map(|gap| History { commits, gap }))
 }
 
 /// A log that has recovered from a kill, after which these batches were damaged in its journal.
-fn with_damaged_journal(batches: &[(Vec<u8>, Origin)], offsets: &[i64]) -> Replica {
+pub(super) fn with_damaged_journal(batches: &[(Vec<u8>, Origin)], offsets: &[i64]) -> Replica {
     let test = Harness::new(Settings { journal_file_bytes: 512 << 10, journal_bytes_max: 8 << 20, ..quick() });
     let log = test.create_with("t", uncompacted());
     for (bytes, origin) in batches {
@@ -109,7 +112,7 @@ fn with_damaged_journal(batches: &[(Vec<u8>, Origin)], offsets: &[i64]) -> Repli
 
 impl Replica {
     /// Like [`Self::damage`], for a log whose files have gaps.
-    fn damage_batch(&self, whole: &Replica, offset: i64) {
+    pub(super) fn damage_batch(&self, whole: &Replica, offset: i64) {
         let written = contents(&whole.log);
         flip_last_bit(&self.test.disk, Batches::new(&written).nth(offset as usize).unwrap().unwrap().bytes());
         assert!(self.faulty().contains(&offset));
@@ -127,12 +130,12 @@ fn flip_last_bit(disk: &Disk, batch: &[u8]) {
     }
 }
 
-fn restarted(replica: &Replica) -> Replica {
+pub(super) fn restarted(replica: &Replica) -> Replica {
     replica.test.run();
     Replica::on(replica.test.disk.durable_image())
 }
 
-fn aborted(replica: &Replica) -> Vec<(i64, i64, i64)> {
+pub(super) fn aborted(replica: &Replica) -> Vec<(i64, i64, i64)> {
     let aborted = replica.log.aborted_transactions(Offset::ZERO..replica.log.ends().log_end).unwrap();
     aborted.iter().map(|it| (it.producer_id.0, it.first_offset.0, it.last_offset.0)).collect()
 }
@@ -174,7 +177,7 @@ fn a_marker_that_changes_an_outcome_is_refused_unless_that_is_in_doubt() {
 }
 
 /// Three producers write and end transactions, some of them empty, among other records.
-fn random_batches(rng: &mut SeededRng) -> Vec<(Vec<u8>, Origin)> {
+pub(super) fn random_batches(rng: &mut SeededRng) -> Vec<(Vec<u8>, Origin)> {
     let mut producers = [(0, 0); 3];
     let mut batches = Vec::new();
     for _ in 0..40 {
@@ -252,10 +255,7 @@ fn the_files_of_a_backup_correct_the_only_replica_in_any_order() {
         whole.test.close();
         let whole = Replica::on(whole.test.disk.kill());
 
-        // Recovery may put a batch beside a segment's border into the other segment, which no backup then fits.
-        let bases: Vec<_> = whole.log.segment_summaries().iter().map(|segment| segment.base_offset.0).collect();
-        let inner = (1..batches.len() as i64 - 1).filter(|it| !bases.contains(it) && !bases.contains(&(it + 1)));
-        let unseen: Vec<_> = inner.filter(|_| rng.next_u64().is_multiple_of(8)).collect();
+        let unseen: Vec<_> = (1..batches.len() as i64 - 1).filter(|_| rng.next_u64().is_multiple_of(12)).collect();
         let replica = with_damaged_journal(&batches, &unseen);
         replica.test.close();
         let replica = Replica::on(replica.test.disk.kill());
@@ -265,13 +265,12 @@ fn the_files_of_a_backup_correct_the_only_replica_in_any_order() {
             paths.reverse();
         }
         for path in paths {
-            let disk = &replica.test.disk;
-            let file = disk.open(&path, OpenOptions::WRITE).or_else(|_| disk.open(&path, OpenOptions::CREATE_NEW));
-            let file = file.unwrap();
-            file.write_all_at(&[IoSlice::new(&whole.test.disk.visible(&path).unwrap())], 0).unwrap();
+            put_file_back(&replica, &path, &whole);
             replica.log.damaged_segments().iter().try_for_each(DamagedSegment::verify).unwrap();
         }
 
+        // A segment is written again if its last batches were lost.
+        assert_eq!(replica.repair(&[], false), Ok(()), "{seed} {unseen:?}");
         for replica in [&replica, &restarted(&replica)] {
             replica.log.damaged_segments().iter().try_for_each(DamagedSegment::verify).unwrap();
             assert_eq!((replica.faulty(), aborted(replica)), (vec![], aborted(&whole)), "{seed} {unseen:?}");
@@ -280,20 +279,20 @@ fn the_files_of_a_backup_correct_the_only_replica_in_any_order() {
     }
 }
 
-/// The source knows that the transaction is aborted, and has lost the batch behind its data too.
 #[test]
-fn a_range_that_is_given_up_does_not_commit_the_unseen_records_before_it() {
-    let batches = History { commits: [false, true], gap: 2 }.batches();
-    let source = restarted(&with_damaged_journal(&batches, &[]));
-    let committed: Vec<_> = source.committed().into_iter().filter(|offset| *offset != 2).collect();
-    source.test.close();
-    let source = Replica::on(source.test.disk.kill());
-    source.damage([2]);
+fn a_backup_brings_back_a_segment_of_which_the_journal_has_lost_every_batch() {
+    let batches = History { commits: [false, true], gap: 25 }.batches();
+    let whole = with_damaged_journal(&batches, &[]);
+    whole.test.close();
+    let whole = Replica::on(whole.test.disk.kill());
+    let second = whole.log.segment_summaries()[1];
+    let replica = with_damaged_journal(&batches, &Vec::from_iter(second.base_offset.0 - 1..second.end_offset.0));
+    replica.test.close();
+    let replica = Replica::on(replica.test.disk.kill());
 
-    let replica = with_damaged_journal(&batches, &[DATA_OFFSET, 2]);
-    assert_eq!(replica.repair(&[&source], true), Ok(()));
-    assert_eq!(replica.committed(), committed);
-    assert_eq!(replica.copy(uncompacted()).committed(), committed);
+    whole.segment_files().iter().for_each(|path| put_file_back(&replica, path, &whole));
+    assert_eq!(replica.repair(&[], false), Ok(()));
+    assert_eq!(contents(&restarted(&replica).log), contents(&whole.log));
 }
 
 #[test]

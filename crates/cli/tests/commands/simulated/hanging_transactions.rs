@@ -21,7 +21,7 @@ const VERSION: i16 = 3;
 
 impl Cluster {
     /// Repeats a request until the broker responds without an error.
-    async fn call<R: Request>(&self, broker: i32, request: &R) -> R::Response {
+    pub(super) async fn call<R: Request>(&self, broker: i32, request: &R) -> R::Response {
         let addresses = Address::parse_list(&format!("{}:9092", self.hosts[&broker].ip())).unwrap();
         let client = Client::new(self.env.clone(), addresses, ConnectionOptions::default());
         let connection = client.any().await.unwrap();

@@ -14,5 +14,6 @@ mod repair;
 mod replication_factor;
 mod search;
 mod takeover;
+mod transactions_in_doubt;
 pub mod unknown_tag_net;
 mod verify;

@@ -36,8 +36,10 @@ pub(super) async fn topic(call: &Call, query: RepairTopic) -> Result<Vec<FaultyR
     let api = if query.give_up.is_empty() { ApiKey::ListOffsets } else { ApiKey::DeleteRecords };
     call.check_as(api, On::Topic(&query.topic))?;
     call.broker.image().topics.by_name(&query.topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    if query.give_up.len() > RANGES_MAX {
-        return Err(Refusal::invalid(format!("at most {RANGES_MAX} ranges can be given up at once")));
+    if query.give_up.len().max(query.outcomes.len()) > RANGES_MAX {
+        return Err(Refusal::invalid(format!(
+            "at most {RANGES_MAX} ranges can be given up, and outcomes stated, at once"
+        )));
     }
 
     // The command renews its consent twice a second, which is no further change.
@@ -79,5 +81,8 @@ fn describe_consent(query: &RepairTopic, index: i32, offsets: &Range<i64>) -> St
         return format!("{partition} gives up nothing more");
     }
     let force = if query.is_forced { " with force" } else { "" };
-    format!("{partition} may give up offsets {} to {}{force}", offsets.start, offsets.end - 1)
+    let outcomes = query.outcomes.iter().filter(|(place, _)| place.partition == index);
+    let outcomes: String =
+        outcomes.map(|(place, commits)| format!(", {} {place}", if *commits { "commit" } else { "abort" })).collect();
+    format!("{partition} may give up offsets {} to {}{force}{outcomes}", offsets.start, offsets.end - 1)
 }

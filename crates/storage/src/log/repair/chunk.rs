@@ -36,7 +36,7 @@ pub struct UncommittedTransaction {
 
 pub(super) const NO_MARKER: Offset = Offset(i64::MAX);
 /// Only a chunk of a single batch is larger.
-const EXCERPT_BYTES_MAX: usize = 1 << 20;
+pub(super) const EXCERPT_BYTES_MAX: usize = 1 << 20;
 /// A read is repeated if it has found damage, or if the log has changed under it.
 const ATTEMPTS_MAX: usize = 3;
 

@@ -10,6 +10,7 @@ use record::{BatchBuilder, BatchMut, BatchView, LeaderEpoch, Offset, ProducerEpo
 
 use super::RepairError;
 use super::chunk::{NO_MARKER, UncommittedTransaction};
+use super::transactions_in_doubt::{StatedOutcomes, TransactionInDoubt, markers_for};
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::{Log, ReadError};
 use crate::producer_snapshots;
@@ -18,7 +19,7 @@ use crate::producer_state::{AbortedTransaction, BatchMetadata};
 /// The transactions that are open at some offset, as a replica that copies the log finds them.
 #[derive(Clone, Default)]
 pub(super) struct OpenTransactions {
-    /// The producer's epoch, and an offset within its transaction.
+    /// The producer's epoch, and the last offset of its transaction so far.
     by_producer: BTreeMap<ProducerId, (ProducerEpoch, Offset)>,
     /// The first offset of each of those transactions, as far as the log was read.
     first_offsets: BTreeMap<ProducerId, Offset>,
@@ -29,6 +30,9 @@ enum LostBatch {
     Data(BatchMetadata, ProducerEpoch),
     Marker { committed: bool },
 }
+
+/// Such batches with their producers, by their first lost offsets.
+type LostBatches = BTreeMap<Offset, (ProducerId, LostBatch)>;
 
 /// How much of the log before and after a lost range is searched for the transactions that reach into it.
 pub(super) const SEARCH_BYTES_MAX: u64 = 2 << 30;
@@ -60,9 +64,11 @@ impl OpenTransactions {
             producer_snapshots::newest(disk, &log.directory, log.log_id(), &log.epochs(), (from, offset))?
         {
             from = snapshot.end();
-            let known = snapshot.producers().filter_map(|(id, it)| Some((id, (it.epoch, it.txn_first_offset?))));
-            open.by_producer.extend(known);
-            open.first_offsets.extend(open.by_producer.iter().map(|(id, (_, first))| (*id, *first)));
+            for (id, entry) in snapshot.producers() {
+                let Some(first_offset) = entry.txn_first_offset else { continue };
+                open.by_producer.insert(id, (entry.epoch, entry.last_offset().max(first_offset)));
+                open.first_offsets.insert(id, first_offset);
+            }
         }
 
         while from < offset {
@@ -79,9 +85,14 @@ impl OpenTransactions {
         Ok(open)
     }
 
-    /// An offset within the producer's open transaction.
+    /// The last offset of the producer's open transaction.
     pub fn offset_of(&self, id: ProducerId) -> Option<Offset> {
         self.by_producer.get(&id).map(|(_, offset)| *offset)
+    }
+
+    /// The producer, the first offset and the last offset of each transaction.
+    pub fn offsets(&self) -> impl Iterator<Item = (ProducerId, Offset, Offset)> {
+        self.by_producer.iter().map(|(id, (_, last_offset))| (*id, self.first_offsets[id], *last_offset))
     }
 
     pub fn into_first_offsets(self) -> BTreeMap<ProducerId, Offset> {
@@ -99,29 +110,54 @@ impl OpenTransactions {
     }
 
     /// Returns the batches for the `lost` offsets, at whose start these transactions are open (blocking). Each
-    /// transaction keeps the outcome that the log knows or has `learned` from a source, and each producer its sequence.
-    pub fn filler(
+    /// transaction keeps the outcome that the log knows, and each producer its sequence.
+    pub fn filler(&self, log: &Log, lost: &Range<Offset>) -> Result<Vec<u8>, RepairError> {
+        let uncommitted = log.state().uncommitted_within(lost);
+        let mut needed = known_batches_within(log, lost, &uncommitted);
+
+        let producers = self.lost_commits(log, lost, &uncommitted)?;
+        let commits: Vec<_> = free_offsets(lost, &needed).zip(producers).collect();
+        for (offset, (_, id)) in commits {
+            needed.insert(offset, (id, LostBatch::Marker { committed: true }));
+        }
+        Ok(self.build(log, lost, needed, &uncommitted))
+    }
+
+    /// Like [`Self::filler`], for offsets that the log may never have seen. Returns `None` unless the transactions that are
+    /// `in_doubt` can get their stated `outcomes`.
+    pub fn filler_with_outcomes(
         &self,
         log: &Log,
         lost: &Range<Offset>,
-        learned: &[UncommittedTransaction],
-    ) -> Result<Vec<u8>, RepairError> {
+        in_doubt: &[TransactionInDoubt],
+        outcomes: &StatedOutcomes,
+    ) -> Option<Vec<u8>> {
         let mut uncommitted = log.state().uncommitted_within(lost);
-        uncommitted.extend(learned.iter().filter(|it| it.first_offset < lost.start && lost.start <= it.marker));
-        let mut needed = last_batches_within(log, lost);
-        for aborted in uncommitted.iter().filter(|it| lost.contains(&it.marker)) {
-            needed.insert(aborted.marker, (aborted.producer_id, LostBatch::Marker { committed: false }));
-        }
-        let mut free = lost.start;
-        for (_, id) in self.lost_commits(log, lost, &uncommitted)? {
-            while let Some((_, taken)) = needed.get(&free) {
-                free = if let LostBatch::Data(batch, _) = taken { batch.last_offset.next() } else { free.next() };
-            }
-            if free < lost.end {
-                needed.insert(free, (id, LostBatch::Marker { committed: true }));
-            }
+        let mut needed = known_batches_within(log, lost, &uncommitted);
+
+        for (offset, id, committed) in markers_for(in_doubt, outcomes, free_offsets(lost, &needed))? {
+            needed.insert(offset, (id, LostBatch::Marker { committed }));
+            uncommitted.retain(|it| it.producer_id != id || it.first_offset > offset);
         }
 
+        // A transaction that has lost all its records needs no outcome, but must not stay open.
+        for open in uncommitted.iter().filter(|it| it.marker == NO_MARKER && lost.contains(&it.first_offset)) {
+            let known = needed.iter().filter(|(_, (id, _))| *id == open.producer_id);
+            let last_known = known.map(|(offset, _)| *offset).fold(open.first_offset, Offset::max);
+            let free = free_offsets(lost, &needed).find(|offset| *offset > last_known);
+            needed.extend(free.map(|offset| (offset, (open.producer_id, LostBatch::Marker { committed: true }))));
+        }
+        Some(self.build(log, lost, needed, &uncommitted))
+    }
+
+    /// Builds the `needed` batches, and empty ones between them.
+    fn build(
+        &self,
+        log: &Log,
+        lost: &Range<Offset>,
+        needed: LostBatches,
+        uncommitted: &[UncommittedTransaction],
+    ) -> Vec<u8> {
         let epochs = log.epochs();
         let mut open = self.clone();
         let mut batches = Vec::new();
@@ -153,7 +189,7 @@ impl OpenTransactions {
             next = batch.next_offset();
         }
         put_empty_batches(next..lost.end, &epochs, &mut batches);
-        Ok(batches)
+        batches
     }
 
     /// Whether one of these transactions, which are open at `offset`, would stay open in a copy of the log although it has
@@ -223,15 +259,31 @@ impl OpenTransactions {
     }
 }
 
-/// The lost batches that the producer state remembers, by their first lost offsets.
-fn last_batches_within(log: &Log, lost: &Range<Offset>) -> BTreeMap<Offset, (ProducerId, LostBatch)> {
+/// The lost batches that the producer state remembers: the producers' last ones, and abort markers.
+fn known_batches_within(log: &Log, lost: &Range<Offset>, uncommitted: &[UncommittedTransaction]) -> LostBatches {
     let mut found = BTreeMap::new();
     for (id, entry) in log.state().producers.producers() {
         for batch in entry.batches().iter().filter(|it| lost.contains(&it.last_offset) && !it.last_sequence.is_none()) {
             found.insert(batch.first_offset().max(lost.start), (id, LostBatch::Data(*batch, entry.epoch)));
         }
     }
+    for aborted in uncommitted.iter().filter(|it| lost.contains(&it.marker)) {
+        found.insert(aborted.marker, (aborted.producer_id, LostBatch::Marker { committed: false }));
+    }
     found
+}
+
+/// The lost offsets that none of the `taken` batches has.
+fn free_offsets(lost: &Range<Offset>, taken: &LostBatches) -> impl Iterator<Item = Offset> {
+    let mut next = lost.start;
+    std::iter::from_fn(move || {
+        while let Some((_, batch)) = taken.get(&next) {
+            next = if let LostBatch::Data(batch, _) = batch { batch.last_offset.next() } else { next.next() };
+        }
+        let free = next;
+        next = next.next();
+        (free < lost.end).then_some(free)
+    })
 }
 
 fn segment_end(log: &Log, offset: Offset) -> Offset {
@@ -248,7 +300,11 @@ fn search_start(log: &Log, offset: Offset) -> Offset {
         size_bytes += u64::from(segment.summary().size_bytes);
         size_bytes >= SEARCH_BYTES_MAX
     });
-    farthest.map_or(Offset::ZERO, |segment| segment.base_offset()).max(state.ends().log_start)
+    let farthest = farthest.map_or(Offset::ZERO, |segment| segment.base_offset());
+
+    // A transaction in doubt is never overlooked.
+    let first_in_doubt = state.producers.unseen().map_or(farthest, |unseen| unseen.first_in_doubt);
+    farthest.min(first_in_doubt).max(state.ends().log_start)
 }
 
 /// Returns the batches for lost offsets that only consumers will read. A consumer skips the records of a producer whose

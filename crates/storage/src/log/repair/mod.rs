@@ -15,6 +15,8 @@ mod restoration;
 mod returned_writes;
 mod segment_repair;
 mod source_checks;
+mod transactions_in_doubt;
+mod unrecorded_tail;
 mod unseen_markers;
 
 use std::ops::Range;
@@ -30,6 +32,7 @@ pub use key_scan::KeyScan;
 use record::{BatchView, Offset, Timestamp};
 pub use segment_repair::SegmentRepair;
 pub use source_checks::{CheckedChunk, Mismatch};
+pub use transactions_in_doubt::{StatedOutcomes, TransactionInDoubt};
 
 use super::damaged_offset_ranges::mark;
 use super::segment_replacement::may_replace;
@@ -50,6 +53,8 @@ pub struct DamagedSegment {
 pub enum RepairError {
     /// A read or a write has failed.
     Failed(String),
+    /// Offsets are given up only once these transactions have stated outcomes for which enough markers can have been lost.
+    InDoubt(Vec<TransactionInDoubt>),
     /// The repair may be repeated once this cause has passed.
     Postponed(&'static str),
     /// The repair needs a source that cannot be read now.
@@ -57,6 +62,7 @@ pub enum RepairError {
 }
 
 const LOG_CHANGED: RepairError = RepairError::Postponed("the log has changed during the repair");
+const EARLIER_RANGE: RepairError = RepairError::Postponed("an earlier range must be repaired first");
 const NO_SPACE: RepairError = RepairError::Postponed("the disk has no space for a second copy of the segment");
 
 /// A repair leaves this much space to producers, or a twentieth of a small disk.
@@ -75,6 +81,11 @@ impl Log {
         };
         let damaged = state.files().segments.iter().filter(is_damaged);
         damaged.map(|segment| DamagedSegment { log: self.clone(), segment: segment.clone() }).collect()
+    }
+
+    /// Whether a faulty range that begins at `start` may have transaction markers that this log has never seen.
+    pub fn may_hide_markers_from(&self, start: Offset) -> bool {
+        self.state().producers.unseen().is_some_and(|unseen| start < unseen.end)
     }
 
     /// Serves these offsets of `segment` again, except where damage was found in it meanwhile.
@@ -231,7 +242,7 @@ impl From<ReadError> for RepairError {
         match error {
             ReadError::Cold | ReadError::Deleted | ReadError::Offline | ReadError::OutOfRange { .. } => LOG_CHANGED,
             ReadError::Corrupt { .. } | ReadError::Io(_) => Self::Failed(error.to_string()),
-            ReadError::Faulty { .. } => Self::Postponed("an earlier range must be repaired first"),
+            ReadError::Faulty { .. } => EARLIER_RANGE,
         }
     }
 }
@@ -240,6 +251,7 @@ impl fmt::Display for RepairError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Failed(error) => write!(f, "the segment cannot be written again: {error}"),
+            Self::InDoubt(_) => f.write_str("the outcome of a transaction is in doubt"),
             Self::Postponed(cause) => f.write_str(cause),
             Self::Unavailable(cause) => f.write_str(cause),
         }

@@ -19,6 +19,8 @@ use crate::producer_state::{OutcomeCorrection, UnseenBatches};
 pub(super) struct OutcomeTracker {
     segment_offsets: Range<Offset>,
     listed: ListedTransactions,
+    /// The producers of the abort markers that the log lists within the segment, by the markers' offsets.
+    listed_markers: BTreeMap<Offset, ProducerId>,
     /// The log has seen the transactions that begin below this offset, and compaction may have removed their markers.
     compacted_end: Offset,
     /// The first offset of each transaction that is open at this point.
@@ -35,9 +37,11 @@ impl OutcomeTracker {
     pub fn begin(log: &Log, segment_offsets: &Range<Offset>) -> Result<Self, RepairError> {
         let open = OpenTransactions::at(log, segment_offsets.start, true)?.into_first_offsets();
         let state = log.state();
+        let aborted = state.producers.aborted_within(segment_offsets.clone());
         Ok(Self {
             segment_offsets: segment_offsets.clone(),
             listed: ListedTransactions::within(&state, segment_offsets),
+            listed_markers: aborted.iter().map(|it| (it.last_offset, it.producer_id)).collect_map(),
             compacted_end: state.compaction.compacted_end(),
             open,
             unfinished_splits: BTreeMap::new(),
@@ -48,6 +52,7 @@ impl OutcomeTracker {
 
     pub fn apply(&mut self, batch: &BatchView<'_>) {
         let (id, offset) = (batch.producer_id(), batch.base_offset());
+        self.unlist_other_markers(batch);
         if let Some(marker) = marker_of(batch) {
             self.apply_marker(id, offset, marker.committed);
         } else if batch.is_transactional() && !batch.is_control() && batch.record_count() > 0 {
@@ -64,6 +69,16 @@ impl OutcomeTracker {
     pub fn pass_damage(&mut self, end: Offset) {
         let first_in_doubt = std::mem::take(&mut self.open).into_values().min().unwrap_or(end);
         self.later_doubts.push(UnseenBatches { first_in_doubt, end });
+    }
+
+    /// A give-up that did not complete has listed abort markers which the log never had.
+    fn unlist_other_markers(&mut self, batch: &BatchView<'_>) {
+        let is_abort = marker_of(batch).is_some_and(|marker| !marker.committed);
+        for (marker, id) in self.listed_markers.range(batch.base_offset()..batch.next_offset()) {
+            if *marker >= self.compacted_end && !(is_abort && *id == batch.producer_id()) {
+                self.corrections.push(OutcomeCorrection::Unlist { marker: *marker });
+            }
+        }
     }
 
     fn apply_marker(&mut self, id: ProducerId, marker: Offset, committed: bool) {

@@ -4,14 +4,14 @@ use std::io::IoSlice;
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
-use env::collections::ColdSort;
 use env::disk::ends_writeback_window;
 use record::{Batches, Offset};
 
 use super::filler::OpenTransactions;
 use super::outcome_correction::OutcomeTracker;
+use super::transactions_in_doubt::{self, StatedOutcomes, TransactionInDoubt};
 use super::unseen_markers::MarkerCheck;
-use super::{CheckedChunk, DamagedSegment, LOG_CHANGED, NO_SPACE, RepairError, UncommittedTransaction};
+use super::{CheckedChunk, DamagedSegment, EARLIER_RANGE, LOG_CHANGED, NO_SPACE, RepairError};
 use crate::Ticket;
 use crate::log::{CleanerPause, ReadError};
 use crate::range_set::unite;
@@ -31,8 +31,8 @@ pub struct SegmentRepair {
     markers: MarkerCheck,
     /// It is there if the log may never have seen the recovered batches. They then correct it, and are not checked.
     outcomes: Option<OutcomeTracker>,
-    /// The aborted and open transactions that go on behind the chunks which such a log has got so far.
-    learned: Vec<UncommittedTransaction>,
+    /// The transactions that were in doubt at the offsets which such a log has given up so far.
+    in_doubt: Vec<TransactionInDoubt>,
     /// The chunks may lack tombstones or transaction markers below this offset.
     removed_end: Option<Offset>,
     /// The offsets that were given up, here or by the source.
@@ -69,7 +69,7 @@ impl SegmentRepair {
             target: log.make_segment(state.config(), summary),
             markers: MarkerCheck::new(&state, &offsets),
             outcomes: None,
-            learned: Vec::new(),
+            in_doubt: Vec::new(),
             remaining: offsets,
             verified: summary.end(),
             rewrites: state.compaction.rewrites(),
@@ -139,12 +139,6 @@ impl SegmentRepair {
         if checked.is_given_up() {
             unite(&mut self.given_up, chunk.offsets.clone());
         }
-        if self.outcomes.is_some() {
-            self.learned.extend(&chunk.uncommitted);
-            self.learned.retain(|it| it.marker >= chunk.offsets.end);
-            self.learned.cold_sort();
-            self.learned.dedup();
-        }
         if !checked.has_all_tombstones() {
             self.removed_end = Some(chunk.removal_horizon.min(chunk.offsets.end));
         }
@@ -155,7 +149,7 @@ impl SegmentRepair {
     }
 
     /// Continues at `end` without the records before it. The caller must know that no other copy has them.
-    pub fn give_up(&mut self, end: Offset) -> Result<(), RepairError> {
+    pub fn give_up(&mut self, end: Offset, outcomes: &StatedOutcomes) -> Result<(), RepairError> {
         let log = &self.damaged.log;
         let lost = self.remaining.start..end;
         if log.state().faulty_at(lost.start).is_none_or(|faulty| faulty.end < end) {
@@ -166,7 +160,24 @@ impl SegmentRepair {
         }
 
         let transactions = self.transactions.as_ref().expect("the repair was begun to give offsets up");
-        let filler = transactions.filler(log, &lost, &self.learned)?;
+        // The log may have seen the marker of a transaction, but none of its records.
+        let has_unseen_records = transactions.offsets().any(|(_, first, _)| log.may_hide_markers_from(first));
+        let filler = if has_unseen_records || log.may_hide_markers_from(lost.start) {
+            // A transaction that begins in an earlier faulty range would be overlooked.
+            if log.faulty_ranges().first().is_some_and(|first| first.start < self.target.base_offset()) {
+                return Err(EARLIER_RANGE);
+            }
+            let in_doubt = transactions_in_doubt::find(log, transactions, &lost)?;
+            let filler = transactions.filler_with_outcomes(log, &lost, &in_doubt, outcomes);
+            let lacks_offsets = filler.is_none() && in_doubt.iter().all(|it| outcomes.contains_key(&it.last_offset));
+            self.in_doubt.extend_from_slice(&in_doubt);
+            self.in_doubt
+                .extend(in_doubt.iter().filter(|_| lacks_offsets).filter_map(TransactionInDoubt::continuation));
+            filler.ok_or_else(|| RepairError::InDoubt(self.in_doubt.clone()))?
+        } else {
+            transactions.filler(log, &lost)?
+        };
+
         unite(&mut self.given_up, lost);
         self.write(&filler, end, Origin::ThisLog)
     }

@@ -81,7 +81,9 @@ impl Log {
         // While this log's outcomes are in doubt, batches that no copy has compacted decide on their transactions alone.
         let from = chunk.offsets.start;
         let applied_end = state.applied_end();
-        let decides_outcomes = state.has_unseen_batches() && applied_end <= from && chunk.last_gap_end() == from;
+        let is_given_up_there = source_applied_end <= from && chunk.views().next().is_some_and(|it| is_given_up(&it));
+        let is_uncompacted = applied_end <= from && (chunk.last_gap_end() == from || is_given_up_there);
+        let decides_outcomes = state.has_unseen_batches() && is_uncompacted;
         if !has_listed_markers(&state, &chunk) || !decides_outcomes && !has_same_transactions(&state, &chunk) {
             return Err(Mismatch::Transactions);
         }
