@@ -48,13 +48,18 @@ const WIDE_PARTITIONS: i32 = 20;
 /// How health shows the id of the client that `send` plays.
 const SHOWN_CLIENT: &str = "the client \"job??rm???b?-";
 
-/// Sends a request with a numbered client id that has control characters and markup, and returns its first error.
-async fn send<R: Request>(wire: &mut TestConnection, number: usize, request: &R, version: i16) -> ErrorCode {
+/// Sends a request with a numbered client id that has control characters and markup.
+async fn call<R: Request>(wire: &mut TestConnection, number: usize, request: &R, version: i16) -> R::Response {
     let client_id = format!("job\n`rm`\x1b<b>-{number}");
     let frame = protocol::encode_request(request, version, 7, Some(&client_id)).unwrap();
     let body = wire.exchange(&frame, R::KEY, version).await.expect("a response");
+    R::Response::decode(version, &body).unwrap()
+}
+
+/// Like [`call`], but returns the first error.
+async fn send<R: Request>(wire: &mut TestConnection, number: usize, request: &R, version: i16) -> ErrorCode {
     let mut errors = Vec::new();
-    R::Response::decode(version, &body).unwrap().each_error_code(version, &mut |error| errors.push(error));
+    call(wire, number, request, version).await.each_error_code(version, &mut |error| errors.push(error));
     code(errors.into_iter().find(|error| *error != 0).unwrap_or(0))
 }
 
@@ -427,7 +432,8 @@ fn transactions_without_records_are_refused_before_they_lock_out_the_producers_o
                 v3_and_below_topics: vec![topic.clone()],
                 ..Default::default()
             };
-            match send(&mut wire, number, &add, 3).await {
+            let added = call(&mut wire, number, &add, 3).await.results_by_topic_v3_and_below.remove(0);
+            match code(added.results_by_partition[0].partition_error_code) {
                 ErrorCode::CoordinatorNotAvailable => break,
                 error => assert_eq!(error, ErrorCode::None),
             }
