@@ -79,6 +79,16 @@ fn operations_of_tiering_survive() {
 }
 
 #[test]
+fn tiering_survives_the_deletion_of_a_part_of_a_segment_on_a_full_disk() {
+    let (mut report, bounds) = (Report::default(), Bounds { outcomes_max: 3, second_crashes: 1, seed: 7 });
+    let (beginning, rest) = ([Op::ResetTiered, Op::Append], [Op::AppendDirect, Op::Full, Op::DeleteLocal]);
+    for pace in [Pace::Settled, Pace::Random(16659300736252010754)] {
+        crash_model::run_after(&beginning, &rest, pace, &bounds, &mut report);
+    }
+    print("a local deletion on a full disk", &report);
+}
+
+#[test]
 fn tiering_survives_a_truncation_to_the_local_start_behind_a_segment_that_was_never_synced() {
     let (mut report, bounds) = (Report::default(), Bounds { outcomes_max: 3, second_crashes: 1, seed: 18 });
     let (beginning, rest) =

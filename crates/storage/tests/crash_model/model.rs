@@ -197,7 +197,7 @@ impl Model {
             Op::Delete => self.delete(test),
             Op::DeleteLocal | Op::LogStartByOne | Op::ResetTiered | Op::Tier => self.with_main(test, |model, log| {
                 if !model.is_changing() && model.log_start_move.is_none() {
-                    model.change_tiering(op, log);
+                    model.change_tiering(op, log, test.dir.is_short_of_space());
                 }
             }),
             Op::Full => {
@@ -424,13 +424,14 @@ impl LogModel {
         self.truncation.is_some() || self.reset.is_some()
     }
 
-    fn change_tiering(&mut self, op: Op, log: &Log) {
+    fn change_tiering(&mut self, op: Op, log: &Log, is_short_of_space: bool) {
         let (local, end) = (self.log_start, log.ends().log_end);
         let (start, local, ticket) = match (op, self.tiered.start) {
             (Op::DeleteLocal, Some(start)) => {
                 log.learn_high_watermark(log.ends().durable_end);
                 let bases = log.segment_summaries().into_iter().map(|segment| segment.base_offset);
-                let border = bases.filter(|base| *base <= log.high_watermark_learned()).fold(local, Offset::max);
+                let borders = bases.chain(is_short_of_space.then_some(log.high_watermark_learned()));
+                let border = borders.filter(|base| *base <= log.high_watermark_learned()).fold(local, Offset::max);
                 (Some(start), border, log.delete_local_below(end))
             }
             (Op::LogStartByOne, Some(start)) if start < end => {
