@@ -15,6 +15,10 @@ use crate::cluster::cluster_metadata::AwaitedNodes;
 use crate::cluster::restart_verdict::RestartVerdict;
 use crate::settings::partition_limits::LimitNotice;
 
+/// Until then the loss of another controller's disk may leave no majority.
+const AWAITS_VOTE: &str =
+    "this controller does not vote yet, and will once it has caught up and its old voter, if it has one, is replaced";
+
 /// What a node says about itself, in `/health/ready` and to `ottla cluster health`.
 #[derive(Default)]
 pub(crate) struct NodeReport {
@@ -65,6 +69,10 @@ impl StartingStatus {
                 report.problems.extend(self.quorum.notice());
                 report.problems.extend(self.quorum.damage_notice());
                 report.problems.extend(self.quorum.directory().lost_files_notice());
+                if self.quorum.awaits_vote() {
+                    report.problems.push(AWAITS_VOTE.to_owned());
+                    report.out_of_sync.get_or_insert_with(|| AWAITS_VOTE.to_owned());
+                }
                 report.advice.extend(self.unsupported_classes.clone().into_iter().chain(self.limit_notice.text()));
                 report
             }
@@ -97,6 +105,7 @@ impl Status for StartingStatus {
         let of_links = self.links.problem(self.clock.now());
         let mut notices: Vec<String> =
             problems.into_iter().chain(of_partitions).chain(advice).chain(of_links).collect();
+        notices.retain(|notice| not_ready.is_some() || Some(notice) != out_of_sync.as_ref());
         let unreachable = self.addresses.problems();
         // A not-ready response shows no notices, so there they are appended to the reason.
         let not_ready = not_ready

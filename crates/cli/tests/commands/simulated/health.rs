@@ -1,5 +1,6 @@
 //! Tests that `ottla cluster health`, `/health` and the maintenance lease show nodes that are dead, damaged or unreachable.
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use env::Disk;
 use env::sim::disk::{Call, Fault};
@@ -150,6 +151,33 @@ fn a_voter_with_a_wrong_address_stops_a_rolling_restart_and_may_be_repaired() {
         cluster.expect("cluster health", 0, "healthy: 3 brokers").await;
         cluster.expect(&format!("broker maintenance {second}"), 0, "may be stopped now").await;
     });
+}
+
+#[test]
+fn disks_are_replaced_in_turn_as_soon_as_the_last_node_is_in_sync_or_the_cluster_is_healthy() {
+    for asks_node in [true, false] {
+        with_brokers(3, &[], async move |cluster| {
+            sim_cluster::fault_errors::OUTAGE.expect();
+            cluster.overrides.replace(vec![HTTP.to_owned()]);
+            for id in 1..=3 {
+                cluster.bootstrap.set(id % 3 + 1);
+                cluster.kill(id).await;
+                cluster.hosts[&id].replace_disk(env::sim::Disk::new(id as u64));
+                cluster.start([id]).await;
+
+                let is_ready = async || match asks_node {
+                    true => get(&cluster, id, "/health/ready?in-sync").await.contains(" 200 "),
+                    false => cluster.run("cluster health").await.code == 0,
+                };
+                let deadline = cluster.env.clock.now() + Duration::from_secs(60);
+                while !is_ready().await {
+                    assert!(cluster.env.clock.now() < deadline, "node {id} does not get ready");
+                    cluster.env.clock.sleep_until(cluster.env.clock.now() + Duration::from_millis(50)).await;
+                }
+            }
+            cluster.expect("cluster health", 0, "3 controllers").await;
+        });
+    }
 }
 
 #[test]

@@ -311,6 +311,11 @@ impl Quorum {
         self.driver.state.lock().machine.is_suspect()
     }
 
+    /// Whether this node is meant to vote, and does not yet.
+    pub fn awaits_vote(&self) -> bool {
+        self.driver.state.lock().machine.awaits_vote()
+    }
+
     /// Writes a snapshot in the background. `records` is the serialized state as of `at`, which must be the end of a
     /// delivered batch; the control records are added here. Does nothing if another snapshot is being written, or if a
     /// newer one exists.

@@ -321,6 +321,19 @@ impl RaftStateMachine {
         })
     }
 
+    /// Whether this replica is meant to vote, and the quorum cannot count on that yet, as after its disk was replaced.
+    pub fn awaits_vote(&self) -> bool {
+        if self.is_voter() && self.is_suspect {
+            return true;
+        }
+
+        // In a takeover the old voter may be a Kafka controller that still runs.
+        let has_old_voter = !self.is_voter() && self.voters.latest().get(self.config.own.key.id).is_some();
+        let needs_operator = has_old_voter && self.config.may_become_voter && !self.config.replaces_voter;
+        let is_joining = self.kraft_version() > 0 && (needs_operator || self.joins() && !self.saved.was_voter);
+        is_joining && self.voters.below(self.committed).1.is_none_or(|voters| !voters.contains(self.config.own.key))
+    }
+
     /// Saves, before the old voter of this node is removed, that this directory is to take its place.
     pub(super) fn note_replacement(&mut self, request: RequestKind) {
         if request == RequestKind::RemoveVoter && self.config.replaces_voter && !self.saved.replaces_voter {

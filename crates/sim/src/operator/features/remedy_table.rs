@@ -147,7 +147,7 @@ pub const STATEMENTS: &[&str] = &[
     "the node is starting", "the node waits for its cluster", "this controller has just started",
     "too few nodes have confirmed the time", "the cluster says that a broker is there", "not responding: ",
     "running without their metadata log", "this node has no metadata yet", "A new cluster needs all nodes",
-    "the metadata may have gone back",
+    "the metadata may have gone back", "this controller does not vote yet",
     // These describe the disks.
     "a read does not return", "a write does not return", "commits take much longer",
     "files that a start needs were removed", "has work and makes no progress", "have stopped fetching",
