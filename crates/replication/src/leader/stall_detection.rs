@@ -128,6 +128,14 @@ impl Leader {
         follower.stall.is_stalled || (self.now < follower.stall.backoff_until || is_demoted(follower)) && !is_needed()
     }
 
+    /// Whether a follower has fetched the same records for the stall timeout. Its log may take no appends, as while it waits
+    /// to be copied again. Outside the ISR it then does not hold back the high watermark.
+    pub(super) fn fetches_in_vain(&self, follower: &Follower) -> bool {
+        let stuck_since =
+            follower.last_caught_up_at().map_or(follower.progressed_at, |at| at.max(follower.progressed_at));
+        self.lag_max.stall.is_some_and(|timeout| follower.fetched_at > stuck_since + timeout)
+    }
+
     /// Delays the rejoining of followers that the controller has removed from the ISR or refused to add. The reason may
     /// be a failing disk, which this broker only learns of with its next heartbeat.
     pub(super) fn back_off(&mut self, is_meant: impl Fn(BrokerId) -> bool) {

@@ -463,6 +463,15 @@ fn a_silent_follower_outside_the_isr_stops_holding_back_the_high_watermark() {
 }
 
 #[test]
+fn a_follower_outside_the_isr_that_appends_nothing_stops_holding_back_the_high_watermark() {
+    let mut leader = leader_with_silent_follower(&[LEADER, FIRST], 2);
+    assert_eq!(fetch(&mut leader, SECOND, 10, 20, 102), None);
+    assert_eq!(fetch(&mut leader, SECOND, 11, 20, 103), Some(Offset(11)));
+    assert_eq!(fetch(&mut leader, SECOND, 11, 20, 105), None);
+    assert_eq!(fetch(&mut leader, SECOND, 11, 20, 106), Some(Offset(20)));
+}
+
+#[test]
 fn a_fetch_that_is_noted_after_a_later_one_does_not_take_the_follower_back() {
     let mut leader = leader(&[LEADER, FIRST]);
     fetch(&mut leader, SECOND, 10, 10, 102);
