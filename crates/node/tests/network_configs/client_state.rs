@@ -420,31 +420,40 @@ fn transactions_without_records_are_refused_before_they_lock_out_the_producers_o
     with_nodes(1, COORDINATORS, |cluster| async move {
         let mut wire = connect_to_coordinators(&cluster).await;
         create_wide_topic(&cluster, &mut wire).await;
-        let partitions = (0..WIDE_PARTITIONS).collect();
-        let topic = AddPartitionsToTxnTopic { name: WIDE.to_owned(), partitions, ..Default::default() };
+        let earlier = init_producer(&mut wire, "earlier").await;
+        assert_eq!(abort_without_records(&mut wire, &earlier, TOPIC, 1).await, ErrorCode::None);
 
         for number in 0.. {
             assert!(number < 200, "the markers of {number} producers are far beyond the limit");
-            let abort = init_producer(&mut wire, &format!("id-{number}")).await;
-            let add = AddPartitionsToTxnRequest {
-                v3_and_below_transactional_id: abort.transactional_id.clone(),
-                v3_and_below_producer_id: abort.producer_id,
-                v3_and_below_topics: vec![topic.clone()],
-                ..Default::default()
-            };
-            let added = call(&mut wire, number, &add, 3).await.results_by_topic_v3_and_below.remove(0);
-            match code(added.results_by_partition[0].partition_error_code) {
+            let producer = init_producer(&mut wire, &format!("id-{number}")).await;
+            match abort_without_records(&mut wire, &producer, WIDE, WIDE_PARTITIONS).await {
                 ErrorCode::CoordinatorNotAvailable => break,
                 error => assert_eq!(error, ErrorCode::None),
             }
-            assert_eq!(send(&mut wire, number, &abort, 3).await, ErrorCode::None);
             cluster.world.sleep(seconds(0.1)).await;
         }
 
         let problems = cluster.running[&1].broker().client_state_notices().problems;
         assert!(problems[0].contains(SHOWN_CLIENT) && problems[0].contains(WIDE), "{problems:?}");
-        assert_eq!(wire.produce(&batch(1, 0)).await, Ok(0));
+        assert_eq!(wire.produce(&batch(1 << 40, 0)).await, Ok(1));
+        assert_eq!(abort_without_records(&mut wire, &earlier, WIDE, 1).await, ErrorCode::None, "it is not new");
     });
+}
+
+/// Adds the first `count` partitions of a topic to a transaction, and aborts it. Returns the first error.
+async fn abort_without_records(wire: &mut TestConnection, abort: &EndTxnRequest, topic: &str, count: i32) -> ErrorCode {
+    let partitions = (0..count).collect();
+    let add = AddPartitionsToTxnRequest {
+        v3_and_below_transactional_id: abort.transactional_id.clone(),
+        v3_and_below_producer_id: abort.producer_id,
+        v3_and_below_topics: vec![AddPartitionsToTxnTopic { name: topic.to_owned(), partitions, ..Default::default() }],
+        ..Default::default()
+    };
+    let added = call(wire, 0, &add, 3).await.results_by_topic_v3_and_below.remove(0);
+    match code(added.results_by_partition[0].partition_error_code) {
+        ErrorCode::None => send(wire, 0, abort, 3).await,
+        error => error,
+    }
 }
 
 #[test]

@@ -158,7 +158,7 @@ fn refused(call: &Call, partitions: &Partitions) -> Option<PartitionErrors> {
 }
 
 async fn add(call: &Call, transactional_id: &str, producer: Producer, partitions: Partitions) -> PartitionErrors {
-    if let Err(error) = admit_markers(call, producer, &partitions) {
+    if let Err(error) = admit_markers(call, transactional_id, producer, &partitions) {
         return same_for_all(&partitions, error);
     }
 
