@@ -5,9 +5,11 @@ use env::join::{BoxedFuture, join_all};
 use protocol::ErrorCode;
 use protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use protocol::list_offsets_request::ListOffsetsRequest;
 use record::TopicPartition;
 use serde::Serialize;
 
+use super::log_end_offsets::DEBUGGING_REPLICA_ID;
 use crate::offset_lookup::{self, OffsetBounds, OffsetSpec, Offsets};
 use crate::request_routing::by_topic;
 use crate::{Error, Session, partition_name};
@@ -50,12 +52,20 @@ async fn committed_bounds(
     session: &Session,
     partitions: &[TopicPartition],
 ) -> Option<BTreeMap<TopicPartition, OffsetBounds>> {
-    let starts = offset_lookup::at(session, partitions, offset_lookup::EARLIEST).await.ok()?;
     let mut bounds = BTreeMap::new();
     for (leader, led) in session.client.cluster().by_leader(partitions) {
+        // A Fetch at the log end offset reads no record, so damaged ones do not make it fail.
+        let topics = offset_lookup::request_topics(led, offset_lookup::LATEST);
+        let request = ListOffsetsRequest { replica_id: DEBUGGING_REPLICA_ID, topics, ..Default::default() };
+        let mut ends = Offsets::new();
+        for topic in session.call_broker(leader, &request, 1..=9).await.ok()?.topics {
+            let found = topic.partitions.iter().filter(|found| found.error_code == 0);
+            ends.extend(found.map(|it| (TopicPartition::new(topic.name.as_str(), it.partition_index), it.offset)));
+        }
+
         let topics = by_topic(
-            led,
-            |one| FetchPartition { partition: one.partition, fetch_offset: starts[one], ..Default::default() },
+            ends.keys(),
+            |one| FetchPartition { partition: one.partition, fetch_offset: ends[one], ..Default::default() },
             |topic, partitions| FetchTopic { topic, partitions, ..Default::default() },
         );
         let request = FetchRequest { max_bytes: 0, topics, ..Default::default() };

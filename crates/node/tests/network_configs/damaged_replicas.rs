@@ -65,7 +65,7 @@ pub fn strays(cluster: &Cluster, broker: i32) -> usize {
 }
 
 /// Flips a bit in each of these records, and lets the broker find that.
-fn damage(cluster: &Cluster, broker: i32, offsets: Range<i64>) {
+pub fn damage(cluster: &Cluster, broker: i32, offsets: Range<i64>) {
     let log = log(cluster, broker);
     let disk = cluster.machines[&broker].disk();
     for offset in offsets {

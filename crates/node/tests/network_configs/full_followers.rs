@@ -10,7 +10,7 @@ use replication::partition::Acks;
 use storage::batch_validation::Origin;
 
 use super::cluster::{BROKER_PORT, Cluster, TOPIC, with_nodes};
-use super::damaged_replicas::log;
+use super::damaged_replicas::{create_filled, damage, log};
 use super::seconds;
 use super::throttles::OF_TOPIC;
 use crate::test_client::records::produce_request;
@@ -197,6 +197,22 @@ fn acknowledged_records_are_read_after_a_kill_although_one_full_follower_lacks_t
         let completion = fetcher.completion().await;
         fetcher.complete(&session, completion, &mut NoRecords).await.unwrap();
         assert_eq!(fetcher.positions()[&partitions[0]].next, 5);
+    });
+}
+
+#[test]
+fn a_new_leader_with_uncommitted_records_is_trimmed_although_its_first_batch_is_damaged() {
+    with_nodes(3, &KEYS, |mut cluster| async move {
+        create_filled(&cluster, &[1, 2]).await;
+        cluster.stop(2).await;
+        append_on_leader(&cluster);
+        cluster.stop(1).await;
+        cluster.start([1]).await.unwrap();
+        cluster.until(|it| it.partition().leader.is_some()).await;
+        damage(&cluster, 1, 0..1);
+
+        begin_trim(&cluster);
+        cluster.until(|it| log(it, 1).ends().log_start == Offset(6)).await;
     });
 }
 
