@@ -82,9 +82,8 @@ impl Repair {
             return Err(refusal(first));
         }
 
-        let stated = with_stated_outcomes(&repair, &lost)?;
         let offsets = announce(&lost, self.force, console);
-        show_doubts(&repair, stated, console).await;
+        show_doubts(&repair, with_stated_outcomes(&repair, &lost, console), console).await;
         if !self.yes && !console.input_is_terminal {
             return Err(Failure::usage(REFUSED).remedy("without a terminal, --yes confirms the loss"));
         }
@@ -118,19 +117,23 @@ impl Repair {
     }
 }
 
-/// The transactions that the flags name. Each must be one that an earlier run has found in doubt.
+/// The transactions that the flags name. An earlier run may have settled some, and a broker forgets them when it restarts.
 fn with_stated_outcomes(
     repair: &TopicRepair<'_>,
     lost: &[FaultyReplicaRange],
-) -> Result<Vec<TransactionInDoubt>, Failure> {
-    let find = |place: &TransactionPlace| {
-        let mut listed = lost.iter().flat_map(|it| &it.range.in_doubt);
-        listed.find(|it| it.place == *place).cloned().ok_or_else(|| {
-            Failure::usage(format!("{REFUSED}, since no transaction {place} is known to be in doubt"))
-                .remedy("run the command without it, which lists the transactions that are in doubt now")
-        })
-    };
-    repair.outcomes.keys().map(find).collect()
+    console: &mut Console,
+) -> Vec<TransactionInDoubt> {
+    let mut stated = Vec::new();
+    for (place, commits) in &repair.outcomes {
+        match lost.iter().flat_map(|it| &it.range.in_doubt).find(|it| it.place == *place) {
+            Some(transaction) => stated.push(transaction.clone()),
+            None => console.say(&format!(
+                "warning: no broker lists transaction {place}, which is {} only if it turns out to be in doubt",
+                if *commits { "committed" } else { "aborted" }
+            )),
+        }
+    }
+    stated
 }
 
 async fn show_doubts(repair: &TopicRepair<'_>, in_doubt: Vec<TransactionInDoubt>, console: &mut Console) {
@@ -149,20 +152,19 @@ async fn show_doubts(repair: &TopicRepair<'_>, in_doubt: Vec<TransactionInDoubt>
 fn doubt_failure(in_doubt: &[TransactionInDoubt]) -> Failure {
     let unstated = in_doubt.iter().filter(|it| it.stated_commit.is_none());
     let unstated: Vec<String> = unstated.map(|it| it.place).collect_set().iter().map(ToString::to_string).collect();
-    if unstated.is_empty() {
-        let what = "the offsets behind these transactions are not given up, since the stated outcomes need more markers \
-                    than were lost";
-        return Failure::usage(what)
-            .remedy("some of them have ended with their next marker, so state its outcome for those");
-    }
-
-    Failure::usage("the offsets behind these transactions are not given up, since their outcomes are in doubt").remedy(
-        format!(
-            "run the command again, and name each of {} after --commit or --abort. \
-         docs/repair.md#transactions-in-doubt says how to find an outcome",
+    let (cause, remedy) = if unstated.is_empty() {
+        let remedy = "check the outcomes. If they are right, let the partition's other faulty ranges be repaired first";
+        ("the stated outcomes need more markers than were lost", remedy.to_owned())
+    } else {
+        let remedy = format!(
+            "repeat the command, and add each of {} after --commit or --abort. docs/repair.md#transactions-in-doubt says \
+             how to find an outcome",
             unstated.join(",")
-        ),
-    )
+        );
+        ("their outcomes are in doubt", remedy)
+    };
+    let what = format!("the segments with these transactions are left as they are, since {cause}; others may be done");
+    Failure::usage(what).remedy(remedy)
 }
 
 /// Says what will be lost, and returns how much that is.

@@ -348,10 +348,10 @@ impl Attempt<'_> {
         missing: &MissingRange,
     ) -> Result<bool, RepairError> {
         let Some(consent) = self.consent.clone().filter(|_| self.may_give_up(missing)) else { return Ok(false) };
-        let (end, outcomes) = (missing.offsets.end, consent.outcomes.clone());
-        match self.step(repair, move |repair| repair.give_up(end, &outcomes)).await {
+        let (end, loss) = (missing.offsets.end, consent.loss.clone());
+        match self.step(repair, move |repair| repair.give_up(end, &loss)).await {
             Err(RepairError::InDoubt(transactions)) => {
-                let stated = |it: &TransactionInDoubt| consent.outcomes.get(&it.last_offset).copied();
+                let stated = |it: &TransactionInDoubt| consent.loss.outcomes.get(&it.last_offset).copied();
                 self.status.in_doubt = transactions.iter().map(|it| (it.clone(), stated(it))).collect();
                 Ok(false)
             }
@@ -363,13 +363,15 @@ impl Attempt<'_> {
         let Some(consent) = &self.consent else { return false };
         let covers = |range: &Range<Offset>| range.start <= missing.offsets.start && missing.offsets.end <= range.end;
         let has_no_copy = missing.mismatch.is_none() || self.is_forced_at(missing.offsets.start);
-        has_no_copy && missing.unavailable.is_none() && consent.ranges.iter().any(covers)
+        has_no_copy && missing.unavailable.is_none() && consent.loss.ranges.iter().any(covers)
     }
 
     /// Whether the operator lets this replica take a copy that is compacted differently, and pass over any other.
     pub fn is_forced_at(&self, offset: Offset) -> bool {
         let Some(consent) = &self.consent else { return false };
-        consent.is_forced && self.partition.is_leader() && consent.ranges.iter().any(|range| range.contains(&offset))
+        consent.is_forced
+            && self.partition.is_leader()
+            && consent.loss.ranges.iter().any(|range| range.contains(&offset))
     }
 
     /// Waits for as long as the last step has taken, which leaves half of the disks' and the network's time to clients.

@@ -11,7 +11,7 @@ use env::{Clock, Instant};
 use private_api::health::{FaultyRange, RepairState};
 use private_api::repair::{RANGES_MAX, RepairTopic, TransactionInDoubt, TransactionPlace};
 use record::{BrokerId, Offset};
-use storage::{DamagedSegment, Log, RepairError, StatedOutcomes};
+use storage::{DamagedSegment, Log, RepairError, StatedLoss};
 
 use super::source_selection::MissingRange;
 use crate::damage_reports::id_of;
@@ -60,9 +60,8 @@ pub(super) struct SegmentStatus {
 /// An operator's permission to give up offsets that no source has.
 #[derive(Eq, PartialEq)]
 pub(super) struct Consent {
-    pub ranges: Vec<Range<Offset>>,
+    pub loss: StatedLoss,
     pub is_forced: bool,
-    pub outcomes: StatedOutcomes,
 }
 
 /// The command renews its consent while it runs.
@@ -155,7 +154,7 @@ impl Repairs {
                 first_offset: transaction.first_offset.0,
                 lost_start,
                 next_marker: transaction.next_marker.map(|(offset, commits)| (offset.0, commits)),
-                has_later_records: transaction.has_later_records(),
+                has_later_records: transaction.has_later_records,
                 stated_commit,
             });
         }
@@ -209,7 +208,7 @@ impl Repairs {
     fn allow(&self, log: &Log, consent: Consent) -> bool {
         let now = self.clock.now();
         let is_new = self.consent(log, now).is_none_or(|before| *before != consent);
-        let is_withdrawal = consent.ranges.iter().all(Range::is_empty);
+        let is_withdrawal = consent.loss.ranges.iter().all(Range::is_empty);
         self.with_log(log, |log| {
             log.consent = Some((Arc::new(consent), now + CONSENT_TIME));
             for segment in log.segments.values_mut().filter(|_| is_new) {
@@ -249,8 +248,8 @@ impl Replicas {
             let outcomes = query.outcomes.iter().filter(|(place, _)| place.partition == index);
             let outcomes = outcomes.map(|(place, commits)| (Offset(place.last_offset), *commits)).collect_map();
 
-            let consent = Consent { ranges, is_forced: query.is_forced, outcomes };
-            if !consent.ranges.is_empty() && self.repairs().allow(&log, consent) {
+            let consent = Consent { loss: StatedLoss { ranges, outcomes }, is_forced: query.is_forced };
+            if !consent.loss.ranges.is_empty() && self.repairs().allow(&log, consent) {
                 changed.insert(index);
             }
         }

@@ -2,6 +2,7 @@
 mod transactions_in_doubt;
 mod unseen_markers;
 
+use std::collections::BTreeMap;
 use std::io::IoSlice;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -15,7 +16,7 @@ use storage::batch_validation::Origin;
 use storage::producer_state::TransactionVersion;
 use storage::{
     CheckedChunk, DamagedSegment, InPlaceWrite, KeyScan, Log, LogChunk, LogConfig, Mismatch, ReadError, RepairError,
-    SegmentRepair, Settings, StatedOutcomes,
+    SegmentRepair, Settings, StatedLoss,
 };
 
 use crate::consumer::{CLIENT, MARKER, append, end, fetch, plain, transactional};
@@ -27,7 +28,7 @@ struct Replica {
     test: Harness,
     log: Arc<Log>,
     /// What the operator states when offsets are given up.
-    outcomes: StatedOutcomes,
+    outcomes: BTreeMap<Offset, bool>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -79,7 +80,7 @@ impl Replica {
     fn on(disk: Disk) -> Self {
         let test = Harness::on(disk, quick()).unwrap();
         test.run();
-        Self { log: test.log("t"), test, outcomes: StatedOutcomes::new() }
+        Self { log: test.log("t"), test, outcomes: BTreeMap::new() }
     }
 
     fn segment_files(&self) -> Vec<PathBuf> {
@@ -166,12 +167,18 @@ impl Replica {
             }
             match sources.iter().find(|source| source.chunk(wanted.start).is_ok()) {
                 Some(source) => repair.add(&self.take(source, &wanted)?)?,
-                None if gives_up => repair.give_up(wanted.end, &self.outcomes)?,
+                None if gives_up => repair.give_up(wanted.end, &self.stated_loss(sources))?,
                 None => return Err(Stop::Missing(wanted)),
             }
         }
         repair.check_markers()?;
         Ok(repair.finish()?)
+    }
+
+    fn stated_loss(&self, sources: &[&Replica]) -> StatedLoss {
+        let mut ranges = self.log.faulty_ranges();
+        ranges.retain(|range| sources.iter().all(|source| source.chunk(range.start).is_err()));
+        StatedLoss { ranges, outcomes: self.outcomes.clone() }
     }
 
     fn write_beside(&self, missing: Range<Offset>, source: &Replica) -> Result<(), Stop> {

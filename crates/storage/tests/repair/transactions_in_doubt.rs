@@ -37,7 +37,7 @@ fn a_lost_marker_is_given_up_only_with_its_outcome_which_the_other_replicas_take
         let [transaction] = &in_doubt(&leader, &[&follower])[..] else { panic!("{history:?}") };
         assert_eq!((transaction.first_offset.0, transaction.last_offset.0), (DATA_OFFSET, DATA_OFFSET));
         assert_eq!(transaction.next_marker, Some((Offset(marker + 2), history.commits[1])));
-        assert!(transaction.has_later_records());
+        assert!(transaction.has_later_records);
         assert_eq!(leader.faulty(), [marker]);
 
         leader.outcomes.insert(transaction.last_offset, history.commits[0]);
@@ -75,6 +75,45 @@ fn outcomes_that_need_more_markers_than_were_lost_are_refused() {
     replica.outcomes.insert(Offset(1), true);
     assert_eq!(replica.repair(&[], true), Ok(()));
     assert_eq!(replica.committed(), [0, 1]);
+}
+
+/// Both transactions at offset 3 need a marker, but that of producer 2 can wait, since its next record is aborted too.
+#[test]
+fn a_marker_that_is_needless_takes_no_offset_from_another() {
+    let later_data = |id, epoch, sequence| (transactional(id, epoch, sequence, None, None), CLIENT);
+    let marker = |id, epoch, commits| (end(id, epoch, commits), MARKER);
+    let first = [other(), data(1), data(2), marker(1, 1, false), later_data(2, 0, 1), marker(2, 1, false)];
+    let rest = [later_data(2, 1, 0), marker(2, 2, true), later_data(1, 1, 0), marker(1, 2, true)];
+    let batches = [&first[..], &rest].concat();
+
+    let mut replica = with_damaged_journal(&batches, &[3, 5]);
+    replica.outcomes.extend([1, 2].map(|offset| (Offset(offset), false)));
+    assert_eq!(in_doubt(&replica, &[]).last().unwrap().last_offset, Offset(4));
+
+    // A range that may still be repaired takes no marker.
+    replica.outcomes.insert(Offset(4), false);
+    assert_eq!(in_doubt(&replica, &[&with_damaged_journal(&batches, &[3])]).len(), 3);
+
+    assert_eq!(replica.repair(&[], true), Ok(()));
+    assert_eq!(replica.committed(), [0, 6, 8]);
+}
+
+#[test]
+fn an_abort_marker_that_was_seen_in_a_later_range_ends_the_search_for_the_next_marker() {
+    let later_data = |epoch| (transactional(1, epoch, 0, None, None), CLIENT);
+    let marker = |epoch, commits| (end(1, epoch, commits), MARKER);
+    let first = [other(), data(1), marker(1, true), later_data(1), other()];
+    let batches = [&first[..], &[marker(2, false), later_data(2), marker(3, true)]].concat();
+
+    let replica = with_damaged_journal(&batches, &[2, 3]);
+    replica.test.close();
+    let mut replica = Replica::on(replica.test.disk.kill());
+    replica.damage_batch(&with_damaged_journal(&batches, &[]), 5);
+    assert_eq!(in_doubt(&replica, &[])[0].next_marker, Some((Offset(5), false)));
+
+    replica.outcomes.insert(Offset(1), true);
+    assert_eq!(replica.repair(&[], true), Ok(()));
+    assert_eq!(replica.committed(), [0, 1, 4, 6]);
 }
 
 /// The source has the transaction's data, and has lost the batch behind it too.
@@ -178,8 +217,13 @@ fn consumers_get_exactly_the_committed_records_that_are_left_after_any_loss() {
     for seed in 0..160 {
         let mut rng = SeededRng::new(seed);
         let batches = random_batches(&mut rng);
-        let lost: Vec<_> =
-            (1..batches.len() as i64 - 1).filter(|_| rng.next_u64().is_multiple_of(3 + seed % 8)).collect();
+
+        // The loss of only markers leaves no offset to spare.
+        let mut lost = Vec::from_iter(1..batches.len() as i64 - 1);
+        match seed % 2 {
+            0 => lost.retain(|offset| batches[*offset as usize].1 == MARKER && !rng.next_u64().is_multiple_of(4)),
+            _ => lost.retain(|_| rng.next_u64().is_multiple_of(3 + seed % 8)),
+        }
         let committed = committed_without(&batches, &lost);
         let [mut leader, follower] = [(); 2].map(|()| with_damaged_journal(&batches, &lost));
 

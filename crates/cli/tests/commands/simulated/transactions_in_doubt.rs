@@ -105,8 +105,8 @@ fn a_transaction_whose_marker_is_given_up_gets_the_stated_outcome_on_all_replica
             write_transactions(&cluster, outcomes).await;
             lose_first_marker(&cluster).await;
 
-            cluster.expect(&format!("{GIVE_UP} {flag} 0:0"), 2, "no transaction 0:0 is known to be in doubt").await;
-            cluster.expect(GIVE_UP, 2, "name each of 0:0 after --commit or --abort").await;
+            cluster.expect(&format!("{GIVE_UP} {flag} 0:7"), 2, "no broker lists transaction 0:7").await;
+            cluster.expect(GIVE_UP, 2, "add each of 0:0 after --commit or --abort").await;
             cluster.expect(GIVE_UP, 2, evidence).await;
             cluster.expect(&format!("{GIVE_UP} --commit 0:0 --abort 0:0"), 2, "named by both").await;
             cluster.sleep(15).await;

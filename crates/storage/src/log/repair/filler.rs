@@ -10,7 +10,7 @@ use record::{BatchBuilder, BatchMut, BatchView, LeaderEpoch, Offset, ProducerEpo
 
 use super::RepairError;
 use super::chunk::{NO_MARKER, UncommittedTransaction};
-use super::transactions_in_doubt::{StatedOutcomes, TransactionInDoubt, markers_for};
+use super::transactions_in_doubt::{StatedLoss, TransactionInDoubt, markers_for};
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::{Log, ReadError};
 use crate::producer_snapshots;
@@ -124,18 +124,18 @@ impl OpenTransactions {
     }
 
     /// Like [`Self::filler`], for offsets that the log may never have seen. Returns `None` unless the transactions that are
-    /// `in_doubt` can get their stated `outcomes`.
+    /// `in_doubt` can get their `stated` outcomes.
     pub fn filler_with_outcomes(
         &self,
         log: &Log,
         lost: &Range<Offset>,
         in_doubt: &[TransactionInDoubt],
-        outcomes: &StatedOutcomes,
+        stated: &StatedLoss,
     ) -> Option<Vec<u8>> {
         let mut uncommitted = log.state().uncommitted_within(lost);
         let mut needed = known_batches_within(log, lost, &uncommitted);
 
-        for (offset, id, committed) in markers_for(in_doubt, outcomes, free_offsets(lost, &needed))? {
+        for (offset, id, committed) in markers_for(in_doubt, stated, free_offsets(lost, &needed))? {
             needed.insert(offset, (id, LostBatch::Marker { committed }));
             uncommitted.retain(|it| it.producer_id != id || it.first_offset > offset);
         }

@@ -32,7 +32,7 @@ pub use key_scan::KeyScan;
 use record::{BatchView, Offset, Timestamp};
 pub use segment_repair::SegmentRepair;
 pub use source_checks::{CheckedChunk, Mismatch};
-pub use transactions_in_doubt::{StatedOutcomes, TransactionInDoubt};
+pub use transactions_in_doubt::{StatedLoss, TransactionInDoubt};
 
 use super::damaged_offset_ranges::mark;
 use super::segment_replacement::may_replace;

@@ -9,7 +9,7 @@ use record::{Batches, Offset};
 
 use super::filler::OpenTransactions;
 use super::outcome_correction::OutcomeTracker;
-use super::transactions_in_doubt::{self, StatedOutcomes, TransactionInDoubt};
+use super::transactions_in_doubt::{self, StatedLoss, TransactionInDoubt};
 use super::unseen_markers::MarkerCheck;
 use super::{CheckedChunk, DamagedSegment, EARLIER_RANGE, LOG_CHANGED, NO_SPACE, RepairError};
 use crate::Ticket;
@@ -149,7 +149,7 @@ impl SegmentRepair {
     }
 
     /// Continues at `end` without the records before it. The caller must know that no other copy has them.
-    pub fn give_up(&mut self, end: Offset, outcomes: &StatedOutcomes) -> Result<(), RepairError> {
+    pub fn give_up(&mut self, end: Offset, stated: &StatedLoss) -> Result<(), RepairError> {
         let log = &self.damaged.log;
         let lost = self.remaining.start..end;
         if log.state().faulty_at(lost.start).is_none_or(|faulty| faulty.end < end) {
@@ -167,12 +167,14 @@ impl SegmentRepair {
             if log.faulty_ranges().first().is_some_and(|first| first.start < self.target.base_offset()) {
                 return Err(EARLIER_RANGE);
             }
-            let in_doubt = transactions_in_doubt::find(log, transactions, &lost)?;
-            let filler = transactions.filler_with_outcomes(log, &lost, &in_doubt, outcomes);
-            let lacks_offsets = filler.is_none() && in_doubt.iter().all(|it| outcomes.contains_key(&it.last_offset));
-            self.in_doubt.extend_from_slice(&in_doubt);
-            self.in_doubt
-                .extend(in_doubt.iter().filter(|_| lacks_offsets).filter_map(TransactionInDoubt::continuation));
+            let in_doubt = transactions_in_doubt::find(log, transactions, &lost, stated)?;
+            let filler = transactions.filler_with_outcomes(log, &lost, &in_doubt, stated);
+
+            // If the offsets are too few, the outcomes of later records may show that some markers are needless.
+            let is_stated = |it: &TransactionInDoubt| stated.outcomes.contains_key(&it.last_offset);
+            let lacks_offsets = filler.is_none() && in_doubt.iter().all(is_stated);
+            let continuations = in_doubt.iter().filter_map(TransactionInDoubt::continuation);
+            self.in_doubt.extend(in_doubt.iter().cloned().chain(continuations.filter(|_| lacks_offsets)));
             filler.ok_or_else(|| RepairError::InDoubt(self.in_doubt.clone()))?
         } else {
             transactions.filler(log, &lost)?

@@ -1,18 +1,27 @@
 //! Finds the transactions whose markers may be among given-up offsets that the log has never seen. Nothing in the log tells
 //! their outcomes, so the operator states them, and the given-up offsets get the markers that bring them about.
+//!
+//! A transaction needs a marker if the producer's next records have another outcome, and any lost offset before those will do.
+//! So the earliest deadlines get the free offsets first, which finds room for all markers if there is any.
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 
 use env::collections::{ColdSort, Collect};
 use record::{BatchView, Offset, ProducerId};
 
-use super::RepairError;
 use super::filler::{OpenTransactions, marker_of};
 use super::unseen_markers::{SearchEnd, search_from};
+use super::{RepairError, overlap};
 use crate::log::Log;
 
-/// Whether the operator commits each transaction in doubt, by its [last offset](TransactionInDoubt::last_offset).
-pub type StatedOutcomes = BTreeMap<Offset, bool>;
+/// What an operator has said about the offsets that no copy has.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct StatedLoss {
+    /// The offsets that may be given up.
+    pub ranges: Vec<Range<Offset>>,
+    /// Whether each transaction in doubt commits, by its [last offset](TransactionInDoubt::last_offset).
+    pub outcomes: BTreeMap<Offset, bool>,
+}
 
 /// A transaction that is open where the lost offsets begin.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -25,17 +34,24 @@ pub struct TransactionInDoubt {
     pub lost_start: Offset,
     /// The offset of the producer's next marker that is known, and whether it commits.
     pub next_marker: Option<(Offset, bool)>,
-    /// The span of the producer's records between the lost offsets and that marker.
-    later_offsets: Option<Range<Offset>>,
-    at_later_damage: Option<LaterDamage>,
+    /// Whether the producer has records between the lost offsets and that marker.
+    pub has_later_records: bool,
+    lookahead: Lookahead,
 }
 
-/// The first faulty range between the lost offsets and the producer's next marker.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-struct LaterDamage {
-    start: Offset,
-    /// The offset of the producer's last record before it.
-    last_offset: Offset,
+/// What lies between the lost offsets and the producer's next marker.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+struct Lookahead {
+    /// The producer's next records, up to the first faulty range behind them.
+    records: Option<Range<Offset>>,
+    /// The start of that range. Those records are in doubt there.
+    damage_behind_records: Option<Offset>,
+    /// Whether the producer has records behind that range too.
+    has_further_records: bool,
+    /// Whether a later range that is given up could take the marker.
+    has_later_room: bool,
+    /// Whether a later range may still be repaired, and so bring any batch.
+    has_unknown_batches: bool,
 }
 
 /// Returns the transactions in doubt among those that are `open` at the start of the `lost` offsets (blocking).
@@ -43,6 +59,7 @@ pub(super) fn find(
     log: &Log,
     open: &OpenTransactions,
     lost: &Range<Offset>,
+    stated: &StatedLoss,
 ) -> Result<Vec<TransactionInDoubt>, RepairError> {
     let log_start = log.ends().tiered_start;
     let with_records = open.offsets().filter(|(_, _, last_offset)| *last_offset >= log_start);
@@ -52,23 +69,21 @@ pub(super) fn find(
         last_offset,
         lost_start: lost.start,
         next_marker: None,
-        later_offsets: None,
-        at_later_damage: None,
+        has_later_records: false,
+        lookahead: Lookahead::default(),
     });
     let mut search = MarkerSearch { unended: in_doubt.map(|it| (it.producer_id, it)).collect_map(), ended: Vec::new() };
 
-    // The log may have seen a part of the lost offsets.
-    for aborted in log.state().uncommitted_within(lost).iter().filter(|it| lost.contains(&it.marker)) {
-        search.end(aborted.producer_id, aborted.marker, false);
-    }
-
+    search.apply_listed_aborts(log, lost);
     let mut from = lost.end;
     while !search.unended.is_empty() {
         match search_from(log, from, u64::MAX, &mut |batch| search.apply(batch))? {
             SearchEnd::Found | SearchEnd::LogEnd => break,
             SearchEnd::Unread => return Err(RepairError::Postponed("later records cannot be read now")),
             SearchEnd::Faulty(range) => {
-                search.pass_damage(range.start.max(from));
+                let damage = range.start.max(from)..range.end.min(log.ends().log_end);
+                search.pass_damage(damage.start, stated.covers(&damage));
+                search.apply_listed_aborts(log, &damage);
                 from = range.end;
             }
         }
@@ -80,74 +95,87 @@ pub(super) fn find(
 }
 
 /// Returns the markers that give these transactions their stated outcomes, at some of the `free` lost offsets. Returns
-/// `None` if an outcome is not stated, or if the outcomes need more markers than can have been lost.
+/// `None` if that depends on an outcome that is not stated, or if the outcomes need more markers than can have been lost.
 pub(super) fn markers_for(
     in_doubt: &[TransactionInDoubt],
-    outcomes: &StatedOutcomes,
+    stated: &StatedLoss,
     free: impl Iterator<Item = Offset>,
 ) -> Option<Vec<(Offset, ProducerId, bool)>> {
     let mut wanted = Vec::new();
+    let mut precautions = Vec::new();
     for transaction in in_doubt {
-        let committed = *outcomes.get(&transaction.last_offset)?;
-        wanted.extend(transaction.need(committed, outcomes).map(|need| (need, transaction, committed)));
+        let committed = *stated.outcomes.get(&transaction.last_offset)?;
+        if transaction.outcome_without_marker(stated) != Some(committed) {
+            wanted.push((transaction, committed));
+        } else if transaction.lookahead.has_later_room || transaction.continuation().is_some() {
+            precautions.push((transaction, committed));
+        }
     }
+    wanted.cold_sort_by_key(|(it, _)| (it.may_wait(), it.deadline(), it.last_offset));
 
-    let deadline = |it: &TransactionInDoubt| it.next_marker.map_or(Offset(i64::MAX), |(offset, _)| offset);
-    wanted.cold_sort_by_key(|(need, it, _)| (*need, deadline(it), it.last_offset));
+    // A marker that may turn out to be needless must not take the place of another.
+    let mut continuations = wanted.iter().filter_map(|(it, _)| it.continuation());
+    let are_all_needed = continuations.all(|it| stated.outcomes.contains_key(&it.last_offset));
 
     let mut free = free.peekable();
     let mut markers = Vec::new();
-    for (need, transaction, committed) in wanted {
-        match free.next_if(|offset| *offset < deadline(transaction)) {
+    for &(transaction, committed) in &wanted {
+        match free.next_if(|offset| *offset < transaction.deadline()) {
             Some(offset) => markers.push((offset, transaction.producer_id, committed)),
-            None if need == MarkerNeed::Here => return None,
-            None => {}
+            None if transaction.may_wait() && are_all_needed => {}
+            None => return None,
         }
+    }
+
+    // A later range may come back after all, with another marker of the producer.
+    for (transaction, committed) in precautions {
+        let offset = free.next_if(|offset| *offset < transaction.deadline());
+        markers.extend(offset.map(|offset| (offset, transaction.producer_id, committed)));
     }
     Some(markers)
 }
 
-/// How urgently a transaction needs a marker among the lost offsets.
-#[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
-enum MarkerNeed {
-    Here,
-    /// The later damage may get it instead.
-    HereOrLater,
-    /// The next marker has the same outcome, unless the later damage hides another.
-    Precaution,
+impl StatedLoss {
+    fn covers(&self, offsets: &Range<Offset>) -> bool {
+        let covered = self.ranges.iter().filter_map(|range| overlap(range, offsets));
+        covered.map(|range| range.end - range.start).sum::<i64>() >= offsets.end - offsets.start
+    }
 }
 
 impl TransactionInDoubt {
-    fn need(&self, committed: bool, outcomes: &StatedOutcomes) -> Option<MarkerNeed> {
-        let agrees = self.next_marker.is_some_and(|(_, next_commits)| next_commits == committed);
-        let Some(later) = &self.at_later_damage else { return (!agrees).then_some(MarkerNeed::Here) };
-
-        // Without a marker here, it shares the outcome of the producer's records before that damage.
-        Some(match outcomes.get(&later.last_offset) {
-            Some(later_commits) if *later_commits != committed => MarkerNeed::Here,
-            None => MarkerNeed::Here,
-            Some(_) if agrees => MarkerNeed::Precaution,
-            Some(_) => MarkerNeed::HereOrLater,
-        })
-    }
-
-    /// The producer's records between the lost offsets and later damage. If they have the same outcome, this transaction
-    /// needs no marker of its own.
+    /// The producer's next records, if they are in doubt at a later range.
     pub(super) fn continuation(&self) -> Option<Self> {
-        let later = self.at_later_damage.filter(|later| later.last_offset > self.last_offset)?;
+        let records = self.lookahead.records.as_ref()?;
         Some(Self {
-            first_offset: self.later_offsets.as_ref()?.start,
-            last_offset: later.last_offset,
-            lost_start: later.start,
-            later_offsets: self.later_offsets.clone().filter(|offsets| offsets.end > later.start),
-            at_later_damage: None,
-            ..self.clone()
+            producer_id: self.producer_id,
+            first_offset: records.start,
+            last_offset: records.end - 1,
+            lost_start: self.lookahead.damage_behind_records?,
+            next_marker: self.next_marker,
+            has_later_records: self.lookahead.has_further_records,
+            lookahead: Lookahead::default(),
         })
     }
 
-    /// Whether the producer has records between the lost offsets and its next marker.
-    pub fn has_later_records(&self) -> bool {
-        self.later_offsets.is_some()
+    /// The outcome of what follows, which the transaction shares unless it gets a marker.
+    fn outcome_without_marker(&self, stated: &StatedLoss) -> Option<bool> {
+        if self.lookahead.has_unknown_batches {
+            return None;
+        }
+        match self.continuation() {
+            Some(next) => stated.outcomes.get(&next.last_offset).copied(),
+            None => self.next_marker.map(|(_, commits)| commits),
+        }
+    }
+
+    /// The offset before which it needs its marker.
+    fn deadline(&self) -> Offset {
+        let next_record = self.lookahead.records.as_ref().map(|records| records.start);
+        next_record.or(self.next_marker.map(|(offset, _)| offset)).unwrap_or(Offset(i64::MAX))
+    }
+
+    fn may_wait(&self) -> bool {
+        self.lookahead.has_later_room && !self.lookahead.has_unknown_batches
     }
 }
 
@@ -162,16 +190,33 @@ impl MarkerSearch {
         if let Some(marker) = marker_of(batch) {
             self.end(batch.producer_id(), batch.base_offset(), marker.committed);
         } else if let Some(transaction) = self.unended.get_mut(&batch.producer_id()) {
-            let start = transaction.later_offsets.as_ref().map_or(batch.base_offset(), |offsets| offsets.start);
-            transaction.later_offsets = Some(start..batch.next_offset());
+            transaction.has_later_records = true;
+            let lookahead = &mut transaction.lookahead;
+            match lookahead.damage_behind_records {
+                Some(_) => lookahead.has_further_records = true,
+                None => {
+                    lookahead.records.get_or_insert(batch.base_offset()..batch.base_offset()).end = batch.next_offset()
+                }
+            }
         }
         if self.unended.is_empty() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
-    fn pass_damage(&mut self, start: Offset) {
-        for transaction in self.unended.values_mut() {
-            let last_offset = transaction.later_offsets.as_ref().map_or(transaction.last_offset, |it| it.end - 1);
-            transaction.at_later_damage.get_or_insert(LaterDamage { start, last_offset });
+    fn pass_damage(&mut self, start: Offset, is_given_up: bool) {
+        let lookaheads = self.unended.values_mut().map(|transaction| &mut transaction.lookahead);
+        for lookahead in lookaheads.filter(|it| it.damage_behind_records.is_none()) {
+            lookahead.has_unknown_batches |= !is_given_up;
+            match lookahead.records {
+                Some(_) => lookahead.damage_behind_records = Some(start),
+                None => lookahead.has_later_room = true,
+            }
+        }
+    }
+
+    /// The log may have seen a part of the damaged offsets.
+    fn apply_listed_aborts(&mut self, log: &Log, damage: &Range<Offset>) {
+        for aborted in log.state().uncommitted_within(damage).iter().filter(|it| damage.contains(&it.marker)) {
+            self.end(aborted.producer_id, aborted.marker, false);
         }
     }
 
