@@ -327,7 +327,7 @@ pub(crate) struct SecurityConfigs {
 
 impl SecurityConfigs {
     /// Reads the security settings. A single node needs no credentials of its own. If it has a controller listener,
-    /// brokers may join later, so it uses its inter-broker credentials, but an error in them does not stop the startup.
+    /// other nodes may join later, so it uses its credentials for them, but an error in them does not stop the startup.
     pub fn of(settings: &Settings, listeners: &Listeners, is_alone: bool) -> Result<Self, Vec<Problem>> {
         let mut problems = Vec::new();
         let mut security = BTreeMap::new();
@@ -348,7 +348,7 @@ impl SecurityConfigs {
                 let login = OutboundSecurity::of(settings, name, protocol, mechanism_key);
                 login.map_err(|problem| problems.push(problem)).unwrap_or_default()
             }
-            Some((name, protocol)) if !listeners.controllers.is_empty() && name == listeners.inter_broker => {
+            Some((name, protocol)) if !listeners.controllers.is_empty() => {
                 OutboundSecurity::of(settings, name, protocol, mechanism_key).unwrap_or_default()
             }
             _ => OutboundSecurity::default(),

@@ -96,6 +96,21 @@ fn later_sources_win_and_are_named() {
 }
 
 #[test]
+fn a_single_controller_logs_in_to_those_that_join_it() {
+    let config = server(include_str!("../../tests/kafka/server.properties"))
+        .overridden("listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT")
+        .overridden("sasl.enabled.mechanisms=PLAIN")
+        .overridden("sasl.mechanism.controller.protocol=PLAIN")
+        .overridden(
+            "listener.name.controller.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule \
+             required username=\"node\" password=\"secret\" user_node=\"secret\";",
+        )
+        .config();
+    assert!(config.cluster.is_alone(1));
+    assert!(config.to_controllers_security.sasl.is_some());
+}
+
+#[test]
 fn the_configuration_that_kafka_ships_is_served() {
     let config = server(include_str!("../../tests/kafka/server.properties")).config();
     assert_eq!(config.node_id, 1);

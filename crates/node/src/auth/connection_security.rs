@@ -99,14 +99,15 @@ impl OutboundEnvs {
         let is_same = controllers.sasl == brokers.sasl;
         let to_controllers =
             if is_same { to_brokers.clone() } else { credentials(env, config, controllers, renewable).await? };
-        let to_brokers = match outbound_env(env, brokers, to_brokers, renewable) {
+
+        let open = |security, credentials| match outbound_env(env, security, credentials, renewable) {
             Err(error) if config.cluster.is_alone(config.node_id) => {
                 tracing::warn!("{error}; that matters only once another broker joins");
-                env.clone()
+                Ok(env.clone())
             }
-            opened => opened?,
+            opened => opened,
         };
-        Ok(Self { to_brokers, to_controllers: outbound_env(env, controllers, to_controllers, renewable)? })
+        Ok(Self { to_brokers: open(brokers, to_brokers)?, to_controllers: open(controllers, to_controllers)? })
     }
 }
 
