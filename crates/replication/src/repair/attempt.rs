@@ -8,7 +8,10 @@ use std::time::Duration;
 use env::spawn::run_blocking;
 use env::{Env, Instant};
 use record::{BrokerId, Offset};
-use storage::{DamagedSegment, InPlaceWrite, KeyScan, RepairError, SegmentRepair, Ticket, TransactionInDoubt};
+use storage::{
+    DamagedSegment, InPlaceWrite, KeyScan, RecoverableBatches, RepairError, SegmentRepair, StatedLoss, Ticket,
+    TransactionInDoubt,
+};
 
 use super::source_selection::MissingRange;
 use super::sources::{Source, SourceVersion, Sources};
@@ -47,6 +50,8 @@ const COMMIT_WAIT_MAX: Duration = Duration::from_secs(15);
 const PREPARATION_MAX: Duration = Duration::from_secs(30);
 /// The most missing ranges of a segment that are listed. Further ones are found once those can be had.
 const MISSING_RANGES_MAX: usize = 1000;
+/// How much of the later faulty ranges a give-up reads from other copies. The rest must be repaired first, if it matters.
+const LOOKAHEAD_BYTES_MAX: usize = 64 << 20;
 pub(super) const STOPPING: RepairError = RepairError::Postponed("the log is being closed");
 
 impl Attempt<'_> {
@@ -348,7 +353,8 @@ impl Attempt<'_> {
         missing: &MissingRange,
     ) -> Result<bool, RepairError> {
         let Some(consent) = self.consent.clone().filter(|_| self.may_give_up(missing)) else { return Ok(false) };
-        let (end, loss) = (missing.offsets.end, consent.loss.clone());
+        let end = missing.offsets.end;
+        let loss = StatedLoss { recoverable: Box::pin(self.recoverable_from(end)).await, ..consent.loss.clone() };
         match self.step(repair, move |repair| repair.give_up(end, &loss)).await {
             Err(RepairError::InDoubt(transactions)) => {
                 let stated = |it: &TransactionInDoubt| consent.loss.outcomes.get(&it.last_offset).copied();
@@ -357,6 +363,33 @@ impl Attempt<'_> {
             }
             given_up => given_up.map(|()| true),
         }
+    }
+
+    /// Reads the later faulty ranges from other copies, if transactions may be in doubt.
+    async fn recoverable_from(&mut self, from: Offset) -> RecoverableBatches {
+        let mut recoverable = RecoverableBatches::default();
+        let log = self.segment.log().clone();
+        if !log.may_hide_markers_from(self.segment.base_offset()) {
+            return recoverable;
+        }
+
+        let mut read_bytes = 0;
+        for faulty in log.faulty_ranges() {
+            let mut rest = faulty.start.max(from)..faulty.end.min(log.ends().log_end);
+            while !rest.is_empty() && read_bytes < LOOKAHEAD_BYTES_MAX {
+                let began = self.env.clock.now();
+                match self.find(rest.clone()).await {
+                    Ok(chunk) => {
+                        recoverable.add(&chunk);
+                        read_bytes += chunk.size_bytes();
+                        rest.start = chunk.end();
+                    }
+                    Err(missing) => rest.start = missing.offsets.end,
+                }
+                self.pause(began).await;
+            }
+        }
+        recoverable
     }
 
     fn may_give_up(&self, missing: &MissingRange) -> bool {

@@ -65,7 +65,8 @@ impl Replicas {
         };
         let version = segment.file_version_later().await.ok();
         if version != Some(self.repairs().verified_file(&segment)) || !log.is_faulty_at(from) {
-            return unavailable("has yet to verify its own file");
+            let cause = self.repairs().failure(&segment).map(|cause| format!(", since {cause}")).unwrap_or_default();
+            return unavailable(&format!("has yet to verify its own file{cause}"));
         }
 
         let end = end.min(segment.offsets().end.0);

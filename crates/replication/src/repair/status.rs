@@ -190,6 +190,11 @@ impl Repairs {
         self.with_log(segment.log(), |log| log.segments.get(&segment.base_offset())?.verified_file)?
     }
 
+    /// Why the last attempt to repair the segment has failed.
+    pub(super) fn failure(&self, segment: &DamagedSegment) -> Option<RepairError> {
+        self.with_log(segment.log(), |log| log.segments.get(&segment.base_offset())?.failure.clone())?
+    }
+
     pub(super) fn due_at(&self, log: &Log) -> Option<Instant> {
         self.with_log(log, |log| log.segments.values().map(|segment| segment.due_at).min())?
     }
@@ -248,7 +253,8 @@ impl Replicas {
             let outcomes = query.outcomes.iter().filter(|(place, _)| place.partition == index);
             let outcomes = outcomes.map(|(place, commits)| (Offset(place.last_offset), *commits)).collect_map();
 
-            let consent = Consent { loss: StatedLoss { ranges, outcomes }, is_forced: query.is_forced };
+            let consent =
+                Consent { loss: StatedLoss { ranges, outcomes, ..StatedLoss::default() }, is_forced: query.is_forced };
             if !consent.loss.ranges.is_empty() && self.repairs().allow(&log, consent) {
                 changed.insert(index);
             }

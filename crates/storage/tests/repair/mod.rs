@@ -167,7 +167,7 @@ impl Replica {
             }
             match sources.iter().find(|source| source.chunk(wanted.start).is_ok()) {
                 Some(source) => repair.add(&self.take(source, &wanted)?)?,
-                None if gives_up => repair.give_up(wanted.end, &self.stated_loss(sources))?,
+                None if gives_up => repair.give_up(lacking_end(sources, &wanted), &self.stated_loss(sources))?,
                 None => return Err(Stop::Missing(wanted)),
             }
         }
@@ -176,9 +176,23 @@ impl Replica {
     }
 
     fn stated_loss(&self, sources: &[&Replica]) -> StatedLoss {
-        let mut ranges = self.log.faulty_ranges();
-        ranges.retain(|range| sources.iter().all(|source| source.chunk(range.start).is_err()));
-        StatedLoss { ranges, outcomes: self.outcomes.clone() }
+        let mut loss = StatedLoss { outcomes: self.outcomes.clone(), ..StatedLoss::default() };
+        for mut rest in self.log.faulty_ranges() {
+            while !rest.is_empty() {
+                let source = sources.iter().find(|source| source.chunk(rest.start).is_ok());
+                match source.and_then(|source| self.take(source, &rest).ok()) {
+                    Some(chunk) => {
+                        loss.recoverable.add(&chunk);
+                        rest.start = chunk.end();
+                    }
+                    None => {
+                        loss.ranges.push(rest.start..lacking_end(sources, &rest));
+                        rest.start = lacking_end(sources, &rest);
+                    }
+                }
+            }
+        }
+        loss
     }
 
     fn write_beside(&self, missing: Range<Offset>, source: &Replica) -> Result<(), Stop> {
@@ -231,6 +245,15 @@ impl Replica {
             log.append_as_follower(&contents(&self.log).into(), NOW).unwrap();
         })
     }
+}
+
+/// How far no source has these offsets.
+fn lacking_end(sources: &[&Replica], offsets: &Range<Offset>) -> Offset {
+    sources
+        .iter()
+        .filter_map(|source| source.chunk(offsets.start).err())
+        .map(|it| it.end)
+        .fold(offsets.end, Offset::min)
 }
 
 fn remove_directory(disk: &Disk, directory: &Path) {

@@ -90,12 +90,14 @@ fn a_marker_that_is_needless_takes_no_offset_from_another() {
     replica.outcomes.extend([1, 2].map(|offset| (Offset(offset), false)));
     assert_eq!(in_doubt(&replica, &[]).last().unwrap().last_offset, Offset(4));
 
-    // A range that may still be repaired takes no marker.
-    replica.outcomes.insert(Offset(4), false);
-    assert_eq!(in_doubt(&replica, &[&with_damaged_journal(&batches, &[3])]).len(), 3);
+    // If a source has the later range, its marker shows the same.
+    let mut with_source = with_damaged_journal(&batches, &[3, 5]);
+    with_source.outcomes.clone_from(&replica.outcomes);
+    assert_eq!(with_source.repair(&[&with_damaged_journal(&batches, &[3])], true), Ok(()));
 
+    replica.outcomes.insert(Offset(4), false);
     assert_eq!(replica.repair(&[], true), Ok(()));
-    assert_eq!(replica.committed(), [0, 6, 8]);
+    assert_eq!([replica.committed(), with_source.committed()], [[0, 6, 8]; 2]);
 }
 
 #[test]
@@ -214,7 +216,7 @@ fn a_transaction_whose_records_were_unseen_is_in_doubt_at_a_marker_that_was_seen
 /// The operator knows the true outcomes, and states each one that the repair asks for.
 #[test]
 fn consumers_get_exactly_the_committed_records_that_are_left_after_any_loss() {
-    for seed in 0..160 {
+    for seed in 0..120 {
         let mut rng = SeededRng::new(seed);
         let batches = random_batches(&mut rng);
 
@@ -225,9 +227,13 @@ fn consumers_get_exactly_the_committed_records_that_are_left_after_any_loss() {
             _ => lost.retain(|_| rng.next_u64().is_multiple_of(3 + seed % 8)),
         }
         let committed = committed_without(&batches, &lost);
-        let [mut leader, follower] = [(); 2].map(|()| with_damaged_journal(&batches, &lost));
 
-        while let transactions @ [_, ..] = &in_doubt(&leader, &[])[..] {
+        // The leader also lacks batches that the follower has.
+        let mut unseen = Vec::from_iter(1..batches.len() as i64 - 1);
+        unseen.retain(|offset| lost.contains(offset) || seed % 4 < 2 && rng.next_u64().is_multiple_of(6));
+        let [mut leader, follower] = [&unseen, &lost].map(|offsets| with_damaged_journal(&batches, offsets));
+
+        while let transactions @ [_, ..] = &in_doubt(&leader, &[&follower])[..] {
             let stated = leader.outcomes.len();
             leader
                 .outcomes

@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 
 use env::collections::{ColdSort, Collect};
-use record::{BatchView, Offset, ProducerId};
+use record::{Offset, ProducerId};
 
-use super::filler::{OpenTransactions, marker_of};
+use super::filler::OpenTransactions;
+use super::recoverable_batches::{RecoverableBatches, TransactionalBatch};
 use super::unseen_markers::{SearchEnd, search_from};
 use super::{RepairError, overlap};
 use crate::log::Log;
@@ -21,6 +22,8 @@ pub struct StatedLoss {
     pub ranges: Vec<Range<Offset>>,
     /// Whether each transaction in doubt commits, by its [last offset](TransactionInDoubt::last_offset).
     pub outcomes: BTreeMap<Offset, bool>,
+    /// What the repair has found of the other faulty ranges.
+    pub recoverable: RecoverableBatches,
 }
 
 /// A transaction that is open where the lost offsets begin.
@@ -77,13 +80,15 @@ pub(super) fn find(
     search.apply_listed_aborts(log, lost);
     let mut from = lost.end;
     while !search.unended.is_empty() {
-        match search_from(log, from, u64::MAX, &mut |batch| search.apply(batch))? {
+        let search_end = search_from(log, from, u64::MAX, &mut |batch| {
+            TransactionalBatch::of(batch).inspect(|batch| search.apply(batch));
+            if search.unended.is_empty() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        match search_end {
             SearchEnd::Found | SearchEnd::LogEnd => break,
             SearchEnd::Unread => return Err(RepairError::Postponed("later records cannot be read now")),
             SearchEnd::Faulty(range) => {
-                let damage = range.start.max(from)..range.end.min(log.ends().log_end);
-                search.pass_damage(damage.start, stated.covers(&damage));
-                search.apply_listed_aborts(log, &damage);
+                search.apply_faulty_range(log, &(range.start.max(from)..range.end.min(log.ends().log_end)), stated);
                 from = range.end;
             }
         }
@@ -186,31 +191,44 @@ struct MarkerSearch {
 }
 
 impl MarkerSearch {
-    fn apply(&mut self, batch: &BatchView<'_>) -> ControlFlow<()> {
-        if let Some(marker) = marker_of(batch) {
-            self.end(batch.producer_id(), batch.base_offset(), marker.committed);
-        } else if let Some(transaction) = self.unended.get_mut(&batch.producer_id()) {
+    fn apply(&mut self, batch: &TransactionalBatch) {
+        if let Some(commits) = batch.commits {
+            self.end(batch.producer_id, batch.offsets.start, commits);
+        } else if let Some(transaction) = self.unended.get_mut(&batch.producer_id) {
             transaction.has_later_records = true;
             let lookahead = &mut transaction.lookahead;
             match lookahead.damage_behind_records {
                 Some(_) => lookahead.has_further_records = true,
-                None => {
-                    lookahead.records.get_or_insert(batch.base_offset()..batch.base_offset()).end = batch.next_offset()
-                }
+                None => lookahead.records.get_or_insert(batch.offsets.clone()).end = batch.offsets.end,
             }
         }
-        if self.unended.is_empty() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
-    fn pass_damage(&mut self, start: Offset, is_given_up: bool) {
+    /// Goes through a faulty range, of which other copies may have parts.
+    fn apply_faulty_range(&mut self, log: &Log, faulty: &Range<Offset>, stated: &StatedLoss) {
+        let mut next = faulty.start;
+        for recoverable in stated.recoverable.ranges.iter().filter_map(|range| overlap(range, faulty)) {
+            self.pass_damage(log, &(next..recoverable.start), stated);
+            stated.recoverable.within(&recoverable).iter().for_each(|batch| self.apply(batch));
+            next = recoverable.end;
+        }
+        self.pass_damage(log, &(next..faulty.end), stated);
+    }
+
+    fn pass_damage(&mut self, log: &Log, damage: &Range<Offset>, stated: &StatedLoss) {
+        if damage.is_empty() {
+            return;
+        }
+
         let lookaheads = self.unended.values_mut().map(|transaction| &mut transaction.lookahead);
         for lookahead in lookaheads.filter(|it| it.damage_behind_records.is_none()) {
-            lookahead.has_unknown_batches |= !is_given_up;
+            lookahead.has_unknown_batches |= !stated.covers(damage);
             match lookahead.records {
-                Some(_) => lookahead.damage_behind_records = Some(start),
+                Some(_) => lookahead.damage_behind_records = Some(damage.start),
                 None => lookahead.has_later_room = true,
             }
         }
+        self.apply_listed_aborts(log, damage);
     }
 
     /// The log may have seen a part of the damaged offsets.
