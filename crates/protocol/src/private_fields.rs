@@ -147,7 +147,7 @@ pub const QUERIES: &[(&str, &str)] = &[
     ("ListCatalogTables", "Lists the tables of the embedded Iceberg catalog."),
     ("ListClients", "Lists the connected clients."),
     ("ListGroupLag", "Lists the lag of the groups that a broker coordinates."),
-    ("ListLateTransactions", "Lists the open transactions that have been idle for longer than any may last."),
+    ("ListLateTransactions", "Lists the open transactions that have been idle for a minute."),
     ("ListRebalances", "Lists the recent rebalances of a group, and their causes."),
     ("ListUnstablePartitions", "Lists the partitions on which a transaction is open."),
     ("LoadCatalogTable", "Returns the metadata of a table of the embedded Iceberg catalog."),
