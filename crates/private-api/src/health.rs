@@ -33,6 +33,8 @@ pub const FAULTY_RANGES_MAX: usize = 100;
 
 /// The [`FaultyRange::detail`] of a lost range of a tiered log whose segment has been deleted.
 pub const NOT_ON_DISK: &str = "they were damaged at their upload, and are no longer on the disk";
+/// The beginning of the [`FaultyRange::detail`] of a lost range whose copies do not fit the replica's transactions.
+pub const OUTCOME_CONFLICT: &str = "a transaction might get a wrong outcome";
 
 /// The offsets of a replica whose records are damaged.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]

@@ -214,9 +214,20 @@ pub fn end_txn_marker(
     producer_epoch: ProducerEpoch,
     marker: EndTxnMarker,
 ) -> Vec<u8> {
+    end_txn_marker_with_headers(timestamp, producer_id, producer_epoch, marker, &[])
+}
+
+/// Like [`end_txn_marker`]. Clients and Kafka's brokers ignore the headers of a control record.
+pub fn end_txn_marker_with_headers(
+    timestamp: Timestamp,
+    producer_id: ProducerId,
+    producer_epoch: ProducerEpoch,
+    marker: EndTxnMarker,
+    headers: &[(&[u8], Option<&[u8]>)],
+) -> Vec<u8> {
     let mut builder = BatchBuilder::default().with_producer(producer_id, producer_epoch, Sequence::NONE, true);
     builder.control = true;
-    builder.append(timestamp, Some(&marker.kind().key()), Some(&marker.value()));
+    builder.append_with_headers(timestamp, Some(&marker.kind().key()), Some(&marker.value()), headers);
     builder.build()
 }
 

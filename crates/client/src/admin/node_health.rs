@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use env::collections::Collect;
 use private_api::health::{
-    ControllerHealth, DescribeControllerHealth, DescribeHealth, FaultyRange, NOT_ON_DISK, NodeHealth, RepairState,
+    ControllerHealth, DescribeControllerHealth, DescribeHealth, FaultyRange, NOT_ON_DISK, NodeHealth, OUTCOME_CONFLICT,
+    RepairState,
 };
 use protocol::ErrorCode;
 use serde::Serialize;
@@ -185,6 +186,11 @@ impl std::fmt::Display for FaultyReplicaRange {
                 f,
                 " No replica has these records{detail}. Give them up with `ottla topic repair {topic} --partition \
                  {partition} --give-up`."
+            ),
+            Some(RepairState::Lost) if detail.contains(OUTCOME_CONFLICT) => write!(
+                f,
+                " No copy of these records fits this replica{detail}. Give them up with `ottla topic repair {topic} \
+                 --partition {partition} --give-up`."
             ),
             Some(RepairState::Lost) => write!(f, " No replica has these records, and giving them up waits{detail}."),
             Some(RepairState::NeedsCopy) if end.is_some() => write!(

@@ -9,8 +9,8 @@ use env::spawn::run_blocking;
 use env::{Env, Instant};
 use record::{BrokerId, Offset};
 use storage::{
-    DamagedSegment, InPlaceWrite, KeyScan, RecoverableBatches, RepairError, SegmentRepair, StatedLoss, Ticket,
-    TransactionInDoubt,
+    CheckedChunk, DamagedSegment, InPlaceWrite, KeyScan, OutcomeConflict, RecoverableBatches, RepairError,
+    SegmentRepair, Ticket, TransactionInDoubt,
 };
 
 use super::source_selection::MissingRange;
@@ -29,6 +29,8 @@ pub(super) struct Attempt<'a> {
     pub key_scans: BTreeMap<(Source, SourceVersion), Arc<KeyScan>>,
     /// It becomes [`SegmentStatus::with_deleted_keys`].
     pub with_deleted_keys: BTreeSet<BrokerId>,
+    /// The batches that this attempt has had to take back, and does not take again.
+    pub conflicts: Vec<OutcomeConflict>,
 }
 
 #[derive(Clone, Copy, Eq, PartialEq)]
@@ -52,6 +54,8 @@ const PREPARATION_MAX: Duration = Duration::from_secs(30);
 const MISSING_RANGES_MAX: usize = 1000;
 /// How much of the later faulty ranges a give-up reads from other copies. The rest must be repaired first, if it matters.
 const LOOKAHEAD_BYTES_MAX: usize = 64 << 20;
+/// How often one attempt begins its segment again.
+const CONFLICTS_MAX: usize = 32;
 pub(super) const STOPPING: RepairError = RepairError::Postponed("the log is being closed");
 
 impl Attempt<'_> {
@@ -104,7 +108,7 @@ impl Attempt<'_> {
         let is_prepared = self.segment.prepare();
         let is_committed = self.segment.offsets().end <= self.segment.log().high_watermark_learned();
         if is_prepared && (is_committed || waited >= COMMIT_WAIT_MAX) {
-            return self.rewrite().await;
+            return self.rewrite_around_conflicts().await;
         }
         if waited >= PREPARATION_MAX {
             return Err(RepairError::Postponed("no checkpoint covers the segment yet"));
@@ -138,6 +142,9 @@ impl Attempt<'_> {
         match verified {
             // A file that cannot be read is replaced like one that is damaged.
             Ok(()) | Err(RepairError::Failed(_)) => self.status.verified_file = version,
+            Err(conflict @ RepairError::OtherOutcome(_)) => {
+                (self.status.verified_file, self.status.conflict) = (version, Some(conflict));
+            }
             Err(error) => return Err(error),
         }
 
@@ -232,6 +239,25 @@ impl Attempt<'_> {
         Ok(true)
     }
 
+    /// Only a whole segment shows whether its transactions keep their outcomes. So it is written again without the batches
+    /// that change one, provided that those may be given up.
+    async fn rewrite_around_conflicts(&mut self) -> Result<Outcome, RepairError> {
+        loop {
+            match self.rewrite().await {
+                Err(RepairError::OtherOutcome(conflict)) if self.conflicts.len() < CONFLICTS_MAX => {
+                    self.status.conflict = Some(RepairError::OtherOutcome(conflict.clone()));
+                    self.conflicts.push(conflict);
+                }
+                result => return result,
+            }
+
+            self.survey(self.segment.faulty_ranges()).await;
+            if !self.status.missing.iter().all(|missing| self.may_give_up(missing)) {
+                return Ok(Outcome::Blocked);
+            }
+        }
+    }
+
     async fn rewrite(&mut self) -> Result<Outcome, RepairError> {
         if let Some(offsets) = self.status.awaited.take()
             && let Err(missing) = self.find(offsets).await
@@ -271,6 +297,7 @@ impl Attempt<'_> {
         let segment = self.segment.clone();
         let (may_be_foreign, differs_from_summary) =
             self.blocking(move || (segment.may_be_foreign(), segment.differs_from_summary())).await?;
+        let mut recoverable = None;
         while let Some(remaining) = repair.as_ref().map(SegmentRepair::remaining).filter(|it| !it.is_empty()) {
             let began = self.env.clock.now();
             let own_end = if may_be_foreign || differs_from_summary {
@@ -281,9 +308,9 @@ impl Attempt<'_> {
             if let Some(own_end) = own_end
                 && let Some(offsets) = self.step(repair, move |repair| repair.copy_own(own_end)).await?
             {
-                match self.find(offsets).await {
-                    Ok(chunk) => self.step(repair, move |repair| repair.add(&chunk)).await?,
-                    Err(missing) if self.give_up(repair, &missing).await? => {}
+                match self.find_with_source(offsets).await {
+                    Ok((chunk, source)) => Box::pin(self.add(repair, chunk, source)).await?,
+                    Err(missing) if self.give_up(repair, &missing, &mut recoverable).await? => {}
                     Err(_) => return Ok(None),
                 }
             }
@@ -313,6 +340,23 @@ impl Attempt<'_> {
             clock.sleep_until(clock.now() + POLL_INTERVAL).await;
         }
         Err(RepairError::Postponed("a checkpoint or the file removal-horizons cannot be written"))
+    }
+
+    /// What a source has given up may lack markers that this log needs, so their open transactions are compared first.
+    async fn add(
+        &mut self,
+        repair: &mut Option<SegmentRepair>,
+        chunk: CheckedChunk,
+        source: Source,
+    ) -> Result<(), RepairError> {
+        if let Some(mut check) = repair.as_ref().ok_or(STOPPING)?.check_for(&chunk)? {
+            while let Some(offset) = check.next_offset() {
+                let began = self.env.clock.now();
+                check.add(self.read_unchecked(source, offset).await?.as_ref())?;
+                self.pause(began).await;
+            }
+        }
+        self.step(repair, move |repair| repair.add(&chunk)).await
     }
 
     /// Copies the beginning of these offsets from a source, since the segment's file may be another replica's. If no source
@@ -346,16 +390,23 @@ impl Attempt<'_> {
         tracing::info!(%partition, segment = %self.segment.base_offset(), "a damaged segment is repaired");
     }
 
-    /// Returns false without the operator's consent, or without the outcomes of the transactions in doubt.
+    /// Returns false without the operator's consent, or without the outcomes of the transactions in doubt. The first
+    /// missing range of a rewrite finds out what is `recoverable` behind it.
     async fn give_up(
         &mut self,
         repair: &mut Option<SegmentRepair>,
         missing: &MissingRange,
+        recoverable: &mut Option<Arc<RecoverableBatches>>,
     ) -> Result<bool, RepairError> {
         let Some(consent) = self.consent.clone().filter(|_| self.may_give_up(missing)) else { return Ok(false) };
         let end = missing.offsets.end;
-        let loss = StatedLoss { recoverable: Box::pin(self.recoverable_from(end)).await, ..consent.loss.clone() };
-        match self.step(repair, move |repair| repair.give_up(end, &loss)).await {
+        let recoverable = match recoverable {
+            Some(known) => known.clone(),
+            None => recoverable.insert(Arc::new(Box::pin(self.recoverable_from(end)).await)).clone(),
+        };
+
+        let loss = consent.loss.clone();
+        match self.step(repair, move |repair| repair.give_up(end, &loss, &recoverable)).await {
             Err(RepairError::InDoubt(transactions)) => {
                 let stated = |it: &TransactionInDoubt| consent.loss.outcomes.get(&it.last_offset).copied();
                 self.status.in_doubt = transactions.iter().map(|it| (it.clone(), stated(it))).collect();

@@ -64,9 +64,19 @@ async fn take_turn(env: &Env, replicas: &Replicas, partition: &Partition, source
         }
 
         let consent = repairs.consent(segment.log(), now);
-        let (key_scans, with_deleted_keys) = Default::default();
-        let mut attempt =
-            Attempt { env, replicas, partition, sources, segment, status, consent, key_scans, with_deleted_keys };
+        let (key_scans, with_deleted_keys, conflicts) = Default::default();
+        let mut attempt = Attempt {
+            env,
+            replicas,
+            partition,
+            sources,
+            segment,
+            status,
+            consent,
+            key_scans,
+            with_deleted_keys,
+            conflicts,
+        };
         let outcome = attempt.run().await;
         repairs.record(&attempt.segment, attempt.status);
         if outcome == Outcome::Repaired {

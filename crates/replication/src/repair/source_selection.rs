@@ -21,10 +21,15 @@ pub(super) struct MissingRange {
 
 /// An attempt keeps the key scans of this many sources.
 const KEY_SCANS_MAX: usize = 3;
+const OTHER_OUTCOME: &str = "has the records, but they do not fit the markers of an unfinished give-up";
 
 impl Attempt<'_> {
     /// Returns the beginning of these offsets, or how far they are missing.
     pub async fn find(&mut self, offsets: Range<Offset>) -> Result<CheckedChunk, MissingRange> {
+        self.find_with_source(offsets).await.map(|(chunk, _)| chunk)
+    }
+
+    pub async fn find_with_source(&mut self, offsets: Range<Offset>) -> Result<(CheckedChunk, Source), MissingRange> {
         let mut missing = MissingRange::new(&offsets);
         let log = self.segment.log();
         let wanted = Wanted { replicas: self.replicas, partition: self.partition, log, offsets: offsets.clone() };
@@ -35,10 +40,12 @@ impl Attempt<'_> {
         let is_forced = self.is_forced_at(offsets.start);
         let mut compacted_less = Vec::new();
         let mut compacted_more = Vec::new();
-        let mut given_up = None;
+        let mut given_up = Vec::new();
         for &source in &sources {
             let Some((chunk, _)) = self.read(source, &offsets, &mut missing).await else { continue };
-            if chunk.may_revive_keys() {
+            if !chunk.is_given_up() && self.count_conflicts(&(offsets.start..chunk.end()), false) > 0 {
+                missing.add_mismatch(source, chunk.end(), OTHER_OUTCOME);
+            } else if chunk.may_revive_keys() {
                 missing.add_mismatch(
                     source,
                     chunk.end(),
@@ -46,23 +53,23 @@ impl Attempt<'_> {
                 );
                 compacted_more.push(source);
             } else if chunk.is_given_up() {
-                given_up = Some(source);
+                given_up.push(source);
             } else if chunk.needs_compaction() {
                 compacted_less.push(source);
             } else {
-                return Ok(chunk);
+                return Ok((chunk, source));
             }
         }
 
         let mut inexact = None;
         for source in compacted_less.into_iter().chain(compacted_more.into_iter().filter(|_| is_forced)) {
             match Box::pin(self.read_compacted(source, &sources, &offsets, &mut missing)).await {
-                Ok(Some((chunk, None))) if !chunk.may_revive_keys() => return Ok(chunk),
+                Ok(Some((chunk, None))) if !chunk.may_revive_keys() => return Ok((chunk, source)),
                 Ok(Some((chunk, skipped))) => {
                     let from = skipped.unwrap_or(offsets.start);
                     let cause = format!("has the records, but their keys may have been deleted from offset {from} on");
                     missing.add_mismatch(source, chunk.end(), &cause);
-                    inexact.get_or_insert(chunk);
+                    inexact.get_or_insert((chunk, source));
                 }
                 Ok(None) => missing.add_unavailable(source, "is changing its log"),
                 Err(error) => missing.add_mismatch(source, offsets.end, &format!("has the records, but {error}")),
@@ -72,15 +79,32 @@ impl Attempt<'_> {
         if missing.unavailable.is_some() {
             return Err(missing);
         }
-        if let Some(chunk) = inexact.filter(|_| is_forced) {
-            return Ok(chunk);
+        if let Some(found) = inexact.filter(|_| is_forced) {
+            return Ok(found);
         }
 
+        // Replicas may have given the offsets up with different markers, so each conflict leads to the next source.
+        let conflicts = self.count_conflicts(&missing.offsets, true);
+        let Some(source) = given_up.into_iter().rev().nth(conflicts) else { return Err(missing) };
+
         // Another source may have records from the end of the missing offsets on.
-        let Some(source) = given_up else { return Err(missing) };
         let lacking = missing.offsets.clone();
         let chunk = self.read(source, &lacking, &mut missing).await.map(|(chunk, _)| chunk);
-        chunk.filter(CheckedChunk::is_given_up).ok_or(missing)
+        chunk.filter(CheckedChunk::is_given_up).map(|chunk| (chunk, source)).ok_or(missing)
+    }
+
+    fn count_conflicts(&self, offsets: &Range<Offset>, are_given_up: bool) -> usize {
+        self.conflicts.iter().filter(|it| it.are_given_up == are_given_up && it.overlaps(offsets)).count()
+    }
+
+    /// Reads what one source has from `offset` on, without a check against this log.
+    pub async fn read_unchecked(&mut self, source: Source, offset: Offset) -> Result<Option<LogChunk>, RepairError> {
+        let (replicas, partition, log) = (self.replicas, self.partition, self.segment.log());
+        match self.sources.ask(source, &Wanted { replicas, partition, log, offsets: offset..offset.next() }).await {
+            Response::Found(chunk, _) => Ok(Some(chunk)),
+            Response::Lacking { .. } | Response::Unsupported => Ok(None),
+            Response::Unavailable(cause) => Err(RepairError::Unavailable(format!("{source} {cause}"))),
+        }
     }
 
     /// Asks one source, and checks its response against the log. Without a chunk, `missing` gets the reason.

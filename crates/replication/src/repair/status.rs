@@ -8,7 +8,7 @@ use std::time::Duration;
 use env::collections::Collect;
 use env::sync::Mutex;
 use env::{Clock, Instant};
-use private_api::health::{FaultyRange, RepairState};
+use private_api::health::{FaultyRange, OUTCOME_CONFLICT, RepairState};
 use private_api::repair::{RANGES_MAX, RepairTopic, TransactionInDoubt, TransactionPlace};
 use record::{BrokerId, Offset};
 use storage::{DamagedSegment, Log, RepairError, StatedLoss};
@@ -50,6 +50,8 @@ pub(super) struct SegmentStatus {
     pub in_doubt: Vec<(storage::TransactionInDoubt, Option<bool>)>,
     /// The [`DamagedSegment::file_version`] that was verified last.
     pub verified_file: Option<(i64, u64)>,
+    /// Why the missing offsets count as lost although this file or another replica has batches for them.
+    pub conflict: Option<RepairError>,
     pub preparing_since: Option<Instant>,
     /// The ranges beside the missing ones that were last written in place, as far as they fit.
     pub written_in_place: Vec<Range<Offset>>,
@@ -154,7 +156,7 @@ impl Repairs {
                 first_offset: transaction.first_offset.0,
                 lost_start,
                 next_marker: transaction.next_marker.map(|(offset, commits)| (offset.0, commits)),
-                has_later_records: transaction.has_later_records,
+                has_later_records: transaction.has_later_records(),
                 stated_commit,
             });
         }
@@ -253,8 +255,7 @@ impl Replicas {
             let outcomes = query.outcomes.iter().filter(|(place, _)| place.partition == index);
             let outcomes = outcomes.map(|(place, commits)| (Offset(place.last_offset), *commits)).collect_map();
 
-            let consent =
-                Consent { loss: StatedLoss { ranges, outcomes, ..StatedLoss::default() }, is_forced: query.is_forced };
+            let consent = Consent { loss: StatedLoss { ranges, outcomes }, is_forced: query.is_forced };
             if !consent.loss.ranges.is_empty() && self.repairs().allow(&log, consent) {
                 changed.insert(index);
             }
@@ -279,7 +280,8 @@ impl SegmentStatus {
     /// Forgets the findings if the segment's faulty ranges have changed.
     pub fn follow(&mut self, faulty: &[Range<Offset>]) {
         if self.faulty != faulty {
-            *self = Self { faulty: faulty.to_vec(), verified_file: self.verified_file, ..Self::default() };
+            let (verified_file, conflict) = (self.verified_file, self.conflict.take());
+            *self = Self { faulty: faulty.to_vec(), verified_file, conflict, ..Self::default() };
         }
     }
 
@@ -296,7 +298,8 @@ impl SegmentStatus {
             let cause = missing.unavailable.as_deref().or(missing.mismatch.as_deref());
             cause.unwrap_or("no replica has them; see `ottla cluster health`").to_owned()
         };
-        self.failure.as_ref().map(ToString::to_string).or(self.missing.first().map(of_missing))
+        let error = self.failure.as_ref().or(self.conflict.as_ref());
+        error.map(ToString::to_string).or(self.missing.first().map(of_missing))
     }
 
     fn is_stuck(&self, now: Instant) -> bool {
@@ -305,6 +308,7 @@ impl SegmentStatus {
 
     fn parts(&self, now: Instant) -> Vec<(Range<Offset>, RepairState, Option<String>)> {
         let failure = self.failure.as_ref().map(ToString::to_string);
+        let lost = failure.clone().or(self.conflict.as_ref().map(|cause| format!("{OUTCOME_CONFLICT}, since {cause}")));
         let stuck = if self.is_stuck(now) { RepairState::NeedsCopy } else { RepairState::Waiting };
         let recoverable = |offsets| match (&failure, self.missing.first()) {
             (_, Some(missing)) => {
@@ -322,7 +326,7 @@ impl SegmentStatus {
                 let (state, detail) = match (&missing.unavailable, &missing.mismatch) {
                     (Some(_), _) => (RepairState::Waiting, &missing.unavailable),
                     (None, Some(_)) => (stuck, &missing.mismatch),
-                    (None, None) => (RepairState::Lost, &failure),
+                    (None, None) => (RepairState::Lost, &lost),
                 };
                 parts.push(recoverable(next..missing.offsets.start));
                 parts.push((missing.offsets.clone(), state, detail.clone()));

@@ -1,4 +1,5 @@
 //! Tests the repair of faulty ranges from other copies of a log, and the ranges that are given up.
+mod ranges_that_come_back;
 mod transactions_in_doubt;
 mod unseen_markers;
 
@@ -15,8 +16,8 @@ use record::{BatchBuilder, Batches, LeaderEpoch, Offset, ProducerEpoch, Producer
 use storage::batch_validation::Origin;
 use storage::producer_state::TransactionVersion;
 use storage::{
-    CheckedChunk, DamagedSegment, InPlaceWrite, KeyScan, Log, LogChunk, LogConfig, Mismatch, ReadError, RepairError,
-    SegmentRepair, Settings, StatedLoss,
+    CheckedChunk, DamagedSegment, InPlaceWrite, KeyScan, Log, LogChunk, LogConfig, Mismatch, OutcomeConflict,
+    ReadError, RecoverableBatches, RepairError, SegmentRepair, Settings, StatedLoss,
 };
 
 use crate::consumer::{CLIENT, MARKER, append, end, fetch, plain, transactional};
@@ -29,6 +30,8 @@ struct Replica {
     log: Arc<Log>,
     /// What the operator states when offsets are given up.
     outcomes: BTreeMap<Offset, bool>,
+    /// The batches that are no longer taken from a source.
+    conflicts: Vec<OutcomeConflict>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -80,7 +83,7 @@ impl Replica {
     fn on(disk: Disk) -> Self {
         let test = Harness::on(disk, quick()).unwrap();
         test.run();
-        Self { log: test.log("t"), test, outcomes: BTreeMap::new() }
+        Self { log: test.log("t"), test, outcomes: BTreeMap::new(), conflicts: Vec::new() }
     }
 
     fn segment_files(&self) -> Vec<PathBuf> {
@@ -137,7 +140,12 @@ impl Replica {
     }
 
     fn repair(&self, sources: &[&Replica], gives_up: bool) -> Result<(), Stop> {
-        self.log.damaged_segments().iter().try_for_each(DamagedSegment::verify)?;
+        for segment in self.log.damaged_segments() {
+            match segment.verify() {
+                Err(RepairError::OtherOutcome(_)) if gives_up => {}
+                verified => verified?,
+            }
+        }
         for segment in self.log.damaged_segments() {
             self.repair_segment(segment, sources, gives_up)?;
         }
@@ -160,14 +168,31 @@ impl Replica {
 
     fn write(&self, repair: &mut SegmentRepair, sources: &[&Replica], gives_up: bool) -> Result<(), Stop> {
         while !repair.is_whole() {
-            let Some(wanted) = repair.copy_own(repair.remaining().end)? else { continue };
-            if let Some(tail) = self.test.wait(self.log.read_unrecorded_tail(wanted.start))? {
-                repair.add(&self.log.check_chunk(tail, &wanted).map_err(Stop::Mismatch)?)?;
-                continue;
+            let Some(mut wanted) = repair.copy_own(repair.remaining().end)? else { continue };
+            let is_refused = self.conflicts.iter().any(|conflict| conflict.overlaps(&wanted));
+            let sources = if is_refused { &[] } else { sources };
+            match self.test.wait(self.log.read_unrecorded_tail(wanted.start))?.filter(|_| !is_refused) {
+                Some(tail) if tail.offsets.start > wanted.start => wanted.end = wanted.end.min(tail.offsets.start),
+                Some(tail) => {
+                    repair.add(&self.log.check_chunk(tail, &wanted).map_err(Stop::Mismatch)?)?;
+                    continue;
+                }
+                None => {}
             }
             match sources.iter().find(|source| source.chunk(wanted.start).is_ok()) {
-                Some(source) => repair.add(&self.take(source, &wanted)?)?,
-                None if gives_up => repair.give_up(lacking_end(sources, &wanted), &self.stated_loss(sources))?,
+                Some(source) => {
+                    let chunk = self.take(source, &wanted)?;
+                    if let Some(mut check) = repair.check_for(&chunk)? {
+                        while let Some(offset) = check.next_offset() {
+                            check.add(source.chunk(offset).ok().as_ref())?;
+                        }
+                    }
+                    repair.add(&chunk)?;
+                }
+                None if gives_up => {
+                    let (loss, recoverable) = self.stated_loss(sources);
+                    repair.give_up(lacking_end(sources, &wanted), &loss, &recoverable)?;
+                }
                 None => return Err(Stop::Missing(wanted)),
             }
         }
@@ -175,14 +200,15 @@ impl Replica {
         Ok(repair.finish()?)
     }
 
-    fn stated_loss(&self, sources: &[&Replica]) -> StatedLoss {
+    fn stated_loss(&self, sources: &[&Replica]) -> (StatedLoss, RecoverableBatches) {
         let mut loss = StatedLoss { outcomes: self.outcomes.clone(), ..StatedLoss::default() };
+        let mut recoverable = RecoverableBatches::default();
         for mut rest in self.log.faulty_ranges() {
             while !rest.is_empty() {
                 let source = sources.iter().find(|source| source.chunk(rest.start).is_ok());
                 match source.and_then(|source| self.take(source, &rest).ok()) {
                     Some(chunk) => {
-                        loss.recoverable.add(&chunk);
+                        recoverable.add(&chunk);
                         rest.start = chunk.end();
                     }
                     None => {
@@ -192,7 +218,7 @@ impl Replica {
                 }
             }
         }
-        loss
+        (loss, recoverable)
     }
 
     fn write_beside(&self, missing: Range<Offset>, source: &Replica) -> Result<(), Stop> {

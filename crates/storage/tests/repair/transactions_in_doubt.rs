@@ -6,7 +6,7 @@ use super::unseen_markers::{
 };
 use super::*;
 
-fn in_doubt(replica: &Replica, sources: &[&Replica]) -> Vec<TransactionInDoubt> {
+pub(super) fn in_doubt(replica: &Replica, sources: &[&Replica]) -> Vec<TransactionInDoubt> {
     match replica.repair(sources, true) {
         Ok(()) => Vec::new(),
         Err(Stop::Repair(RepairError::InDoubt(transactions))) => transactions,
@@ -14,17 +14,17 @@ fn in_doubt(replica: &Replica, sources: &[&Replica]) -> Vec<TransactionInDoubt> 
     }
 }
 
-fn committed_without(batches: &[(Vec<u8>, Origin)], lost: &[i64]) -> Vec<i64> {
+pub(super) fn committed_without(batches: &[(Vec<u8>, Origin)], lost: &[i64]) -> Vec<i64> {
     let mut committed = with_damaged_journal(batches, &[]).committed();
     committed.retain(|offset| !lost.contains(offset));
     committed
 }
 
-fn other() -> (Vec<u8>, Origin) {
+pub(super) fn other() -> (Vec<u8>, Origin) {
     (plain(None, None), CLIENT)
 }
 
-fn data(id: i64) -> (Vec<u8>, Origin) {
+pub(super) fn data(id: i64) -> (Vec<u8>, Origin) {
     (transactional(id, 0, 0, None, None), CLIENT)
 }
 
@@ -37,7 +37,7 @@ fn a_lost_marker_is_given_up_only_with_its_outcome_which_the_other_replicas_take
         let [transaction] = &in_doubt(&leader, &[&follower])[..] else { panic!("{history:?}") };
         assert_eq!((transaction.first_offset.0, transaction.last_offset.0), (DATA_OFFSET, DATA_OFFSET));
         assert_eq!(transaction.next_marker, Some((Offset(marker + 2), history.commits[1])));
-        assert!(transaction.has_later_records);
+        assert!(transaction.has_later_records());
         assert_eq!(leader.faulty(), [marker]);
 
         leader.outcomes.insert(transaction.last_offset, history.commits[0]);

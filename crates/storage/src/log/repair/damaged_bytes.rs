@@ -12,6 +12,7 @@ use record::Offset;
 use super::{DamagedSegment, RepairError, overlap};
 use crate::Log;
 use crate::log_dir_layout::{SET_ASIDE, log_dir_name};
+use crate::range_set::subtract;
 use crate::segment::STEP_BYTES;
 
 /// File systems allow no longer name, so that of a long topic loses its beginning.
@@ -29,8 +30,19 @@ impl Log {
 }
 
 impl DamagedSegment {
+    /// Durably copies what the file has of these offsets (blocking). That may be intact batches which the log has refused,
+    /// also beyond the segment's recorded end.
+    pub(super) fn set_given_up_aside(&self, given_up: &[Range<Offset>]) -> Result<(), RepairError> {
+        let mut undamaged = given_up.to_vec();
+        self.segment.damage().iter().for_each(|damage| subtract(&mut undamaged, &damage.offsets));
+        match undamaged.is_empty() {
+            true => self.set_damage_aside(given_up),
+            false => self.copy_aside(self.base_offset(), 0..u32::MAX),
+        }
+    }
+
     /// Durably copies the damaged parts of the file that overlap these offsets (blocking).
-    pub(super) fn set_damage_aside(&self, given_up: &[Range<Offset>]) -> Result<(), RepairError> {
+    fn set_damage_aside(&self, given_up: &[Range<Offset>]) -> Result<(), RepairError> {
         let damage = self.segment.damage();
         let is_located = |lost: &Range<Offset>| damage.iter().any(|it| overlap(&it.offsets, lost).is_some());
         if !given_up.iter().all(is_located) {

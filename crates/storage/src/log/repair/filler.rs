@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use env::collections::ColdSort;
-use record::builder::end_txn_marker;
+use record::builder::{end_txn_marker, end_txn_marker_with_headers};
 use record::control_records::EndTxnMarker;
 use record::{BatchBuilder, BatchMut, BatchView, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Records, Timestamp};
 
 use super::RepairError;
 use super::chunk::{NO_MARKER, UncommittedTransaction};
-use super::transactions_in_doubt::{StatedLoss, TransactionInDoubt, markers_for};
+use super::postponed_outcomes::{OUTCOME_HEADER, PostponedOutcome};
+use super::transactions_in_doubt::{StatedLoss, TransactionInDoubt, plan_markers};
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::{Log, ReadError};
 use crate::producer_snapshots;
@@ -95,10 +96,6 @@ impl OpenTransactions {
         self.by_producer.iter().map(|(id, (_, last_offset))| (*id, self.first_offsets[id], *last_offset))
     }
 
-    pub fn into_first_offsets(self) -> BTreeMap<ProducerId, Offset> {
-        self.first_offsets
-    }
-
     pub fn apply(&mut self, batch: &BatchView<'_>) {
         if batch.is_control() {
             self.by_producer.remove(&batch.producer_id());
@@ -120,7 +117,7 @@ impl OpenTransactions {
         for (offset, (_, id)) in commits {
             needed.insert(offset, (id, LostBatch::Marker { committed: true }));
         }
-        Ok(self.build(log, lost, needed, &uncommitted))
+        Ok(self.build(log, lost, needed, &uncommitted, &[]))
     }
 
     /// Like [`Self::filler`], for offsets that the log may never have seen. Returns `None` unless the transactions that are
@@ -135,7 +132,8 @@ impl OpenTransactions {
         let mut uncommitted = log.state().uncommitted_within(lost);
         let mut needed = known_batches_within(log, lost, &uncommitted);
 
-        for (offset, id, committed) in markers_for(in_doubt, stated, free_offsets(lost, &needed))? {
+        let plan = plan_markers(in_doubt, stated, lost, free_offsets(lost, &needed))?;
+        for (offset, id, committed) in plan.markers {
             needed.insert(offset, (id, LostBatch::Marker { committed }));
             uncommitted.retain(|it| it.producer_id != id || it.first_offset > offset);
         }
@@ -147,17 +145,22 @@ impl OpenTransactions {
             let free = free_offsets(lost, &needed).find(|offset| *offset > last_known);
             needed.extend(free.map(|offset| (offset, (open.producer_id, LostBatch::Marker { committed: true }))));
         }
-        Some(self.build(log, lost, needed, &uncommitted))
+        Some(self.build(log, lost, needed, &uncommitted, &plan.postponed))
     }
 
-    /// Builds the `needed` batches, and empty ones between them.
+    /// Builds the `needed` batches, and empty ones between them. The first marker stores the `postponed` outcomes. Without
+    /// any, all lost offsets had other batches.
     fn build(
         &self,
         log: &Log,
         lost: &Range<Offset>,
         needed: LostBatches,
         uncommitted: &[UncommittedTransaction],
+        postponed: &[PostponedOutcome],
     ) -> Vec<u8> {
+        let values: Vec<_> = postponed.iter().map(PostponedOutcome::encode).collect();
+        let mut headers: Vec<_> = values.iter().map(|value| (OUTCOME_HEADER, Some(&value[..]))).collect();
+
         let epochs = log.epochs();
         let mut open = self.clone();
         let mut batches = Vec::new();
@@ -175,7 +178,8 @@ impl OpenTransactions {
                 }
                 LostBatch::Marker { committed } => {
                     let marker = EndTxnMarker { committed, coordinator_epoch: 0 };
-                    end_txn_marker(Timestamp::NONE, id, open.epoch_of_marker(log, id, offset), marker)
+                    let epoch = open.epoch_of_marker(log, id, offset);
+                    end_txn_marker_with_headers(Timestamp::NONE, id, epoch, marker, &std::mem::take(&mut headers))
                 }
             };
             let mut header = BatchMut::parse(&mut bytes).expect("a batch that was just built");

@@ -59,7 +59,8 @@ impl DamagedSegment {
         self.log.shared.read_later(move || segment.file_version())
     }
 
-    /// Reads the file from the disk (blocking), marks all of its damage, and clears the offsets that are intact.
+    /// Reads the file from the disk (blocking), marks all of its damage, and clears the offsets that are intact. Returns
+    /// [`RepairError::OtherOutcome`] if some of those must stay faulty.
     pub fn verify(&self) -> Result<(), RepairError> {
         let Self { log, segment } = self;
         let rewrites = log.rewrites();
@@ -85,7 +86,25 @@ impl DamagedSegment {
 
         // Only a log without faulty ranges is compacted, and a repair is whole, so a later generation hides no loss.
         let is_certain = candidates.is_empty() || segment.generation() > 0;
-        let intact = if is_certain { candidates } else { self.known_batches(&candidates, rewrites)? };
+        if is_certain {
+            return self.clear(&candidates, rewrites);
+        }
+
+        let mut result = Ok(());
+        while !candidates.is_empty() {
+            match self.known_batches(&candidates, rewrites) {
+                Err(RepairError::OtherOutcome(conflict)) => {
+                    subtract(&mut candidates, &conflict.offsets);
+                    result = Err(RepairError::OtherOutcome(conflict));
+                }
+                intact => return self.clear(&intact?, rewrites).and(result),
+            }
+        }
+        result
+    }
+
+    fn clear(&self, intact: &[Range<Offset>], rewrites: u64) -> Result<(), RepairError> {
+        let Self { log, segment } = self;
         if intact.is_empty() {
             return Ok(());
         }
@@ -95,7 +114,7 @@ impl DamagedSegment {
         if !state.is_unchanged_since(rewrites) || !state.files().holds(segment) {
             return Err(LOG_CHANGED);
         }
-        log.unmark_intact(&mut state, segment, &intact);
+        log.unmark_intact(&mut state, segment, intact);
         drop(state);
         tracing::info!(log = %log.name(), segment = %segment.base_offset(), "records that counted as damaged are intact");
         Ok(())
@@ -189,7 +208,7 @@ impl DamagedSegment {
         }
 
         if let Some(outcomes) = outcomes.filter(|_| !intact.is_empty()) {
-            outcomes.correct(log, rewrites)?;
+            outcomes.correct(log, &intact, rewrites)?;
             return Ok(intact);
         }
         if intact.is_empty() || !transactions.agrees || !may_commit(log, transactions.unlisted_open(), written.offset)?

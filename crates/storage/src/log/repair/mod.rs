@@ -9,7 +9,9 @@ mod filler;
 mod in_place;
 mod key_scan;
 mod local_verification;
+mod open_transaction_check;
 mod outcome_correction;
+mod postponed_outcomes;
 pub(crate) mod prefix_backup;
 mod recoverable_batches;
 mod restoration;
@@ -30,6 +32,8 @@ pub(crate) use filler::marker_of;
 pub use filler::remote_filler;
 pub use in_place::InPlaceWrite;
 pub use key_scan::KeyScan;
+pub use open_transaction_check::OpenTransactionCheck;
+pub use postponed_outcomes::OutcomeConflict;
 use record::{BatchView, Offset, Timestamp};
 pub use recoverable_batches::RecoverableBatches;
 pub use segment_repair::SegmentRepair;
@@ -57,6 +61,8 @@ pub enum RepairError {
     Failed(String),
     /// Offsets are given up only once these transactions have stated outcomes for which enough markers can have been lost.
     InDoubt(Vec<TransactionInDoubt>),
+    /// The repair may be repeated without these batches.
+    OtherOutcome(OutcomeConflict),
     /// The repair may be repeated once this cause has passed.
     Postponed(&'static str),
     /// The repair needs a source that cannot be read now.
@@ -254,6 +260,12 @@ impl fmt::Display for RepairError {
         match self {
             Self::Failed(error) => write!(f, "the segment cannot be written again: {error}"),
             Self::InDoubt(_) => f.write_str("the outcome of a transaction is in doubt"),
+            Self::OtherOutcome(OutcomeConflict { are_given_up: true, .. }) => f.write_str(
+                "another replica has given these offsets up, but without a marker that a transaction of this one may need",
+            ),
+            Self::OtherOutcome(_) => {
+                f.write_str("the records that have come back do not fit the markers of an unfinished give-up")
+            }
             Self::Postponed(cause) => f.write_str(cause),
             Self::Unavailable(cause) => f.write_str(cause),
         }

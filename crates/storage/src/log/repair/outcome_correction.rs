@@ -9,6 +9,7 @@ use env::collections::Collect;
 use record::{BatchView, Offset, ProducerId};
 
 use super::filler::{OpenTransactions, marker_of};
+use super::postponed_outcomes::PostponedOutcomes;
 use super::unseen_markers::{ListedTransactions, SearchEnd, search_from};
 use super::{LOG_CHANGED, RepairError};
 use crate::log::Log;
@@ -25,17 +26,24 @@ pub(super) struct OutcomeTracker {
     compacted_end: Offset,
     /// The first offset of each transaction that is open at this point.
     open: BTreeMap<ProducerId, Offset>,
+    /// The last offset of each transactional producer so far.
+    last_offsets: BTreeMap<ProducerId, Offset>,
     /// The index of each split among the corrections for which its producer's next batch is still to come.
     unfinished_splits: BTreeMap<ProducerId, usize>,
     corrections: Vec<OutcomeCorrection>,
     /// The remaining faulty ranges that may hide how a transaction goes on. Their repair must correct the log too.
     later_doubts: Vec<UnseenBatches>,
+    postponed: PostponedOutcomes,
 }
 
 impl OutcomeTracker {
     /// Reads the log before the segment (blocking).
     pub fn begin(log: &Log, segment_offsets: &Range<Offset>) -> Result<Self, RepairError> {
-        let open = OpenTransactions::at(log, segment_offsets.start, true)?.into_first_offsets();
+        let transactions = OpenTransactions::at(log, segment_offsets.start, true)?;
+        let open = transactions.offsets().map(|(id, first_offset, _)| (id, first_offset)).collect_map();
+        let first_open = open.values().copied().fold(segment_offsets.start, Offset::min);
+        let postponed = PostponedOutcomes::read(log, first_open..segment_offsets.start)?;
+
         let state = log.state();
         let aborted = state.producers.aborted_within(segment_offsets.clone());
         Ok(Self {
@@ -44,19 +52,33 @@ impl OutcomeTracker {
             listed_markers: aborted.iter().map(|it| (it.last_offset, it.producer_id)).collect_map(),
             compacted_end: state.compaction.compacted_end(),
             open,
+            last_offsets: transactions.offsets().map(|(id, _, last_offset)| (id, last_offset)).collect_map(),
             unfinished_splits: BTreeMap::new(),
             corrections: Vec::new(),
             later_doubts: Vec::new(),
+            postponed,
         })
     }
 
+    /// The producer and the first offset of each transaction that is open at this point, and has records from `start` on.
+    pub fn open_from(&self, start: Offset) -> impl Iterator<Item = (ProducerId, Offset)> {
+        let with_records = self.open.iter().filter(move |(id, _)| self.last_offsets[*id] >= start);
+        with_records.map(|(id, first_offset)| (*id, *first_offset))
+    }
+
     pub fn apply(&mut self, batch: &BatchView<'_>) {
+        self.postponed.apply(batch);
+        self.follow(batch);
+    }
+
+    fn follow(&mut self, batch: &BatchView<'_>) {
         let (id, offset) = (batch.producer_id(), batch.base_offset());
         self.unlist_other_markers(batch);
         if let Some(marker) = marker_of(batch) {
             self.apply_marker(id, offset, marker.committed);
         } else if batch.is_transactional() && !batch.is_control() && batch.record_count() > 0 {
             self.open.entry(id).or_insert(offset);
+            self.last_offsets.insert(id, batch.last_offset());
             if let Some(index) = self.unfinished_splits.remove(&id)
                 && let OutcomeCorrection::Split { next_first_offset, .. } = &mut self.corrections[index]
             {
@@ -69,6 +91,7 @@ impl OutcomeTracker {
     pub fn pass_damage(&mut self, end: Offset) {
         let first_in_doubt = std::mem::take(&mut self.open).into_values().min().unwrap_or(end);
         self.later_doubts.push(UnseenBatches { first_in_doubt, end });
+        self.postponed.pass_damage(end);
     }
 
     /// A give-up that did not complete has listed abort markers which the log never had.
@@ -103,15 +126,19 @@ impl OutcomeTracker {
         }
     }
 
-    /// Follows the unfinished transactions behind the segment, and corrects the log's state (blocking). That is durable
-    /// once the log [has durable producers](Log::has_durable_producers).
-    pub fn correct(mut self, log: &Log, rewrites: u64) -> Result<(), RepairError> {
+    /// Follows the unfinished transactions behind the segment, and corrects the log's state for the `repaired` ranges
+    /// (blocking). That is durable once the log [has durable producers](Log::has_durable_producers).
+    pub fn correct(mut self, log: &Log, repaired: &[Range<Offset>], rewrites: u64) -> Result<(), RepairError> {
         let state = log.state();
         let entries_before = self.unfinished_splits.keys().map(|id| (*id, state.producers.producer(*id).cloned()));
         let entries_before = entries_before.collect_map();
         drop(state);
 
         self.follow_behind_segment(log)?;
+        let postponed = std::mem::take(&mut self.postponed);
+        if let Some(conflict) = postponed.into_conflict(|id| self.open.contains_key(&id), repaired) {
+            return Err(RepairError::OtherOutcome(conflict));
+        }
 
         let mut state = log.state();
         let has_written_since = |id: &ProducerId| {
@@ -159,10 +186,11 @@ impl OutcomeTracker {
     /// A transaction that begins behind the segment is not followed.
     fn apply_behind_segment(&mut self, batch: &BatchView<'_>) -> ControlFlow<()> {
         let id = batch.producer_id();
+        self.postponed.apply(batch);
         if self.open.contains_key(&id) {
-            self.apply(batch);
+            self.follow(batch);
         } else if self.unfinished_splits.contains_key(&id) {
-            self.apply(batch);
+            self.follow(batch);
             self.open.remove(&id);
         }
         if self.is_finished() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }

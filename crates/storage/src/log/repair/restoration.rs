@@ -48,7 +48,10 @@ impl DamagedSegment {
         sources.iter().try_for_each(|source| self.copy_back(source))?;
 
         // Until then the records count as faulty, and only the open files keep a copy from passing over them.
-        self.verify()?;
+        match self.verify() {
+            Ok(()) | Err(RepairError::OtherOutcome(_)) => {}
+            Err(error) => return Err(error),
+        }
         let is_longer =
             self.file_version().is_some_and(|(_, size_bytes)| size_bytes > segment.summary().size_bytes.into());
         if is_longer && !self.faulty_ranges().is_empty() {

@@ -11,7 +11,10 @@ use super::filler::OpenTransactions;
 use super::outcome_correction::OutcomeTracker;
 use super::transactions_in_doubt::{self, StatedLoss, TransactionInDoubt};
 use super::unseen_markers::MarkerCheck;
-use super::{CheckedChunk, DamagedSegment, EARLIER_RANGE, LOG_CHANGED, NO_SPACE, RepairError};
+use super::{
+    CheckedChunk, DamagedSegment, EARLIER_RANGE, LOG_CHANGED, NO_SPACE, OpenTransactionCheck, RecoverableBatches,
+    RepairError,
+};
 use crate::Ticket;
 use crate::log::{CleanerPause, ReadError};
 use crate::range_set::unite;
@@ -132,6 +135,29 @@ impl SegmentRepair {
         }
     }
 
+    /// The check that a chunk must pass before it is added, if its copy has given up markers that this log may never have
+    /// seen. It does not block.
+    pub fn check_for(&self, checked: &CheckedChunk) -> Result<Option<OpenTransactionCheck>, RepairError> {
+        let log = &self.damaged.log;
+        let Some(outcomes) = self.outcomes.as_ref().filter(|_| checked.is_given_up()) else { return Ok(None) };
+        let given_up = checked.chunk.offsets.clone();
+        let is_unseen = log.may_hide_markers_from(given_up.start);
+        if is_unseen {
+            self.check_earlier_ranges()?;
+        }
+
+        let log_start = log.ends().log_start;
+        let in_doubt =
+            outcomes.open_from(log_start).filter(|(_, first)| is_unseen || log.may_hide_markers_from(*first));
+        Ok(Some(OpenTransactionCheck::new(in_doubt.map(|(id, first)| (id, first.max(log_start))), given_up)))
+    }
+
+    /// A transaction that begins in an earlier faulty range would be overlooked.
+    fn check_earlier_ranges(&self) -> Result<(), RepairError> {
+        let first = self.damaged.log.faulty_ranges().into_iter().next();
+        if first.is_some_and(|first| first.start < self.target.base_offset()) { Err(EARLIER_RANGE) } else { Ok(()) }
+    }
+
     pub fn add(&mut self, checked: &CheckedChunk) -> Result<(), RepairError> {
         let chunk = &checked.chunk;
         assert_eq!(chunk.offsets.start, self.remaining.start, "a chunk continues the new segment");
@@ -149,7 +175,12 @@ impl SegmentRepair {
     }
 
     /// Continues at `end` without the records before it. The caller must know that no other copy has them.
-    pub fn give_up(&mut self, end: Offset, stated: &StatedLoss) -> Result<(), RepairError> {
+    pub fn give_up(
+        &mut self,
+        end: Offset,
+        stated: &StatedLoss,
+        recoverable: &RecoverableBatches,
+    ) -> Result<(), RepairError> {
         let log = &self.damaged.log;
         let lost = self.remaining.start..end;
         if log.state().faulty_at(lost.start).is_none_or(|faulty| faulty.end < end) {
@@ -163,11 +194,8 @@ impl SegmentRepair {
         // The log may have seen the marker of a transaction, but none of its records.
         let has_unseen_records = transactions.offsets().any(|(_, first, _)| log.may_hide_markers_from(first));
         let filler = if has_unseen_records || log.may_hide_markers_from(lost.start) {
-            // A transaction that begins in an earlier faulty range would be overlooked.
-            if log.faulty_ranges().first().is_some_and(|first| first.start < self.target.base_offset()) {
-                return Err(EARLIER_RANGE);
-            }
-            let in_doubt = transactions_in_doubt::find(log, transactions, &lost, stated)?;
+            self.check_earlier_ranges()?;
+            let in_doubt = transactions_in_doubt::find(log, transactions, &lost, stated, recoverable)?;
             let filler = transactions.filler_with_outcomes(log, &lost, &in_doubt, stated);
 
             // If the offsets are too few, the outcomes of later records may show that some markers are needless.
@@ -211,9 +239,9 @@ impl SegmentRepair {
         self.target.seal()?;
         self.sync_and_read_back()?;
         if let Some(outcomes) = self.outcomes.take() {
-            outcomes.correct(&self.damaged.log, self.rewrites)?;
+            outcomes.correct(&self.damaged.log, &self.damaged.faulty_ranges(), self.rewrites)?;
         }
-        self.damaged.set_damage_aside(&self.given_up)?;
+        self.damaged.set_given_up_aside(&self.given_up)?;
         self.damaged.sync_names()?;
         // The operator may have removed the file while it was open.
         self.damaged.log.shared.env.disk.open(&self.target.path(FileKind::Log), env::OpenOptions::READ)?;

@@ -2,7 +2,8 @@
 //! their outcomes, so the operator states them, and the given-up offsets get the markers that bring them about.
 //!
 //! A transaction needs a marker if the producer's next records have another outcome, and any lost offset before those will do.
-//! So the earliest deadlines get the free offsets first, which finds room for all markers if there is any.
+//! So the earliest deadlines get the free offsets first, which finds room for all markers if there is any. An outcome for
+//! which no offset is left is [stored](super::postponed_outcomes), since the later ranges may come back.
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 
@@ -10,6 +11,7 @@ use env::collections::{ColdSort, Collect};
 use record::{Offset, ProducerId};
 
 use super::filler::OpenTransactions;
+use super::postponed_outcomes::PostponedOutcome;
 use super::recoverable_batches::{RecoverableBatches, TransactionalBatch};
 use super::unseen_markers::{SearchEnd, search_from};
 use super::{RepairError, overlap};
@@ -22,8 +24,6 @@ pub struct StatedLoss {
     pub ranges: Vec<Range<Offset>>,
     /// Whether each transaction in doubt commits, by its [last offset](TransactionInDoubt::last_offset).
     pub outcomes: BTreeMap<Offset, bool>,
-    /// What the repair has found of the other faulty ranges.
-    pub recoverable: RecoverableBatches,
 }
 
 /// A transaction that is open where the lost offsets begin.
@@ -37,9 +37,16 @@ pub struct TransactionInDoubt {
     pub lost_start: Offset,
     /// The offset of the producer's next marker that is known, and whether it commits.
     pub next_marker: Option<(Offset, bool)>,
-    /// Whether the producer has records between the lost offsets and that marker.
-    pub has_later_records: bool,
     lookahead: Lookahead,
+}
+
+/// How lost offsets bring the stated outcomes about.
+#[derive(Default)]
+pub(super) struct MarkerPlan {
+    /// The offset and the producer of each marker, and whether it commits.
+    pub markers: Vec<(Offset, ProducerId, bool)>,
+    /// The outcomes that depend on a later faulty range, since no offset is left for their markers.
+    pub postponed: Vec<PostponedOutcome>,
 }
 
 /// What lies between the lost offsets and the producer's next marker.
@@ -49,10 +56,10 @@ struct Lookahead {
     records: Option<Range<Offset>>,
     /// The start of that range. Those records are in doubt there.
     damage_behind_records: Option<Offset>,
-    /// Whether the producer has records behind that range too.
-    has_further_records: bool,
-    /// Whether a later range that is given up could take the marker.
-    has_later_room: bool,
+    /// The producer's records behind that range.
+    further_records: Option<Range<Offset>>,
+    /// Whether a faulty range precedes the next records, and could take the marker.
+    has_damage_before_records: bool,
     /// Whether a later range may still be repaired, and so bring any batch.
     has_unknown_batches: bool,
 }
@@ -63,6 +70,7 @@ pub(super) fn find(
     open: &OpenTransactions,
     lost: &Range<Offset>,
     stated: &StatedLoss,
+    recoverable: &RecoverableBatches,
 ) -> Result<Vec<TransactionInDoubt>, RepairError> {
     let log_start = log.ends().tiered_start;
     let with_records = open.offsets().filter(|(_, _, last_offset)| *last_offset >= log_start);
@@ -72,7 +80,6 @@ pub(super) fn find(
         last_offset,
         lost_start: lost.start,
         next_marker: None,
-        has_later_records: false,
         lookahead: Lookahead::default(),
     });
     let mut search = MarkerSearch { unended: in_doubt.map(|it| (it.producer_id, it)).collect_map(), ended: Vec::new() };
@@ -88,7 +95,8 @@ pub(super) fn find(
             SearchEnd::Found | SearchEnd::LogEnd => break,
             SearchEnd::Unread => return Err(RepairError::Postponed("later records cannot be read now")),
             SearchEnd::Faulty(range) => {
-                search.apply_faulty_range(log, &(range.start.max(from)..range.end.min(log.ends().log_end)), stated);
+                let faulty = range.start.max(from)..range.end.min(log.ends().log_end);
+                search.apply_faulty_range(log, &faulty, stated, recoverable);
                 from = range.end;
             }
         }
@@ -99,20 +107,21 @@ pub(super) fn find(
     Ok(found)
 }
 
-/// Returns the markers that give these transactions their stated outcomes, at some of the `free` lost offsets. Returns
+/// Plans the markers that give these transactions their stated outcomes, at some of the `free` offsets among the `lost` ones. Returns
 /// `None` if that depends on an outcome that is not stated, or if the outcomes need more markers than can have been lost.
-pub(super) fn markers_for(
+pub(super) fn plan_markers(
     in_doubt: &[TransactionInDoubt],
     stated: &StatedLoss,
+    lost: &Range<Offset>,
     free: impl Iterator<Item = Offset>,
-) -> Option<Vec<(Offset, ProducerId, bool)>> {
+) -> Option<MarkerPlan> {
     let mut wanted = Vec::new();
     let mut precautions = Vec::new();
     for transaction in in_doubt {
         let committed = *stated.outcomes.get(&transaction.last_offset)?;
         if transaction.outcome_without_marker(stated) != Some(committed) {
             wanted.push((transaction, committed));
-        } else if transaction.lookahead.has_later_room || transaction.continuation().is_some() {
+        } else if transaction.lookahead.has_damage_before_records || transaction.continuation().is_some() {
             precautions.push((transaction, committed));
         }
     }
@@ -123,21 +132,25 @@ pub(super) fn markers_for(
     let are_all_needed = continuations.all(|it| stated.outcomes.contains_key(&it.last_offset));
 
     let mut free = free.peekable();
-    let mut markers = Vec::new();
+    let mut plan = MarkerPlan::default();
     for &(transaction, committed) in &wanted {
         match free.next_if(|offset| *offset < transaction.deadline()) {
-            Some(offset) => markers.push((offset, transaction.producer_id, committed)),
-            None if transaction.may_wait() && are_all_needed => {}
+            Some(offset) => plan.markers.push((offset, transaction.producer_id, committed)),
+            None if transaction.may_wait() && are_all_needed => {
+                plan.postponed.push(transaction.postpone(committed, lost))
+            }
             None => return None,
         }
     }
 
     // A later range may come back after all, with another marker of the producer.
     for (transaction, committed) in precautions {
-        let offset = free.next_if(|offset| *offset < transaction.deadline());
-        markers.extend(offset.map(|offset| (offset, transaction.producer_id, committed)));
+        match free.next_if(|offset| *offset < transaction.deadline()) {
+            Some(offset) => plan.markers.push((offset, transaction.producer_id, committed)),
+            None => plan.postponed.push(transaction.postpone(committed, lost)),
+        }
     }
-    Some(markers)
+    Some(plan)
 }
 
 impl StatedLoss {
@@ -148,6 +161,11 @@ impl StatedLoss {
 }
 
 impl TransactionInDoubt {
+    /// Whether the producer has records between the lost offsets and its next marker.
+    pub fn has_later_records(&self) -> bool {
+        self.lookahead.records.is_some()
+    }
+
     /// The producer's next records, if they are in doubt at a later range.
     pub(super) fn continuation(&self) -> Option<Self> {
         let records = self.lookahead.records.as_ref()?;
@@ -157,8 +175,7 @@ impl TransactionInDoubt {
             last_offset: records.end - 1,
             lost_start: self.lookahead.damage_behind_records?,
             next_marker: self.next_marker,
-            has_later_records: self.lookahead.has_further_records,
-            lookahead: Lookahead::default(),
+            lookahead: Lookahead { records: self.lookahead.further_records.clone(), ..Lookahead::default() },
         })
     }
 
@@ -179,8 +196,13 @@ impl TransactionInDoubt {
         next_record.or(self.next_marker.map(|(offset, _)| offset)).unwrap_or(Offset(i64::MAX))
     }
 
+    fn postpone(&self, commits: bool, lost: &Range<Offset>) -> PostponedOutcome {
+        let known_records = self.lookahead.records.clone().unwrap_or(lost.end..lost.end);
+        PostponedOutcome { producer_id: self.producer_id, commits, given_up_end: lost.end, known_records }
+    }
+
     fn may_wait(&self) -> bool {
-        self.lookahead.has_later_room && !self.lookahead.has_unknown_batches
+        self.lookahead.has_damage_before_records && !self.lookahead.has_unknown_batches
     }
 }
 
@@ -195,22 +217,28 @@ impl MarkerSearch {
         if let Some(commits) = batch.commits {
             self.end(batch.producer_id, batch.offsets.start, commits);
         } else if let Some(transaction) = self.unended.get_mut(&batch.producer_id) {
-            transaction.has_later_records = true;
             let lookahead = &mut transaction.lookahead;
-            match lookahead.damage_behind_records {
-                Some(_) => lookahead.has_further_records = true,
-                None => lookahead.records.get_or_insert(batch.offsets.clone()).end = batch.offsets.end,
-            }
+            let records = match lookahead.damage_behind_records {
+                Some(_) => &mut lookahead.further_records,
+                None => &mut lookahead.records,
+            };
+            records.get_or_insert(batch.offsets.clone()).end = batch.offsets.end;
         }
     }
 
     /// Goes through a faulty range, of which other copies may have parts.
-    fn apply_faulty_range(&mut self, log: &Log, faulty: &Range<Offset>, stated: &StatedLoss) {
+    fn apply_faulty_range(
+        &mut self,
+        log: &Log,
+        faulty: &Range<Offset>,
+        stated: &StatedLoss,
+        recoverable: &RecoverableBatches,
+    ) {
         let mut next = faulty.start;
-        for recoverable in stated.recoverable.ranges.iter().filter_map(|range| overlap(range, faulty)) {
-            self.pass_damage(log, &(next..recoverable.start), stated);
-            stated.recoverable.within(&recoverable).iter().for_each(|batch| self.apply(batch));
-            next = recoverable.end;
+        for offsets in recoverable.ranges.iter().filter_map(|range| overlap(range, faulty)) {
+            self.pass_damage(log, &(next..offsets.start), stated);
+            recoverable.within(&offsets).iter().for_each(|batch| self.apply(batch));
+            next = offsets.end;
         }
         self.pass_damage(log, &(next..faulty.end), stated);
     }
@@ -225,7 +253,7 @@ impl MarkerSearch {
             lookahead.has_unknown_batches |= !stated.covers(damage);
             match lookahead.records {
                 Some(_) => lookahead.damage_behind_records = Some(damage.start),
-                None => lookahead.has_later_room = true,
+                None => lookahead.has_damage_before_records = true,
             }
         }
         self.apply_listed_aborts(log, damage);

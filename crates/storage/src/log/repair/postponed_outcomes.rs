@@ -1,0 +1,150 @@
+//! Keeps a stated outcome for which a give-up has had no offset left. It depends on a later faulty range: if that comes back
+//! instead of being given up too, the transaction may end at another marker.
+//!
+//! So a given-up marker stores the outcome in a header. Each replica follows the transaction from there to its marker, and
+//! refuses the batches that would change its outcome.
+use std::collections::BTreeMap;
+use std::ops::{ControlFlow, Range};
+
+use record::{BatchView, Offset, ProducerId, Records};
+
+use super::filler::marker_of;
+use super::unseen_markers::{SearchEnd, search_from};
+use super::{RepairError, overlap};
+use crate::given_up_batches::is_given_up;
+use crate::journal::record::Fields;
+use crate::log::Log;
+
+pub(super) const OUTCOME_HEADER: &[u8] = b"ottla.outcome";
+
+pub(super) struct PostponedOutcome {
+    pub producer_id: ProducerId,
+    pub commits: bool,
+    /// The end of the given-up offsets.
+    pub given_up_end: Offset,
+    /// The producer's next records. The operator has stated the same outcome for them, or a later range has the marker.
+    pub known_records: Range<Offset>,
+}
+
+/// Batches that cannot be a part of the log, since a transaction might get another outcome than was stated for it.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct OutcomeConflict {
+    pub offsets: Range<Offset>,
+    /// Whether they are what another copy has given up. If not, they are the original batches.
+    pub are_given_up: bool,
+}
+
+/// Follows batches in the order of their offsets.
+#[derive(Default)]
+pub(super) struct PostponedOutcomes {
+    pending: BTreeMap<ProducerId, Pending>,
+    /// The outcomes that are not brought about, each with the offset at which that has become clear.
+    missed: Vec<(Pending, Offset)>,
+}
+
+struct Pending {
+    outcome: PostponedOutcome,
+    /// The offset of the marker that stores it.
+    stored_at: Offset,
+    /// Whether records have come back that may belong to the producer's next transaction. A later give-up would ask for
+    /// their outcome, and apply it to both.
+    has_unknown_records: bool,
+}
+
+impl PostponedOutcome {
+    pub fn encode(&self) -> Vec<u8> {
+        let numbers = [self.producer_id.0, self.given_up_end.0, self.known_records.start.0, self.known_records.end.0];
+        numbers.into_iter().flat_map(i64::to_be_bytes).chain([u8::from(self.commits)]).collect()
+    }
+
+    fn decode(value: &[u8]) -> Option<Self> {
+        let mut fields = Fields(value);
+        Some(Self {
+            producer_id: ProducerId(fields.i64()?),
+            given_up_end: Offset(fields.i64()?),
+            known_records: Offset(fields.i64()?)..Offset(fields.i64()?),
+            commits: fields.take()? == [1],
+        })
+    }
+}
+
+impl PostponedOutcomes {
+    /// Reads the outcomes that are stored within these offsets, and still pending at their end (blocking).
+    pub fn read(log: &Log, offsets: Range<Offset>) -> Result<Self, RepairError> {
+        let mut outcomes = Self::default();
+        let mut from = offsets.start.max(log.ends().log_start);
+        while from < offsets.end {
+            let search_end = search_from(log, from, u64::MAX, &mut |batch| {
+                if batch.base_offset() < offsets.end {
+                    outcomes.apply(batch);
+                }
+                if batch.next_offset() < offsets.end { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            })?;
+            match search_end {
+                SearchEnd::Faulty(range) if range.start < offsets.end => {
+                    outcomes.pending.clear();
+                    from = range.end;
+                }
+                SearchEnd::Faulty(_) | SearchEnd::Found | SearchEnd::LogEnd => break,
+                SearchEnd::Unread => return Err(RepairError::Postponed("earlier records cannot be read now")),
+            }
+        }
+        Ok(outcomes)
+    }
+
+    pub fn apply(&mut self, batch: &BatchView<'_>) {
+        let (id, offset) = (batch.producer_id(), batch.base_offset());
+        if is_given_up(batch) {
+            self.pass_damage(offset);
+        }
+
+        if let Some(marker) = marker_of(batch) {
+            let missed = self.pending.remove(&id).filter(|pending| pending.outcome.commits != marker.committed);
+            self.missed.extend(missed.map(|pending| (pending, batch.next_offset())));
+            if is_given_up(batch) {
+                self.add_stored(batch);
+            }
+        } else if let Some(pending) = self.pending.get_mut(&id).filter(|_| batch.record_count() > 0) {
+            pending.has_unknown_records |= !pending.outcome.known_records.contains(&offset);
+        }
+    }
+
+    fn add_stored(&mut self, marker: &BatchView<'_>) {
+        let records = Records::new(marker, marker.body()).into_iter().flatten().flatten();
+        let headers = records.flat_map(|record| record.headers.iter()).filter(|(name, _)| *name == OUTCOME_HEADER);
+        for outcome in headers.filter_map(|(_, value)| PostponedOutcome::decode(value?)) {
+            let pending = Pending { outcome, stored_at: marker.base_offset(), has_unknown_records: false };
+            self.pending.insert(pending.outcome.producer_id, pending);
+        }
+    }
+
+    /// Leaves the outcomes to the repair of a later range, which is faulty or given up at `offset`.
+    pub fn pass_damage(&mut self, offset: Offset) {
+        let passed = self.pending.extract_if(.., |_, pending| pending.outcome.given_up_end <= offset);
+        let missed = passed.map(|(_, pending)| pending).filter(|pending| pending.has_unknown_records);
+        self.missed.extend(missed.map(|pending| (pending, offset)));
+    }
+
+    /// Returns a conflict that the batches for the `repaired` ranges would cause. A transaction that is still open at the
+    /// log's end has not got its outcome.
+    pub fn into_conflict(
+        mut self,
+        is_open: impl Fn(ProducerId) -> bool,
+        repaired: &[Range<Offset>],
+    ) -> Option<OutcomeConflict> {
+        let open = self.pending.into_values().filter(|pending| is_open(pending.outcome.producer_id));
+        self.missed.extend(open.map(|pending| (pending, Offset(i64::MAX))));
+
+        let mut conflicts = self.missed.into_iter().flat_map(|(Pending { outcome, stored_at, .. }, end)| {
+            let given_up = OutcomeConflict { offsets: stored_at..outcome.given_up_end, are_given_up: true };
+            [given_up, OutcomeConflict { offsets: outcome.given_up_end..end, are_given_up: false }]
+        });
+        conflicts.find(|conflict| repaired.iter().any(|range| conflict.overlaps(range)))
+    }
+}
+
+impl OutcomeConflict {
+    pub fn overlaps(&self, offsets: &Range<Offset>) -> bool {
+        overlap(&self.offsets, offsets).is_some()
+    }
+}
