@@ -531,7 +531,7 @@ impl Leader {
                 && follower.safe_end.is_some()
                 && self.is_caught_up(follower)
                 && !self.is_kept_out(follower)
-                && !self.fetches_in_vain(follower)
+                && !self.fetches_without_progress(follower)
     }
 
     /// Advances the high watermark to the lowest durable offset in the maximal ISR, which includes replicas whose

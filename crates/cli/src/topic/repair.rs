@@ -163,7 +163,9 @@ fn doubt_failure(in_doubt: &[TransactionInDoubt]) -> Failure {
         );
         ("their outcomes are in doubt", remedy)
     };
-    let what = format!("the segments with these transactions are left as they are, since {cause}; others may be done");
+    let what = format!(
+        "nothing is given up in the segments with these transactions, since {cause}. Other lost ranges may have been given up"
+    );
     Failure::usage(what).remedy(remedy)
 }
 

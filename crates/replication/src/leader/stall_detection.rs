@@ -130,7 +130,7 @@ impl Leader {
 
     /// Whether a follower has fetched the same records for the stall timeout. Its log may take no appends, as while it waits
     /// to be copied again. Outside the ISR it then does not hold back the high watermark.
-    pub(super) fn fetches_in_vain(&self, follower: &Follower) -> bool {
+    pub(super) fn fetches_without_progress(&self, follower: &Follower) -> bool {
         let stuck_since =
             follower.last_caught_up_at().map_or(follower.progressed_at, |at| at.max(follower.progressed_at));
         self.lag_max.stall.is_some_and(|timeout| follower.fetched_at > stuck_since + timeout)
