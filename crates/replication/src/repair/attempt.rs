@@ -139,6 +139,9 @@ impl Attempt<'_> {
             (version, if is_due { segment.verify() } else { Ok(()) })
         };
         let (version, verified) = self.blocking(verify).await?;
+        if version != known {
+            self.status.conflict = None;
+        }
         match verified {
             // A file that cannot be read is replaced like one that is damaged.
             Ok(()) | Err(RepairError::Failed(_)) => self.status.verified_file = version,

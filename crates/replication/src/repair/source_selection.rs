@@ -53,6 +53,7 @@ impl Attempt<'_> {
                 );
                 compacted_more.push(source);
             } else if chunk.is_given_up() {
+                missing.limit(chunk.end());
                 given_up.push(source);
             } else if chunk.needs_compaction() {
                 compacted_less.push(source);

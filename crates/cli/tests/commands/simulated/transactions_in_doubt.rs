@@ -167,7 +167,9 @@ fn a_replica_that_gets_a_transaction_back_during_a_give_up_needs_its_outcome_too
 
         let file = cluster.hosts[&follower].disk().open(paths[follower as usize - 1].as_ref(), OpenOptions::WRITE);
         file.unwrap().write_all_at(&[IoSlice::new(&backup)], 0).unwrap();
+        // The others have offset 4, so it must not count as lost.
         invert_batch(&cluster, follower, 3);
+        invert_batch(&cluster, follower, 4);
         cluster.start([follower]).await;
         cluster.sleep(30).await;
         cluster.expect("topic repair orders", 10, "without a marker that a transaction of this one may need").await;

@@ -30,28 +30,23 @@ impl Log {
 }
 
 impl DamagedSegment {
-    /// Durably copies what the file has of these offsets (blocking). That may be intact batches which the log has refused,
-    /// also beyond the segment's recorded end.
-    pub(super) fn set_given_up_aside(&self, given_up: &[Range<Offset>]) -> Result<(), RepairError> {
+    /// Durably copies what the file has of these offsets (blocking). That may also be intact batches, which recovery has
+    /// distrusted or the repair has refused.
+    pub(super) fn set_damage_aside(&self, given_up: &[Range<Offset>]) -> Result<(), RepairError> {
+        let (damage, recorded_end) = (self.segment.damage(), self.segment.summary().end());
         let mut undamaged = given_up.to_vec();
-        self.segment.damage().iter().for_each(|damage| subtract(&mut undamaged, &damage.offsets));
-        match undamaged.is_empty() {
-            true => self.set_damage_aside(given_up),
-            false => self.copy_aside(self.base_offset(), 0..u32::MAX),
-        }
-    }
-
-    /// Durably copies the damaged parts of the file that overlap these offsets (blocking).
-    fn set_damage_aside(&self, given_up: &[Range<Offset>]) -> Result<(), RepairError> {
-        let damage = self.segment.damage();
-        let is_located = |lost: &Range<Offset>| damage.iter().any(|it| overlap(&it.offsets, lost).is_some());
-        if !given_up.iter().all(is_located) {
-            // Recovery also distrusts batches whose checksums are right.
-            return self.copy_aside(self.base_offset(), 0..self.segment.summary().size_bytes);
+        damage.iter().for_each(|it| subtract(&mut undamaged, &it.offsets));
+        if undamaged.first().is_some_and(|first| first.start < recorded_end.offset) {
+            return self.copy_aside(self.base_offset(), 0..u32::MAX);
         }
 
         let mut lost = damage.iter().filter(|it| given_up.iter().any(|lost| overlap(&it.offsets, lost).is_some()));
-        lost.try_for_each(|it| self.copy_aside(it.offsets.start, it.positions.clone()))
+        lost.try_for_each(|it| self.copy_aside(it.offsets.start, it.positions.clone()))?;
+        if undamaged.is_empty() {
+            Ok(())
+        } else {
+            self.copy_aside(recorded_end.offset, recorded_end.position..u32::MAX)
+        }
     }
 
     /// Creates `set-aside/` (blocking), and names a file of this log there.

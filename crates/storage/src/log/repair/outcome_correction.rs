@@ -41,7 +41,10 @@ impl OutcomeTracker {
     pub fn begin(log: &Log, segment_offsets: &Range<Offset>) -> Result<Self, RepairError> {
         let transactions = OpenTransactions::at(log, segment_offsets.start, true)?;
         let open = transactions.offsets().map(|(id, first_offset, _)| (id, first_offset)).collect_map();
-        let first_open = open.values().copied().fold(segment_offsets.start, Offset::min);
+
+        // Damage may hide the beginning of a transaction whose outcome is postponed.
+        let first_in_doubt = log.state().producers.unseen().map(|unseen| unseen.first_in_doubt);
+        let first_open = open.values().copied().chain(first_in_doubt).fold(segment_offsets.start, Offset::min);
         let postponed = PostponedOutcomes::read(log, first_open..segment_offsets.start)?;
 
         let state = log.state();
@@ -136,7 +139,7 @@ impl OutcomeTracker {
 
         self.follow_behind_segment(log)?;
         let postponed = std::mem::take(&mut self.postponed);
-        if let Some(conflict) = postponed.into_conflict(|id| self.open.contains_key(&id), repaired) {
+        if let Some(conflict) = postponed.into_conflict(repaired) {
             return Err(RepairError::OtherOutcome(conflict));
         }
 
@@ -197,7 +200,7 @@ impl OutcomeTracker {
     }
 
     fn is_finished(&self) -> bool {
-        self.open.is_empty() && self.unfinished_splits.is_empty()
+        self.open.is_empty() && self.unfinished_splits.is_empty() && self.postponed.is_empty()
     }
 
     /// They have missed the same batches, and a truncation or the next repair would begin with one.

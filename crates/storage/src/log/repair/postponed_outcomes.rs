@@ -22,6 +22,8 @@ pub(super) struct PostponedOutcome {
     pub commits: bool,
     /// The end of the given-up offsets.
     pub given_up_end: Offset,
+    /// The start of the faulty range on which the outcome depends.
+    pub awaited: Offset,
     /// The producer's next records. The operator has stated the same outcome for them, or a later range has the marker.
     pub known_records: Range<Offset>,
 }
@@ -53,8 +55,9 @@ struct Pending {
 
 impl PostponedOutcome {
     pub fn encode(&self) -> Vec<u8> {
-        let numbers = [self.producer_id.0, self.given_up_end.0, self.known_records.start.0, self.known_records.end.0];
-        numbers.into_iter().flat_map(i64::to_be_bytes).chain([u8::from(self.commits)]).collect()
+        let offsets = [self.given_up_end, self.awaited, self.known_records.start, self.known_records.end];
+        let numbers = std::iter::once(self.producer_id.0).chain(offsets.map(|offset| offset.0));
+        numbers.flat_map(i64::to_be_bytes).chain([u8::from(self.commits)]).collect()
     }
 
     fn decode(value: &[u8]) -> Option<Self> {
@@ -62,6 +65,7 @@ impl PostponedOutcome {
         Some(Self {
             producer_id: ProducerId(fields.i64()?),
             given_up_end: Offset(fields.i64()?),
+            awaited: Offset(fields.i64()?),
             known_records: Offset(fields.i64()?)..Offset(fields.i64()?),
             commits: fields.take()? == [1],
         })
@@ -82,7 +86,7 @@ impl PostponedOutcomes {
             })?;
             match search_end {
                 SearchEnd::Faulty(range) if range.start < offsets.end => {
-                    outcomes.pending.clear();
+                    outcomes.pass_damage(range.end);
                     from = range.end;
                 }
                 SearchEnd::Faulty(_) | SearchEnd::Found | SearchEnd::LogEnd => break,
@@ -120,20 +124,19 @@ impl PostponedOutcomes {
 
     /// Leaves the outcomes to the repair of a later range, which is faulty or given up at `offset`.
     pub fn pass_damage(&mut self, offset: Offset) {
-        let passed = self.pending.extract_if(.., |_, pending| pending.outcome.given_up_end <= offset);
+        let passed = self.pending.extract_if(.., |_, pending| pending.outcome.awaited <= offset);
         let missed = passed.map(|(_, pending)| pending).filter(|pending| pending.has_unknown_records);
         self.missed.extend(missed.map(|pending| (pending, offset)));
     }
 
-    /// Returns a conflict that the batches for the `repaired` ranges would cause. A transaction that is still open at the
-    /// log's end has not got its outcome.
-    pub fn into_conflict(
-        mut self,
-        is_open: impl Fn(ProducerId) -> bool,
-        repaired: &[Range<Offset>],
-    ) -> Option<OutcomeConflict> {
-        let open = self.pending.into_values().filter(|pending| is_open(pending.outcome.producer_id));
-        self.missed.extend(open.map(|pending| (pending, Offset(i64::MAX))));
+    pub fn is_empty(&self) -> bool {
+        self.pending.is_empty()
+    }
+
+    /// Returns a conflict that the batches for the `repaired` ranges would cause. All batches up to the markers, or up to
+    /// the log's end, must have been applied.
+    pub fn into_conflict(mut self, repaired: &[Range<Offset>]) -> Option<OutcomeConflict> {
+        self.missed.extend(self.pending.into_values().map(|pending| (pending, Offset(i64::MAX))));
 
         let mut conflicts = self.missed.into_iter().flat_map(|(Pending { outcome, stored_at, .. }, end)| {
             let given_up = OutcomeConflict { offsets: stored_at..outcome.given_up_end, are_given_up: true };

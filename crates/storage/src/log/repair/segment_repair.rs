@@ -241,7 +241,7 @@ impl SegmentRepair {
         if let Some(outcomes) = self.outcomes.take() {
             outcomes.correct(&self.damaged.log, &self.damaged.faulty_ranges(), self.rewrites)?;
         }
-        self.damaged.set_given_up_aside(&self.given_up)?;
+        self.damaged.set_damage_aside(&self.given_up)?;
         self.damaged.sync_names()?;
         // The operator may have removed the file while it was open.
         self.damaged.log.shared.env.disk.open(&self.target.path(FileKind::Log), env::OpenOptions::READ)?;

@@ -58,8 +58,8 @@ struct Lookahead {
     damage_behind_records: Option<Offset>,
     /// The producer's records behind that range.
     further_records: Option<Range<Offset>>,
-    /// Whether a faulty range precedes the next records, and could take the marker.
-    has_damage_before_records: bool,
+    /// The start of the first faulty range that precedes the next records, and so could take the marker.
+    damage_before_records: Option<Offset>,
     /// Whether a later range may still be repaired, and so bring any batch.
     has_unknown_batches: bool,
 }
@@ -121,7 +121,7 @@ pub(super) fn plan_markers(
         let committed = *stated.outcomes.get(&transaction.last_offset)?;
         if transaction.outcome_without_marker(stated) != Some(committed) {
             wanted.push((transaction, committed));
-        } else if transaction.lookahead.has_damage_before_records || transaction.continuation().is_some() {
+        } else if transaction.next_damage().is_some() {
             precautions.push((transaction, committed));
         }
     }
@@ -196,13 +196,19 @@ impl TransactionInDoubt {
         next_record.or(self.next_marker.map(|(offset, _)| offset)).unwrap_or(Offset(i64::MAX))
     }
 
+    /// The start of the first faulty range before the producer's next marker.
+    fn next_damage(&self) -> Option<Offset> {
+        self.lookahead.damage_before_records.or(self.lookahead.damage_behind_records)
+    }
+
     fn postpone(&self, commits: bool, lost: &Range<Offset>) -> PostponedOutcome {
+        let awaited = self.next_damage().expect("only a later faulty range postpones an outcome");
         let known_records = self.lookahead.records.clone().unwrap_or(lost.end..lost.end);
-        PostponedOutcome { producer_id: self.producer_id, commits, given_up_end: lost.end, known_records }
+        PostponedOutcome { producer_id: self.producer_id, commits, given_up_end: lost.end, awaited, known_records }
     }
 
     fn may_wait(&self) -> bool {
-        self.lookahead.has_damage_before_records && !self.lookahead.has_unknown_batches
+        self.lookahead.damage_before_records.is_some() && !self.lookahead.has_unknown_batches
     }
 }
 
@@ -253,7 +259,7 @@ impl MarkerSearch {
             lookahead.has_unknown_batches |= !stated.covers(damage);
             match lookahead.records {
                 Some(_) => lookahead.damage_behind_records = Some(damage.start),
-                None => lookahead.has_damage_before_records = true,
+                None => _ = lookahead.damage_before_records.get_or_insert(damage.start),
             }
         }
         self.apply_listed_aborts(log, damage);
