@@ -394,3 +394,27 @@ fn the_applied_metadata_is_recorded_on_a_full_disk() {
     corruption_harness::flip(&test.disk, "applied-metadata", 20, 1);
     assert_eq!(test.dir.read_applied_metadata().unwrap(), "topic 0\n");
 }
+
+/// Memory cannot hold batches on both sides of a gap, and to go on without them would lose intact records.
+#[test]
+fn a_start_that_must_write_around_missing_records_names_its_remedy_and_loses_nothing() {
+    let test = Harness::new(settings());
+    let log = test.create_with("t", config());
+    for _ in 0..5 {
+        assert!(produce(&test, "t"));
+        test.run();
+    }
+    assert_eq!(test.dir.counters().direct_writes, 1);
+
+    test.process.end();
+    let disk = test.disk.kill();
+    env::disk::remove_dir_all(&disk, &log.directory()).unwrap();
+    disk.exhaust(Exhausted::Both);
+    let disk = disk.kill();
+    let error = Harness::on(disk.clone(), settings()).err().unwrap().to_string();
+    assert!(error.contains("Enlarge the volume or remove other programs' files"), "{error}");
+
+    disk.set_free_bytes(1 << 30);
+    let faulty = Harness::on(disk.kill(), settings()).unwrap().log("t").faulty_ranges();
+    assert_eq!(faulty, [Offset(3)..Offset(4)]);
+}

@@ -373,6 +373,18 @@ fn a_deletion_frees_the_space_of_removed_files() {
 }
 
 #[test]
+fn a_start_without_both_checkpoints_names_its_remedy() {
+    for is_removed in [true, false] {
+        let disk = killed(populated(Durability::Flush));
+        for name in ["checkpoint-0", "checkpoint-1"] {
+            if is_removed { remove(&disk, name) } else { cut(&disk, name, 0) }
+        }
+        let error = open(disk).err().unwrap().to_string();
+        assert!(error.contains("neither") && error.contains("Restore the log directory"), "{error}");
+    }
+}
+
+#[test]
 fn a_running_engine_writes_its_journal_checkpoints_and_properties_again() {
     let losses: [fn(&Disk); 5] = [
         |disk| env::disk::remove_dir_all(disk, Path::new("/data/lane")).unwrap(),

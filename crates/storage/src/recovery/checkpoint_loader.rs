@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use env::{Disk, File, OpenOptions};
 
+use super::error::CHECKPOINT_REMEDY;
 use super::{OpenError, io_error};
 use crate::checkpoint::{self, CheckpointEntry, CheckpointHeader};
 use crate::journal::BLOCK;
@@ -66,8 +67,12 @@ pub(super) fn read_checkpoints(
         let (file, bytes) = match found_file {
             Some(found) => found,
             None => {
-                is_there(other, true)?;
+                let has_other = is_there(other, false)?.is_some();
                 let path = path.join(name);
+                if !has_other {
+                    let error = format!("not found, and neither is {other}. {CHECKPOINT_REMEDY}");
+                    return Err(OpenError::Io { path: path.display().to_string(), error });
+                }
                 let made = disk.open(&path, OpenOptions::CREATE_NEW);
                 (made.map_err(|error| io_error(&path, &error))?, Vec::new())
             }

@@ -23,6 +23,9 @@ pub enum OpenError {
     Segment(String),
 }
 
+pub(super) const CHECKPOINT_REMEDY: &str = "Restore the log directory from a backup. If other nodes have its replicas, you can instead move it away and start with \
+     an empty one; keep the old one until the cluster is healthy";
+
 pub(crate) fn io_error(path: &Path, error: &std::io::Error) -> OpenError {
     OpenError::Io { path: path.display().to_string(), error: error.to_string() }
 }
@@ -47,7 +50,7 @@ impl fmt::Display for OpenError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             OpenError::Checkpoints { directory, reasons: [first, second] } => {
-                write!(f, "{directory}: neither checkpoint is valid ({first}; {second})")
+                write!(f, "{directory}: neither checkpoint is valid ({first}; {second}). {CHECKPOINT_REMEDY}")
             }
             OpenError::Io { path, error } => write!(f, "{path}: {error}"),
             OpenError::Journal { directory, error } => write!(f, "{directory}: {error}"),

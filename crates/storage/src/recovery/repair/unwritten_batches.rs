@@ -1,6 +1,6 @@
 //! Writes recovered batches to their segments while there is space. From a log's first write that finds none, its
 //! batches go to the in-memory tail instead, and the flusher writes them later. The journal still has them.
-use std::io::{ErrorKind, IoSlice};
+use std::io::{self, ErrorKind, IoSlice};
 
 use record::Batches;
 
@@ -10,6 +10,9 @@ use crate::log::state::LogPosition;
 use crate::memory_budget::MemoryBudget;
 use crate::recovery::plan::{JournaledRange, RangeSource};
 use crate::segment::Segment;
+
+const NO_SPACE: &str = "some of its records are missing, and the disk has no space to write the others from the journal. \
+                        Enlarge the volume or remove other programs' files, but no further segments";
 
 impl LogRepair {
     /// Stores `bytes`, which are the batches of `range` from `position` in their segment on.
@@ -57,7 +60,7 @@ impl LogRepair {
     /// Fails if batches had to stay in memory. What follows a gap in the journal can be recovered only in the files.
     pub(super) fn require_written(&self) -> Result<(), OpenError> {
         match self.unwritten {
-            Some(_) => Err(self.io(ErrorKind::StorageFull.into())),
+            Some(_) => Err(self.io(io::Error::new(ErrorKind::StorageFull, NO_SPACE))),
             None => Ok(()),
         }
     }
