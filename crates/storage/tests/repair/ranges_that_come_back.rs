@@ -1,6 +1,6 @@
 //! Tests logs that mix given-up offsets with a range that has come back, although the give-up has counted it as lost.
 use super::transactions_in_doubt::{committed_without, data, in_doubt, other};
-use super::unseen_markers::{put_file_back, random_batches, restarted, with_damaged_journal};
+use super::unseen_markers::{put_file_back, restarted, with_damaged_journal};
 use super::*;
 
 const EARLIER: i64 = 3;
@@ -137,6 +137,24 @@ fn a_range_that_comes_back_with_the_next_transaction_is_refused_while_a_third_ra
 }
 
 #[test]
+fn a_range_that_comes_back_is_refused_if_the_next_records_have_another_outcome_which_a_third_range_decides() {
+    let mut batches = two_aborts(2);
+    batches.truncate(LATER as usize + 2);
+    batches.push((transactional(1, 1, 0, None, None), CLIENT));
+    batches.extend([(end(1, 2, true), MARKER), (transactional(2, 1, 0, None, None), CLIENT)]);
+    batches.extend((0..16).map(|_| (plain(None, Some(&[0; 200])), CLIENT)));
+    batches.extend([(end(2, 2, true), MARKER), other()]);
+    let lost = [EARLIER, LATER, LATER + 21];
+    let committed = committed_without(&batches, &lost);
+
+    let mut replica = with_damaged_journal(&batches, &lost);
+    settle(&mut replica, &[], &committed, 1);
+    put_segment_back(&replica, LATER, &whole(&batches));
+    settle(&mut replica, &[], &committed, 2);
+    assert_eq!(replica.committed(), committed);
+}
+
+#[test]
 fn a_replica_takes_all_that_one_which_has_seen_the_markers_has_given_up() {
     for first_to_end in [1, 2] {
         let batches = two_aborts(first_to_end);
@@ -165,11 +183,36 @@ fn settle(replica: &mut Replica, sources: &[&Replica], committed: &[i64], segmen
                 let stated = replica.outcomes.len();
                 let outcomes = transactions.iter().map(|it| (it.last_offset, committed.contains(&it.last_offset.0)));
                 replica.outcomes.extend(outcomes);
-                assert!(replica.outcomes.len() > stated, "the true outcomes are refused: {transactions:?}");
+                if replica.outcomes.len() == stated {
+                    assert!(!replica.conflicts.is_empty(), "the true outcomes are refused: {transactions:?}");
+                    *replica = sources.first().expect("the leader has offsets for its markers").copy(uncompacted());
+                }
             }
             Err(stop) => panic!("{stop:?}"),
         }
     }
+}
+
+/// Transactions that reach over several segments.
+fn long_transactions(rng: &mut SeededRng) -> Vec<(Vec<u8>, Origin)> {
+    let mut producers = [(0, 0); 3];
+    let mut batches = vec![other()];
+    for step in 0..23 {
+        let id = if step < 20 { rng.next_u64() as usize % 3 } else { step - 20 };
+        let (epoch, sequence) = &mut producers[id];
+        if step >= 20 || *sequence > 0 && !rng.next_u64().is_multiple_of(4) {
+            (*epoch, *sequence) = (*epoch + 1, 0);
+            batches.push((end(id as i64, *epoch, rng.next_u64().is_multiple_of(2)), MARKER));
+        } else {
+            batches.push((transactional(id as i64, *epoch, *sequence, None, None), CLIENT));
+            *sequence += 1;
+        }
+        if rng.next_u64().is_multiple_of(2) {
+            batches.push((plain(None, Some(&[0; 1600])), CLIENT));
+        }
+    }
+    batches.push(other());
+    batches
 }
 
 #[test]
@@ -177,7 +220,7 @@ fn no_transaction_gets_a_wrong_outcome_whenever_and_wherever_files_are_put_back(
     for seed in 0..100 {
         println!("seed {seed}");
         let mut rng = SeededRng::new(seed);
-        let batches = random_batches(&mut rng);
+        let batches = long_transactions(&mut rng);
         let whole = whole(&batches);
         let committed = whole.committed();
 

@@ -139,7 +139,8 @@ impl OutcomeTracker {
 
         self.follow_behind_segment(log)?;
         let postponed = std::mem::take(&mut self.postponed);
-        if let Some(conflict) = postponed.into_conflict(repaired) {
+        let unseen_end = log.state().producers.unseen().map_or(Offset::ZERO, |unseen| unseen.end);
+        if let Some(conflict) = postponed.into_conflict(repaired, unseen_end) {
             return Err(RepairError::OtherOutcome(conflict));
         }
 

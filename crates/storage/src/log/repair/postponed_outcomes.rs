@@ -24,8 +24,8 @@ pub(super) struct PostponedOutcome {
     pub given_up_end: Offset,
     /// The start of the faulty range on which the outcome depends.
     pub awaited: Offset,
-    /// The producer's next records. The operator has stated the same outcome for them, or a later range has the marker.
-    pub known_records: Range<Offset>,
+    /// The producer's next records if they have the same outcome, so that no marker must precede them. Otherwise it is empty.
+    pub same_outcome: Range<Offset>,
 }
 
 /// Batches that cannot be a part of the log, since a transaction might get another outcome than was stated for it.
@@ -42,20 +42,22 @@ pub(super) struct PostponedOutcomes {
     pending: BTreeMap<ProducerId, Pending>,
     /// The outcomes that are not brought about, each with the offset at which that has become clear.
     missed: Vec<(Pending, Offset)>,
+    /// The end of the first range that is still faulty, and to which an outcome was left.
+    unsettled_end: Option<Offset>,
 }
 
 struct Pending {
     outcome: PostponedOutcome,
     /// The offset of the marker that stores it.
     stored_at: Offset,
-    /// Whether records have come back that may belong to the producer's next transaction. A later give-up would ask for
-    /// their outcome, and apply it to both.
-    has_unknown_records: bool,
+    /// Whether records have followed that may have another outcome. A later give-up would ask for theirs, and apply it to
+    /// both.
+    has_unsame_outcome: bool,
 }
 
 impl PostponedOutcome {
     pub fn encode(&self) -> Vec<u8> {
-        let offsets = [self.given_up_end, self.awaited, self.known_records.start, self.known_records.end];
+        let offsets = [self.given_up_end, self.awaited, self.same_outcome.start, self.same_outcome.end];
         let numbers = std::iter::once(self.producer_id.0).chain(offsets.map(|offset| offset.0));
         numbers.flat_map(i64::to_be_bytes).chain([u8::from(self.commits)]).collect()
     }
@@ -66,7 +68,7 @@ impl PostponedOutcome {
             producer_id: ProducerId(fields.i64()?),
             given_up_end: Offset(fields.i64()?),
             awaited: Offset(fields.i64()?),
-            known_records: Offset(fields.i64()?)..Offset(fields.i64()?),
+            same_outcome: Offset(fields.i64()?)..Offset(fields.i64()?),
             commits: fields.take()? == [1],
         })
     }
@@ -99,7 +101,7 @@ impl PostponedOutcomes {
     pub fn apply(&mut self, batch: &BatchView<'_>) {
         let (id, offset) = (batch.producer_id(), batch.base_offset());
         if is_given_up(batch) {
-            self.pass_damage(offset);
+            self.leave_to_range_at(offset);
         }
 
         if let Some(marker) = marker_of(batch) {
@@ -109,7 +111,7 @@ impl PostponedOutcomes {
                 self.add_stored(batch);
             }
         } else if let Some(pending) = self.pending.get_mut(&id).filter(|_| batch.record_count() > 0) {
-            pending.has_unknown_records |= !pending.outcome.known_records.contains(&offset);
+            pending.has_unsame_outcome |= !pending.outcome.same_outcome.contains(&offset);
         }
     }
 
@@ -117,15 +119,23 @@ impl PostponedOutcomes {
         let records = Records::new(marker, marker.body()).into_iter().flatten().flatten();
         let headers = records.flat_map(|record| record.headers.iter()).filter(|(name, _)| *name == OUTCOME_HEADER);
         for outcome in headers.filter_map(|(_, value)| PostponedOutcome::decode(value?)) {
-            let pending = Pending { outcome, stored_at: marker.base_offset(), has_unknown_records: false };
+            let pending = Pending { outcome, stored_at: marker.base_offset(), has_unsame_outcome: false };
             self.pending.insert(pending.outcome.producer_id, pending);
         }
     }
 
+    /// Continues at `end`, behind offsets that stay faulty.
+    pub fn pass_damage(&mut self, end: Offset) {
+        if self.pending.values().any(|pending| pending.outcome.awaited <= end) {
+            self.unsettled_end.get_or_insert(end);
+        }
+        self.leave_to_range_at(end);
+    }
+
     /// Leaves the outcomes to the repair of a later range, which is faulty or given up at `offset`.
-    pub fn pass_damage(&mut self, offset: Offset) {
+    fn leave_to_range_at(&mut self, offset: Offset) {
         let passed = self.pending.extract_if(.., |_, pending| pending.outcome.awaited <= offset);
-        let missed = passed.map(|(_, pending)| pending).filter(|pending| pending.has_unknown_records);
+        let missed = passed.map(|(_, pending)| pending).filter(|pending| pending.has_unsame_outcome);
         self.missed.extend(missed.map(|pending| (pending, offset)));
     }
 
@@ -135,14 +145,17 @@ impl PostponedOutcomes {
 
     /// Returns a conflict that the batches for the `repaired` ranges would cause. All batches up to the markers, or up to
     /// the log's end, must have been applied.
-    pub fn into_conflict(mut self, repaired: &[Range<Offset>]) -> Option<OutcomeConflict> {
+    pub fn into_conflict(mut self, repaired: &[Range<Offset>], unseen_end: Offset) -> Option<OutcomeConflict> {
         self.missed.extend(self.pending.into_values().map(|pending| (pending, Offset(i64::MAX))));
 
-        let mut conflicts = self.missed.into_iter().flat_map(|(Pending { outcome, stored_at, .. }, end)| {
+        let conflicts = self.missed.into_iter().flat_map(|(Pending { outcome, stored_at, .. }, end)| {
             let given_up = OutcomeConflict { offsets: stored_at..outcome.given_up_end, are_given_up: true };
             [given_up, OutcomeConflict { offsets: outcome.given_up_end..end, are_given_up: false }]
         });
-        conflicts.find(|conflict| repaired.iter().any(|range| conflict.overlaps(range)))
+
+        // The markers that are still to be written may need the offsets of all further ranges.
+        let further = self.unsettled_end.map(|end| OutcomeConflict { offsets: end..unseen_end, are_given_up: false });
+        conflicts.chain(further).find(|conflict| repaired.iter().any(|range| conflict.overlaps(range)))
     }
 }
 
