@@ -81,7 +81,8 @@ impl TopicRepair<'_> {
     }
 
     /// The ranges that may be given up. They are those of one replica of each partition, from which the others then repair.
-    /// If possible that is one which knows the outcomes of its transactions, and then the leader.
+    /// Ranges are settled in their order, so it is one with the earliest. If possible it knows the outcomes of its
+    /// transactions, and then it is the leader.
     pub fn lost(&self, damage: &TopicDamage) -> Vec<FaultyReplicaRange> {
         let leads = |it: &FaultyReplicaRange| damage.leaders.get(&it.range.partition) == Some(&it.broker);
         let lost = damage.ranges.iter().filter(|it| match it.range.repair {
@@ -95,11 +96,12 @@ impl TopicRepair<'_> {
         let mut chosen = BTreeMap::new();
         for range in lost.clone() {
             let needs_force = range.range.repair == Some(RepairState::NeedsCopy);
-            let rank = (needs_force, !in_doubt.contains(&replica_of(range)), leads(range), Reverse(range.broker));
+            let knows_outcomes = !in_doubt.contains(&replica_of(range));
+            let rank = (needs_force, Reverse(range.range.start), knows_outcomes, leads(range), Reverse(range.broker));
             let best = chosen.entry(range.range.partition).or_insert(rank);
             *best = rank.max(*best);
         }
-        lost.filter(|it| chosen[&it.range.partition].3 == Reverse(it.broker)).cloned().collect()
+        lost.filter(|it| chosen[&it.range.partition].4 == Reverse(it.broker)).cloned().collect()
     }
 
     /// Gives up these ranges and no others, and waits until no replica has them as faulty. After a refusal or an error

@@ -8,6 +8,7 @@ use storage::{CheckedChunk, KeyScan, Log, LogChunk, Mismatch, RepairError};
 
 use super::attempt::Attempt;
 use super::sources::{Response, Source, SourceVersion, Wanted, sources_of};
+use crate::damage_reports::id_of;
 
 /// Offsets that no source has delivered. Without either cause, each source has said that it lacks them.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -17,6 +18,9 @@ pub(super) struct MissingRange {
     pub unavailable: Option<String>,
     /// Why the records of a source cannot be mixed into this log.
     pub mismatch: Option<String>,
+    /// Whether only followers have them, and this log has refused them for its outcomes. A copy of the leader's log would
+    /// refuse them too.
+    pub awaits_other_leader: bool,
 }
 
 /// An attempt keeps the key scans of this many sources.
@@ -41,10 +45,16 @@ impl Attempt<'_> {
         let mut compacted_less = Vec::new();
         let mut compacted_more = Vec::new();
         let mut given_up = Vec::new();
+        let mut refused = Vec::new();
         for &source in &sources {
             let Some((chunk, _)) = self.read(source, &offsets, &mut missing).await else { continue };
-            if !chunk.is_given_up() && self.count_conflicts(&(offsets.start..chunk.end()), false) > 0 {
+            let is_refused = !chunk.is_given_up() && self.count_conflicts(&(offsets.start..chunk.end()), false) > 0;
+            if is_refused && source == Source::UnrecordedTail {
+                // Like the rest of a refused file, these batches are set aside once they are given up.
+                missing.limit(chunk.end());
+            } else if is_refused {
                 missing.add_mismatch(source, chunk.end(), OTHER_OUTCOME);
+                refused.push(source);
             } else if chunk.may_revive_keys() {
                 missing.add_mismatch(
                     source,
@@ -61,6 +71,8 @@ impl Attempt<'_> {
                 return Ok((chunk, source));
             }
         }
+
+        missing.awaits_other_leader = !refused.is_empty() && !refused.iter().any(|source| self.is_leader(*source));
 
         let mut inexact = None;
         for source in compacted_less.into_iter().chain(compacted_more.into_iter().filter(|_| is_forced)) {
@@ -92,6 +104,11 @@ impl Attempt<'_> {
         let lacking = missing.offsets.clone();
         let chunk = self.read(source, &lacking, &mut missing).await.map(|(chunk, _)| chunk);
         chunk.filter(CheckedChunk::is_given_up).map(|chunk| (chunk, source)).ok_or(missing)
+    }
+
+    fn is_leader(&self, source: Source) -> bool {
+        let leader = self.replicas.image().topics.partition(id_of(self.segment.log())).and_then(|it| it.leader);
+        leader.is_some_and(|id| source == Source::Broker(id))
     }
 
     fn count_conflicts(&self, offsets: &Range<Offset>, are_given_up: bool) -> usize {
@@ -287,7 +304,7 @@ fn history_start_above(log: &Log, chunk: &LogChunk, wanted: &Range<Offset>) -> O
 
 impl MissingRange {
     fn new(offsets: &Range<Offset>) -> Self {
-        Self { offsets: offsets.clone(), unavailable: None, mismatch: None }
+        Self { offsets: offsets.clone(), unavailable: None, mismatch: None, awaits_other_leader: false }
     }
 
     pub fn continues(&self, before: &MissingRange) -> bool {

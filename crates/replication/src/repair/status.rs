@@ -79,7 +79,8 @@ impl Repairs {
     /// Whether only a copy of the whole log can repair this replica.
     pub fn needs_copy(&self, partition: &Partition) -> bool {
         let now = self.clock.now();
-        self.with_log(&partition.log(), |log| log.segments.values().any(|it| it.is_stuck(now))).unwrap_or(false)
+        let needs_copy = |it: &SegmentStatus| it.is_stuck(now) && !it.missing.iter().any(|it| it.awaits_other_leader);
+        self.with_log(&partition.log(), |log| log.segments.values().any(needs_copy)).unwrap_or(false)
     }
 
     /// Whether a copy of one of these replicas would bring back keys that this replica has deleted.
@@ -287,7 +288,12 @@ impl SegmentStatus {
 
     pub fn note_attempt(&mut self, failure: Option<RepairError>, now: Instant) {
         let has_mismatch = self.missing.iter().any(|missing| missing.mismatch.is_some());
-        let is_stuck = has_mismatch || matches!(failure, Some(RepairError::Failed(_)));
+
+        // Markers that this replica has taken before the conflict may leave it too few offsets for its own.
+        let is_stated = |(_, stated): &(_, Option<bool>)| stated.is_some();
+        let lacks_offsets = self.conflict.is_some() && !self.in_doubt.is_empty() && self.in_doubt.iter().all(is_stated);
+
+        let is_stuck = has_mismatch || lacks_offsets || matches!(failure, Some(RepairError::Failed(_)));
         self.stuck_since = is_stuck.then_some(self.stuck_since.unwrap_or(now));
         self.failure = failure;
     }

@@ -12,54 +12,121 @@ use record::{BatchBuilder, Batches, ProducerEpoch, ProducerId, Sequence, Timesta
 
 use super::cluster::{Cluster, with_brokers};
 
-const ID: &str = "payments";
 const TOPIC: &str = "orders";
 const CONSUME: &str = "consume orders --format %o, --isolation read_committed --exit";
 const GIVE_UP: &str = "topic repair orders --give-up --yes";
 
-/// Writes a transaction of one record for each outcome, and then a plain record.
-async fn write_transactions(cluster: &Cluster, outcomes: &[bool]) {
-    cluster.expect("topic create orders -p 1 -r 3", 0, "").await;
-    let leader = cluster.json("partition list orders").await[0]["leader"].as_i64().unwrap() as i32;
-    let find = FindCoordinatorRequest { key: ID.to_owned(), key_type: 1, ..Default::default() };
-    let coordinator = cluster.call(1, &find).await.node_id;
-    let transactional_id = Some(ID.to_owned());
-    let init = InitProducerIdRequest { transactional_id, transaction_timeout_ms: 60_000, ..Default::default() };
-    let producer = cluster.call(coordinator, &init).await;
-    let (producer_id, producer_epoch) = (producer.producer_id, producer.producer_epoch);
+struct Producer<'a> {
+    cluster: &'a Cluster,
+    transactional_id: String,
+    coordinator: i32,
+    id: i64,
+    epoch: i16,
+    sequence: i32,
+}
 
-    for (sequence, &committed) in (0..).zip(outcomes) {
+impl<'a> Producer<'a> {
+    async fn new(cluster: &'a Cluster, transactional_id: &str) -> Self {
+        let transactional_id = transactional_id.to_owned();
+        let find = FindCoordinatorRequest { key: transactional_id.clone(), key_type: 1, ..Default::default() };
+        let coordinator = cluster.call(1, &find).await.node_id;
+        let init = InitProducerIdRequest {
+            transactional_id: Some(transactional_id.clone()),
+            transaction_timeout_ms: 60_000,
+            ..Default::default()
+        };
+        let producer = cluster.call(coordinator, &init).await;
+        Self {
+            cluster,
+            transactional_id,
+            coordinator,
+            id: producer.producer_id,
+            epoch: producer.producer_epoch,
+            sequence: 0,
+        }
+    }
+
+    async fn write(&mut self) {
+        let cluster = self.cluster;
         let topic = AddPartitionsToTxnTopic { name: TOPIC.to_owned(), partitions: vec![0], ..Default::default() };
         let add = AddPartitionsToTxnRequest {
-            v3_and_below_transactional_id: ID.to_owned(),
-            v3_and_below_producer_id: producer_id,
-            v3_and_below_producer_epoch: producer_epoch,
+            v3_and_below_transactional_id: self.transactional_id.clone(),
+            v3_and_below_producer_id: self.id,
+            v3_and_below_producer_epoch: self.epoch,
             v3_and_below_topics: vec![topic],
             ..Default::default()
         };
-        cluster.call(coordinator, &add).await;
+        cluster.call(self.coordinator, &add).await;
 
-        let (id, epoch) = (ProducerId(producer_id), ProducerEpoch(producer_epoch));
-        let mut batch = BatchBuilder::default().with_producer(id, epoch, Sequence(sequence), true);
+        let (id, epoch) = (ProducerId(self.id), ProducerEpoch(self.epoch));
+        let mut batch = BatchBuilder::default().with_producer(id, epoch, Sequence(self.sequence), true);
         batch.append(Timestamp(cluster.env.clock.wall_ms()), None, Some(b"payment"));
         let data = PartitionProduceData { records: Some(batch.build().into()), ..Default::default() };
         let data = TopicProduceData { name: TOPIC.to_owned(), partition_data: vec![data], ..Default::default() };
         let produce = ProduceRequest {
-            transactional_id: init.transactional_id.clone(),
+            transactional_id: Some(self.transactional_id.clone()),
             acks: -1,
             timeout_ms: 30_000,
             topic_data: vec![data],
             ..Default::default()
         };
-        cluster.call(leader, &produce).await;
-
-        let transactional_id = ID.to_owned();
-        let end = EndTxnRequest { transactional_id, producer_id, producer_epoch, committed, ..Default::default() };
-        cluster.call(coordinator, &end).await;
-        cluster.sleep(1).await;
+        cluster.call(leader(cluster).await, &produce).await;
+        self.sequence += 1;
     }
+
+    async fn end(&self, committed: bool) {
+        let end = EndTxnRequest {
+            transactional_id: self.transactional_id.clone(),
+            producer_id: self.id,
+            producer_epoch: self.epoch,
+            committed,
+            ..Default::default()
+        };
+        self.cluster.call(self.coordinator, &end).await;
+        self.cluster.sleep(1).await;
+    }
+}
+
+async fn leader(cluster: &Cluster) -> i32 {
+    cluster.json("partition list orders").await[0]["leader"].as_i64().unwrap() as i32
+}
+
+async fn write_plain(cluster: &Cluster, pause_seconds: u64) {
     cluster.expect("bench produce orders -n 1", 0, "").await;
-    cluster.sleep(1).await;
+    cluster.sleep(pause_seconds).await;
+}
+
+/// Writes a transaction of one record for each outcome, and then a plain record.
+async fn write_transactions(cluster: &Cluster, outcomes: &[bool]) {
+    cluster.expect("topic create orders -p 1 -r 3", 0, "").await;
+    let mut producer = Producer::new(cluster, "payments").await;
+    for &committed in outcomes {
+        producer.write().await;
+        producer.end(committed).await;
+    }
+    write_plain(cluster, 1).await;
+}
+
+/// The path and the content of the broker's first segment file from `base_offset`, as it was written.
+fn segment(cluster: &Cluster, id: i32, base_offset: i64) -> Option<(String, Vec<u8>)> {
+    let disk = cluster.hosts[&id].disk();
+    let mut paths = disk.files().into_iter().map(|(path, _)| path);
+    let path = paths.find(|path| path.contains("/orders-0") && path.ends_with(&format!("{base_offset:020}.log")))?;
+    Some((path.clone(), disk.visible(path)?))
+}
+
+fn put_back(cluster: &Cluster, id: i32, (path, content): &(String, Vec<u8>)) {
+    let file = cluster.hosts[&id].disk().open(path.as_ref(), OpenOptions::WRITE).unwrap();
+    file.write_all_at(&[IoSlice::new(content)], 0).unwrap();
+}
+
+/// Returns a follower as soon as the paths of the leader's files show that it `is_due`.
+async fn follower_during_rewrite(cluster: &Cluster, leader: i32, is_due: impl Fn(&[String]) -> bool) -> i32 {
+    let files = || cluster.hosts[&leader].disk().files().into_iter().map(|(path, _)| path);
+    while !is_due(&files().filter(|path| path.contains("/orders-0")).collect::<Vec<_>>()) {
+        cluster.env.clock.sleep_until(cluster.env.clock.now() + Duration::from_millis(2)).await;
+    }
+    if leader == 2 { 3 } else { 2 }
 }
 
 /// Inverts the last byte of the transactional batch at `offset` in each file of a broker. Returns how many have it.
@@ -145,28 +212,19 @@ fn a_transaction_whose_marker_is_given_up_gets_the_stated_outcome_on_all_replica
 fn a_replica_that_gets_a_transaction_back_during_a_give_up_needs_its_outcome_too() {
     with_brokers(3, &[], async |cluster| {
         write_transactions(&cluster, &[true, false, true]).await;
-        let segment_of = |id: i32| {
-            let mut paths = cluster.hosts[&id].disk().files().into_iter().map(|(path, _)| path);
-            paths.rfind(|path| path.contains("/orders-0") && path.ends_with(".log")).unwrap()
-        };
-        let leader = cluster.json("partition list orders").await[0]["leader"].as_i64().unwrap() as i32;
-        let backup = cluster.hosts[&leader].disk().visible(segment_of(leader)).unwrap();
-        let paths = [1, 2, 3].map(segment_of);
+        let backups = [1, 2, 3].map(|id| segment(&cluster, id, 0).unwrap());
         lose_batches(&cluster, &[2, 3]).await;
 
+        let giving_up = leader(&cluster).await;
         let stop_follower = async {
-            let has_given_up = |id: i32| cluster.hosts[&id].disk().visible(&paths[id as usize - 1]).is_none();
-            while !(1..=3).any(has_given_up) {
-                cluster.env.clock.sleep_until(cluster.env.clock.now() + Duration::from_millis(5)).await;
-            }
-            let follower = (2..=3).find(|id| !has_given_up(*id)).unwrap();
+            let is_replaced = |paths: &[String]| !paths.contains(&backups[giving_up as usize - 1].0);
+            let follower = follower_during_rewrite(&cluster, giving_up, is_replaced).await;
             cluster.kill(follower).await;
             follower
         };
         let (_, follower) = tokio::join!(cluster.run(GIVE_UP), stop_follower);
+        put_back(&cluster, follower, &backups[follower as usize - 1]);
 
-        let file = cluster.hosts[&follower].disk().open(paths[follower as usize - 1].as_ref(), OpenOptions::WRITE);
-        file.unwrap().write_all_at(&[IoSlice::new(&backup)], 0).unwrap();
         // The others have offset 4, so it must not count as lost.
         invert_batch(&cluster, follower, 3);
         invert_batch(&cluster, follower, 4);
@@ -180,7 +238,52 @@ fn a_replica_that_gets_a_transaction_back_during_a_give_up_needs_its_outcome_too
         let replicas = format!("{follower},{},{}", follower % 3 + 1, (follower + 1) % 3 + 1);
         cluster.expect(&format!("partition move orders --to {replicas} --yes"), 0, "").await;
         cluster.run("partition elect orders").await;
-        assert_eq!(cluster.json("partition list orders").await[0]["leader"], follower);
+        assert_eq!(leader(&cluster).await, follower);
         assert_eq!(cluster.run(CONSUME).await.out, "0,4,6,");
+    });
+}
+
+/// The leader gives offset 2 up with the marker of one transaction, and leaves that of the other to offset 4. A follower then
+/// gets a record back there. So it cannot take offset 2, and the others cannot take offset 4.
+#[test]
+fn replicas_that_refuse_each_other_s_ranges_wait_for_the_next_give_up_which_repairs_all() {
+    with_brokers(3, &[], async |cluster| {
+        cluster.expect("topic create orders -p 1 -r 3 -c segment.ms=3000", 0, "").await;
+        let (mut one, mut other) = (Producer::new(&cluster, "one").await, Producer::new(&cluster, "other").await);
+        one.write().await;
+        other.write().await;
+        one.end(false).await;
+        write_plain(&cluster, 3).await;
+        other.write().await;
+        write_plain(&cluster, 3).await;
+        other.end(true).await;
+        write_plain(&cluster, 3).await;
+        for (producer, committed) in [(&mut one, true), (&mut other, false)] {
+            producer.write().await;
+            producer.end(committed).await;
+        }
+        write_plain(&cluster, 1).await;
+
+        let backups = [1, 2, 3].map(|id| segment(&cluster, id, 4).unwrap());
+        lose_batches(&cluster, &[2, 4, 6]).await;
+        let give_up = format!("{GIVE_UP} --abort 0:0 --commit 0:1,0:4");
+        let giving_up = leader(&cluster).await;
+        let restore = async {
+            let is_written = |paths: &[String]| paths.iter().any(|path| path.ends_with("00000.2.timeindex"));
+            let follower = follower_during_rewrite(&cluster, giving_up, is_written).await;
+            put_back(&cluster, follower, &backups[follower as usize - 1]);
+        };
+        tokio::join!(cluster.run(&give_up), restore);
+
+        for _ in 0..4 {
+            cluster.sleep(20).await;
+            assert_eq!(leader(&cluster).await, giving_up, "a copy from another damaged replica would not help");
+        }
+        cluster.expect("topic repair orders", 10, "do not fit the markers of an unfinished give-up").await;
+
+        cluster.expect(&format!("{give_up} --timeout 120s"), 0, "gave up 2 offsets").await;
+        cluster.until("health", async || cluster.run("cluster health").await.code == 0).await;
+        assert_eq!(cluster.run(CONSUME).await.out, "1,3,4,5,7,8,12,");
+        cluster.expect("topic verify orders", 0, "").await;
     });
 }
