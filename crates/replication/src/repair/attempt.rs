@@ -140,13 +140,14 @@ impl Attempt<'_> {
         };
         let (version, verified) = self.blocking(verify).await?;
         if version != known {
-            self.status.conflict = None;
+            (self.status.conflict, self.status.is_file_refused) = (None, false);
         }
         match verified {
             // A file that cannot be read is replaced like one that is damaged.
             Ok(()) | Err(RepairError::Failed(_)) => self.status.verified_file = version,
             Err(conflict @ RepairError::OtherOutcome(_)) => {
                 (self.status.verified_file, self.status.conflict) = (version, Some(conflict));
+                self.status.is_file_refused = true;
             }
             Err(error) => return Err(error),
         }
@@ -358,6 +359,7 @@ impl Attempt<'_> {
                 check.add(self.read_unchecked(source, offset).await?.as_ref())?;
                 self.pause(began).await;
             }
+            repair.as_mut().ok_or(STOPPING)?.conclude(check);
         }
         self.step(repair, move |repair| repair.add(&chunk)).await
     }

@@ -70,6 +70,9 @@ impl Replicas {
         }
 
         let end = end.min(segment.offsets().end.0);
+        if self.repairs().is_file_refused(&segment) {
+            return ReplicaRead::Lacking { end };
+        }
         match log.read_unrecorded_tail(from).await {
             Ok(Ok(None)) => ReplicaRead::Lacking { end },
             Ok(Ok(Some(tail))) if tail.offsets.start > from => {

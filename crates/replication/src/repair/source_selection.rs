@@ -49,7 +49,7 @@ impl Attempt<'_> {
         for &source in &sources {
             let Some((chunk, _)) = self.read(source, &offsets, &mut missing).await else { continue };
             let is_refused = !chunk.is_given_up() && self.count_conflicts(&(offsets.start..chunk.end()), false) > 0;
-            if is_refused && source == Source::UnrecordedTail {
+            if source == Source::UnrecordedTail && (is_refused || self.status.is_file_refused) {
                 // Like the rest of a refused file, these batches are set aside once they are given up.
                 missing.limit(chunk.end());
             } else if is_refused {

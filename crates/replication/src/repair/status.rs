@@ -52,6 +52,8 @@ pub(super) struct SegmentStatus {
     pub verified_file: Option<(i64, u64)>,
     /// Why the missing offsets count as lost although this file or another replica has batches for them.
     pub conflict: Option<RepairError>,
+    /// Whether the conflict is with this file. What it has beyond its recorded end is then no source either.
+    pub is_file_refused: bool,
     pub preparing_since: Option<Instant>,
     /// The ranges beside the missing ones that were last written in place, as far as they fit.
     pub written_in_place: Vec<Range<Offset>>,
@@ -193,6 +195,12 @@ impl Repairs {
         self.with_log(segment.log(), |log| log.segments.get(&segment.base_offset())?.verified_file)?
     }
 
+    pub(super) fn is_file_refused(&self, segment: &DamagedSegment) -> bool {
+        let is_refused =
+            |log: &mut LogStatus| log.segments.get(&segment.base_offset()).is_some_and(|it| it.is_file_refused);
+        self.with_log(segment.log(), is_refused).unwrap_or(false)
+    }
+
     /// Why the last attempt to repair the segment has failed.
     pub(super) fn failure(&self, segment: &DamagedSegment) -> Option<RepairError> {
         self.with_log(segment.log(), |log| log.segments.get(&segment.base_offset())?.failure.clone())?
@@ -281,8 +289,8 @@ impl SegmentStatus {
     /// Forgets the findings if the segment's faulty ranges have changed.
     pub fn follow(&mut self, faulty: &[Range<Offset>]) {
         if self.faulty != faulty {
-            let (verified_file, conflict) = (self.verified_file, self.conflict.take());
-            *self = Self { faulty: faulty.to_vec(), verified_file, conflict, ..Self::default() };
+            let Self { verified_file, conflict, is_file_refused, .. } = std::mem::take(self);
+            *self = Self { faulty: faulty.to_vec(), verified_file, conflict, is_file_refused, ..Self::default() };
         }
     }
 

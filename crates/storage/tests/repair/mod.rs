@@ -32,6 +32,8 @@ struct Replica {
     outcomes: BTreeMap<Offset, bool>,
     /// The batches that are no longer taken from a source.
     conflicts: Vec<OutcomeConflict>,
+    /// The segments whose files were refused.
+    refused_files: Vec<Range<Offset>>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -83,7 +85,7 @@ impl Replica {
     fn on(disk: Disk) -> Self {
         let test = Harness::on(disk, quick()).unwrap();
         test.run();
-        Self { log: test.log("t"), test, outcomes: BTreeMap::new(), conflicts: Vec::new() }
+        Self { log: test.log("t"), test, outcomes: BTreeMap::new(), conflicts: Vec::new(), refused_files: Vec::new() }
     }
 
     fn segment_files(&self) -> Vec<PathBuf> {
@@ -117,6 +119,10 @@ impl Replica {
             ReadError::Faulty { range, .. } => range,
             error => panic!("{error}"),
         })
+    }
+
+    fn chunk_within_log(&self, from: Offset) -> Option<LogChunk> {
+        (from < self.log.ends().log_end).then(|| self.chunk(from).ok())?
     }
 
     /// Counts the offsets that can be read.
@@ -169,23 +175,19 @@ impl Replica {
     fn write(&self, repair: &mut SegmentRepair, sources: &[&Replica], gives_up: bool) -> Result<(), Stop> {
         while !repair.is_whole() {
             let Some(mut wanted) = repair.copy_own(repair.remaining().end)? else { continue };
-            let is_refused = self.conflicts.iter().any(|conflict| conflict.overlaps(&wanted));
-            let sources = if is_refused { &[] } else { sources };
-            match self.test.wait(self.log.read_unrecorded_tail(wanted.start))?.filter(|_| !is_refused) {
-                Some(tail) if tail.offsets.start > wanted.start => wanted.end = wanted.end.min(tail.offsets.start),
-                Some(tail) => {
-                    repair.add(&self.log.check_chunk(tail, &wanted).map_err(Stop::Mismatch)?)?;
-                    continue;
-                }
-                None => {}
+            let sources = if self.is_refused(&wanted) { &[] } else { sources };
+            if let Some(tail) = self.take_tail(&mut wanted)? {
+                repair.add(&tail)?;
+                continue;
             }
             match sources.iter().find(|source| source.chunk(wanted.start).is_ok()) {
                 Some(source) => {
                     let chunk = self.take(source, &wanted)?;
                     if let Some(mut check) = repair.check_for(&chunk)? {
                         while let Some(offset) = check.next_offset() {
-                            check.add(source.chunk(offset).ok().as_ref())?;
+                            check.add(source.chunk_within_log(offset).as_ref())?;
                         }
+                        repair.conclude(check);
                     }
                     repair.add(&chunk)?;
                 }
@@ -200,20 +202,38 @@ impl Replica {
         Ok(repair.finish()?)
     }
 
+    fn is_refused(&self, offsets: &Range<Offset>) -> bool {
+        self.conflicts.iter().any(|conflict| conflict.overlaps(offsets))
+    }
+
+    /// Reads beyond the recorded end of a file that was put back, or ends the `wanted` offsets where that has batches.
+    fn take_tail(&self, wanted: &mut Range<Offset>) -> Result<Option<CheckedChunk>, Stop> {
+        let is_refused = self.is_refused(wanted) || self.refused_files.iter().any(|file| file.contains(&wanted.start));
+        let tail = self.test.wait(self.log.read_unrecorded_tail(wanted.start))?;
+        let Some(tail) = tail.filter(|_| !is_refused) else { return Ok(None) };
+        if tail.offsets.start > wanted.start {
+            wanted.end = wanted.end.min(tail.offsets.start);
+            return Ok(None);
+        }
+        self.log.check_chunk(tail, wanted).map(Some).map_err(Stop::Mismatch)
+    }
+
     fn stated_loss(&self, sources: &[&Replica]) -> (StatedLoss, RecoverableBatches) {
         let mut loss = StatedLoss { outcomes: self.outcomes.clone(), ..StatedLoss::default() };
         let mut recoverable = RecoverableBatches::default();
         for mut rest in self.log.faulty_ranges() {
             while !rest.is_empty() {
+                let mut wanted = rest.clone();
                 let source = sources.iter().find(|source| source.chunk(rest.start).is_ok());
-                match source.and_then(|source| self.take(source, &rest).ok()) {
+                let tail = self.take_tail(&mut wanted).ok().flatten();
+                match tail.or_else(|| self.take(source?, &wanted).ok()) {
                     Some(chunk) => {
                         recoverable.add(&chunk);
                         rest.start = chunk.end();
                     }
                     None => {
-                        loss.ranges.push(rest.start..lacking_end(sources, &rest));
-                        rest.start = lacking_end(sources, &rest);
+                        loss.ranges.push(rest.start..lacking_end(sources, &wanted));
+                        rest.start = lacking_end(sources, &wanted);
                     }
                 }
             }

@@ -171,7 +171,8 @@ fn a_replica_takes_all_that_one_which_has_seen_the_markers_has_given_up() {
 /// Does what the repair task and an operator who knows the true outcomes do, for at most this many segments.
 fn settle(replica: &mut Replica, sources: &[&Replica], committed: &[i64], segments: usize) {
     let left = replica.log.damaged_segments().len().saturating_sub(segments);
-    replica.log.damaged_segments().iter().for_each(|segment| _ = segment.verify());
+    let refused = replica.log.damaged_segments().into_iter().filter(|segment| segment.verify().is_err());
+    replica.refused_files = refused.map(|segment| segment.offsets()).collect();
     while let Some(segment) = replica.log.damaged_segments().into_iter().rev().skip(left).next_back() {
         match replica.repair_segment(segment, sources, true) {
             Ok(()) => replica.conflicts.clear(),
@@ -217,7 +218,8 @@ fn long_transactions(rng: &mut SeededRng) -> Vec<(Vec<u8>, Origin)> {
 
 #[test]
 fn no_transaction_gets_a_wrong_outcome_whenever_and_wherever_files_are_put_back() {
-    for seed in 0..100 {
+    // The further seeds have each found a fault.
+    for seed in (0..100).chain([427, 1017, 2018, 2642, 4249]) {
         println!("seed {seed}");
         let mut rng = SeededRng::new(seed);
         let batches = long_transactions(&mut rng);

@@ -33,7 +33,7 @@ pub(super) struct OutcomeTracker {
     corrections: Vec<OutcomeCorrection>,
     /// The remaining faulty ranges that may hide how a transaction goes on. Their repair must correct the log too.
     later_doubts: Vec<UnseenBatches>,
-    postponed: PostponedOutcomes,
+    pub postponed: PostponedOutcomes,
 }
 
 impl OutcomeTracker {

@@ -16,6 +16,8 @@ use crate::journal::record::Fields;
 use crate::log::Log;
 
 pub(super) const OUTCOME_HEADER: &[u8] = b"ottla.outcome";
+/// The awaited offset of an outcome that no header has.
+const NOT_STORED: Offset = Offset(i64::MAX);
 
 pub(super) struct PostponedOutcome {
     pub producer_id: ProducerId,
@@ -24,8 +26,6 @@ pub(super) struct PostponedOutcome {
     pub given_up_end: Offset,
     /// The start of the faulty range on which the outcome depends.
     pub awaited: Offset,
-    /// The producer's next records if they have the same outcome, so that no marker must precede them. Otherwise it is empty.
-    pub same_outcome: Range<Offset>,
 }
 
 /// Batches that cannot be a part of the log, since a transaction might get another outcome than was stated for it.
@@ -50,16 +50,15 @@ struct Pending {
     outcome: PostponedOutcome,
     /// The offset of the marker that stores it.
     stored_at: Offset,
-    /// Whether records have followed that may have another outcome. A later give-up would ask for theirs, and apply it to
-    /// both.
-    has_unsame_outcome: bool,
+    /// Whether the awaited range has come back. The outcome cannot be left to a further one then, which may have no offset
+    /// for it, or lie behind the producer's next transaction.
+    is_awaited_back: bool,
 }
 
 impl PostponedOutcome {
     pub fn encode(&self) -> Vec<u8> {
-        let offsets = [self.given_up_end, self.awaited, self.same_outcome.start, self.same_outcome.end];
-        let numbers = std::iter::once(self.producer_id.0).chain(offsets.map(|offset| offset.0));
-        numbers.flat_map(i64::to_be_bytes).chain([u8::from(self.commits)]).collect()
+        let numbers = [self.producer_id.0, self.given_up_end.0, self.awaited.0];
+        numbers.into_iter().flat_map(i64::to_be_bytes).chain([u8::from(self.commits)]).collect()
     }
 
     fn decode(value: &[u8]) -> Option<Self> {
@@ -68,7 +67,6 @@ impl PostponedOutcome {
             producer_id: ProducerId(fields.i64()?),
             given_up_end: Offset(fields.i64()?),
             awaited: Offset(fields.i64()?),
-            same_outcome: Offset(fields.i64()?)..Offset(fields.i64()?),
             commits: fields.take()? == [1],
         })
     }
@@ -98,20 +96,31 @@ impl PostponedOutcomes {
         Ok(outcomes)
     }
 
+    /// Expects an outcome whose marker another copy has put behind the `given_up` offsets. No header stores it, so it cannot
+    /// be left to a later repair.
+    pub fn expect(&mut self, producer_id: ProducerId, commits: bool, given_up: &Range<Offset>) {
+        let outcome = PostponedOutcome { producer_id, commits, given_up_end: given_up.end, awaited: NOT_STORED };
+        self.pending.entry(producer_id).or_insert(Pending {
+            outcome,
+            stored_at: given_up.start,
+            is_awaited_back: false,
+        });
+    }
+
     pub fn apply(&mut self, batch: &BatchView<'_>) {
-        let (id, offset) = (batch.producer_id(), batch.base_offset());
+        let offset = batch.base_offset();
         if is_given_up(batch) {
             self.leave_to_range_at(offset);
+        } else {
+            self.pending.values_mut().for_each(|pending| pending.is_awaited_back |= pending.outcome.awaited <= offset);
         }
 
-        if let Some(marker) = marker_of(batch) {
-            let missed = self.pending.remove(&id).filter(|pending| pending.outcome.commits != marker.committed);
-            self.missed.extend(missed.map(|pending| (pending, batch.next_offset())));
-            if is_given_up(batch) {
-                self.add_stored(batch);
-            }
-        } else if let Some(pending) = self.pending.get_mut(&id).filter(|_| batch.record_count() > 0) {
-            pending.has_unsame_outcome |= !pending.outcome.same_outcome.contains(&offset);
+        let Some(marker) = marker_of(batch) else { return };
+        let ended = self.pending.remove(&batch.producer_id());
+        let missed = ended.filter(|pending| pending.outcome.commits != marker.committed);
+        self.missed.extend(missed.map(|pending| (pending, batch.next_offset())));
+        if is_given_up(batch) {
+            self.add_stored(batch);
         }
     }
 
@@ -119,13 +128,16 @@ impl PostponedOutcomes {
         let records = Records::new(marker, marker.body()).into_iter().flatten().flatten();
         let headers = records.flat_map(|record| record.headers.iter()).filter(|(name, _)| *name == OUTCOME_HEADER);
         for outcome in headers.filter_map(|(_, value)| PostponedOutcome::decode(value?)) {
-            let pending = Pending { outcome, stored_at: marker.base_offset(), has_unsame_outcome: false };
+            let pending = Pending { outcome, stored_at: marker.base_offset(), is_awaited_back: false };
             self.pending.insert(pending.outcome.producer_id, pending);
         }
     }
 
     /// Continues at `end`, behind offsets that stay faulty.
     pub fn pass_damage(&mut self, end: Offset) {
+        let unstored = self.pending.extract_if(.., |_, pending| pending.outcome.awaited == NOT_STORED);
+        self.missed.extend(unstored.map(|(_, pending)| (pending, end)));
+
         if self.pending.values().any(|pending| pending.outcome.awaited <= end) {
             self.unsettled_end.get_or_insert(end);
         }
@@ -135,7 +147,7 @@ impl PostponedOutcomes {
     /// Leaves the outcomes to the repair of a later range, which is faulty or given up at `offset`.
     fn leave_to_range_at(&mut self, offset: Offset) {
         let passed = self.pending.extract_if(.., |_, pending| pending.outcome.awaited <= offset);
-        let missed = passed.map(|(_, pending)| pending).filter(|pending| pending.has_unsame_outcome);
+        let missed = passed.map(|(_, pending)| pending).filter(|pending| pending.is_awaited_back);
         self.missed.extend(missed.map(|pending| (pending, offset)));
     }
 

@@ -152,6 +152,11 @@ impl SegmentRepair {
         Ok(Some(OpenTransactionCheck::new(in_doubt.map(|(id, first)| (id, first.max(log_start))), given_up)))
     }
 
+    /// Takes the result of a check that has passed, before its chunk is added. It does not block.
+    pub fn conclude(&mut self, check: OpenTransactionCheck) {
+        check.hand_over(&mut self.outcomes.as_mut().expect("only a log with unseen batches has checks").postponed);
+    }
+
     /// A transaction that begins in an earlier faulty range would be overlooked.
     fn check_earlier_ranges(&self) -> Result<(), RepairError> {
         let first = self.damaged.log.faulty_ranges().into_iter().next();

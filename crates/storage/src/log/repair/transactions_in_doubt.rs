@@ -147,10 +147,7 @@ pub(super) fn plan_markers(
     for (transaction, committed) in precautions {
         match free.next_if(|offset| *offset < transaction.deadline()) {
             Some(offset) => plan.markers.push((offset, transaction.producer_id, committed)),
-            None => {
-                let same_outcome = transaction.lookahead.records.clone().unwrap_or_default();
-                plan.postponed.push(PostponedOutcome { same_outcome, ..transaction.postpone(committed, lost) });
-            }
+            None => plan.postponed.push(transaction.postpone(committed, lost)),
         }
     }
     Some(plan)
@@ -206,13 +203,7 @@ impl TransactionInDoubt {
 
     fn postpone(&self, commits: bool, lost: &Range<Offset>) -> PostponedOutcome {
         let awaited = self.next_damage().expect("only a later faulty range postpones an outcome");
-        PostponedOutcome {
-            producer_id: self.producer_id,
-            commits,
-            given_up_end: lost.end,
-            awaited,
-            same_outcome: Range::default(),
-        }
+        PostponedOutcome { producer_id: self.producer_id, commits, given_up_end: lost.end, awaited }
     }
 
     fn may_wait(&self) -> bool {
