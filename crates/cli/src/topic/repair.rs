@@ -153,7 +153,8 @@ fn doubt_failure(in_doubt: &[TransactionInDoubt]) -> Failure {
     let unstated = in_doubt.iter().filter(|it| it.stated_commit.is_none());
     let unstated: Vec<String> = unstated.map(|it| it.place).collect_set().iter().map(ToString::to_string).collect();
     let (cause, remedy) = if unstated.is_empty() {
-        let remedy = "check the outcomes. If they are right, let the partition's other faulty ranges be repaired first";
+        let remedy = "repeat the command once the partition's other ranges are repaired or lost. Change an outcome only if \
+                      you know that it is wrong";
         ("the stated outcomes need more markers than were lost", remedy.to_owned())
     } else {
         let remedy = format!(

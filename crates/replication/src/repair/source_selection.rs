@@ -18,8 +18,8 @@ pub(super) struct MissingRange {
     pub unavailable: Option<String>,
     /// Why the records of a source cannot be mixed into this log.
     pub mismatch: Option<String>,
-    /// Whether only followers have them, and this log has refused them for its outcomes. A copy of the leader's log would
-    /// refuse them too.
+    /// Whether this log has refused a follower's records for its outcomes, and they are faulty on the leader too. A copy of
+    /// the leader's log would not help then.
     pub awaits_other_leader: bool,
 }
 
@@ -72,7 +72,8 @@ impl Attempt<'_> {
             }
         }
 
-        missing.awaits_other_leader = !refused.is_empty() && !refused.iter().any(|source| self.is_leader(*source));
+        let is_settled_on_leader = refused.iter().chain(&given_up).any(|source| self.is_leader(*source));
+        missing.awaits_other_leader = !refused.is_empty() && !is_settled_on_leader;
 
         let mut inexact = None;
         for source in compacted_less.into_iter().chain(compacted_more.into_iter().filter(|_| is_forced)) {
