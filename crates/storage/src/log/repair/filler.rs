@@ -12,6 +12,7 @@ use super::RepairError;
 use super::chunk::{NO_MARKER, UncommittedTransaction};
 use super::postponed_outcomes::{OUTCOME_HEADER, PostponedOutcome};
 use super::transactions_in_doubt::{StatedLoss, TransactionInDoubt, plan_markers};
+use crate::given_up_batches::is_given_up;
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::{Log, ReadError};
 use crate::producer_snapshots;
@@ -101,8 +102,11 @@ impl OpenTransactions {
             self.by_producer.remove(&batch.producer_id());
             self.first_offsets.remove(&batch.producer_id());
         } else if batch.is_transactional() {
+            // A given-up batch may have belonged to the next transaction, so its offset must not name this one.
+            let kept_offset = self.offset_of(batch.producer_id()).filter(|_| is_given_up(batch));
+            let last_offset = kept_offset.unwrap_or(batch.last_offset());
             self.first_offsets.entry(batch.producer_id()).or_insert(batch.base_offset());
-            self.by_producer.insert(batch.producer_id(), (batch.producer_epoch(), batch.last_offset()));
+            self.by_producer.insert(batch.producer_id(), (batch.producer_epoch(), last_offset));
         }
     }
 
