@@ -175,12 +175,12 @@ impl Replica {
     fn write(&self, repair: &mut SegmentRepair, sources: &[&Replica], gives_up: bool) -> Result<(), Stop> {
         while !repair.is_whole() {
             let Some(mut wanted) = repair.copy_own(repair.remaining().end)? else { continue };
-            let sources = if self.is_refused(&wanted) { &[] } else { sources };
+            let usable = if self.is_refused(&wanted) { &[] } else { sources };
             if let Some(tail) = self.take_tail(&mut wanted)? {
                 repair.add(&tail)?;
                 continue;
             }
-            match sources.iter().find(|source| source.chunk(wanted.start).is_ok()) {
+            match usable.iter().find(|source| source.chunk(wanted.start).is_ok()) {
                 Some(source) => {
                     let chunk = self.take(source, &wanted)?;
                     if let Some(mut check) = repair.check_for(&chunk)? {
@@ -193,7 +193,7 @@ impl Replica {
                 }
                 None if gives_up => {
                     let (loss, recoverable) = self.stated_loss(sources);
-                    repair.give_up(lacking_end(sources, &wanted), &loss, &recoverable)?;
+                    repair.give_up(lacking_end(usable, &wanted), &loss, &recoverable)?;
                 }
                 None => return Err(Stop::Missing(wanted)),
             }
@@ -224,6 +224,7 @@ impl Replica {
         for mut rest in self.log.faulty_ranges() {
             while !rest.is_empty() {
                 let mut wanted = rest.clone();
+                let sources = if self.is_refused(&wanted) { &[] } else { sources };
                 let source = sources.iter().find(|source| source.chunk(rest.start).is_ok());
                 let tail = self.take_tail(&mut wanted).ok().flatten();
                 match tail.or_else(|| self.take(source?, &wanted).ok()) {
