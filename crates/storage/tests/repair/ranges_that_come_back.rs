@@ -221,7 +221,7 @@ fn no_transaction_gets_a_wrong_outcome_whenever_and_wherever_files_are_put_back(
     let first_seed = std::env::var("OTTLA_SEED").map_or(0, |seed| seed.parse().unwrap());
 
     // The further seeds have each found a fault.
-    for seed in (first_seed..first_seed + 100).chain([427, 1017, 2018, 2642, 3912, 4249]) {
+    for seed in (first_seed..first_seed + 100).chain([113, 427, 1017, 2018, 2642, 3912, 4249]) {
         println!("seed {seed}");
         let mut rng = SeededRng::new(seed);
         let batches = long_transactions(&mut rng);

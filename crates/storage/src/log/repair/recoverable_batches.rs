@@ -23,8 +23,13 @@ pub(super) struct TransactionalBatch {
 }
 
 impl RecoverableBatches {
-    /// Chunks must be added in the order of their offsets.
+    /// Chunks must be added in the order of their offsets. What a copy has given up does not count, since the original
+    /// batches may come back instead, with other markers.
     pub fn add(&mut self, checked: &CheckedChunk) {
+        if checked.is_given_up() {
+            return;
+        }
+
         unite(&mut self.ranges, checked.chunk.offsets.clone());
         self.batches.extend(checked.chunk.views().filter_map(|batch| TransactionalBatch::of(&batch)));
     }
