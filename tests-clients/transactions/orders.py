@@ -13,7 +13,7 @@ message. Records are written as `PARTITION:OFFSET:VALUE`, offsets as `PARTITION:
     close NAME
     read LEVEL TOPIC COUNT         reads a topic from its beginning, at this isolation level, by a consumer without a group;
                                    answers with all records that came until QUIET_SECONDS after the last of COUNT
-    committed GROUP TOPIC          the group's offsets, without partitions that have none
+    committed GROUP TOPIC          the group's stable offsets, without partitions that have none
 """
 
 import sys

@@ -70,7 +70,8 @@ class KafkaPython:
         return found
 
     def committed(self, group, topic):
-        consumer = KafkaConsumer(bootstrap_servers=BOOTSTRAP, group_id=group)
+        # Only this isolation level waits for the markers of pending transactional offsets.
+        consumer = KafkaConsumer(bootstrap_servers=BOOTSTRAP, group_id=group, isolation_level="read_committed")
         found = [consumer.committed(TopicPartition(topic, p)) for p in range(PARTITIONS)]
         consumer.close()
         return [f"{p}:{offset}" for p, offset in enumerate(found) if offset is not None]

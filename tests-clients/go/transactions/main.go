@@ -11,8 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 const (
@@ -176,15 +177,39 @@ func committed(ctx context.Context, group, topic string) ([]string, error) {
 		return nil, err
 	}
 	defer client.Close()
-	answer, err := kadm.NewClient(client).FetchOffsetsForTopics(ctx, group, topic)
+
+	// The response to EndTxn precedes the markers. Pending offsets hold a request up only if it names their partitions.
+	request := kmsg.NewPtrOffsetFetchRequest()
+	request.Group, request.RequireStable = group, true
+	request.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: topic}}
+	for partition := range int32(partitions) {
+		request.Topics[0].Partitions = append(request.Topics[0].Partitions, partition)
+	}
+	for {
+		found, err := fetchOffsets(ctx, client, request)
+		if !errors.Is(err, kerr.UnstableOffsetCommit) {
+			return found, err
+		}
+		time.Sleep(50 * time.Millisecond)
+	}
+}
+
+func fetchOffsets(ctx context.Context, client *kgo.Client, request *kmsg.OffsetFetchRequest) ([]string, error) {
+	response, err := request.RequestWith(ctx, client)
 	if err != nil {
 		return nil, err
 	}
+
 	var found []string
-	answer.Each(func(offset kadm.OffsetResponse) {
-		found = append(found, fmt.Sprintf("%d:%d", offset.Partition, offset.At))
-		err = errors.Join(err, offset.Err)
-	})
+	err = kerr.ErrorForCode(response.ErrorCode)
+	for _, topic := range response.Topics {
+		for _, partition := range topic.Partitions {
+			err = errors.Join(err, kerr.ErrorForCode(partition.ErrorCode))
+			if partition.Offset >= 0 {
+				found = append(found, fmt.Sprintf("%d:%d", partition.Partition, partition.Offset))
+			}
+		}
+	}
 	return found, err
 }
 
