@@ -356,6 +356,10 @@ pub const LONG: &[Part] = &[
         LongerRustTests("storage corruption::", &[("OTTLA_DAMAGE_SEED", "{from}")]),
         LongerRustTests("storage corruption::", &[("OTTLA_DAMAGE", "{eighth}/8"), ("OTTLA_DAMAGE_SEED", "{from}")]),
     ])),
+    Part(3, Step("restores", "more clusters in which segment files are restored while records are given up", &[
+        LongerRustTests("cli simulated::restored_files::", &[("OTTLA_CLUSTERS", "12"), ("OTTLA_SEED", "{from}")]),
+        LongerRustTests("storage repair::ranges_that_come_back::no_transaction", &[("OTTLA_SEED", "{from}")]),
+    ])),
     Part(3, Step("crashes/storage", "more and new crashes of the log engine", &[
         LongerRustTests("storage crash_enumeration::", &[("OTTLA_ENUMERATION", "4"), ("OTTLA_SEED", "{from}")]),
         LongerRustTests("storage compacted_transactions::", &[("OTTLA_ENUMERATION", "10")]),

@@ -33,8 +33,6 @@ pub const FAULTY_RANGES_MAX: usize = 100;
 
 /// The [`FaultyRange::detail`] of a lost range of a tiered log whose segment has been deleted.
 pub const NOT_ON_DISK: &str = "they were damaged at their upload, and are no longer on the disk";
-/// The beginning of the [`FaultyRange::detail`] of a lost range whose copies do not fit the replica's transactions.
-pub const OUTCOME_CONFLICT: &str = "a transaction might get a wrong outcome";
 
 /// The offsets of a replica whose records are damaged.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -51,6 +49,10 @@ pub struct FaultyRange {
     /// Whether the range may have transaction markers that the replica has never seen.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_hide_markers: bool,
+    /// Whether the replica refuses a copy of the range that could change the outcome of a transaction, and no intact
+    /// replica leads.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_outcome_conflict: bool,
     /// The transactions that have stopped the last give-up. Health does not list them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub in_doubt: Vec<TransactionInDoubt>,

@@ -34,7 +34,7 @@ pub enum ReplicaRead {
     Unavailable(String),
 }
 
-/// The fields are those of `storage::LogChunk`.
+/// All fields but the last are those of `storage::LogChunk`.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct ReplicaChunk {
     pub end: i64,
@@ -45,6 +45,9 @@ pub struct ReplicaChunk {
     pub compacted_end: i64,
     pub compacted_epoch: Option<i32>,
     pub removal_horizon: i64,
+    /// Whether the batches are from a replica that can read all of its log. An older release does not tell.
+    #[serde(default)]
+    pub is_replica_intact: bool,
 }
 
 /// The most ranges or outcomes in a [`RepairTopic`], and the most ranges in its result.
@@ -60,7 +63,8 @@ pub struct RepairTopic {
     /// For a short time the broker may give up these offsets of these partitions, as far as it finds no copy of them.
     /// They replace the partition's earlier ones, so an empty range withdraws those.
     pub give_up: Vec<(i32, Range<i64>)>,
-    /// A leader then takes a copy that is compacted differently, and disregards the others that do not fit its log.
+    /// A leader then takes a copy that is compacted differently, and disregards the others that do not fit its log. Any
+    /// replica disregards those with which it has an [outcome conflict](FaultyRange::has_outcome_conflict).
     pub is_forced: bool,
     /// Whether each of these transactions in doubt is committed or aborted.
     pub outcomes: Vec<(TransactionPlace, bool)>,

@@ -1,5 +1,6 @@
 //! The damaged logs whose replicas are being copied again. Each stays as a stray beside the new log, and is deleted only
-//! once that is in the ISR and can read all that the old one can. A start knows it by its faulty ranges.
+//! once that is in the ISR and can read all that the old one can. The leader may have given up records that the old log has,
+//! and then that is kept. A start knows it by its faulty ranges.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -80,22 +81,29 @@ impl Replicas {
                 drop(log.advance_log_start(start));
             }
 
+            let location = Location { directory: directory.clone(), log: log.clone() };
             match self.image().topics.partition(id_of(log)) {
                 // The strays of a deleted topic are deleted with it.
                 None => {}
                 Some(assignment) if !assignment.replicas.contains(&node) => {
-                    let location = Location { directory: directory.clone(), log: log.clone() };
                     let stray = WaitingStray::new(location, Origin::MISSED_REASSIGNMENT, old.matched_epoch);
                     self.strays.add(stray, assignment);
                 }
-                Some(assignment) => match replica.map_or(Verdict::Wait, |it| old.verdict(&it, assignment, node)) {
-                    Verdict::Delete => {
-                        tracing::info!(partition = %log.name(), "a damaged log is deleted: its copy is complete");
-                        drop(directory.delete_log(log));
+                Some(assignment) => {
+                    match replica.as_ref().map_or(Verdict::Wait, |it| old.verdict(it, assignment, node)) {
+                        // A confirmation looks for the given-up records in the old log.
+                        Verdict::Delete if replica.is_some_and(|it| it.log().has_got_given_up_batches()) => {
+                            self.strays
+                                .add(WaitingStray::new(location, Origin::Duplicate, old.matched_epoch), assignment);
+                        }
+                        Verdict::Delete => {
+                            tracing::info!(partition = %log.name(), "a damaged log is deleted: its copy is complete");
+                            drop(directory.delete_log(log));
+                        }
+                        Verdict::Keep => self.strays.keep(&old.location, old.matched_epoch, assignment),
+                        Verdict::Wait => continue,
                     }
-                    Verdict::Keep => self.strays.keep(&old.location, old.matched_epoch, assignment),
-                    Verdict::Wait => continue,
-                },
+                }
             }
             self.replaced.remove(&old);
         }
@@ -114,6 +122,9 @@ impl ReplacedLog {
         if !is_in_sync || !is_durable || has_any_of(old, &unreadable_ranges(&new)) {
             return Verdict::Wait;
         }
+        if self.may_have_restored_batches(&new) {
+            return Verdict::Keep;
+        }
         if ends.log_end >= old_end && !stray_logs::has_other_records(old, &new) {
             return Verdict::Delete;
         }
@@ -127,5 +138,16 @@ impl ReplacedLog {
         } else {
             Verdict::Delete
         }
+    }
+
+    /// Whether the log may have restored batches that the leader has given up. While its transactions are in doubt, those
+    /// may be markers or lie in a file that it has refused, and a confirmation would find neither.
+    fn may_have_restored_batches(&self, new: &Log) -> bool {
+        let old = &self.location.log;
+
+        // After a restart nothing tells what the copy has fetched. But only an unknown end is a common cause of such a copy.
+        let may_be_from_before_restart = self.matched_epoch == LeaderEpoch::NONE && !old.has_unknown_end();
+        old.may_hide_markers_from(old.ends().log_start)
+            && (new.has_got_given_up_batches() || may_be_from_before_restart)
     }
 }

@@ -44,8 +44,9 @@ pub(crate) struct WaitingStray {
 /// Why a log is no longer needed.
 #[derive(Clone, Copy, Eq, PartialEq)]
 pub(crate) enum Origin {
-    /// It is the copy of an abandoned move between log directories, or the source of a completed one.
-    DirectoryMove,
+    /// Another log of this broker is the replica. This one is the copy of an abandoned move between log directories, the
+    /// source of a completed one, or a damaged log that was copied again.
+    Duplicate,
     /// The operator has created the file `drop-strays`.
     Dropped,
     /// A reassignment has removed the replica, and may have added another. See [`has_witnessed_removal`].
@@ -91,7 +92,7 @@ impl WaitingStrays {
         }
         // The mark is not awaited: without it a restart resumes the move.
         drop(directory.abandon_copy(log));
-        self.insert(WaitingStray::new(location, Origin::DirectoryMove, matched_epoch));
+        self.insert(WaitingStray::new(location, Origin::Duplicate, matched_epoch));
     }
 
     fn insert(&self, stray: WaitingStray) {
@@ -262,7 +263,7 @@ impl WaitingStrays {
 impl WaitingStray {
     pub fn new(location: Location, origin: Origin, matched_epoch: LeaderEpoch) -> Self {
         let confirmers = match origin {
-            Origin::DirectoryMove => Confirmers::LocalReplica,
+            Origin::Duplicate => Confirmers::LocalReplica,
             Origin::Dropped => Confirmers::Isr,
             Origin::Reassignment { added, .. } => added.map_or(Confirmers::Isr, Confirmers::IsrWithAdded),
         };
@@ -278,8 +279,8 @@ impl WaitingStray {
     /// What the metadata allows. A deletion also needs the confirmation.
     pub fn verdict(&self, assignment: &Assignment, node: BrokerId) -> Verdict {
         let is_witnessed = match self.origin {
-            Origin::DirectoryMove if assignment.replicas.contains(&node) => return Verdict::Delete,
-            Origin::DirectoryMove => false,
+            Origin::Duplicate if assignment.replicas.contains(&node) => return Verdict::Delete,
+            Origin::Duplicate => false,
             Origin::Dropped if assignment.leader.is_some() => return Verdict::Delete,
             Origin::Dropped => return Verdict::Wait,
             Origin::Reassignment { is_witnessed, .. } => is_witnessed,

@@ -1,10 +1,10 @@
 //! `ottla topic repair` shows the damaged records of a topic and the state of their repair, and gives up those that no
 //! replica has.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use client::admin::node_health::FaultyReplicaRange;
-use client::admin::topic_repair::{GiveUpOutcome, TopicRepair};
+use client::admin::topic_repair::{GiveUpOutcome, TopicDamage, TopicRepair};
 use client::admin::transactions_in_doubt;
 use env::Env;
 use env::collections::Collect;
@@ -54,6 +54,14 @@ pub struct Repair {
     connect: ConnectionArgs,
 }
 
+struct GiveUp<'a> {
+    env: Env,
+    repair: TopicRepair<'a>,
+    /// It has at least one range.
+    damage: TopicDamage,
+    is_confirmed: bool,
+}
+
 const REFUSED: &str = "nothing was given up";
 
 impl Repair {
@@ -77,32 +85,7 @@ impl Repair {
         if !self.give_up {
             return Err(Failure { exit: Exit::Unhealthy, ..Failure::new(first.to_string()) });
         }
-        let lost = repair.lost(&damage);
-        if lost.is_empty() {
-            return Err(refusal(first));
-        }
-
-        let offsets = announce(&lost, self.force, console);
-        show_doubts(&repair, with_stated_outcomes(&repair, &lost, console), console).await;
-        if !self.yes && !console.input_is_terminal {
-            return Err(Failure::usage(REFUSED).remedy("without a terminal, --yes confirms the loss"));
-        }
-        console.confirm(&env, self.yes, &format!("give up {offsets} permanently?"), REFUSED).await?;
-        match repair.give_up(&lost).await? {
-            GiveUpOutcome::Done => {
-                let verb = if self.force { "copied or gave up" } else { "gave up" };
-                console.say(&format!("{verb} {offsets}"));
-                Ok(())
-            }
-            GiveUpOutcome::InDoubt(in_doubt) => {
-                let failure = doubt_failure(&in_doubt);
-                show_doubts(&repair, in_doubt, console).await;
-                Err(failure)
-            }
-            GiveUpOutcome::Refused(range) => Err(refusal(&range)),
-            GiveUpOutcome::Unfinished(range) => Err(Failure::unfinished(format!("the time is up. {range}"))
-                .remedy("a segment that is being written is finished; run the command again with a longer --timeout")),
-        }
+        GiveUp { env, repair, damage, is_confirmed: self.yes }.run(console).await
     }
 
     fn outcomes(&self) -> Result<BTreeMap<TransactionPlace, bool>, Failure> {
@@ -117,15 +100,88 @@ impl Repair {
     }
 }
 
+impl GiveUp<'_> {
+    /// Has one replica of each partition give up its ranges. If replicas differ, and one has too few offsets for its
+    /// markers, the next one is tried.
+    async fn run(&self, console: &mut Console) -> Result<(), Failure> {
+        let Self { repair, damage, .. } = self;
+        let mut passed_over = BTreeSet::new();
+        let mut lost = repair.lost(damage, &passed_over);
+        if lost.is_empty() {
+            return Err(self.with_force_hint(refusal(&damage.ranges[0])));
+        }
+
+        while let Some(in_doubt) = self.confirm_and_wait(&lost, console).await? {
+            let stopped = in_doubt.iter().map(|it| it.place.partition).collect_set();
+            let tried = lost.iter().map(|it| (it.range.partition, it.broker));
+            passed_over.extend(tried.filter(|(partition, _)| stopped.contains(partition)));
+            lost = repair.lost(damage, &passed_over);
+
+            let has_other_replica = |partition: &i32| {
+                damage.has_outcome_conflict(*partition) && lost.iter().any(|it| it.range.partition == *partition)
+            };
+            let lacks_offsets = in_doubt.iter().all(|it| it.stated_commit.is_some());
+            if !lacks_offsets || !stopped.iter().all(has_other_replica) {
+                let failure = doubt_failure(&in_doubt);
+                show_doubts(repair, in_doubt, console).await;
+                return Err(if lacks_offsets { self.with_force_hint(failure) } else { failure });
+            }
+            console.say("that replica has too few lost offsets for its markers, so another one is tried");
+        }
+        Ok(())
+    }
+
+    /// Returns the transactions in doubt, if they have stopped a broker.
+    async fn confirm_and_wait(
+        &self,
+        lost: &[FaultyReplicaRange],
+        console: &mut Console,
+    ) -> Result<Option<Vec<TransactionInDoubt>>, Failure> {
+        let Self { env, repair, damage, is_confirmed } = self;
+        let offsets = announce(lost, repair.is_forced, console);
+        show_doubts(repair, with_stated_outcomes(repair, damage, console), console).await;
+        if !is_confirmed && !console.input_is_terminal {
+            return Err(Failure::usage(REFUSED).remedy("without a terminal, --yes confirms the loss"));
+        }
+        console.confirm(env, *is_confirmed, &format!("give up {offsets} permanently?"), REFUSED).await?;
+
+        match repair.give_up(lost).await? {
+            GiveUpOutcome::Done => {
+                let verb = if repair.is_forced { "copied or gave up" } else { "gave up" };
+                console.say(&format!("{verb} {offsets}"));
+                Ok(None)
+            }
+            GiveUpOutcome::InDoubt(in_doubt) => Ok(Some(in_doubt)),
+            GiveUpOutcome::Refused(range) => Err(refusal(&range)),
+            GiveUpOutcome::Unfinished(range) => {
+                let remedy =
+                    "a segment that is being written is finished; run the command again with a longer --timeout";
+                Err(self.with_force_hint(Failure::unfinished(format!("the time is up. {range}")).remedy(remedy)))
+            }
+        }
+    }
+
+    /// Names the way out if no replica can go on without giving up records that another one has.
+    fn with_force_hint(&self, failure: Failure) -> Failure {
+        match self.damage.partition_with_refused_records().filter(|_| !self.repair.is_forced) {
+            Some(partition) => failure.remedy(format!(
+                "a replica refuses the records of another. If repeating the command changes nothing, add `--partition \
+                 {partition} --force`, which lets it give those up. The other replica then keeps its log as a stray"
+            )),
+            None => failure,
+        }
+    }
+}
+
 /// The transactions that the flags name. An earlier run may have settled some, and a broker forgets them when it restarts.
 fn with_stated_outcomes(
     repair: &TopicRepair<'_>,
-    lost: &[FaultyReplicaRange],
+    damage: &TopicDamage,
     console: &mut Console,
 ) -> Vec<TransactionInDoubt> {
     let mut stated = Vec::new();
     for (place, commits) in &repair.outcomes {
-        match lost.iter().flat_map(|it| &it.range.in_doubt).find(|it| it.place == *place) {
+        match damage.ranges.iter().flat_map(|it| &it.range.in_doubt).find(|it| it.place == *place) {
             Some(transaction) => stated.push(transaction.clone()),
             None => console.say(&format!(
                 "warning: no broker lists transaction {place}, which is {} only if it turns out to be in doubt",

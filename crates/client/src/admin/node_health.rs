@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use env::collections::Collect;
 use private_api::health::{
-    ControllerHealth, DescribeControllerHealth, DescribeHealth, FaultyRange, NOT_ON_DISK, NodeHealth, OUTCOME_CONFLICT,
-    RepairState,
+    ControllerHealth, DescribeControllerHealth, DescribeHealth, FaultyRange, NOT_ON_DISK, NodeHealth, RepairState,
 };
 use protocol::ErrorCode;
 use serde::Serialize;
@@ -169,7 +168,7 @@ impl std::fmt::Display for NodeNotice {
 
 impl std::fmt::Display for FaultyReplicaRange {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let FaultyRange { topic, partition, start, end, repair, detail, .. } = &self.range;
+        let FaultyRange { topic, partition, start, end, repair, detail, has_outcome_conflict, .. } = &self.range;
         let last = end.map_or("its end".to_owned(), |end| end.saturating_sub(1).to_string());
         write!(f, "On broker {}, {topic}-{partition} is damaged from offset {start} to {last}.", self.broker)?;
 
@@ -177,6 +176,11 @@ impl std::fmt::Display for FaultyReplicaRange {
         let detail = detail.as_ref().map(|detail| format!(": {}", detail.trim_end_matches('.'))).unwrap_or_default();
         match repair {
             None => Ok(()),
+            Some(RepairState::Lost | RepairState::NeedsCopy) if *has_outcome_conflict => write!(
+                f,
+                " No copy of these records fits this replica{detail}. Give them up with `ottla topic repair {topic} \
+                 --partition {partition} --give-up`."
+            ),
             Some(RepairState::Lost) if detail.is_empty() => write!(
                 f,
                 " No replica has these records. Put the segment's file back, after saving the damaged one, or give them \
@@ -186,11 +190,6 @@ impl std::fmt::Display for FaultyReplicaRange {
                 f,
                 " No replica has these records{detail}. Give them up with `ottla topic repair {topic} --partition \
                  {partition} --give-up`."
-            ),
-            Some(RepairState::Lost) if detail.contains(OUTCOME_CONFLICT) => write!(
-                f,
-                " No copy of these records fits this replica{detail}. Give them up with `ottla topic repair {topic} \
-                 --partition {partition} --give-up`."
             ),
             Some(RepairState::Lost) => write!(f, " No replica has these records, and giving them up waits{detail}."),
             Some(RepairState::NeedsCopy) if end.is_some() => write!(

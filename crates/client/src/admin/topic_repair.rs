@@ -1,7 +1,7 @@
 //! Lists the faulty ranges of a topic's replicas, and has the brokers give up those that no replica has. Each broker looks
 //! at the other replicas and the bucket itself, once more while it writes.
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use env::collections::Collect;
@@ -42,7 +42,35 @@ pub enum GiveUpOutcome {
     Unfinished(FaultyReplicaRange),
 }
 
+/// The replica with the highest rank gives its ranges up. An earlier field counts more.
+#[derive(Eq, Ord, PartialEq, PartialOrd)]
+struct Rank {
+    /// Whether it gives up no records that another replica can read.
+    spares_other_copies: bool,
+    /// Whether it is a leader that is forced to take a copy which does not fit.
+    takes_other_copy: bool,
+    first_lost: Reverse<i64>,
+    knows_outcomes: bool,
+    is_leader: bool,
+}
+
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A range may wait for this long without a refusal. A source that verifies its file is asked again after 5 s.
+const WAITING_MAX: Duration = Duration::from_secs(7);
+
+impl TopicDamage {
+    /// Whether the replicas of this partition refuse copies for their outcomes. They differ then, so one may have enough
+    /// offsets for its markers although another has not.
+    pub fn has_outcome_conflict(&self, partition: i32) -> bool {
+        self.ranges.iter().any(|it| it.range.partition == partition && it.range.has_outcome_conflict)
+    }
+
+    /// A partition of which one replica refuses the records of another, since they could change an outcome.
+    pub fn partition_with_refused_records(&self) -> Option<i32> {
+        let mut ranges = self.ranges.iter().map(|it| &it.range);
+        ranges.find(|it| it.has_outcome_conflict && it.repair == Some(RepairState::NeedsCopy)).map(|it| it.partition)
+    }
+}
 
 impl TopicRepair<'_> {
     pub async fn describe(&self) -> Result<TopicDamage, Error> {
@@ -81,27 +109,46 @@ impl TopicRepair<'_> {
     }
 
     /// The ranges that may be given up. They are those of one replica of each partition, from which the others then repair.
-    /// Ranges are settled in their order, so it is one with the earliest. If possible it knows the outcomes of its
-    /// transactions, and then it is the leader.
-    pub fn lost(&self, damage: &TopicDamage) -> Vec<FaultyReplicaRange> {
-        let leads = |it: &FaultyReplicaRange| damage.leaders.get(&it.range.partition) == Some(&it.broker);
-        let lost = damage.ranges.iter().filter(|it| match it.range.repair {
-            Some(RepairState::Lost) => true,
-            Some(RepairState::NeedsCopy) => self.is_forced && leads(it) && it.range.end.is_some(),
-            Some(RepairState::Repairing | RepairState::Waiting) | None => false,
-        });
-
-        let replica_of = |it: &FaultyReplicaRange| (it.range.partition, it.broker);
-        let in_doubt = damage.ranges.iter().filter(|it| it.range.may_hide_markers).map(replica_of).collect_set();
-        let mut chosen = BTreeMap::new();
-        for range in lost.clone() {
-            let needs_force = range.range.repair == Some(RepairState::NeedsCopy);
-            let knows_outcomes = !in_doubt.contains(&replica_of(range));
-            let rank = (needs_force, Reverse(range.range.start), knows_outcomes, leads(range), Reverse(range.broker));
-            let best = chosen.entry(range.range.partition).or_insert(rank);
-            *best = rank.max(*best);
+    /// It is none of those that are `passed_over`, which are named by their partitions and brokers.
+    pub fn lost(&self, damage: &TopicDamage, passed_over: &BTreeSet<(i32, i32)>) -> Vec<FaultyReplicaRange> {
+        let mut replicas: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for it in damage.ranges.iter().filter(|it| !passed_over.contains(&(it.range.partition, it.broker))) {
+            replicas.entry((it.range.partition, it.broker)).or_default().push(&it.range);
         }
-        lost.filter(|it| chosen[&it.range.partition].4 == Reverse(it.broker)).cloned().collect()
+
+        let mut chosen: BTreeMap<i32, (Rank, Vec<FaultyReplicaRange>)> = BTreeMap::new();
+        for ((partition, broker), ranges) in replicas {
+            let is_leader = damage.leaders.get(&partition) == Some(&broker);
+            let lost = self.lost_on_replica(&ranges, is_leader);
+            let Some(first) = lost.first() else { continue };
+
+            let mut forced = lost.iter().filter(|it| it.repair == Some(RepairState::NeedsCopy));
+            let rank = Rank {
+                spares_other_copies: !forced.clone().any(|it| it.has_outcome_conflict),
+                takes_other_copy: forced.any(|it| !it.has_outcome_conflict),
+                first_lost: Reverse(first.start),
+                knows_outcomes: !ranges.iter().any(|it| it.may_hide_markers),
+                is_leader,
+            };
+            if chosen.get(&partition).is_none_or(|(best, _)| rank > *best) {
+                let lost = lost.into_iter().map(|range| FaultyReplicaRange { broker, range: range.clone() });
+                chosen.insert(partition, (rank, lost.collect()));
+            }
+        }
+        chosen.into_values().flat_map(|(_, lost)| lost).collect()
+    }
+
+    /// Outcomes are settled in the order of offsets, so nothing is given up behind a conflict that stays.
+    fn lost_on_replica<'a>(&self, ranges: &[&'a FaultyRange], is_leader: bool) -> Vec<&'a FaultyRange> {
+        let may_give_up = |it: &&FaultyRange| match it.repair {
+            Some(RepairState::Lost) => true,
+            Some(RepairState::NeedsCopy) => {
+                self.is_forced && (is_leader || it.has_outcome_conflict) && it.end.is_some()
+            }
+            Some(RepairState::Repairing | RepairState::Waiting) | None => false,
+        };
+        let reachable = ranges.iter().copied().take_while(|it| !it.has_outcome_conflict || may_give_up(it));
+        reachable.filter(may_give_up).collect()
     }
 
     /// Gives up these ranges and no others, and waits until no replica has them as faulty. After a refusal or an error
@@ -131,7 +178,9 @@ impl TopicRepair<'_> {
         lost: &[FaultyReplicaRange],
     ) -> Result<GiveUpOutcome, Error> {
         let deadline = self.session.deadline();
+        let mut waiting_since = None;
         loop {
+            let mut waiting = None;
             let mut is_written = true;
             let mut are_all_stopped = true;
             let mut in_doubt = Vec::new();
@@ -140,7 +189,7 @@ impl TopicRepair<'_> {
                 left.retain(|range| lost.iter().any(|it| it.broker == broker && overlap(&it.range, range)));
                 is_written &= left.is_empty();
                 if let Some(range) = left.iter().find(|range| range.repair == Some(RepairState::Waiting)) {
-                    return Ok(GiveUpOutcome::Refused(FaultyReplicaRange { broker, range: range.clone() }));
+                    waiting.get_or_insert(FaultyReplicaRange { broker, range: range.clone() });
                 }
 
                 // A list with other outcomes is that of an earlier run.
@@ -151,7 +200,14 @@ impl TopicRepair<'_> {
                     in_doubt.extend(listed.into_iter().filter(|_| is_current));
                 }
             }
-            let is_late = self.session.env.clock.now() + 2 * POLL_INTERVAL >= deadline;
+
+            let now = self.session.env.clock.now();
+            let is_late = now + 2 * POLL_INTERVAL >= deadline;
+            waiting_since = waiting.as_ref().map(|_| waiting_since.unwrap_or(now));
+            if let Some(range) = waiting.filter(|_| is_late || waiting_since.is_some_and(|it| it + WAITING_MAX <= now))
+            {
+                return Ok(GiveUpOutcome::Refused(range));
+            }
             if !in_doubt.is_empty() && (are_all_stopped || is_late) {
                 return Ok(GiveUpOutcome::InDoubt(in_doubt));
             }

@@ -325,16 +325,15 @@ impl Attempt<'_> {
         }
         self.step(repair, SegmentRepair::finish).await?;
 
-        // The operator may have put the file back meanwhile.
-        let segment = self.segment.clone();
         let gives_up = repair.as_ref().is_some_and(|repair| !repair.given_up().is_empty());
-        if gives_up && self.blocking(move || segment.file_version()).await? != self.status.verified_file {
-            return Ok(None);
-        }
-
         let clock = &self.env.clock;
         let deadline = clock.now() + PREPARATION_MAX;
         while clock.now() < deadline {
+            // The operator may have put the file back meanwhile.
+            let segment = self.segment.clone();
+            if gives_up && self.blocking(move || segment.file_version()).await? != self.status.verified_file {
+                return Ok(None);
+            }
             if self.consent.as_ref().is_some_and(|it| self.replicas.repairs().is_withdrawn(self.segment.log(), it)) {
                 return Ok(None);
             }
@@ -451,7 +450,8 @@ impl Attempt<'_> {
     fn may_give_up(&self, missing: &MissingRange) -> bool {
         let Some(consent) = &self.consent else { return false };
         let covers = |range: &Range<Offset>| range.start <= missing.offsets.start && missing.offsets.end <= range.end;
-        let has_no_copy = missing.mismatch.is_none() || self.is_forced_at(missing.offsets.start);
+        let is_forced = self.is_forced_at(missing.offsets.start) || consent.is_forced && missing.has_outcome_conflict;
+        let has_no_copy = missing.mismatch.is_none() || is_forced;
         has_no_copy && missing.unavailable.is_none() && consent.loss.ranges.iter().any(covers)
     }
 

@@ -7,6 +7,7 @@ use private_api::repair::{ReadReplica, ReplicaChunk, ReplicaRead};
 use record::{Offset, TopicId};
 use storage::{Log, LogChunk, ReadError};
 
+use crate::damaged_replicas::is_damaged;
 use crate::log_dir_placement::Replica;
 use crate::{Partition, Replicas};
 
@@ -56,7 +57,13 @@ impl Replicas {
 
         let is_current = partition.is_leader() || self.has_heard_from_leader(partition, SILENCE_MAX);
         let read = read_log(&log, from, is_current).await;
-        let ReplicaRead::Lacking { end } = read else { return read };
+        let end = match read {
+            ReplicaRead::Found(chunk) => {
+                return ReplicaRead::Found(ReplicaChunk { is_replica_intact: !is_damaged(partition), ..chunk });
+            }
+            ReplicaRead::Unavailable(_) => return read,
+            ReplicaRead::Lacking { end } => end,
+        };
 
         // The operator may have put a file back since the range was found faulty.
         let Some(segment) = log.damaged_segments().into_iter().find(|it| it.offsets().contains(&from)) else {
@@ -120,5 +127,6 @@ fn encode(chunk: LogChunk) -> ReplicaChunk {
         compacted_end: chunk.compacted_end.0,
         compacted_epoch: chunk.compacted_epoch.map(|epoch| epoch.0),
         removal_horizon: chunk.removal_horizon.0,
+        is_replica_intact: false,
     }
 }

@@ -8,7 +8,6 @@ use storage::{CheckedChunk, KeyScan, Log, LogChunk, Mismatch, RepairError};
 
 use super::attempt::Attempt;
 use super::sources::{Response, Source, SourceVersion, Wanted, sources_of};
-use crate::damage_reports::id_of;
 
 /// Offsets that no source has delivered. Without either cause, each source has said that it lacks them.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -18,14 +17,14 @@ pub(super) struct MissingRange {
     pub unavailable: Option<String>,
     /// Why the records of a source cannot be mixed into this log.
     pub mismatch: Option<String>,
-    /// Whether this log has refused a follower's records for its outcomes, and they are faulty on the leader too. A copy of
-    /// the leader's log would not help then.
-    pub awaits_other_leader: bool,
+    /// Whether this log refuses a source for the outcomes of its transactions, and no intact replica leads. A copy of a
+    /// damaged leader would not help, and this replica may be the one whose repair can end.
+    pub has_outcome_conflict: bool,
 }
 
 /// An attempt keeps the key scans of this many sources.
 const KEY_SCANS_MAX: usize = 3;
-const OTHER_OUTCOME: &str = "has the records, but they do not fit the markers of an unfinished give-up";
+const OTHER_OUTCOME: &str = "has batches there that could change the outcome of a transaction on this replica";
 
 impl Attempt<'_> {
     /// Returns the beginning of these offsets, or how far they are missing.
@@ -45,16 +44,16 @@ impl Attempt<'_> {
         let mut compacted_less = Vec::new();
         let mut compacted_more = Vec::new();
         let mut given_up = Vec::new();
-        let mut refused = Vec::new();
         for &source in &sources {
             let Some((chunk, _)) = self.read(source, &offsets, &mut missing).await else { continue };
             let is_refused = !chunk.is_given_up() && self.count_conflicts(&(offsets.start..chunk.end()), false) > 0;
             if source == Source::UnrecordedTail && (is_refused || self.status.is_file_refused) {
                 // Like the rest of a refused file, these batches are set aside once they are given up.
                 missing.limit(chunk.end());
+                missing.has_outcome_conflict = true;
             } else if is_refused {
                 missing.add_mismatch(source, chunk.end(), OTHER_OUTCOME);
-                refused.push(source);
+                missing.has_outcome_conflict = true;
             } else if chunk.may_revive_keys() {
                 missing.add_mismatch(
                     source,
@@ -71,9 +70,6 @@ impl Attempt<'_> {
                 return Ok((chunk, source));
             }
         }
-
-        let is_settled_on_leader = refused.iter().chain(&given_up).any(|source| self.is_leader(*source));
-        missing.awaits_other_leader = !refused.is_empty() && !is_settled_on_leader;
 
         let mut inexact = None;
         for source in compacted_less.into_iter().chain(compacted_more.into_iter().filter(|_| is_forced)) {
@@ -99,7 +95,10 @@ impl Attempt<'_> {
 
         // Replicas may have given the offsets up with different markers, so each conflict leads to the next source.
         let conflicts = self.count_conflicts(&missing.offsets, true);
-        let Some(source) = given_up.into_iter().rev().nth(conflicts) else { return Err(missing) };
+        let Some(source) = given_up.into_iter().rev().nth(conflicts) else {
+            missing.has_outcome_conflict |= conflicts > 0;
+            return Err(Box::pin(self.yield_to_intact_leader(missing)).await);
+        };
 
         // Another source may have records from the end of the missing offsets on.
         let lacking = missing.offsets.clone();
@@ -107,9 +106,17 @@ impl Attempt<'_> {
         chunk.filter(CheckedChunk::is_given_up).map(|chunk| (chunk, source)).ok_or(missing)
     }
 
-    fn is_leader(&self, source: Source) -> bool {
-        let leader = self.replicas.image().topics.partition(id_of(self.segment.log())).and_then(|it| it.leader);
-        leader.is_some_and(|id| source == Source::Broker(id))
+    /// Turns an outcome conflict into a mismatch if an intact replica leads, so that this one is copied from it.
+    async fn yield_to_intact_leader(&mut self, mut missing: MissingRange) -> MissingRange {
+        let (replicas, partition, log) = (self.replicas, self.partition, self.segment.log());
+        let wanted = Wanted { replicas, partition, log, offsets: missing.offsets.clone() };
+        if missing.has_outcome_conflict
+            && let Some(leader) = self.sources.intact_leader(&wanted).await
+        {
+            missing.add_mismatch(leader, missing.offsets.end, OTHER_OUTCOME);
+            missing.has_outcome_conflict = false;
+        }
+        missing
     }
 
     fn count_conflicts(&self, offsets: &Range<Offset>, are_given_up: bool) -> usize {
@@ -305,13 +312,14 @@ fn history_start_above(log: &Log, chunk: &LogChunk, wanted: &Range<Offset>) -> O
 
 impl MissingRange {
     fn new(offsets: &Range<Offset>) -> Self {
-        Self { offsets: offsets.clone(), unavailable: None, mismatch: None, awaits_other_leader: false }
+        Self { offsets: offsets.clone(), unavailable: None, mismatch: None, has_outcome_conflict: false }
     }
 
     pub fn continues(&self, before: &MissingRange) -> bool {
         before.offsets.end == self.offsets.start
             && before.unavailable == self.unavailable
             && before.mismatch == self.mismatch
+            && before.has_outcome_conflict == self.has_outcome_conflict
     }
 
     /// Ends the range where a source may respond differently.

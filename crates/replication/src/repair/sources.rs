@@ -103,12 +103,27 @@ impl Sources {
         })
     }
 
+    /// Returns the leader if it is another broker, which has the wanted offsets and no faulty range.
+    pub async fn intact_leader(&mut self, wanted: &Wanted<'_>) -> Option<Source> {
+        let leader = wanted.replicas.image().topics.partition(id_of(wanted.log))?.leader?;
+        if leader == wanted.replicas.node_and_epoch().0 {
+            return None;
+        }
+
+        let read = self.connections.ask(wanted.replicas, leader, &wanted.query()).await;
+        matches!(read, Ok(Some(ReplicaRead::Found(chunk))) if chunk.is_replica_intact).then_some(Source::Broker(leader))
+    }
+
     async fn ask_broker(&mut self, id: BrokerId, wanted: &Wanted<'_>) -> Result<Response, String> {
-        let from = wanted.offsets.start;
-        let query =
-            ReadReplica { topic_id: wanted.log.topic_id().0, partition: wanted.log.name().partition, offset: from.0 };
-        let read = self.connections.ask(wanted.replicas, id, &query).await?;
-        Ok(read.map_or(Response::Unsupported, |read| decode(read, from)))
+        let read = self.connections.ask(wanted.replicas, id, &wanted.query()).await?;
+        Ok(read.map_or(Response::Unsupported, |read| decode(read, wanted.offsets.start)))
+    }
+}
+
+impl Wanted<'_> {
+    fn query(&self) -> ReadReplica {
+        let Self { log, offsets, .. } = self;
+        ReadReplica { topic_id: log.topic_id().0, partition: log.name().partition, offset: offsets.start.0 }
     }
 }
 

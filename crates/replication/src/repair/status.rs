@@ -8,7 +8,7 @@ use std::time::Duration;
 use env::collections::Collect;
 use env::sync::Mutex;
 use env::{Clock, Instant};
-use private_api::health::{FaultyRange, OUTCOME_CONFLICT, RepairState};
+use private_api::health::{FaultyRange, RepairState};
 use private_api::repair::{RANGES_MAX, RepairTopic, TransactionInDoubt, TransactionPlace};
 use record::{BrokerId, Offset};
 use storage::{DamagedSegment, Log, RepairError, StatedLoss};
@@ -81,7 +81,7 @@ impl Repairs {
     /// Whether only a copy of the whole log can repair this replica.
     pub fn needs_copy(&self, partition: &Partition) -> bool {
         let now = self.clock.now();
-        let needs_copy = |it: &SegmentStatus| it.is_stuck(now) && !it.missing.iter().any(|it| it.awaits_other_leader);
+        let needs_copy = |it: &SegmentStatus| it.is_stuck(now) && !it.missing.iter().any(|it| it.has_outcome_conflict);
         self.with_log(&partition.log(), |log| log.segments.values().any(needs_copy)).unwrap_or(false)
     }
 
@@ -125,18 +125,23 @@ impl Repairs {
             repair: Some(repair),
             detail,
             may_hide_markers: log.may_hide_markers_from(start),
-            in_doubt: Vec::new(),
+            ..FaultyRange::default()
         };
 
         let mut ranges: Vec<FaultyRange> = Vec::new();
         for (_, status) in self.statuses(log) {
             for (offsets, repair, detail) in status.parts(now) {
+                let has_outcome_conflict = status.has_outcome_conflict_at(offsets.start);
                 let is_continued = |last: &&mut FaultyRange| {
-                    last.end == Some(offsets.start.0) && last.repair == Some(repair) && last.detail == detail
+                    let is_alike = last.repair == Some(repair) && last.has_outcome_conflict == has_outcome_conflict;
+                    last.end == Some(offsets.start.0) && is_alike && last.detail == detail
                 };
                 match ranges.last_mut().filter(is_continued) {
                     Some(last) => last.end = Some(offsets.end.0),
-                    None => ranges.push(range(offsets.start, Some(offsets.end.0), repair, detail)),
+                    None => {
+                        let part = range(offsets.start, Some(offsets.end.0), repair, detail);
+                        ranges.push(FaultyRange { has_outcome_conflict, ..part });
+                    }
                 }
             }
         }
@@ -229,8 +234,8 @@ impl Repairs {
             log.consent = Some((Arc::new(consent), now + CONSENT_TIME));
             for segment in log.segments.values_mut().filter(|_| is_new) {
                 segment.due_at = now;
-                segment.verified_file = None;
                 if !is_withdrawal {
+                    segment.verified_file = None;
                     segment.in_doubt.clear();
                 }
             }
@@ -296,12 +301,7 @@ impl SegmentStatus {
 
     pub fn note_attempt(&mut self, failure: Option<RepairError>, now: Instant) {
         let has_mismatch = self.missing.iter().any(|missing| missing.mismatch.is_some());
-
-        // Markers that this replica has taken before the conflict may leave it too few offsets for its own.
-        let is_stated = |(_, stated): &(_, Option<bool>)| stated.is_some();
-        let lacks_offsets = self.conflict.is_some() && !self.in_doubt.is_empty() && self.in_doubt.iter().all(is_stated);
-
-        let is_stuck = has_mismatch || lacks_offsets || matches!(failure, Some(RepairError::Failed(_)));
+        let is_stuck = has_mismatch || matches!(failure, Some(RepairError::Failed(_)));
         self.stuck_since = is_stuck.then_some(self.stuck_since.unwrap_or(now));
         self.failure = failure;
     }
@@ -316,13 +316,18 @@ impl SegmentStatus {
         error.map(ToString::to_string).or(self.missing.first().map(of_missing))
     }
 
+    fn has_outcome_conflict_at(&self, offset: Offset) -> bool {
+        let has_conflict = |it: &MissingRange| it.has_outcome_conflict || self.is_file_refused && it.mismatch.is_none();
+        self.missing.iter().any(|missing| missing.offsets.contains(&offset) && has_conflict(missing))
+    }
+
     fn is_stuck(&self, now: Instant) -> bool {
         self.stuck_since.is_some_and(|since| since + STUCK_MIN <= now)
     }
 
     fn parts(&self, now: Instant) -> Vec<(Range<Offset>, RepairState, Option<String>)> {
         let failure = self.failure.as_ref().map(ToString::to_string);
-        let lost = failure.clone().or(self.conflict.as_ref().map(|cause| format!("{OUTCOME_CONFLICT}, since {cause}")));
+        let conflict = failure.clone().or(self.conflict.as_ref().map(ToString::to_string));
         let stuck = if self.is_stuck(now) { RepairState::NeedsCopy } else { RepairState::Waiting };
         let recoverable = |offsets| match (&failure, self.missing.first()) {
             (_, Some(missing)) => {
@@ -339,8 +344,12 @@ impl SegmentStatus {
             for missing in self.missing.iter().filter(|missing| faulty.contains(&missing.offsets.start)) {
                 let (state, detail) = match (&missing.unavailable, &missing.mismatch) {
                     (Some(_), _) => (RepairState::Waiting, &missing.unavailable),
+                    (None, Some(_)) if missing.has_outcome_conflict => (RepairState::NeedsCopy, &missing.mismatch),
                     (None, Some(_)) => (stuck, &missing.mismatch),
-                    (None, None) => (RepairState::Lost, &lost),
+                    (None, None) if self.has_outcome_conflict_at(missing.offsets.start) => {
+                        (RepairState::Lost, &conflict)
+                    }
+                    (None, None) => (RepairState::Lost, &failure),
                 };
                 parts.push(recoverable(next..missing.offsets.start));
                 parts.push((missing.offsets.clone(), state, detail.clone()));

@@ -78,14 +78,14 @@ impl Log {
         state.config().compacts || state.was_compacted() || state.compaction.horizon.end > state.ends().log_start
     }
 
-    /// Whether a fetch or a repair has brought a batch that may stand in for given-up records, since the log was opened.
+    /// Whether a fetch or a repair has brought a batch that may stand in for given-up offsets, since the log was opened.
     pub fn has_got_given_up_batches(&self) -> bool {
         self.has_got_given_up_batches.load(Ordering::Relaxed)
     }
 
     #[inline]
     pub(super) fn note_if_given_up(&self, batch: &BatchView<'_>) {
-        if given_up_offsets(batch).is_some() {
+        if is_given_up(batch) {
             self.has_got_given_up_batches.store(true, Ordering::Relaxed);
         }
     }

@@ -169,7 +169,7 @@ pub const STATEMENTS: &[&str] = &[
     "It may have lost its last records", "Its repair waits", "No replica has these records",
     "ranges of records are damaged", "stays until a replica has confirmed its records", "the cleaner tries again",
     "the metadata log in", "The replica is copied again once", "the schema registry cannot follow its topic",
-    "this one is repaired from it",
+    "this one is repaired from it", "No copy of these records fits this replica",
     // These describe moves.
     "Balancing begins in", "blocked (", "has not reported its disks", "have not reported yet that they reach",
     "Healing begins in", "is down or stopping, and may return soon", "is fenced, in a network split",

@@ -264,7 +264,7 @@ impl fmt::Display for RepairError {
                 "another replica has given these offsets up, but without a marker that a transaction of this one may need",
             ),
             Self::OtherOutcome(_) => {
-                f.write_str("the records that have come back do not fit the markers of an unfinished give-up")
+                f.write_str("the restored records could change the outcome of a transaction")
             }
             Self::Postponed(cause) => f.write_str(cause),
             Self::Unavailable(cause) => f.write_str(cause),
