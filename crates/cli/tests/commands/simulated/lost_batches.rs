@@ -132,11 +132,13 @@ impl SegmentFile {
         cluster.hosts[&self.broker].disk().visible(&self.path).is_none()
     }
 
-    /// Whether the broker has begun to write the segment again. The old file may then only wait for its deletion.
-    pub fn has_successor(&self, cluster: &Cluster) -> bool {
+    /// Whether the broker has begun to write the segment or the whole log again. The old file may then only wait for its
+    /// deletion.
+    pub fn has_successor(&self, cluster: &Cluster, topic: &str) -> bool {
+        let (directory, _) = self.path.rsplit_once('/').unwrap();
         let stem = self.path.strip_suffix("log").unwrap();
-        let mut paths = cluster.hosts[&self.broker].disk().files().into_iter().map(|(path, _)| path);
-        paths.any(|path| path.starts_with(stem) && path.ends_with(".log") && path != self.path)
+        let is_successor = |path: &String| path.starts_with(stem) && *path != self.path || !path.starts_with(directory);
+        cluster.partition_files(self.broker, topic).iter().any(|path| path.ends_with(".log") && is_successor(path))
     }
 
     pub fn restore(&self, cluster: &Cluster) {
