@@ -85,12 +85,13 @@ impl Replicas {
         Ok((cursor.offset(), None))
     }
 
-    /// Whether an old log can read a record at these offsets.
+    /// Whether an old log can read an original batch at these offsets.
     pub(super) async fn has_records(&self, old: &Location, offsets: Range<Offset>) -> Result<bool, String> {
         let mut from = offsets.start;
         while from < offsets.end {
             let step = self.await_read(&old.directory, || old.log.verify_later(VerifyCursor::at(from))).await?;
-            if step.batches.iter().any(|batch| batch.offsets.start < offsets.end && from < batch.offsets.end) {
+            let mut originals = step.batches.iter().filter(|batch| !step.given_up.contains(&batch.offsets));
+            if originals.any(|batch| batch.offsets.start < offsets.end && from < batch.offsets.end) {
                 return Ok(true);
             }
             if step.next.offset() <= from {

@@ -18,7 +18,7 @@ pub struct VerifiedStep {
     pub offsets: Range<Offset>,
     /// The batches at these offsets, except empty ones, whose bounds differ between replicas after a give-up.
     pub batches: Vec<VerifiedBatch>,
-    /// The offsets of the empty batches that stand in for records which were given up.
+    /// The offsets of the empty batches and the markers that stand in for records which were given up.
     pub given_up: Vec<Range<Offset>>,
     pub size_bytes: u64,
     /// It has not moved if the log ends there.
@@ -239,7 +239,7 @@ fn step_in_tail(state: &LogState, from: Offset) -> VerifiedStep {
 }
 
 fn given_up_offsets(batch: &BatchView<'_>) -> Option<Range<Offset>> {
-    (batch.record_count() == 0 && is_given_up(batch)).then(|| batch.base_offset()..batch.next_offset())
+    is_given_up(batch).then(|| batch.base_offset()..batch.next_offset())
 }
 
 impl VerifiedStep {

@@ -253,7 +253,9 @@ fn assert_all_pass(cases: &[Case<'_>], results: Vec<Result<(), String>>) {
 #[test]
 fn following_the_hints_ends_the_repair_with_the_true_outcomes_wherever_files_are_restored() {
     let number = |name, default| std::env::var(name).map_or(default, |value: String| value.parse::<u64>().unwrap());
-    let first_seed = number("OTTLA_SEED", 0);
+
+    // The seeds 40, 41 and 44 have each found a repair that did not end.
+    let first_seed = number("OTTLA_SEED", 36);
 
     for first_seed in (0..number("OTTLA_CLUSTERS", 1)).map(|cluster| first_seed + cluster * TOPICS) {
         println!("OTTLA_SEED={first_seed}");

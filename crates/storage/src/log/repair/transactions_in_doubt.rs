@@ -107,8 +107,8 @@ pub(super) fn find(
     Ok(found)
 }
 
-/// Plans the markers that give these transactions their stated outcomes, at some of the `free` offsets among the `lost` ones. Returns
-/// `None` if that depends on an outcome that is not stated, or if the outcomes need more markers than can have been lost.
+/// Plans the markers for the stated outcomes, at some of the `free` offsets among the `lost` ones. Returns `None` if that
+/// depends on an outcome that is not stated, or if the outcomes need more markers than can have been lost.
 pub(super) fn plan_markers(
     in_doubt: &[TransactionInDoubt],
     stated: &StatedLoss,
