@@ -349,7 +349,7 @@ pub const LONG: &[Part] = &[
         LongerRustTests("quorum kraft::state_machine::tests::", &[("OTTLA_QUORUM_SEEDS", "2000"), ("OTTLA_SEED", "{from}")]),
         LongerRustTests("quorum kraft::random_faults::", &[("OTTLA_QUORUM_SEEDS", "400"), ("OTTLA_SEED", "{from}")]),
     ])),
-    Part(2, Step("oracle", "more histories of the controller beside Kafka's", &[
+    Part(1, Step("oracle", "more histories of the controller beside Kafka's", &[
         LongerRustTests("controller tests::random_scenarios::kafka_decides", &[("OTTLA_ORACLE_SEEDS", "400")]),
     ])),
     Part(4, Step("corruption", "a new sample of flipped bits and truncated files, and an eighth of all of them", &[
@@ -368,7 +368,7 @@ pub const LONG: &[Part] = &[
         LongerRustTests("takeover conversion::crash_enumeration::", &[("OTTLA_ENUMERATION", "10"), ("OTTLA_SEED", "{from}")]),
     ])),
     Part(1, Step("threads", "more rounds of the log engine on real threads", &[LongerRustTests("storage concurrency::", &[("OTTLA_THREADS", "100")])])),
-    Part(3, Step("instructions", "a request costs no more than bench/instructions.toml says", &[CountInstructions("bench/instructions.py --binary")])),
+    Part(1, Step("instructions", "a request costs no more than bench/instructions.toml says", &[CountInstructions("bench/instructions.py --binary")])),
     Part(3, Step("clients/librdkafka", "librdkafka's own tests, against the release binary", &[SomeClients(&["librdkafka-own"])])),
     Part(5, Step("clients/own-tests", "the own tests of other clients", &[SomeClients(&["kafka-python-own", "rdkafka-own", "rskafka-own"])])),
     Part(5, Step("clients/frameworks", "Connect, Streams, Flink, Spark and schema registries", &[
