@@ -22,6 +22,8 @@ struct ReplacedLog {
     location: Arc<Location>,
     /// The last leader epoch in which the log is known to have been a prefix of the leader's.
     matched_epoch: LeaderEpoch,
+    /// Whether the copy has begun before the broker's start, so that nothing tells what it has fetched.
+    is_found_at_start: bool,
 }
 
 /// A copy may be damaged in its turn. A replica with this many old logs is not copied once more.
@@ -29,9 +31,20 @@ const LOGS_PER_REPLICA_MAX: usize = 3;
 
 impl ReplacedLogs {
     pub fn add(&self, location: Arc<Location>, matched_epoch: LeaderEpoch) {
-        location.log.mark_read_failure();
-        location.directory.keep_stray(&location.log);
-        self.0.lock().entry(id_of(&location.log)).or_default().push(ReplacedLog { location, matched_epoch });
+        self.insert(ReplacedLog { location, matched_epoch, is_found_at_start: false });
+    }
+
+    pub fn add_found_at_start(&self, location: Arc<Location>) {
+        self.insert(ReplacedLog { location, matched_epoch: LeaderEpoch::NONE, is_found_at_start: true });
+    }
+
+    fn insert(&self, old: ReplacedLog) {
+        let Location { directory, log } = &*old.location;
+        log.mark_read_failure();
+        directory.keep_stray(log);
+
+        let id = id_of(log);
+        self.0.lock().entry(id).or_default().push(old);
     }
 
     pub fn contains(&self, log: &Arc<Log>) -> bool {
@@ -92,7 +105,7 @@ impl Replicas {
                 Some(assignment) => {
                     match replica.as_ref().map_or(Verdict::Wait, |it| old.verdict(it, assignment, node)) {
                         // A confirmation looks for the given-up records in the old log.
-                        Verdict::Delete if replica.is_some_and(|it| it.log().has_got_given_up_batches()) => {
+                        Verdict::Delete if replica.is_some_and(|it| old.may_be_given_up_in(&it.log())) => {
                             self.strays
                                 .add(WaitingStray::new(location, Origin::Duplicate, old.matched_epoch), assignment);
                         }
@@ -140,14 +153,17 @@ impl ReplacedLog {
         }
     }
 
+    fn may_be_given_up_in(&self, new: &Log) -> bool {
+        self.is_found_at_start || new.has_got_given_up_batches()
+    }
+
     /// Whether the log may have restored batches that the leader has given up. While its transactions are in doubt, those
     /// may be markers or lie in a file that it has refused, and a confirmation would find neither.
     fn may_have_restored_batches(&self, new: &Log) -> bool {
         let old = &self.location.log;
+        let is_in_doubt = old.may_hide_markers_from(old.ends().log_start);
 
-        // After a restart nothing tells what the copy has fetched. But only an unknown end is a common cause of such a copy.
-        let may_be_from_before_restart = self.matched_epoch == LeaderEpoch::NONE && !old.has_unknown_end();
-        old.may_hide_markers_from(old.ends().log_start)
-            && (new.has_got_given_up_batches() || may_be_from_before_restart)
+        // An unknown end is the ordinary cause of such a copy, so a restart alone does not keep that log.
+        is_in_doubt && (new.has_got_given_up_batches() || self.is_found_at_start && !old.has_unknown_end())
     }
 }

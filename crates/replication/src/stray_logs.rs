@@ -102,7 +102,7 @@ pub(crate) fn settle(
                     continue;
                 }
                 StrayAction::Kept(_) if may_wait && is_replaced(&judge, directory, &log) => {
-                    replicas.replaced.add(Arc::new(location), LeaderEpoch::NONE);
+                    replicas.replaced.add_found_at_start(Arc::new(location));
                     continue;
                 }
                 StrayAction::Kept(reason) => reason,
