@@ -163,7 +163,11 @@ impl ReplacedLog {
         let old = &self.location.log;
         let is_in_doubt = old.may_hide_markers_from(old.ends().log_start);
 
-        // An unknown end is the ordinary cause of such a copy, so a restart alone does not keep that log.
-        is_in_doubt && (new.has_got_given_up_batches() || self.is_found_at_start && !old.has_unknown_end())
+        // The copy of a tiered log skips what the leader has uploaded, which may be given-up batches too.
+        let has_skipped = new.is_tiered() && new.ends().log_start > old.ends().log_start;
+
+        // An unknown end is the ordinary cause of such a copy, so a mere possibility does not keep that log.
+        let is_possible = (self.is_found_at_start || has_skipped) && !old.has_unknown_end();
+        is_in_doubt && (new.has_got_given_up_batches() || is_possible)
     }
 }

@@ -448,3 +448,37 @@ fn a_log_that_is_copied_again_stays_across_a_restart_until_the_copy_is_in_sync()
         cluster.until(|it| is_in_isr(it, 3) && strays(it, 3) == 0).await;
     });
 }
+
+#[test]
+fn a_log_that_is_copied_again_is_kept_for_a_record_that_the_leader_has_given_up_before_a_restart() {
+    with_nodes(3, &KEYS, |mut cluster| async move {
+        sim_cluster::expect_errors(&["a stray log is kept and not served"]);
+        create_filled(&cluster, &[2, 1, 3]).await;
+        let disk = |cluster: &Cluster| cluster.machines[&3].disk();
+        let directory = log(&cluster, 3).directory().to_owned();
+        let path = directory.join(format!("{:020}.log", 2));
+        let backup = disk(&cluster).visible(&path).unwrap();
+        (1..=3).for_each(|broker| damage(&cluster, broker, 2..3));
+
+        let query = RepairTopic { topic: TOPIC.to_owned(), give_up: vec![(0, 2..3)], ..RepairTopic::default() };
+        give_up(&cluster, 2, &query).await;
+        cluster.kill(3).await;
+        env::disk::replace_file(&disk(&cluster), &path, &backup).unwrap();
+        cluster.start([3]).await.unwrap();
+        cluster.until(|it| faulty(it, 3).is_empty() && is_in_isr(it, 3)).await;
+        assert_eq!(disk(&cluster).visible(&path), Some(backup.clone()));
+
+        let fault = Fault::input_output(Call::Read).on_path(&format!("{}/", directory.display())).on_path(".log");
+        disk(&cluster).inject(fault.times(u64::MAX));
+        disk(&cluster).evict(&directory.join(format!("{:020}.log", 0)));
+        assert!(log(&cluster, 3).read_chunk(record::Offset(0)..record::Offset(1)).await.unwrap().is_err());
+        cluster.until(|it| strays(it, 3) == 1 && is_in_isr(it, 3)).await;
+
+        cluster.stop(3).await;
+        disk(&cluster).clear_faults();
+        cluster.start([3]).await.unwrap();
+        cluster.until(|it| is_in_isr(it, 3)).await;
+        cluster.world.sleep(seconds(60.0)).await;
+        assert_eq!((strays(&cluster, 3), disk(&cluster).visible(&path)), (1, Some(backup)));
+    });
+}
