@@ -669,3 +669,30 @@ fn uploads_pass_a_range_that_all_replicas_lack_and_it_is_not_given_up_while_a_fo
         },
     );
 }
+
+#[test]
+fn a_follower_sets_aside_a_restored_record_that_the_leader_has_given_up() {
+    with_bucket(3, "", |cluster| async move {
+        sim_cluster::expect_errors(&["remote records cannot be read"]);
+        cluster.create(TOPIC, &[2, 3], REMOTE).await;
+        cluster.store.set_down(true);
+        cluster.write(TOPIC, 10).await;
+        cluster.sleep(3.0).await;
+        let intact = cluster.log(3, TOPIC).read_chunk(Offset(4)..Offset(5)).await.unwrap().unwrap().batches;
+        damage(&cluster, 2, 4).await;
+        let file = damage(&cluster, 3, 4).await;
+        cluster.store.set_down(false);
+        cluster.sleep(60.0).await;
+
+        let query = RepairTopic { topic: TOPIC.to_owned(), give_up: vec![(0, 4..5)], ..RepairTopic::default() };
+        cluster.query(2, &query).await.unwrap();
+        until_repaired(&cluster, 2).await;
+        put_back(&cluster, 3, &file);
+        until_repaired(&cluster, 3).await;
+
+        let disk = cluster.machines[&3].disk();
+        let set_aside = disk.files().into_iter().filter(|(path, _)| path.ends_with(".damaged"));
+        let contents: Vec<_> = set_aside.map(|(path, _)| disk.visible(path).unwrap()).collect();
+        assert!(contents.iter().any(|file| file.windows(intact.len()).any(|bytes| *bytes == intact[..])));
+    });
+}

@@ -13,6 +13,7 @@ use storage::{
     SegmentRepair, Ticket, TransactionInDoubt,
 };
 
+use super::set_damage_aside;
 use super::source_selection::MissingRange;
 use super::sources::{Source, SourceVersion, Sources};
 use super::status::{Consent, SegmentStatus};
@@ -83,6 +84,7 @@ impl Attempt<'_> {
 
     async fn repair(&mut self) -> Result<Outcome, RepairError> {
         self.restore_file().await?;
+        Box::pin(self.set_restored_records_aside()).await?;
         self.verify_file().await?;
         let faulty = self.segment.faulty_ranges();
         self.status.follow(&faulty);
@@ -126,6 +128,27 @@ impl Attempt<'_> {
             Err(error) => return Err(error),
         }
         Ok(())
+    }
+
+    /// A file that was put back may have records that the leader has given up. In a tiered log they would go with the local
+    /// retention, since the bucket has their offsets. So they are copied before a verification lets the log have them.
+    async fn set_restored_records_aside(&mut self) -> Result<(), RepairError> {
+        if !self.segment.log().is_tiered() {
+            return Ok(());
+        }
+        let segment = self.segment.clone();
+        let version = self.blocking(move || segment.file_version()).await?;
+        if version.is_none() || version == self.status.verified_file {
+            return Ok(());
+        }
+
+        let mut given_up = Vec::new();
+        for faulty in self.segment.faulty_ranges() {
+            if self.is_partly_given_up(faulty.clone()).await {
+                given_up.push(faulty);
+            }
+        }
+        set_damage_aside(self.env, self.segment.log(), &given_up).await
     }
 
     /// Verifies the segment's own file at first, and then whenever it has changed.

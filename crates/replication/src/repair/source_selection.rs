@@ -106,6 +106,29 @@ impl Attempt<'_> {
         chunk.filter(CheckedChunk::is_given_up).map(|chunk| (chunk, source)).ok_or(missing)
     }
 
+    /// Whether any source that responds has given up some of these offsets.
+    pub async fn is_partly_given_up(&mut self, offsets: Range<Offset>) -> bool {
+        let log = self.segment.log();
+        let wanted = Wanted { replicas: self.replicas, partition: self.partition, log, offsets: offsets.clone() };
+        let sources = sources_of(&wanted).unwrap_or_default();
+
+        let mut rest = offsets;
+        while !rest.is_empty() {
+            let began = self.env.clock.now();
+            let mut missing = MissingRange::new(&rest);
+            for &source in &sources {
+                match self.read(source, &rest, &mut missing).await {
+                    Some((chunk, _)) if chunk.is_given_up() => return true,
+                    Some((chunk, _)) => missing.limit(chunk.end()),
+                    None => {}
+                }
+            }
+            rest.start = missing.offsets.end;
+            self.pause(began).await;
+        }
+        false
+    }
+
     /// Turns an outcome conflict into a mismatch if an intact replica leads, so that this one is copied from it.
     async fn yield_to_intact_leader(&mut self, mut missing: MissingRange) -> MissingRange {
         let (replicas, partition, log) = (self.replicas, self.partition, self.segment.log());
