@@ -470,7 +470,7 @@ fn a_log_that_is_copied_again_is_kept_for_a_record_that_the_leader_has_given_up_
 
         let fault = Fault::input_output(Call::Read).on_path(&format!("{}/", directory.display())).on_path(".log");
         disk(&cluster).inject(fault.times(u64::MAX));
-        disk(&cluster).evict(&directory.join(format!("{:020}.log", 0)));
+        disk(&cluster).evict(directory.join(format!("{:020}.log", 0)));
         assert!(log(&cluster, 3).read_chunk(record::Offset(0)..record::Offset(1)).await.unwrap().is_err());
         cluster.until(|it| strays(it, 3) == 1 && is_in_isr(it, 3)).await;
 

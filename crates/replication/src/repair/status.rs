@@ -114,6 +114,18 @@ impl Repairs {
         self.lost_offsets(log)
     }
 
+    /// The faulty ranges whose files may have been put back: they have changed since they were verified, or were refused.
+    pub(crate) async fn possibly_restored_offsets(&self, log: &Arc<Log>) -> Vec<Range<Offset>> {
+        let mut offsets = Vec::new();
+        for segment in log.damaged_segments() {
+            let is_verified = segment.file_version_later().await.ok() == Some(self.verified_file(&segment));
+            if !is_verified || self.is_file_refused(&segment) {
+                offsets.extend(segment.faulty_ranges());
+            }
+        }
+        offsets
+    }
+
     /// Splits the log's faulty ranges by the state of their repair.
     pub fn describe(&self, log: &Arc<Log>) -> Vec<FaultyRange> {
         let now = self.clock.now();

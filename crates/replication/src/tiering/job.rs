@@ -226,6 +226,13 @@ impl Job {
             }
         }
         if end > before {
+            // The bucket may have only given-up batches for these offsets. A full disk must free its space all the same.
+            let restored =
+                intersection(&self.source.possibly_restored_ranges().await, std::slice::from_ref(&(before..end)));
+            if let Err(error) = set_damage_aside(&self.tier.env, log, &restored).await {
+                tracing::warn!(partition = %log.name(), %error, "a file that may have been put back is not set aside");
+            }
+
             // A disk that hangs holds only the jobs of its own log directory.
             let local_start = log.delete_local_below(end).await;
             self.outcome.has_deleted_local = matches!(local_start, Ok(Ok(start)) if start > before);
