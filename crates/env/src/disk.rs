@@ -12,10 +12,10 @@ use std::sync::Arc;
 
 pub trait Disk: Send + Sync {
     fn open(&self, path: &Path, options: OpenOptions) -> io::Result<Arc<dyn File>>;
-    /// The size and identity of the file at this path (stat).
+    /// The size, identity and last change of the file at this path (stat).
     fn status(&self, path: &Path) -> io::Result<FileStatus> {
         let file = self.open(path, OpenOptions::READ)?;
-        Ok(FileStatus { size_bytes: file.len()?, id: file.id() })
+        Ok(FileStatus { size_bytes: file.len()?, id: file.id(), change_stamp: file.modified_ms()? })
     }
     /// Makes one directory. Its parent must exist. The error is AlreadyExists if the directory exists.
     fn create_dir(&self, path: &Path) -> io::Result<()>;
@@ -143,6 +143,8 @@ pub struct FileStatus {
     pub size_bytes: u64,
     /// See [`File::id`].
     pub id: Option<u64>,
+    /// It differs after each write (ctime). The modification time does not, since `cp -p` and `tar` set it back.
+    pub change_stamp: i64,
 }
 
 /// Whether the error means that the process or the system has run out of file descriptors.

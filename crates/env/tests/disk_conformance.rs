@@ -286,6 +286,24 @@ fn modification_time_is_the_wall_clocks() {
 }
 
 #[test]
+fn the_status_shows_a_write_that_keeps_the_size_and_the_modification_time() {
+    on_both("status", |disk, dir| {
+        let path = dir.join("a");
+        write(disk, &path, b"x");
+        let before = disk.status(&path).unwrap();
+        let real = std::fs::File::open(&path).ok().map(|file| (file.metadata().unwrap().modified().unwrap(), file));
+
+        // The kernel takes the time from a coarse clock.
+        let is_shown = (0..1_000_000).any(|_| {
+            disk.open(&path, OpenOptions::WRITE).unwrap().write_all_at(&[IoSlice::new(b"y")], 0).unwrap();
+            real.iter().for_each(|(modified, file)| file.set_modified(*modified).unwrap());
+            disk.status(&path).unwrap() != before
+        });
+        assert!(is_shown);
+    });
+}
+
+#[test]
 fn a_file_in_the_working_directory_is_replaced() {
     let name = format!("replaced-{}", std::process::id());
     let replaced = env::disk::replace_file(&env::real::Disk, Path::new(&name), b"content");

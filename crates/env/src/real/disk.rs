@@ -53,7 +53,8 @@ impl crate::disk::Disk for Disk {
         if found.is_dir() {
             return Err(io::ErrorKind::IsADirectory.into());
         }
-        Ok(FileStatus { size_bytes: found.len(), id: Some(found.ino()) })
+        let change_stamp = found.ctime().wrapping_mul(1_000_000_000).wrapping_add(found.ctime_nsec());
+        Ok(FileStatus { size_bytes: found.len(), id: Some(found.ino()), change_stamp })
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {

@@ -105,6 +105,7 @@ impl DiskState {
         }
         let file = self.file_mut(inode);
         file.modified_ms = wall_ms;
+        file.change_count += 1;
         if end > file.visible.len {
             file.visible.len = end;
             self.push(path.clone(), Change::Length { inode, len: end });
@@ -161,6 +162,7 @@ impl DiskState {
             state.faults.heal(inode, len..u64::MAX);
             let file = state.file_mut(inode);
             file.modified_ms = wall_ms;
+            file.change_count += 1;
             let before_bytes = file.allocated_bytes();
             file.visible.set_len(len);
             file.preallocated_pages = file.preallocated_pages.min(len.div_ceil(PAGE as u64));

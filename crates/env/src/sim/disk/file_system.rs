@@ -88,6 +88,7 @@ pub struct File {
     pub preallocated_pages: u64,
     pub volume: VolumeId,
     pub modified_ms: i64,
+    pub change_count: i64,
     /// The value of `DiskState::boot` for which `cached` is valid. After a power loss nothing is cached.
     boot: u64,
     pub cached: BitSet,

@@ -334,6 +334,14 @@ impl crate::disk::Disk for Disk {
         Ok(Arc::new(OpenFile { disk: self.clone(), inode, path, options }))
     }
 
+    fn status(&self, path: &Path) -> io::Result<crate::disk::FileStatus> {
+        let file = self.open(path, OpenOptions::READ)?;
+        let (size_bytes, id) = (file.len()?, file.id());
+
+        let state = self.state();
+        Ok(crate::disk::FileStatus { size_bytes, id, change_stamp: state.file(state.find(path)?).change_count })
+    }
+
     fn create_dir(&self, path: &Path) -> io::Result<()> {
         self.state().create(path, true).map(drop)
     }
