@@ -7,13 +7,14 @@ use record::{
 };
 
 use super::{LastBatches, OffsetMap};
-use crate::given_up_batches::{LEFT_BY_COMPACTION, is_given_up};
+use crate::given_up_batches::{LEFT_BY_COMPACTION, empty_batch, is_certainly_given_up, is_given_up};
 
 /// What compaction did to a batch. Unless it was dropped, the batch keeps its last offset.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum FilterResult {
     Dropped,
-    /// Only the header is retained, to preserve a producer's sequence, a leader epoch's start, or the segment's end.
+    /// Only the header is retained, to preserve a producer's sequence, a leader epoch's start, the segment's end,
+    /// or offsets that were given up.
     Emptied,
     /// The batch is unchanged.
     Kept,
@@ -98,12 +99,24 @@ pub fn rewrite(
 /// Handles a batch whose records are all removed: appends its header to `out` if that must be retained.
 pub fn clear(batch: &BatchView<'_>, retain: &RetainRules<'_>, out: &mut Vec<u8>) -> FilterResult {
     if retain.avoids_empty_batches || !retain.keeps_empty(batch) {
-        return FilterResult::Dropped;
+        return remove(batch, retain, out);
     }
+
     // Kafka searches only the first segment whose max timestamp is late enough. So a batch that its cleaner would drop
     // must not count for that timestamp.
     let timestamp = if retain.kafka_keeps_empty(batch) { batch.max_timestamp() } else { Timestamp::NONE };
     put_empty(batch, timestamp, out);
+    FilterResult::Emptied
+}
+
+/// Handles a batch that nothing needs. Given-up offsets keep an empty one, since a gap would hide that another replica may have
+/// the only copy. It has no producer, so it holds no transaction marker back.
+pub(super) fn remove(batch: &BatchView<'_>, retain: &RetainRules<'_>, out: &mut Vec<u8>) -> FilterResult {
+    if retain.avoids_empty_batches || !is_certainly_given_up(batch) {
+        return FilterResult::Dropped;
+    }
+
+    out.extend(empty_batch(&(batch.base_offset()..batch.next_offset()), batch.partition_leader_epoch()));
     FilterResult::Emptied
 }
 
@@ -172,7 +185,9 @@ fn put_empty(batch: &BatchView<'_>, max_timestamp: Timestamp, out: &mut Vec<u8>)
 
     let mut header = BatchMut::parse(&mut out[start..]).expect("a batch that was just built");
     header.set_max_timestamp(batch.timestamp_type(), max_timestamp);
-    if max_timestamp.is_none() && !is_given_up(batch) {
+    if is_given_up(batch) {
+        header.set_base_timestamp(batch.base_timestamp());
+    } else if max_timestamp.is_none() {
         header.set_base_timestamp(LEFT_BY_COMPACTION);
     }
 }

@@ -4,7 +4,7 @@
 use record::control_records::EndTxnMarker;
 use record::{BatchView, Compression, Records, Timestamp, TimestampType};
 
-use super::batch_filter::{FilterResult, RetainRules, RewriteError, builder};
+use super::batch_filter::{FilterResult, RetainRules, RewriteError, builder, remove};
 use super::transactions::{CleanedTransactions, TransactionRemains};
 
 /// The position of the attributes in a batch header.
@@ -34,7 +34,7 @@ pub fn rewrite_marker(
     // nor the end of the transaction, so Ottla retains the whole marker.
     if rest == TransactionRemains::Nothing && retain.has_expired(marker) && !retain.keeps_empty(marker) {
         transactions.on_marker_dropped(marker);
-        return Ok(FilterResult::Dropped);
+        return Ok(remove(marker, retain, out));
     }
     if rest != TransactionRemains::Batches && record.is_some() && marker.delete_horizon().is_none() {
         put_with_horizon(marker, retain.horizon(), out)?;
@@ -112,6 +112,24 @@ mod tests {
         let mut out = Vec::new();
         let rewritten = rewrite_marker(&BatchView::parse(bytes).unwrap(), transactions, &retain, &mut out).unwrap();
         (rewritten, out)
+    }
+
+    #[test]
+    fn an_expired_marker_at_a_given_up_offset_leaves_an_empty_batch() {
+        let mut bytes = end_txn_marker(
+            Timestamp::NONE,
+            ID,
+            ProducerEpoch(2),
+            EndTxnMarker { committed: true, coordinator_epoch: 0 },
+        );
+        BatchMut::parse(&mut bytes).unwrap().set_base_offset(Offset(9));
+        let clean =
+            |bytes: &[u8], now| rewritten(bytes, &mut CleanedTransactions::new([], true), &LastBatches::new(), now);
+
+        let (outcome, left) = clean(&clean(&bytes, NOW).1, LATER);
+        let left = BatchView::parse(&left).unwrap();
+        assert_eq!((outcome, left.base_offset(), left.has_producer_id()), (FilterResult::Emptied, Offset(9), false));
+        assert!(crate::given_up_batches::is_certainly_given_up(&left));
     }
 
     #[test]

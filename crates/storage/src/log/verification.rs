@@ -9,7 +9,8 @@ use record::{BatchView, LeaderEpoch, Offset, ProducerId};
 
 use super::damaged_offset_ranges::is_damage;
 use super::{AppendGate, Log, LogState, ReadError};
-use crate::given_up_batches::is_given_up;
+use crate::given_up_batches::{is_certainly_given_up, is_given_up};
+use crate::leader_epochs::LeaderEpochs;
 use crate::log_dir_shared_state::Ticket;
 use crate::segment::{FilePosition, STEP_BYTES, Segment, SegmentError};
 
@@ -96,12 +97,6 @@ impl Log {
         let rewrites = self.rewrites();
         let mut step = self.try_verify_step(cursor).or_else(|_| self.try_verify_step(cursor))?;
         self.add_transaction_outcomes(&mut step.batches, rewrites);
-
-        if !step.given_up.is_empty() && self.state().config().compacts {
-            // The compaction of earlier releases has left such a batch at the start of a leader epoch.
-            let epochs = self.epochs();
-            step.given_up.retain(|range| !epochs.iter().any(|epoch| range.contains(&epoch.start)));
-        }
         Ok(step)
     }
 
@@ -200,8 +195,9 @@ impl Log {
 
         let mut batches = Vec::new();
         let mut given_up = Vec::new();
-        let end = segment.verify_some(start, limit, &self.epochs(), &mut |batch| {
-            given_up.extend(given_up_offsets(batch));
+        let (epochs, is_compacted) = (self.epochs(), self.state().config().compacts);
+        let end = segment.verify_some(start, limit, &epochs, &mut |batch| {
+            given_up.extend(given_up_offsets(batch, &epochs, is_compacted));
             batches.extend(VerifiedBatch::unless_empty(batch));
         })?;
         let known = KnownPosition { segment: Arc::downgrade(segment), rewrites, position: end.position };
@@ -230,7 +226,7 @@ fn step_in_tail(state: &LogState, from: Offset) -> VerifiedStep {
     for batch in state.tail().from(from).take(TAIL_BATCHES_MAX) {
         let view = BatchView::parse(&batch.bytes).expect("a tail holds whole batches");
         step.batches.extend(VerifiedBatch::unless_empty(&view));
-        step.given_up.extend(given_up_offsets(&view));
+        step.given_up.extend(given_up_offsets(&view, &state.epochs, state.config().compacts));
         step.size_bytes += batch.bytes.len() as u64;
         step.offsets.end = batch.next;
         step.next.offset = batch.next;
@@ -238,8 +234,12 @@ fn step_in_tail(state: &LogState, from: Offset) -> VerifiedStep {
     step
 }
 
-fn given_up_offsets(batch: &BatchView<'_>) -> Option<Range<Offset>> {
-    is_given_up(batch).then(|| batch.base_offset()..batch.next_offset())
+fn given_up_offsets(batch: &BatchView<'_>, epochs: &LeaderEpochs, is_compacted: bool) -> Option<Range<Offset>> {
+    let offsets = is_given_up(batch).then(|| batch.base_offset()..batch.next_offset())?;
+
+    // The compaction of earlier releases has left a similar batch at the start of each leader epoch.
+    let may_be_compacted = is_compacted && epochs.iter().any(|epoch| offsets.contains(&epoch.start));
+    (is_certainly_given_up(batch) || !may_be_compacted).then_some(offsets)
 }
 
 impl VerifiedStep {

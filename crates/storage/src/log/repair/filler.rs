@@ -12,7 +12,7 @@ use super::RepairError;
 use super::chunk::{NO_MARKER, UncommittedTransaction};
 use super::postponed_outcomes::{OUTCOME_HEADER, PostponedOutcome};
 use super::transactions_in_doubt::{StatedLoss, TransactionInDoubt, plan_markers};
-use crate::given_up_batches::is_given_up;
+use crate::given_up_batches::{build_empty, empty_batch, is_given_up};
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::{Log, ReadError};
 use crate::producer_snapshots;
@@ -178,7 +178,7 @@ impl OpenTransactions {
                     let sequence = batch.last_sequence.retreat(delta);
                     let mut builder = BatchBuilder::default().with_producer(id, epoch, sequence, is_transactional);
                     builder.skip_to(delta + 1);
-                    builder.build()
+                    build_empty(builder)
                 }
                 LostBatch::Marker { committed } => {
                     let marker = EndTxnMarker { committed, coordinator_epoch: 0 };
@@ -346,14 +346,6 @@ fn put_empty_batches(mut offsets: Range<Offset>, epochs: &LeaderEpochs, out: &mu
         out.extend(empty_batch(&(start..end), epochs.epoch_for(start).unwrap_or(LeaderEpoch::NONE)));
         offsets.start = end;
     }
-}
-
-pub(super) fn empty_batch(offsets: &Range<Offset>, epoch: LeaderEpoch) -> Vec<u8> {
-    let mut builder = BatchBuilder::default();
-    builder.base_offset = offsets.start;
-    builder.partition_leader_epoch = epoch;
-    builder.skip_to((offsets.end - offsets.start) as i32);
-    builder.build()
 }
 
 pub(super) fn is_empty_batch(batch: &BatchView<'_>) -> bool {

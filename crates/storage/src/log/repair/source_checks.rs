@@ -6,8 +6,8 @@ use env::collections::Collect;
 use record::{BatchView, Batches, LeaderEpoch, Offset};
 
 use super::chunk::{LogChunk, NO_MARKER, UncommittedTransaction};
-use super::filler::{empty_batch, is_empty_batch};
-use crate::given_up_batches::is_given_up;
+use super::filler::is_empty_batch;
+use crate::given_up_batches::{empty_batch, is_given_up};
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::{Log, LogState};
 use crate::segment::{Segment, check_next};
