@@ -174,7 +174,7 @@ impl Partition {
     }
 
     /// Takes note of the replica's directory in the metadata. If a move has waited for that, it promotes the future log,
-    /// deletes the old one, and returns true. If the directory is wrong, the real one is reported to the controller.
+    /// lets the old one go, and returns true. If the directory is wrong, the real one is reported to the controller.
     pub(crate) fn note_assigned_directory(self: &Arc<Self>, assigned: Uuid, placement: &Placement) -> bool {
         let mut state = self.directory_state.lock();
         state.assigned = Some(assigned);
@@ -187,15 +187,22 @@ impl Partition {
         if id_of(&copy.directory) != assigned || copy.directory.is_offline() {
             return false;
         }
+        let moves = running.moves.clone();
         state.running = None;
         // The removal of the mark is not awaited: a marked log in the assigned directory is the replica all the same.
         drop(copy.directory.unmark_copy(&copy.log));
         let before = self.switch(copy);
         tracing::info!(partition = %self.name(), to = %self.directory().path().display(), "the replica has moved");
         assert!(!Arc::ptr_eq(&before.log, &self.log()), "the log that is deleted is not the replica's");
-        if !self.is_offline() {
+        if self.is_offline() {
+            return true;
+        }
+
+        if self.log().faulty_ranges().is_empty() && !before.log.may_have_restored_files() {
             // The deletion is not awaited: after a crash, startup finds the old log and deletes it.
             drop(before.directory.delete_log(&before.log));
+        } else {
+            moves.strays.add_source_of_move((*before).clone(), &self.log(), self.matched_epoch());
         }
         true
     }

@@ -11,12 +11,14 @@ pub const VERSION_MIN: i16 = 2;
 
 /// Returns the tagged field that tells the administrator about stray logs and saved records in this directory, if any.
 pub fn write(replicas: &Replicas, directory: &LogDir, version: i16) -> Vec<TaggedField> {
-    let count = replicas.kept_strays_count(directory);
-    let strays = (count > 0).then(|| {
+    let kept = replicas.kept_strays(directory);
+    let strays = kept.first().map(|first| {
         format!(
-            "{count} logs in {} are strays that no partition uses, and may have the only copy of records: read them \
-             with `ottla log dump`. To give those records up for good, create a file `drop-strays` there and restart",
-            directory.path().display()
+            "{} logs in {} are strays that no partition uses, such as {}, and may have the only copy of records: read \
+             them with `ottla log dump`. To give those records up for good, create a file `drop-strays` there and restart",
+            kept.len(),
+            directory.path().display(),
+            first.directory().file_name().unwrap_or_default().display()
         )
     });
     let notices = storage::set_aside_backups::notice(directory).into_iter().chain(strays);

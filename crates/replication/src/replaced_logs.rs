@@ -1,6 +1,5 @@
-//! The damaged logs whose replicas are being copied again. Each stays as a stray beside the new log, and is deleted only
-//! once that is in the ISR and can read all that the old one can. The leader may have given up records that the old log has,
-//! and then that is kept. A start knows it by its faulty ranges.
+//! The damaged logs whose replicas are being copied again. Each stays as a stray beside the new log until that is in the ISR,
+//! and then until it has confirmed the old log's records. A start knows it by its faulty ranges.
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -22,8 +21,6 @@ struct ReplacedLog {
     location: Arc<Location>,
     /// The last leader epoch in which the log is known to have been a prefix of the leader's.
     matched_epoch: LeaderEpoch,
-    /// Whether the copy has begun before the broker's start, so that nothing tells what it has fetched.
-    is_found_at_start: bool,
 }
 
 /// A copy may be damaged in its turn. A replica with this many old logs is not copied once more.
@@ -31,20 +28,12 @@ const LOGS_PER_REPLICA_MAX: usize = 3;
 
 impl ReplacedLogs {
     pub fn add(&self, location: Arc<Location>, matched_epoch: LeaderEpoch) {
-        self.insert(ReplacedLog { location, matched_epoch, is_found_at_start: false });
-    }
-
-    pub fn add_found_at_start(&self, location: Arc<Location>) {
-        self.insert(ReplacedLog { location, matched_epoch: LeaderEpoch::NONE, is_found_at_start: true });
-    }
-
-    fn insert(&self, old: ReplacedLog) {
-        let Location { directory, log } = &*old.location;
+        let Location { directory, log } = &*location;
         log.mark_read_failure();
         directory.keep_stray(log);
 
         let id = id_of(log);
-        self.0.lock().entry(id).or_default().push(old);
+        self.0.lock().entry(id).or_default().push(ReplacedLog { location, matched_epoch });
     }
 
     pub fn contains(&self, log: &Arc<Log>) -> bool {
@@ -81,45 +70,44 @@ impl ReplacedLogs {
 }
 
 impl Replicas {
-    /// Deletes the replaced logs that are no longer needed.
+    /// Hands the replaced logs whose copies are complete to the `waiting_strays`.
     pub(crate) fn settle_replaced_logs(&self) {
-        let (node, _) = self.node_and_epoch();
         for old in self.replaced.all().into_iter().filter(|_| self.has_applied_metadata()) {
-            let Location { directory, log } = &*old.location;
-            // The image is read after the replica, so its ISR cannot be one from before that log was created.
-            let replica = self.served(id_of(log)).filter(|replica| !Arc::ptr_eq(&replica.log(), log));
-            // Retention and DeleteRecords free the old log's space too.
-            let start = replica.as_ref().map(|it| it.log().ends().tiered_start.min(log.ends().log_end));
-            if let Some(start) = start.filter(|start| *start > log.ends().tiered_start) {
-                drop(log.advance_log_start(start));
+            if self.settle_replaced_log(&old) {
+                self.replaced.remove(&old);
             }
-
-            let location = Location { directory: directory.clone(), log: log.clone() };
-            match self.image().topics.partition(id_of(log)) {
-                // The strays of a deleted topic are deleted with it.
-                None => {}
-                Some(assignment) if !assignment.replicas.contains(&node) => {
-                    let stray = WaitingStray::new(location, Origin::MISSED_REASSIGNMENT, old.matched_epoch);
-                    self.strays.add(stray, assignment);
-                }
-                Some(assignment) => {
-                    match replica.as_ref().map_or(Verdict::Wait, |it| old.verdict(it, assignment, node)) {
-                        // A confirmation looks for the given-up records in the old log.
-                        Verdict::Delete if replica.is_some_and(|it| old.may_be_given_up_in(&it.log())) => {
-                            self.strays
-                                .add(WaitingStray::new(location, Origin::Duplicate, old.matched_epoch), assignment);
-                        }
-                        Verdict::Delete => {
-                            tracing::info!(partition = %log.name(), "a damaged log is deleted: its copy is complete");
-                            drop(directory.delete_log(log));
-                        }
-                        Verdict::Keep => self.strays.keep(&old.location, old.matched_epoch, assignment),
-                        Verdict::Wait => continue,
-                    }
-                }
-            }
-            self.replaced.remove(&old);
         }
+    }
+
+    /// Returns false if the log must go on waiting for its copy.
+    fn settle_replaced_log(&self, old: &ReplacedLog) -> bool {
+        let (node, _) = self.node_and_epoch();
+        let log = &old.location.log;
+
+        // The image is read after the replica, so its ISR cannot be one from before that log was created.
+        let replica = self.served(id_of(log)).filter(|replica| !Arc::ptr_eq(&replica.log(), log));
+        let image = self.image();
+
+        // Retention and DeleteRecords free the old log's space too.
+        let start = replica.as_ref().map(|it| it.log().ends().tiered_start.min(log.ends().log_end));
+        if let Some(start) = start.filter(|start| *start > log.ends().tiered_start) {
+            drop(log.advance_log_start(start));
+        }
+
+        // The strays of a deleted topic are deleted with it.
+        let Some(assignment) = image.topics.partition(id_of(log)) else { return true };
+        let stray = |origin| WaitingStray::new((*old.location).clone(), origin, old.matched_epoch);
+        if !assignment.replicas.contains(&node) {
+            self.strays.add(stray(Origin::MISSED_REASSIGNMENT), assignment);
+            return true;
+        }
+
+        match replica.map_or(Verdict::Wait, |replica| old.verdict(&replica, assignment, node)) {
+            Verdict::Delete => self.strays.add(stray(Origin::Duplicate), assignment),
+            Verdict::Keep => self.strays.keep(&old.location, old.matched_epoch, assignment),
+            Verdict::Wait => return false,
+        }
+        true
     }
 }
 
@@ -135,9 +123,6 @@ impl ReplacedLog {
         if !is_in_sync || !is_durable || has_any_of(old, &unreadable_ranges(&new)) {
             return Verdict::Wait;
         }
-        if self.may_have_restored_batches(&new) {
-            return Verdict::Keep;
-        }
         if ends.log_end >= old_end && !stray_logs::has_other_records(old, &new) {
             return Verdict::Delete;
         }
@@ -151,23 +136,5 @@ impl ReplacedLog {
         } else {
             Verdict::Delete
         }
-    }
-
-    fn may_be_given_up_in(&self, new: &Log) -> bool {
-        self.is_found_at_start || new.has_got_given_up_batches()
-    }
-
-    /// Whether the log may have restored batches that the leader has given up. While its transactions are in doubt, those
-    /// may be markers or lie in a file that it has refused, and a confirmation would find neither.
-    fn may_have_restored_batches(&self, new: &Log) -> bool {
-        let old = &self.location.log;
-        let is_in_doubt = old.may_hide_markers_from(old.ends().log_start);
-
-        // The copy of a tiered log skips what the leader has uploaded, which may be given-up batches too.
-        let has_skipped = new.is_tiered() && new.ends().log_start > old.ends().log_start;
-
-        // An unknown end is the ordinary cause of such a copy, so a mere possibility does not keep that log.
-        let is_possible = (self.is_found_at_start || has_skipped) && !old.has_unknown_end();
-        is_in_doubt && (new.has_got_given_up_batches() || is_possible)
     }
 }

@@ -26,13 +26,18 @@ impl Replicas {
         strays.filter(|log| id_of(log) == id && is_source(log)).collect()
     }
 
-    /// Counts the strays that only the operator may delete. The others go by themselves.
     pub fn kept_strays_count(&self, directory: &LogDir) -> usize {
+        self.kept_strays(directory).len()
+    }
+
+    /// The strays that only the operator may delete. The others go by themselves.
+    pub(crate) fn kept_strays(&self, directory: &LogDir) -> Vec<Arc<Log>> {
         let mut kept = directory.strays();
         kept.retain(|log| !self.replaced.contains(log) && !self.strays.contains(log));
         // One of them may have been deleted since it was listed.
         let remaining: BTreeSet<u64> = directory.strays().iter().map(|log| log.log_id()).collect();
-        kept.iter().filter(|log| remaining.contains(&log.log_id())).count()
+        kept.retain(|log| remaining.contains(&log.log_id()));
+        kept
     }
 }
 
@@ -102,7 +107,7 @@ pub(crate) fn settle(
                     continue;
                 }
                 StrayAction::Kept(_) if may_wait && is_replaced(&judge, directory, &log) => {
-                    replicas.replaced.add_found_at_start(Arc::new(location));
+                    replicas.replaced.add(Arc::new(location), LeaderEpoch::NONE);
                     continue;
                 }
                 StrayAction::Kept(reason) => reason,

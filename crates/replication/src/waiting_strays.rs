@@ -95,6 +95,16 @@ impl WaitingStrays {
         self.insert(WaitingStray::new(location, Origin::Duplicate, matched_epoch));
     }
 
+    /// Takes the old log of a completed move between log directories, whose files an operator may have put back. An intact
+    /// copy has all that it can read.
+    pub fn add_source_of_move(&self, location: Location, copy: &Log, matched_epoch: LeaderEpoch) {
+        let stray = WaitingStray::new(location, Origin::Duplicate, matched_epoch);
+        if copy.faulty_ranges().is_empty() {
+            stray.confirmation.advance(stray.location.log.ends().log_end, self.node);
+        }
+        self.insert(stray);
+    }
+
     fn insert(&self, stray: WaitingStray) {
         let Location { directory, log } = &stray.location;
         tracing::info!(

@@ -75,7 +75,7 @@ fn a_damaged_replica_is_recreated_if_the_others_are_in_sync() {
         assert_eq!(strays(), 1, "the old log stays during the copy");
         apply(&replicas, &mut image, here, &[NODE, OTHER], OTHER, 4);
         replicas.damage_reported(Default::default());
-        assert_eq!(strays(), 0);
+        assert_eq!(strays(), 1, "the old log stays until its records are confirmed");
     });
 }
 

@@ -40,7 +40,8 @@ pub async fn create_filled(cluster: &Cluster, replicas: &[i32]) {
 async fn write(cluster: &Cluster) {
     cluster.world.sleep(seconds(0.5)).await;
     let mut batch = record::BatchBuilder::default();
-    batch.append(Timestamp(cluster.client.wall_ms()), None, Some(b"value"));
+    let now_ms = cluster.client.wall_ms();
+    batch.append(Timestamp(now_ms), Some(&now_ms.to_be_bytes()), Some(b"value"));
     cluster.connect(leader(cluster)).await.produce(&produce_request(TOPIC, 0, batch)).await.unwrap();
 }
 

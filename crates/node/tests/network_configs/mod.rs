@@ -31,6 +31,7 @@ mod partition_limits;
 mod removed_logs;
 mod replication;
 mod request_recorder;
+mod restored_records;
 mod schema_registry;
 mod several_directories;
 mod stall_notices;

@@ -60,11 +60,20 @@ async fn begin_reassignment(cluster: &Cluster) {
 async fn begin_directory_move(cluster: &Cluster) {
     request_move(cluster, 2, 0, "/a").await;
     create_filled(cluster, &[2]).await;
+    begin_throttled_directory_move(cluster).await;
+}
+
+pub async fn begin_throttled_directory_move(cluster: &Cluster) {
     fill(cluster).await;
     cluster.set(OF_BROKER, "", MOVE_THROTTLE, "20000").await;
     request_move(cluster, 2, 0, "/b").await;
     cluster.world.sleep(seconds(15.0)).await;
     assert!(log(cluster, 2).directory().starts_with("/a"));
+}
+
+pub async fn end_directory_move(cluster: &Cluster) {
+    cluster.set(OF_BROKER, "", MOVE_THROTTLE, UNLIMITED).await;
+    cluster.until(|it| log(it, 2).directory().starts_with("/b")).await;
 }
 
 #[test]

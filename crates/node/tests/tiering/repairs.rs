@@ -696,3 +696,30 @@ fn a_follower_sets_aside_a_restored_record_that_the_leader_has_given_up() {
         assert!(contents.iter().any(|file| file.windows(intact.len()).any(|bytes| *bytes == intact[..])));
     });
 }
+
+/// The checksum does not cover the leader epoch, so the batch is faulty although it is intact, as in a refused file.
+#[test]
+fn local_retention_sets_the_intact_batches_of_a_faulty_range_aside() {
+    with_bucket(3, "", |cluster| async move {
+        sim_cluster::fault_errors::CORRUPTION.expect();
+        cluster.create(TOPIC, &[2, 3], TIERED).await;
+        cluster.write(TOPIC, 7).await;
+        cluster.until_it_is(6, BucketCluster::tiered_end).await;
+        cluster.sleep(3.0).await;
+
+        let (log, disk) = (cluster.log(3, TOPIC), cluster.machines[&3].disk());
+        let path = log.directory().join("00000000000000000003.log");
+        let position = Batches::new(&disk.visible(&path).unwrap()).next().unwrap().unwrap().size_bytes();
+        disk.inject(Fault::input_output(Call::Write).on_path("00000000000000000003.2.log").times(u64::MAX));
+        disk.open(&path, OpenOptions::WRITE).unwrap().sync_data().unwrap();
+        disk.rot(&path, position as u64 + 14, 1);
+        let mut batch = disk.visible(&path).unwrap()[position..2 * position].to_vec();
+        batch[14] ^= 1;
+        assert!(log.read_chunk(Offset(4)..Offset(5)).await.unwrap().is_err());
+
+        cluster.configure("local.retention.bytes=1").await;
+        cluster.until_it_is(false, |_| disk.visible(&path).is_some()).await;
+        let set_aside = disk.files().into_iter().filter(|(path, _)| path.ends_with(".damaged"));
+        assert_eq!(Vec::from_iter(set_aside.map(|(path, _)| disk.visible(path).unwrap())), [batch]);
+    });
+}

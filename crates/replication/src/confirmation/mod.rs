@@ -28,7 +28,7 @@ pub(crate) struct Confirmation {
     first_given_up: OnceLock<Offset>,
     /// Whether the old log's last batch was not found on the leader, which is asked only after a suspected rollback.
     has_diverged: OnceLock<bool>,
-    /// Whether the old log's damaged bytes are set aside, or need not be since a replica has their records.
+    /// Whether the old log's restored batches are set aside, and its damaged bytes unless a replica has their records.
     has_saved_damage: AtomicBool,
     confirmers: Confirmers,
     progress: Mutex<Progress>,
@@ -86,8 +86,8 @@ impl Confirmation {
     }
 
     pub fn is_complete(&self) -> bool {
-        let is_damaged = self.old.as_ref().is_some_and(|old| !old.log.faulty_ranges().is_empty());
-        self.unconfirmed().is_empty() && (!is_damaged || self.has_saved_damage.load(Ordering::Relaxed))
+        let needs_saving = || self.old.as_ref().is_some_and(|old| old.log.may_have_restored_files());
+        self.unconfirmed().is_empty() && (!needs_saving() || self.has_saved_damage.load(Ordering::Relaxed))
     }
 
     /// Whether the old log has records that the replicas have given up, or have never had.

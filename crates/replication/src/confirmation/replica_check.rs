@@ -85,11 +85,15 @@ impl Replicas {
         Ok((cursor.offset(), None))
     }
 
-    /// Whether an old log can read an original batch at these offsets.
-    pub(super) async fn has_records(&self, old: &Location, offsets: Range<Offset>) -> Result<bool, String> {
+    /// Whether an old log has an original batch at these offsets, or cannot read them although they are not faulty.
+    pub(super) async fn may_have_records(&self, old: &Location, offsets: Range<Offset>) -> Result<bool, String> {
         let mut from = offsets.start;
         while from < offsets.end {
-            let step = self.await_read(&old.directory, || old.log.verify_later(VerifyCursor::at(from))).await?;
+            let step = match self.try_read(&old.directory, || old.log.verify_later(VerifyCursor::at(from))).await? {
+                Err(ReadError::Io(_)) => return Ok(true),
+                step => step.map_err(|error| format!("cannot read its old log: {error}"))?,
+            };
+
             let mut originals = step.batches.iter().filter(|batch| !step.given_up.contains(&batch.offsets));
             if originals.any(|batch| batch.offsets.start < offsets.end && from < batch.offsets.end) {
                 return Ok(true);
@@ -107,8 +111,16 @@ impl Replicas {
         directory: &LogDir,
         begin: impl FnOnce() -> storage::Ticket<Result<T, ReadError>>,
     ) -> Result<T, String> {
+        self.try_read(directory, begin).await?.map_err(|error| format!("cannot read its replica: {error}"))
+    }
+
+    /// Fails only if the disk does not respond.
+    async fn try_read<T>(
+        &self,
+        directory: &LogDir,
+        begin: impl FnOnce() -> storage::Ticket<Result<T, ReadError>>,
+    ) -> Result<Result<T, ReadError>, String> {
         let read = async { begin().await.unwrap_or(Err(ReadError::Offline)) };
-        let result = self.read_timeout().run(directory, read).await.ok_or("waits for its disk")?;
-        result.map_err(|error| format!("cannot read its replica: {error}"))
+        Ok(self.read_timeout().run(directory, read).await.ok_or("waits for its disk")?)
     }
 }

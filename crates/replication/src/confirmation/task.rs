@@ -13,7 +13,7 @@ use super::{Confirmation, Confirmers, Failure};
 use crate::Replicas;
 use crate::metadata_rollback::log_comparison::{Comparison, compare};
 use crate::peer_connections::PeerConnections;
-use crate::repair::set_damage_aside_for_move;
+use crate::repair::{set_damage_aside_for_move, set_restored_batches_aside};
 
 struct Requester {
     env: Env,
@@ -85,8 +85,8 @@ impl Requester {
         due_at
     }
 
-    /// Sets the damaged bytes of the old log aside where the partition may lack their records. The report of what the ISR
-    /// lacks can be a heartbeat behind a move, so for a sole replica it is not asked.
+    /// Sets aside what the old log has in its faulty ranges: intact batches, and the damaged bytes of records that the partition
+    /// may lack. The report of what the ISR lacks can be a heartbeat behind a move, so for a sole replica it is not asked.
     async fn save_damage(&self, replicas: &Replicas, confirmation: &Confirmation) {
         let Some(old) = &confirmation.old else { return };
         let is_sole = replicas.image().topics.partition(confirmation.id).is_some_and(|it| it.replicas.len() == 1);
@@ -95,13 +95,23 @@ impl Requester {
             false => replicas.strays.lacked().of(confirmation.id).to_vec(),
         };
 
+        let save = async {
+            let end = Offset(i64::MAX);
+            set_damage_aside_for_move(&self.env, &old.log, &lost).await;
+            set_restored_batches_aside(&self.env, &old.log, end).await == end
+        };
+
         // A disk that hangs must not hold up the confirmations of other logs.
         let clock = &self.env.clock;
-        tokio::select! { biased;
-            () = set_damage_aside_for_move(&self.env, &old.log, &lost) => {}
-            () = clock.sleep_until(clock.now() + REPORT_AFTER) => {}
+        let is_saved = tokio::select! { biased;
+            is_saved = save => is_saved,
+            () = clock.sleep_until(clock.now() + REPORT_AFTER) => false,
+        };
+        confirmation.has_saved_damage.store(is_saved, Ordering::Relaxed);
+        if !is_saved {
+            let cause = format!("broker {} cannot set its damaged files aside", replicas.node_and_epoch().0);
+            note_failure(replicas, confirmation, &cause);
         }
-        confirmation.has_saved_damage.store(true, Ordering::Relaxed);
     }
 
     /// Asks one replica after the other, until one confirms the next offsets. Returns their end, and its broker.
@@ -190,7 +200,7 @@ impl Requester {
 async fn note_given_up(replicas: &Replicas, confirmation: &Confirmation, confirmed: Confirmed) -> Result<(), String> {
     let Some(from) = confirmed.given_up_from.map(Offset) else { return Ok(()) };
     let may_have_records = match &confirmation.old {
-        Some(old) => replicas.has_records(old, from..Offset(confirmed.end)).await?,
+        Some(old) => replicas.may_have_records(old, from..Offset(confirmed.end)).await?,
         None => true,
     };
     if may_have_records {

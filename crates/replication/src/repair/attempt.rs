@@ -13,8 +13,7 @@ use storage::{
     SegmentRepair, Ticket, TransactionInDoubt,
 };
 
-use super::set_damage_aside;
-use super::source_selection::MissingRange;
+use super::source_selection::{MissingRange, OtherCopies};
 use super::sources::{Source, SourceVersion, Sources};
 use super::status::{Consent, SegmentStatus};
 use crate::{Partition, Replicas};
@@ -136,19 +135,34 @@ impl Attempt<'_> {
         if !self.segment.log().is_tiered() {
             return Ok(());
         }
-        let segment = self.segment.clone();
-        let version = self.blocking(move || segment.file_version()).await?;
-        if version.is_none() || version == self.status.verified_file {
-            return Ok(());
-        }
 
-        let mut given_up = Vec::new();
-        for faulty in self.segment.faulty_ranges() {
-            if self.is_partly_given_up(faulty.clone()).await {
-                given_up.push(faulty);
+        // Appends would change the file.
+        self.segment.roll_if_active();
+
+        let (segment, known) = (self.segment.clone(), self.status.verified_file);
+        let search = move || match segment.file_version() {
+            version if version == known => Ok((version, Vec::new())),
+            version => segment.restored_offsets().map(|restored| (version, restored)),
+        };
+        let (version, restored) = self.blocking(search).await??;
+
+        for offsets in restored {
+            let copies = self.other_copies(offsets.clone()).await;
+            if copies == OtherCopies::Intact {
+                continue;
+            }
+
+            // A full disk must not keep a restore from ending an ordinary loss.
+            let segment = self.segment.clone();
+            let saved = self.blocking(move || segment.set_restored_batches_aside(&[offsets])).await?;
+            if copies == OtherCopies::GivenUp {
+                saved?;
             }
         }
-        set_damage_aside(self.env, self.segment.log(), &given_up).await
+
+        let segment = self.segment.clone();
+        let is_unchanged = version == known || self.blocking(move || segment.file_version()).await? == version;
+        if is_unchanged { Ok(()) } else { Err(RepairError::Postponed("the segment's file is being written")) }
     }
 
     /// Verifies the segment's own file at first, and then whenever it has changed.

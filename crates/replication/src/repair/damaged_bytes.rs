@@ -20,6 +20,17 @@ pub(crate) async fn set_damage_aside(env: &Env, log: &Arc<Log>, offsets: &[Range
     run_blocking(&*env.spawn, "set damage aside", move || log.set_damage_aside(&offsets)).await.or(Err(STOPPING))?
 }
 
+/// Must precede the deletion of the log's files below `end`. Returns below which offset they may be deleted.
+pub(crate) async fn set_restored_batches_aside(env: &Env, log: &Arc<Log>, end: Offset) -> Offset {
+    if !log.may_have_restored_files() {
+        return end;
+    }
+
+    let log = log.clone();
+    let save = move || log.set_restored_batches_aside(end);
+    run_blocking(&*env.spawn, "set damage aside", save).await.unwrap_or(Offset::ZERO)
+}
+
 /// A move must go on without the copy, since its purpose may be to empty a full or failing disk.
 pub(crate) async fn set_damage_aside_for_move(env: &Env, log: &Arc<Log>, offsets: &[Range<Offset>]) {
     if let Err(error) = set_damage_aside(env, log, offsets).await {

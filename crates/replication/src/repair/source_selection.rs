@@ -22,6 +22,15 @@ pub(super) struct MissingRange {
     pub has_outcome_conflict: bool,
 }
 
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(super) enum OtherCopies {
+    /// A source has the records, or there is no other replica.
+    Intact,
+    /// No source delivers them, so another replica may be about to give them up.
+    Missing,
+    GivenUp,
+}
+
 /// An attempt keeps the key scans of this many sources.
 const KEY_SCANS_MAX: usize = 3;
 const OTHER_OUTCOME: &str = "has batches there that could change the outcome of a transaction on this replica";
@@ -106,27 +115,36 @@ impl Attempt<'_> {
         chunk.filter(CheckedChunk::is_given_up).map(|chunk| (chunk, source)).ok_or(missing)
     }
 
-    /// Whether any source that responds has given up some of these offsets.
-    pub async fn is_partly_given_up(&mut self, offsets: Range<Offset>) -> bool {
+    /// Asks all sources for these offsets, and returns the worst finding.
+    pub async fn other_copies(&mut self, offsets: Range<Offset>) -> OtherCopies {
         let log = self.segment.log();
         let wanted = Wanted { replicas: self.replicas, partition: self.partition, log, offsets: offsets.clone() };
-        let sources = sources_of(&wanted).unwrap_or_default();
+        let mut sources = sources_of(&wanted).unwrap_or_default();
+        sources.retain(|source| *source != Source::UnrecordedTail);
+        let has_other_replica = sources.iter().any(|source| matches!(source, Source::Broker(_)));
 
+        let mut copies = OtherCopies::Intact;
         let mut rest = offsets;
         while !rest.is_empty() {
             let began = self.env.clock.now();
             let mut missing = MissingRange::new(&rest);
+            let mut is_delivered = false;
             for &source in &sources {
-                match self.read(source, &rest, &mut missing).await {
-                    Some((chunk, _)) if chunk.is_given_up() => return true,
-                    Some((chunk, _)) => missing.limit(chunk.end()),
-                    None => {}
+                let Some((chunk, _)) = self.read(source, &rest, &mut missing).await else { continue };
+                if chunk.is_given_up() {
+                    return OtherCopies::GivenUp;
                 }
+                missing.limit(chunk.end());
+                is_delivered = true;
             }
+            if !is_delivered && has_other_replica {
+                copies = OtherCopies::Missing;
+            }
+
             rest.start = missing.offsets.end;
             self.pause(began).await;
         }
-        false
+        copies
     }
 
     /// Turns an outcome conflict into a mismatch if an intact replica leads, so that this one is copied from it.

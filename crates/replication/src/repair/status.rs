@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::collections::Collect;
+use env::disk::FileStatus;
 use env::sync::Mutex;
 use env::{Clock, Instant};
 use private_api::health::{FaultyRange, RepairState};
@@ -49,7 +50,7 @@ pub(super) struct SegmentStatus {
     /// The transactions that have stopped the last give-up, each with the outcome that was stated for it.
     pub in_doubt: Vec<(storage::TransactionInDoubt, Option<bool>)>,
     /// The [`DamagedSegment::file_version`] that was verified last.
-    pub verified_file: Option<(i64, u64)>,
+    pub verified_file: Option<FileStatus>,
     /// Why the missing offsets count as lost although this file or another replica has batches for them.
     pub conflict: Option<RepairError>,
     /// Whether the conflict is with this file. What it has beyond its recorded end is then no source either.
@@ -112,18 +113,6 @@ impl Repairs {
             }
         }
         self.lost_offsets(log)
-    }
-
-    /// The faulty ranges whose files may have been put back: they have changed since they were verified, or were refused.
-    pub(crate) async fn possibly_restored_offsets(&self, log: &Arc<Log>) -> Vec<Range<Offset>> {
-        let mut offsets = Vec::new();
-        for segment in log.damaged_segments() {
-            let is_verified = segment.file_version_later().await.ok() == Some(self.verified_file(&segment));
-            if !is_verified || self.is_file_refused(&segment) {
-                offsets.extend(segment.faulty_ranges());
-            }
-        }
-        offsets
     }
 
     /// Splits the log's faulty ranges by the state of their repair.
@@ -208,7 +197,7 @@ impl Repairs {
         self.with_log(segment.log(), |log| log.segments.insert(segment.base_offset(), status));
     }
 
-    pub(super) fn verified_file(&self, segment: &DamagedSegment) -> Option<(i64, u64)> {
+    pub(super) fn verified_file(&self, segment: &DamagedSegment) -> Option<FileStatus> {
         self.with_log(segment.log(), |log| log.segments.get(&segment.base_offset())?.verified_file)?
     }
 

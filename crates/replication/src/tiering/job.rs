@@ -15,7 +15,7 @@ use super::log_source::{LogSource, stable_end};
 use super::plan::Work;
 use super::policy::Policy;
 use super::remote::{OldestObject, Remote};
-use crate::repair::set_damage_aside;
+use crate::repair::{set_damage_aside, set_restored_batches_aside};
 
 /// A leadership's uploader outlives its jobs, since it must finish a write of the head whose outcome is unknown.
 pub(super) type SharedUploader = Arc<tokio::sync::Mutex<Option<Box<Uploader>>>>;
@@ -225,14 +225,10 @@ impl Job {
                 return Err(TierError::Changed);
             }
         }
-        if end > before {
-            // The bucket may have only given-up batches for these offsets. A full disk must free its space all the same.
-            let restored =
-                intersection(&self.source.possibly_restored_ranges().await, std::slice::from_ref(&(before..end)));
-            if let Err(error) = set_damage_aside(&self.tier.env, log, &restored).await {
-                tracing::warn!(partition = %log.name(), %error, "a file that may have been put back is not set aside");
-            }
 
+        // The bucket may have only given-up batches for the faulty offsets.
+        let end = if end > before { set_restored_batches_aside(&self.tier.env, log, end).await } else { end };
+        if end > before {
             // A disk that hangs holds only the jobs of its own log directory.
             let local_start = log.delete_local_below(end).await;
             self.outcome.has_deleted_local = matches!(local_start, Ok(Ok(start)) if start > before);

@@ -75,10 +75,6 @@ impl LogSource {
         self.partition.ends(self.epoch).map_err(|_| TierError::Changed)
     }
 
-    pub async fn possibly_restored_ranges(&self) -> Vec<Range<Offset>> {
-        self.replicas.repairs().possibly_restored_offsets(&self.location.log).await
-    }
-
     /// The faulty ranges of which the repair has found that no copy has them.
     pub async fn lost_ranges(&self) -> Vec<Range<Offset>> {
         self.replicas.repairs().verified_lost_offsets(&self.location.log).await

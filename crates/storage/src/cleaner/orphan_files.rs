@@ -1,5 +1,6 @@
 //! Removes files left by a crash during compaction: cleaned segments that were never swapped in, and old segments that
 //! were replaced. Only compaction creates files with a generation number, or in the range of a compacted segment.
+//! A replaced file that an operator has put back is set aside instead.
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use record::Offset;
 
 use super::{CleanerStage, LogCleaner};
 use crate::log::{Log, LogState};
-use crate::segment::{FileKind, parse_file_name};
+use crate::segment::{FileKind, UnlistedFiles, parse_file_name};
 
 impl LogCleaner {
     pub(super) fn wants_sweep(&self, log: &Log) -> bool {
@@ -28,7 +29,7 @@ impl LogCleaner {
         // The directory is listed before the log's segment list is read, so that a file created meanwhile does not look
         // like an orphan.
         let Ok(entries) = self.shared.env.disk.read_dir(&log.directory()) else { return Next::Again };
-        let (listed, compacted) = {
+        let (listed, compacted, mut unlisted) = {
             let state = log.state();
             if needs_unlisted_files(&state) {
                 self.swept.remove(&log.log_id());
@@ -39,15 +40,16 @@ impl LogCleaner {
             let ends = state.files().segments.iter().skip(1).map(|next| next.base_offset());
             let pairs = state.files().segments.iter().zip(ends).filter(|(segment, _)| segment.generation() > 0);
             let compacted: Vec<_> = pairs.map(|(segment, end)| segment.base_offset()..end).collect();
-            (listed, compacted)
+            (listed, compacted, UnlistedFiles::new(state.files().segments.iter().cloned()))
         };
-        let is_orphan = |name: &str| {
+        let mut is_orphan = |name: &str| {
             let Some((base, generation, kind)) = parse_file_name(name) else { return false };
             if kind == FileKind::ProducerSnapshot {
                 return false; // Producer snapshots do not belong to any segment.
             }
             let is_made_here = generation > 0 || compacted.iter().any(|range| range.contains(&base));
-            is_made_here && !listed.contains(&(base, generation))
+            let is_unlisted = is_made_here && !listed.contains(&(base, generation));
+            is_unlisted && (kind != FileKind::Log || unlisted.may_remove(base, generation))
         };
         let orphans = entries.iter().filter(|entry| !entry.is_dir && is_orphan(&entry.name));
         let orphans: Vec<PathBuf> = orphans.map(|entry| log.directory().join(&entry.name)).collect();

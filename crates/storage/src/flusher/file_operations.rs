@@ -189,6 +189,10 @@ impl Flusher {
         let dropped = log.state().files().dropped.clone();
         segments.iter().chain(&dropped).for_each(|segment| segment.close_for_good());
 
+        if !segments.iter().chain(&dropped).all(|segment| segment.set_aside_if_changed()) {
+            return;
+        }
+
         let releases = segments.iter().chain(&dropped).filter_map(|segment| PageCacheRelease::of(segment));
         self.shared.remove_later(log.directory(), RemovalStage::first(releases.collect()));
         self.has_unsynced_deletions = true;
@@ -214,10 +218,7 @@ impl Flusher {
                 let is_there = log.state().gate() != AppendGate::Deleted;
                 let Some(segment) = removed.pop_front().filter(|_| is_there) else { return Ok(Work::Done) };
                 assert!(!log.state().files().holds(&segment), "a removed segment is no longer in the log");
-                match segment.remove_files() {
-                    Err(error) if error.io().is_some_and(is_in_use) => self.shared.leave_behind(&error),
-                    removed => removed.map_err(|error| fatal("a segment cannot be removed", &error))?,
-                }
+                self.remove_segment(&segment)?;
                 // A log whose segments were dropped before their first write has no directory.
                 if log.state().files().directory.is_made {
                     self.dirty_directories.insert(log.directory());
@@ -226,6 +227,19 @@ impl Flusher {
             }
         };
         Ok(Work::Done)
+    }
+
+    fn remove_segment(&self, segment: &Segment) -> Result<(), FlushError> {
+        if !segment.set_aside_if_changed() {
+            segment.close_for_good();
+            return Ok(());
+        }
+
+        match segment.remove_files() {
+            Err(error) if error.io().is_some_and(is_in_use) => self.shared.leave_behind(&error),
+            removed => removed.map_err(|error| fatal("a segment cannot be removed", &error))?,
+        }
+        Ok(())
     }
 
     fn advance_file_creation(

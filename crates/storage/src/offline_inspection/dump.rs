@@ -69,6 +69,10 @@ pub fn dump(
         }
         return Ok(true);
     }
+    if name.ends_with(".restored.damaged") {
+        let file = disk.open(path, OpenOptions::READ).map_err(io)?;
+        return segment(&*file, depth, decode, out).map(|()| true).map_err(io);
+    }
     if let Some(slot) = parse_journal_file_name(&name) {
         let file = disk.open(path, OpenOptions::READ).map_err(io)?;
         return internal_file_dump::journal(&*file, slot, out).map(|()| true).map_err(io);

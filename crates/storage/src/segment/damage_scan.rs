@@ -109,9 +109,7 @@ impl Segment {
             return Ok(None);
         }
 
-        // The indexes hold no offset beyond this one.
-        let written =
-            FilePosition { position: size_bytes, offset: Offset(self.base_offset.0.saturating_add(i32::MAX.into())) };
+        let written = self.farthest_end(size_bytes);
         let scan = DamageScan { segment: self, file: &*file, written, epochs: &LeaderEpochs::default() };
         let mut buffer = ScanBuffer::new(&*file, size_bytes);
         let start = match scan.candidate(&mut buffer, from.position, from.offset, 1)? {
@@ -119,6 +117,39 @@ impl Segment {
             None => scan.next_valid(&mut buffer, from)?,
         };
         Ok(buffer.header_at(start.position).ok().map(|header| (start, header.partition_leader_epoch())))
+    }
+
+    /// Visits the batches with a valid CRC in the file at the segment's path, whatever the log knows of it (blocking). Behind
+    /// a damaged header it needs a chain of them.
+    pub(crate) fn visit_intact_batches(
+        &self,
+        visit: &mut dyn FnMut(&BatchView<'_>, Range<u32>),
+    ) -> Result<(), SegmentError> {
+        let file = self.open_uncached()?;
+        let size_bytes = file.len().map_err(|error| self.error_at(0, error))?.min(i32::MAX as u64) as u32;
+        let written = self.farthest_end(size_bytes);
+        let scan = DamageScan { segment: self, file: &file, written, epochs: &LeaderEpochs::default() };
+
+        let mut buffer = ScanBuffer::new(&file, size_bytes);
+        let mut next = FilePosition { position: 0, offset: self.base_offset };
+        while next.position < size_bytes {
+            match buffer.batch_at(next.position) {
+                // The CRC does not cover the base offset, so one batch says nothing about the offsets of the next.
+                Ok(batch) if check_next(&batch, self.base_offset).is_ok() => {
+                    let end = next.position + batch.size_bytes() as u32;
+                    visit(&batch, next.position..end);
+                    next.position = end;
+                }
+                Err(Fault::Io(error)) => return Err(self.error_at(next.position, error)),
+                _ => next.position = scan.next_valid(&mut buffer, next)?.position,
+            }
+        }
+        Ok(())
+    }
+
+    /// The end of a file of this size whose offsets are unknown. The indexes hold no offset beyond it.
+    fn farthest_end(&self, size_bytes: u32) -> FilePosition {
+        FilePosition { position: size_bytes, offset: Offset(self.base_offset.0.saturating_add(i32::MAX.into())) }
     }
 
     /// Whether the last scan for damage has found intact batches with fewer records than offsets.

@@ -18,6 +18,7 @@ mod index_entry;
 mod index_loader;
 mod open_files;
 mod read;
+mod restored_files;
 mod scan;
 mod segment_metadata;
 #[cfg(test)]
@@ -36,6 +37,7 @@ pub use checksum_verified_ranges::VerifiedRanges;
 pub use damage_scan::Damage;
 pub(crate) use damage_scan::fault_of;
 use env::File;
+use env::disk::FileStatus;
 use env::sync::Mutex;
 pub(crate) use error::is_unreadable;
 pub use error::{Fault, SegmentError};
@@ -50,6 +52,7 @@ pub(crate) use index_entry::{entries_of_offsets, entries_of_times};
 pub use open_files::OpenFiles;
 pub use read::{FileRange, ReadRequest, ReadResult};
 use record::{Offset, Timestamp};
+pub(crate) use restored_files::{IntactRun, UnlistedFiles};
 pub(crate) use scan::{STEP_BYTES, check_next, has_intact_batch};
 pub use scan::{ScanResult, ScanStop};
 pub use segment_metadata::{BatchPosition, FilePosition, SegmentSummary};
@@ -111,6 +114,8 @@ struct SegmentState {
     unlinked: Vec<UnlinkedFile>,
     // The value of `writes` and the file's modification time when they were last compared.
     modified: Option<(u64, i64)>,
+    // The version of the file whose restored batches were saved before its deletion.
+    saved_version: Option<Box<Option<FileStatus>>>,
 }
 
 /// Whether a read may block on the disk. Async runtime threads may not, and get only data in the page cache.
@@ -166,6 +171,7 @@ impl Segment {
             is_file_identified: false,
             unlinked: Vec::new(),
             modified: None,
+            saved_version: None,
         };
         let SegmentSummary { base_offset, generation, .. } = summary;
         let verified = VerifiedRanges::default();

@@ -132,15 +132,6 @@ impl SegmentFile {
         cluster.hosts[&self.broker].disk().visible(&self.path).is_none()
     }
 
-    /// Whether the broker has begun to write the segment or the whole log again. The old file may then only wait for its
-    /// deletion.
-    pub fn has_successor(&self, cluster: &Cluster, topic: &str) -> bool {
-        let (directory, _) = self.path.rsplit_once('/').unwrap();
-        let stem = self.path.strip_suffix("log").unwrap();
-        let is_successor = |path: &String| path.starts_with(stem) && *path != self.path || !path.starts_with(directory);
-        cluster.partition_files(self.broker, topic).iter().any(|path| path.ends_with(".log") && is_successor(path))
-    }
-
     pub fn restore(&self, cluster: &Cluster) {
         let file = cluster.hosts[&self.broker].disk().open(self.path.as_ref(), OpenOptions::WRITE).unwrap();
         file.write_all_at(&[IoSlice::new(&self.content)], 0).unwrap();

@@ -149,7 +149,7 @@ impl<'a> Case<'a> {
                 let file = originals.swap_remove(self.draw(originals.len()));
                 file.restore(self.cluster);
                 let batches = self.lost.keys().filter_map(|offset| Some((*offset, file.batch_at(*offset)?.to_vec())));
-                self.restored.borrow_mut().extend(batches.filter(|_| !file.has_successor(self.cluster, &self.topic)));
+                self.restored.borrow_mut().extend(batches);
                 self.note(&format!("{} is restored on broker {}", file.path, file.broker));
                 restores_left -= 1;
             }

@@ -102,7 +102,7 @@ fn a_replica_with_a_restored_transaction_that_the_leader_has_given_up_is_copied_
         cluster.start([follower]).await;
 
         cluster.sleep(60).await;
-        cluster.expect("cluster health", 10, "are strays that no partition uses").await;
+        cluster.expect("cluster health", 10, "are strays that no partition uses, such as orders-0.").await;
         cluster.expect("topic verify orders", 0, "").await;
         cluster.elect(TOPIC, follower).await;
         assert_eq!(cluster.run(CONSUME).await.out, "0,4,6,");

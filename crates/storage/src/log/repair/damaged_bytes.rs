@@ -2,21 +2,17 @@
 //! an operator may still read most. The file raises no alarm, since the operator has confirmed the loss.
 use std::io::{ErrorKind, IoSlice};
 use std::ops::Range;
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use env::OpenOptions;
-use env::disk::{create_dir_all, ends_writeback_window};
+use env::disk::ends_writeback_window;
+use env::{File, OpenOptions};
 use record::Offset;
 
 use super::{DamagedSegment, RepairError, overlap};
 use crate::Log;
-use crate::log_dir_layout::{SET_ASIDE, log_dir_name};
+use crate::log_dir_layout::SET_ASIDE;
 use crate::range_set::subtract;
 use crate::segment::STEP_BYTES;
-
-/// File systems allow no longer name, so that of a long topic loses its beginning.
-const NAME_BYTES_MAX: usize = 255;
 
 impl Log {
     /// Durably copies the bytes of the faulty ranges that overlap any of `offsets` (blocking).
@@ -49,26 +45,28 @@ impl DamagedSegment {
         }
     }
 
-    /// Creates `set-aside/` (blocking), and names a file of this log there.
-    pub(super) fn set_aside_path(&self, suffix: &str) -> Result<PathBuf, RepairError> {
-        let log = &self.log;
-        let directory = log.shared.path.join(SET_ASIDE);
-        create_dir_all(&*log.shared.env.disk, &directory)?;
-
-        let name = format!("{}.{suffix}", log_dir_name(log.name(), log.log_id()));
-        Ok(directory.join(&name[name.len().saturating_sub(NAME_BYTES_MAX)..]))
+    fn copy_aside(&self, offset: Offset, positions: Range<u32>) -> Result<(), RepairError> {
+        match self.segment.file() {
+            Err(error) if error.is_missing() => Ok(()),
+            file => {
+                let suffix = format!("{offset}.{}", self.segment.generation());
+                self.copy_aside_from(&*file?, positions, &suffix).map(drop)
+            }
+        }
     }
 
-    fn copy_aside(&self, offset: Offset, positions: Range<u32>) -> Result<(), RepairError> {
+    /// Returns whether it could read all bytes. The others become zeros.
+    pub(super) fn copy_aside_from(
+        &self,
+        source: &dyn File,
+        positions: Range<u32>,
+        suffix: &str,
+    ) -> Result<bool, RepairError> {
         let Self { log, segment } = self;
-        let source = match segment.file() {
-            Err(error) if error.is_missing() => return Ok(()),
-            file => file?,
-        };
         let start = u64::from(positions.start);
         let size_bytes = source.len()?.min(positions.end.into()).saturating_sub(start);
         if size_bytes == 0 {
-            return Ok(());
+            return Ok(true);
         }
 
         // A full disk needs this copy before it can delete the segment, so it may take half of what is left.
@@ -77,16 +75,18 @@ impl DamagedSegment {
             self.check_space(size_bytes)?;
         }
 
-        let path = self.set_aside_path(&format!("{offset}.{}.damaged", segment.generation()))?;
+        let path = segment.set_aside_path(suffix)?;
         let target = match disk.open(&path, OpenOptions::CREATE_NEW) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => disk.open(&path, OpenOptions::WRITE)?,
             created => created?,
         };
 
+        let mut is_whole = true;
         for done in (0..size_bytes).step_by(STEP_BYTES) {
             let mut bytes = vec![0; STEP_BYTES.min((size_bytes - done) as usize)];
             if let Err(error) = source.read_at(&mut bytes, start + done) {
                 tracing::warn!(kept_in = %path.display(), position = done, %error, "some damaged bytes cannot be read");
+                is_whole = false;
             }
             target.write_all_at(&[IoSlice::new(&bytes)], done)?;
             if ends_writeback_window(done..done + bytes.len() as u64) {
@@ -97,6 +97,6 @@ impl DamagedSegment {
         disk.sync_dir(&log.shared.path.join(SET_ASIDE))?;
 
         tracing::warn!(kept_in = %path.display(), "the bytes of damaged records stay until you remove the file");
-        Ok(())
+        Ok(is_whole)
     }
 }

@@ -5,8 +5,8 @@ use std::io::ErrorKind;
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
-use env::OpenOptions;
 use env::collections::Collect;
+use env::disk::FileStatus;
 use record::{BatchView, Offset, ProducerId};
 
 use super::filler::{SEARCH_BYTES_MAX, marker_of};
@@ -17,16 +17,15 @@ use super::{DamagedSegment, LOG_CHANGED, RepairError, overlap};
 use crate::Ticket;
 use crate::log::{Log, ReadError};
 use crate::range_set::{subtract, unite};
-use crate::segment::{FileKind, FilePosition};
+use crate::segment::FilePosition;
 
 /// The most ranges that one verification clears, so that a log with many gaps does not get as many faulty ranges.
 const INTACT_RANGES_MAX: usize = 64;
 
 impl DamagedSegment {
-    /// The time of the last change to the segment's file and its size (blocking), or `None` if it cannot be opened.
-    pub fn file_version(&self) -> Option<(i64, u64)> {
-        let file = self.log.shared.env.disk.open(&self.segment.path(FileKind::Log), OpenOptions::READ).ok()?;
-        Some((file.modified_ms().ok()?, file.len().ok()?))
+    /// It changes whenever the segment's file does, and is `None` if there is none (blocking).
+    pub fn file_version(&self) -> Option<FileStatus> {
+        self.segment.file_version()
     }
 
     /// Whether the file may be that of another replica, which was compacted at another time (blocking). It begins with
@@ -39,7 +38,9 @@ impl DamagedSegment {
 
         let is_compacted =
             segment.generation() > 0 || segment.has_compacted_file() || log.state().is_compacted_at(segment);
-        let Some((_, size_bytes @ 1..)) = self.file_version().filter(|_| is_compacted) else { return false };
+        let Some(FileStatus { size_bytes: size_bytes @ 1.., .. }) = self.file_version().filter(|_| is_compacted) else {
+            return false;
+        };
 
         let ends_with_batch = segment.damage().last().is_some_and(|last| u64::from(last.positions.start) == size_bytes);
         size_bytes > segment.summary().size_bytes.into() || ends_with_batch
@@ -49,12 +50,12 @@ impl DamagedSegment {
     /// partitions begin alike, or the first batch is damaged too, nothing else shows that it is the other one's.
     pub fn differs_from_summary(&self) -> bool {
         let recorded_bytes = u64::from(self.segment.summary().size_bytes);
-        self.file_version().is_some_and(|(_, size_bytes)| size_bytes > 0 && size_bytes != recorded_bytes)
+        self.file_version().is_some_and(|file| file.size_bytes > 0 && file.size_bytes != recorded_bytes)
             || self.segment.has_other_first_header()
     }
 
     /// Like [`Self::file_version`], but on the disk reader thread.
-    pub fn file_version_later(&self) -> Ticket<Option<(i64, u64)>> {
+    pub fn file_version_later(&self) -> Ticket<Option<FileStatus>> {
         let segment = self.clone();
         self.log.shared.read_later(move || segment.file_version())
     }

@@ -15,6 +15,7 @@ mod postponed_outcomes;
 pub(crate) mod prefix_backup;
 mod recoverable_batches;
 mod restoration;
+mod restored_batches;
 mod returned_writes;
 mod segment_repair;
 mod source_checks;

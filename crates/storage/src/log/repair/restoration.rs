@@ -52,8 +52,7 @@ impl DamagedSegment {
             Ok(()) | Err(RepairError::OtherOutcome(_)) => {}
             Err(error) => return Err(error),
         }
-        let is_longer =
-            self.file_version().is_some_and(|(_, size_bytes)| size_bytes > segment.summary().size_bytes.into());
+        let is_longer = self.file_version().is_some_and(|file| file.size_bytes > segment.summary().size_bytes.into());
         if is_longer && !self.faulty_ranges().is_empty() {
             return Err(RepairError::Failed(OTHER_FILE.to_owned()));
         }
@@ -82,7 +81,7 @@ impl DamagedSegment {
         match sources {
             [own] if is_closed && own.size_bytes == segment.summary().size_bytes && !is_foreign(&*own.file)? => {
                 let now_ms = log.shared.env.clock.wall_ms();
-                let target = self.set_aside_path(&format!("{}.{now_ms}.foreign.damaged", self.base_offset()))?;
+                let target = segment.set_aside_path(&format!("{}.{now_ms}.foreign", self.base_offset()))?;
                 segment.move_foreign_file(&target)?;
                 tracing::warn!(kept_in = %target.display(), "a file that does not fit its segment was moved away");
                 Ok(())
@@ -107,7 +106,7 @@ impl DamagedSegment {
         // Damaged bytes at the end are copied too, since a file that ends early with a whole batch may pass for foreign.
         let mut positions = segment.restorable_positions(source, written, &log.epochs())?;
         let source_end = source.file.len()?.min(source.size_bytes.into()) as u32;
-        let path_end = self.file_version().map_or(0, |(_, size_bytes)| size_bytes.min(source_end.into()) as u32);
+        let path_end = self.file_version().map_or(0, |file| file.size_bytes.min(source_end.into()) as u32);
         if path_end < source_end {
             unite(&mut positions, path_end..source_end);
         }

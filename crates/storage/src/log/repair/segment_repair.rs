@@ -246,7 +246,11 @@ impl SegmentRepair {
         if let Some(outcomes) = self.outcomes.take() {
             outcomes.correct(&self.damaged.log, &self.damaged.faulty_ranges(), self.rewrites)?;
         }
-        self.damaged.set_damage_aside(&self.given_up)?;
+        if !self.given_up.is_empty() {
+            let version = self.damaged.file_version();
+            self.damaged.set_damage_aside(&self.given_up)?;
+            self.damaged.segment.note_saved(version);
+        }
         self.damaged.sync_names()?;
         // The operator may have removed the file while it was open.
         self.damaged.log.shared.env.disk.open(&self.target.path(FileKind::Log), env::OpenOptions::READ)?;
@@ -289,6 +293,7 @@ impl SegmentRepair {
     pub fn discard(&self) -> Result<(), RepairError> {
         let log = &self.damaged.log;
         assert!(!log.state().files().holds(&self.target), "a segment of the log is never discarded");
+        self.damaged.segment.forget_saved();
         Ok(self.target.remove_files()?)
     }
 

@@ -1,17 +1,16 @@
 //! Reads what a file that was put back has beyond the recorded end of its segment. If the journal has lost a segment's last
 //! batches, recovery cannot know their size, nor whether they began a segment of their own.
-use std::io::ErrorKind;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use env::File;
-use record::{Offset, Timestamp};
+use record::Offset;
 
 use super::chunk::EXCERPT_BYTES_MAX;
 use super::{LogChunk, RepairError};
 use crate::Ticket;
 use crate::log::Log;
-use crate::segment::{FileKind, Segment, SegmentSummary, parse_file_name};
+use crate::segment::Segment;
 
 impl Log {
     /// Reads the first such batches from `from` on, on the disk reader thread. They are a source like any other copy.
@@ -31,24 +30,12 @@ impl Log {
         }
         let segment = state.files().segments[state.files().index_of(offset)].clone();
         let unrecorded = segment.summary().end_offset..state.offsets_of(&segment).end;
-        let config = state.config().clone();
         drop(state);
 
         if unrecorded.is_empty() || segment.generation() > 0 || segment.has_other_first_batch() {
             return Ok(Vec::new());
         }
-        let entries = match self.shared.env.disk.read_dir(&self.directory) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-            entries => entries?,
-        };
-        let names = entries.iter().filter_map(|entry| parse_file_name(&entry.name));
-        let first_files = names.filter(|(_, generation, kind)| *generation == 0 && *kind == FileKind::Log);
-        let mut bases: Vec<_> = first_files.map(|(base, ..)| base).collect();
-        bases.retain(|base| *base > segment.base_offset() && unrecorded.contains(base));
-        bases.sort_unstable();
-
-        let unknown = bases.into_iter().map(|base| SegmentSummary::empty(base, Timestamp::NONE));
-        Ok(std::iter::once(segment).chain(unknown.map(|summary| self.make_segment(&config, summary))).collect())
+        Ok(std::iter::once(segment).chain(self.unrecorded_segments(&[unrecorded])?).collect())
     }
 
     /// Takes only batches that continue the segment without a gap.

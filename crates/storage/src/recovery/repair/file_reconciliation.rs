@@ -11,7 +11,7 @@ use crate::hole_marker;
 use crate::log::damaged_offset_ranges::mark;
 use crate::recovery::plan::RecoveryPlan;
 use crate::recovery::segment_file_check::missing_ranges;
-use crate::segment::{FileKind, Segment, SegmentSummary, parse_file_name};
+use crate::segment::{FileKind, Segment, SegmentSummary, UnlistedFiles, parse_file_name};
 use crate::set_aside_backups::move_file;
 
 impl LogRepair {
@@ -88,7 +88,8 @@ impl LogRepair {
     pub(super) fn remove_beyond(&self, log: &LogInRepair) -> Result<u64, OpenError> {
         let first = log.segments[0].base_offset();
         let last = log.segments.back().expect("a log has a segment").base_offset();
-        let lacks_files = log.segments.iter().any(|segment| segment.is_disturbed());
+        let lacks_records = !self.faulty.is_empty() || log.segments.iter().any(|segment| segment.is_disturbed());
+        let mut unlisted = UnlistedFiles::new(log.segments.iter().cloned());
         let mut bytes = 0;
         for entry in self.env.disk.read_dir(&self.directory).map_err(|error| self.io(error))? {
             let parsed = parse_file_name(&entry.name).filter(|_| !entry.is_dir);
@@ -101,7 +102,7 @@ impl LogRepair {
             }
             let is_it = |segment: &Arc<Segment>| segment.base_offset() == base && segment.generation() == generation;
             // A file that compaction has left or made may have the records that the listed segments lack.
-            if (base <= last || generation > 0) && lacks_files {
+            if (base <= last || generation > 0) && lacks_records {
                 continue;
             }
             // Also removes segments that compaction has replaced, and cleaned segments that were never swapped in.
@@ -114,7 +115,7 @@ impl LogRepair {
                 let is_kept = base > last && self.unsynced_truncation == Some(log.noted);
                 if is_kept {
                     self.take_out(&entry.name, kind)?;
-                } else {
+                } else if kind != FileKind::Log || base > last || unlisted.may_remove(base, generation) {
                     self.env.disk.remove_file(&path).map_err(|error| self.io(error))?;
                 }
             }

@@ -1,0 +1,138 @@
+//! Tests that a segment file which is put back too late for its give-up is set aside, and not deleted.
+use env::sim::disk::{Call, Fault};
+use storage::offline_inspection::{DumpDepth, dump};
+
+use super::*;
+
+const LOST: i64 = 13;
+
+/// Returns a log that has lost one batch, with the path and the former content of its file.
+fn damaged() -> (Replica, PathBuf, Vec<u8>) {
+    let replica = Replica::plain(1);
+    let path = replica.segment_files().remove(1);
+    let backup = replica.test.disk.visible(&path).unwrap();
+    replica.damage([LOST]);
+    (replica, path, backup)
+}
+
+fn restored_files(replica: &Replica) -> Vec<Vec<u8>> {
+    let disk = &replica.test.disk;
+    let files = disk.files().into_iter().filter(|(path, _)| path.ends_with(".restored.damaged"));
+    files.map(|(path, _)| disk.visible(path).unwrap()).collect()
+}
+
+#[test]
+fn a_file_that_is_put_back_while_its_segment_is_being_replaced_is_set_aside() {
+    let (replica, path, backup) = damaged();
+    let segment = replica.log.damaged_segments().remove(0);
+    replica.until(|| segment.prepare().then_some(())).unwrap();
+    let mut repair = SegmentRepair::begin(segment, true).unwrap();
+    replica.write(&mut repair, &[], true).unwrap();
+    let _ticket = replica.until(|| repair.replace().unwrap()).unwrap();
+
+    replica.test.disk.open(&path, OpenOptions::WRITE).unwrap().write_all_at(&[IoSlice::new(&backup)], 0).unwrap();
+    replica.test.run_for(Duration::from_millis(100));
+    assert!(replica.test.disk.visible(&path).is_none() && restored_files(&replica) == [backup]);
+}
+
+#[test]
+fn a_start_sets_a_replaced_file_aside_only_if_it_has_records_that_were_given_up() {
+    for (is_given_up, is_intact, is_clean_stop) in
+        [(true, true, true), (true, true, false), (true, false, false), (false, true, false)]
+    {
+        let (replica, path, backup) = damaged();
+        let content = if is_intact { backup } else { backup[..3 * backup.len() / 10 + 70].to_vec() };
+        let source = Replica::plain(1);
+        let sources = if is_given_up { vec![] } else { vec![&source] };
+        assert_eq!(replica.repair(&sources, is_given_up), Ok(()));
+
+        env::disk::replace_file(&replica.test.disk, &path, &content).unwrap();
+        if is_clean_stop {
+            replica.test.close();
+        }
+        let replica = Replica::on(replica.test.disk.kill());
+        replica.log.configure(uncompacted());
+        replica.test.run_for(Duration::from_secs(1));
+
+        let kept = Vec::from_iter((is_given_up && is_intact).then_some(content));
+        assert!(
+            replica.test.disk.visible(&path).is_none() && restored_files(&replica) == kept,
+            "{is_given_up} {is_intact}"
+        );
+    }
+}
+
+/// The batch is intact in the file, but the log has not verified that yet.
+fn with_unverified_file() -> (Replica, PathBuf, Vec<u8>) {
+    let (replica, path, backup) = damaged();
+    env::disk::replace_file(&replica.test.disk, &path, &backup).unwrap();
+    (replica, path, backup)
+}
+
+#[test]
+fn a_restored_file_is_moved_before_its_deletion_if_it_cannot_be_searched_or_copied() {
+    for (call, part) in [(Call::Read, ".log"), (Call::Write, ".damaged")] {
+        let (replica, path, backup) = with_unverified_file();
+        replica.test.disk.inject(Fault::input_output(call).on_path(part).times(u64::MAX));
+
+        assert_eq!(replica.log.set_restored_batches_aside(Offset(15)), Offset(10), "its later records are needed");
+        assert!(replica.test.disk.visible(&path).is_some());
+        assert_eq!(replica.log.set_restored_batches_aside(Offset(20)), Offset(20));
+        assert!(restored_files(&replica).contains(&backup));
+    }
+}
+
+#[test]
+fn the_deletion_of_a_log_keeps_a_file_that_was_put_back_after_its_search() {
+    for is_put_back in [true, false] {
+        let (replica, path, backup) = damaged();
+        assert_eq!(replica.log.set_restored_batches_aside(Offset(i64::MAX)), Offset(i64::MAX));
+        if is_put_back {
+            env::disk::replace_file(&replica.test.disk, &path, &backup).unwrap();
+        }
+
+        replica.test.wait(replica.test.dir.delete_log(&replica.log)).unwrap();
+        replica.test.run_for(Duration::from_secs(1));
+        assert!(replica.segment_files().is_empty());
+        assert!(restored_files(&replica) == Vec::from_iter(is_put_back.then_some(backup)));
+    }
+}
+
+#[test]
+fn a_file_that_is_put_back_after_its_give_up_is_set_aside_before_its_log_is_deleted() {
+    let (replica, path, backup) = damaged();
+    assert_eq!(replica.repair(&[], true), Ok(()));
+    replica.test.run_for(Duration::from_secs(1));
+
+    env::disk::replace_file(&replica.test.disk, &path, &backup).unwrap();
+    assert_eq!(replica.log.set_restored_batches_aside(Offset(i64::MAX)), Offset(i64::MAX));
+    assert!(restored_files(&replica) == [backup]);
+}
+
+#[test]
+fn only_the_batches_of_the_faulty_range_are_copied_and_a_dump_reads_them() {
+    let (replica, ..) = with_unverified_file();
+    replica.log.set_restored_batches_aside(Offset(i64::MAX));
+    let (path, _) = replica.test.disk.files().into_iter().find(|(path, _)| path.ends_with(".damaged")).unwrap();
+    assert!(path.ends_with(".13-14.restored.damaged"), "{path}");
+
+    let mut line_count = 0;
+    let mut count = |_| {
+        line_count += 1;
+        true
+    };
+    let is_known = dump(&replica.test.disk, Path::new(&path), DumpDepth::default(), &|_| None, &mut count).unwrap();
+    assert_eq!((is_known, line_count), (true, 1));
+}
+
+#[test]
+fn a_start_keeps_an_older_generation_while_the_log_has_a_faulty_range() {
+    let (replica, path, backup) = damaged();
+    assert_eq!(replica.repair(&[&Replica::plain(1)], false), Ok(()));
+    replica.damage([LOST]);
+    replica.test.run_for(Duration::from_secs(1));
+
+    env::disk::replace_file(&replica.test.disk, &path, &backup).unwrap();
+    let replica = Replica::on(replica.test.disk.kill());
+    assert!(replica.test.disk.visible(&path) == Some(backup));
+}
