@@ -5,21 +5,24 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use env::collections::ColdSort;
+use env::spawn::run_blocking;
 use env::{Env, Instant};
 use private_api::confirmation::{ConfirmRecords, Confirmed};
-use record::{BrokerId, Offset};
+use record::{BrokerId, Offset, TopicId};
 
 use super::{Confirmation, Confirmers, Failure};
 use crate::Replicas;
 use crate::metadata_rollback::log_comparison::{Comparison, compare};
 use crate::peer_connections::PeerConnections;
-use crate::repair::{set_damage_aside_for_move, set_restored_batches_aside};
+use crate::repair::save_before_deletion;
 
 struct Requester {
     env: Env,
     connections: PeerConnections,
     /// Until when a broker that has not responded is not asked, and why. It would hold up each log again.
     backoffs: BTreeMap<BrokerId, (Instant, String)>,
+    /// A lock for each log directory, by its id, which a thread holds while it sets damage aside there.
+    saves: BTreeMap<TopicId, Arc<tokio::sync::Mutex<()>>>,
 }
 
 /// A round ends with the query that reaches this time, and the next one deletes the logs that are confirmed.
@@ -33,7 +36,7 @@ const REPORT_AFTER: Duration = Duration::from_secs(60);
 pub(crate) async fn run(env: Env, replicas: Weak<Replicas>) {
     let clock = env.clock.clone();
     let connections = PeerConnections::new(&env, "confirmation");
-    let mut requester = Requester { env, connections, backoffs: BTreeMap::new() };
+    let mut requester = Requester { env, connections, backoffs: BTreeMap::new(), saves: BTreeMap::new() };
     loop {
         let Some(replicas) = replicas.upgrade() else { return };
         let strays = replicas.strays.clone();
@@ -61,7 +64,9 @@ impl Requester {
         }
 
         // Completed moves come first, since they mostly need no reads.
-        pending.cold_sort_by_key(|it| (!matches!(it.confirmers, Confirmers::IsrWithAdded(_)), it.retry_at()));
+        let needs_reads =
+            |it: &Confirmation| !matches!(it.confirmers, Confirmers::IsrWithAdded(_)) && !it.unconfirmed().is_empty();
+        pending.cold_sort_by_key(|it| (needs_reads(it), it.retry_at()));
         let mut due_at = began + IDLE_INTERVAL;
         for confirmation in pending {
             while !confirmation.is_complete() && confirmation.retry_at().is_none_or(|at| at <= began) {
@@ -87,30 +92,36 @@ impl Requester {
 
     /// Sets aside what the old log has in its faulty ranges: intact batches, and the damaged bytes of records that the partition
     /// may lack. The report of what the ISR lacks can be a heartbeat behind a move, so for a sole replica it is not asked.
-    async fn save_damage(&self, replicas: &Replicas, confirmation: &Confirmation) {
-        let Some(old) = &confirmation.old else { return };
+    async fn save_damage(&mut self, replicas: &Replicas, confirmation: &Arc<Confirmation>) {
+        let Some(old) = confirmation.old.clone() else { return };
+        if confirmation.has_only_copy() || old.directory.is_offline() {
+            // Its files stay as they are.
+            return confirmation.has_saved_damage.store(true, Ordering::Relaxed);
+        }
+
         let is_sole = replicas.image().topics.partition(confirmation.id).is_some_and(|it| it.replicas.len() == 1);
         let lost = match is_sole && confirmation.confirmers != Confirmers::LocalReplica {
             true => old.log.faulty_ranges(),
             false => replicas.strays.lacked().of(confirmation.id).to_vec(),
         };
 
-        let save = async {
-            let end = Offset(i64::MAX);
-            set_damage_aside_for_move(&self.env, &old.log, &lost).await;
-            set_restored_batches_aside(&self.env, &old.log, end).await == end
-        };
+        // A disk that hangs holds one thread, and no confirmation of another disk.
+        let turn = self.saves.entry(old.directory.id()).or_default().clone().try_lock_owned();
+        if let Ok(turn) = turn {
+            let confirmation = confirmation.clone();
+            let save = run_blocking(&*self.env.spawn, "set damage aside", move || {
+                confirmation.has_saved_damage.store(save_before_deletion(&old.log, &lost), Ordering::Relaxed);
+                drop(turn);
+            });
+            tokio::select! { biased;
+                _ = save => {}
+                () = self.env.clock.sleep_until(self.env.clock.now() + ROUND_TIME_MAX) => {}
+            }
+        }
 
-        // A disk that hangs must not hold up the confirmations of other logs.
-        let clock = &self.env.clock;
-        let is_saved = tokio::select! { biased;
-            is_saved = save => is_saved,
-            () = clock.sleep_until(clock.now() + REPORT_AFTER) => false,
-        };
-        confirmation.has_saved_damage.store(is_saved, Ordering::Relaxed);
-        if !is_saved {
-            let cause = format!("broker {} cannot set its damaged files aside", replicas.node_and_epoch().0);
-            note_failure(replicas, confirmation, &cause);
+        if !confirmation.is_complete() {
+            let node = replicas.node_and_epoch().0;
+            note_failure(replicas, confirmation, &format!("broker {node} has yet to search it for restored files"));
         }
     }
 

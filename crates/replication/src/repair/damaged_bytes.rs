@@ -31,9 +31,21 @@ pub(crate) async fn set_restored_batches_aside(env: &Env, log: &Arc<Log>, end: O
     run_blocking(&*env.spawn, "set damage aside", save).await.unwrap_or(Offset::ZERO)
 }
 
-/// A move must go on without the copy, since its purpose may be to empty a full or failing disk.
+/// Must precede the deletion of a log that has moved or was copied again (blocking). Returns whether it may be deleted.
+pub(crate) fn save_before_deletion(log: &Arc<Log>, lost: &[Range<Offset>]) -> bool {
+    warn_unless_saved(log, log.set_damage_aside(lost));
+
+    let end = Offset(i64::MAX);
+    log.set_restored_batches_aside(end) == end
+}
+
 pub(crate) async fn set_damage_aside_for_move(env: &Env, log: &Arc<Log>, offsets: &[Range<Offset>]) {
-    if let Err(error) = set_damage_aside(env, log, offsets).await {
+    warn_unless_saved(log, set_damage_aside(env, log, offsets).await);
+}
+
+/// A move must go on without the damaged bytes, since its purpose may be to empty a full or failing disk.
+fn warn_unless_saved(log: &Log, saved: Result<(), RepairError>) {
+    if let Err(error) = saved {
         tracing::warn!(partition = %log.name(), %error, "the damaged bytes of a replica that moves are not set aside");
     }
 }

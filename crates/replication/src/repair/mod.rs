@@ -16,7 +16,9 @@ use env::{Env, Instant};
 use storage::LogDir;
 
 use self::attempt::{Attempt, Outcome};
-pub(crate) use self::damaged_bytes::{set_damage_aside, set_damage_aside_for_move, set_restored_batches_aside};
+pub(crate) use self::damaged_bytes::{
+    save_before_deletion, set_damage_aside, set_damage_aside_for_move, set_restored_batches_aside,
+};
 pub(crate) use self::replica_reads::HAS_DELETED;
 use self::sources::Sources;
 pub(crate) use self::sources::require_no_copy;

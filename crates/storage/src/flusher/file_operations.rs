@@ -189,6 +189,7 @@ impl Flusher {
         let dropped = log.state().files().dropped.clone();
         segments.iter().chain(&dropped).for_each(|segment| segment.close_for_good());
 
+        // A file that can be neither moved nor removed keeps its directory until the next start.
         if !segments.iter().chain(&dropped).all(|segment| segment.set_aside_if_changed()) {
             return;
         }

@@ -80,10 +80,13 @@ impl Segment {
     pub(crate) fn set_aside_path(&self, suffix: &str) -> io::Result<PathBuf> {
         let directory = self.directory.with_file_name(SET_ASIDE);
         create_dir_all(&*self.files.disk, &directory)?;
+        Ok(directory.join(self.set_aside_name(suffix)))
+    }
 
+    fn set_aside_name(&self, suffix: &str) -> String {
         let log_name = self.directory.file_name().expect("a log's directory has a name").to_string_lossy();
         let name = format!("{log_name}.{suffix}.damaged");
-        Ok(directory.join(&name[name.ceil_char_boundary(name.len().saturating_sub(NAME_BYTES_MAX))..]))
+        name[name.ceil_char_boundary(name.len().saturating_sub(NAME_BYTES_MAX))..].to_owned()
     }
 
     /// Returns whether the file has left its path.
@@ -108,16 +111,18 @@ impl Segment {
         let disk = &*self.files.disk;
         disk.status(source)?;
 
-        // A file may be put back several times.
-        let mut count = 0;
-        let mut target = self.set_aside_path(&format!("{}.restored", self.base_offset))?;
-        while disk.status(&target).is_ok() {
-            count += 1;
-            target = self.set_aside_path(&format!("{}.{count}.restored", self.base_offset))?;
+        // A full disk must free the rest of the log, even without space for a new directory.
+        let mut directory = self.directory.with_file_name(SET_ASIDE);
+        if create_dir_all(disk, &directory).is_err() {
+            directory.pop();
         }
 
+        // A file may be put back several times.
+        let mut targets =
+            (0..).map(|count| directory.join(self.set_aside_name(&format!("{}.{count}.restored", self.base_offset))));
+        let target = targets.find(|target| disk.status(target).is_err()).expect("the names do not end");
         disk.rename(source, &target)?;
-        disk.sync_dir(&self.directory.with_file_name(SET_ASIDE))?;
+        disk.sync_dir(&directory)?;
         Ok(target)
     }
 
@@ -137,10 +142,10 @@ impl UnlistedFiles {
         Self { listed: listed.into_iter().collect(), given_up: BTreeMap::new() }
     }
 
-    /// Returns false if this unlisted `.log` file may have records that its successor has given up. It is then set aside.
-    pub fn may_remove(&mut self, base_offset: Offset, generation: u32) -> bool {
+    /// Sets this `.log` file aside if it may have records that its successor has given up. Returns whether it may.
+    pub fn keep_if_restored(&mut self, base_offset: Offset, generation: u32) -> bool {
         let successor = self.listed.iter().rfind(|segment| segment.base_offset <= base_offset);
-        let Some(successor) = successor.filter(|segment| segment.generation > generation) else { return true };
+        let Some(successor) = successor.filter(|segment| segment.generation > generation) else { return false };
 
         // After a read error the successor may have given up any offset.
         let read = || successor.given_up_offsets().unwrap_or_else(|_| vec![base_offset..Offset(i64::MAX)]);
@@ -152,6 +157,6 @@ impl UnlistedFiles {
         if is_restored {
             unlisted.set_restored_file_aside();
         }
-        !is_restored
+        is_restored
     }
 }

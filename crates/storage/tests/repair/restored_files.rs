@@ -136,3 +136,12 @@ fn a_start_keeps_an_older_generation_while_the_log_has_a_faulty_range() {
     let replica = Replica::on(replica.test.disk.kill());
     assert!(replica.test.disk.visible(&path) == Some(backup));
 }
+
+#[test]
+fn a_restored_file_stays_beside_the_logs_if_no_directory_can_be_created_for_it() {
+    let (replica, path, backup) = with_unverified_file();
+    replica.test.disk.inject(Fault::input_output(Call::CreateDir).on_path("set-aside").times(u64::MAX));
+
+    assert_eq!(replica.log.set_restored_batches_aside(Offset(i64::MAX)), Offset(i64::MAX));
+    assert!(replica.test.disk.visible(&path).is_none() && restored_files(&replica) == [backup]);
+}

@@ -45,7 +45,7 @@ impl Log {
 
         let mut unlisted = UnlistedFiles::new(listed);
         for (base_offset, generation) in files {
-            unlisted.may_remove(base_offset, generation);
+            unlisted.keep_if_restored(base_offset, generation);
         }
         Ok(())
     }
@@ -111,7 +111,8 @@ impl DamagedSegment {
             return true;
         }
 
-        let is_deleted_whole = self.offsets().end <= end;
+        let is_active = Arc::ptr_eq(log.state().files().active(), segment);
+        let is_deleted_whole = if is_active { end == Offset(i64::MAX) } else { self.offsets().end <= end };
         let version = segment.file_version();
         if let Err(error) = self.copy_batches_aside(faulty) {
             tracing::warn!(partition = %log.name(), %error, "the intact batches of a faulty range cannot be copied");

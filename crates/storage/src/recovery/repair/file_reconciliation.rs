@@ -115,7 +115,7 @@ impl LogRepair {
                 let is_kept = base > last && self.unsynced_truncation == Some(log.noted);
                 if is_kept {
                     self.take_out(&entry.name, kind)?;
-                } else if kind != FileKind::Log || base > last || unlisted.may_remove(base, generation) {
+                } else if kind != FileKind::Log || base > last || !unlisted.keep_if_restored(base, generation) {
                     self.env.disk.remove_file(&path).map_err(|error| self.io(error))?;
                 }
             }
