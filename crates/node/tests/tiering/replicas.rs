@@ -232,3 +232,19 @@ fn a_full_follower_frees_the_records_of_a_transaction_whose_marker_it_cannot_tak
 async fn read_committed(cluster: &BucketCluster, id: i32) -> PartitionData {
     cluster.fetch(id, &FetchRequest { isolation_level: 1, ..fetch_request(&[(TOPIC, 0)]) }).await
 }
+
+#[test]
+fn the_status_says_that_tiering_does_not_begin_on_a_full_disk() {
+    with_bucket(2, "metadata.log.dir=/metadata", |cluster| async move {
+        sim_cluster::fault_errors::FULL_DISK.expect();
+        cluster.create(TOPIC, &[2], "internal.segment.bytes=35000").await;
+        cluster.write(TOPIC, 10).await;
+        cluster.machines[&2].disk().mount("/data", 1 << 30, 1 << 30);
+        cluster.sleep(5.0).await;
+
+        cluster.configure(TIERED).await;
+        cluster.sleep(30.0).await;
+        let status = cluster.query(2, &private_api::tier::DescribeTier::default()).await.unwrap();
+        assert_eq!(status.partitions[0].reason.as_deref(), Some("Tiering begins only once the disk has space."));
+    });
+}

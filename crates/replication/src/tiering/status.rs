@@ -267,6 +267,11 @@ impl TieredReplica {
                 because(TierState::Waiting, "The objects are deleted when ottla.tier.delete.delay.ms has passed.")
             }
             _ if !has_backlog => (TierState::UpToDate, None),
+            (TierMode::Tiered, _)
+                if !self.partition.log().is_tiered() && self.partition.directory().is_short_of_space() =>
+            {
+                because(TierState::Waiting, "Tiering begins only once the disk has space.")
+            }
             (TierMode::CopyDisabled, _) => because(TierState::Waiting, "The topic has remote.log.copy.disable=true."),
             (_, Some(OpenTransaction { producer_id, first_offset })) => because(
                 TierState::Waiting,

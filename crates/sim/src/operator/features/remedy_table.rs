@@ -191,5 +191,5 @@ pub const STATEMENTS: &[&str] = &[
     "The records are uploaded when their segment closes", "the table ", "The time of the store is unknown",
     "This broker has not read the owner", "This broker may not write to the bucket",
     "This node could not confirm in time", "This node has not read the owner", "within ottla.tier.lag.max.ms",
-    "The log cannot be read", "its marker waits for the followers",
+    "The log cannot be read", "its marker waits for the followers", "Tiering begins only once",
 ];
