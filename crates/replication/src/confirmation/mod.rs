@@ -86,8 +86,7 @@ impl Confirmation {
     }
 
     pub fn is_complete(&self) -> bool {
-        let needs_saving = || self.old.as_ref().is_some_and(|old| old.log.may_have_restored_files());
-        self.unconfirmed().is_empty() && (!needs_saving() || self.has_saved_damage.load(Ordering::Relaxed))
+        self.unconfirmed().is_empty() && (self.old.is_none() || self.has_saved_damage.load(Ordering::Relaxed))
     }
 
     /// Whether the old log has records that the replicas have given up, or have never had.

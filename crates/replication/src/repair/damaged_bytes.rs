@@ -22,10 +22,6 @@ pub(crate) async fn set_damage_aside(env: &Env, log: &Arc<Log>, offsets: &[Range
 
 /// Must precede the deletion of the log's files below `end`. Returns below which offset they may be deleted.
 pub(crate) async fn set_restored_batches_aside(env: &Env, log: &Arc<Log>, end: Offset) -> Offset {
-    if !log.may_have_restored_files() {
-        return end;
-    }
-
     let log = log.clone();
     let save = move || log.set_restored_batches_aside(end);
     run_blocking(&*env.spawn, "set damage aside", save).await.unwrap_or(Offset::ZERO)

@@ -204,13 +204,21 @@ fn a_log_in_another_directory_stays_if_the_replica_is_damaged() {
 fn a_log_in_another_directory_is_deleted_only_if_the_replica_has_its_records() {
     for (of_replica, strays) in [([1, 1, 2], 0), ([1, 2, 2], 1)] {
         simulate(Settings::seed(1), move |world| async move {
-            let mut broker = Broker::new(&world);
+            let host = world.host("broker");
+            let mut broker = Broker::on(&host);
             broker.create_log(0, &of_replica);
             broker.create_log(1, &[1, 1]);
             let record = broker.assignment(&[NODE, OTHER], 2, 2).to_record(TOPIC, 0, MetadataVersion::NEWEST);
             broker.image.apply(record.into(), &mut Delta::default()).unwrap();
             broker.replicas.settle_strays(&broker.image, false);
-            assert_eq!(broker.logs(), (1, strays));
+            broker
+                .replicas
+                .apply(&Update { delta: Delta::of_all(&broker.image), image: Arc::new(broker.image.clone()) });
+
+            let (env, replicas) = (host.env(), Arc::new(broker.replicas));
+            env.spawn.task("confirmation", Box::pin(confirmation::run(env.clone(), Arc::downgrade(&replicas))));
+            world.sleep(Duration::from_secs(1)).await;
+            assert_eq!([0, 1].map(|index| broker.directories[index].strays_count()), [0, strays]);
         });
     }
 }

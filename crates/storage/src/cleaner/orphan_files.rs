@@ -40,7 +40,7 @@ impl LogCleaner {
             let ends = state.files().segments.iter().skip(1).map(|next| next.base_offset());
             let pairs = state.files().segments.iter().zip(ends).filter(|(segment, _)| segment.generation() > 0);
             let compacted: Vec<_> = pairs.map(|(segment, end)| segment.base_offset()..end).collect();
-            (listed, compacted, UnlistedFiles::new(state.files().segments.iter().cloned()))
+            (listed, compacted, UnlistedFiles::new(state.files().segments.iter().cloned(), Vec::new()))
         };
         let mut is_orphan = |name: &str| {
             let Some((base, generation, kind)) = parse_file_name(name) else { return false };

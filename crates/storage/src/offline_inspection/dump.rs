@@ -69,7 +69,7 @@ pub fn dump(
         }
         return Ok(true);
     }
-    if name.ends_with(".restored.damaged") {
+    if name.ends_with(".damaged") && !name.ends_with(".checkpoint.damaged") {
         let file = disk.open(path, OpenOptions::READ).map_err(io)?;
         return segment(&*file, depth, decode, out).map(|()| true).map_err(io);
     }

@@ -1,6 +1,7 @@
 //! An operator may put a segment's file back at any time, and it may then be the only copy of records that the log counts as
 //! faulty or given up. Such a file is moved to `set-aside/` instead of being deleted. All of these calls block on the disk.
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -21,9 +22,11 @@ pub(crate) struct IntactRun {
     pub positions: Range<u32>,
 }
 
-/// Judges the files in a log's directory that its segments have replaced.
+/// Judges the files in a log's directory that are none of its segments. A backup may have other names than the log has now,
+/// since that may have been compacted, repaired or copied.
 pub(crate) struct UnlistedFiles {
     listed: Vec<Arc<Segment>>,
+    faulty: Vec<Range<Offset>>,
     /// The given-up offsets of the listed segments that have been read, by their base offsets.
     given_up: BTreeMap<Offset, Vec<Range<Offset>>>,
 }
@@ -63,8 +66,11 @@ impl Segment {
         let mut runs: Vec<IntactRun> = Vec::new();
         self.visit_intact_batches(&mut |batch, positions| {
             let offsets = batch.base_offset()..batch.next_offset();
-            let is_wanted = wanted.iter().any(|range| range.start < offsets.end && offsets.start < range.end);
-            if !is_wanted || batch.record_count() == 0 || is_given_up(batch) || is_placeholder(batch) {
+            if !overlaps_any(&offsets, wanted)
+                || batch.record_count() == 0
+                || is_given_up(batch)
+                || is_placeholder(batch)
+            {
                 return;
             }
 
@@ -138,25 +144,49 @@ impl Segment {
 }
 
 impl UnlistedFiles {
-    pub fn new(listed: impl IntoIterator<Item = Arc<Segment>>) -> Self {
-        Self { listed: listed.into_iter().collect(), given_up: BTreeMap::new() }
+    pub fn new(listed: impl IntoIterator<Item = Arc<Segment>>, faulty: Vec<Range<Offset>>) -> Self {
+        Self { listed: listed.into_iter().collect(), faulty, given_up: BTreeMap::new() }
     }
 
-    /// Sets this `.log` file aside if it may have records that its successor has given up. Returns whether it may.
+    /// Sets this `.log` file aside if it may have records that the log lacks. Returns whether it may.
     pub fn keep_if_restored(&mut self, base_offset: Offset, generation: u32) -> bool {
-        let successor = self.listed.iter().rfind(|segment| segment.base_offset <= base_offset);
-        let Some(successor) = successor.filter(|segment| segment.generation > generation) else { return false };
+        if self.listed.binary_search_by_key(&(base_offset, generation), |it| (it.base_offset, it.generation)).is_ok() {
+            return false;
+        }
 
-        // After a read error the successor may have given up any offset.
-        let read = || successor.given_up_offsets().unwrap_or_else(|_| vec![base_offset..Offset(i64::MAX)]);
-        let given_up = self.given_up.entry(successor.base_offset).or_insert_with(read);
-
+        let first = self.listed.first().expect("a log has a segment");
         let summary = SegmentSummary { generation, ..SegmentSummary::empty(base_offset, Timestamp::NONE) };
-        let unlisted = Segment::new(&successor.files, successor.directory.clone(), summary, IndexSettings::default());
-        let is_restored = !given_up.is_empty() && !unlisted.intact_runs(given_up).is_ok_and(|runs| runs.is_empty());
+        let unlisted = Segment::new(&first.files, first.directory.clone(), summary, IndexSettings::default());
+
+        // After a read error either file may have anything.
+        let is_restored = self.has_lacked_records(&unlisted).unwrap_or(true);
         if is_restored {
             unlisted.set_restored_file_aside();
         }
         is_restored
     }
+
+    fn has_lacked_records(&mut self, unlisted: &Segment) -> Result<bool, SegmentError> {
+        let runs = unlisted.intact_runs(std::slice::from_ref(&(Offset::ZERO..Offset(i64::MAX))))?;
+        let offsets: Vec<_> = runs.into_iter().map(|run| run.offsets).collect();
+
+        let mut lacked = self.faulty.clone();
+        let ends = self.listed.iter().skip(1).map(|next| next.base_offset).chain([Offset(i64::MAX)]);
+        for (segment, _) in
+            self.listed.iter().zip(ends).filter(|(it, end)| overlaps_any(&(it.base_offset..*end), &offsets))
+        {
+            let given_up = match self.given_up.entry(segment.base_offset) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(unknown) => unknown.insert(segment.given_up_offsets()?),
+            };
+            lacked.extend(given_up.iter().cloned());
+        }
+
+        // A run of a compacted file has gaps, so its batches decide.
+        Ok(offsets.iter().any(|run| overlaps_any(run, &lacked)) && !unlisted.intact_runs(&lacked)?.is_empty())
+    }
+}
+
+fn overlaps_any(offsets: &Range<Offset>, ranges: &[Range<Offset>]) -> bool {
+    ranges.iter().any(|range| range.start < offsets.end && offsets.start < range.end)
 }

@@ -145,3 +145,45 @@ fn a_restored_file_stays_beside_the_logs_if_no_directory_can_be_created_for_it()
     assert_eq!(replica.log.set_restored_batches_aside(Offset(i64::MAX)), Offset(i64::MAX));
     assert!(replica.test.disk.visible(&path).is_none() && restored_files(&replica) == [backup]);
 }
+
+/// A backup may be from before a compaction or a copy of the log.
+#[test]
+fn a_backup_of_any_name_outlasts_a_start_and_the_deletion_of_the_log_only_if_that_lacks_its_records() {
+    let names = ["00000000000000000005.log", "00000000000000000010.7.log", "00000000000000000012.log"];
+    for (name, repair) in names.into_iter().flat_map(|name| [None, Some(true), Some(false)].map(|it| (name, it))) {
+        for restarts in [true, false] {
+            let (mut replica, path, backup) = damaged();
+            match repair {
+                Some(true) => assert_eq!(replica.repair(&[&Replica::plain(1)], false), Ok(())),
+                Some(false) => assert_eq!(replica.repair(&[], true), Ok(())),
+                None => {}
+            }
+            replica.test.run_for(Duration::from_secs(1));
+
+            let backup = backup[backup.len() / 5..].to_vec();
+            env::disk::replace_file(&replica.test.disk, &path.with_file_name(name), &backup).unwrap();
+            if restarts {
+                replica = Replica::on(replica.test.disk.kill());
+            }
+            assert_eq!(replica.log.set_restored_batches_aside(Offset(i64::MAX)), Offset(i64::MAX));
+
+            let kept = Vec::from_iter((repair != Some(true)).then_some(backup));
+            assert!(restored_files(&replica) == kept, "{name}, repaired: {repair:?}, restarts: {restarts}");
+        }
+    }
+}
+
+#[test]
+fn a_start_does_not_take_a_backup_within_the_active_segment_for_a_file_beyond_the_end() {
+    let replica = Replica::plain(1);
+    let path = replica.segment_files().remove(2);
+    let backup = replica.test.disk.visible(&path).unwrap();
+    let backup = backup[backup.len() / 5..].to_vec();
+    replica.damage([22]);
+    replica.test.run_for(Duration::from_secs(1));
+
+    env::disk::replace_file(&replica.test.disk, &path.with_file_name("00000000000000000021.log"), &backup).unwrap();
+    let replica = Replica::on(replica.test.disk.kill());
+    replica.log.set_restored_batches_aside(Offset(i64::MAX));
+    assert!(restored_files(&replica) == [backup]);
+}

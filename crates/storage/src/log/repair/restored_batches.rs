@@ -14,22 +14,16 @@ use crate::segment::{FileKind, IntactRun, Segment, SegmentSummary, UnlistedFiles
 const RUNS_MAX: usize = 16;
 
 impl Log {
-    /// Whether a deletion needs [`Self::set_restored_batches_aside`].
-    pub fn may_have_restored_files(&self) -> bool {
-        let state = self.state();
-        !state.faulty.is_empty() || state.files().segments.iter().any(|segment| segment.generation() > 0)
-    }
-
     /// Saves such batches below `end` (blocking), and returns below which offset the files may be deleted now. Other copies
     /// must have the log's readable records there, since a file whose batches cannot be copied is moved.
     pub fn set_restored_batches_aside(self: &Arc<Self>, end: Offset) -> Offset {
         let faulty: Vec<_> = self.faulty_ranges().iter().filter_map(|it| overlap(it, &(Offset::ZERO..end))).collect();
-        let Ok(unrecorded) = self.set_replaced_files_aside().and_then(|()| self.unrecorded_segments(&faulty)) else {
+        if self.set_unlisted_files_aside(&faulty, end).is_err() {
             return self.ends().log_start.min(end);
-        };
+        }
 
         let mut deletable_end = end;
-        for segment in self.segments_with(&faulty).into_iter().chain(unrecorded) {
+        for segment in self.segments_with(&faulty) {
             let damaged = DamagedSegment { log: self.clone(), segment };
             if !damaged.save_before_deletion(&faulty, end) {
                 deletable_end = deletable_end.min(damaged.base_offset());
@@ -38,12 +32,19 @@ impl Log {
         deletable_end
     }
 
-    /// Sets the files aside that were put back after their records had been given up (blocking).
-    fn set_replaced_files_aside(&self) -> io::Result<()> {
-        let files = self.log_files()?;
-        let listed = self.state().files().segments.clone();
+    /// Sets the files below `end` aside that are no segments of the log, and have records that it lacks (blocking).
+    fn set_unlisted_files_aside(&self, faulty: &[Range<Offset>], end: Offset) -> io::Result<()> {
+        let mut files = self.log_files()?;
 
-        let mut unlisted = UnlistedFiles::new(listed);
+        let state = self.state();
+        let listed = state.files().segments.clone();
+        let generation_max = listed.iter().map(|segment| segment.generation()).max().unwrap_or(0);
+        let may_be_of_repair = |generation: u32| state.compaction.pauses > 0 && generation == generation_max + 2;
+        let is_dropped = |base: Offset| state.files().dropped.iter().any(|segment| segment.base_offset() == base);
+        files.retain(|(base, generation)| *base < end && !is_dropped(*base) && !may_be_of_repair(*generation));
+        drop(state);
+
+        let mut unlisted = UnlistedFiles::new(listed, faulty.to_vec());
         for (base_offset, generation) in files {
             unlisted.keep_if_restored(base_offset, generation);
         }

@@ -89,7 +89,7 @@ impl LogRepair {
         let first = log.segments[0].base_offset();
         let last = log.segments.back().expect("a log has a segment").base_offset();
         let lacks_records = !self.faulty.is_empty() || log.segments.iter().any(|segment| segment.is_disturbed());
-        let mut unlisted = UnlistedFiles::new(log.segments.iter().cloned());
+        let mut unlisted = UnlistedFiles::new(log.segments.iter().cloned(), self.faulty.clone());
         let mut bytes = 0;
         for entry in self.env.disk.read_dir(&self.directory).map_err(|error| self.io(error))? {
             let parsed = parse_file_name(&entry.name).filter(|_| !entry.is_dir);
@@ -105,7 +105,12 @@ impl LogRepair {
             if (base <= last || generation > 0) && lacks_records {
                 continue;
             }
-            // Also removes segments that compaction has replaced, and cleaned segments that were never swapped in.
+            // A cleaned segment that was never swapped in is left to the cleaner, since judging it takes long.
+            let covering = log.segments.iter().rfind(|segment| segment.base_offset() <= base);
+            if base < log.noted && covering.is_some_and(|segment| generation > segment.generation()) {
+                continue;
+            }
+            // Also removes segments that compaction has replaced.
             if base > last || base >= first && !log.segments.iter().any(is_it) {
                 let path = self.directory.join(&entry.name);
                 if kind == FileKind::Log && base > last {
@@ -115,7 +120,7 @@ impl LogRepair {
                 let is_kept = base > last && self.unsynced_truncation == Some(log.noted);
                 if is_kept {
                     self.take_out(&entry.name, kind)?;
-                } else if kind != FileKind::Log || base > last || !unlisted.keep_if_restored(base, generation) {
+                } else if kind != FileKind::Log || base >= log.noted || !unlisted.keep_if_restored(base, generation) {
                     self.env.disk.remove_file(&path).map_err(|error| self.io(error))?;
                 }
             }
