@@ -106,6 +106,10 @@ impl Confirmation {
         *self.progress.lock() = Progress { confirmed_end, confirmer: Some(confirmer), failure: None };
     }
 
+    pub fn note_damage_saved(&self) {
+        self.has_saved_damage.store(true, Ordering::Relaxed);
+    }
+
     fn unconfirmed(&self) -> Range<Offset> {
         let confirmed_end = self.progress.lock().confirmed_end;
         let Some(Location { log, .. }) = &self.old else { return confirmed_end..Offset(i64::MAX) };

@@ -1,6 +1,5 @@
 //! The task that asks for a broker's confirmations. It sends one query at a time, and pauses for as long as each took.
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -96,7 +95,7 @@ impl Requester {
         let Some(old) = confirmation.old.clone() else { return };
         if confirmation.has_only_copy() || old.directory.is_offline() {
             // Its files stay as they are.
-            return confirmation.has_saved_damage.store(true, Ordering::Relaxed);
+            return confirmation.note_damage_saved();
         }
 
         let is_sole = replicas.image().topics.partition(confirmation.id).is_some_and(|it| it.replicas.len() == 1);
@@ -110,7 +109,9 @@ impl Requester {
         if let Ok(turn) = turn {
             let confirmation = confirmation.clone();
             let save = run_blocking(&*self.env.spawn, "set damage aside", move || {
-                confirmation.has_saved_damage.store(save_before_deletion(&old.log, &lost), Ordering::Relaxed);
+                if save_before_deletion(&old.log, &lost) {
+                    confirmation.note_damage_saved();
+                }
                 drop(turn);
             });
             tokio::select! { biased;

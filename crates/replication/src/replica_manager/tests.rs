@@ -89,7 +89,10 @@ impl Broker {
     /// Returns the numbers of served logs and of stray logs, once the replicas have confirmed all that they are asked.
     fn logs(&self) -> (usize, usize) {
         let settle = || self.replicas.strays.settle_all(|| Arc::new(self.image.clone()));
-        settle().iter().for_each(|confirmation| confirmation.advance(Offset(i64::MAX), OTHER));
+        for confirmation in settle() {
+            confirmation.advance(Offset(i64::MAX), OTHER);
+            confirmation.note_damage_saved();
+        }
         settle();
 
         let sum = |count: fn(&LogDir) -> usize| self.directories.iter().map(count).sum();
@@ -204,21 +207,13 @@ fn a_log_in_another_directory_stays_if_the_replica_is_damaged() {
 fn a_log_in_another_directory_is_deleted_only_if_the_replica_has_its_records() {
     for (of_replica, strays) in [([1, 1, 2], 0), ([1, 2, 2], 1)] {
         simulate(Settings::seed(1), move |world| async move {
-            let host = world.host("broker");
-            let mut broker = Broker::on(&host);
+            let mut broker = Broker::new(&world);
             broker.create_log(0, &of_replica);
             broker.create_log(1, &[1, 1]);
             let record = broker.assignment(&[NODE, OTHER], 2, 2).to_record(TOPIC, 0, MetadataVersion::NEWEST);
             broker.image.apply(record.into(), &mut Delta::default()).unwrap();
             broker.replicas.settle_strays(&broker.image, false);
-            broker
-                .replicas
-                .apply(&Update { delta: Delta::of_all(&broker.image), image: Arc::new(broker.image.clone()) });
-
-            let (env, replicas) = (host.env(), Arc::new(broker.replicas));
-            env.spawn.task("confirmation", Box::pin(confirmation::run(env.clone(), Arc::downgrade(&replicas))));
-            world.sleep(Duration::from_secs(1)).await;
-            assert_eq!([0, 1].map(|index| broker.directories[index].strays_count()), [0, strays]);
+            assert_eq!(broker.logs(), (1, strays));
         });
     }
 }

@@ -49,7 +49,7 @@ impl LogCleaner {
             }
             let is_made_here = generation > 0 || compacted.iter().any(|range| range.contains(&base));
             let is_unlisted = is_made_here && !listed.contains(&(base, generation));
-            is_unlisted && !(kind == FileKind::Log && unlisted.keep_if_restored(base, generation))
+            is_unlisted && (kind != FileKind::Log || unlisted.keep_if_restored(base, generation) == Some(false))
         };
         let orphans = entries.iter().filter(|entry| !entry.is_dir && is_orphan(&entry.name));
         let orphans: Vec<PathBuf> = orphans.map(|entry| log.directory().join(&entry.name)).collect();

@@ -312,6 +312,10 @@ impl CleanerRun {
             }
             Ok(ControlFlow::Continue(()))
         })?;
+        if start == 0 {
+            // A crash may have left the files of an earlier run.
+            target.remove_files().map_err(CompactionError::Segment)?;
+        }
         // The file is created even if no record is retained, since every segment must have one.
         target.open_or_create().map_err(CompactionError::Segment)?;
         if !out.is_empty() {

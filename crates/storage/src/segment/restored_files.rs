@@ -148,10 +148,11 @@ impl UnlistedFiles {
         Self { listed: listed.into_iter().collect(), faulty, given_up: BTreeMap::new() }
     }
 
-    /// Sets this `.log` file aside if it may have records that the log lacks. Returns whether it may.
-    pub fn keep_if_restored(&mut self, base_offset: Offset, generation: u32) -> bool {
+    /// Sets this `.log` file aside if it may have records that the log lacks. Returns whether it may, or `None` if it
+    /// may and cannot be moved.
+    pub fn keep_if_restored(&mut self, base_offset: Offset, generation: u32) -> Option<bool> {
         if self.listed.binary_search_by_key(&(base_offset, generation), |it| (it.base_offset, it.generation)).is_ok() {
-            return false;
+            return Some(false);
         }
 
         let first = self.listed.first().expect("a log has a segment");
@@ -160,10 +161,7 @@ impl UnlistedFiles {
 
         // After a read error either file may have anything.
         let is_restored = self.has_lacked_records(&unlisted).unwrap_or(true);
-        if is_restored {
-            unlisted.set_restored_file_aside();
-        }
-        is_restored
+        (!is_restored || unlisted.set_restored_file_aside()).then_some(is_restored)
     }
 
     fn has_lacked_records(&mut self, unlisted: &Segment) -> Result<bool, SegmentError> {

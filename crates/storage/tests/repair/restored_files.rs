@@ -187,3 +187,11 @@ fn a_start_does_not_take_a_backup_within_the_active_segment_for_a_file_beyond_th
     replica.log.set_restored_batches_aside(Offset(i64::MAX));
     assert!(restored_files(&replica) == [backup]);
 }
+
+#[test]
+fn a_log_may_not_be_deleted_while_a_backup_in_its_directory_cannot_be_moved() {
+    let (replica, path, backup) = damaged();
+    env::disk::replace_file(&replica.test.disk, &path.with_extension("7.log"), &backup).unwrap();
+    replica.test.disk.inject(Fault::input_output(Call::Rename).times(u64::MAX));
+    assert_eq!(replica.log.set_restored_batches_aside(Offset(i64::MAX)), Offset::ZERO);
+}

@@ -39,14 +39,21 @@ impl Log {
         let state = self.state();
         let listed = state.files().segments.clone();
         let generation_max = listed.iter().map(|segment| segment.generation()).max().unwrap_or(0);
-        let may_be_of_repair = |generation: u32| state.compaction.pauses > 0 && generation == generation_max + 2;
+
+        // A log that stays may be repairing a segment, and may need any file within one that it keeps.
+        let is_partial = end < Offset(i64::MAX);
+        let may_be_of_repair =
+            |generation: u32| is_partial && state.compaction.pauses > 0 && generation > generation_max;
+        let end = if is_partial { listed[state.files().index_of(end)].base_offset() } else { end };
         let is_dropped = |base: Offset| state.files().dropped.iter().any(|segment| segment.base_offset() == base);
         files.retain(|(base, generation)| *base < end && !is_dropped(*base) && !may_be_of_repair(*generation));
         drop(state);
 
         let mut unlisted = UnlistedFiles::new(listed, faulty.to_vec());
         for (base_offset, generation) in files {
-            unlisted.keep_if_restored(base_offset, generation);
+            unlisted
+                .keep_if_restored(base_offset, generation)
+                .ok_or_else(|| io::Error::other("a file cannot be moved"))?;
         }
         Ok(())
     }

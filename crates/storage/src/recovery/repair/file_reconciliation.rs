@@ -120,7 +120,10 @@ impl LogRepair {
                 let is_kept = base > last && self.unsynced_truncation == Some(log.noted);
                 if is_kept {
                     self.take_out(&entry.name, kind)?;
-                } else if kind != FileKind::Log || base >= log.noted || !unlisted.keep_if_restored(base, generation) {
+                } else if kind != FileKind::Log
+                    || base >= log.noted
+                    || unlisted.keep_if_restored(base, generation) == Some(false)
+                {
                     self.env.disk.remove_file(&path).map_err(|error| self.io(error))?;
                 }
             }
