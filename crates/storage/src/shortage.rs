@@ -32,7 +32,7 @@ impl Shortage {
     /// Says what has run out for the log directory at `path`, and the remedy.
     pub fn describe(self, path: impl std::fmt::Display) -> String {
         match self {
-            Self::Bytes => format!("the disk of {path} is full: enlarge it, or lower the retention of topics"),
+            Self::Bytes => format!("the disk of {path} is full: enlarge it, or lower the retention.ms of topics"),
             Self::Descriptors => format!(
                 "no file in {path} can be opened, since the process has run out of file descriptors: raise its limit on \
                  open files (ulimit -n, LimitNOFILE)"
@@ -40,7 +40,9 @@ impl Shortage {
             Self::Inodes => format!(
                 "the disk of {path} has no free inodes: remove other files from it, enlarge it, or raise segment.bytes"
             ),
-            Self::Quota => format!("the disk quota for {path} is used up: raise it, or lower the retention of topics"),
+            Self::Quota => {
+                format!("the disk quota for {path} is used up: raise it, or lower the retention.ms of topics")
+            }
         }
     }
 }

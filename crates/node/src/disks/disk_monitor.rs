@@ -361,7 +361,7 @@ impl DiskStatus {
             _ if self.is_demoted => ("recovering", "its replicas rejoin the ISR if it stays good".to_owned()),
             (_, Some(Space { free_bytes, total_bytes, .. })) => {
                 let (free_mib, total_mib) = (free_bytes >> 20, total_bytes >> 20);
-                let remedy = "enlarge it, or lower the retention of topics";
+                let remedy = "enlarge it, or lower the retention.ms of topics";
                 ("nearly full", format!("{free_mib} of {total_mib} MiB are free; {remedy}"))
             }
             (_, None) => return None,

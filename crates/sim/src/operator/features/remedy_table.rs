@@ -38,7 +38,7 @@ pub enum Choice {
 pub const ACTIONS: &[(Action, &[&str])] = &[
     (Action::CreateFile("accept-loss"), &["accept-loss"]),
     (Action::CreateFile("drop-strays"), &["drop-strays"]),
-    (Action::LowerRetention, &["lower the retention of topics"]),
+    (Action::LowerRetention, &["lower the retention.ms of topics"]),
     (Action::MoveReplica, &["move it to another broker"]),
     (Action::RemoveSetAside, &["remove their directory"]),
     (Action::RepairDisk, &[
