@@ -15,7 +15,7 @@ use super::transaction_markers::rewrite_marker;
 use super::transactions::{CleanedTransactions, TransactionFindings};
 use super::{CompactionRules, LastBatches, OffsetMap};
 use crate::producer_state::AbortedTransaction;
-use crate::segment::{BatchPosition, Fault, FilePosition, Segment, SegmentError, SegmentSummary};
+use crate::segment::{BatchPosition, Fault, FilePosition, Segment, SegmentError, SegmentSummary, UnlistedFiles};
 
 /// The part of a log that a cleaner run compacts.
 pub struct CleanerInput {
@@ -313,8 +313,8 @@ impl CleanerRun {
             Ok(ControlFlow::Continue(()))
         })?;
         if start == 0 {
-            // A crash may have left the files of an earlier run.
-            target.remove_files().map_err(CompactionError::Segment)?;
+            let mut unlisted = UnlistedFiles::new(part.segments.iter().cloned(), Vec::new());
+            unlisted.clear_name_of(&target).map_err(CompactionError::Segment)?;
         }
         // The file is created even if no record is retained, since every segment must have one.
         target.open_or_create().map_err(CompactionError::Segment)?;

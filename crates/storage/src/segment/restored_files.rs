@@ -164,6 +164,14 @@ impl UnlistedFiles {
         (!is_restored || unlisted.set_restored_file_aside()).then_some(is_restored)
     }
 
+    /// Frees the name of a segment that is about to be written. A crash may have left its files, or a backup may have its name.
+    pub fn clear_name_of(&mut self, target: &Segment) -> Result<(), SegmentError> {
+        if self.keep_if_restored(target.base_offset, target.generation).is_none() {
+            return Err(target.error(FileKind::Log, io::Error::from(ErrorKind::AlreadyExists)));
+        }
+        target.remove_files()
+    }
+
     fn has_lacked_records(&mut self, unlisted: &Segment) -> Result<bool, SegmentError> {
         let runs = unlisted.intact_runs(std::slice::from_ref(&(Offset::ZERO..Offset(i64::MAX))))?;
         let offsets: Vec<_> = runs.into_iter().map(|run| run.offsets).collect();

@@ -195,3 +195,21 @@ fn a_log_may_not_be_deleted_while_a_backup_in_its_directory_cannot_be_moved() {
     replica.test.disk.inject(Fault::input_output(Call::Rename).times(u64::MAX));
     assert_eq!(replica.log.set_restored_batches_aside(Offset(i64::MAX)), Offset::ZERO);
 }
+
+#[test]
+fn a_backup_with_the_name_of_a_new_segment_is_not_overwritten() {
+    let (replica, path, backup) = damaged();
+    env::disk::replace_file(&replica.test.disk, &path.with_extension("2.log"), &backup).unwrap();
+    assert_eq!(replica.repair(&[], true), Ok(()));
+    assert!(restored_files(&replica) == std::slice::from_ref(&backup), "by the repair");
+
+    // The cleaner has looked for leftovers before it writes the next generation.
+    replica.test.run_for(Duration::from_secs(1));
+    let cleaned = path.with_extension("3.log");
+    env::disk::replace_file(&replica.test.disk, &cleaned, &backup).unwrap();
+    replica.log.learn_high_watermark(replica.log.ends().durable_end);
+    replica.log.configure(config());
+    replica.test.run_for(Duration::from_secs(1));
+    assert!(replica.log.compacted_end() > Offset(LOST));
+    assert!(restored_files(&replica) == [backup.clone(), backup], "by the cleaner");
+}

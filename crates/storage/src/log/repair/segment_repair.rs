@@ -18,7 +18,7 @@ use super::{
 use crate::Ticket;
 use crate::log::{CleanerPause, ReadError};
 use crate::range_set::unite;
-use crate::segment::{BatchPosition, FileKind, FilePosition, Segment, SegmentSummary, fault_of};
+use crate::segment::{BatchPosition, FileKind, FilePosition, Segment, SegmentSummary, UnlistedFiles, fault_of};
 
 pub struct SegmentRepair {
     damaged: DamagedSegment,
@@ -94,8 +94,11 @@ impl SegmentRepair {
 
         repair.check_log()?;
         repair.damaged.create_directory()?;
-        // A crash may have left the files of an earlier attempt.
-        repair.target.remove_files()?;
+
+        // Without a give-up the new segment gets all records that an earlier attempt has written.
+        let lacked = if may_give_up { log.faulty_ranges() } else { Vec::new() };
+        let listed = log.state().files().segments.clone();
+        UnlistedFiles::new(listed, lacked).clear_name_of(&repair.target)?;
         repair.target.create()?;
         Ok(repair)
     }
