@@ -221,9 +221,10 @@ fn a_cleaned_segment_whose_file_was_removed_replaces_nothing() {
     compact(&log);
     test.dir.compact();
     let cleaned = log.directory().join(file_name(Offset(0), 1, FileKind::Log));
-    while test.disk.remove_file(&cleaned).is_err() {
-        assert!(test.process.step_any(), "the cleaner creates its file");
+    while test.disk.visible(&cleaned).is_none_or(|content| content.is_empty()) {
+        assert!(test.process.step_any(), "the cleaner writes its file");
     }
+    test.disk.remove_file(&cleaned).unwrap();
     pass_seconds(&test, 5);
     assert!(crate::harness::contents(&log) == before);
 }
