@@ -42,6 +42,8 @@ pub struct Leader {
     partition_epoch: i32,
     /// The ISR proposed in a pending AlterPartition request. The controller may already have committed it.
     pending: Option<Replicas>,
+    /// How many ISR changes the controller has refused at this partition epoch.
+    refusals: u8,
     followers: SmallVec<[Follower; 2]>,
     /// The offset up to which the leader's own log is synced, or merely written if the topic has `durability=relaxed`.
     local_end: Offset,
@@ -205,6 +207,7 @@ impl Leader {
             isr: Replicas::new(),
             partition_epoch: i32::MIN,
             pending: None,
+            refusals: 0,
             followers: SmallVec::new(),
             local_end,
             high_watermark: high_watermark.min(local_end),
@@ -234,6 +237,7 @@ impl Leader {
         }
         self.partition_epoch = assignment.partition_epoch;
         self.forget_pending_isr();
+        self.refusals = 0;
         let before = std::mem::replace(&mut self.isr, assignment.isr.clone());
         self.back_off(|id| before.contains(&id) && !assignment.isr.contains(&id));
         self.replicas = assignment.replicas.clone();
@@ -407,7 +411,8 @@ impl Leader {
     }
 
     /// Returns the next ISR change to propose, if one is due and none is pending. The high watermark waits for the
-    /// proposed ISR from now on, unless the controller rejects it.
+    /// proposed ISR from now on, unless the controller rejects it. The changes that are due take turns then, since a
+    /// damaged follower may be refused for as long as it keeps an intact one from joining.
     pub fn next_isr_change(&mut self) -> Option<IsrChange> {
         if self.pending.is_some() {
             return None;
@@ -425,14 +430,11 @@ impl Leader {
                 && self.brokers.is_eligible(follower.id, broker_epoch)
                 && !self.is_kept_out(follower)
         };
-        let joined = self.followers.iter().find(joins).map(|follower| follower.id);
-        let isr: Replicas = match joined {
-            Some(id) => self.isr.iter().copied().chain([id]).collect(),
-            None => self.without_stalled(self.without_lagging()),
-        };
-        if isr == self.isr {
-            return None;
-        }
+        let expansions =
+            self.followers.iter().filter(joins).map(|it| self.isr.iter().copied().chain([it.id]).collect());
+        let shrunk = Some(self.without_stalled(self.without_lagging())).filter(|isr| *isr != self.isr);
+        let isr: Replicas = expansions.chain(shrunk).cycle().nth(self.refusals.into())?;
+
         let with_epoch = |id: &BrokerId| {
             let follower = self.followers.iter().find(|follower| follower.id == *id);
             let epoch = follower.map_or_else(|| self.brokers.epoch_of(*id), |follower| follower.broker_epoch);
@@ -443,7 +445,7 @@ impl Leader {
             leader_epoch: self.epoch,
             partition_epoch: self.partition_epoch,
             isr: isr.iter().map(with_epoch).collect(),
-            is_expansion: joined.is_some(),
+            is_expansion: isr.len() > self.isr.len(),
             is_recovering: false,
         };
         self.pending = Some(isr);
@@ -455,6 +457,7 @@ impl Leader {
         if partition_epoch == self.partition_epoch && outcome == IsrOutcome::Refused {
             let mut refused = self.pending.take().unwrap_or_default();
             refused.retain(|id| !self.isr.contains(id));
+            self.refusals = self.refusals.wrapping_add(1);
             self.back_off(|id| refused.contains(&id));
         }
     }

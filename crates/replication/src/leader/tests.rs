@@ -191,6 +191,26 @@ fn a_newcomer_counts_from_the_moment_in_which_it_is_proposed_and_a_leaver_until_
 }
 
 #[test]
+fn a_follower_that_the_controller_refuses_holds_up_no_other_isr_change() {
+    let refuse_next = |leader: &mut Leader| {
+        let change = leader.next_isr_change().expect("a change is due");
+        leader.isr_change_answered(0, IsrOutcome::Refused);
+        (members(&change), change.is_expansion)
+    };
+
+    let mut alone = leader(&[LEADER]);
+    fetch(&mut alone, FIRST, 10, 10, 101);
+    fetch(&mut alone, SECOND, 10, 10, 101);
+    let proposals = [(); 3].map(|()| refuse_next(&mut alone).0);
+    assert_eq!(proposals, [[LEADER, FIRST], [LEADER, SECOND], [LEADER, FIRST]]);
+
+    let mut with_lagging = leader(&[LEADER, SECOND]);
+    fetch(&mut with_lagging, FIRST, 10, 10, 140);
+    assert_eq!(refuse_next(&mut with_lagging), (vec![LEADER, SECOND, FIRST], true));
+    assert_eq!(refuse_next(&mut with_lagging), (vec![LEADER], false));
+}
+
+#[test]
 fn a_follower_joins_only_with_all_that_was_there_when_the_epoch_began() {
     let mut leader = leader(&[LEADER, FIRST]);
     leader.local_advanced(Offset(12));

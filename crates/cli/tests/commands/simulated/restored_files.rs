@@ -179,6 +179,9 @@ impl<'a> Case<'a> {
             }
             self.cluster.sleep(5).await;
         }
+
+        self.run(&format!("topic describe {}", self.topic)).await;
+        self.run("cluster health").await;
         Err("the repair does not end".to_owned())
     }
 
@@ -256,17 +259,24 @@ fn following_the_hints_ends_the_repair_with_the_true_outcomes_wherever_files_are
 
     // The seeds 40, 41 and 44 have each found a repair that did not end.
     let first_seed = number("OTTLA_SEED", 36);
+    (0..number("OTTLA_CLUSTERS", 1)).for_each(|cluster| repair_topics(first_seed + cluster * TOPICS));
+}
 
-    for first_seed in (0..number("OTTLA_CLUSTERS", 1)).map(|cluster| first_seed + cluster * TOPICS) {
-        println!("OTTLA_SEED={first_seed}");
-        with_brokers(3, &[], async move |cluster| {
-            let mut cases = join_all((first_seed..first_seed + TOPICS).map(|seed| Case::write(&cluster, seed))).await;
-            cluster.sleep(1).await;
-            cases.iter_mut().for_each(Case::back_up);
-            cluster.lose_batches(|broker| cases.iter().flat_map(|case| case.lost_headers(broker)).collect()).await;
+/// With the last of these seeds a damaged follower kept the intact one out of the ISR.
+#[test]
+fn the_repair_ends_if_only_a_follower_outside_the_isr_is_intact() {
+    repair_topics(2027010120442419);
+}
 
-            assert_all_pass(&cases, join_all(cases.iter().map(Case::repair)).await);
-            assert_all_pass(&cases, join_all(cases.iter().map(Case::check_each_replica)).await);
-        });
-    }
+fn repair_topics(first_seed: u64) {
+    println!("OTTLA_SEED={first_seed}");
+    with_brokers(3, &[], async move |cluster| {
+        let mut cases = join_all((first_seed..first_seed + TOPICS).map(|seed| Case::write(&cluster, seed))).await;
+        cluster.sleep(1).await;
+        cases.iter_mut().for_each(Case::back_up);
+        cluster.lose_batches(|broker| cases.iter().flat_map(|case| case.lost_headers(broker)).collect()).await;
+
+        assert_all_pass(&cases, join_all(cases.iter().map(Case::repair)).await);
+        assert_all_pass(&cases, join_all(cases.iter().map(Case::check_each_replica)).await);
+    });
 }
