@@ -12,6 +12,8 @@ use crate::range_set::unite;
 pub struct RecoverableBatches {
     pub(super) ranges: Vec<Range<Offset>>,
     batches: Vec<TransactionalBatch>,
+    /// The offsets that a copy has given up, and that no other has.
+    pub(super) given_up: Vec<Range<Offset>>,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -23,11 +25,11 @@ pub(super) struct TransactionalBatch {
 }
 
 impl RecoverableBatches {
-    /// Chunks must be added in the order of their offsets. What a copy has given up does not count, since the original
-    /// batches may come back instead, with other markers.
+    /// Chunks must be added in the order of their offsets. The markers that a copy has given up do not count, since the
+    /// original batches may come back instead.
     pub fn add(&mut self, checked: &CheckedChunk) {
         if checked.is_given_up() {
-            return;
+            return unite(&mut self.given_up, checked.chunk.offsets.clone());
         }
 
         unite(&mut self.ranges, checked.chunk.offsets.clone());

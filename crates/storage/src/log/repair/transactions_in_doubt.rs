@@ -16,6 +16,7 @@ use super::recoverable_batches::{RecoverableBatches, TransactionalBatch};
 use super::unseen_markers::{SearchEnd, search_from};
 use super::{RepairError, overlap};
 use crate::log::Log;
+use crate::range_set::unite;
 
 /// What an operator has said about the offsets that no copy has.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -84,6 +85,10 @@ pub(super) fn find(
     });
     let mut search = MarkerSearch { unended: in_doubt.map(|it| (it.producer_id, it)).collect_map(), ended: Vec::new() };
 
+    // This log cannot take what a copy has given up until the earlier ranges are settled, so it must not wait for that.
+    let mut all_lost = recoverable.given_up.clone();
+    stated.ranges.iter().for_each(|range| unite(&mut all_lost, range.clone()));
+
     search.apply_listed_aborts(log, lost);
     let mut from = lost.end;
     while !search.unended.is_empty() {
@@ -96,7 +101,7 @@ pub(super) fn find(
             SearchEnd::Unread => return Err(RepairError::Postponed("later records cannot be read now")),
             SearchEnd::Faulty(range) => {
                 let faulty = range.start.max(from)..range.end.min(log.ends().log_end);
-                search.apply_faulty_range(log, &faulty, stated, recoverable);
+                search.apply_faulty_range(log, &faulty, &all_lost, recoverable);
                 from = range.end;
             }
         }
@@ -151,13 +156,6 @@ pub(super) fn plan_markers(
         }
     }
     Some(plan)
-}
-
-impl StatedLoss {
-    fn covers(&self, offsets: &Range<Offset>) -> bool {
-        let covered = self.ranges.iter().filter_map(|range| overlap(range, offsets));
-        covered.map(|range| range.end - range.start).sum::<i64>() >= offsets.end - offsets.start
-    }
 }
 
 impl TransactionInDoubt {
@@ -236,26 +234,27 @@ impl MarkerSearch {
         &mut self,
         log: &Log,
         faulty: &Range<Offset>,
-        stated: &StatedLoss,
+        all_lost: &[Range<Offset>],
         recoverable: &RecoverableBatches,
     ) {
         let mut next = faulty.start;
         for offsets in recoverable.ranges.iter().filter_map(|range| overlap(range, faulty)) {
-            self.pass_damage(log, &(next..offsets.start), stated);
+            self.pass_damage(log, &(next..offsets.start), all_lost);
             recoverable.within(&offsets).iter().for_each(|batch| self.apply(batch));
             next = offsets.end;
         }
-        self.pass_damage(log, &(next..faulty.end), stated);
+        self.pass_damage(log, &(next..faulty.end), all_lost);
     }
 
-    fn pass_damage(&mut self, log: &Log, damage: &Range<Offset>, stated: &StatedLoss) {
+    fn pass_damage(&mut self, log: &Log, damage: &Range<Offset>, all_lost: &[Range<Offset>]) {
         if damage.is_empty() {
             return;
         }
 
+        let is_lost = all_lost.iter().any(|lost| lost.start <= damage.start && damage.end <= lost.end);
         let lookaheads = self.unended.values_mut().map(|transaction| &mut transaction.lookahead);
         for lookahead in lookaheads.filter(|it| it.damage_behind_records.is_none()) {
-            lookahead.has_unknown_batches |= !stated.covers(damage);
+            lookahead.has_unknown_batches |= !is_lost;
             match lookahead.records {
                 Some(_) => lookahead.damage_behind_records = Some(damage.start),
                 None => _ = lookahead.damage_before_records.get_or_insert(damage.start),
