@@ -99,15 +99,17 @@ impl Moves {
     }
 
     /// Starts a move once the replica's previous one is committed. Kafka never refuses a request for that reason.
+    /// `start` is told whether it will be called again if it is busy.
     pub(crate) async fn start_when_free(
         &self,
         asked_at: Instant,
-        start: impl Fn() -> Result<(), MoveError>,
+        start: impl Fn(bool) -> Result<(), MoveError>,
     ) -> Result<(), MoveError> {
         let mut result = Err(MoveError::Busy);
         self.until(|| {
-            result = start();
-            result != Err(MoveError::Busy) || self.env.clock.now() >= asked_at + COMMIT_WAIT_MAX
+            let may_wait = self.env.clock.now() < asked_at + COMMIT_WAIT_MAX;
+            result = start(may_wait);
+            result != Err(MoveError::Busy) || !may_wait
         })
         .await;
         result

@@ -194,16 +194,9 @@ impl Partition {
         let before = self.switch(copy);
         tracing::info!(partition = %self.name(), to = %self.directory().path().display(), "the replica has moved");
         assert!(!Arc::ptr_eq(&before.log, &self.log()), "the log that is deleted is not the replica's");
-        if self.is_offline() {
-            return true;
-        }
-
-        let lacks_records = |log: &Log| !log.faulty_ranges().is_empty() || log.has_got_given_up_batches();
-        if lacks_records(&before.log) || lacks_records(&self.log()) {
+        if !self.is_offline() {
+            // After a crash, startup finds the old log and deletes it.
             moves.strays.add_source_of_move((*before).clone(), &self.log(), self.matched_epoch());
-        } else {
-            // The deletion is not awaited: after a crash, startup finds the old log and deletes it.
-            drop(before.directory.delete_log(&before.log));
         }
         true
     }

@@ -469,7 +469,14 @@ impl Replicas {
         wanted: &LogDir,
         asked_at: Instant,
     ) -> Result<(), MoveError> {
-        let start = || partition.move_to(wanted, self.directories().offline_count() > 0, &self.moves);
+        let id = (partition.topic_id(), partition.name().partition);
+        let start = |may_wait: bool| {
+            // After a crash, the source of the last move would look like a log whose partition was created again.
+            if may_wait && self.strays.is_about_to_delete(id, wanted) {
+                return Err(MoveError::Busy);
+            }
+            partition.move_to(wanted, self.directories().offline_count() > 0, &self.moves)
+        };
         self.moves.start_when_free(asked_at, start).await
     }
 

@@ -10,7 +10,7 @@ use metadata::damage_report::DamageReport;
 use metadata::{Image, Partition as Assignment, PartitionId};
 use planted_bugs::planted;
 use record::{BrokerId, LeaderEpoch, TopicId};
-use storage::{KeptStray, Log};
+use storage::{KeptStray, Log, LogDir};
 use tokio::sync::Notify;
 
 use crate::confirmation::{Confirmation, Confirmers};
@@ -39,6 +39,8 @@ pub(crate) struct WaitingStray {
     /// The last leader epoch in which the log is known to have been a prefix of the leader's.
     matched_epoch: LeaderEpoch,
     confirmation: Arc<Confirmation>,
+    /// Unlike the copy of an abandoned move, such a log has no mark on the disk.
+    is_source_of_move: bool,
 }
 
 /// Why a log is no longer needed.
@@ -102,7 +104,7 @@ impl WaitingStrays {
         if copy.faulty_ranges().is_empty() {
             stray.confirmation.advance(stray.location.log.ends().log_end, self.node);
         }
-        self.insert(stray);
+        self.insert(WaitingStray { is_source_of_move: true, ..stray });
     }
 
     fn insert(&self, stray: WaitingStray) {
@@ -227,6 +229,16 @@ impl WaitingStrays {
         self.waiting.lock().get(&id_of(log)).into_iter().flatten().any(|it| Arc::ptr_eq(&it.location.log, log))
     }
 
+    /// Whether this directory has the source of a move that only waits to be searched for restored files.
+    pub fn is_about_to_delete(&self, id: PartitionId, directory: &LogDir) -> bool {
+        self.waiting.lock().get(&id).into_iter().flatten().any(|it| {
+            it.is_source_of_move
+                && it.location.directory.id() == directory.id()
+                && it.confirmation.unconfirmed().is_empty()
+                && !self.is_needed(&it.location.log)
+        })
+    }
+
     /// Counts the logs of removed replicas that wait for no ISR, but only for their confirmation.
     pub fn unconfirmed_count(&self) -> u64 {
         let is_witnessed = |it: &&WaitingStray| matches!(it.origin, Origin::Reassignment { is_witnessed: true, .. });
@@ -277,7 +289,8 @@ impl WaitingStray {
             Origin::Dropped => Confirmers::Isr,
             Origin::Reassignment { added, .. } => added.map_or(Confirmers::Isr, Confirmers::IsrWithAdded),
         };
-        Self { confirmation: Confirmation::of_log(&location, confirmers), location, origin, matched_epoch }
+        let confirmation = Confirmation::of_log(&location, confirmers);
+        Self { confirmation, location, origin, matched_epoch, is_source_of_move: false }
     }
 
     /// A log that was found at startup. Its latest epoch has no records if this broker led in it.

@@ -80,6 +80,7 @@ mod recovery;
 mod removal_horizons;
 pub mod retention;
 mod scrubber;
+mod searched_files;
 pub mod segment;
 pub mod segment_roll;
 pub mod set_aside_backups;

@@ -40,6 +40,8 @@ pub(crate) const SPARE_MARKER: &str = "marker.new";
 pub(crate) const COPY: &str = "copy";
 /// The marker file of a log that was written to beyond the end of a truncated or lost segment file.
 pub(crate) const MAY_HAVE_HOLES: &str = "may-have-holes";
+/// The file with the segment files that a log had when it was searched for restored batches, before its deletion.
+pub(crate) const SEARCHED_FILES: &str = "searched-files";
 /// The start of the name of a deleted log's directory, until that is removed. No topic's name has a tilde.
 pub(crate) const DELETED_PREFIX: &str = "deleted~";
 /// The subdirectory for orphaned logs and for committed records removed by truncation. Only operators read it.

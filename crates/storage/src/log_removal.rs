@@ -12,6 +12,7 @@ use env::sync::Mutex;
 use crate::log_dir_layout::DELETED_PREFIX;
 use crate::log_dir_shared_state::LogDirContext;
 use crate::page_cache_release::PageCacheRelease;
+use crate::searched_files;
 
 #[derive(Default)]
 pub(crate) struct Removals {
@@ -29,6 +30,8 @@ struct RemovalQueue {
 }
 
 pub(crate) enum RemovalStage {
+    /// Keeps the files that were put back after the log's search, and goes on with the given stage.
+    SetLaterFilesAside(Box<RemovalStage>),
     ReleasePageCache(Vec<PageCacheRelease>),
     List,
     Files(Vec<String>),
@@ -108,6 +111,14 @@ impl LogDirContext {
     fn advance_removal(&self, directory: &Path, stage: RemovalStage) -> io::Result<Option<RemovalStage>> {
         let disk = &*self.env.disk;
         let (removed, next) = match stage {
+            RemovalStage::SetLaterFilesAside(next) => match searched_files::set_later_files_aside(disk, directory) {
+                Ok(()) => (Ok(()), Some(*next)),
+                Err(error) => {
+                    let directory = directory.display();
+                    tracing::warn!(%directory, %error, "a deleted log may have restored files, and stays until the next start");
+                    (Ok(()), None)
+                }
+            },
             RemovalStage::ReleasePageCache(mut releases) => {
                 let rest = releases.pop().and_then(|release| release.step(disk, directory));
                 releases.extend(rest);

@@ -99,3 +99,25 @@ fn a_file_that_is_restored_behind_the_copy_to_another_directory_is_not_lost() {
         });
     }
 }
+
+#[test]
+fn the_source_of_a_directory_move_that_a_restart_has_resumed_is_searched_for_given_up_records() {
+    with_nodes(3, &[KEYS[0], "log.dirs=/a,/b"], |mut cluster| async move {
+        request_move(&cluster, 2, 0, "/a").await;
+        create_filled(&cluster, &[2]).await;
+        let backup = back_up(&cluster, 2, 2);
+        damage(&cluster, 2, 2..3);
+        give_up(&cluster, 2, &RepairTopic { topic: TOPIC.to_owned(), give_up: vec![(0, 2..3)], ..Default::default() })
+            .await;
+        begin_throttled_directory_move(&cluster).await;
+
+        cluster.stop(2).await;
+        cluster.start([2]).await.unwrap();
+        cluster.world.sleep(seconds(3.0)).await;
+        restore(&cluster, 2, &backup);
+        end_directory_move(&cluster).await;
+
+        cluster.world.sleep(seconds(30.0)).await;
+        assert_eq!((strays(&cluster, 2), is_set_aside(&cluster, 2, &backup)), (0, true));
+    });
+}

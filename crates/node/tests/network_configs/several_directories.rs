@@ -111,7 +111,7 @@ fn leaders_and_followers_move_on_every_broker_while_they_are_written() {
             while !is_only_in(&cluster, broker, 0, path) {
                 assert_eq!(produce(&cluster, 0).await, Ok(end));
                 end += 1;
-                assert!(end < 100, "the move to {path} on broker {broker} does not end");
+                assert!(end < 1000, "the move to {path} on broker {broker} does not end");
             }
         }
         expect_served(&cluster, 0, "/c", end).await;

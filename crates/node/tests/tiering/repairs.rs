@@ -699,6 +699,38 @@ fn a_follower_sets_aside_a_restored_record_that_the_leader_has_given_up() {
 
 /// The checksum does not cover the leader epoch, so the batch is faulty although it is intact, as in a refused file.
 #[test]
+fn a_file_that_is_put_back_below_the_local_start_is_set_aside_and_no_deleted_segment_is() {
+    for restarts in [false, true] {
+        with_bucket(3, "", move |mut cluster| async move {
+            cluster.create(TOPIC, &[2, 3], TIERED).await;
+            cluster.write(TOPIC, 7).await;
+            cluster.until_it_is(6, BucketCluster::tiered_end).await;
+
+            let disk = cluster.machines[&3].disk();
+            let path = cluster.log(3, TOPIC).directory().join("00000000000000000003.log");
+            let backup = disk.visible(&path).unwrap();
+            cluster.configure("local.retention.bytes=1").await;
+            cluster.until_it_is(false, |_| disk.visible(&path).is_some()).await;
+            cluster.sleep(3.0).await;
+            if restarts {
+                cluster.stop(3).await;
+            }
+
+            env::disk::replace_file(&cluster.machines[&3].disk(), &path, &backup).unwrap();
+            if restarts {
+                cluster.start([3]).await.unwrap();
+            }
+            cluster.write(TOPIC, 7).await;
+            cluster.until_it_is(true, |it| it.log(3, TOPIC).ends().log_start >= Offset(9)).await;
+
+            let disk = cluster.machines[&3].disk();
+            let set_aside = disk.files().into_iter().filter(|(path, _)| path.ends_with(".damaged"));
+            assert!(Vec::from_iter(set_aside.map(|(path, _)| disk.visible(path).unwrap())) == [backup]);
+        });
+    }
+}
+
+#[test]
 fn local_retention_sets_the_intact_batches_of_a_faulty_range_aside() {
     with_bucket(3, "", |cluster| async move {
         sim_cluster::fault_errors::CORRUPTION.expect();

@@ -110,7 +110,7 @@ impl Confirmation {
         self.has_saved_damage.store(true, Ordering::Relaxed);
     }
 
-    fn unconfirmed(&self) -> Range<Offset> {
+    pub fn unconfirmed(&self) -> Range<Offset> {
         let confirmed_end = self.progress.lock().confirmed_end;
         let Some(Location { log, .. }) = &self.old else { return confirmed_end..Offset(i64::MAX) };
         log.first_recoverable(confirmed_end)..log.ends().log_end

@@ -154,7 +154,7 @@ impl Attempt<'_> {
 
             // A full disk must not keep a restore from ending an ordinary loss.
             let segment = self.segment.clone();
-            let saved = self.blocking(move || segment.set_restored_batches_aside(&[offsets])).await?;
+            let saved = self.blocking(move || segment.copy_restored_batches_aside(&[offsets])).await?;
             if copies == OtherCopies::GivenUp {
                 saved?;
             }

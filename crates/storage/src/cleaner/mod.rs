@@ -107,7 +107,10 @@ impl LogCleaner {
 
     fn run(&mut self, log: Arc<Log>, mut run: Box<CleanerRun>) -> Next {
         // The offset map may have keys of the damaged records, whose older values may be all that is left of them.
-        if !log.state().faulty.is_empty() {
+        let is_damaged = !log.state().faulty.is_empty();
+        // The deletion of a stray would take the new segment for a restored file.
+        let is_stray = !log.state().is_configured;
+        if is_damaged || is_stray {
             return self.discard(run.unfinished().cloned());
         }
 

@@ -9,7 +9,7 @@ use record::Offset;
 
 use super::{CleanerStage, LogCleaner};
 use crate::log::{Log, LogState};
-use crate::segment::{FileKind, UnlistedFiles, parse_file_name};
+use crate::segment::{FileKind, UnlistedFile, UnlistedFiles, parse_file_name};
 
 impl LogCleaner {
     pub(super) fn wants_sweep(&self, log: &Log) -> bool {
@@ -49,7 +49,8 @@ impl LogCleaner {
             }
             let is_made_here = generation > 0 || compacted.iter().any(|range| range.contains(&base));
             let is_unlisted = is_made_here && !listed.contains(&(base, generation));
-            is_unlisted && (kind != FileKind::Log || unlisted.keep_if_restored(base, generation) == Some(false))
+            is_unlisted
+                && (kind != FileKind::Log || unlisted.keep_if_restored(base, generation) == UnlistedFile::Removable)
         };
         let orphans = entries.iter().filter(|entry| !entry.is_dir && is_orphan(&entry.name));
         let orphans: Vec<PathBuf> = orphans.map(|entry| log.directory().join(&entry.name)).collect();

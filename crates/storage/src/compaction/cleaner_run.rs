@@ -314,7 +314,7 @@ impl CleanerRun {
         })?;
         if start == 0 {
             let mut unlisted = UnlistedFiles::new(part.segments.iter().cloned(), Vec::new());
-            unlisted.clear_name_of(&target).map_err(CompactionError::Segment)?;
+            unlisted.make_way_for(&target).map_err(CompactionError::Segment)?;
         }
         // The file is created even if no record is retained, since every segment must have one.
         target.open_or_create().map_err(CompactionError::Segment)?;

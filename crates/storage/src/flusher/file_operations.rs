@@ -3,6 +3,7 @@
 //! durable. Each disk call is one step.
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use planted_bugs::planted;
@@ -17,6 +18,7 @@ use crate::log::Log;
 use crate::log::state::AppendGate;
 use crate::log_removal::{RemovalStage, is_in_use};
 use crate::page_cache_release::PageCacheRelease;
+use crate::searched_files;
 use crate::segment::Segment;
 
 /// A multi-step file operation in progress.
@@ -195,7 +197,13 @@ impl Flusher {
         }
 
         let releases = segments.iter().chain(&dropped).filter_map(|segment| PageCacheRelease::of(segment));
-        self.shared.remove_later(log.directory(), RemovalStage::first(releases.collect()));
+        let mut stage = RemovalStage::first(releases.collect());
+        if log.has_searched_files.load(Ordering::Relaxed) {
+            stage = RemovalStage::SetLaterFilesAside(stage.into());
+        } else {
+            searched_files::remove(&*self.shared.env.disk, &log.directory());
+        }
+        self.shared.remove_later(log.directory(), stage);
         self.has_unsynced_deletions = true;
     }
 
@@ -217,7 +225,10 @@ impl Flusher {
             }
             FileOperation::Unlink { log, mut removed } => {
                 let is_there = log.state().gate() != AppendGate::Deleted;
-                let Some(segment) = removed.pop_front().filter(|_| is_there) else { return Ok(Work::Done) };
+                let Some(segment) = removed.pop_front().filter(|_| is_there) else {
+                    log.state().end_unlinking();
+                    return Ok(Work::Done);
+                };
                 assert!(!log.state().files().holds(&segment), "a removed segment is no longer in the log");
                 self.remove_segment(&segment)?;
                 // A log whose segments were dropped before their first write has no directory.

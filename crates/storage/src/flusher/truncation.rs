@@ -481,6 +481,7 @@ fn finish_truncation(truncation: Truncation) {
     let Truncation { log, sender, .. } = truncation;
     let mut state = log.state();
     let end = state.ends().log_end;
+    state.end_unlinking();
     log.open_gate(&mut state);
     drop(state);
     resolve(sender, Ok(end));

@@ -83,6 +83,8 @@ pub struct Log {
     high_watermark: AtomicI64,
     /// See [`Self::has_got_given_up_batches`].
     has_got_given_up_batches: AtomicBool,
+    /// Whether this process has written the file `searched-files`, and has not served the log since.
+    pub(crate) has_searched_files: AtomicBool,
     state: Mutex<LogState>,
 }
 
@@ -113,6 +115,7 @@ impl Log {
             log_id,
             high_watermark: AtomicI64::new(high_watermark.0),
             has_got_given_up_batches: AtomicBool::new(false),
+            has_searched_files: AtomicBool::new(false),
             state: Mutex::new(state),
         })
     }

@@ -397,7 +397,7 @@ impl InspectedLog<'_> {
                     }
                 }
                 Some(_) => {}
-                None if entry.name == log_dir_layout::MAY_HAVE_HOLES => {}
+                None if [log_dir_layout::MAY_HAVE_HOLES, log_dir_layout::SEARCHED_FILES].contains(&&*entry.name) => {}
                 None => findings.push(Finding::of(path, "not made by the broker", Remedy::Nothing)),
             }
         }

@@ -62,7 +62,7 @@ pub(super) fn set_orphans_aside(
         let path = root.join(&entry.name);
         if plans.is_of_deleted_log(disk, &path, log_id < checkpointed_log_id) {
             shared.settings.reached(RareState::OrphanOfDeleted);
-            shared.remove_later(path.into(), RemovalStage::Directory);
+            shared.remove_later(path.into(), RemovalStage::SetLaterFilesAside(RemovalStage::Directory.into()));
             continue;
         }
         shared.settings.reached(RareState::OrphanSetAside);

@@ -101,6 +101,12 @@ impl RecoveryPlan {
         let first = bases().min();
         bases().any(|base| base <= self.log_start && Some(base) > first)
     }
+
+    /// The offsets of a tiered log below all files that the checkpoint lists. `None` if a reset may have left others.
+    pub fn remote_only_offsets(&self) -> Option<Range<Offset>> {
+        let first = self.entry.as_ref().filter(|_| !self.is_reset)?.segments.first()?;
+        Some(self.tiered_start?..first.base_offset)
+    }
 }
 
 impl JournaledRange {

@@ -1,6 +1,11 @@
 //! The names of segment files. They are the same as Kafka's, so that its tools work. A compacted segment also has a
 //! generation number in its name, so that it is never confused with the segment that it replaces.
 
+use std::io::{self, ErrorKind};
+use std::path::Path;
+
+use env::Disk;
+use env::collections::ColdSort;
 use record::Offset;
 
 /// The kinds of files that are named after an offset.
@@ -40,6 +45,20 @@ impl FileKind {
 pub fn file_name(base: Offset, generation: u32, kind: FileKind) -> String {
     let suffix = kind.suffix();
     if generation == 0 { format!("{:020}{suffix}", base.0) } else { format!("{:020}.{generation}{suffix}", base.0) }
+}
+
+/// The base offset and the generation of each `.log` file in a log's directory, in order (blocking).
+pub(crate) fn log_files(disk: &dyn Disk, directory: &Path) -> io::Result<Vec<(Offset, u32)>> {
+    let entries = match disk.read_dir(directory) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+        entries => entries?,
+    };
+
+    let names = entries.iter().filter(|entry| !entry.is_dir).filter_map(|entry| parse_file_name(&entry.name));
+    let logs = names.filter(|(.., kind)| *kind == FileKind::Log);
+    let mut files: Vec<_> = logs.map(|(base_offset, generation, _)| (base_offset, generation)).collect();
+    files.cold_sort();
+    Ok(files)
 }
 
 /// The inverse of `file_name`. Returns `None` for any other name.

@@ -99,6 +99,37 @@ fn the_deletion_of_a_log_keeps_a_file_that_was_put_back_after_its_search() {
 }
 
 #[test]
+fn a_file_that_is_put_back_after_the_search_outlasts_a_crash_at_any_step_of_the_deletion() {
+    for (is_given_up, is_put_back) in [(false, true), (true, true), (false, false), (true, false)] {
+        for steps in 0.. {
+            let (replica, path, backup) = damaged();
+            if is_given_up {
+                assert_eq!(replica.repair(&[], true), Ok(()));
+            }
+            replica.test.run_for(Duration::from_secs(1));
+            assert_eq!(replica.log.set_restored_batches_aside(Offset(i64::MAX)), Offset(i64::MAX));
+            if is_put_back {
+                env::disk::replace_file(&replica.test.disk, &path, &backup).unwrap();
+            }
+
+            let _ticket = replica.test.dir.delete_log(&replica.log);
+            let is_done = !(0..steps).all(|_| replica.test.process.step_any());
+            let test = Harness::on(replica.test.disk.kill(), quick()).unwrap();
+            test.run_for(Duration::from_secs(1));
+
+            let files = test.disk.files();
+            let has_backup = files.iter().any(|(path, _)| test.disk.visible(path).as_ref() == Some(&backup));
+            let has_set_aside = files.iter().any(|(path, _)| path.ends_with(".restored.damaged"));
+            assert!(if is_put_back { has_backup } else { !has_set_aside }, "{is_given_up} {is_put_back} {steps}");
+            if is_done {
+                assert!(steps > 3 && !files.iter().any(|(path, _)| path.ends_with(".log")));
+                break;
+            }
+        }
+    }
+}
+
+#[test]
 fn a_file_that_is_put_back_after_its_give_up_is_set_aside_before_its_log_is_deleted() {
     let (replica, path, backup) = damaged();
     assert_eq!(replica.repair(&[], true), Ok(()));

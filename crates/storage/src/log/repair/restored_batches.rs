@@ -1,14 +1,16 @@
 //! Saves the intact batches that a log's files have within its faulty ranges, before those files are deleted. The log has
 //! refused them or has not verified them yet, and the other copies may have given their offsets up.
-use std::io::{self, ErrorKind};
+use std::io;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
+use env::collections::Collect;
 use record::{Offset, Timestamp};
 
 use super::{DamagedSegment, RepairError, overlap};
-use crate::Log;
-use crate::segment::{FileKind, IntactRun, Segment, SegmentSummary, UnlistedFiles, parse_file_name};
+use crate::segment::{IntactRun, Segment, SegmentSummary, UnlistedFile, UnlistedFiles, log_files, segments_with};
+use crate::{Log, searched_files};
 
 /// A file with more runs of such batches is saved from the first run to the last.
 const RUNS_MAX: usize = 16;
@@ -18,14 +20,19 @@ impl Log {
     /// must have the log's readable records there, since a file whose batches cannot be copied is moved.
     pub fn set_restored_batches_aside(self: &Arc<Self>, end: Offset) -> Offset {
         let faulty: Vec<_> = self.faulty_ranges().iter().filter_map(|it| overlap(it, &(Offset::ZERO..end))).collect();
+        if end == Offset(i64::MAX) {
+            // A full disk must free the log without it.
+            _ = self.record_searched_files(&faulty);
+        }
         if self.set_unlisted_files_aside(&faulty, end).is_err() {
             return self.ends().log_start.min(end);
         }
 
         let mut deletable_end = end;
-        for segment in self.segments_with(&faulty) {
+        let with_faulty_ranges = segments_with(self.state().files().segments.iter(), &faulty);
+        for segment in with_faulty_ranges {
             let damaged = DamagedSegment { log: self.clone(), segment };
-            if !damaged.save_before_deletion(&faulty, end) {
+            if !damaged.clear_for_deletion(&faulty, end) {
                 deletable_end = deletable_end.min(damaged.base_offset());
             }
         }
@@ -34,7 +41,7 @@ impl Log {
 
     /// Sets the files below `end` aside that are no segments of the log, and have records that it lacks (blocking).
     fn set_unlisted_files_aside(&self, faulty: &[Range<Offset>], end: Offset) -> io::Result<()> {
-        let mut files = self.log_files()?;
+        let mut files = log_files(&*self.shared.env.disk, &self.directory)?;
 
         let state = self.state();
         let listed = state.files().segments.clone();
@@ -45,49 +52,53 @@ impl Log {
         let may_be_of_repair =
             |generation: u32| is_partial && state.compaction.pauses > 0 && generation > generation_max;
         let end = if is_partial { listed[state.files().index_of(end)].base_offset() } else { end };
-        let is_dropped = |base: Offset| state.files().dropped.iter().any(|segment| segment.base_offset() == base);
+        let first_dropped = state.files().dropped.first().map(|segment| segment.base_offset());
+        let dropped_from = state.files().unlinking_from.or(first_dropped);
+        let is_dropped = |base: Offset| dropped_from.is_some_and(|from| from <= base && base < listed[0].base_offset());
         files.retain(|(base, generation)| *base < end && !is_dropped(*base) && !may_be_of_repair(*generation));
         drop(state);
 
-        let mut unlisted = UnlistedFiles::new(listed, faulty.to_vec());
+        // Below the local start only the bucket knows which offsets were given up.
+        let remote_only = Some(self.ends().tiered_start..listed[0].base_offset()).filter(|it| !it.is_empty());
+        let lacked = remote_only.into_iter().chain(faulty.iter().cloned()).collect();
+        let mut unlisted = UnlistedFiles::new(listed, lacked);
         for (base_offset, generation) in files {
-            unlisted
-                .keep_if_restored(base_offset, generation)
-                .ok_or_else(|| io::Error::other("a file cannot be moved"))?;
+            if !unlisted.is_listed(base_offset, generation)
+                && unlisted.keep_if_restored(base_offset, generation) == UnlistedFile::Stuck
+            {
+                return Err(io::Error::other("a file cannot be moved"));
+            }
         }
         Ok(())
     }
 
-    /// The segments that stand for any of these offsets. The last one also stands for those behind the log's end.
-    fn segments_with(&self, ranges: &[Range<Offset>]) -> Vec<Arc<Segment>> {
+    /// Lets the removal of the directory tell which files were put back after the search (blocking).
+    fn record_searched_files(&self, faulty: &[Range<Offset>]) -> io::Result<()> {
+        let disk = &*self.shared.env.disk;
+        let mut files = log_files(disk, &self.directory)?.into_iter().map(|file| (file, true)).collect_map();
+
         let state = self.state();
         let segments = &state.files().segments;
-        let ends = segments.iter().skip(1).map(|next| next.base_offset()).chain([Offset(i64::MAX)]);
+        let name_of = |segment: &Arc<Segment>| (segment.base_offset(), segment.generation());
+        files.extend(segments.iter().chain(&state.files().dropped).map(|segment| (name_of(segment), false)));
+        files.extend(segments_with(segments.iter(), faulty).iter().map(|segment| (name_of(segment), true)));
+        drop(state);
 
-        let has_any = |offsets: Range<Offset>| ranges.iter().any(|range| overlap(range, &offsets).is_some());
-        let wanted = segments.iter().zip(ends).filter(|(segment, end)| has_any(segment.base_offset()..*end));
-        wanted.map(|(segment, _)| segment.clone()).collect()
+        searched_files::write(disk, &self.directory, &files)?;
+        self.has_searched_files.store(true, Ordering::Relaxed);
+        Ok(())
     }
 
     /// The files that begin at any of these offsets, and whose creation the journal has lost (blocking).
     pub(super) fn unrecorded_segments(&self, ranges: &[Range<Offset>]) -> io::Result<Vec<Arc<Segment>>> {
-        let first_files = self.log_files()?.into_iter().filter(|(_, generation)| *generation == 0);
+        let first_files =
+            log_files(&*self.shared.env.disk, &self.directory)?.into_iter().filter(|(_, generation)| *generation == 0);
 
         let state = self.state();
         let is_listed = |base: Offset| state.files().segments[state.files().index_of(base)].base_offset() == base;
         let is_unrecorded = |base: &Offset| ranges.iter().any(|range| range.contains(base)) && !is_listed(*base);
         let bases = first_files.map(|(base, _)| base).filter(is_unrecorded);
         Ok(bases.map(|base| self.make_segment(state.config(), SegmentSummary::empty(base, Timestamp::NONE))).collect())
-    }
-
-    /// The base offset and the generation of each `.log` file in the log's directory (blocking).
-    fn log_files(&self) -> io::Result<Vec<(Offset, u32)>> {
-        let entries = match self.shared.env.disk.read_dir(&self.directory) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-            entries => entries?,
-        };
-        let names = entries.iter().filter_map(|entry| parse_file_name(&entry.name));
-        Ok(names.filter(|(.., kind)| *kind == FileKind::Log).map(|(base, generation, _)| (base, generation)).collect())
     }
 }
 
@@ -102,7 +113,7 @@ impl DamagedSegment {
     }
 
     /// Copies the intact batches at these offsets to `set-aside/` (blocking).
-    pub fn set_restored_batches_aside(&self, offsets: &[Range<Offset>]) -> Result<(), RepairError> {
+    pub fn copy_restored_batches_aside(&self, offsets: &[Range<Offset>]) -> Result<(), RepairError> {
         self.with_unrecorded_segments()?.iter().try_for_each(|file| file.copy_batches_aside(offsets))
     }
 
@@ -112,8 +123,8 @@ impl DamagedSegment {
         Ok(segments.map(|segment| Self { log: self.log.clone(), segment }).collect())
     }
 
-    /// Returns whether the file's records below `end` may be deleted.
-    fn save_before_deletion(&self, faulty: &[Range<Offset>], end: Offset) -> bool {
+    /// Saves the file's batches within the `faulty` ranges. Returns whether its records below `end` may be deleted.
+    fn clear_for_deletion(&self, faulty: &[Range<Offset>], end: Offset) -> bool {
         let Self { log, segment } = self;
         if segment.has_changed_since_saved() == Some(false) {
             return true;

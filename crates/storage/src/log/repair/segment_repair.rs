@@ -98,7 +98,7 @@ impl SegmentRepair {
         // Without a give-up the new segment gets all records that an earlier attempt has written.
         let lacked = if may_give_up { log.faulty_ranges() } else { Vec::new() };
         let listed = log.state().files().segments.clone();
-        UnlistedFiles::new(listed, lacked).clear_name_of(&repair.target)?;
+        UnlistedFiles::new(listed, lacked).make_way_for(&repair.target)?;
         repair.target.create()?;
         Ok(repair)
     }

@@ -632,6 +632,7 @@ impl LogState {
         self.tail.truncate(Offset(i64::MIN), budget);
         let mut removed: VecDeque<_> = std::mem::take(&mut self.files.dropped).into();
         removed.append(&mut self.files.segments);
+        self.files.unlinking_from = removed.front().map(|segment| segment.base_offset());
         self.files.segments.push_back(segment);
         self.files.sealed_below = base;
         self.files.durable_segment = None;
@@ -676,7 +677,13 @@ impl LogState {
         let dropped = std::mem::take(&mut self.files.dropped).into_iter();
         let (gone, later): (Vec<_>, Vec<_>) = dropped.partition(|segment| segment.base_offset() < base);
         self.files.dropped = later;
+        self.files.unlinking_from = gone.first().map(|segment| segment.base_offset());
         gone.into()
+    }
+
+    /// The files of [`Self::take_dropped`] or [`Self::restart`] are gone.
+    pub fn end_unlinking(&mut self) {
+        self.files.unlinking_from = None;
     }
 
     /// Replaces the segments that begin in `range` with a compacted segment, and returns them.

@@ -14,6 +14,8 @@ pub(crate) struct LogFiles {
     /// Segments below the log start offset. Their files are kept until both checkpoint files have the producer state
     /// that resulted from their batches.
     pub dropped: Vec<Arc<Segment>>,
+    /// The base offset of the first of the former segments whose files are being removed.
+    pub unlinking_from: Option<Offset>,
     /// Segments that begin below this offset are full, and their indexes are complete.
     pub sealed_below: Offset,
     pub directory: DirectoryState,
@@ -36,6 +38,7 @@ impl LogFiles {
         Self {
             segments,
             dropped: Vec::new(),
+            unlinking_from: None,
             sealed_below,
             directory: DirectoryState::default(),
             has_unsynced_names: false,

@@ -11,7 +11,7 @@ use crate::hole_marker;
 use crate::log::damaged_offset_ranges::mark;
 use crate::recovery::plan::RecoveryPlan;
 use crate::recovery::segment_file_check::missing_ranges;
-use crate::segment::{FileKind, Segment, SegmentSummary, UnlistedFiles, parse_file_name};
+use crate::segment::{FileKind, Segment, SegmentSummary, UnlistedFile, UnlistedFiles, log_files, parse_file_name};
 use crate::set_aside_backups::move_file;
 
 impl LogRepair {
@@ -122,7 +122,7 @@ impl LogRepair {
                     self.take_out(&entry.name, kind)?;
                 } else if kind != FileKind::Log
                     || base >= log.noted
-                    || unlisted.keep_if_restored(base, generation) == Some(false)
+                    || unlisted.keep_if_restored(base, generation) == UnlistedFile::Removable
                 {
                     self.env.disk.remove_file(&path).map_err(|error| self.io(error))?;
                 }
@@ -133,8 +133,14 @@ impl LogRepair {
 
     pub(super) fn dropped(&self, log: &LogInRepair) -> Result<Vec<Arc<Segment>>, OpenError> {
         let first = log.segments[0].base_offset();
+        let mut unlisted = UnlistedFiles::new(log.segments.iter().cloned(), vec![self.remote_only.clone()]);
         let mut dropped: Vec<Arc<Segment>> = Vec::new();
         for (base, generation) in self.files()?.into_iter().filter(|(base, _)| *base < first) {
+            let is_put_back = !self.remote_only.is_empty() && base < self.remote_only.end;
+            if is_put_back && unlisted.keep_if_restored(base, generation) != UnlistedFile::Removable {
+                continue;
+            }
+
             let summary = SegmentSummary { generation, ..SegmentSummary::empty(base, Timestamp::NONE) };
             let segment = self.segment(summary);
             let Some(other) = dropped.pop_if(|last| last.base_offset() == base) else {
@@ -158,14 +164,6 @@ impl LogRepair {
 
     /// The base offsets and generations of all segment files, in order.
     fn files(&self) -> Result<Vec<(Offset, u32)>, OpenError> {
-        let entries = match self.env.disk.read_dir(&self.directory) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-            other => other.map_err(|error| self.io(error))?,
-        };
-        let log_file = |name: &str| parse_file_name(name).filter(|(.., kind)| *kind == FileKind::Log);
-        let files = entries.iter().filter(|entry| !entry.is_dir).filter_map(|entry| log_file(&entry.name));
-        let mut files: Vec<_> = files.map(|(base, generation, _)| (base, generation)).collect();
-        files.sort_unstable();
-        Ok(files)
+        log_files(&*self.env.disk, &self.directory).map_err(|error| self.io(error))
     }
 }

@@ -90,6 +90,8 @@ pub(crate) struct LogRepair {
     faulty: Vec<Range<Offset>>,
     /// Base offsets and generations of the segments that the checkpoint and the journal know.
     known: Vec<(Offset, u32)>,
+    /// The offsets of a tiered log whose files were gone before the checkpoint. Any file there has been put back.
+    remote_only: Range<Offset>,
     /// Whether the journal may have lost the log's last records, so that batches beyond its recorded end are kept.
     pub salvages: bool,
     /// The direct writes that this recovery or an earlier one has not found.
@@ -151,6 +153,7 @@ impl LogRepair {
                 .flat_map(|entry| &entry.segments)
                 .map(|it| (it.base_offset, it.generation))
                 .collect(),
+            remote_only: plan.remote_only_offsets().unwrap_or(Offset::ZERO..Offset::ZERO),
             salvages: false,
             missing_writes: Vec::new(),
             has_direct_writes: plan.ranges.iter().any(|range| matches!(range.source, RangeSource::Direct { .. })),
