@@ -94,7 +94,6 @@ impl LogRegistry {
         let is_restored = !state.by_topic.contains_key(&key) && state.strays.remove(&log.log_id());
         if is_restored {
             state.by_topic.insert(key, log.log_id());
-            log.has_searched_files.store(false, std::sync::atomic::Ordering::Relaxed);
         }
         is_restored
     }

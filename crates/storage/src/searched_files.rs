@@ -27,9 +27,10 @@ pub(crate) fn write(disk: &dyn Disk, directory: &Path, files: &BTreeMap<(Offset,
     replace_file(disk, &directory.join(SEARCHED_FILES), files.iter().map(line).collect::<String>().as_bytes())
 }
 
-/// A log that has been served since its search has newer files of its own.
+/// A log that is served again gets newer files of its own. The sync of their names makes this removal durable.
 pub(crate) fn remove(disk: &dyn Disk, directory: &Path) {
-    _ = disk.remove_file(&directory.join(SEARCHED_FILES));
+    let path = directory.join(SEARCHED_FILES);
+    _ = disk.status(&path).and_then(|_| disk.remove_file(&path));
 }
 
 /// Moves the segment files that are new or have changed to `set-aside/`. After an error the directory must stay.

@@ -3,7 +3,6 @@
 //! durable. Each disk call is one step.
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use planted_bugs::planted;
@@ -18,7 +17,6 @@ use crate::log::Log;
 use crate::log::state::AppendGate;
 use crate::log_removal::{RemovalStage, is_in_use};
 use crate::page_cache_release::PageCacheRelease;
-use crate::searched_files;
 use crate::segment::Segment;
 
 /// A multi-step file operation in progress.
@@ -198,10 +196,8 @@ impl Flusher {
 
         let releases = segments.iter().chain(&dropped).filter_map(|segment| PageCacheRelease::of(segment));
         let mut stage = RemovalStage::first(releases.collect());
-        if log.has_searched_files.load(Ordering::Relaxed) {
+        if log.state().has_searched_files {
             stage = RemovalStage::SetLaterFilesAside(stage.into());
-        } else {
-            searched_files::remove(&*self.shared.env.disk, &log.directory());
         }
         self.shared.remove_later(log.directory(), stage);
         self.has_unsynced_deletions = true;

@@ -83,8 +83,6 @@ pub struct Log {
     high_watermark: AtomicI64,
     /// See [`Self::has_got_given_up_batches`].
     has_got_given_up_batches: AtomicBool,
-    /// Whether this process has written the file `searched-files`, and has not served the log since.
-    pub(crate) has_searched_files: AtomicBool,
     state: Mutex<LogState>,
 }
 
@@ -115,7 +113,6 @@ impl Log {
             log_id,
             high_watermark: AtomicI64::new(high_watermark.0),
             has_got_given_up_batches: AtomicBool::new(false),
-            has_searched_files: AtomicBool::new(false),
             state: Mutex::new(state),
         })
     }
@@ -192,6 +189,13 @@ impl Log {
         state.configure(config);
         if state.concerns_cleaner() {
             self.shared.cleanable.insert(self.log_id);
+        }
+
+        let was_searched = std::mem::take(&mut state.has_searched_files);
+        drop(state);
+        if was_searched {
+            let (disk, directory) = (self.shared.env.disk.clone(), self.directory());
+            drop(self.shared.read_later(move || crate::searched_files::remove(&*disk, &directory)));
         }
     }
 

@@ -24,6 +24,7 @@ use crate::log_registry::LogRegistry;
 use crate::missing_writes::{MissingWrite, MissingWrites};
 use crate::producer_memory::RecoveryBudget;
 use crate::producer_state::ProducerState;
+use crate::searched_files;
 use crate::segment::{IndexSettings, OpenFiles, Segment};
 use crate::settings::Durability;
 
@@ -58,6 +59,9 @@ pub(super) fn repair_all(
     for (log_id, mut plan) in plans.logs {
         let missing_writes = missed_before.of_log(log_id).cloned().collect();
         let directory: Arc<Path> = shared.path.join(log_dir_layout::log_dir_name(&plan.name, plan.log_id)).into();
+        // A stray that has outlasted its search is searched again.
+        searched_files::remove(&*shared.env.disk, &directory);
+
         let is_relaxed = plan.durability == Durability::Relaxed;
         let has_dropped = plan.drops_segments();
         let salvages = may_have_lost_batches(&*shared.env.disk, &directory, &plan);

@@ -107,6 +107,7 @@ fn a_file_that_is_put_back_after_the_search_outlasts_a_crash_at_any_step_of_the_
                 assert_eq!(replica.repair(&[], true), Ok(()));
             }
             replica.test.run_for(Duration::from_secs(1));
+            replica.test.dir.keep_stray(&replica.log);
             assert_eq!(replica.log.set_restored_batches_aside(Offset(i64::MAX)), Offset(i64::MAX));
             if is_put_back {
                 env::disk::replace_file(&replica.test.disk, &path, &backup).unwrap();
@@ -125,6 +126,37 @@ fn a_file_that_is_put_back_after_the_search_outlasts_a_crash_at_any_step_of_the_
                 assert!(steps > 3 && !files.iter().any(|(path, _)| path.ends_with(".log")));
                 break;
             }
+        }
+    }
+}
+
+#[test]
+fn the_new_segments_of_a_searched_stray_that_is_served_again_go_with_its_log() {
+    for served in ["before the search", "after the search", "after a restart"] {
+        for steps in 0..30 {
+            let mut replica = Replica::plain(1);
+            if served != "before the search" {
+                replica.test.dir.keep_stray(&replica.log);
+            }
+            replica.log.set_restored_batches_aside(Offset(i64::MAX));
+            if served == "after a restart" {
+                replica = Replica::on(replica.test.disk.kill());
+            }
+            replica.test.dir.restore_stray(&replica.log);
+            replica.log.configure(uncompacted());
+
+            let files_before = replica.segment_files().len();
+            for bytes in (25..35).map(|tag| batch(tag, 1, 220)) {
+                replica.log.append(&checked(&bytes), &bytes, LeaderEpoch(2), NOW).unwrap();
+            }
+            replica.test.run_for(Duration::from_secs(1));
+            assert!(replica.segment_files().len() > files_before);
+
+            let _ticket = replica.test.dir.delete_log(&replica.log);
+            (0..steps).for_each(|_| _ = replica.test.process.step_any());
+            let test = Harness::on(replica.test.disk.kill(), quick()).unwrap();
+            test.run_for(Duration::from_secs(1));
+            assert!(!test.disk.files().iter().any(|(path, _)| path.ends_with(".damaged")), "{served}, {steps} steps");
         }
     }
 }

@@ -3,7 +3,6 @@
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use env::collections::Collect;
 use record::{Offset, Timestamp};
@@ -85,7 +84,14 @@ impl Log {
         drop(state);
 
         searched_files::write(disk, &self.directory, &files)?;
-        self.has_searched_files.store(true, Ordering::Relaxed);
+
+        // The stray may have become the replica again meanwhile.
+        let mut state = self.state();
+        state.has_searched_files = !state.is_configured;
+        if state.is_configured {
+            drop(state);
+            searched_files::remove(disk, &self.directory);
+        }
         Ok(())
     }
 

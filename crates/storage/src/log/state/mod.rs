@@ -45,6 +45,8 @@ pub(crate) struct LogState {
     config: LogConfig,
     /// Whether the topic's configuration has been applied. Until then retention deletes nothing.
     pub is_configured: bool,
+    /// Whether the log is a stray with the file `searched-files`.
+    pub has_searched_files: bool,
     /// The first offset that the topic's table may lack.
     pub table_position: Offset,
     /// Whether the disk is too full for retention and compaction to wait for the table.
@@ -116,6 +118,7 @@ impl LogState {
             stays_below: Offset(i64::MAX),
             config,
             is_configured: false,
+            has_searched_files: false,
             table_position: Offset::ZERO,
             is_hold_lifted: false,
             listener: None,
