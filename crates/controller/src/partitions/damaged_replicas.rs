@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
+use env::Instant;
 use metadata::damage_report::{DamageReport, covers, intersection};
 use metadata::{Image, Partition, PartitionId, Replicas, directory_id};
 use record::{BrokerId, Offset};
@@ -14,13 +16,34 @@ use super::{PartitionUpdater, can_lead};
 use crate::controller_result::ImageDraft;
 use crate::controller_state::ControllerState;
 
-/// The last report of each broker that this controller has had a heartbeat from.
 #[derive(Clone, Default)]
-pub struct DamageReports(BTreeMap<BrokerId, Arc<DamageReport>>);
+pub struct DamageReports {
+    /// The last report of each broker that this controller has had a heartbeat from.
+    reports: BTreeMap<BrokerId, Arc<DamageReport>>,
+    /// The broker epoch of each report, and since when it has been the same in that epoch.
+    unchanged_since: BTreeMap<BrokerId, (i64, Instant)>,
+}
+
+/// After this time without a change, a broker's repairs are taken to be stuck. One that has restarted so that a replica can
+/// be copied again has begun that copy by then.
+const STUCK_AFTER: Duration = Duration::from_secs(60);
 
 impl DamageReports {
+    /// Returns the broker's previous report.
+    fn store(&mut self, broker: BrokerId, epoch: i64, report: Arc<DamageReport>, now: Instant) -> Arc<DamageReport> {
+        let before = self.reports.insert(broker, report.clone()).unwrap_or_default();
+        if before != report || self.unchanged_since.get(&broker).is_none_or(|(known, _)| *known != epoch) {
+            self.unchanged_since.insert(broker, (epoch, now));
+        }
+        before
+    }
+
+    fn is_stuck(&self, broker: BrokerId, now: Instant) -> bool {
+        self.unchanged_since.get(&broker).is_some_and(|(_, since)| *since + STUCK_AFTER <= now)
+    }
+
     fn ranges(&self, id: PartitionId, broker: BrokerId) -> &[Range<Offset>] {
-        self.0.get(&broker).map_or(&[], |report| report.of(id))
+        self.reports.get(&broker).map_or(&[], |report| report.of(id))
     }
 
     pub(super) fn is_damaged(&self, id: PartitionId, broker: BrokerId) -> bool {
@@ -28,12 +51,12 @@ impl DamageReports {
     }
 
     pub(super) fn has_unknown_end(&self, id: PartitionId, broker: BrokerId) -> bool {
-        self.0.get(&broker).is_some_and(|report| report.has_unknown_end(id))
+        self.reports.get(&broker).is_some_and(|report| report.has_unknown_end(id))
     }
 
     /// Whether the broker may have damage that this controller has yet to learn of. Kafka's brokers never report any.
     fn is_unknown(&self, image: &Image, broker: BrokerId) -> bool {
-        match self.0.get(&broker) {
+        match self.reports.get(&broker) {
             Some(report) => report.is_partial,
             None => image.brokers.find(broker).is_some_and(|known| known.reports_logs()),
         }
@@ -47,14 +70,14 @@ impl DamageReports {
     /// Whether the broker's replica can read all that any of `others` can. Being in the ISR does not show that, since a
     /// damaged replica may be there for the sake of `min.insync.replicas`.
     pub fn is_copy_of(&self, id: PartitionId, broker: BrokerId, others: &[BrokerId]) -> bool {
-        let is_partial = self.0.get(&broker).is_some_and(|report| report.is_partial);
+        let is_partial = self.reports.get(&broker).is_some_and(|report| report.is_partial);
         !is_partial && !others.iter().any(|other| self.lacks_more_than(id, broker, *other))
     }
 
     /// Whether each replica of the broker can read all that its ISR can.
     pub fn is_repaired(&self, image: &Image, broker: BrokerId) -> bool {
         let is_copy = |id| image.topics.partition(id).is_none_or(|it| self.is_copy_of(id, broker, &it.isr));
-        self.0.get(&broker).is_none_or(|report| report.partitions().all(is_copy))
+        self.reports.get(&broker).is_none_or(|report| report.partitions().all(is_copy))
     }
 
     fn lacked_by_all(&self, id: PartitionId, brokers: &[BrokerId]) -> Vec<Range<Offset>> {
@@ -74,7 +97,7 @@ impl DamageReports {
         let mut lacked = DamageReport::default();
         lacked.is_partial = image.brokers.unfenced().any(|broker| self.is_unknown(image, broker.id));
 
-        let damaged: BTreeSet<PartitionId> = self.0.values().flat_map(|report| report.partitions()).collect();
+        let damaged: BTreeSet<PartitionId> = self.reports.values().flat_map(|report| report.partitions()).collect();
         for id in damaged {
             if let Some(partition) = image.topics.partition(id) {
                 // A cancellation may remove the adding replicas at any moment.
@@ -129,8 +152,11 @@ pub(super) fn adds_damaged(
         if reports.has_unknown_end(id, *broker) || partition.directory_of(*broker) == Some(directory_id::LOST) {
             return true;
         }
-        let lacks_more = partition.leader.is_some_and(|leader| reports.lacks_more_than(id, *broker, leader));
-        partition.isr.iter().any(may_be_intact) || lacks_more && !is_needed
+        if partition.isr.iter().any(may_be_intact) {
+            // Damage to old records must not stop writes for ever.
+            return !(is_needed && reports.is_stuck(*broker, state.now));
+        }
+        !is_needed && partition.leader.is_some_and(|leader| reports.lacks_more_than(id, *broker, leader))
     };
     wanted.iter().filter(|broker| !partition.isr.contains(broker)).any(must_wait)
 }
@@ -141,7 +167,8 @@ pub fn take_damage_report(state: &ControllerState, draft: &mut ImageDraft, broke
     let report = Arc::new(report);
     let was_unknown = state.damage.borrow().is_unknown(&state.image, broker);
     let newly_known = was_unknown.then(|| state.image.topics.hosted_by(broker)).into_iter().flatten();
-    let before = state.damage.borrow_mut().0.insert(broker, report.clone()).unwrap_or_default();
+    let epoch = state.image.brokers.find(broker).map_or(-1, |known| known.epoch);
+    let before = state.damage.borrow_mut().store(broker, epoch, report.clone(), state.now);
     let repaired = before.partitions().filter(|id| report.of(*id).is_empty());
 
     let mut updater = PartitionUpdater::new(state, None);

@@ -224,6 +224,29 @@ fn a_damaged_member_of_the_isr_stores_new_records_and_its_election_loses_no_old_
 }
 
 #[test]
+fn a_damaged_replica_whose_repair_is_stuck_joins_only_an_isr_that_is_below_its_minimum() {
+    with_nodes(3, &KEYS, |mut cluster| async move {
+        cluster.add_machine(4);
+        cluster.start([4]).await.unwrap();
+        create_filled(&cluster, &[2, 3, 4]).await;
+        let is_full = Fault::no_space(Call::Write).on_path(TOPIC).on_path(".2.log");
+        cluster.machines[&3].disk().inject(is_full.times(u64::MAX));
+        damage(&cluster, 3, 1..2);
+        cluster.world.sleep(seconds(90.0)).await;
+        assert!(!is_in_isr(&cluster, 3) && faulty(&cluster, 3) == [1]);
+
+        cluster.stop(4).await;
+        cluster.until(|it| is_in_isr(it, 3)).await;
+        write(&cluster).await;
+        assert_eq!(leader(&cluster), 2);
+
+        cluster.start([4]).await.unwrap();
+        cluster.until(|it| is_in_isr(it, 4) && !is_in_isr(it, 3)).await;
+        assert_reads(&cluster, 0..0).await;
+    });
+}
+
+#[test]
 fn a_member_of_the_isr_that_lacks_more_than_another_does_not_let_that_one_stop() {
     with_nodes(3, &KEYS[..1], |mut cluster| async move {
         create_filled(&cluster, &[2, 3]).await;

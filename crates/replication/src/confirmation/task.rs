@@ -93,7 +93,8 @@ impl Requester {
     /// may lack. The report of what the ISR lacks can be a heartbeat behind a move, so for a sole replica it is not asked.
     async fn save_damage(&mut self, replicas: &Replicas, confirmation: &Arc<Confirmation>) {
         let Some(old) = confirmation.old.clone() else { return };
-        if confirmation.has_only_copy() || old.directory.is_offline() {
+        let is_served_again = replicas.served(confirmation.id).is_some_and(|it| Arc::ptr_eq(&it.log(), &old.log));
+        if confirmation.has_only_copy() || old.directory.is_offline() || is_served_again {
             // Its files stay as they are.
             return confirmation.note_damage_saved();
         }
