@@ -100,6 +100,29 @@ fn a_marker_that_is_needless_takes_no_offset_from_another() {
     assert_eq!([replica.committed(), with_source.committed()], [[0, 6, 8]; 2]);
 }
 
+/// The replica cannot take offset 5 from the source before it has settled offset 3, which has no room for two markers.
+#[test]
+fn a_later_range_that_a_source_has_given_up_counts_as_lost() {
+    let markers = [(end(1, 1, true), MARKER), (end(2, 1, true), MARKER)];
+    let batches = [&[other(), data(1), data(2), other(), other(), other()][..], &markers].concat();
+
+    let mut source = with_damaged_journal(&batches, &[5]);
+    source.outcomes.extend([1, 2].map(|offset| (Offset(offset), true)));
+    assert_eq!(source.repair(&[], true), Ok(()));
+    source.damage([3]);
+
+    let mut replica = with_damaged_journal(&batches, &[3, 5]);
+    replica.outcomes.clone_from(&source.outcomes);
+
+    // The source's own damage hides which transactions it had open, so the replica gives up both offsets itself.
+    let Err(Stop::Repair(RepairError::OtherOutcome(conflict))) = replica.repair(&[&source], true) else {
+        panic!("the markers for offset 3 are planned, and offset 5 is refused")
+    };
+    replica.conflicts.push(conflict);
+    assert_eq!(replica.repair(&[&source], true), Ok(()));
+    assert_eq!(replica.committed(), [0, 1, 2, 4]);
+}
+
 #[test]
 fn an_abort_marker_that_was_seen_in_a_later_range_ends_the_search_for_the_next_marker() {
     let later_data = |epoch| (transactional(1, epoch, 0, None, None), CLIENT);
