@@ -79,6 +79,13 @@ impl Partition {
         Some((self.log().ends().log_end.0 - log.ends().log_end.0).max(0))
     }
 
+    /// Whether `log` is the previous future log, which stays until the present one is marked on disk.
+    pub(crate) fn replaces_future_log(&self, log: &Arc<Log>) -> bool {
+        let state = self.directory_state.lock();
+        let before = state.running.as_ref().and_then(|running| running.future.replaces.as_ref());
+        before.is_some_and(|before| Arc::ptr_eq(&before.log, log))
+    }
+
     /// Starts a move to this directory, and cancels any move to another one.
     pub(crate) fn move_to(
         self: &Arc<Self>,

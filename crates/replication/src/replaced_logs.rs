@@ -30,10 +30,11 @@ impl ReplacedLogs {
     pub fn add(&self, location: Arc<Location>, matched_epoch: LeaderEpoch) {
         let Location { directory, log } = &*location;
         log.mark_read_failure();
-        directory.keep_stray(log);
 
-        let id = id_of(log);
-        self.0.lock().entry(id).or_default().push(ReplacedLog { location, matched_epoch });
+        // Health would report a stray that is not on this list.
+        let (id, mut replaced) = (id_of(log), self.0.lock());
+        directory.keep_stray(log);
+        replaced.entry(id).or_default().push(ReplacedLog { location, matched_epoch });
     }
 
     pub fn contains(&self, log: &Arc<Log>) -> bool {

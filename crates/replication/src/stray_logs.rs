@@ -33,11 +33,18 @@ impl Replicas {
     /// The strays that only the operator may delete. The others go by themselves.
     pub(crate) fn kept_strays(&self, directory: &LogDir) -> Vec<Arc<Log>> {
         let mut kept = directory.strays();
+        // A previous future log becomes a waiting stray, so the checks are made in this order.
+        kept.retain(|log| !self.is_previous_future_log(log));
         kept.retain(|log| !self.replaced.contains(log) && !self.strays.contains(log));
         // One of them may have been deleted since it was listed.
         let remaining: BTreeSet<u64> = directory.strays().iter().map(|log| log.log_id()).collect();
         kept.retain(|log| remaining.contains(&log.log_id()));
         kept
+    }
+
+    fn is_previous_future_log(&self, log: &Arc<Log>) -> bool {
+        let name = log.name();
+        self.partition(&name.topic, name.partition).is_some_and(|partition| partition.replaces_future_log(log))
     }
 }
 

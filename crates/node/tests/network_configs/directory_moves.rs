@@ -137,6 +137,27 @@ fn a_tiered_log_moves_with_both_its_starts_and_its_leader_epochs() {
 }
 
 #[test]
+fn the_future_log_that_a_restarted_copy_replaces_is_never_reported_as_a_kept_stray() {
+    with_partition(|cluster| async move {
+        let broker = cluster.running[&1].broker();
+        let target = broker.replicas.directories().online().find(|it| it.path().ends_with("/b")).unwrap();
+        cluster.throttle_moves("1", 100_000).await;
+        cluster.move_to("/b").await;
+        cluster.world.sleep(seconds(2.0)).await;
+
+        // The copy has not reached the new log start, and begins again there.
+        drop(broker.replica(TOPIC, 0).unwrap().log().advance_log_start(record::Offset(199)));
+        let mut has_seen_stray = false;
+        while !cluster.is_in("/b") {
+            has_seen_stray |= target.strays_count() > 0;
+            assert_eq!(broker.replicas.kept_strays_count(target), 0);
+            cluster.world.sleep(Duration::from_micros(100)).await;
+        }
+        assert!(has_seen_stray);
+    });
+}
+
+#[test]
 fn a_move_between_directories_keeps_to_its_throttle() {
     with_partition(|mut cluster| async move {
         cluster.move_to("/b").await;
