@@ -697,7 +697,6 @@ fn a_follower_sets_aside_a_restored_record_that_the_leader_has_given_up() {
     });
 }
 
-/// The checksum does not cover the leader epoch, so the batch is faulty although it is intact, as in a refused file.
 #[test]
 fn a_file_that_is_put_back_below_the_local_start_is_set_aside_and_no_deleted_segment_is() {
     for restarts in [false, true] {
@@ -730,6 +729,7 @@ fn a_file_that_is_put_back_below_the_local_start_is_set_aside_and_no_deleted_seg
     }
 }
 
+/// The checksum does not cover the leader epoch, so the batch is faulty although it is intact, as in a refused file.
 #[test]
 fn local_retention_sets_the_intact_batches_of_a_faulty_range_aside() {
     with_bucket(3, "", |cluster| async move {
