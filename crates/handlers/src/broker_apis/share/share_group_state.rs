@@ -98,7 +98,7 @@ pub async fn initialize(call: Call) -> RequestResult {
         names_no_topic,
         |partition| StateOperation::Initialize {
             state_epoch: partition.state_epoch,
-            start_offset: Some(Offset(partition.start_offset)),
+            start_offset: Some(Offset(partition.start_offset)).filter(|offset| *offset != Offset::NONE),
         },
         InitializeShareGroupStateResponse,
         InitializeStateResult,
