@@ -1,5 +1,5 @@
-//! Writes the broker's progress object once in a lease. It notes the log end of each partition that the broker leads,
-//! and reports the last such mark that the uploads have passed. A mark stays true, so it outlives its leadership.
+//! Writes the broker's progress object, at most once in a lease. It notes the log end of each partition that the broker
+//! leads, and reports the last such mark that the uploads have passed. A mark stays true, so it outlives its leadership.
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -18,6 +18,7 @@ const CONFIRMATION_LEASES: u32 = 2;
 const PENDING_MARKS_MAX: usize = 32;
 /// The mark of a partition that has moved away is kept for this long, until its new leader has reported one.
 const MOVED_MARK_MS_MAX: i64 = 24 * 3_600_000;
+const WRITES_PER_LAG_MIN: u32 = 3;
 const FAILURES_LOGGED: u32 = 5;
 
 #[derive(Default)]
@@ -27,6 +28,7 @@ struct Reports {
     progress: Progress,
     /// The object is read before the next write while this is unknown.
     version: Option<Version>,
+    written_at: Instant,
 }
 
 impl Tiering {
@@ -102,6 +104,13 @@ impl Reports {
             return Ok(());
         }
         let (tier, name) = (&tiering.tier, format!("{PROGRESS_DIRECTORY}{}", tiering.node_id));
+
+        // A broker with few partitions would otherwise write this object more often than their records.
+        let pause = tier.settings().lag_max / (self.pending.len() as u32 / 2).max(WRITES_PER_LAG_MIN);
+        if self.version.is_some() && tier.env.clock.now().since(self.written_at) < pause {
+            return Ok(());
+        }
+
         if self.version.is_none() {
             match tier.bucket.get(&name, None).await {
                 Err(ObjectError::NotFound) => {}
@@ -129,6 +138,7 @@ impl Reports {
         tier.permit.generation().map_err(TierError::NoPermit)?;
         let expected = self.version.take();
         self.version = Some(tier.bucket.swap(&name, self.progress.encode(&name), expected.as_ref()).await?);
+        self.written_at = tier.env.clock.now();
         Ok(())
     }
 }
