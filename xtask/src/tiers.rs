@@ -271,7 +271,7 @@ pub const LONG: &[Part] = &[
         FindBug("operators --count 4 --incident lost-registrations --shape plain --bug IgnoreReservedIds"),
     ])),
     Part(3, Step("tiering/seeds", "new seeds of clusters with tiered storage", &[NewSeeds(180, "tiering")])),
-    // A test of `controller` finds `SpaceOfNewReplica`, and one of `tier` finds `SweepIgnoresEpochs`.
+    // A test of `controller` finds `SpaceOfNewReplica`, one of `tier` `SweepIgnoresEpochs`, and one of `node` `ReportWithoutClaim`.
     Part(1, Step("tiering/upload-bugs", "they find the other planted bugs of uploads and remote reads", &[
         FindBug("tiering --count 20 --incidents 1 --only store-outage --shape plain --bug AbortedByMarker"),
         FindBug("tiering --count 20 --incidents 1 --only lost-responses --shape plain --bug DeleteAfterUnknownOutcome"),
@@ -291,7 +291,6 @@ pub const LONG: &[Part] = &[
         FindBug("tiering --count 30 --incidents 1 --only restore --shape plain --bug FootersLackLateAborts"),
         FindBug("tiering --count 20 --incidents 1 --only copied-cluster --shape plain --bug NoOwnershipWait"),
         FindBug("tiering --count 20 --incidents 1 --only copied-cluster --shape plain --bug PermitFromOldToken"),
-        FindBug("tiering --count 60 --incidents 1 --only restore,store-errors --shape plain --bug ReportWithoutClaim"),
     ])),
     Part(3, Step("mistakes/seeds", "new seeds of mistakes on topics, and of restores from incomplete buckets", &[NewSeeds(180, "mistakes")])),
     Part(1, Step("mistakes/bugs", "they find the planted bugs of the delete delay and of restores", &[

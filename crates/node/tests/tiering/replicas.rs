@@ -248,3 +248,28 @@ fn the_status_says_that_tiering_does_not_begin_on_a_full_disk() {
         assert_eq!(status.partitions[0].reason.as_deref(), Some("Tiering begins only once the disk has space."));
     });
 }
+
+#[test]
+fn the_election_of_an_empty_disk_fences_the_uploads_of_the_old_leader() {
+    let test = || {
+        with_bucket(2, "", |mut cluster| async move {
+            cluster.create_remote(&[2]).await;
+            let old_epoch = cluster.partition().leader_epoch;
+            cluster.lose_disk(2).await;
+            cluster.sleep(20.0).await;
+            cluster.start([2]).await.unwrap();
+            assert!(cluster.elects_uncleanly().await);
+
+            let mut old = tier::HeadWriter::new(cluster.tier(1).clone(), cluster.key(TOPIC), TOPIC, old_epoch);
+            assert!(matches!(old.claim().await, Err(tier::TierError::Fenced(_))));
+        });
+    };
+    test();
+
+    #[cfg(feature = "mutants")]
+    {
+        replication::plant(Some(replication::Mutant::ReportWithoutClaim));
+        assert!(std::panic::catch_unwind(test).is_err(), "the test does not find its planted bug");
+        replication::plant(None);
+    }
+}
