@@ -81,7 +81,10 @@ pub(super) fn findings(PartitionVerdict { found, .. }: &PartitionVerdict) -> Vec
 
 fn remedy(PartitionVerdict { topic, partition, has_leader, found }: &PartitionVerdict) -> Option<String> {
     Some(match found.head {
-        HeadState::Intact if found.gaps.is_empty() => return None,
+        HeadState::Intact if found.gaps.is_empty() && found.missing_discarded_objects == 0 => return None,
+        HeadState::Intact if found.gaps.is_empty() => {
+            "The log itself is whole. Put the objects back, or let the delete delay pass.".to_owned()
+        }
         HeadState::Intact if *has_leader && found.is_backup => "The leader uploads its log again.".to_owned(),
         HeadState::Intact if *has_leader => format!(
             "The leader uploads what it still has. Put the other objects back, or give them up with `ottla topic repair \

@@ -131,6 +131,8 @@ impl RecordRestore<'_> {
         }
 
         let offsets: i64 = planned.partitions.iter().map(|it| it.restored.end - it.restored.start).sum();
+        let gaps = planned.partitions.iter().flat_map(|it| it.gaps.iter().filter(|gap| gap.start >= it.restored.start));
+        let offsets = gaps.fold(offsets, |offsets, gap| offsets - (gap.end - gap.start));
         console.print(&format!("{action}: {} return", counted(offsets.max(0) as u64, "offset")))?;
         Table::of(DISCARD_COLUMNS, rows).with_sizes().print(output, console)?;
         restored

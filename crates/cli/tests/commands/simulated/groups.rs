@@ -91,5 +91,14 @@ fn a_rewind_returns_to_earlier_commits_and_never_moves_a_lagging_group_forward()
         assert_eq!(readers(&cluster).await["lag"], 300 - 2 - 5 - 5);
         cluster.expect("group seek readers --as-of -1h --yes", 0, "the log start in 3 partitions").await;
         assert_eq!(readers(&cluster).await["lag"], 300);
+
+        // The offsets of that time are those of another topic.
+        cluster.expect("group seek readers --to 5 --yes", 0, "").await;
+        cluster.sleep(20).await;
+        cluster.expect("topic delete orders", 0, "").await;
+        lagging_group(&cluster).await;
+        cluster.expect("group seek readers --to 9 --yes", 0, "").await;
+        cluster.expect("group seek readers --as-of -10s --yes", 0, "").await;
+        assert_eq!(readers(&cluster).await["lag"], 300);
     });
 }
