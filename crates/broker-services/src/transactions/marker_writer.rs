@@ -8,9 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use coordinator::transaction::{Partitions, TxnMarkers};
 use env::{Backoff, Instant};
-use metadata::Image;
 use protocol::ErrorCode;
 use protocol::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
+use record::control_records::EndTxnMarker;
 use record::{BrokerId, Decompressor, Timestamp};
 use replication::delayed_produce::{Outcome, PendingAppend, acknowledged};
 use replication::partition::Acks;
@@ -34,6 +34,8 @@ pub struct MarkerWriter {
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
 /// A topic counts as deleted only after being unknown for this long, because this broker's metadata may lag behind.
 const GONE_AFTER: Duration = Duration::from_secs(1);
+/// How long a marker is sent again to the replicas of a deleted topic, whose metadata may lag too.
+const TAILS_MAX: Duration = Duration::from_secs(2);
 /// How long a marker waits for replication before it fails and is resent. The sender's request timeout is longer.
 const COMMIT_MAX: Duration = Duration::from_secs(10);
 
@@ -82,6 +84,7 @@ impl MarkerWriter {
         let mut left = markers.partitions.clone();
         let mut pause = BACKOFF.first();
         let gone_at = clock.now() + GONE_AFTER;
+        let mut tails_at = clock.now() + COMMIT_MAX;
         while !left.is_empty() && !shard.is_unloaded() {
             left = match self.send_to_leaders(&marker, left, gone_at).await {
                 Ok(left) => left,
@@ -99,10 +102,17 @@ impl MarkerWriter {
                 }
             };
             if !left.is_empty() {
+                // A partition without a leader must not keep the outcome from the deleted topics.
+                if clock.now() >= tails_at {
+                    self.send_to_tails(shard, &marker, markers).await;
+                    tails_at = clock.now() + COMMIT_MAX;
+                }
                 clock.sleep_until(clock.now() + pause).await;
                 pause = BACKOFF.after(pause);
             }
         }
+        self.send_to_tails(shard, &marker, markers).await;
+
         // Writing the completed state is retried, because the transaction log may be below its minimum ISR for a while.
         while let Some(false) = shard.with(&*clock, |machine, log, now| machine.complete(log, markers, now)) {
             clock.sleep_until(clock.now() + BACKOFF.max()).await;
@@ -118,16 +128,12 @@ impl MarkerWriter {
     ) -> Result<Partitions, ErrorCode> {
         let mut by_leader: BTreeMap<BrokerId, Partitions> = BTreeMap::new();
         let mut left = Partitions::new();
-        let mut deleted = Partitions::new();
         let may_be_gone = self.context.env.clock.now() >= gone_at;
         let image = self.context.controller.image();
         for (topic, index) in each(&partitions) {
             let known = image.topics.by_name(&topic).and_then(|topic| topic.partitions.find(index));
             let to = match known.map(|partition| partition.leader) {
-                None if may_be_gone => {
-                    deleted.entry(topic).or_default().insert(index);
-                    continue;
-                }
+                None if may_be_gone => continue,
                 // A partition without a known leader is retried later.
                 None | Some(None) => &mut left,
                 Some(Some(leader)) => by_leader.entry(leader).or_default(),
@@ -135,10 +141,6 @@ impl MarkerWriter {
             to.entry(topic).or_default().insert(index);
         }
         let verdicts = self.send_to(marker, &by_leader).await.into_iter().flatten();
-        if !deleted.is_empty() {
-            // A replica that does not get this one attempt aborts the transaction in the tail.
-            self.send_to(marker, &uploaders_of_tails(&image, &deleted)).await;
-        }
 
         for ((topic, index), error) in verdicts {
             match error {
@@ -150,6 +152,29 @@ impl MarkerWriter {
             }
         }
         Ok(left)
+    }
+
+    /// Tells the outcome to the brokers that upload the tails of the topics which were deleted during the transaction.
+    async fn send_to_tails(&self, shard: &Shard<StateMachine>, marker: &Marker, markers: &TxnMarkers) {
+        let TransactionContext { env, replicas, .. } = &*self.context;
+        let mut brokers: BTreeMap<BrokerId, Partitions> = BTreeMap::new();
+        for (topic, indexes) in &markers.partitions {
+            for (broker, name, index) in replicas.uploaders_of_tails(topic, indexes, markers.started_ms) {
+                brokers.entry(broker).or_default().entry(name).or_default().insert(index);
+            }
+        }
+        if brokers.is_empty() {
+            return;
+        }
+
+        let deadline = env.clock.now() + TAILS_MAX;
+        while env.clock.now() < deadline && !shard.is_unloaded() {
+            let verdicts = Box::pin(self.send_to(marker, &brokers)).await;
+            if verdicts.iter().flatten().all(|(_, error)| *error == ErrorCode::None) {
+                return;
+            }
+            env.clock.sleep_until(env.clock.now() + BACKOFF.max()).await;
+        }
     }
 
     async fn send_to(&self, marker: &Marker, brokers: &BTreeMap<BrokerId, Partitions>) -> Vec<PartitionErrors> {
@@ -172,6 +197,11 @@ impl MarkerWriter {
         let mut appended = Vec::new();
         for (topic, index) in each(partitions) {
             if topic == OFFSETS_TOPIC {
+                continue;
+            }
+            let outcome = EndTxnMarker { committed: marker.commits, coordinator_epoch: marker.coordinator_epoch };
+            if context.replicas.note_marker_of_deleted(&topic, index, marker.producer.id, outcome) {
+                verdicts.insert((topic, index), ErrorCode::None);
                 continue;
             }
             match self.append(marker, &topic, index) {
@@ -198,30 +228,13 @@ impl MarkerWriter {
     }
 
     fn append(&self, marker: &Marker, topic: &str, index: i32) -> Result<PendingAppend, ErrorCode> {
-        let Some(partition) = self.context.replicas.partition(topic, index) else {
-            self.context.replicas.note_marker_of_deleted(topic, index, marker.producer.id, marker.commits);
-            return Err(ErrorCode::UnknownTopicOrPartition);
-        };
+        let partition = self.context.replicas.partition(topic, index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let now = Timestamp(self.context.env.clock.wall_ms());
         let bytes = Bytes::from(marker.batch(now));
         let appended = partition.append(&bytes, marker.origin(), Acks::All, now, &mut Decompressor::default());
         let appended = appended.map_err(|error| error_codes::of_append(&error))?;
         Ok(PendingAppend { partition, end: appended.end, epoch: appended.epoch, outcome: Outcome::Pending })
     }
-}
-
-/// The running brokers that may still upload these partitions of deleted topics, and need the outcomes for that.
-fn uploaders_of_tails(image: &Image, deleted: &Partitions) -> BTreeMap<BrokerId, Partitions> {
-    let mut brokers: BTreeMap<BrokerId, Partitions> = BTreeMap::new();
-    for topic in image.operations.deleted_topics() {
-        for &index in deleted.get(&topic.name).into_iter().flatten() {
-            let uploaders = image.operations.kept_partition((topic.id, index)).uploaders;
-            for broker in uploaders.into_iter().filter(|id| image.brokers.is_active(*id)) {
-                brokers.entry(broker).or_default().entry(topic.name.clone()).or_default().insert(index);
-            }
-        }
-    }
-    brokers
 }
 
 fn unanswered(partitions: &Partitions) -> PartitionErrors {

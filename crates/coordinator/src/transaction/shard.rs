@@ -36,6 +36,7 @@ pub struct TxnMarkers {
     /// The `transaction.version`, which determines how the partitions validate the marker.
     pub version: i16,
     pub partitions: Partitions,
+    pub started_ms: i64,
 }
 
 impl<T> TransactionShard<T> {
@@ -159,6 +160,7 @@ impl<T> TransactionShard<T> {
                 commits: entry.state.is_commit(),
                 version: entry.client_version,
                 partitions: entry.partitions.clone(),
+                started_ms: entry.started_ms,
                 transactional_id,
             });
         }

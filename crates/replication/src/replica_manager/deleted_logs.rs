@@ -1,12 +1,13 @@
 //! Decides what becomes of a log whose topic was deleted, and may have returned with the same id. A log with a tail
 //! that the bucket may lack stays as a stray, until `tiering/deleted_tails` has uploaded that or given up.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use env::sync::Mutex;
 use metadata::Image;
-use metadata::kept_topics::KeptTopic;
-use record::{Offset, ProducerId, TopicId, TopicPartition};
+use metadata::kept_topics::{KeptTopic, TAIL_LEASES};
+use record::control_records::EndTxnMarker;
+use record::{BrokerId, Offset, ProducerId, TopicId, TopicPartition};
 use storage::{Log, LogDir};
 
 use super::Replicas;
@@ -16,6 +17,10 @@ use crate::stray_logs;
 
 /// The most logs that a broker keeps for their tails. They no longer count against its limit on replicas.
 const DELETED_LOGS_MAX: usize = 20_000;
+/// A marker names a deleted topic as `name/id`, since another topic may have its name by now. No topic name has a slash.
+const ID_SEPARATOR: char = '/';
+/// The time of a deletion is by the store's clock, which the nodes know only roughly.
+const STORE_TIME_ERROR_MS: i64 = 5000;
 
 pub(crate) struct DeletedLog {
     /// This replica neither leads nor follows, and no request finds it.
@@ -33,6 +38,10 @@ pub(crate) struct DeletedLogs {
     count: usize,
     /// The logs whose upload has not been started.
     new: Vec<Arc<DeletedLog>>,
+    /// When this broker has learned of the latest deletions of uploaded topics, oldest first.
+    deletions: VecDeque<(i64, Arc<str>, TopicId)>,
+    /// The deletions from before the broker's start are not among them.
+    started_ms: i64,
 }
 
 impl Replicas {
@@ -62,6 +71,7 @@ impl Replicas {
     /// Takes the logs of deleted topics at a start, and those from before a restore under another name (blocking). After a
     /// restore under the same name, a log is like that of any replica which has missed an unclean election.
     pub(super) fn retire_found_logs(&self, image: &Image) {
+        self.deleted_logs.lock().started_ms = self.env.clock.wall_ms();
         for directory in self.directories().online() {
             for log in directory.logs() {
                 let is_deleted = |id: TopicId| match image.topics.by_id(id) {
@@ -102,18 +112,77 @@ impl Replicas {
         }
     }
 
-    /// Notes a transaction marker for a partition that no longer exists. Once the name has been used again, a marker may be
-    /// that of a later transaction.
-    pub fn note_marker_of_deleted(&self, topic: &str, index: i32, producer_id: ProducerId, commits: bool) {
-        let image = self.image();
-        let found = self.deleted_logs.lock().by_name.get(&TopicPartition::new(topic, index)).cloned();
-        if let Some([deleted]) = found.as_deref()
-            && image.topics.by_name(topic).is_none()
-            && image.operations.deleted_topics().filter(|it| it.name == topic).count() == 1
-            && deleted.partition.log().has_open_transaction(producer_id)
-        {
-            deleted.outcomes.lock().entry(producer_id).or_insert(commits);
+    /// Remembers a deletion for the transactions that this broker may coordinate, while its tails may wait for them.
+    pub(super) fn note_deletion(&self, image: &Image, name: &Arc<str>, id: TopicId) {
+        let Some(tier) = self.tier().filter(|_| image.operations.is_restorable(id)) else { return };
+        let now_ms = tier.env.clock.wall_ms();
+        let oldest_ms = now_ms - (tier.settings().lease * TAIL_LEASES).as_millis() as i64;
+
+        let deletions = &mut self.deleted_logs.lock().deletions;
+        while deletions.len() >= DELETED_LOGS_MAX || deletions.front().is_some_and(|(ms, ..)| *ms < oldest_ms) {
+            deletions.pop_front();
         }
+        deletions.push_back((now_ms, name.clone(), id));
+    }
+
+    /// The running brokers that need the outcome of a transaction on these partitions, if their topic was deleted since
+    /// it started. Each comes with the topic's name for the marker, and a partition.
+    pub fn uploaders_of_tails(
+        &self,
+        topic: &str,
+        indexes: &BTreeSet<i32>,
+        started_ms: i64,
+    ) -> Vec<(BrokerId, String, i32)> {
+        let mut uploaders = Vec::new();
+        let Some(tier) = self.tier() else { return uploaders };
+        let image = self.image();
+
+        let logs = self.deleted_logs.lock();
+        let since = logs.deletions.iter().rev().take_while(|(ms, ..)| *ms >= started_ms);
+        let mut ids = Vec::from_iter(since.filter(|(_, name, _)| **name == *topic).map(|(.., id)| *id));
+        let may_have_missed = started_ms <= logs.started_ms || ids.is_empty() && image.topics.by_name(topic).is_none();
+        drop(logs);
+
+        // This reads all deleted topics, which would be too slow for each transaction.
+        if may_have_missed {
+            let ahead_ms = tier.permit.store_time_ms().map_or(0, |ms| ms - tier.env.clock.wall_ms());
+            let earliest_ms = started_ms + ahead_ms - STORE_TIME_ERROR_MS;
+            let namesakes = image.operations.deleted_topics().filter(|it| it.name == topic);
+            ids.extend(namesakes.filter(|it| it.since_ms.is_none_or(|ms| ms >= earliest_ms)).map(|it| it.id));
+        }
+
+        for id in ids {
+            for &index in indexes {
+                let brokers = image.operations.kept_partition((id, index)).uploaders;
+                let running = brokers.into_iter().filter(|broker| image.brokers.is_active(*broker));
+                uploaders.extend(running.map(|broker| (broker, format!("{topic}{ID_SEPARATOR}{id}"), index)));
+            }
+        }
+        uploaders
+    }
+
+    /// Returns whether a marker is for a deleted log of this broker, which then has its outcome.
+    pub fn note_marker_of_deleted(
+        &self,
+        topic: &str,
+        index: i32,
+        producer_id: ProducerId,
+        marker: EndTxnMarker,
+    ) -> bool {
+        let Some((name, id)) = topic.split_once(ID_SEPARATOR) else { return false };
+        let namesakes = self.deleted_logs.lock().by_name.get(&TopicPartition::new(name, index)).cloned();
+        let Some(deleted) = namesakes.into_iter().flatten().find(|it| it.kept.id.to_string() == id) else {
+            return false;
+        };
+
+        // A deposed coordinator may still send the marker of an earlier transaction.
+        let producer = deleted.partition.log().active_producers().into_iter().find(|(id, _)| *id == producer_id);
+        if producer
+            .is_some_and(|(_, it)| it.txn_first_offset.is_some() && it.coordinator_epoch <= marker.coordinator_epoch)
+        {
+            deleted.outcomes.lock().entry(producer_id).or_insert(marker.committed);
+        }
+        true
     }
 }
 

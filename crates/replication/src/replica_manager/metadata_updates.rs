@@ -45,6 +45,7 @@ impl Replicas {
         // This comes before any new leadership, which must not accept a single append of the former writer.
         self.note_registry_owner(&before, image);
         for topic in &delta.topics_deleted {
+            self.note_deletion(image, &topic.name, topic.id);
             self.delete_topic(topic, !delta.topics_missing.contains(&topic.id));
         }
         self.note_applied(update);
