@@ -20,7 +20,7 @@ const INHERITED: &str = "~";
 const RUN: usize = 64;
 
 /// For how many leases a broker tries to upload the tail of a deleted topic, and a restore waits for that.
-pub const TAIL_LEASES: u32 = 15;
+pub const TAIL_LEASES: u32 = 20;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct KeptTopic {

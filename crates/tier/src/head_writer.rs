@@ -14,7 +14,9 @@ use record::{LeaderEpoch, Offset};
 use storage::retention::RetentionRules;
 
 use crate::error::TierError;
-use crate::format::{Claim, DiscardCause, Garbage, Head, ObjectId, ObjectKind, Page, PartitionKey, Purpose};
+use crate::format::{
+    Claim, DiscardCause, Garbage, Head, KnownStarts, ObjectId, ObjectKind, Page, PartitionKey, Purpose,
+};
 use crate::tier::Tier;
 
 /// Google Cloud Storage allows one write of an object in each second.
@@ -30,8 +32,7 @@ pub struct HeadWriter {
     pub retention: Option<RetentionRules>,
     /// The retention before that, for a head that knows none yet.
     pub earlier_retention: Option<RetentionRules>,
-    /// The offset below which DeleteRecords is known to have removed the records.
-    pub trimmed_to: Offset,
+    pub known_starts: KnownStarts,
     /// While the topic is being restored, the start of a tiered head does not rise, and no discard expires.
     pub is_restoring: bool,
     /// The garbage that is deleted, and that the next write drops from the head.
@@ -74,7 +75,7 @@ impl HeadWriter {
             key,
             retention: None,
             earlier_retention: None,
-            trimmed_to: Offset::ZERO,
+            known_starts: KnownStarts::default(),
             is_restoring: false,
             deleted: BTreeSet::new(),
             topic_name: topic_name.to_owned(),
@@ -201,8 +202,8 @@ impl HeadWriter {
             return Ok(());
         }
 
-        let cause = edit.head.retention.cause(start <= self.trimmed_to);
         let (now_ms, due_ms) = (self.tier.store_time_ms()?, self.tier.garbage_due_ms()?);
+        let cause = edit.head.cause_of_start(start, self.known_starts, now_ms);
         loop {
             edit.head.discard_below(start, cause, now_ms);
             planted!(RetentionSkipsDelay => edit.head.expire_discards(i64::MAX, due_ms));

@@ -34,6 +34,7 @@ const RISKY_KEYS: [&str; 8] = [
 /// The risky keys of tiered storage. No broker config changes their defaults.
 const TIER_KEYS: [&str; 4] =
     ["ottla.backup", "remote.log.copy.disable", "remote.log.delete.on.disable", "remote.storage.enable"];
+const DELETE_DELAY: &str = "ottla.tier.delete.delay.ms";
 
 /// What holds once the change is made. `None` is unknown, as for the defaults of brokers.
 #[derive(Default)]
@@ -178,7 +179,7 @@ pub async fn of_trim(session: &Session, plan: &[delete_records::RecordDeletion])
         if let Some(way_back) = &mut way_back
             && Box::pin(passes_open_transaction(session, of_topic)).await
         {
-            *way_back += " Those in and behind an open transaction are lost, unless it ends first.";
+            *way_back += " The trim waits for an open transaction to end, which holds their upload back.";
         }
 
         let count = counts.entry(way_back).or_default();
@@ -244,8 +245,11 @@ fn impatient(session: &Session) -> Session {
     session.with_timeout_max(RESPONSE_TIMEOUT).with_retry_time_max(Duration::ZERO)
 }
 
-/// Returns the one of [`RISKY_KEYS`] that a config of a topic is, or of which a config of a broker is the default.
+/// Returns the delete delay, or the one of [`RISKY_KEYS`] that a config of a topic is, or of which a config of a broker is the default.
 fn risky_key(kind: ResourceKind, name: &str) -> Option<&'static ConfigKey> {
+    if (kind, name) == (ResourceKind::Broker, DELETE_DELAY) {
+        return config_keys::broker_key(name);
+    }
     RISKY_KEYS.into_iter().chain(TIER_KEYS).filter_map(config_keys::topic_key).find(|key| match kind {
         ResourceKind::Topic => key.name == name,
         // The other synonyms have other units, and cannot change at runtime.
@@ -295,6 +299,11 @@ fn judge(key: &ConfigKey, old: Option<&str>, new: Option<&str>, after: &Afterwar
         "delete.retention.ms" if falls => {
             ("A consumer that lags by more than that may miss tombstones, and keep deleted keys.", [None; 2])
         }
+        DELETE_DELAY if falls => (
+            "Deleted topics and discarded records that have waited longer will be purged after ten leases. \
+             `ottla topic restore` lists them.",
+            [None; 2],
+        ),
         "min.compaction.lag.ms" if falls => ("Compaction may delete the older records of a key sooner.", [None; 2]),
         "unclean.leader.election.enable" if gains("true") => {
             ("A replica outside the ISR may become the leader, which loses acknowledged records.", [None; 2])
@@ -350,13 +359,14 @@ async fn present_state(session: &Session, name: &String) -> Result<Afterwards, E
 /// Returns what topics inherit for `key` now, if all brokers agree. It may come from a key such as `log.retention.hours`.
 async fn default_of_brokers(session: &Session, key: &ConfigKey) -> Option<String> {
     let (cluster, mut values) = (session.client.metadata(Topics::None).await.ok()?, BTreeSet::new());
+    let synonyms = if key.name == DELETE_DELAY { &[DELETE_DELAY][..] } else { &key.synonyms };
     for id in cluster.brokers.keys() {
         let broker = Resource { kind: ResourceKind::Broker, name: id.to_string() };
-        let names = key.synonyms.iter().map(|name| (*name).to_owned()).collect();
+        let names = synonyms.iter().map(|name| (*name).to_owned()).collect();
         let entries = describe(session, &broker, Some(names)).await.ok()?;
         let found: BTreeMap<String, String> =
             entries.into_iter().filter_map(|it| Some((it.key, it.value?))).collect_map();
-        let (name, value) = key.synonyms.iter().find_map(|name| Some((*name, found.get(*name)?)))?;
+        let (name, value) = synonyms.iter().find_map(|name| Some((*name, found.get(*name)?)))?;
         values.insert(match (config_keys::broker_key(name)?.unit(), value.parse::<i64>()) {
             (Unit::Hours, Ok(hours @ 0..)) => hours.saturating_mul(3_600_000).to_string(),
             (Unit::Minutes, Ok(minutes @ 0..)) => minutes.saturating_mul(60_000).to_string(),

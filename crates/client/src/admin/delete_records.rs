@@ -14,6 +14,9 @@ use crate::offset_lookup::{self, OffsetBounds, OffsetSpec, Offsets};
 use crate::request_routing::by_topic;
 use crate::{Error, Session, partition_name};
 
+const AWAITS_UPLOAD: &str = "nothing is deleted yet, since the records are uploaded first, which an open transaction \
+    delays. `ottla tier status` shows the progress; then repeat the command";
+
 /// A partition with its current and its new log start offset.
 #[derive(Serialize)]
 pub struct RecordDeletion {
@@ -109,7 +112,10 @@ pub async fn execute(session: &Session, plan: &[RecordDeletion]) -> Result<Vec<E
             for topic in response?.topics {
                 for result in topic.partitions.iter().filter(|result| result.error_code != 0) {
                     let partition = TopicPartition::new(topic.name.as_str(), result.partition_index);
-                    errors.push(Error::from_code(&partition_name(&partition), result.error_code, None));
+                    let awaits_upload =
+                        result.error_code == ErrorCode::RequestTimedOut.code() && result.low_watermark < 0;
+                    let reason = awaits_upload.then_some(AWAITS_UPLOAD);
+                    errors.push(Error::from_code(&partition_name(&partition), result.error_code, reason));
                     if ErrorCode::from_code(result.error_code).is_some_and(ErrorCode::is_retriable) {
                         retriable.insert(partition);
                     }

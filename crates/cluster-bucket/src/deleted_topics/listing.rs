@@ -148,7 +148,10 @@ fn missing_records(image: &Image, kept: &KeptTopic, contents: &Contents) -> Opti
     (!partitions.is_empty()).then(|| match kept.source {
         Some(_) => format!("The copy of {names} is not complete."),
         None => {
-            format!("The last records of {names} have not come from {}.", named("broker", &Vec::from_iter(brokers)))
+            format!(
+                "The last records of {names} have not come from {}, or wait for an open transaction.",
+                named("broker", &Vec::from_iter(brokers))
+            )
         }
     })
 }

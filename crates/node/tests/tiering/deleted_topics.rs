@@ -103,8 +103,8 @@ async fn create_with_tail(cluster: &BucketCluster, replicas: &[i32], configs: &s
 async fn delete_without_tail(cluster: &BucketCluster) -> TopicId {
     cluster.store.set_down(true);
     let id = delete(cluster).await;
-    cluster.sleep(1.0).await;
-    assert_seconds(cluster.until_it_is(0, strays).await, 295.0..300.0);
+    cluster.sleep(201.0).await;
+    assert_seconds(cluster.until_it_is(0, strays).await, 195.0..200.0);
     cluster.store.set_down(false);
     cluster.until_owner().await;
     id
@@ -223,20 +223,58 @@ fn the_tail_outlasts_a_restart_of_all_nodes_and_the_wait_for_the_ownership() {
 #[test]
 fn an_open_transaction_gets_its_outcome_or_is_aborted_and_holds_no_record_back() {
     for configs in [TIERED, COMPACTED] {
-        with_bucket(3, "", move |cluster| async move {
-            cluster.create(TOPIC, &[2, 3, 1], configs).await;
+        with_bucket(3, "", move |mut cluster| async move {
+            cluster.create(TOPIC, &[2, 3], configs).await;
             let ending = cluster.begin_transaction("ending", cluster.now_ms()).await;
             cluster.begin_transaction("open", cluster.now_ms()).await;
             cluster.write(TOPIC, 1).await;
             let id = delete(&cluster).await;
             cluster.sleep(0.5).await;
             cluster.end_transaction(&EndTxnRequest { committed: true, ..ending }).await;
+            cluster.sleep(30.0).await;
+            cluster.kill(2).await;
+            cluster.kill(3).await;
+            cluster.start([2, 3]).await.unwrap();
+            cluster.sleep(200.0).await;
 
             run(&cluster, restore_of(id, TOPIC, false)).await.unwrap();
-            until_in_sync(&cluster, id, 3).await;
+            until_in_sync(&cluster, id, 2).await;
             let request = FetchRequest { isolation_level: 1, ..fetch_request(&[(TOPIC, 0)]) };
             let data = cluster.fetch(cluster.leader(TOPIC), &request).await;
             assert_eq!((aborted_in(&data), data.last_stable_offset, data.high_watermark), (vec![1], 5, 5));
+        });
+    }
+}
+
+#[test]
+fn a_restore_waits_for_a_transaction_that_commits_late_although_the_name_is_in_use_or_the_leader_has_missed_it() {
+    for (configs, has_namesake, restarts) in [(TIERED, true, false), (TIERED, true, true), (COMPACTED, false, false)] {
+        with_bucket(3, "", move |mut cluster| async move {
+            cluster.create("__transaction_state", &[3], "cleanup.policy=compact").await;
+            cluster.create(TOPIC, &[2, 3, 1], configs).await;
+            cluster.write(TOPIC, 1).await;
+            let late = cluster.begin_transaction("late", cluster.now_ms()).await;
+            let id = delete(&cluster).await;
+            assert!(run(&cluster, restore_of(id, TOPIC, false)).await.unwrap_err().contains("open transaction"));
+
+            if restarts {
+                cluster.stop(3).await;
+                cluster.start([3]).await.unwrap();
+            }
+            cluster.stop(2).await;
+            if has_namesake {
+                cluster.create(TOPIC, &[1], "").await;
+            }
+            cluster.end_transaction(&EndTxnRequest { committed: true, ..late }).await;
+            cluster.sleep(1.0).await;
+            cluster.start([2]).await.unwrap();
+
+            run(&cluster, restore_of(id, OTHER, false)).await.unwrap();
+            until_in_sync(&cluster, id, 3).await;
+            let request = FetchRequest { isolation_level: 1, ..fetch_request(&[(OTHER, 1)]) };
+            let data = cluster.fetch(cluster.leader(OTHER), &request).await;
+            assert_eq!((aborted_in(&data), data.last_stable_offset), (vec![], 3));
+            assert_eq!(offsets_in(&data).unwrap()[0], 1);
         });
     }
 }
@@ -292,7 +330,9 @@ fn a_full_disk_does_not_wait_for_the_tail() {
 fn a_share_group_continues_where_it_was_or_at_the_restored_end() {
     const ACCEPT: i8 = 1;
     for (has_tail, last_offset, next) in [(true, 5, 6), (false, 10, 9)] {
-        with_bucket(1, "", move |cluster| async move {
+        with_bucket(2, "", move |cluster| async move {
+            cluster.create("__consumer_offsets", &[1], "cleanup.policy=compact").await;
+            cluster.create("__share_group_state", &[if has_tail { 2 } else { 1 }], "").await;
             create_with_tail(&cluster, &[1], TIERED).await;
             let (mut request, mut wire) = (join_share_group(&cluster).await, cluster.connect(1).await);
             for _ in 0..5 {

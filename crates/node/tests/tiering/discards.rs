@@ -1,11 +1,17 @@
 //! Tests what the delete delay costs, that it ends, and how replicas that differ get records back.
 use private_api::deleted_topics::TopicOperation;
+use protocol::ErrorCode;
 use protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use record::Offset;
 use tier::simulated_store::Faults;
 
 use super::deleted_topics::run;
 use super::fixture::*;
+use crate::test_client::records::code;
+
+fn discarded(cluster: &BucketCluster) -> Option<std::ops::Range<i64>> {
+    cluster.head(TOPIC).discards.first().map(|it| it.offsets.start.0..it.offsets.end.0)
+}
 
 #[test]
 fn retention_and_its_garbage_share_the_head_writes_of_a_slow_partition() {
@@ -85,8 +91,7 @@ fn a_wrong_retention_of_a_compacted_topic_waits_for_the_last_upload_unless_the_s
             cluster.configure(&format!("cleanup.policy={policy}")).await;
             cluster.until_it_is([2, 2, 2], |it| it.offsets(1)).await;
             if !is_down {
-                let discarded = |it: &BucketCluster| it.head(TOPIC).discards.first().map(|it| it.offsets.clone());
-                cluster.until_it_is(Some(Offset(0)..Offset(2)), discarded).await;
+                cluster.until_it_is(Some(0..2), discarded).await;
             }
         });
     }
@@ -101,6 +106,11 @@ fn a_copy_waits_for_the_records_behind_an_open_transaction() {
         let (topic, name, (configs, selection)) = (TOPIC.to_owned(), Some("copy".to_owned()), Default::default());
         run(&cluster, TopicOperation::RestoreRecords { topic, name, configs, selection }).await.unwrap();
         cluster.sleep(20.0).await;
+
+        // The waiting copy is no failure of the uploads, which would let a trim go without one.
+        cluster.delete_records(10).await;
+        cluster.until_it_is(10, BucketCluster::tiered_end).await;
+        assert_eq!(cluster.head(TOPIC).last_batch.unwrap().end, Offset(10));
         cluster.end_transaction(&abort).await;
         cluster.sleep(20.0).await;
 
@@ -115,7 +125,7 @@ fn a_trim_that_waits_for_a_transaction_costs_the_other_topics_of_its_request_no_
     with_bucket(1, "", |cluster| async move {
         cluster.create_remote(&[1]).await;
         cluster.create("other", &[1], TIERED).await;
-        cluster.begin_transaction("open", cluster.now_ms()).await;
+        let abort = cluster.begin_transaction("open", cluster.now_ms()).await;
         cluster.write("other", 2).await;
 
         let partitions = vec![DeleteRecordsPartition { offset: -1, ..Default::default() }];
@@ -126,22 +136,96 @@ fn a_trim_that_waits_for_a_transaction_costs_the_other_topics_of_its_request_no_
         };
         let request =
             DeleteRecordsRequest { topics: vec![topic(TOPIC), topic("other")], timeout_ms: 8000, ..Default::default() };
-        cluster.ask(1, &request, 2).await;
+        let response = cluster.connect(1).await.ask(&request, 2).await.unwrap();
+        let errors = Vec::from_iter(response.topics.iter().map(|it| code(it.partitions[0].error_code)));
+        assert_eq!((errors, cluster.offsets(1)[0]), (vec![ErrorCode::RequestTimedOut, ErrorCode::None], 0));
         cluster.until_it_is(1, |it| it.head("other").discarded_entries().count()).await;
+
+        cluster.end_transaction(&abort).await;
+        cluster.ask(1, &request, 2).await;
+        cluster.until_it_is(Some(0..12), discarded).await;
     });
 }
 
 #[test]
-fn a_wrong_retention_of_a_compacted_topic_waits_for_the_transaction_that_was_open() {
-    with_bucket(1, "log.retention.check.interval.ms=200", |cluster| async move {
-        cluster.create(TOPIC, &[1], "cleanup.policy=compact retention.ms=1000").await;
-        cluster.until_owner().await;
-        let abort = cluster.begin_transaction("open", cluster.now_ms()).await;
-        cluster.configure("cleanup.policy=compact,delete").await;
-        cluster.sleep(10.0).await;
-        assert_eq!(cluster.offsets(1), [0, 0, 1]);
+fn a_wrong_retention_waits_for_the_transaction_that_was_open() {
+    for (configs, mistake) in [
+        ("cleanup.policy=compact retention.ms=1000", "cleanup.policy=compact,delete"),
+        ("cleanup.policy=compact retention.ms=1000", "cleanup.policy=delete"),
+        (TIERED, "retention.ms=1000"),
+    ] {
+        with_bucket(1, "log.retention.check.interval.ms=200", move |cluster| async move {
+            cluster.create(TOPIC, &[1], configs).await;
+            cluster.until_owner().await;
+            let abort = cluster.begin_transaction("open", cluster.now_ms()).await;
+            cluster.configure(mistake).await;
+            cluster.sleep(10.0).await;
+            assert_eq!(cluster.offsets(1), [0, 0, 1]);
 
-        cluster.end_transaction(&abort).await;
-        cluster.until_it_is(1, |it| it.head(TOPIC).discarded_entries().count()).await;
+            cluster.end_transaction(&abort).await;
+            cluster.until_it_is(1, |it| it.head(TOPIC).discarded_entries().count()).await;
+        });
+    }
+}
+
+#[test]
+fn a_trim_waits_for_an_upload_that_outlasts_its_request_but_not_for_a_store_that_is_down() {
+    with_bucket(1, "remote.log.manager.copy.max.bytes.per.second=2000", |cluster| async move {
+        cluster.create(TOPIC, &[1], TIERED).await;
+        cluster.write(TOPIC, 10).await;
+        cluster.delete_records(10).await;
+        cluster.until_it_is(Some(0..10), discarded).await;
+
+        cluster.configure("remote.log.manager.copy.max.bytes.per.second=1000000").await;
+        cluster.store.set_down(true);
+        cluster.write(TOPIC, 1).await;
+        let began = cluster.world.now();
+        cluster.delete_records(11).await;
+        assert_seconds(cluster.world.now().since(began), 0.0..20.0);
+    });
+}
+
+#[test]
+fn a_trim_that_its_leader_could_not_note_in_the_head_is_no_expiry() {
+    with_bucket(3, "", |mut cluster| async move {
+        cluster.create_remote(&[2, 3]).await;
+        cluster.store.set_reachable(2, false);
+        cluster.delete_records(5).await;
+        cluster.kill(2).await;
+
+        cluster.until_it_is(Some(0..5), discarded).await;
+        assert!(cluster.head(TOPIC).has_undoable_change());
+    });
+}
+
+#[test]
+fn a_new_leader_does_the_last_upload_before_a_wrong_retention() {
+    for policy in ["compact,delete", "delete"] {
+        with_bucket(3, "log.retention.check.interval.ms=200", move |mut cluster| async move {
+            cluster.create(TOPIC, &[2, 3], "cleanup.policy=compact retention.ms=1000").await;
+            cluster.write(TOPIC, 2).await;
+            cluster.sleep(5.0).await;
+            cluster.store.set_faults(Faults { latency: seconds(1.5), ..Faults::default() });
+
+            cluster.configure(&format!("cleanup.policy={policy}")).await;
+            cluster.kill(2).await;
+            cluster.until_it_is([2, 2, 2], |it| it.offsets(3)).await;
+            cluster.until_it_is(Some(0..2), discarded).await;
+        });
+    }
+}
+
+#[test]
+fn an_upload_that_finds_no_head_keeps_the_trimmed_records_restorable() {
+    with_bucket(1, "", |cluster| async move {
+        cluster.create(TOPIC, &[1], TIERED).await;
+        cluster.write(TOPIC, 4).await;
+        cluster.delete_records(4).await;
+        cluster.sleep(10.0).await;
+
+        let head = cluster.key(TOPIC).head();
+        cluster.store.lose(&cluster.store.keys().into_iter().find(|key| key.ends_with(&head)).unwrap());
+        cluster.write(TOPIC, 4).await;
+        cluster.until_it_is(Some(0..4), discarded).await;
     });
 }

@@ -19,6 +19,8 @@ use crate::replica_manager::deleted_logs::DeletedLog;
 pub(super) const UPLOADS_MAX: usize = 32;
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(10));
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
+/// How long an open transaction waits for its outcome. With the defaults that is longer than `transaction.max.timeout.ms`.
+const OUTCOME_LEASES: u32 = 16;
 
 struct TailUpload<'a> {
     tiering: &'a Tiering,
@@ -27,8 +29,8 @@ struct TailUpload<'a> {
     policy: Policy,
     /// Until then an open transaction waits for the marker of its coordinator.
     aborts_at: Instant,
-    /// The tiered end, and since when this replica has seen it.
-    progress: Option<(Offset, Instant)>,
+    /// The tiered end and whether all outcomes are known, and since when this replica has seen both.
+    progress: Option<((Offset, bool), Instant)>,
     error: Option<TierError>,
 }
 
@@ -50,11 +52,15 @@ impl Tiering {
     async fn upload_tail(self: Arc<Self>, deleted: Arc<DeletedLog>) {
         let name = deleted.partition.name();
         let policy = Policy::of(&name.topic, &deleted.kept.config());
+
+        // A restore waits for the tail, and must not miss the end of a short delete delay for that.
+        let settings = self.tier.settings();
+        let outcome_wait = (settings.lease * OUTCOME_LEASES).min(settings.delete_delay / 4);
         let mut upload = TailUpload {
             tiering: &self,
             deleted: &deleted,
             source: LogSource::new(self.replicas.clone(), deleted.partition.clone(), &policy, None),
-            aborts_at: self.replicas.now() + self.tier.settings().lease / 4,
+            aborts_at: self.replicas.now() + outcome_wait,
             policy,
             progress: None,
             error: None,
@@ -126,8 +132,24 @@ impl TailUpload<'_> {
         let Tiering { tier, replicas, node_id, .. } = self.tiering;
         let DeletedLog { partition, kept, .. } = self.deleted;
         let (key, log) = (partition.tier_key(), partition.log());
-        tier.permit.generation().map_err(TierError::NoPermit)?;
+        let image = replicas.image();
+        let uploaders = image.operations.kept_partition((key.topic, key.index)).uploaders;
+        let rank = uploaders.iter().position(|id| id == node_id).ok_or(TierError::Changed)?;
+        let running_before = uploaders[..rank].iter().filter(|id| image.brokers.is_active(**id)).count();
 
+        // No two replicas may have different batches of one epoch at an offset.
+        let own_epoch = LeaderEpoch(kept.epoch.0.saturating_add(1 + rank as i32));
+        let markers = self.markers();
+        let has_all_markers = markers.len() == log.open_transactions().len();
+        if running_before == 0 {
+            if !markers.is_empty() && replicas.now() >= self.aborts_at {
+                tracing::warn!(partition = %partition.name(), "a deleted topic aborts the transactions whose outcomes have not come");
+            }
+            // No coordinator repeats these outcomes, so they must outlast a restart.
+            LostMarker::append_all(&markers, &log, own_epoch)?;
+        }
+
+        tier.permit.generation().map_err(TierError::NoPermit)?;
         let loaded = tier.heads.load(key).await;
         let is_damaged = loaded.as_ref().is_err_and(TierError::is_damaged_head);
         let mut head = if is_damaged { Arc::default() } else { loaded?.unwrap_or_default() };
@@ -137,40 +159,48 @@ impl TailUpload<'_> {
             return Ok(true);
         }
 
-        let image = replicas.image();
-        let uploaders = image.operations.kept_partition((key.topic, key.index)).uploaders;
-        let rank = uploaders.iter().position(|id| id == node_id).ok_or(TierError::Changed)?;
-        let running_before = uploaders[..rank].iter().filter(|id| image.brokers.is_active(**id)).count();
-        self.progress.take_if(|(end, _)| *end != head.tiered_end);
-        let (_, since) = *self.progress.get_or_insert((head.tiered_end, replicas.now()));
+        let state = (head.tiered_end, has_all_markers);
+        self.progress.take_if(|(seen, _)| *seen != state);
+        let (_, since) = *self.progress.get_or_insert((state, replicas.now()));
         let has_turn = is_final || replicas.now() >= since + tier.settings().lease * running_before as u32;
-        if !has_turn || !self.end_transactions(rank)? {
+        if !has_turn {
             return Ok(false);
         }
+
+        if has_all_markers {
+            LostMarker::append_all(&markers, &log, own_epoch)?;
+        }
+        let undecided = log.first_undecided_offset();
 
         let epoch = if is_final { kept.final_epoch() } else { kept.tail_epoch() };
         let mut uploader = Uploader::new(tier.clone(), key, &log.name().topic, epoch);
         uploader.skips_faults = uploaders.len() == 1;
         uploader.writer.retention = Some(self.policy.total);
+        uploader.writer.known_starts.inherited = log.ends().tiered_start;
 
         // No command reaches this log. A claim of a head that has gone back would also disown the objects beyond it.
         if is_damaged || self.end_of(&head).max(log.ends().tiered_start) < log.ends().log_start {
             head = Box::pin(uploader.rebuild_head(&self.source)).await?.map_or(head, |rebuilt| rebuilt.head);
+        } else if let Some(rebuilt) = Box::pin(uploader.recover_discards(&self.source)).await? {
+            head = rebuilt.head;
         }
-        self.upload(&mut uploader, head).await?;
+
+        // The whole log is uploaded, since an election of this replica would have committed all of it.
+        self.upload(&mut uploader, head, undecided.unwrap_or(log.ends().log_end)).await?;
+        if undecided.is_some() {
+            return Ok(false);
+        }
         HeadWriter::new(tier.clone(), key, &log.name().topic, kept.final_epoch()).claim().await?;
         Ok(true)
     }
 
-    /// The whole log is uploaded, since an election of this replica would have committed all of it.
-    async fn upload(&self, uploader: &mut Uploader, mut head: Arc<Head>) -> Result<(), TierError> {
+    async fn upload(&self, uploader: &mut Uploader, mut head: Arc<Head>, end: Offset) -> Result<(), TierError> {
         // The log is about to go, so it waits for the schemas only once.
         drop(Box::pin(self.tiering.schemas.pass(&self.deleted.partition)).await);
 
-        let ends = self.deleted.partition.log().ends();
-        while self.end_of(&head) < ends.log_end || head.tiered_end == ends.log_end && head.log_start < ends.tiered_start
-        {
-            let next = Box::pin(uploader.upload(&self.source, ends.log_end)).await?;
+        let start = self.deleted.partition.log().ends().tiered_start;
+        while self.end_of(&head) < end || head.tiered_end == end && head.log_start < start {
+            let next = Box::pin(uploader.upload(&self.source, end)).await?;
             if next == head {
                 return Err(TierError::Source(format!("The upload stops at offset {}.", head.tiered_end.0)));
             }
@@ -183,20 +213,15 @@ impl TailUpload<'_> {
         if head.purpose == self.source.purpose { head.tiered_end } else { Offset::ZERO }
     }
 
-    /// Appends a marker for each open transaction, unless an outcome may still come. Returns whether none is left.
-    fn end_transactions(&self, rank: usize) -> Result<bool, TierError> {
+    /// The markers of the open transactions, but for those whose outcomes may still come.
+    fn markers(&self) -> Vec<LostMarker> {
         let (clock, log) = (&self.tiering.tier.env.clock, self.deleted.partition.log());
         let mut markers = Vec::new();
         for (producer_id, first_offset, _) in log.open_transactions() {
             let outcome = self.deleted.outcomes.lock().get(&producer_id).copied();
-            let Some(committed) = outcome.or((clock.now() >= self.aborts_at).then_some(false)) else {
-                return Ok(false);
-            };
+            let Some(committed) = outcome.or((clock.now() >= self.aborts_at).then_some(false)) else { continue };
             markers.push(LostMarker::new(producer_id, first_offset, committed, Timestamp(clock.wall_ms())));
         }
-
-        // No two replicas may have different batches of one epoch at an offset.
-        let epoch = LeaderEpoch(self.deleted.kept.epoch.0.saturating_add(1 + rank as i32));
-        LostMarker::append_all(&markers, &log, epoch).map(|()| true)
+        markers
     }
 }

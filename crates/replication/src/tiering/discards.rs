@@ -151,7 +151,7 @@ impl Job {
         if self.policy.goal == Goal::Nothing || head.purpose != log.purpose {
             head.discard_all(DiscardCause::SwitchOff, now_ms);
         } else if log.start > head.log_start {
-            head.discard_below(log.start, head.retention.cause(log.start <= self.trimmed_to), now_ms);
+            head.discard_below(log.start, head.cause_of_start(log.start, self.known_starts, now_ms), now_ms);
         }
 
         // The leader that writes it may be behind with the store's time.
@@ -200,6 +200,8 @@ impl Job {
 
     async fn summarize(&self, discards: &[Discard], log: &LogFacts) -> Result<Vec<Discarded>, TierError> {
         let overwritten = self.tier.count_overwritten(self.source.partition.tier_key(), discards, log).await?;
+        // A lower delay is shown before it applies.
+        let delay_ms = i64::try_from(self.tier.settings().delete_delay.as_millis()).unwrap_or(i64::MAX);
 
         let mut causes: Vec<Discarded> = Vec::new();
         for (index, discard) in discards.iter().enumerate() {
@@ -232,7 +234,7 @@ impl Job {
                 offsets,
                 size_bytes: discard.size_bytes(),
                 discarded_ms: discard.first_ms,
-                until_ms: discard.last_ms.saturating_add(self.tier.delete_delay_ms()),
+                until_ms: discard.last_ms.saturating_add(delay_ms),
                 retention,
             };
             match causes.iter_mut().find(|known| known.cause == cause) {

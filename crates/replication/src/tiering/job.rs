@@ -7,7 +7,7 @@ use metadata::damage_report::{covers, intersection};
 use planted_bugs::planted;
 use private_api::tier::TierMode;
 use record::Offset;
-use tier::format::{Claim, Fit, Head, Purpose};
+use tier::format::{Claim, Fit, Head, KnownStarts, Purpose};
 use tier::{Ownership, Source, Tier, TierError, Uploader};
 
 use super::figures::RequestCounts;
@@ -31,8 +31,9 @@ pub(super) struct Job {
     pub policy: Policy,
     pub work: Work,
     pub earlier_policy: Option<Policy>,
-    pub trimmed_to: Offset,
+    pub known_starts: KnownStarts,
     pub end_at_change: Offset,
+    pub keeps_failing: bool,
     pub outcome: Outcome,
 }
 
@@ -72,7 +73,7 @@ impl Job {
         uploader.retains_with_upload = self.work.retains;
         uploader.writer.retention = Some(self.policy.total);
         uploader.writer.earlier_retention = self.earlier_policy.map(|policy| policy.total);
-        uploader.writer.trimmed_to = self.trimmed_to;
+        uploader.writer.known_starts = self.known_starts;
         uploader.writer.is_restoring = self.policy.restore.is_some();
         Ok(uploader)
     }
@@ -91,7 +92,7 @@ impl Job {
         }
         Box::pin(self.require_complete_replicas()).await?;
         if work.empties_head {
-            Box::pin(self.complete_backup(self.uploader(kept)?)).await;
+            Box::pin(self.complete_backup(self.uploader(kept)?)).await?;
             let head = Box::pin(self.uploader(kept)?.writer.empty()).await?;
             tracing::info!(partition = %self.source.partition.name(), "the objects will be deleted after the delete delay");
             self.note_written(&head).await?;
@@ -208,6 +209,7 @@ impl Job {
             return Ok(());
         }
 
+        Box::pin(uploader.recover_discards(&self.source)).await?;
         self.source.read_bytes.store(0, Ordering::Relaxed);
         self.outcome.counts.copy_requests += 1;
         let uploaded = uploader.upload(&self.source, end).await;
@@ -223,14 +225,30 @@ impl Job {
         self.note_written(&head).await
     }
 
-    /// Tries a last upload after `compact` was removed from `cleanup.policy`, since retention may now take the whole log.
-    async fn complete_backup(&mut self, uploader: &mut Uploader) {
-        if self.earlier_policy.is_some_and(|earlier| earlier.endangers_backup(&self.policy)) {
-            let purpose = std::mem::replace(&mut self.source.purpose, Purpose::Backup);
-            if let Err(error) = self.upload(uploader, Offset::ZERO).await {
-                tracing::warn!(partition = %self.source.partition.name(), "the backup lacks the last records. {error}");
+    /// Does the last upload after `compact` was removed from `cleanup.policy`, since retention may now take the whole log.
+    async fn complete_backup(&mut self, uploader: &mut Uploader) -> Result<(), TierError> {
+        if !self.earlier_policy.is_some_and(|earlier| earlier.endangers_backup(&self.policy)) {
+            return Ok(());
+        }
+
+        let purpose = std::mem::replace(&mut self.source.purpose, Purpose::Backup);
+        let uploaded_end = |job: &Job| job.outcome.remote.map_or(Offset::ZERO, |remote| remote.end);
+        let result = loop {
+            let before = uploaded_end(self);
+            let result = self.upload(uploader, Offset::ZERO).await;
+            if result.is_err() || !(before.next()..self.end_at_change).contains(&uploaded_end(self)) {
+                break result;
             }
-            self.source.purpose = purpose;
+        };
+        self.source.purpose = purpose;
+
+        match result {
+            Err(error) if self.keeps_failing => {
+                tracing::warn!(partition = %self.source.partition.name(), "the backup lacks the last records. {error}");
+                Ok(())
+            }
+            Err(TierError::Conflict(how)) => Err(TierError::Source(how)),
+            result => result,
         }
     }
 

@@ -15,6 +15,8 @@ use super::remote::Remote;
 /// The time between sweeps is a week with the default lease, and ten minutes while an object is missing or faulty.
 const SWEEP_LEASES: u32 = 7 * 24 * 60;
 const REPAIR_SWEEP_LEASES: u32 = 10;
+/// Twice the default of `transaction.max.timeout.ms`.
+const MARKER_WAIT_MAX: Duration = Duration::from_secs(30 * 60);
 
 /// The state of the node, which is the same for all its replicas.
 #[derive(Clone, Copy, Debug, Default)]
@@ -64,15 +66,27 @@ pub(super) struct LeaderFacts {
     pub high_watermark: Offset,
     /// The records below this offset are durable, and their transactions have ended.
     pub stable_end: Offset,
+    /// How long a transaction has held the stable end where it is.
+    pub unstable_for: Duration,
     /// The followers' disks may be full then, and only an upload lets them free space.
     pub is_under_min_isr: bool,
     pub compacted_end: Offset,
     pub untiered_bytes: u64,
     pub lag: Option<Duration>,
-    pub trimmed_to: Offset,
+    pub trims_to: Offset,
     pub is_backup_endangered: bool,
+    /// The log end when the policy last changed.
+    pub end_at_change: Offset,
     /// Whether the last few jobs have failed.
     pub keeps_failing: bool,
+}
+
+impl LeaderFacts {
+    /// Whether a transaction holds back the upload of committed records below `end`. One that hangs must not stop
+    /// retention for good.
+    fn awaits_marker(&self, end: Offset) -> bool {
+        self.stable_end < end.min(self.high_watermark) && self.unstable_for < MARKER_WAIT_MAX
+    }
 }
 
 /// The steps of one job, in the order in which it takes them.
@@ -149,6 +163,9 @@ impl ReplicaFacts<'_> {
                     sweeps: sweeps || searches_disks,
                     ..Work::default()
                 }
+            }
+            TierMode::SwitchingOff if leader.is_backup_endangered && leader.awaits_marker(leader.end_at_change) => {
+                Work::default()
             }
             TierMode::SwitchingOff if !self.is_tiered => {
                 let may_delete = self.policy.deletes_remote || remote.purpose == Purpose::Backup;
@@ -256,7 +273,7 @@ impl ReplicaFacts<'_> {
     /// Whether a trim or retention is about to take records that the bucket lacks.
     pub fn is_last_chance(&self) -> bool {
         self.leader.is_some_and(|leader| {
-            let next_start = leader.trimmed_to.max(self.retention_end().unwrap_or_default());
+            let next_start = leader.trims_to.max(self.retention_end().unwrap_or_default());
             leader.is_backup_endangered || self.lacks_upload(&leader, next_start)
         })
     }
@@ -272,7 +289,10 @@ impl ReplicaFacts<'_> {
     pub fn expired_end(&self) -> Option<Offset> {
         let leader = self.leader.filter(|_| self.policy.restore.is_none())?;
         let cannot_wait = !self.node.has_permit || leader.keeps_failing || self.is_disk_too_full;
-        self.retention_end().filter(|end| cannot_wait || !self.lacks_upload(&leader, *end))
+        let end = self.retention_end()?;
+
+        let awaits_marker = self.uploads() && leader.awaits_marker(end);
+        (cannot_wait || !awaits_marker && !self.lacks_upload(&leader, end)).then_some(end)
     }
 
     /// The start that the total retention wants, as far as the local segments show that.

@@ -248,11 +248,11 @@ impl Tiering {
                     if known.policy == policy {
                         continue;
                     }
-                    known.configure(policy);
+                    known.configure(policy, now);
                 }
                 // A replica stays known after its configs have changed, since it may still have garbage.
                 Some(known) if known.partition.topic_id() == partition.topic_id() => {
-                    *known = TieredReplica { check_at: known.check_at, ..TieredReplica::new(partition, policy, epoch) };
+                    known.change_role(partition, policy, epoch, now);
                 }
                 _ => {
                     schedule.remove(&name);
@@ -317,8 +317,9 @@ impl Tiering {
             policy: *policy,
             work,
             earlier_policy: replica.earlier_policy,
-            trimmed_to: replica.trimmed_to,
+            known_starts: replica.known_starts,
             end_at_change: replica.end_at_change,
+            keeps_failing: replica.keeps_failing(),
             outcome: Outcome { remote: *remote, ..Outcome::default() },
         }
     }

@@ -9,7 +9,7 @@ use private_api::tier::{RestoreState, TierMode};
 use record::{LeaderEpoch, Offset, Timestamp};
 use storage::{CleanerPause, Log};
 use tier::TierError;
-use tier::format::{Purpose, SWEEP_AFTER_REPAIR};
+use tier::format::{KnownStarts, Purpose, SWEEP_AFTER_REPAIR};
 use tokio::sync::oneshot;
 
 use super::backlog::Backlog;
@@ -31,6 +31,8 @@ const DOUBLINGS_MAX: u32 = 16;
 const STORE_FAILURES_LOGGED: u32 = 3;
 /// After so long without a job, a leader frees its copy of the head and of the producer state.
 const UPLOADER_IDLE_MAX: Duration = Duration::from_secs(120);
+/// For so many leases a follower is prepared to do the last upload before a new retention, in the place of its leader.
+const EARLIER_POLICY_LEASES: u32 = 5;
 
 pub(super) struct TieredReplica {
     pub partition: Arc<Partition>,
@@ -53,13 +55,17 @@ pub(super) struct TieredReplica {
     pub lost: Vec<Range<Offset>>,
     /// The log's faulty ranges when that sweep began.
     pub swept_damage: Option<Vec<Range<Offset>>>,
-    /// DeleteRecords has removed the records below this offset, or waits for their upload to do so.
-    pub trimmed_to: Offset,
+    pub known_starts: KnownStarts,
+    /// DeleteRecords has asked for the upload of the records below this offset.
+    pub trims_to: Offset,
+    /// A stable end below the high watermark, and when it was first seen.
+    unstable_since: Option<(Offset, Instant)>,
     pub early_sweep: EarlySweep,
     /// The start that this replica has reached in the running restore.
     pub restored_start: Option<Offset>,
     /// The log end when the policy last changed. A copy of the topic, and a backup before a new retention, must reach it.
     pub end_at_change: Offset,
+    changed_at: Instant,
     pub phase: Phase,
     pub check_at: Instant,
     /// No job begins before this time.
@@ -80,7 +86,7 @@ pub(super) enum Phase {
 
 impl TieredReplica {
     pub fn new(partition: Arc<Partition>, policy: Policy, epoch: Option<LeaderEpoch>) -> Self {
-        let end_at_change = partition.log().ends().log_end;
+        let ends = partition.log().ends();
         Self {
             partition,
             policy,
@@ -95,10 +101,13 @@ impl TieredReplica {
             missing: Vec::new(),
             lost: Vec::new(),
             swept_damage: None,
-            trimmed_to: Offset::ZERO,
+            known_starts: KnownStarts { trimmed: Offset::ZERO, inherited: ends.tiered_start },
+            trims_to: Offset::ZERO,
+            unstable_since: None,
             early_sweep: EarlySweep::default(),
             restored_start: None,
-            end_at_change,
+            end_at_change: ends.log_end,
+            changed_at: Instant::default(),
             phase: Phase::Idle,
             check_at: Instant::NEVER,
             next_job_at: Instant::default(),
@@ -112,14 +121,24 @@ impl TieredReplica {
         (self.next_job_at, self.failures_in_a_row) = (Instant::default(), 0);
     }
 
-    pub fn configure(&mut self, policy: Policy) {
+    /// Forgets all but a recent change of the policy, with which the last leader may not have finished.
+    pub fn change_role(&mut self, partition: Arc<Partition>, policy: Policy, epoch: Option<LeaderEpoch>, now: Instant) {
+        if policy != self.policy {
+            self.configure(policy, now);
+        }
+        let Self { earlier_policy, changed_at, check_at, .. } = *self;
+        *self = Self { earlier_policy, changed_at, check_at, ..Self::new(partition, policy, epoch) };
+    }
+
+    pub fn configure(&mut self, policy: Policy, now: Instant) {
         if policy.goal != self.policy.goal {
             (self.backlog, self.conflict, self.missing, self.lost, self.swept_damage) = Default::default();
         }
         if policy.restore != self.policy.restore {
-            (self.restored_start, self.trimmed_to) = Default::default();
+            (self.restored_start, self.known_starts) = Default::default();
         }
         self.end_at_change = self.partition.log().ends().log_end;
+        self.changed_at = now;
         self.earlier_policy.get_or_insert(self.policy);
         self.policy = policy;
 
@@ -129,13 +148,13 @@ impl TieredReplica {
         self.failures_in_a_row = store_failures;
     }
 
-    /// How many jobs have failed in a row, unless the last has only waited for the permit or the schemas, or a restore
+    /// Whether a few jobs have failed in a row, unless the last has only waited for the permit or the schemas, or a restore
     /// has failed while the store works.
-    pub fn upload_failures(&self) -> u32 {
+    pub fn keeps_failing(&self) -> bool {
         match self.failure {
-            Some(TierError::NoPermit(_)) => 0,
-            Some(TierError::Source(_) | TierError::Missing { .. }) if self.policy.restore.is_some() => 0,
-            _ => self.failures_in_a_row,
+            Some(TierError::NoPermit(_)) => false,
+            Some(TierError::Source(_) | TierError::Missing { .. }) if self.policy.restore.is_some() => false,
+            _ => self.failures_in_a_row >= STORE_FAILURES_LOGGED,
         }
     }
 
@@ -159,6 +178,13 @@ impl TieredReplica {
         }
         let restores = self.restore_state().is_some_and(|state| state != RestoreState::Done);
         self.cleaner_pause = (self.conflict.is_some() || restores).then(|| location.log.pause_cleaner());
+
+        if self.epoch.is_none() {
+            self.earlier_policy.take_if(|_| now > self.changed_at + node.lease * EARLIER_POLICY_LEASES);
+            if self.earlier_policy.is_some_and(|earlier| earlier.endangers_backup(&self.policy)) {
+                log.defer_retention(node.task_interval.saturating_mul(2));
+            }
+        }
 
         let is_tiered = log.is_tiered();
         let is_disk_too_full = is_too_full(directory, node.disk_percent_max);
@@ -208,16 +234,23 @@ impl TieredReplica {
             }
             self.backlog.settled(uploaded_end.max(ends.log_start));
             let is_under_min_isr = self.partition.is_under_min_isr();
+
+            let stable_end = stable_end(&leader, log, is_under_min_isr);
+            let since = self.unstable_since.filter(|(end, _)| *end == stable_end).map_or(now, |(_, since)| since);
+            self.unstable_since = (stable_end < leader.high_watermark).then_some((stable_end, since));
+
             facts.leader = Some(LeaderFacts {
                 high_watermark: leader.high_watermark,
-                stable_end: stable_end(&leader, log, is_under_min_isr),
+                stable_end,
+                unstable_for: now.since(since),
                 is_under_min_isr,
                 compacted_end: log.compacted_end(),
                 untiered_bytes: log.size_bytes_from(uploaded_end),
                 lag: self.backlog.lag(now),
-                trimmed_to: self.trimmed_to,
+                trims_to: self.trims_to,
                 is_backup_endangered: self.earlier_policy.is_some_and(|it| it.endangers_backup(&self.policy)),
-                keeps_failing: self.upload_failures() >= STORE_FAILURES_LOGGED,
+                keeps_failing: self.keeps_failing(),
+                end_at_change: self.end_at_change,
             });
         }
         let mut work = Work { restores, ..facts.work() };
@@ -307,6 +340,11 @@ impl TieredReplica {
         let end = remote.uploaded_end();
         self.partition.set_tiered_end(if remote.purpose == Purpose::Tiered { end } else { Offset::ZERO });
         self.backlog.settled(end);
+
+        // An earlier leader has ended the backup under this policy.
+        let has_ended = self.policy.goal == Goal::Nothing && !remote.is_in_use && remote.has_undoable_change;
+        self.earlier_policy.take_if(|_| has_ended && remote.retention == Some(self.policy.total));
+
         if self.remote.replace(remote).is_none() {
             // Without this, leaders that change more often than the lag limit would never upload an active segment.
             let segments = self.partition.log().segment_summaries();

@@ -5,19 +5,42 @@ use env::Instant;
 use record::Offset;
 
 use super::Tiering;
+use super::disk_usage::is_too_full;
 use super::policy::Goal;
 use crate::Partition;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Tiering {
-    /// Waits until the bucket has the records below `offset`, or until the deadline. It does not wait for an upload that
-    /// cannot succeed, since a trim is also the remedy for a disk that an outage has filled.
-    pub async fn upload_before_trim(&self, partition: &Partition, offset: Offset, deadline: Instant) {
+    /// Waits until the bucket has the records below `offset`, or until the deadline, and returns whether they may be
+    /// deleted. They go without an upload if that cannot succeed, since a trim is also the remedy for a full disk.
+    pub async fn upload_before_trim(&self, partition: &Partition, offset: Offset, deadline: Instant) -> bool {
         let clock = &self.tier.env.clock;
-        while self.request_upload(partition, offset) && clock.now() < deadline {
+        while self.request_upload(partition, offset) {
+            if clock.now() >= deadline {
+                match self.is_trim_urgent(partition) {
+                    true => break,
+                    false => return false,
+                }
+            }
             clock.sleep_until(deadline.min(clock.now() + POLL_INTERVAL)).await;
         }
+
+        let is_valid = offset <= partition.log().ends().log_end;
+        if let Some(replica) = self.schedule.lock().replicas.get_mut(partition.name()).filter(|_| is_valid) {
+            replica.known_starts.trimmed = replica.known_starts.trimmed.max(offset);
+        }
+        true
+    }
+
+    /// Below the minimum ISR, it may be the followers whose disks are full.
+    fn is_trim_urgent(&self, partition: &Partition) -> bool {
+        let (image, directory) = (self.replicas.image(), partition.directory());
+        self.tier.bucket.problem().is_some()
+            || image.is_takeover_open()
+            || partition.is_under_min_isr()
+            || directory.is_short_of_space()
+            || is_too_full(&directory, self.replicas.disk_percent_max(&image))
     }
 
     /// Asks for the upload of the records below `offset`, and returns whether it is worth waiting for.
@@ -31,12 +54,12 @@ impl Tiering {
 
         let mut schedule = self.schedule.lock();
         let Some(replica) = schedule.replicas.get_mut(partition.name()) else { return false };
-        replica.trimmed_to = replica.trimmed_to.max(offset);
+        replica.trims_to = replica.trims_to.max(offset);
 
         let uploaded_end = replica.remote.map_or(Offset::ZERO, |remote| remote.uploaded_end());
         let awaits = has_permit
             && matches!(replica.policy.goal, Goal::Backup | Goal::Tier)
-            && replica.upload_failures() == 0
+            && !replica.keeps_failing()
             && offset > uploaded_end.max(partition.log().ends().log_start);
         if awaits {
             replica.next_job_at = replica.next_job_at.min(now);

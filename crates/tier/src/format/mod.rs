@@ -20,4 +20,4 @@ pub use head::{HEAD_ITEMS_MAX, Head, Purpose, SWEEP_AFTER_REPAIR};
 pub use names::{Claim, NO_OWNER_KEY, OWNER_KEY, ObjectId, ObjectKind, PartitionKey, TOPICS_DIRECTORY};
 pub use page::{Entry, Garbage, GarbageList, Page};
 pub use progress::{PROGRESS_DIRECTORY, Progress, ProgressMark};
-pub use retention_history::{RetentionHistory, union as union_of_rules};
+pub use retention_history::{KnownStarts, RetentionHistory, union as union_of_rules};

@@ -1,10 +1,12 @@
 //! What a head remembers of its topic's retention, so that a restore can return to the one before a mistake. These are
 //! the effective values, whether they come from the topic, from a default of the brokers or from their files.
 use bytes::BufMut;
+use record::Offset;
 use storage::retention::RetentionRules;
 
 use super::discard::DiscardCause;
 use super::envelope::{Fields, FormatError, put_option};
+use super::head::Head;
 
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct RetentionHistory {
@@ -12,6 +14,32 @@ pub struct RetentionHistory {
     pub current: Option<RetentionRules>,
     /// A longer retention that applied within the delete delay, and the store's time when it was lowered.
     pub lowered_from: Option<(RetentionRules, i64)>,
+}
+
+/// What a leader knows about the log starts that its head has yet to follow.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct KnownStarts {
+    /// DeleteRecords has removed the records below this offset.
+    pub trimmed: Offset,
+    /// The start with which the leadership began. Only an earlier leader knew its cause.
+    pub inherited: Offset,
+}
+
+impl Head {
+    /// Why the log start rises to `start`. An unknown cause counts as a trim unless the records are old enough to have
+    /// expired, so that a restore lists them.
+    pub fn cause_of_start(&self, start: Offset, known: KnownStarts, now_ms: i64) -> DiscardCause {
+        let Some(rules) = self.retention.current.filter(has_limit) else { return DiscardCause::Trim };
+        let last = self.entries.iter().rfind(|entry| entry.start() < start);
+        let age_ms = last.map_or(i64::MAX, |last| now_ms.saturating_sub(last.age_from_ms));
+
+        match self.retention.lowered_from {
+            _ if start <= known.trimmed => DiscardCause::Trim,
+            Some(_) => DiscardCause::LoweredRetention,
+            None if start <= known.inherited && !(0..age_ms).contains(&rules.retention_ms) => DiscardCause::Trim,
+            None => DiscardCause::Expiry,
+        }
+    }
 }
 
 impl RetentionHistory {
@@ -24,15 +52,6 @@ impl RetentionHistory {
             self.lowered_from = Some((longest, now_ms));
         }
         self.lowered_from.take_if(|(earlier, _)| !keeps_more(earlier, &rules));
-    }
-
-    /// Why the log start rises now. Only the leader that has handled DeleteRecords knows that it `is_trim`.
-    pub fn cause(&self, is_trim: bool) -> DiscardCause {
-        match self.lowered_from {
-            _ if is_trim || !self.current.as_ref().is_some_and(has_limit) => DiscardCause::Trim,
-            Some(_) => DiscardCause::LoweredRetention,
-            None => DiscardCause::Expiry,
-        }
     }
 
     pub fn longest(&self) -> Option<RetentionRules> {

@@ -4,13 +4,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use env::collections::ColdSort;
 use record::Offset;
 
 use super::{Uploader, copy};
 use crate::comparison::{self, Comparison, Listed, StoredHead, list};
 use crate::error::TierError;
 use crate::format::{
-    BatchMark, Entry, Head, LogFacts, ObjectId, ObjectKind, PartitionKey, Purpose, SWEEP_AFTER_REPAIR,
+    BatchMark, Claim, Entry, Head, LogFacts, ObjectId, ObjectKind, PartitionKey, Purpose, SWEEP_AFTER_REPAIR,
 };
 use crate::lookups::first_batch;
 use crate::salvage::{Assembly, Piece};
@@ -56,8 +57,9 @@ impl Uploader {
 
         let is_backup = log.purpose == Purpose::Backup && log.start == log.local_start;
         let mut head = Head { claim, swept_ms: tier.store_time_ms()?, ..Head::default() };
+        let mut start = Offset::ZERO;
         if !is_backup {
-            Box::pin(self.add_objects(&mut head, listed, source, &log)).await?;
+            start = Box::pin(self.add_objects(&mut head, listed, source, &log)).await?;
         } else {
             for Found { entry, .. } in read_entries(&tier, key, listed, log.start).await? {
                 Box::pin(check_backup(&tier, key, &entry, source, &log)).await?;
@@ -72,18 +74,44 @@ impl Uploader {
             return Err(TierError::Changed);
         }
         let replaced = stored.version().map(|version| (stored.head().cloned().unwrap_or_default(), version.clone()));
-        let head = Box::pin(self.writer.overwrite(head, replaced)).await?;
+        let mut head = Box::pin(self.writer.overwrite(head, replaced)).await?;
+
+        if head.log_start < start {
+            let mut edit = self.writer.edit().await?;
+            self.writer.raise_start(&mut edit, start).await?;
+            head = self.commit(edit, source, &log).await?;
+        }
         Ok(Some(RebuiltHead { head, damaged_copy }))
     }
 
-    /// Gives a blank head its entries, and writes the pages that those need.
+    /// Rebuilds a head that has vanished while the disk has the whole log. An upload would replace that head by itself,
+    /// but without the records that a trim had discarded. A refusal leaves them as objects that nothing explains.
+    pub async fn recover_discards(&mut self, source: &dyn Source) -> Result<Option<RebuiltHead>, TierError> {
+        let log = source.facts()?;
+        let may_have_discards =
+            log.purpose == Purpose::Tiered && log.start > Offset::ZERO && log.start == log.local_start;
+        if !may_have_discards
+            || !self.writer.claim().await?.is_unused()
+            || !Comparison::of(&self.writer.tier, self.writer.key).await?.has_lost_head()
+        {
+            return Ok(None);
+        }
+
+        match Box::pin(self.rebuild_head(source)).await {
+            Err(TierError::Source(_)) => Ok(None),
+            rebuilt => rebuilt,
+        }
+    }
+
+    /// Gives a blank head its entries, and writes the pages that those need. Returns the offset below which
+    /// its records must be discarded.
     async fn add_objects(
         &self,
         head: &mut Head,
         listed: Vec<(ObjectId, Listed)>,
         source: &dyn Source,
         log: &LogFacts,
-    ) -> Result<(), TierError> {
+    ) -> Result<Offset, TierError> {
         let (tier, key) = (&self.writer.tier, self.writer.key);
         // A log that has lost its disk does not know where the partition starts.
         let mut start = listed.first().map(|(id, _)| id.base).filter(|lowest| *lowest >= log.end).unwrap_or(log.start);
@@ -92,17 +120,27 @@ impl Uploader {
         if Box::pin(contradicts_log(tier, key, &found, source, log)).await? {
             start = found.iter().rfold(start, |at, it| if it.entry.end >= at { at.min(it.entry.start()) } else { at });
         }
-        found.retain(|it| it.entry.end > start);
+        let below = Vec::from_iter(found.extract_if(.., |it| it.entry.end <= start));
 
-        let (chain, pieces) = chain_with_gaps(&found, start, log.local_start);
+        let (mut chain, mut pieces) = chain_with_gaps(&found, start, log.local_start);
         for Found { entry, .. } in &found {
             if Entry::find(&chain, entry.start().max(start)) != Some(entry) {
                 Box::pin(check_duplicate(tier, key, entry, &chain, source, log)).await?;
             }
         }
-        let Some(first) = pieces.first() else { return Ok(()) };
-        (head.log_start, head.tiered_end) = (start, first.offsets().start);
-        head.uploaded_ms = found.iter().map(|it| it.written_ms).fold(0, i64::max);
+
+        // The lost head may have had these records as a discard.
+        let mut head_start = start;
+        if tier.settings().writes_version_2 && start == log.start {
+            let earlier = chain_up_to(&below, pieces.first().map_or(start, |first| first.offsets().start));
+            pieces.splice(..0, earlier.iter().copied().map(Piece::Whole));
+            chain.splice(..0, earlier);
+            head_start = pieces.first().map_or(start, |first| first.offsets().start);
+        }
+
+        let Some(first) = pieces.first() else { return Ok(Offset::ZERO) };
+        (head.log_start, head.tiered_end) = (head_start, first.offsets().start);
+        head.uploaded_ms = found.iter().chain(&below).map(|it| it.written_ms).fold(0, i64::max);
         if pieces.iter().any(|piece| !piece.has_records()) {
             head.swept_ms = SWEEP_AFTER_REPAIR;
         }
@@ -119,7 +157,7 @@ impl Uploader {
             _ => {}
         }
         let (entries, _) = assembly.entries(&pieces, state.as_ref()).await?;
-        assembly.append(head, &entries).await
+        assembly.append(head, &entries).await.map(|()| start)
     }
 }
 
@@ -163,7 +201,6 @@ fn chain_with_gaps(found: &[Found], mut start: Offset, local_start: Offset) -> (
 /// Chooses adjacent entries from `start` on, if possible up to `local_start`. Of the objects that end at one offset it
 /// takes the newest, since the others may be garbage. It ends with a state if it can, as every finished upload does.
 fn chain(found: &[Found], start: Offset, local_start: Offset) -> Vec<Entry> {
-    let rank = |it: &Found| (!it.entry.is_hole(), it.entry.id.claim, it.written_ms);
     let last_rank = |it: &Found| (it.entry.state_bytes > 0 && it.entry.end >= local_start, it.entry.end, rank(it));
     let (mut by_end, mut last) = (BTreeMap::<Offset, &Found>::new(), None::<&Found>);
     for it in found {
@@ -183,6 +220,26 @@ fn chain(found: &[Found], start: Offset, local_start: Offset) -> Vec<Entry> {
     }
     chain.reverse();
     chain
+}
+
+/// Chooses the adjacent entries that lead up to `end`.
+fn chain_up_to(found: &[Found], mut end: Offset) -> Vec<Entry> {
+    let mut ordered = Vec::from_iter(found);
+    ordered.cold_sort_by_key(|it| (it.entry.end, rank(it)));
+
+    let mut chain = Vec::new();
+    for Found { entry, .. } in ordered.into_iter().rev() {
+        if entry.end == end {
+            chain.push(*entry);
+            end = entry.start();
+        }
+    }
+    chain.reverse();
+    chain
+}
+
+fn rank(found: &Found) -> (bool, Claim, i64) {
+    (!found.entry.is_hole(), found.entry.id.claim, found.written_ms)
 }
 
 /// Checks that the chain, and after its end the log, has the records of an object that is left out. Two logs that have

@@ -242,3 +242,23 @@ fn a_compacted_topic_returns_around_a_discarded_object_that_is_lost() {
         assert_eq!(records(&cluster, "orders").await.len(), 80);
     });
 }
+
+#[test]
+fn a_trim_outlasts_the_loss_of_its_head_and_a_lower_delete_delay_has_a_warning() {
+    with_brokers(0, &[], async |cluster| {
+        let store = start(&cluster, TIERED).await;
+        let all = records(&cluster, "orders").await;
+        cluster.expect("topic trim orders -p 0 --to end", 0, "").await;
+        cluster.expect("topic trim orders -p 1 --to 7", 0, "").await;
+        cluster.sleep(40).await;
+
+        store.keys().iter().filter(|key| key.ends_with("/head")).for_each(|key| _ = store.lose(key));
+        cluster.expect("tier resolve orders --rebuild-head --yes", 0, "").await;
+        cluster.sleep(40).await;
+        assert_listed(&cluster, "trimmed").await;
+        cluster.expect("config set broker default ottla.tier.delete.delay.ms=1h", 0, "will be purged").await;
+
+        cluster.expect("topic restore orders", 0, "restored orders").await;
+        assert_eq!(records(&cluster, "orders").await, all);
+    });
+}

@@ -21,8 +21,9 @@ use replication::partition::DeleteRecordsError;
 const ALL: i64 = -1;
 /// This many deletions share a commit of the journal, of which a full disk has only a limited number.
 const CONCURRENT_MAX: usize = 256;
-/// A request waits at most this long, and half of its timeout, for the upload of the records that it deletes.
-const UPLOAD_WAIT_MAX: Duration = Duration::from_secs(10);
+/// Within these limits, a request waits for half of its timeout for the upload of the records that it deletes.
+const UPLOAD_WAIT_MIN: Duration = Duration::from_secs(5);
+const UPLOAD_WAIT_MAX: Duration = Duration::from_secs(20);
 
 /// A partition, and the offset below which its leader deletes the records.
 type LocalOutcome = Result<(Arc<Partition>, Offset), ErrorCode>;
@@ -39,7 +40,7 @@ pub async fn handle(call: Call) -> RequestResult {
     let clock = &*call.broker.env.clock;
     let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
     let deadline = clock.now() + timeout;
-    let upload_deadline = clock.now() + UPLOAD_WAIT_MAX.min(timeout / 2);
+    let upload_deadline = clock.now() + (timeout / 2).clamp(UPLOAD_WAIT_MIN, UPLOAD_WAIT_MAX);
 
     // All uploads begin before any is awaited, so that a partition which uses up the deadline costs no other its upload.
     let mut targets = Vec::new();
@@ -56,6 +57,7 @@ pub async fn handle(call: Call) -> RequestResult {
         outcomes.extend(join_all(targets.iter().cloned().map(begin).collect()).await);
     }
 
+    let deadline = deadline.max(clock.now() + timeout / 2);
     let mut outcomes = outcomes.into_iter();
     let mut topics = Vec::with_capacity(wanted.len());
     for (name, offsets) in wanted {
@@ -109,9 +111,16 @@ fn prepare(call: &Call, topic: &str, index: i32, offset: i64) -> LocalOutcome {
 
 async fn delete(call: &Call, target: LocalOutcome, upload_deadline: Instant) -> LocalOutcome {
     let (partition, offset) = target?;
-    if let Some(tiering) = &call.broker.tiering {
-        tiering.upload_before_trim(&partition, offset, upload_deadline).await;
+    if let Some(tiering) = &call.broker.tiering
+        && !tiering.upload_before_trim(&partition, offset, upload_deadline).await
+    {
+        return Err(ErrorCode::RequestTimedOut);
     }
+    // A restore may have begun during the wait.
+    if partition.is_restoring() {
+        return Err(ErrorCode::PolicyViolation);
+    }
+
     partition.delete_records(offset).await.map_err(|error| match &error {
         DeleteRecordsError::Log(error) => error_codes::of_log_start(error),
         DeleteRecordsError::NotLeader => ErrorCode::NotLeaderOrFollower,

@@ -134,8 +134,10 @@ impl Run {
         self.scenario.operator.pause(0..1_000).await;
         self.scenario.workloads.kill().await;
 
-        // A transaction that was open may be aborted in this topic, although it commits.
-        self.scenario.user.model.allow_aborts(self.places()[0], stable_end..i64::MAX);
+        // A transaction that was open is aborted in this topic if faults keep its commit from all replicas.
+        if !self.is_calm {
+            self.scenario.user.model.allow_aborts(self.places()[0], stable_end..i64::MAX);
+        }
         Ok(())
     }
 

@@ -65,7 +65,7 @@ fn a_rebuilt_head_has_the_same_entries_in_pages_and_the_damaged_bytes_outlast_a_
 }
 
 #[test]
-fn expired_and_merged_objects_are_left_out_and_a_faulty_one_and_a_large_footer_are_found() {
+fn expired_objects_are_discarded_again_merged_ones_are_left_out_and_a_faulty_one_and_a_large_footer_are_found() {
     run(1, |cluster| async move {
         let (log, (_, mut uploader)) = (MemoryLog::default(), cluster.leader(1));
         uploader.upload(&log, log.append(1, b"expires", 1)).await.unwrap();
@@ -87,6 +87,7 @@ fn expired_and_merged_objects_are_left_out_and_a_faulty_one_and_a_large_footer_a
         );
         damage_head(&cluster);
         let new = uploader.rebuild_head(&log).await.unwrap().unwrap().head;
+        assert_eq!(new.discards[0].offsets, Offset(0)..Offset(2));
         let summary = |head: &Head| Vec::from_iter(head.entries.iter().map(|it| (it.id, it.end, it.is_faulty)));
         assert_eq!((summary(&new), new.last_batch), (summary(&old), old.last_batch));
     });
