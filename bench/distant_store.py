@@ -120,14 +120,14 @@ def catch_up_after(run: Run, kind: str, restart: Callable[[Site], float]) -> Non
 
 
 def put_counts(run: Run) -> None:
-    """The timers have the proportions of the defaults. The count begins once expired objects are being deleted."""
+    """The timers have the proportions of the defaults. Only the delete delay is shorter, so that objects are deleted during the count."""
     partitions, lag_seconds = run.size(10_000, 6), run.size(60, 10)
     lag_ms = lag_seconds * 1000
     properties = {"ottla.tier.lag.max.ms": lag_ms, "remote.log.manager.task.interval.ms": lag_ms // 30,
-                  "ottla.tier.lease.ms": max(2000, lag_ms // 15), "ottla.tier.delete.delay.ms": lag_ms // 2}
+                  "ottla.tier.lease.ms": max(2000, lag_ms // 15), "ottla.tier.delete.delay.ms": lag_ms * 2}
     with running(run, is_cluster=True, properties=properties) as site:
         create_with_records(site, partitions, TIERED, f"retention.ms={lag_ms * 3 // 2}")
-        counts_from = time.monotonic() + run.size(6, 8) * lag_seconds
+        counts_from = time.monotonic() + run.size(7, 9) * lag_seconds
         while (began := time.monotonic()) < counts_from + 4 * lag_seconds:
             write_to_each(site, partitions)
             time.sleep(max(0, began + lag_seconds / 8 - time.monotonic()))
