@@ -34,8 +34,8 @@ pub struct MarkerWriter {
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
 /// A topic counts as deleted only after being unknown for this long, because this broker's metadata may lag behind.
 const GONE_AFTER: Duration = Duration::from_secs(1);
-/// How long a marker is sent again to the replicas of a deleted topic, whose metadata may lag too.
-const TAILS_MAX: Duration = Duration::from_secs(2);
+/// How long a marker is sent again to a replica of a deleted topic, which may be down or lag behind the metadata.
+const TAILS_MAX: Duration = Duration::from_secs(20 * 60);
 /// How long a marker waits for replication before it fails and is resent. The sender's request timeout is longer.
 const COMMIT_MAX: Duration = Duration::from_secs(10);
 
@@ -77,14 +77,14 @@ impl MarkerWriter {
         self.stalled_count.fetch_sub(1, Ordering::Relaxed);
     }
 
-    async fn write_and_complete(&self, shard: &Shard<StateMachine>, markers: &TxnMarkers) {
+    async fn write_and_complete(self: &Arc<Self>, shard: &Shard<StateMachine>, markers: &TxnMarkers) {
         let clock = self.context.env.clock.clone();
         let TxnMarkers { producer, commits, version, .. } = *markers;
         let marker = Marker { producer, commits, version, coordinator_epoch: shard.epoch().0 };
         let mut left = markers.partitions.clone();
         let mut pause = BACKOFF.first();
         let gone_at = clock.now() + GONE_AFTER;
-        let mut tails_at = clock.now() + COMMIT_MAX;
+        let mut told = BTreeSet::new();
         while !left.is_empty() && !shard.is_unloaded() {
             left = match self.send_to_leaders(&marker, left, gone_at).await {
                 Ok(left) => left,
@@ -103,15 +103,16 @@ impl MarkerWriter {
             };
             if !left.is_empty() {
                 // A partition without a leader must not keep the outcome from the deleted topics.
-                if clock.now() >= tails_at {
-                    self.send_to_tails(shard, &marker, markers).await;
-                    tails_at = clock.now() + COMMIT_MAX;
+                if clock.now() >= gone_at && !shard.is_unloaded() {
+                    self.send_to_tails(marker, markers, &mut told).await;
                 }
                 clock.sleep_until(clock.now() + pause).await;
                 pause = BACKOFF.after(pause);
             }
         }
-        self.send_to_tails(shard, &marker, markers).await;
+        if !shard.is_unloaded() {
+            self.send_to_tails(marker, markers, &mut told).await;
+        }
 
         // Writing the completed state is retried, because the transaction log may be below its minimum ISR for a while.
         while let Some(false) = shard.with(&*clock, |machine, log, now| machine.complete(log, markers, now)) {
@@ -155,25 +156,46 @@ impl MarkerWriter {
     }
 
     /// Tells the outcome to the brokers that upload the tails of the topics which were deleted during the transaction.
-    async fn send_to_tails(&self, shard: &Shard<StateMachine>, marker: &Marker, markers: &TxnMarkers) {
-        let TransactionContext { env, replicas, .. } = &*self.context;
-        let mut brokers: BTreeMap<BrokerId, Partitions> = BTreeMap::new();
+    /// The producer waits only for the first attempt.
+    async fn send_to_tails(
+        self: &Arc<Self>,
+        marker: Marker,
+        markers: &TxnMarkers,
+        told: &mut BTreeSet<(BrokerId, String, i32)>,
+    ) {
+        let mut left: BTreeMap<BrokerId, Partitions> = BTreeMap::new();
         for (topic, indexes) in &markers.partitions {
-            for (broker, name, index) in replicas.uploaders_of_tails(topic, indexes, markers.started_ms) {
-                brokers.entry(broker).or_default().entry(name).or_default().insert(index);
+            let uploaders = self.context.replicas.uploaders_of_tails(topic, indexes, markers.started_ms);
+            for (broker, name, index) in uploaders.into_iter().filter(|it| told.insert(it.clone())) {
+                left.entry(broker).or_default().entry(name).or_default().insert(index);
             }
         }
-        if brokers.is_empty() {
+        if left.is_empty() {
             return;
         }
+        Box::pin(self.send_to_running(&marker, &mut left)).await;
 
-        let deadline = env.clock.now() + TAILS_MAX;
-        while env.clock.now() < deadline && !shard.is_unloaded() {
-            let verdicts = Box::pin(self.send_to(marker, &brokers)).await;
-            if verdicts.iter().flatten().all(|(_, error)| *error == ErrorCode::None) {
-                return;
+        let (writer, clock) = (Arc::downgrade(self), self.context.env.clock.clone());
+        let retries = async move {
+            let deadline = clock.now() + TAILS_MAX;
+            while !left.is_empty() && clock.now() < deadline {
+                clock.sleep_until(clock.now() + BACKOFF.max()).await;
+                let Some(writer) = writer.upgrade() else { return };
+                writer.send_to_running(&marker, &mut left).await;
             }
-            env.clock.sleep_until(env.clock.now() + BACKOFF.max()).await;
+        };
+        self.context.env.spawn.task("markers of deleted topics", Box::pin(retries));
+    }
+
+    /// Removes the brokers that have taken the marker.
+    async fn send_to_running(&self, marker: &Marker, left: &mut BTreeMap<BrokerId, Partitions>) {
+        let (image, mut running) = (self.context.controller.image(), left.clone());
+        running.retain(|broker, _| image.brokers.is_active(*broker));
+
+        for (broker, verdicts) in running.keys().zip(self.send_to(marker, &running).await) {
+            if verdicts.values().all(|error| *error == ErrorCode::None) {
+                left.remove(broker);
+            }
         }
     }
 

@@ -24,7 +24,7 @@ use super::upload_order::register;
 const COMPACTED: &str = "cleanup.policy=compact min.compaction.lag.ms=86400000";
 const OTHER: &str = "mail";
 
-fn restore_of(id: TopicId, name: &str, skips_tail: bool) -> TopicOperation {
+pub(super) fn restore_of(id: TopicId, name: &str, skips_tail: bool) -> TopicOperation {
     let (topic, name) = (TOPIC.to_owned(), name.to_owned());
     TopicOperation::Restore { id: id.to_string(), topic, name, configs: BTreeMap::new(), skips_tail }
 }
@@ -57,7 +57,7 @@ async fn states(cluster: &BucketCluster) -> Vec<DeletedState> {
     }
 }
 
-async fn delete(cluster: &BucketCluster) -> TopicId {
+pub(super) async fn delete(cluster: &BucketCluster) -> TopicId {
     let (id, topic_names) = (cluster.key(TOPIC).topic, vec![TOPIC.to_owned()]);
     let began = cluster.world.now();
     cluster.ask(1, &DeleteTopicsRequest { topic_names, timeout_ms: 5000, ..Default::default() }, 5).await;
@@ -65,7 +65,7 @@ async fn delete(cluster: &BucketCluster) -> TopicId {
     id
 }
 
-async fn until_in_sync(cluster: &BucketCluster, id: TopicId, replicas: usize) {
+pub(super) async fn until_in_sync(cluster: &BucketCluster, id: TopicId, replicas: usize) {
     cluster.until_it_is(Some(replicas), |it| Some(it.image().topics.partition((id, 0))?.isr.len())).await;
     cluster.sleep(1.0).await;
 }
@@ -251,7 +251,7 @@ fn a_restore_waits_for_a_transaction_that_commits_late_although_the_name_is_in_u
     for (configs, has_namesake, restarts) in [(TIERED, true, false), (TIERED, true, true), (COMPACTED, false, false)] {
         with_bucket(3, "", move |mut cluster| async move {
             cluster.create("__transaction_state", &[3], "cleanup.policy=compact").await;
-            cluster.create(TOPIC, &[2, 3, 1], configs).await;
+            cluster.create(TOPIC, &[2, 3], configs).await;
             cluster.write(TOPIC, 1).await;
             let late = cluster.begin_transaction("late", cluster.now_ms()).await;
             let id = delete(&cluster).await;
@@ -261,6 +261,7 @@ fn a_restore_waits_for_a_transaction_that_commits_late_although_the_name_is_in_u
                 cluster.stop(3).await;
                 cluster.start([3]).await.unwrap();
             }
+            cluster.store.set_reachable(3, false);
             cluster.stop(2).await;
             if has_namesake {
                 cluster.create(TOPIC, &[1], "").await;
@@ -268,9 +269,14 @@ fn a_restore_waits_for_a_transaction_that_commits_late_although_the_name_is_in_u
             cluster.end_transaction(&EndTxnRequest { committed: true, ..late }).await;
             cluster.sleep(1.0).await;
             cluster.start([2]).await.unwrap();
+            // The only replica that was running at the commit forgets it.
+            cluster.sleep(3.0).await;
+            cluster.lose_disk(3).await;
+            cluster.store.set_reachable(3, true);
+            cluster.start([3]).await.unwrap();
 
             run(&cluster, restore_of(id, OTHER, false)).await.unwrap();
-            until_in_sync(&cluster, id, 3).await;
+            until_in_sync(&cluster, id, 2).await;
             let request = FetchRequest { isolation_level: 1, ..fetch_request(&[(OTHER, 1)]) };
             let data = cluster.fetch(cluster.leader(OTHER), &request).await;
             assert_eq!((aborted_in(&data), data.last_stable_offset), (vec![], 3));

@@ -5,9 +5,10 @@ use bytes::Bytes;
 use private_api::tier::{Keep, ResolveTierConflict};
 use record::{BatchBuilder, BrokerId, LeaderEpoch, Offset, Timestamp};
 use storage::producer_state::AbortedTransaction;
-use tier::format::LogFacts;
+use tier::format::{DiscardCause, LogFacts};
 use tier::{Source, SourceFuture, TierError, Uploader};
 
+use super::deleted_topics::{delete, restore_of, run, until_in_sync};
 use super::fixture::*;
 
 /// Returns the sentence of the leader, which is an error if it has refused.
@@ -140,4 +141,29 @@ fn the_bucket_is_kept_on_one_replica_and_no_follower_returns_with_the_losing_rec
             assert_eq!(problems(&cluster, 3), "");
         });
     }
+}
+
+#[test]
+fn a_conflict_holds_a_trim_back_and_a_deletion_keeps_both_its_sides() {
+    with_bucket(3, "", |cluster| async move {
+        sim_cluster::expect_errors(&["the log does not fit the bucket"]);
+        cluster.create(TOPIC, &[2, 3], &format!("{TIERED} remote.log.copy.disable=true")).await;
+        cluster.write(TOPIC, 7).await;
+        let mut other = Uploader::new(cluster.tier(1).clone(), cluster.key(TOPIC), TOPIC, LeaderEpoch(0));
+        other.upload(&OtherHistory, Offset(5)).await.unwrap();
+        cluster.configure("remote.log.copy.disable=false").await;
+        cluster.until_it_is(true, |it| problems(it, 2).contains("does not fit")).await;
+
+        tokio::select! { biased;
+            () = cluster.delete_records(6) => panic!("the trim has not waited"),
+            () = cluster.sleep(30.0) => {}
+        }
+
+        let id = delete(&cluster).await;
+        run(&cluster, restore_of(id, TOPIC, false)).await.unwrap();
+        until_in_sync(&cluster, id, 2).await;
+        cluster.assert_reads(cluster.leader(TOPIC), 0..7).await;
+        let discard = &cluster.head(TOPIC).discards[0];
+        assert_eq!((discard.cause, discard.offsets.end), (DiscardCause::Conflict, Offset(5)));
+    });
 }

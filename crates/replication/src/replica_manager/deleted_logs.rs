@@ -7,17 +7,18 @@ use env::sync::Mutex;
 use metadata::Image;
 use metadata::kept_topics::{KeptTopic, TAIL_LEASES};
 use record::control_records::EndTxnMarker;
-use record::{BrokerId, Offset, ProducerId, TopicId, TopicPartition};
+use record::{BrokerId, LeaderEpoch, Offset, ProducerId, Timestamp, TopicId, TopicPartition};
 use storage::{Log, LogDir};
 
 use super::Replicas;
+use crate::bucket_election::LostMarker;
 use crate::damage_reports::id_of;
 use crate::partition::Partition;
 use crate::stray_logs;
 
 /// The most logs that a broker keeps for their tails. They no longer count against its limit on replicas.
 const DELETED_LOGS_MAX: usize = 20_000;
-/// A marker names a deleted topic as `name/id`, since another topic may have its name by now. No topic name has a slash.
+/// A marker names a deleted topic as `name/id-epoch`, since its name and its id may be in use again. No topic name has a slash.
 const ID_SEPARATOR: char = '/';
 /// The time of a deletion is by the store's clock, which the nodes know only roughly.
 const STORE_TIME_ERROR_MS: i64 = 5000;
@@ -29,7 +30,28 @@ pub(crate) struct DeletedLog {
     /// The deletion is below this offset of the metadata log.
     pub metadata_end: Offset,
     /// Whether each transaction that has ended since the deletion was committed.
-    pub outcomes: Mutex<BTreeMap<ProducerId, bool>>,
+    outcomes: Mutex<BTreeMap<ProducerId, bool>>,
+}
+
+impl DeletedLog {
+    /// The leader epoch of an uploader's markers, and how many running uploaders come before it. No two replicas may
+    /// have different batches of one epoch at an offset.
+    pub fn place_of(&self, image: &Image, broker: BrokerId) -> Option<(LeaderEpoch, usize)> {
+        let uploaders = image.operations.kept_partition((self.kept.id, self.partition.name().partition)).uploaders;
+        let rank = uploaders.iter().position(|id| *id == broker)?;
+        let running_before = uploaders[..rank].iter().filter(|id| image.brokers.is_active(**id)).count();
+        Some((LeaderEpoch(self.kept.epoch.0.saturating_add(1 + rank as i32)), running_before))
+    }
+
+    /// The markers of the open transactions whose outcomes are known, or of all if it `aborts_others`.
+    pub fn markers(&self, aborts_others: bool, created: Timestamp) -> Vec<LostMarker> {
+        let open = self.partition.log().open_transactions().into_iter();
+        open.filter_map(|(producer_id, first_offset, _)| {
+            let committed = self.outcomes.lock().get(&producer_id).copied().or(aborts_others.then_some(false))?;
+            Some(LostMarker::new(producer_id, first_offset, committed, created))
+        })
+        .collect()
+    }
 }
 
 #[derive(Default)]
@@ -125,7 +147,7 @@ impl Replicas {
         deletions.push_back((now_ms, name.clone(), id));
     }
 
-    /// The running brokers that need the outcome of a transaction on these partitions, if their topic was deleted since
+    /// The brokers that need the outcome of a transaction on these partitions, if their topic was deleted since
     /// it started. Each comes with the topic's name for the marker, and a partition.
     pub fn uploaders_of_tails(
         &self,
@@ -151,11 +173,11 @@ impl Replicas {
             ids.extend(namesakes.filter(|it| it.since_ms.is_none_or(|ms| ms >= earliest_ms)).map(|it| it.id));
         }
 
-        for id in ids {
+        for kept in ids.into_iter().filter_map(|id| image.operations.kept_topic(id)) {
+            let name = format!("{topic}{ID_SEPARATOR}{}", deletion_id(&kept));
             for &index in indexes {
-                let brokers = image.operations.kept_partition((id, index)).uploaders;
-                let running = brokers.into_iter().filter(|broker| image.brokers.is_active(*broker));
-                uploaders.extend(running.map(|broker| (broker, format!("{topic}{ID_SEPARATOR}{id}"), index)));
+                let brokers = image.operations.kept_partition((kept.id, index)).uploaders;
+                uploaders.extend(brokers.into_iter().map(|broker| (broker, name.clone(), index)));
             }
         }
         uploaders
@@ -171,7 +193,7 @@ impl Replicas {
     ) -> bool {
         let Some((name, id)) = topic.split_once(ID_SEPARATOR) else { return false };
         let namesakes = self.deleted_logs.lock().by_name.get(&TopicPartition::new(name, index)).cloned();
-        let Some(deleted) = namesakes.into_iter().flatten().find(|it| it.kept.id.to_string() == id) else {
+        let Some(deleted) = namesakes.into_iter().flatten().find(|it| deletion_id(&it.kept) == id) else {
             return false;
         };
 
@@ -182,8 +204,16 @@ impl Replicas {
         {
             deleted.outcomes.lock().entry(producer_id).or_insert(marker.committed);
         }
-        true
+
+        // No coordinator repeats this outcome, so it must outlast a restart.
+        let Some((epoch, 0)) = deleted.place_of(&self.image(), self.node_id) else { return true };
+        let markers = deleted.markers(false, Timestamp(self.env.clock.wall_ms()));
+        LostMarker::append_all(&markers, &deleted.partition.log(), epoch).is_ok()
     }
+}
+
+fn deletion_id(kept: &KeptTopic) -> String {
+    format!("{}-{}", kept.id, kept.epoch.0)
 }
 
 /// Whether the log has records from after a restore that the metadata has forgotten.

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use env::{Backoff, Instant};
 use metadata::kept_topics::TAIL_LEASES;
-use record::{LeaderEpoch, Offset, Timestamp};
-use tier::format::Head;
-use tier::{HeadWriter, TierError, Uploader};
+use record::{Offset, Timestamp};
+use tier::format::{Fit, Head};
+use tier::{HeadWriter, Source, TierError, Uploader};
 
 use super::Tiering;
 use super::log_source::LogSource;
@@ -133,22 +133,7 @@ impl TailUpload<'_> {
         let DeletedLog { partition, kept, .. } = self.deleted;
         let (key, log) = (partition.tier_key(), partition.log());
         let image = replicas.image();
-        let uploaders = image.operations.kept_partition((key.topic, key.index)).uploaders;
-        let rank = uploaders.iter().position(|id| id == node_id).ok_or(TierError::Changed)?;
-        let running_before = uploaders[..rank].iter().filter(|id| image.brokers.is_active(**id)).count();
-
-        // No two replicas may have different batches of one epoch at an offset.
-        let own_epoch = LeaderEpoch(kept.epoch.0.saturating_add(1 + rank as i32));
-        let markers = self.markers();
-        let has_all_markers = markers.len() == log.open_transactions().len();
-        if running_before == 0 {
-            if !markers.is_empty() && replicas.now() >= self.aborts_at {
-                tracing::warn!(partition = %partition.name(), "a deleted topic aborts the transactions whose outcomes have not come");
-            }
-            // No coordinator repeats these outcomes, so they must outlast a restart.
-            LostMarker::append_all(&markers, &log, own_epoch)?;
-        }
-
+        let (own_epoch, running_before) = self.deleted.place_of(&image, *node_id).ok_or(TierError::Changed)?;
         tier.permit.generation().map_err(TierError::NoPermit)?;
         let loaded = tier.heads.load(key).await;
         let is_damaged = loaded.as_ref().is_err_and(TierError::is_damaged_head);
@@ -159,6 +144,9 @@ impl TailUpload<'_> {
             return Ok(true);
         }
 
+        let is_overdue = replicas.now() >= self.aborts_at;
+        let markers = self.deleted.markers(is_overdue, Timestamp(tier.env.clock.wall_ms()));
+        let has_all_markers = markers.len() >= log.open_transactions().len();
         let state = (head.tiered_end, has_all_markers);
         self.progress.take_if(|(seen, _)| *seen != state);
         let (_, since) = *self.progress.get_or_insert((state, replicas.now()));
@@ -167,6 +155,9 @@ impl TailUpload<'_> {
             return Ok(false);
         }
 
+        if is_overdue && !markers.is_empty() {
+            tracing::warn!(partition = %partition.name(), "a deleted topic aborts the transactions whose outcomes have not come");
+        }
         if has_all_markers {
             LostMarker::append_all(&markers, &log, own_epoch)?;
         }
@@ -174,7 +165,7 @@ impl TailUpload<'_> {
 
         let epoch = if is_final { kept.final_epoch() } else { kept.tail_epoch() };
         let mut uploader = Uploader::new(tier.clone(), key, &log.name().topic, epoch);
-        uploader.skips_faults = uploaders.len() == 1;
+        uploader.skips_faults = image.operations.kept_partition((key.topic, key.index)).uploaders.len() == 1;
         uploader.writer.retention = Some(self.policy.total);
         uploader.writer.known_starts.inherited = log.ends().tiered_start;
 
@@ -183,6 +174,11 @@ impl TailUpload<'_> {
             head = Box::pin(uploader.rebuild_head(&self.source)).await?.map_or(head, |rebuilt| rebuilt.head);
         } else if let Some(rebuilt) = Box::pin(uploader.recover_discards(&self.source)).await? {
             head = rebuilt.head;
+        }
+
+        if Box::pin(self.had_conflict(&head)).await? {
+            tracing::warn!(partition = %partition.name(), "the deletion ends a conflict, and the bucket's side becomes a discard");
+            head = Box::pin(uploader.keep_log(&self.source)).await?;
         }
 
         // The whole log is uploaded, since an election of this replica would have committed all of it.
@@ -209,19 +205,19 @@ impl TailUpload<'_> {
         Ok(())
     }
 
-    fn end_of(&self, head: &Head) -> Offset {
-        if head.purpose == self.source.purpose { head.tiered_end } else { Offset::ZERO }
+    /// Whether the log contradicts what was uploaded before the deletion. A restore then needs both sides in the bucket.
+    async fn had_conflict(&self, head: &Head) -> Result<bool, TierError> {
+        if head.entries.last().is_none_or(|last| last.id.claim.leader_epoch >= self.deleted.kept.tail_epoch()) {
+            return Ok(false);
+        }
+        let (key, log) = (self.deleted.partition.tier_key(), self.source.facts()?);
+        match self.tiering.tier.fit(key, head, &self.source, &log).await {
+            Err(error) if error.is_lost_object() => Ok(false),
+            fit => Ok(matches!(fit?, Fit::Conflict(_))),
+        }
     }
 
-    /// The markers of the open transactions, but for those whose outcomes may still come.
-    fn markers(&self) -> Vec<LostMarker> {
-        let (clock, log) = (&self.tiering.tier.env.clock, self.deleted.partition.log());
-        let mut markers = Vec::new();
-        for (producer_id, first_offset, _) in log.open_transactions() {
-            let outcome = self.deleted.outcomes.lock().get(&producer_id).copied();
-            let Some(committed) = outcome.or((clock.now() >= self.aborts_at).then_some(false)) else { continue };
-            markers.push(LostMarker::new(producer_id, first_offset, committed, Timestamp(clock.wall_ms())));
-        }
-        markers
+    fn end_of(&self, head: &Head) -> Offset {
+        if head.purpose == self.source.purpose { head.tiered_end } else { Offset::ZERO }
     }
 }

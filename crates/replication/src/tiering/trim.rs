@@ -3,6 +3,8 @@ use std::time::Duration;
 
 use env::Instant;
 use record::Offset;
+use tier::TierError;
+use tier::format::NOWHERE;
 
 use super::Tiering;
 use super::disk_usage::is_too_full;
@@ -55,6 +57,11 @@ impl Tiering {
         let mut schedule = self.schedule.lock();
         let Some(replica) = schedule.replicas.get_mut(partition.name()) else { return false };
         replica.trims_to = replica.trims_to.max(offset);
+
+        // A trim would remove the batches that show a conflict, and a restore would then join both sides.
+        if has_permit && matches!(&replica.conflict, Some(TierError::Conflict(how)) if !how.contains(NOWHERE)) {
+            return offset > partition.log().ends().tiered_start;
+        }
 
         let uploaded_end = replica.remote.map_or(Offset::ZERO, |remote| remote.uploaded_end());
         let awaits = has_permit
