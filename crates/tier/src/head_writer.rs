@@ -249,8 +249,10 @@ impl HeadWriter {
         planted!(DiscardsExpireDuringRestore => let cutoff_ms = self.tier.delete_cutoff_ms());
         planted!(DiscardsNeverExpire => let cutoff_ms = None);
         if let Some(cutoff_ms) = cutoff_ms {
-            // The readers of an older head have had the whole delay.
-            edit.head.expire_discards(cutoff_ms, due_ms.saturating_sub(self.tier.delete_delay_ms()));
+            // The readers of an older head have had the whole delay. But garbage that is long overdue would not wait
+            // for the next upload, and cost a write of its own.
+            let expired_due_ms = due_ms.saturating_sub(self.tier.delete_delay_ms()).max(self.tier.store_time_ms()?);
+            edit.head.expire_discards(cutoff_ms, expired_due_ms);
         }
         if edit.head == *claimed.0 && self.abandoned.is_empty() {
             return Ok(claimed.0);

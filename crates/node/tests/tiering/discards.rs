@@ -15,10 +15,10 @@ fn discarded(cluster: &BucketCluster) -> Option<std::ops::Range<i64>> {
 
 #[test]
 fn retention_and_its_garbage_share_the_head_writes_of_a_slow_partition() {
-    with_bucket(1, "ottla.tier.lag.max.ms=20000 ottla.tier.delete.delay.ms=200000", |cluster| async move {
+    with_bucket(1, "ottla.tier.lag.max.ms=20000 ottla.tier.delete.delay.ms=300000", |cluster| async move {
         cluster.create(TOPIC, &[1], &format!("{TIERED} retention.ms=50000")).await;
         cluster.configure("segment.bytes=100000000 internal.segment.bytes=100000000").await;
-        for _ in 0..200 {
+        for _ in 0..235 {
             cluster.write(TOPIC, 1).await;
             cluster.sleep(3.0).await;
         }
