@@ -241,6 +241,11 @@ fn an_open_transaction_gets_its_outcome_or_is_aborted_and_holds_no_record_back()
             until_in_sync(&cluster, id, 2).await;
             let request = FetchRequest { isolation_level: 1, ..fetch_request(&[(TOPIC, 0)]) };
             let data = cluster.fetch(cluster.leader(TOPIC), &request).await;
+            assert!(offsets_in(&data).unwrap()[0] == 0 && !aborted_in(&data).contains(&0));
+
+            // The first record was uploaded by itself, and a response has one object.
+            let request = FetchRequest { isolation_level: 1, ..fetch_request(&[(TOPIC, 1)]) };
+            let data = cluster.fetch(cluster.leader(TOPIC), &request).await;
             assert_eq!((aborted_in(&data), data.last_stable_offset, data.high_watermark), (vec![1], 5, 5));
         });
     }
