@@ -188,11 +188,12 @@ impl Run {
             let log = within!(operator, HEALTHY_MAX, reader::read_log(user, place, false).await)
                 .map_err(|why| operator.failure(NOT_RESTORED, &format!("{place}: {why}")))?;
 
-            // The markers of the transactions that were cut take the offsets of lost records.
+            // The markers of the transactions that were cut take the offsets of lost records. Those below `end_min` fill a gap,
+            // whose records stay in the model and must be excused.
             let known = user.model.records(place, i64::MAX);
             let markers = log.entries.iter().rev().take_while(|(_, entry)| matches!(entry, Entry::Marker { .. }));
             let reused = markers.map(|(offset, _)| *offset).filter(|offset| known.iter().any(|it| it.0 == *offset));
-            let end = reused.min().unwrap_or(log.end);
+            let end = reused.filter(|offset| *offset >= end_min).min().unwrap_or(log.end);
             if end < end_min {
                 return Err(operator.failure(NOT_RESTORED, &format!("{place} ends at {end}, and not at {end_min}")));
             }
