@@ -244,6 +244,36 @@ fn transactions_keep_their_outcomes_if_their_markers_are_lost() {
 }
 
 #[test]
+fn an_abort_marker_that_was_written_again_at_another_offset_ends_its_transaction_there() {
+    // The source expects the marker of offset 9 elsewhere. Offsets 6 and 18 have those of other producers.
+    let whole = Replica::with(&history());
+    let later = [18, 25, 40].into_iter().flat_map(|it| [9..9, 12..12, 9..12].map(|lost| (it, lost)));
+    for (expected_marker, lost) in later.chain([(6, 6..6), (6, 12..12)]) {
+        let replica = Replica::trimmed(lost.end);
+        replica.log.learn_high_watermark(Offset(30));
+        replica.until(|| Ok(LogExtension::prepare(&replica.log))).unwrap();
+
+        let offsets = Offset(0)..Offset(lost.start);
+        let mut aborted = whole.log.aborted_transactions(offsets.clone()).unwrap();
+        aborted.iter_mut().find(|it| it.last_offset == Offset(9)).unwrap().last_offset = Offset(expected_marker);
+        let all = history();
+        let size: usize = Batches::new(&all).flatten().take(lost.start as usize).map(|it| it.size_bytes()).sum();
+
+        let source = ExtensionSource { offsets, size_bytes: 0, removal_horizon: Offset::ZERO };
+        let mut extension = LogExtension::begin(&replica.log, source).unwrap();
+        extension.add(&all[..size], &aborted).unwrap();
+        while extension.add_own().unwrap() {}
+        assert_eq!(replica.until(|| extension.finish()), Ok(()), "{expected_marker} {lost:?}");
+
+        let aborted = replica.log.aborted_transactions(Offset(0)..Offset(30)).unwrap();
+        assert_eq!(Vec::from_iter(aborted.iter().map(|it| it.last_offset.0)), [6, 9, 18], "{expected_marker} {lost:?}");
+        let mut expected = whole.consume();
+        expected.retain(|record| !lost.contains(&record.offset.0));
+        assert_eq!(Replica::with(&contents(&replica.log)).consume(), expected);
+    }
+}
+
+#[test]
 fn older_records_bring_no_deleted_key_back() {
     let whole = Replica::with(&history());
     let replica = Replica::trimmed(8);

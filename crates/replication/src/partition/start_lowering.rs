@@ -1,16 +1,14 @@
 //! Gives a replica back records from below its start, while it leads or follows. Both operations return once the change is
 //! durable, and may be dropped and repeated. After [`TierError::Changed`] the caller repeats them.
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use env::disk::WRITEBACK_WINDOW_BYTES;
 use env::spawn::run_blocking;
 use env::{Backoff, Env};
-use record::{Batches, Offset, ProducerId};
+use record::{Batches, Offset};
 use storage::leader_epochs::LeaderEpochs;
-use storage::producer_state::AbortedTransaction;
-use storage::{ExtensionError, ExtensionSource, Log, LogExtension};
+use storage::{ExtensionError, ExtensionSource, LogExtension};
 use tier::{Source, TierError};
 
 use super::{Location, Partition, Role};
@@ -84,7 +82,6 @@ async fn extend(env: &Env, location: &Location, start: Offset, source: &dyn Sour
     let log = location.log.clone();
     let mut extension = step(env, location, move || LogExtension::begin(&log, described)).await?;
 
-    let mut awaited = AwaitedMarkers { from: location.log.high_watermark_learned(), transactions: BTreeMap::new() };
     while !extension.wanted().is_empty() {
         let wanted = extension.wanted();
         let batches = source.read(wanted.clone(), WRITEBACK_WINDOW_BYTES as usize).await?;
@@ -92,14 +89,8 @@ async fn extend(env: &Env, location: &Location, start: Offset, source: &dyn Sour
             break;
         }
         let end = Batches::new(&batches).map_while(Result::ok).last().map_or(wanted.start, |it| it.next_offset());
-        let mut aborted = source.aborted(wanted.start..end)?;
-        awaited.take(&mut aborted, &batches);
+        let aborted = source.aborted(wanted.start..end)?;
         extension = step(env, location, move || extension.add(&batches, &aborted).map(|()| extension)).await?;
-    }
-
-    let aborted = awaited.with_markers_of(&location.log);
-    if !aborted.is_empty() {
-        extension = step(env, location, move || extension.add(&[], &aborted).map(|()| extension)).await?;
     }
 
     let mut has_more = true;
@@ -114,45 +105,6 @@ async fn extend(env: &Env, location: &Location, start: Offset, source: &dyn Sour
         pause(env, count).await;
     }
     Err(TierError::Changed)
-}
-
-/// The aborted transactions whose markers the source expects beyond the high watermark. A cluster restore may have lost such
-/// a marker and written it again at a lower offset, and the extension would wait for the old one in vain.
-struct AwaitedMarkers {
-    from: Offset,
-    /// By their first offsets.
-    transactions: BTreeMap<Offset, AbortedTransaction>,
-}
-
-impl AwaitedMarkers {
-    /// Takes such transactions out of those that overlap the batches, and looks for their markers there.
-    fn take(&mut self, aborted: &mut Vec<AbortedTransaction>, batches: &[u8]) {
-        for transaction in aborted.extract_if(.., |it| it.last_offset >= self.from) {
-            self.transactions.entry(transaction.first_offset).or_insert(transaction);
-        }
-        for marker in Batches::new(batches).map_while(Result::ok).filter(|batch| batch.is_control()) {
-            self.note_marker(marker.producer_id(), marker.base_offset());
-        }
-    }
-
-    fn with_markers_of(mut self, log: &Log) -> Vec<AbortedTransaction> {
-        if !self.transactions.is_empty() {
-            for own in log.aborted_transactions(log.ends().log_start..self.from).unwrap_or_default() {
-                if self.transactions.contains_key(&own.first_offset) {
-                    self.note_marker(own.producer_id, own.last_offset);
-                }
-            }
-        }
-        self.transactions.into_values().collect()
-    }
-
-    fn note_marker(&mut self, producer_id: ProducerId, offset: Offset) {
-        for (_, it) in self.transactions.range_mut(..offset) {
-            if it.producer_id == producer_id && offset < it.last_offset {
-                (it.last_offset, it.last_stable_offset) = (offset, offset.next());
-            }
-        }
-    }
 }
 
 /// Runs work that blocks on the disk, and then leaves the volume to producers.

@@ -13,6 +13,7 @@ use env::disk::ends_writeback_window;
 use record::{BatchView, Batches, Offset, Timestamp};
 
 use super::filler::OpenTransactions;
+use super::moved_markers::SourceTransactions;
 use super::segment_repair::sync_and_read_back;
 use super::{DamagedSegment, LOG_CHANGED, NO_SPACE, RepairError};
 use crate::flusher::FlusherJob;
@@ -45,6 +46,8 @@ pub struct LogExtension {
     transactions: OpenTransactions,
     /// The source's aborted transactions, by the offsets of their markers.
     aborted: BTreeMap<Offset, AbortedTransaction>,
+    /// It becomes `aborted` once the source's batches are written.
+    of_source: Option<SourceTransactions>,
     /// It also keeps the cleaner from taking the new files for leftovers.
     _pause: CleanerPause,
 }
@@ -109,6 +112,7 @@ impl LogExtension {
             epochs: state.epochs.clone(),
             transactions: OpenTransactions::default(),
             aborted: BTreeMap::new(),
+            of_source: Some(SourceTransactions::default()),
             source,
             _pause: pause,
         };
@@ -128,8 +132,8 @@ impl LogExtension {
 
     /// Writes the source's next batches. `aborted` has every aborted transaction that overlaps them.
     pub fn add(&mut self, batches: &[u8], aborted: &[AbortedTransaction]) -> Result<(), ExtensionError> {
-        self.aborted.extend(aborted.iter().map(|transaction| (transaction.last_offset, *transaction)));
-        if !aborted.is_empty() && !self.kept.log.shared.has_memory_for_aborted(self.aborted.len() * ABORTED_BYTES) {
+        let count = self.of_source.as_mut().expect("the source's batches come first").list(aborted);
+        if !aborted.is_empty() && !self.kept.log.shared.has_memory_for_aborted(count * ABORTED_BYTES) {
             let cause = "the broker has no memory for their aborted transactions (ottla.client.state.bytes)";
             return Err(ExtensionError::Failed(cause.to_owned()));
         }
@@ -146,6 +150,9 @@ impl LogExtension {
         // The local start may lie within a batch.
         let first = chunk.as_ref().and_then(|chunk| chunk.views().next()).map_or(end, |batch| batch.base_offset());
         let lost = self.next.max(self.source.offsets.end)..first.min(self.seam);
+        if let Some(transactions) = self.of_source.take() {
+            self.aborted = transactions.into_aborted(&log, &lost)?;
+        }
         if !lost.is_empty() {
             let filler = self.transactions.closing_filler(&log, &lost, &self.aborted, &self.epochs)?;
             self.write(&filler, lost.end)?;
@@ -241,6 +248,9 @@ impl LogExtension {
             self.last().note(&BatchPosition::of(&batch, self.last().summary().size_bytes));
             self.kept.log.note_if_given_up(&batch);
             self.transactions.apply(&batch);
+            if let Some(transactions) = &mut self.of_source {
+                transactions.apply(&batch);
+            }
             self.next = batch.next_offset();
             unwritten.end += batch.size_bytes();
         }

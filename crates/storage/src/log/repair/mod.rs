@@ -10,6 +10,7 @@ mod filler;
 mod in_place;
 mod key_scan;
 mod local_verification;
+mod moved_markers;
 mod open_transaction_check;
 mod outcome_correction;
 mod postponed_outcomes;
