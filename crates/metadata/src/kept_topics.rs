@@ -47,6 +47,17 @@ pub struct KeptPartition {
 }
 
 impl KeptTopic {
+    /// The leader epoch of the markers that the uploader with this rank appends to the tail. No two replicas may have
+    /// different batches of one epoch at an offset. The epoch also says whether an abort stands for an unknown outcome.
+    pub fn marker_epoch(&self, rank: usize, is_outcome_unknown: bool) -> LeaderEpoch {
+        let first = if is_outcome_unknown { PARTITION_EPOCH_GAP / 4 } else { 1 };
+        LeaderEpoch(self.epoch.0.saturating_add(first + rank as i32))
+    }
+
+    pub fn is_abort_of_unknown_outcome(&self, epoch: LeaderEpoch) -> bool {
+        self.source.is_none() && (self.marker_epoch(0, true)..self.tail_epoch()).contains(&epoch)
+    }
+
     /// The claim in which the tail is uploaded. It leaves room for the elections of a copy's source.
     pub fn tail_epoch(&self) -> LeaderEpoch {
         LeaderEpoch(self.epoch.0.saturating_add(PARTITION_EPOCH_GAP / 2))

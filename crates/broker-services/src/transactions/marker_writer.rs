@@ -34,8 +34,6 @@ pub struct MarkerWriter {
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
 /// A topic counts as deleted only after being unknown for this long, because this broker's metadata may lag behind.
 const GONE_AFTER: Duration = Duration::from_secs(1);
-/// How long a marker is sent again to a replica of a deleted topic, which may be down or lag behind the metadata.
-const TAILS_MAX: Duration = Duration::from_secs(20 * 60);
 /// How long a marker waits for replication before it fails and is resent. The sender's request timeout is longer.
 const COMMIT_MAX: Duration = Duration::from_secs(10);
 
@@ -175,9 +173,10 @@ impl MarkerWriter {
         }
         Box::pin(self.send_to_running(&marker, &mut left)).await;
 
+        // A replica may be down, or lag behind the metadata.
         let (writer, clock) = (Arc::downgrade(self), self.context.env.clock.clone());
+        let deadline = clock.now() + self.context.replicas.tail_time_max();
         let retries = async move {
-            let deadline = clock.now() + TAILS_MAX;
             while !left.is_empty() && clock.now() < deadline {
                 clock.sleep_until(clock.now() + BACKOFF.max()).await;
                 let Some(writer) = writer.upgrade() else { return };

@@ -105,7 +105,7 @@ impl Purge {
         let loss = "Its records, configs and group offsets will be deleted now, and nothing can bring them back.";
         let mut warnings = vec![loss.to_owned(), VERSIONS.to_owned()];
         warnings.extend(deleted_topics::left_by_purge(session, &deleted.topic, &deleted.id).await?);
-        let plan = TopicPlan { action, deleted, operation: &operation, warnings };
+        let mut plan = TopicPlan { action, deleted, operation: &operation, warnings };
         if !plan.approve(&self.plan, session, env, console).await? {
             return Ok(());
         }

@@ -134,7 +134,7 @@ impl Restore {
         let operation = deleted_topics::restore_operation(deleted, name, &self.config, self.skip_tail)?;
         let action =
             format!("restore {}{}", deleted.topic, self.name.as_ref().map_or(String::new(), |it| format!(" as {it}")));
-        let plan = TopicPlan { action, deleted, operation: &operation, warnings: Vec::new() };
+        let mut plan = TopicPlan { action, deleted, operation: &operation, warnings: Vec::new() };
         if !plan.approve(&self.plan, session, env, console).await? {
             return Ok(());
         }
@@ -144,16 +144,21 @@ impl Restore {
         if !self.skip_tail || deleted.state == DeletedState::Copying {
             waiter.until_done(None, console, || deleted_topics::upload_progress(session, &deleted.id)).await?;
         }
-        let refusal = Mutex::new(None);
+
+        let last_verdict = Mutex::new(None);
         let start = || async {
             let verdict = settled(env, || balancing::run(session, &operation)).await?;
             let waits = is_still_reading(&verdict);
-            *refusal.lock() = verdict.err();
+            *last_verdict.lock() = Some(verdict);
             Ok(if waits { Progress::waiting(vec![STILL_READING.to_owned()]) } else { Progress::Done })
         };
         "the same command goes on with the restore".clone_into(&mut waiter.advice);
         waiter.until_done(None, console, start).await?;
-        refusal.lock().take().map_or(Ok(()), Err)?;
+
+        // The plan was made without the tail.
+        let mut warnings = last_verdict.lock().take().transpose()?.unwrap_or_default().warnings;
+        warnings.retain(|warning| !plan.warnings.contains(warning));
+        warnings.iter().for_each(|warning| console.warn_once(printable(warning)));
 
         waiter.advice = format!("the restore goes on in the cluster; `ottla topic describe {name}` shows the leaders");
         waiter.until_done(None, console, || deleted_topics::restore_progress(session, name)).await?;
@@ -178,13 +183,13 @@ pub(crate) struct TopicPlan<'a> {
 impl TopicPlan<'_> {
     /// Prints the plan with the controller's warnings, and asks. Returns whether to go on, which a dry run does not.
     pub async fn approve(
-        self,
+        &mut self,
         args: &PlanArgs,
         session: &Session,
         env: &Env,
         console: &mut Console,
     ) -> Result<bool, Failure> {
-        let Self { action, deleted, operation, mut warnings } = self;
+        let Self { action, deleted, operation, warnings } = self;
         let verdict = loop {
             match settled(env, || balancing::preview(session, operation)).await? {
                 verdict if is_still_reading(&verdict) => console.warn_once(STILL_READING.to_owned()),
@@ -197,7 +202,7 @@ impl TopicPlan<'_> {
         }
 
         let lines = if matches!(args.output, Output::Json) {
-            let mut plan = to_json(deleted);
+            let mut plan = to_json(*deleted);
             plan["action"] = json!(action);
             plan["warnings"] = json!(warnings);
             plan["refusals"] = json!(verdict.as_ref().err().map_or(&[][..], |refusal| &refusal.reasons));
@@ -215,6 +220,6 @@ impl TopicPlan<'_> {
         verdict?;
         // A closed pipe is no error elsewhere, but here the exit code 0 would say that the operation is done.
         printed.map_err(|failure| Failure::new(format!("{}, so nothing was changed", failure.what)))?;
-        args.consents(&action, env, console).await
+        args.consents(action, env, console).await
     }
 }

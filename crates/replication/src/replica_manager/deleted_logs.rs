@@ -2,13 +2,15 @@
 //! that the bucket may lack stays as a stray, until `tiering/deleted_tails` has uploaded that or given up.
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use env::sync::Mutex;
 use metadata::Image;
 use metadata::kept_topics::{KeptTopic, TAIL_LEASES};
 use record::control_records::EndTxnMarker;
-use record::{BrokerId, LeaderEpoch, Offset, ProducerId, Timestamp, TopicId, TopicPartition};
+use record::{BrokerId, Offset, ProducerId, Timestamp, TopicId, TopicPartition};
 use storage::{Log, LogDir};
+use tier::TierError;
 
 use super::Replicas;
 use crate::bucket_election::LostMarker;
@@ -34,23 +36,31 @@ pub(crate) struct DeletedLog {
 }
 
 impl DeletedLog {
-    /// The leader epoch of an uploader's markers, and how many running uploaders come before it. No two replicas may
-    /// have different batches of one epoch at an offset.
-    pub fn place_of(&self, image: &Image, broker: BrokerId) -> Option<(LeaderEpoch, usize)> {
+    /// An uploader's rank, and how many running uploaders come before it.
+    pub fn place_of(&self, image: &Image, broker: BrokerId) -> Option<(usize, usize)> {
         let uploaders = image.operations.kept_partition((self.kept.id, self.partition.name().partition)).uploaders;
         let rank = uploaders.iter().position(|id| *id == broker)?;
-        let running_before = uploaders[..rank].iter().filter(|id| image.brokers.is_active(**id)).count();
-        Some((LeaderEpoch(self.kept.epoch.0.saturating_add(1 + rank as i32)), running_before))
+        Some((rank, uploaders[..rank].iter().filter(|id| image.brokers.is_active(**id)).count()))
     }
 
-    /// The markers of the open transactions whose outcomes are known, or of all if it `aborts_others`.
-    pub fn markers(&self, aborts_others: bool, created: Timestamp) -> Vec<LostMarker> {
-        let open = self.partition.log().open_transactions().into_iter();
-        open.filter_map(|(producer_id, first_offset, _)| {
-            let committed = self.outcomes.lock().get(&producer_id).copied().or(aborts_others.then_some(false))?;
-            Some(LostMarker::new(producer_id, first_offset, committed, created))
-        })
-        .collect()
+    pub fn knows_all_outcomes(&self) -> bool {
+        let open = self.partition.log().open_transactions();
+        open.iter().all(|(producer_id, ..)| self.outcomes.lock().contains_key(producer_id))
+    }
+
+    /// Appends the markers of the open transactions whose outcomes are known, or of all if it `aborts_others`.
+    pub fn end_transactions(&self, rank: usize, aborts_others: bool, created: Timestamp) -> Result<(), TierError> {
+        // The lock also keeps a coordinator's marker from getting between these.
+        let (log, outcomes) = (self.partition.log(), self.outcomes.lock());
+        let markers =
+            Vec::from_iter(log.open_transactions().into_iter().filter_map(|(producer_id, first_offset, _)| {
+                let committed = outcomes.get(&producer_id).copied().or(aborts_others.then_some(false))?;
+                Some(LostMarker::new(producer_id, first_offset, committed, created))
+            }));
+
+        // A crash may have left only some markers of the higher epoch.
+        let epoch = self.kept.marker_epoch(rank, aborts_others);
+        LostMarker::append_all(&markers, &log, log.latest_epoch().map_or(epoch, |latest| latest.max(epoch)))
     }
 }
 
@@ -138,7 +148,7 @@ impl Replicas {
     pub(super) fn note_deletion(&self, image: &Image, name: &Arc<str>, id: TopicId) {
         let Some(tier) = self.tier().filter(|_| image.operations.is_restorable(id)) else { return };
         let now_ms = tier.env.clock.wall_ms();
-        let oldest_ms = now_ms - (tier.settings().lease * TAIL_LEASES).as_millis() as i64;
+        let oldest_ms = now_ms - self.tail_time_max().as_millis() as i64;
 
         let deletions = &mut self.deleted_logs.lock().deletions;
         while deletions.len() >= DELETED_LOGS_MAX || deletions.front().is_some_and(|(ms, ..)| *ms < oldest_ms) {
@@ -183,6 +193,11 @@ impl Replicas {
         uploaders
     }
 
+    /// How long the uploader of a tail may wait for a marker.
+    pub fn tail_time_max(&self) -> Duration {
+        self.tier().map_or(Duration::ZERO, |tier| tier.settings().lease * TAIL_LEASES)
+    }
+
     /// Returns whether a marker is for a deleted log of this broker, which then has its outcome.
     pub fn note_marker_of_deleted(
         &self,
@@ -206,9 +221,8 @@ impl Replicas {
         }
 
         // No coordinator repeats this outcome, so it must outlast a restart.
-        let Some((epoch, 0)) = deleted.place_of(&self.image(), self.node_id) else { return true };
-        let markers = deleted.markers(false, Timestamp(self.env.clock.wall_ms()));
-        LostMarker::append_all(&markers, &deleted.partition.log(), epoch).is_ok()
+        let Some((rank, 0)) = deleted.place_of(&self.image(), self.node_id) else { return true };
+        deleted.end_transactions(rank, false, Timestamp(self.env.clock.wall_ms())).is_ok()
     }
 }
 

@@ -12,7 +12,6 @@ use tier::{HeadWriter, Source, TierError, Uploader};
 use super::Tiering;
 use super::log_source::LogSource;
 use super::policy::Policy;
-use crate::bucket_election::LostMarker;
 use crate::replica_manager::deleted_logs::DeletedLog;
 
 /// How many deleted logs of a broker use the store at the same time.
@@ -122,44 +121,31 @@ impl TailUpload<'_> {
             }
             drop(turn);
 
-            clock.sleep_until(clock.now() + pause).await;
+            // The next uploader's turn comes after a lease.
+            clock.sleep_until(clock.now() + pause.min(self.tiering.tier.settings().lease / 4)).await;
             pause = BACKOFF.after(pause);
         }
     }
 
     /// Returns whether the bucket has all acknowledged records.
     async fn attempt(&mut self) -> Result<bool, TierError> {
-        let Tiering { tier, replicas, node_id, .. } = self.tiering;
+        let Tiering { tier, replicas, .. } = self.tiering;
         let DeletedLog { partition, kept, .. } = self.deleted;
         let (key, log) = (partition.tier_key(), partition.log());
         let image = replicas.image();
-        let (own_epoch, running_before) = self.deleted.place_of(&image, *node_id).ok_or(TierError::Changed)?;
         tier.permit.generation().map_err(TierError::NoPermit)?;
+
         let loaded = tier.heads.load(key).await;
         let is_damaged = loaded.as_ref().is_err_and(TierError::is_damaged_head);
-        let mut head = if is_damaged { Arc::default() } else { loaded?.unwrap_or_default() };
+        let head = if is_damaged { Arc::default() } else { loaded?.unwrap_or_default() };
         let is_final = head.claim.leader_epoch >= kept.final_epoch();
         // A replica that has lost its end in a crash may have made the final claim.
         if is_final && self.end_of(&head) >= log.high_watermark_learned() {
             return Ok(true);
         }
 
-        let is_overdue = replicas.now() >= self.aborts_at;
-        let markers = self.deleted.markers(is_overdue, Timestamp(tier.env.clock.wall_ms()));
-        let has_all_markers = markers.len() >= log.open_transactions().len();
-        let state = (head.tiered_end, has_all_markers);
-        self.progress.take_if(|(seen, _)| *seen != state);
-        let (_, since) = *self.progress.get_or_insert((state, replicas.now()));
-        let has_turn = is_final || replicas.now() >= since + tier.settings().lease * running_before as u32;
-        if !has_turn {
+        if !self.take_turn(&head, is_final)? {
             return Ok(false);
-        }
-
-        if is_overdue && !markers.is_empty() {
-            tracing::warn!(partition = %partition.name(), "a deleted topic aborts the transactions whose outcomes have not come");
-        }
-        if has_all_markers {
-            LostMarker::append_all(&markers, &log, own_epoch)?;
         }
         let undecided = log.first_undecided_offset();
 
@@ -169,8 +155,52 @@ impl TailUpload<'_> {
         uploader.writer.retention = Some(self.policy.total);
         uploader.writer.known_starts.inherited = log.ends().tiered_start;
 
-        // No command reaches this log. A claim of a head that has gone back would also disown the objects beyond it.
-        if is_damaged || self.end_of(&head).max(log.ends().tiered_start) < log.ends().log_start {
+        let head = Box::pin(self.repair_head(&mut uploader, head, is_damaged)).await?;
+
+        // The whole log is uploaded, since an election of this replica would have committed all of it.
+        self.upload(&mut uploader, head, undecided.unwrap_or(log.ends().log_end)).await?;
+        if undecided.is_some() {
+            return Ok(false);
+        }
+        HeadWriter::new(tier.clone(), key, &log.name().topic, kept.final_epoch()).claim().await?;
+        Ok(true)
+    }
+
+    /// Returns whether the uploaders before this one have had their time. It then ends the open transactions, once it can
+    /// end all.
+    fn take_turn(&mut self, head: &Head, is_final: bool) -> Result<bool, TierError> {
+        let Tiering { tier, replicas, node_id, .. } = self.tiering;
+        let (rank, running_before) = self.deleted.place_of(&replicas.image(), *node_id).ok_or(TierError::Changed)?;
+        let knows_all = self.deleted.knows_all_outcomes();
+        let can_end_all = knows_all || replicas.now() >= self.aborts_at;
+
+        let state = (head.tiered_end, can_end_all);
+        self.progress.take_if(|(seen, _)| *seen != state);
+        let (_, since) = *self.progress.get_or_insert((state, replicas.now()));
+        let has_turn = is_final || replicas.now() >= since + tier.settings().lease * running_before as u32;
+
+        if has_turn && can_end_all {
+            if !knows_all {
+                let partition = self.deleted.partition.name();
+                tracing::warn!(%partition, "a deleted topic aborts the transactions whose outcomes have not come");
+            }
+            self.deleted.end_transactions(rank, !knows_all, Timestamp(tier.env.clock.wall_ms()))?;
+        }
+        Ok(has_turn)
+    }
+
+    /// Does what `ottla tier resolve` would, since no command reaches this log.
+    async fn repair_head(
+        &self,
+        uploader: &mut Uploader,
+        mut head: Arc<Head>,
+        is_damaged: bool,
+    ) -> Result<Arc<Head>, TierError> {
+        let partition = &self.deleted.partition;
+        let ends = partition.log().ends();
+
+        // A claim of a head that has gone back would disown the objects beyond it.
+        if is_damaged || self.end_of(&head).max(ends.tiered_start) < ends.log_start {
             head = Box::pin(uploader.rebuild_head(&self.source)).await?.map_or(head, |rebuilt| rebuilt.head);
         } else if let Some(rebuilt) = Box::pin(uploader.recover_discards(&self.source)).await? {
             head = rebuilt.head;
@@ -180,14 +210,7 @@ impl TailUpload<'_> {
             tracing::warn!(partition = %partition.name(), "the deletion ends a conflict, and the bucket's side becomes a discard");
             head = Box::pin(uploader.keep_log(&self.source)).await?;
         }
-
-        // The whole log is uploaded, since an election of this replica would have committed all of it.
-        self.upload(&mut uploader, head, undecided.unwrap_or(log.ends().log_end)).await?;
-        if undecided.is_some() {
-            return Ok(false);
-        }
-        HeadWriter::new(tier.clone(), key, &log.name().topic, kept.final_epoch()).claim().await?;
-        Ok(true)
+        Ok(head)
     }
 
     async fn upload(&self, uploader: &mut Uploader, mut head: Arc<Head>, end: Offset) -> Result<(), TierError> {
