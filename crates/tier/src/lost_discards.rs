@@ -27,6 +27,27 @@ impl Tier {
         })
     }
 
+    /// The head that says which transactions are open at the tiered end. If its last object has been discarded, it names
+    /// that again, since a restore may bring back records which need their markers.
+    pub async fn head_with_last_object(&self, key: PartitionKey, head: &Head) -> Result<Head, TierError> {
+        let last = head.discards.last().filter(|it| it.cause.takes_prefix()).and_then(|it| it.entries.last());
+        let last =
+            last.filter(|last| head.entries.is_empty() && head.last_batch.is_some() && last.end == head.tiered_end);
+        let Some(mut last) = last.copied() else { return Ok(head.clone()) };
+
+        while last.is_page() {
+            let Some(page) = unless_lost(&|| Box::pin(self.page(key, &last))).await? else { return Ok(head.clone()) };
+            last = *page.entries.last().expect("a page has entries");
+        }
+        let read = || async { self.footer(key, &last).await.and(self.end_state(key, &last).await) };
+        Ok(match unless_lost(&|| Box::pin(read())).await? {
+            Some(state) if !state.open.is_empty() => {
+                Head { log_start: last.start(), entries: vec![last], ..head.clone() }
+            }
+            _ => head.clone(),
+        })
+    }
+
     /// Counts the first discards whose offsets the log has assigned again, as after it was restored empty. A later leader
     /// has then written them.
     pub async fn count_overwritten(

@@ -154,7 +154,8 @@ async fn reset(
     need: Need,
     mut sets_aside: bool,
 ) -> Result<(), TierError> {
-    let (mut state, loss) = tier.surviving_state(replica.tier_key(), head).await?;
+    let with_last = Box::pin(tier.head_with_last_object(replica.tier_key(), head)).await?;
+    let (mut state, loss) = tier.surviving_state(replica.tier_key(), &with_last).await?;
     match loss {
         None => {}
         // The election goes on after a limited wait, and a replica may have what the bucket has lost.
@@ -166,7 +167,7 @@ async fn reset(
         }
     }
     // DeleteRecords moves the partition's start before the head's.
-    state.start = state.start.max(position.log_start).min(state.end);
+    state.start = head.log_start.max(position.log_start).min(state.end);
     begin_reset(replica, position)?;
     replica.begin_at_tiered(position, state, sets_aside).await.map_err(failed)?;
     replica.set_tiered_end(head.tiered_end);

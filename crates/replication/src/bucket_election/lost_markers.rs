@@ -9,7 +9,7 @@ use metadata::{Image, Partition as Assignment};
 use planted_bugs::planted;
 use record::builder::end_txn_marker;
 use record::control_records::EndTxnMarker;
-use record::{Decompressor, LeaderEpoch, Offset, ProducerId, Timestamp};
+use record::{Decompressor, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use storage::Log;
 use storage::batch_validation::{self, Origin, Rules};
 use storage::producer_state::TransactionVersion;
@@ -27,28 +27,41 @@ pub(crate) struct LostMarker {
     first_offset: Offset,
     /// The transaction commits if its records in the log reach this offset.
     commits_from: Option<Offset>,
+    /// If the log does not know the producer, the bucket has its records up to this offset.
+    discarded_end: Option<Offset>,
     created: Timestamp,
 }
 
 impl LostMarker {
     pub fn new(producer_id: ProducerId, first_offset: Offset, committed: bool, created: Timestamp) -> Self {
-        Self { producer_id, first_offset, commits_from: committed.then_some(Offset::ZERO), created }
+        Self {
+            producer_id,
+            first_offset,
+            commits_from: committed.then_some(Offset::ZERO),
+            discarded_end: None,
+            created,
+        }
     }
 
     /// Appends the markers of the transactions that are still open. The caller has the lock of the leader's role.
     pub fn append_all(markers: &[LostMarker], log: &Log, epoch: LeaderEpoch) -> Result<(), TierError> {
         let failed = |error: &dyn std::fmt::Debug| TierError::Source(format!("A marker cannot be written: {error:?}."));
-        for (id, producer) in log.active_producers() {
-            let is_its = |it: &&LostMarker| it.producer_id == id && Some(it.first_offset) == producer.txn_first_offset;
-            let Some(&LostMarker { first_offset, commits_from, created, .. }) = markers.iter().find(is_its) else {
-                continue;
-            };
-            let records_end = producer.batches().last().map_or(first_offset, |last| last.last_offset.next());
+        let producers = log.active_producers();
+        for &LostMarker { producer_id: id, first_offset, commits_from, discarded_end, created } in markers {
+            let (records_end, producer_epoch, coordinator_epoch) =
+                match (producers.iter().find(|it| it.0 == id), discarded_end) {
+                    (Some((_, it)), _) if it.txn_first_offset == Some(first_offset) => {
+                        let records_end = it.batches().last().map_or(first_offset, |last| last.last_offset.next());
+                        (records_end, it.epoch, it.coordinator_epoch.max(0))
+                    }
+                    (None, Some(end)) => (end, ProducerEpoch(0), 0),
+                    _ => continue,
+                };
             let committed = commits_from.is_some_and(|end| records_end >= end);
 
             // The epochs stay as they are, so that the marker fences neither the producer nor its coordinator.
-            let marker = EndTxnMarker { committed, coordinator_epoch: producer.coordinator_epoch.max(0) };
-            let bytes = Bytes::from(end_txn_marker(created, id, producer.epoch, marker));
+            let marker = EndTxnMarker { committed, coordinator_epoch };
+            let bytes = Bytes::from(end_txn_marker(created, id, producer_epoch, marker));
             let origin = Origin::Marker(TransactionVersion::Legacy);
             let batch =
                 batch_validation::validate(&bytes, &Rules::default(), origin, created, &mut Decompressor::default());
@@ -75,12 +88,32 @@ pub(crate) async fn find(
     let producers = replica.log().active_producers().into_iter();
     let mut open: Vec<_> = producers.filter_map(|(id, producer)| Some((producer.txn_first_offset?, id))).collect();
     open.retain(|(first_offset, _)| *first_offset < head.tiered_end);
-    // A tiered end that only the log start has raised does not show that any transaction had ended.
-    if open.is_empty() || head.entries.is_empty() {
+
+    // A log that has downloaded a backup does not know the transactions whose records are discarded, and may return.
+    let lacks_discards = head.purpose == Purpose::Backup
+        && replica.log().ends().log_end == head.tiered_end
+        && may_lack_records
+        && head.log_start > Offset::ZERO;
+    if open.is_empty() && !lacks_discards {
         return Ok(Vec::new());
     }
-    let aborted = tier.aborted_at_tiered_end(replica.tier_key(), head).await?;
+
+    // A tiered end that only the log start has raised does not show that any transaction had ended.
+    let head = &Box::pin(tier.head_with_last_object(replica.tier_key(), head)).await?;
+    if head.entries.is_empty() {
+        return Ok(Vec::new());
+    }
     let stored = tier.open_at_tiered_end(replica.tier_key(), head).await?;
+    for (id, transaction) in stored.iter().filter(|_| lacks_discards) {
+        if open.iter().all(|(_, known)| known != id) {
+            open.push((transaction.first_offset, *id));
+        }
+    }
+    if open.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let aborted = tier.aborted_at_tiered_end(replica.tier_key(), head).await?;
     let is_rolled_back = matches!(tier.permit.ownership(), Ownership::NotOwner(_));
     let may_lack_records = may_lack_records || is_rolled_back || head.purpose == Purpose::Backup;
 
@@ -93,7 +126,13 @@ pub(crate) async fn find(
             _ => Some(Offset::ZERO),
         };
         planted!(CommitCutTransaction => let commits_from = Some(Offset::ZERO));
-        LostMarker { producer_id, first_offset, commits_from: commits_from.filter(|_| committed), created }
+        LostMarker {
+            producer_id,
+            first_offset,
+            commits_from: commits_from.filter(|_| committed),
+            discarded_end: lacks_discards.then_some(head.tiered_end),
+            created,
+        }
     };
     Ok(open.into_iter().map(marker).collect())
 }

@@ -8,9 +8,12 @@ use storage::producer_state::AbortedTransaction;
 
 use super::Uploader;
 use super::stored_source::StoredSource;
+use crate::comparison::unless_lost;
 use crate::error::TierError;
-use crate::format::{Entry, LogFacts, Purpose};
+use crate::format::{Entry, Garbage, LogFacts, PartitionKey, Purpose};
+use crate::head_writer::Edit;
 use crate::source::Source;
+use crate::tier::Tier;
 
 /// Bytes that were damaged on their way must not be taken for a lost object.
 const ATTEMPTS_MAX: usize = 8;
@@ -27,7 +30,7 @@ impl Uploader {
         let head = self.writer.claim().await?;
         let end = head.tiered_end;
         // The copy of a takeover has generation 0, and Kafka does not change the outcome of a transaction.
-        let is_tiered = log.purpose == Purpose::Tiered && head.covers(end - 1) && head.claim.generation > 0;
+        let is_tiered = log.purpose == Purpose::Tiered && head.purpose == Purpose::Tiered && head.claim.generation > 0;
         if !is_tiered || !(log.local_start..up_to).contains(&end) {
             return Ok(());
         }
@@ -60,7 +63,74 @@ impl Uploader {
             }
             (next, attempts) = (entry.end, 0);
         }
+
+        if first < head.log_start {
+            Box::pin(self.add_aborts_to_discards(source, log, first, &aborted)).await?;
+        }
         Ok(())
+    }
+
+    /// A restore may bring the discarded objects back.
+    async fn add_aborts_to_discards(
+        &mut self,
+        source: &dyn Source,
+        log: &LogFacts,
+        first: Offset,
+        aborted: &[AbortedTransaction],
+    ) -> Result<(), TierError> {
+        let (tier, key) = (self.writer.tier.clone(), self.writer.key);
+        let (mut edit, due_ms) = (self.fitting_edit(source, log).await?, tier.garbage_due_ms()?);
+        let of_history =
+            edit.head.discards.iter().rposition(|it| !it.cause.takes_prefix()).map_or(0, |index| index + 1);
+
+        let mut has_changed = false;
+        for index in of_history..edit.head.discards.len() {
+            let entries = &mut edit.head.discards[index].entries;
+            let mut stack = entries.split_off(entries.partition_point(|entry| entry.end <= first));
+            stack.reverse();
+
+            while let Some(entry) = stack.pop() {
+                let mut kept = vec![entry];
+                if entry.end <= first || entry.is_faulty && !entry.is_page() {
+                    // It has no record of these transactions.
+                } else if !entry.is_page() {
+                    kept = Box::pin(self.discarded_with_aborts(&edit, entry, aborted)).await?;
+                    has_changed |= kept != [entry];
+                } else if let Some(page) = unless_lost(&|| Box::pin(tier.page(key, &entry))).await? {
+                    stack.extend(page.entries.iter().rev());
+                    kept.clear();
+                }
+
+                edit.head.garbage.extend((kept != [entry]).then(|| Garbage::alone(entry.id, due_ms)));
+                edit.head.discards[index].entries.extend(kept);
+            }
+        }
+        if has_changed { self.commit(edit, source, log).await.map(drop) } else { Ok(()) }
+    }
+
+    /// Returns the entries that take the place of a discarded object, which may be its own.
+    async fn discarded_with_aborts(
+        &mut self,
+        edit: &Edit,
+        entry: Entry,
+        aborted: &[AbortedTransaction],
+    ) -> Result<Vec<Entry>, TierError> {
+        let (tier, key) = (self.writer.tier.clone(), self.writer.key);
+        for _ in (0..ATTEMPTS_MAX).filter(|_| entry.id.claim != edit.head.claim) {
+            let rewritten = async {
+                let Some(stored) = with_aborts(&tier, key, entry, aborted).await? else { return Ok(vec![entry]) };
+                let mut state = None;
+                if entry.end == edit.head.tiered_end && entry.state_bytes > 0 {
+                    state = Some(tier.end_state(key, &entry).await?);
+                }
+                stored.rewrite(&mut self.writer, edit, entry.start()..entry.end, state.as_mut()).await
+            };
+            match rewritten.await {
+                Err(error) if error.is_lost_object() => {}
+                entries => return entries,
+            }
+        }
+        Ok(vec![entry])
     }
 
     async fn add_aborts(
@@ -71,15 +141,7 @@ impl Uploader {
         aborted: &[AbortedTransaction],
     ) -> Result<(), TierError> {
         let (tier, key) = (self.writer.tier.clone(), self.writer.key);
-        let mut footer = tier.footer(key, &entry).await?;
-        let is_listed = |id| footer.aborted.iter().any(|it| it.producer_id == id && it.last_offset >= entry.end);
-        let lacking = aborted.iter().filter(|it| it.first_offset < entry.end && !is_listed(it.producer_id));
-        let lacking: Vec<AbortedTransaction> = lacking.copied().collect();
-        if lacking.is_empty() {
-            return Ok(());
-        }
-        footer.aborted.extend(lacking);
-        footer.aborted.cold_sort_by_key(|it| it.last_offset);
+        let Some(stored) = with_aborts(&tier, key, entry, aborted).await? else { return Ok(()) };
 
         let mut edit = self.fitting_edit(source, log).await?;
         let index = self.writer.unfold_to(&mut edit, entry.end - 1, None).await?;
@@ -91,9 +153,28 @@ impl Uploader {
             state = Some(Box::pin(self.state_at_tiered_end(&edit.head, source, log)).await?);
         }
 
-        let stored = StoredSource { tier: &tier, key, entry, footer };
         let entries = stored.rewrite(&mut self.writer, &edit, entry.start()..entry.end, state.as_mut()).await?;
         edit.head.replace(index..index + 1, &entries, tier.garbage_due_ms()?);
         self.commit(edit, source, log).await.map(drop)
     }
+}
+
+/// The object with a footer that has these transactions, unless its own has them.
+async fn with_aborts<'a>(
+    tier: &'a Tier,
+    key: PartitionKey,
+    entry: Entry,
+    aborted: &[AbortedTransaction],
+) -> Result<Option<StoredSource<'a>>, TierError> {
+    let mut footer = tier.footer(key, &entry).await?;
+    let is_listed = |id| footer.aborted.iter().any(|it| it.producer_id == id && it.last_offset >= entry.end);
+    let lacking = aborted.iter().filter(|it| it.first_offset < entry.end && !is_listed(it.producer_id));
+    let lacking: Vec<AbortedTransaction> = lacking.copied().collect();
+    if lacking.is_empty() {
+        return Ok(None);
+    }
+
+    footer.aborted.extend(lacking);
+    footer.aborted.cold_sort_by_key(|it| it.last_offset);
+    Ok(Some(StoredSource { tier, key, entry, footer }))
 }
