@@ -202,6 +202,7 @@ fn a_drill_leaves_the_bucket_alone_and_bad_input_is_refused() {
             (&new, default(), "needs empty directories"),
             (&wrong_key, default(), "another ottla.backup.key"),
             (&other, RestoreOptions { at_ms: Some(0), ..default() }, "The oldest is `--at"),
+            (&other, RestoreOptions { stopped_at_gap: vec!["typo".to_owned()], ..default() }, "no topic of the backup"),
             (&other, RestoreOptions { cluster_id: Some("unknown".to_owned()), ..default() }, "of cluster unknown"),
         ] {
             let refused = restore(&home, config, options).await.map(drop).unwrap_err();

@@ -19,6 +19,7 @@ pub async fn run(restore: Restore, env: Env, console: &mut Console) -> Result<()
         cluster_id: restore.cluster_id,
         is_read_only: restore.read_only,
         keeps_expired: restore.keep_expired,
+        stopped_at_gap: restore.stop_at_gap,
     };
     let config = Box::new(NodeConfig { config: restore.config, overrides: restore.overrides }.load()?);
     let plan = Box::pin(RestorePlan::make(&env, &config, &options)).await.map_err(failed)?;
@@ -43,6 +44,10 @@ pub async fn run(restore: Restore, env: Env, console: &mut Console) -> Result<()
     }
     Ok(())
 }
+
+const STOP_AT_GAP: &str = "
+If a topic's transactions must be whole, add `--stop-at-gap TOPIC`. Each of its partitions then ends before its first gap,
+and the transactions that are cut there are aborted.";
 
 const NEXT_STEPS: &str = "\
 1. Start this node, and all others with empty directories. They need no formatting, and learn the cluster id from it.
@@ -117,6 +122,11 @@ fn describe(plan: &RestorePlan, is_read_only: bool, now_ms: i64) -> String {
     if plan.reduced_partitions > 0 {
         let partitions = counted(plan.reduced_partitions as u64, "partition");
         lines.push(format!("- Replicas of {partitions}, because --brokers names too few brokers."));
+    }
+
+    let mut partitions = plan.topics.iter().flat_map(|topic| &topic.stored);
+    if partitions.any(|it| it.whole_end < it.offsets.end) {
+        lines.push(STOP_AT_GAP.to_owned());
     }
     if let Some((time_ms, topic)) = plan.rewind.earliest() {
         lines.push(format!(

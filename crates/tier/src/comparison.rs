@@ -20,7 +20,7 @@ const OBJECTS_MAX: usize = 1 << 22;
 /// The sizes in which the end of an object is read, until the footer is in it.
 const TAIL_BYTES: [u64; 4] = [16 << 10, 256 << 10, 4 << 20, 64 << 20];
 /// Bytes that were damaged on their way must not be taken for a damaged object.
-const READ_ATTEMPTS: usize = 3;
+const READ_ATTEMPTS: usize = 8;
 
 pub struct Comparison {
     pub key: PartitionKey,
@@ -163,7 +163,7 @@ impl Comparison {
 impl StoredHead {
     pub(crate) async fn read(tier: &Tier, key: PartitionKey) -> Result<StoredHead, TierError> {
         let mut undecodable = None;
-        for _ in 0..2 * READ_ATTEMPTS {
+        for _ in 0..READ_ATTEMPTS {
             let object = match tier.bucket.get(&key.head(), None).await {
                 Err(ObjectError::NotFound) => return Ok(Self::Missing),
                 object => object?,

@@ -133,6 +133,10 @@ impl HeadWriter {
         self.claimed = None;
     }
 
+    pub(crate) fn has_abandoned(&self, id: &ObjectId) -> bool {
+        self.abandoned.contains(id)
+    }
+
     pub(crate) fn own_claim(&self) -> Result<Claim, TierError> {
         Ok(Claim { generation: self.tier.generation()?, leader_epoch: self.leader_epoch })
     }
@@ -266,7 +270,7 @@ impl HeadWriter {
             self.put(&id, edit.head.fold(indexes, id).encode(self.key, &id)).await?;
         }
         edit.head.garbage.extend(self.abandoned.iter().map(|&id| Garbage::alone(id, due_ms)));
-        if edit.head.garbage.len() > items_max {
+        while edit.head.garbage.len() > items_max {
             let id = self.new_id(&edit, edit.head.log_start, ObjectKind::GarbageList);
             self.put(&id, edit.head.spill_garbage(id, items_max / 2).encode(self.key, &id)).await?;
         }

@@ -30,6 +30,9 @@ pub struct Restore {
     /// Give each topic an unlimited retention if any of its records would expire at once
     #[arg(long)]
     pub keep_expired: bool,
+    /// End each partition of these topics before its first gap, so that no transaction returns in part there
+    #[arg(long, value_name = "TOPIC,...", value_delimiter = ',')]
+    pub stop_at_gap: Vec<String>,
     /// Show what comes back and what is missing, and change nothing
     #[arg(long)]
     pub dry_run: bool,

@@ -11,7 +11,7 @@ use metadata::kept_topics::KeptTopic;
 use private_api::bucket_status::TOPICS_MAX;
 use record::{LeaderEpoch, Offset, TopicId};
 use tier::format::{Claim, Head, PartitionKey, Purpose};
-use tier::{Salvage, Tier, TierError};
+use tier::{LostEnd, Salvage, Tier, TierError};
 use tokio::sync::SetOnce;
 
 use crate::access::BucketAccess;
@@ -151,7 +151,9 @@ impl Contents {
         let is_tiered = contents.records.is_tiered.or(is_tiered);
         let purpose = if is_tiered == Some(false) { Purpose::Backup } else { Purpose::Tiered };
         for indexes in indexes.chunks(PARTITIONS_IN_FLIGHT_MAX) {
-            let keys = Vec::from_iter(indexes.iter().map(|&index| (PartitionKey { topic, index }, Some(purpose))));
+            let keys = Vec::from_iter(
+                indexes.iter().map(|&index| (PartitionKey { topic, index }, Some(purpose), LostEnd::Truncated)),
+            );
             plan_salvages(tier, &keys).await?.into_iter().for_each(|salvage| contents.add_salvage(salvage, purpose));
         }
         contents.records.is_tiered = is_tiered.filter(|_| contents.has_offsets());
@@ -172,6 +174,13 @@ impl Contents {
         // The source of a copy passes the final epoch if a recovery skips epochs.
         if kept.is_some_and(|kept| epoch == kept.final_epoch() || epoch > kept.final_epoch() && kept.source.is_none()) {
             self.complete.insert(index);
+        }
+
+        if kept.zip(head.last_batch).is_some_and(|(kept, last)| kept.is_abort_of_unknown_outcome(last.epoch)) {
+            self.damage.push(format!(
+                "Partition {index} of the topic: A transaction that was open at the deletion is aborted, since its outcome \
+                 has not come in time. If it has committed, read its records with read_uncommitted and produce them again."
+            ));
         }
 
         // The listing may be from before the upload that this head names.

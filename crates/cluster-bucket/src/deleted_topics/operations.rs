@@ -105,7 +105,11 @@ impl BucketOwner {
                  the bucket, which may lack partitions without uploads.",
                 topic.partitions
             )),
-            Some(kept) if !kept.is_uploaded || kept.config().remote.is_some_and(|it| it.is_copy_disabled) => {
+            Some(kept) if !kept.is_uploaded => warnings.push(
+                "The topic's uploads were off, so it lacks what only the disks had, and the groups' offsets."
+                    .to_owned(),
+            ),
+            Some(kept) if kept.config().remote.is_some_and(|it| it.is_copy_disabled) => {
                 warnings.push("The topic's uploads were off, so it lacks what only the disks had.".to_owned());
             }
             Some(_) => {}

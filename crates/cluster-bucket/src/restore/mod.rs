@@ -50,6 +50,8 @@ pub struct RestoreOptions {
     pub is_read_only: bool,
     /// A topic gets an unlimited retention if any of its records would expire at once.
     pub keeps_expired: bool,
+    /// The topics whose partitions end before their first gaps.
+    pub stopped_at_gap: Vec<String>,
 }
 
 /// What a restore needs of the controller's configuration.
@@ -115,6 +117,12 @@ impl PlannedRestore {
         let since_ms = if options.at_ms.is_some() { i64::MAX } else { entry.written_ms };
         let later =
             Box::pin(LaterTopics::add_to(&mut metadata.image, &tier, &stored, since_ms)).await.map_err(failed)?;
+        if let Some(name) = options.stopped_at_gap.iter().find(|name| metadata.image.topics.by_name(name).is_none()) {
+            return Err(format!(
+                "--stop-at-gap names {name:?}, which is no topic of the backup. The plan without it lists them"
+            ));
+        }
+
         let mut survey = Box::pin(Survey::of(&tier, &mut metadata, &stored, &survey_options)).await.map_err(failed)?;
         let rewind = Box::pin(Rewind::of(&tier.bucket, &metadata.image, &survey.topics)).await;
         let rewind = rewind.map_err(|error| failed(error.into()))?;
@@ -276,5 +284,9 @@ async fn read_metadata(
 
     // A lost backup may have had a longer retention.
     let keeps_expired = options.keeps_expired || is_newest_lost;
-    Ok((chosen, metadata, SurveyOptions { keeps_expired, now_ms: env.clock.wall_ms() }))
+    Ok((
+        chosen,
+        metadata,
+        SurveyOptions { keeps_expired, stopped_at_gap: options.stopped_at_gap.clone(), now_ms: env.clock.wall_ms() },
+    ))
 }

@@ -45,7 +45,8 @@ async fn write_one(tier: &Tier, planned: &Salvage, topic: String, lowest: Claim)
         }
 
         // The operator has agreed only to the losses in the plan.
-        let salvage = newer.insert(plan_salvage(tier, planned.found.key, Some(planned.purpose)).await?);
+        let salvage =
+            newer.insert(plan_salvage(tier, planned.found.key, Some(planned.purpose), planned.end_rule).await?);
         if salvage.offsets.end < planned.offsets.end || salvage.holes().iter().any(|it| !planned.holes().contains(it)) {
             break;
         }

@@ -48,7 +48,7 @@ impl Rewind {
 /// A copy of the bucket may lack records that a mark has passed, and an earlier release wrote no marks. The lost records
 /// then came after the newest one that returns, if its producer's clock was not ahead.
 fn complete_ms(marks: &[ProgressMark], stored: Option<&RestoredPartition>) -> Option<i64> {
-    let end = stored.map_or(Offset::ZERO, |stored| stored.offsets.end);
+    let end = stored.map_or(Offset::ZERO, |stored| stored.whole_end);
     let reached = marks.iter().filter(|mark| mark.end <= end).map(|mark| mark.time_ms).max();
     reached.or_else(|| stored?.newest_ms)
 }

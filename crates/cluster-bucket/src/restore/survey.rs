@@ -42,7 +42,9 @@ pub struct RestoredPartition {
     pub gaps: Vec<Range<Offset>>,
     /// The log start after the first retention check.
     pub retained_start: Offset,
-    /// The greatest timestamp of its records, unless that is later than their upload.
+    /// The restore loses no record below this offset.
+    pub whole_end: Offset,
+    /// The greatest timestamp of those records, unless that is later than their upload.
     pub newest_ms: Option<i64>,
 }
 
@@ -57,6 +59,7 @@ pub struct LastRecord {
 pub(super) struct SurveyOptions {
     /// Whether a topic gets an unlimited retention if any of its records would expire at once.
     pub keeps_expired: bool,
+    pub stopped_at_gap: Vec<String>,
     pub now_ms: i64,
 }
 
@@ -96,7 +99,9 @@ impl Survey {
                 let (purpose, partitions) = (replication::bucket_purpose(&name, &config), topic.partitions.len());
                 let indexes =
                     topic.partitions.iter().map(|(index, _)| index).filter(|_| stored.contains_key(&topic.id));
-                keys.extend(indexes.map(|index| (PartitionKey { topic: topic.id, index }, purpose)));
+                let end_rule =
+                    if options.stopped_at_gap.contains(&name) { LostEnd::TruncatedAtHole } else { LostEnd::Truncated };
+                keys.extend(indexes.map(|index| (PartitionKey { topic: topic.id, index }, purpose, end_rule)));
 
                 let restored = RestoredTopic {
                     name,
@@ -178,11 +183,14 @@ impl Survey {
         if end > Offset::ZERO || salvage.changes_head() {
             let gaps = salvage.holes().into_iter().chain(salvage.lost_end()).collect();
             let uploaded_ms = salvage.found.stored.head().map_or(i64::MAX, |head| head.uploaded_ms);
+            let whole_end = salvage.whole_end();
+            let newest = salvage.objects().take_while(|it| it.end <= whole_end).map(|it| it.max_timestamp.0).max();
             topic.stored.push(RestoredPartition {
                 index: key.index,
                 offsets: salvage.offsets.clone(),
                 gaps,
                 retained_start,
+                whole_end,
                 newest_ms: newest.map(|ms| ms.min(uploaded_ms)).filter(|ms| *ms > 0),
             });
         }
@@ -204,13 +212,13 @@ impl Topic {
 
 pub(crate) async fn plan_salvages(
     tier: &Tier,
-    keys: &[(PartitionKey, Option<Purpose>)],
+    keys: &[(PartitionKey, Option<Purpose>, LostEnd)],
 ) -> Result<Vec<Salvage>, TierError> {
     let mut salvages = Vec::new();
     for keys in keys.chunks(PARTITIONS_IN_FLIGHT_MAX) {
-        let plans = keys
-            .iter()
-            .map(|&(key, purpose)| Box::pin(plan_salvage(tier, key, purpose)) as BoxedFuture<Result<_, TierError>>);
+        let plans = keys.iter().map(|&(key, purpose, end_rule)| {
+            Box::pin(plan_salvage(tier, key, purpose, end_rule)) as BoxedFuture<Result<_, TierError>>
+        });
         for salvage in join_all(plans.collect()).await {
             salvages.push(salvage?);
         }
@@ -223,11 +231,12 @@ pub(super) async fn plan_salvage(
     tier: &Tier,
     key: PartitionKey,
     configured: Option<Purpose>,
+    end_rule: LostEnd,
 ) -> Result<Salvage, TierError> {
     let mut found = Comparison::of(tier, key).await?;
     planted!(SurveyTrustsHeads => found.unnamed.clear());
     let purpose = found.purpose().or(configured).unwrap_or_default();
-    let mut salvage = Salvage::plan(tier, found, purpose, LostEnd::Truncated).await?;
+    let mut salvage = Salvage::plan(tier, found, purpose, end_rule).await?;
     salvage.find_cut_transactions(tier).await?;
     Ok(salvage)
 }

@@ -2,6 +2,7 @@
 use std::collections::BTreeSet;
 
 use node::cluster_restore::{RestoreOptions, RestorePlan};
+use private_api::deleted_topics::TopicOperation;
 use protocol::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
 use protocol::end_txn_request::EndTxnRequest;
 use protocol::fetch_request::FetchRequest;
@@ -12,7 +13,9 @@ use protocol::txn_offset_commit_request::{
 use record::{BatchBuilder, ProducerEpoch, ProducerId, Sequence};
 use tier::TierSettings;
 
+use super::deleted_topics::run;
 use super::fixture::*;
+use super::incomplete_copies::{lose_all, start_restored};
 use super::restores::{committed, restore};
 use crate::test_client::records::produce_request;
 
@@ -156,6 +159,65 @@ fn the_offsets_of_a_transaction_return_only_if_the_backup_has_them_all() {
 
             lose_and_restore(&mut cluster, 1).await;
             assert_eq!(committed(&cluster).await, expected);
+        });
+    }
+}
+
+#[test]
+fn a_topic_that_stops_at_its_gap_aborts_the_transaction_that_reaches_beyond_and_keeps_the_later_objects() {
+    for configs in [REMOTE, "cleanup.policy=compact min.compaction.lag.ms=86400000"] {
+        with_bucket(1, &format!("{KEYS} ottla.tier.delete.delay.ms=1000"), move |mut cluster| async move {
+            cluster.create(TOPIC, &[1], configs).await;
+            write_cut_and_whole(&cluster).await;
+            let gap = cluster.objects(cluster.key(TOPIC)).len();
+
+            // A new producer of this name aborts the open transaction.
+            cluster.end_transaction(&cluster.begin_transaction("open", cluster.now_ms()).await).await;
+            cluster.sleep(5.0).await;
+            cluster.write(TOPIC, 1).await;
+            cluster.sleep(5.0).await;
+            let objects = cluster.objects(cluster.key(TOPIC));
+            lose_all(&mut cluster).await;
+            assert!(cluster.store.lose(&objects[gap]));
+
+            let options = RestoreOptions { stopped_at_gap: vec![TOPIC.to_owned()], ..Default::default() };
+            let damage = restore(&cluster, 1, options).await.damage.concat();
+            assert!(
+                damage.contains("ends before its first gap") && damage.contains("from offset 0 may lack"),
+                "{damage}"
+            );
+            start_restored(&mut cluster, 1).await;
+            assert_eq!((aborted(&cluster).await, cluster.offsets(1)[2]), (vec![0], 9));
+
+            cluster.write(TOPIC, 20).await;
+            cluster.sleep(300.0).await;
+            assert!(objects[gap + 1..].iter().all(|key| cluster.store.object(key).is_some()));
+        });
+    }
+}
+
+#[test]
+fn a_cut_transaction_is_aborted_in_the_records_that_were_trimmed_and_return() {
+    const BACKED_UP: &str = "cleanup.policy=compact,delete min.compaction.lag.ms=86400000 retention.ms=-1";
+    for (configs, start) in [(REMOTE, 3), (REMOTE, 6), (BACKED_UP, 3), (BACKED_UP, 6)] {
+        with_bucket(2, KEYS, move |mut cluster| async move {
+            cluster.create(TOPIC, &[1], configs).await;
+            write_cut_and_whole(&cluster).await;
+            cluster.delete_records(start).await;
+            cluster.sleep(10.0).await;
+
+            lose_and_restore(&mut cluster, 2).await;
+            cluster.write(TOPIC, 4).await;
+            let (topic, (name, given, selection)) = (TOPIC.to_owned(), Default::default());
+            run(&cluster, TopicOperation::RestoreRecords { topic, name, configs: given, selection }).await.unwrap();
+            cluster.until_it_is(0, |it| it.offsets(1)[0]).await;
+
+            for broker in [1, 2] {
+                cluster.move_to_brokers(&[broker]).await;
+                cluster.sleep(5.0).await;
+                assert_eq!(aborted(&cluster).await, [0], "{configs} from {start} on broker {broker}");
+                assert_eq!(cluster.log(broker, TOPIC).first_unstable_offset(), None);
+            }
         });
     }
 }

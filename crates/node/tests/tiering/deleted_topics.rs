@@ -237,7 +237,8 @@ fn an_open_transaction_gets_its_outcome_or_is_aborted_and_holds_no_record_back()
             cluster.start([2, 3]).await.unwrap();
             cluster.sleep(200.0).await;
 
-            run(&cluster, restore_of(id, TOPIC, false)).await.unwrap();
+            let warnings = run(&cluster, restore_of(id, TOPIC, false)).await.unwrap();
+            assert!(warnings.contains("its outcome has not come"), "{warnings}");
             until_in_sync(&cluster, id, 2).await;
             let request = FetchRequest { isolation_level: 1, ..fetch_request(&[(TOPIC, 0)]) };
             let data = cluster.fetch(cluster.leader(TOPIC), &request).await;
@@ -280,7 +281,7 @@ fn a_restore_waits_for_a_transaction_that_commits_late_although_the_name_is_in_u
             cluster.store.set_reachable(3, true);
             cluster.start([3]).await.unwrap();
 
-            run(&cluster, restore_of(id, OTHER, false)).await.unwrap();
+            assert!(!run(&cluster, restore_of(id, OTHER, false)).await.unwrap().contains("transaction"));
             until_in_sync(&cluster, id, 2).await;
             let request = FetchRequest { isolation_level: 1, ..fetch_request(&[(OTHER, 1)]) };
             let data = cluster.fetch(cluster.leader(OTHER), &request).await;

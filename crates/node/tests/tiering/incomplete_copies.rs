@@ -57,6 +57,7 @@ fn a_drill_and_a_restore_serve_all_that_is_intact_and_lower_the_offsets_to_the_t
     with_bucket(3, "offsets.topic.replication.factor=3 ottla.tier.lag.max.ms=1000", |mut cluster| async move {
         cluster.create(TOPIC, &[2, 3, 1], REMOTE).await;
         cluster.create("table", &[3, 1, 2], "cleanup.policy=compact min.compaction.lag.ms=9000000").await;
+        let began_ms = cluster.now_ms();
         for end in 1..=6 {
             cluster.write(TOPIC, 1).await;
             cluster.write("table", 1).await;
@@ -80,6 +81,7 @@ fn a_drill_and_a_restore_serve_all_that_is_intact_and_lower_the_offsets_to_the_t
             {
                 assert!(damage.contains(text), "{damage}");
             }
+            assert!(plan.rewind.earliest().unwrap().0 < began_ms + 5000, "a group must write the second record again");
 
             start_restored(&mut cluster, nodes).await;
             cluster.write(TOPIC, 1).await;

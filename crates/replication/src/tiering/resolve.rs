@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use private_api::tier::Keep;
-use record::TopicPartition;
+use record::{Offset, TopicPartition};
 use tier::format::{Head, Purpose};
 use tier::{RebuiltHead, TierError, Uploader};
 use tokio::sync::oneshot;
@@ -47,9 +47,9 @@ impl Tiering {
             };
         }
 
-        let ((job, uploader), tiering) = (self.conflicting_job(&name, keep)?, self.clone());
+        let ((mut job, uploader), tiering) = (self.conflicting_job(&name, keep)?, self.clone());
         let task = async move {
-            let result = Box::pin(tiering.end_conflict(&job, &uploader, keep)).await;
+            let result = Box::pin(tiering.end_conflict(&mut job, &uploader, keep)).await;
             if let Some(done) = result.as_ref().ok().filter(|done| *done != INTACT) {
                 tracing::warn!(partition = %name, "an operator has run `ottla tier resolve`. {done}");
                 tiering.forget_conflict(&name);
@@ -92,7 +92,7 @@ impl Tiering {
         self.changed.notify_one();
     }
 
-    async fn end_conflict(&self, job: &Job, shared: &SharedUploader, keep: Keep) -> Result<String, ResolveError> {
+    async fn end_conflict(&self, job: &mut Job, shared: &SharedUploader, keep: Keep) -> Result<String, ResolveError> {
         let mut kept = shared.lock().await;
         let uploader = job.uploader(&mut kept)?;
         if keep == Keep::Objects {
@@ -180,7 +180,7 @@ impl Tiering {
     }
 }
 
-async fn rebuild_head(job: &Job, uploader: &mut Uploader) -> Result<String, ResolveError> {
+async fn rebuild_head(job: &mut Job, uploader: &mut Uploader) -> Result<String, ResolveError> {
     let rebuilt = uploader.rebuild_head(&job.source).await.map_err(|error| match error {
         TierError::Source(reason) => ResolveError::Refused(format!("The head is not rebuilt. {reason}")),
         error => error.into(),
@@ -190,6 +190,10 @@ async fn rebuild_head(job: &Job, uploader: &mut Uploader) -> Result<String, Reso
         true => "The new head is empty, and the log is uploaded again.".to_owned(),
         false => format!("The new head has the offsets {} to {}.", head.log_start, head.tiered_end.0 - 1),
     };
+    if head.entries.is_empty() && job.source.purpose == Purpose::Backup {
+        // That upload also finds the trimmed records again.
+        Box::pin(job.upload(uploader, Offset::ZERO)).await?;
+    }
     done.extend(damaged_copy.map(|key| format!(" The damaged one is kept as {key}.")));
     if let Err(conflict @ TierError::Conflict(_)) = Box::pin(uploader.check(&job.source)).await {
         done = format!("{done} {conflict}");

@@ -9,6 +9,7 @@ use storage::leader_epochs::LeaderEpochs;
 use storage::retention::RetentionRules;
 
 use super::envelope::{Fields, FormatError, put_option, require};
+use super::fit::LogFacts;
 use super::head::{Head, Purpose};
 use super::page::{Entry, Garbage};
 use super::retention_history::{put_rules, take_rules};
@@ -104,6 +105,20 @@ impl Head {
         if let Some(last) = self.discards.last().filter(|last| last.cause.takes_prefix()) {
             let offsets = last.offsets.end..last.offsets.end;
             self.discards.push(Discard { cause: DiscardCause::Compaction, offsets, entries: Vec::new(), ..*last });
+        }
+    }
+
+    /// Takes these ordered objects for what a trim has discarded from this log. Each run may be of another backup.
+    pub(crate) fn discard_found_backups(&mut self, objects: &[Entry], log: &LogFacts, now_ms: i64) {
+        // Only the lost head knew whether compaction had removed a tombstone between two uploads.
+        let doubtful = objects.iter().find(|it| it.state_bytes > 0 && it.end < log.removal_horizon);
+
+        let mut next = Offset::ZERO;
+        for run in objects.chunk_by(|one, next| one.end == next.start() && Some(one) != doubtful) {
+            let offsets = run[0].start().max(next)..run[run.len() - 1].end.min(log.start);
+            next = offsets.end;
+            self.add_discard(offsets, run.to_vec(), DiscardCause::Trim, now_ms);
+            self.end_discarded_backup();
         }
     }
 

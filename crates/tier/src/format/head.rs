@@ -20,6 +20,8 @@ const MAGIC: [u8; 4] = *b"OTHD";
 pub const HEAD_ITEMS_MAX: usize = 256;
 const EPOCHS_MAX: usize = 512;
 const SET_ASIDE_MAX: usize = 16;
+/// Garbage that is due further apart than this shares a list only if there is no other choice.
+const LIST_STEP_MS_MAX: u64 = 600_000;
 
 /// The value of [`Head::swept_ms`] while a faulty entry waits until its records are repaired or given up. A sweep is due
 /// for each new leader, and whenever the log's faulty ranges change.
@@ -144,7 +146,7 @@ impl Head {
         page
     }
 
-    /// Moves all but `kept` items of garbage into a list, which the caller must write before the head. They all wait for the
+    /// Moves at most all but `kept` items of garbage into a list, which the caller must write before the head. They all wait for the
     /// last of them, so it takes those that are due closest together.
     pub fn spill_garbage(&mut self, id: ObjectId, kept: usize) -> GarbageList {
         self.garbage.cold_sort_by_key(|item| item.due_ms);
@@ -152,7 +154,12 @@ impl Head {
         let spread_ms = |first: &usize| self.garbage[first + count - 1].due_ms.abs_diff(self.garbage[*first].due_ms);
         let first = (0..=kept).rev().min_by_key(spread_ms).unwrap_or(kept);
 
-        let garbage: Vec<Garbage> = self.garbage.drain(first..first + count).collect();
+        let alike = self.garbage[first..first + count]
+            .chunk_by(|one, next| next.due_ms.abs_diff(one.due_ms) <= LIST_STEP_MS_MAX);
+        let runs = alike.scan(first, |start, run| Some(std::mem::replace(start, *start + run.len())..*start));
+        let spilled = runs.max_by_key(Range::len).filter(|run| run.len() > 1).unwrap_or(first..first + count);
+
+        let garbage: Vec<Garbage> = self.garbage.drain(spilled).collect();
         let (due_ms, size_bytes) = (garbage.last().map_or(0, |last| last.due_ms), Garbage::total_bytes(&garbage));
         self.garbage.push(Garbage { id, with_contents: true, due_ms, size_bytes });
         GarbageList { garbage }

@@ -242,4 +242,7 @@ fn garbage_that_is_due_soon_does_not_wait_in_a_list_for_the_delete_delay_of_othe
     let garbage = [1, 2, 3, 4, 86_400_000].map(|due_ms| Garbage::alone(id(due_ms, ObjectKind::Segment, 1), due_ms));
     let mut head = Head { garbage: garbage.into(), ..Head::default() };
     assert_eq!(head.spill_garbage(id(0, ObjectKind::GarbageList, 1), 2).garbage, garbage[1..4]);
+
+    head.garbage = garbage.into();
+    assert_eq!(head.spill_garbage(id(0, ObjectKind::GarbageList, 1), 0).garbage, garbage[..4]);
 }

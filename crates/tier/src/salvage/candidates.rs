@@ -93,6 +93,16 @@ impl Candidates {
         self.with_records.first().map_or(Offset::ZERO, |first| first.offsets.start)
     }
 
+    /// Returns whole objects of this generation with all that they have below `end`. They are in order, and may overlap.
+    pub fn objects_below(mut self, end: Offset, generation: u32) -> Vec<Entry> {
+        self.with_records.retain(|it| it.is_whole() && it.entry.id.claim.generation == generation);
+        self.holes.clear();
+
+        let mut objects = Vec::from_iter(self.cover(self.start()..end).iter().filter_map(Piece::object).copied());
+        objects.dedup_by(|next, kept| next.end <= kept.end);
+        objects
+    }
+
     /// Returns adjacent pieces for exactly these offsets.
     pub fn cover(&self, offsets: Range<Offset>) -> Vec<Piece> {
         let (mut pieces, mut at) = (Vec::new(), offsets.start);
@@ -194,7 +204,14 @@ async fn read_spare_objects(
     for (discard, entries) in head.discards.iter().zip(&found.discarded).rev() {
         match discard.cause {
             cause if cause.ends_history() => break,
-            DiscardCause::Compaction if !found.missing.is_empty() => replaced.extend(entries),
+            _ if found.missing.is_empty() => {}
+            DiscardCause::Compaction => replaced.extend(entries),
+            // A restore has put these records back into the log, unless a later leader has assigned their offsets again.
+            _ if is_backup => {
+                for entry in entries.iter().filter(|it| it.end > head.log_start && it.start() < head.tiered_end) {
+                    replaced.extend(has_epoch_of(tier, found, &head, entry).await?.then_some(entry));
+                }
+            }
             _ => {}
         }
     }
@@ -222,11 +239,14 @@ fn is_salvaged(head: &Head) -> bool {
     Mark::Salvaged.is_on((head.write_id >> 64) as u64)
 }
 
-/// A hole does not say who had uploaded its records, so the leader epoch must show that an object has them.
+/// Whether the leader epoch shows that an object has the log's records. A hole does not say who had uploaded them.
 async fn has_epoch_of(tier: &Tier, found: &Comparison, head: &Head, entry: &Entry) -> Result<bool, TierError> {
     let last = entry.end.min(head.tiered_end) - 1;
     let batch = unless_lost(&|| Box::pin(tier.batch_in(found.key, entry, last))).await?.flatten();
-    Ok(batch.is_some_and(|batch| head.epochs.epoch_for(last).is_none_or(|epoch| epoch == batch.epoch)))
+
+    // A backup knows its epochs only from the batches that compaction has left.
+    let fits = |ours, theirs| ours == theirs || head.purpose == Purpose::Backup && ours < theirs;
+    Ok(batch.is_some_and(|batch| head.epochs.epoch_for(last).is_none_or(|epoch| fits(epoch, batch.epoch))))
 }
 
 /// Those of the ordered entries that overlap these offsets.

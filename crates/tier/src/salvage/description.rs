@@ -33,6 +33,12 @@ impl Salvage {
             sentences
                 .push(format!("Its last offsets, {}, are lost and will be assigned again.", name_offsets(&[lost])));
         }
+        if !self.left_out.is_empty() {
+            sentences.push(format!(
+                "It ends before its first gap, so the intact offsets {} do not return. Their objects stay in the bucket.",
+                name_offsets(&self.left_out)
+            ));
+        }
         if !self.cut_transactions.is_empty() {
             let each = self.cut_transactions.iter().map(|(id, first)| format!("producer {} from offset {first}", id.0));
             let named = name_some(each, "producers");

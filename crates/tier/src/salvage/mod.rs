@@ -16,6 +16,7 @@ use record::{Offset, ProducerId};
 pub(crate) use self::assembly::Assembly;
 pub(crate) use self::candidates::Candidates;
 pub(crate) use self::fillers::{Transactions, overlapping};
+use self::piece::Mark;
 pub(crate) use self::piece::Piece;
 use crate::comparison::{Comparison, joined};
 use crate::format::{Entry, Purpose};
@@ -25,10 +26,13 @@ use crate::tier::Tier;
 pub struct Salvage {
     pub found: Comparison,
     pub purpose: Purpose,
+    pub end_rule: LostEnd,
     /// The start and the end of the salvaged log.
     pub offsets: Range<Offset>,
     /// The offsets in the holes or after the end that some object has, which is not known to belong to this log.
     pub unused: Vec<Range<Offset>>,
+    /// The intact offsets after a hole at which the log ends.
+    pub left_out: Vec<Range<Offset>>,
     /// The producers and first offsets of the committed transactions that will be aborted.
     pub cut_transactions: BTreeMap<ProducerId, Offset>,
     pieces: Vec<Piece>,
@@ -42,6 +46,8 @@ pub enum LostEnd {
     Kept,
     /// The log ends before them, as in a restore.
     Truncated,
+    /// The log also ends before its first hole, so that no transaction returns in part.
+    TruncatedAtHole,
 }
 
 impl Salvage {
@@ -74,6 +80,10 @@ impl Salvage {
                 pieces.remove(0);
             }
 
+            let mut left_out = Vec::new();
+            if lost_end == LostEnd::TruncatedAtHole {
+                left_out = pieces.split_off(count_before_new_hole(&pieces));
+            }
             if purpose == Purpose::Tiered && lost_end == LostEnd::Kept {
                 let fillers = pieces.iter_mut().filter(|piece| matches!(piece, Piece::Filler(_)));
                 fillers.for_each(|piece| *piece = Piece::Faulty(piece.offsets()));
@@ -82,9 +92,19 @@ impl Salvage {
             let ends = pieces.first().zip(pieces.last());
             let offsets =
                 ends.map_or(start..start, |(first, last)| first.offsets().start.max(start)..last.offsets().end);
-            let mut salvage =
-                Salvage { found, purpose, offsets, unused: Vec::new(), cut_transactions: BTreeMap::new(), pieces };
-            for gap in salvage.holes().into_iter().chain(Some(salvage.offsets.end..Offset(i64::MAX))) {
+            let mut salvage = Salvage {
+                found,
+                purpose,
+                end_rule: lost_end,
+                offsets,
+                left_out: joined(left_out.iter().filter(|piece| piece.has_records()).map(Piece::offsets)),
+                unused: Vec::new(),
+                cut_transactions: BTreeMap::new(),
+                pieces,
+            };
+
+            let known_end = salvage.left_out.last().unwrap_or(&salvage.offsets).end;
+            for gap in salvage.holes().into_iter().chain(Some(known_end..Offset(i64::MAX))) {
                 let overlaps = candidates.unnamed.iter().map(|it| it.start().max(gap.start)..it.end.min(gap.end));
                 salvage.unused.extend(joined(overlaps.filter(|offsets| !offsets.is_empty())));
             }
@@ -104,6 +124,11 @@ impl Salvage {
         joined(holes.map(|hole| hole.start.max(self.offsets.start)..hole.end))
     }
 
+    /// Where the first hole begins that this restore makes, or else the end.
+    pub fn whole_end(&self) -> Offset {
+        self.pieces.get(count_before_new_hole(&self.pieces)).map_or(self.offsets.end, |hole| hole.offsets().start)
+    }
+
     /// The offsets after the salvaged log that the head had.
     pub fn lost_end(&self) -> Option<Range<Offset>> {
         Some(self.offsets.end..self.found.stored.head()?.tiered_end).filter(|lost| !lost.is_empty())
@@ -119,6 +144,16 @@ impl Salvage {
     pub fn objects(&self) -> impl Iterator<Item = Entry> {
         self.pieces.iter().filter_map(|piece| Some(Entry { end: piece.offsets().end, ..*piece.object()? }))
     }
+}
+
+/// A hole is an old one, which the applications have passed, if a leader has uploaded records since it was made.
+fn count_before_new_hole(pieces: &[Piece]) -> usize {
+    let uploaded =
+        pieces.iter().filter_map(Piece::object).filter(|it| !it.is_hole() && !Mark::Salvaged.is_on(it.id.random));
+    let last_claim = uploaded.map(|it| it.id.claim).max();
+
+    let is_old = |piece: &Piece| piece.object().is_some_and(|it| !it.is_faulty && Some(it.id.claim) <= last_claim);
+    pieces.iter().take_while(|piece| piece.has_records() || is_old(piece)).count()
 }
 
 /// A leader writes several objects at a time, so the upload that its failure has interrupted may have gaps. Those must

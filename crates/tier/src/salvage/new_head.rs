@@ -108,7 +108,7 @@ impl Salvage {
         }
 
         self.release_used_objects(&mut head, tier.garbage_due_ms()?);
-        if head.garbage.len() > tier.head_items_max {
+        while head.garbage.len() > tier.head_items_max {
             let id = assembly.new_id(head.log_start, ObjectKind::GarbageList, Mark::Salvaged);
             assembly.put(&id, vec![head.spill_garbage(id, tier.head_items_max / 2).encode(key, &id)]).await?;
         }
@@ -134,8 +134,15 @@ impl Salvage {
         used.extend(self.objects().map(|entry| entry.id));
 
         let mut discarded = self.found.discarded.iter();
-        head.discards
-            .retain(|_| discarded.next().is_some_and(|entries| entries.iter().all(|it| !used.contains(&it.id))));
+        head.discards.retain_mut(|discard| {
+            let Some(entries) = discarded.next() else { return false };
+            let Some(first_used) = entries.iter().find(|it| used.contains(&it.id)) else { return true };
+
+            // The records below the log start can still be restored.
+            discard.entries.retain(|entry| entry.end <= first_used.start());
+            discard.offsets.end = discard.offsets.end.min(self.offsets.start);
+            discard.cause.takes_prefix() && !discard.offsets.is_empty()
+        });
 
         let fillers = self.found.present.iter().filter(|entry| entry.is_hole()).map(|entry| entry.id);
         let replaced = self.found.pages.iter().copied().chain(fillers).map(|id| Garbage::alone(id, due_ms));

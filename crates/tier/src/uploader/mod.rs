@@ -6,6 +6,7 @@ mod conflict;
 mod copy;
 mod give_up;
 mod late_aborts;
+mod lost_trims;
 mod object_builder;
 mod open_transactions;
 mod purge;
@@ -105,6 +106,9 @@ impl Uploader {
         let is_same_purpose = unchanged.purpose == log.purpose;
         if up_to < at_least || is_whole && is_same_purpose && up_to < unchanged.tiered_end.min(log.end) {
             return Ok(unchanged);
+        }
+        if is_backup && unchanged.is_unused() {
+            Box::pin(self.recover_discards_of_backup(&mut edit, source, &log)).await?;
         }
         self.writer.raise_start(&mut edit, log.start).await?;
         let offsets = edit.head.tiered_end..up_to;

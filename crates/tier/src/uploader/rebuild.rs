@@ -45,6 +45,7 @@ impl Uploader {
             return Ok(None);
         }
 
+        let has_lost_head = compared.has_lost_head();
         let listed = list(&tier, key).await?.into_iter().filter(|(id, _)| id.kind == ObjectKind::Segment);
         let (listed, stored) = (Vec::from_iter(listed), compared.stored);
         let is_damaged = matches!(stored, StoredHead::Damaged(..));
@@ -64,7 +65,7 @@ impl Uploader {
             for Found { entry, .. } in read_entries(&tier, key, listed, log.start).await? {
                 Box::pin(check_backup(&tier, key, &entry, source, &log)).await?;
             }
-            if !is_damaged {
+            if !has_lost_head {
                 return Ok(None);
             }
         }
@@ -82,25 +83,6 @@ impl Uploader {
             head = self.commit(edit, source, &log).await?;
         }
         Ok(Some(RebuiltHead { head, damaged_copy }))
-    }
-
-    /// Rebuilds a head that has vanished while the disk has the whole log. An upload would replace that head by itself,
-    /// but without the records that a trim had discarded. A refusal leaves them as objects that nothing explains.
-    pub async fn recover_discards(&mut self, source: &dyn Source) -> Result<Option<RebuiltHead>, TierError> {
-        let log = source.facts()?;
-        let may_have_discards =
-            log.purpose == Purpose::Tiered && log.start > Offset::ZERO && log.start == log.local_start;
-        if !may_have_discards
-            || !self.writer.claim().await?.is_unused()
-            || !Comparison::of(&self.writer.tier, self.writer.key).await?.has_lost_head()
-        {
-            return Ok(None);
-        }
-
-        match Box::pin(self.rebuild_head(source)).await {
-            Err(TierError::Source(_)) => Ok(None),
-            rebuilt => rebuilt,
-        }
     }
 
     /// Gives a blank head its entries, and writes the pages that those need. Returns the offset below which
@@ -132,7 +114,9 @@ impl Uploader {
         // The lost head may have had these records as a discard.
         let mut head_start = start;
         if tier.settings().writes_version_2 && start == log.start {
-            let earlier = chain_up_to(&below, pieces.first().map_or(start, |first| first.offsets().start));
+            // Those from before a claim or a restore may be of another history.
+            let generation = chain.first().map_or(head.claim, |first| first.id.claim).generation;
+            let earlier = chain_up_to(&below, generation, pieces.first().map_or(start, |first| first.offsets().start));
             pieces.splice(..0, earlier.iter().copied().map(Piece::Whole));
             chain.splice(..0, earlier);
             head_start = pieces.first().map_or(start, |first| first.offsets().start);
@@ -222,9 +206,9 @@ fn chain(found: &[Found], start: Offset, local_start: Offset) -> Vec<Entry> {
     chain
 }
 
-/// Chooses the adjacent entries that lead up to `end`.
-fn chain_up_to(found: &[Found], mut end: Offset) -> Vec<Entry> {
-    let mut ordered = Vec::from_iter(found);
+/// Chooses the adjacent entries of this generation that lead up to `end`.
+fn chain_up_to(found: &[Found], generation: u32, mut end: Offset) -> Vec<Entry> {
+    let mut ordered = Vec::from_iter(found.iter().filter(|it| it.entry.id.claim.generation == generation));
     ordered.cold_sort_by_key(|it| (it.entry.end, rank(it)));
 
     let mut chain = Vec::new();
@@ -295,7 +279,7 @@ async fn check_duplicate(
 }
 
 /// Checks that the log has the records of a backup's object, unless they were trimmed or compacted.
-async fn check_backup(
+pub(super) async fn check_backup(
     tier: &Tier,
     key: PartitionKey,
     entry: &Entry,

@@ -300,3 +300,46 @@ fn the_start_of_a_log_of_another_history_drops_no_object_from_a_rebuilt_head() {
         assert!(matches!(uploader.check(&other).await, Err(TierError::Conflict(_))));
     });
 }
+
+#[test]
+fn objects_from_before_a_claim_become_no_discard_of_a_log_that_only_starts_where_they_end() {
+    for purpose in [Purpose::Tiered, Purpose::Backup] {
+        run(1, move |cluster| async move {
+            let (lost, log) = (compacted_topic(2, b"lost"), compacted_topic(3, b"other"));
+            [&lost, &log].iter().for_each(|log| log.0.lock().facts.purpose = purpose);
+            cluster.leader(1).1.upload(&lost, lost.end()).await.unwrap();
+            damage_head(&cluster);
+
+            let (tier, mut uploader) = cluster.leader(1);
+            tier.permit.set(Ownership::Owner { generation: 2, until: env::Instant::NEVER });
+            log.advance_start(lost.end());
+            uploader.rebuild_head(&log).await.unwrap();
+            assert_eq!(uploader.upload(&log, log.end()).await.unwrap().discards, []);
+            assert_eq!(uploader.sweep(&log).await.unwrap().unexplained.len(), 1);
+        });
+    }
+}
+
+#[test]
+fn the_trimmed_records_of_a_lost_head_may_revive_keys_if_compaction_has_removed_a_tombstone() {
+    for horizon in [0, 8] {
+        run(1, move |cluster| async move {
+            let (log, (tier, mut uploader)) = (compacted_topic(0, b""), cluster.leader(1));
+            for _ in 0..2 {
+                uploader.upload(&log, log.append(3, b"a", 1)).await.unwrap();
+            }
+            log.advance_start(Offset(10));
+            log.0.lock().facts.removal_horizon = Offset(horizon);
+            cluster.store.lose(&KEY.head());
+
+            let head = cluster.leader(2).1.upload(&log, log.end()).await.unwrap();
+            let plan = crate::RestorePlan::before_log(&tier, KEY, &head, 0, Offset(10));
+            assert_eq!((plan.start, plan.may_revive_keys(&log.0.lock().facts)), (Offset(0), horizon > 0));
+
+            // They stay restorable if one of their objects must stand in for the backup.
+            cluster.store.lose(&KEY.object(&head.entries[0].id));
+            assert_eq!(super::salvage::restore(&cluster, Purpose::Backup).await.offsets, Offset(10)..Offset(12));
+            assert_eq!(crate::RestorePlan::before_log(&tier, KEY, &cluster.head(), 0, Offset(10)).start, Offset(0));
+        });
+    }
+}

@@ -13,7 +13,7 @@ use crate::format::{Claim, Entry, Purpose};
 use crate::{Comparison, LostEnd, Ownership, Salvage, Tier, TierError, TierSettings, Uploader};
 
 /// Salvages the partition as a restore does, and checks that the new head is whole and final.
-async fn restore(cluster: &Cluster, purpose: Purpose) -> Salvage {
+pub(super) async fn restore(cluster: &Cluster, purpose: Purpose) -> Salvage {
     let tier = cluster.node(TierSettings::default());
     let plan =
         async || Salvage::plan(&tier, Comparison::of(&tier, KEY).await.unwrap(), purpose, LostEnd::Truncated).await;
@@ -450,5 +450,54 @@ fn a_backup_aborts_a_transaction_whose_last_record_is_in_a_hole_until_that_arriv
             assert_eq!(state.first_undecided_offset(), None);
             put_back(&cluster, &late, bytes.clone()).await;
         }
+    });
+}
+
+#[test]
+fn the_objects_of_an_undone_trim_stand_in_for_a_lost_backup_of_the_same_history() {
+    for is_same_history in [true, false] {
+        run(1, move |cluster| async move {
+            let (log, (_, mut uploader)) = (log_for(Purpose::Backup), cluster.leader(1));
+            upload_each(&mut uploader, &log, 3).await;
+            let mut restored = log.fork();
+            if !is_same_history {
+                restored = log_for(Purpose::Backup);
+                restored.0.lock().facts.epochs.assign(LeaderEpoch(2), Offset(0));
+                restored.append(5, b"other", 1);
+                log.append(1, b"never uploaded", 1);
+            }
+            log.advance_start(log.end());
+            uploader.upload(&log, log.end()).await.unwrap();
+
+            // The head has no records left, so it gives way to a log that starts lower.
+            let mut edit = uploader.writer.edit().await.unwrap();
+            edit.head.last_batch = None;
+            edit.head.lower_start(Offset(0));
+            uploader.writer.commit(edit).await.unwrap();
+            lose(&cluster, &cluster.leader(2).1.upload(&restored, restored.end()).await.unwrap().entries[0]);
+
+            restore(&cluster, Purpose::Backup).await;
+            assert_eq!(batches(&cluster).await, if is_same_history { &[0, 2, 4][..] } else { &[] });
+        });
+    }
+}
+
+#[test]
+fn a_log_stops_at_a_hole_only_until_a_leader_has_gone_on_after_it() {
+    run(1, |cluster| async move {
+        let (log, (tier, mut uploader)) = (MemoryLog::default(), cluster.leader(1));
+        let end = async || {
+            let found = Comparison::of(&tier, KEY).await.unwrap();
+            Salvage::plan(&tier, found, Purpose::Tiered, LostEnd::TruncatedAtHole).await.unwrap().offsets.end
+        };
+        upload_each(&mut uploader, &log, 3).await;
+        lose(&cluster, &cluster.head().entries[1]);
+        assert_eq!(end().await, Offset(2));
+        restore(&cluster, Purpose::Tiered).await;
+        assert_eq!(end().await, Offset(2));
+
+        tier.permit.set(Ownership::Owner { generation: 3, until: Instant::NEVER });
+        upload_each(&mut uploader, &log, 1).await;
+        assert_eq!(end().await, Offset(8));
     });
 }
