@@ -2,7 +2,8 @@
 use client::Session;
 use client::admin::configs::{self, Change, Resource, ResourceKind};
 use client::admin::discards::{self, Discards, RestoredConfigs, Selection, TopicDiscards};
-use client::admin::{balancing, deleted_topics};
+use client::admin::operation_progress::Progress;
+use client::admin::{balancing, deleted_topics, groups};
 use env::Env;
 use private_api::admin_messages::Operation;
 use private_api::deleted_topics::TopicOperation;
@@ -74,18 +75,31 @@ impl RecordRestore<'_> {
 
         let action = format!("restore {topic}{}", args.name.as_ref().map_or(String::new(), |it| format!(" as {it}")));
         self.print_plan(&action, &planned, &restored, console)?;
+        self.check_keys(&planned)?;
+        if !args.plan.consents(&action, env, console).await? {
+            return Ok(false);
+        }
+
+        self.set_configs(&restored, false).await?;
+
+        // The wrong retention has applied until now, and may have made another gap.
+        if all.is_some_and(|all| all.is_compacted) {
+            let current = discards::describe(session, Some(topic), Some(selection)).await?;
+            current.require_all(session, topic).await?;
+            self.check_keys(&current)?;
+        }
+        operation::start(session, &begin, env).await.map(|()| true)
+    }
+
+    fn check_keys(&self, planned: &Discards) -> Result<(), Failure> {
+        let args = self.args;
         let lacks_name = args.name.is_none() && planned.partitions.iter().any(|it| it.needs_new_name);
         if lacks_name || !args.force && planned.partitions.iter().any(|it| it.may_revive_keys) {
             let options = if lacks_name { "--force --as NAME" } else { "--force" };
             let what = "tombstones that were never uploaded may be gone, so deleted keys could return";
             return Err(Failure::usage(what).remedy(format!("add {options} to accept that")));
         }
-        if !args.plan.consents(&action, env, console).await? {
-            return Ok(false);
-        }
-
-        self.set_configs(&restored, false).await?;
-        operation::start(session, &begin, env).await.map(|()| true)
+        Ok(())
     }
 
     /// Chooses the discards, and has the leaders check their restore.
@@ -188,6 +202,13 @@ impl RecordRestore<'_> {
 
         let copy = deleted_topics::find_copy(session, topic, name).await?;
         waiter.until_done(None, console, || deleted_topics::upload_progress(session, &copy.id)).await?;
+
+        // Each coordinator copies its groups' offsets while the id is reserved, so none may be away for all that time.
+        let coordinators = || async {
+            let listed = groups::list(session).await;
+            Ok(listed.map_or_else(|error| Progress::waiting(vec![error.message]), |_| Progress::Done))
+        };
+        waiter.until_done(None, console, coordinators).await?;
         operation::start(session, &deleted_topics::restore_operation(&copy, name, &[], false)?, env).await?;
 
         waiter.advice = format!("the restore goes on in the cluster; `ottla topic describe {name}` shows the leaders");

@@ -7,6 +7,8 @@ use metadata::record_restores::RecordRestore;
 use metadata::tier::DeletedTopic;
 use metadata::{Overrides, Topic};
 use private_api::discards::Selection;
+use protocol::Uuid;
+use protocol::partition_change_record::PartitionChangeRecord;
 use record::TopicId;
 
 use super::kept_topics::describe;
@@ -83,11 +85,22 @@ fn reserve(
 }
 
 pub fn end_record_restore(state: &ControllerState, topic: &str) -> Result<ImageDraft, String> {
-    let id = state.image.topics.by_name(topic).ok_or_else(|| no_topic(topic))?.id;
+    let topic = state.image.topics.by_name(topic).ok_or_else(|| no_topic(topic))?;
     let mut draft = ImageDraft::of(&state.image);
-    if state.image.operations.record_restore(id).is_some() {
-        draft.push(RecordRestore::record(id, None));
+    let Some(restore) = state.image.operations.record_restore(topic.id) else { return Ok(draft) };
+
+    // A late Fetch response may still have the leader's old log start offset. A new leader epoch makes followers ignore it.
+    for (partition_id, partition) in topic.partitions.iter().filter(|_| restore.copy.is_none()) {
+        if let Some(leader) = partition.leader {
+            draft.push(PartitionChangeRecord {
+                topic_id: Uuid(topic.id.0),
+                partition_id,
+                leader: leader.0,
+                ..Default::default()
+            });
+        }
     }
+    draft.push(RecordRestore::record(topic.id, None));
     Ok(draft)
 }
 

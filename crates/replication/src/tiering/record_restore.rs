@@ -101,6 +101,14 @@ impl Job {
         }
         partition.extend_log(&self.tier.env, plan.start, &plan.records_within(plan.start..end)).await?;
 
+        // A gap lacks tombstones and markers, so a replica that ends below it must copy the log again.
+        let gaps = stored.gaps(head.log_start.max(log.start));
+        if let Some(last) = gaps.iter().rfind(|gap| gap.end <= log.end)
+            && !self.source.log()?.inherit_removal_horizon(last.end)
+        {
+            return Ok(None);
+        }
+
         // The discards will expire, so the backup must have the restored records too.
         let lacks_them = |job: &Job| job.outcome.remote.is_some_and(|remote| remote.start > plan.start);
         if self.source.epoch.is_some() && lacks_them(self) {
