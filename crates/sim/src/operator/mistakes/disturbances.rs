@@ -2,9 +2,9 @@
 use tier::simulated_store::Faults;
 
 use super::Run;
-use crate::operator::Failure;
 use crate::operator::hosts::Hardware;
 use crate::operator::incident_fault_selection::{ReturnDisk, StopMethod};
+use crate::operator::{Failure, HEALTHY_MAX, Operator};
 
 const NEW_BROKER: i32 = 4;
 
@@ -49,6 +49,17 @@ impl Run {
                 self.scenario.start_all();
             }
             EmptyDisk => {
+                // The first leader of a restored topic is alone in its ISR, and the loss of its disk would need the operator.
+                let is_alone = |partition: &metadata::Partition| partition.isr[..] == [record::BrokerId(node)];
+                let has_peers = |operator: &Operator| {
+                    !operator
+                        .hosts
+                        .image()
+                        .topics
+                        .iter()
+                        .any(|topic| topic.partitions.iter().any(|(_, it)| is_alone(it)))
+                };
+                operator.until("an ISR does not grow", HEALTHY_MAX, has_peers).await?;
                 operator.crash(node).await;
                 operator.hosts.change_disk(node, ReturnDisk::Empty);
                 operator.restart(node);

@@ -4,6 +4,7 @@ use std::time::Duration;
 use env::Instant;
 
 use super::plan::{Incident, Kind, Mistake, Sequel};
+use super::reader::read_log;
 use super::restore_command::{Outcome, RestoreCommand};
 use super::{DELETE_DELAY, NOT_RESTORED, Run};
 use crate::operator::tiering::Scenario;
@@ -64,6 +65,9 @@ impl Run {
         let has_other_history = mistakes.contains(&Mistake::SwitchOff) && (is_deleted || has_lost_disks);
         let mut recovery =
             Recovery { deadline, is_late: sequel == Sequel::LateRestore, ends_min: None, has_other_history };
+
+        // A topic that is not uploaded loses its groups' offsets at its deletion, as in Kafka.
+        self.committed_offset.take_if(|_| is_deleted && has_other_history);
         if has_lost_disks {
             Box::pin(self.lose_disks()).await?;
             self.set_delete_delay(RAISED_DELAY).await?;
@@ -188,6 +192,9 @@ impl Run {
         if is_other_history || outcome == Outcome::NeedsNewName {
             self.watch.protect_until(recovery.deadline);
             self.committed_offset.take_if(|_| is_other_history);
+            if is_other_history {
+                self.check_whole_partitions(recovery, stable_ends).await?;
+            }
             let option = if is_other_history { " --discarded-only" } else { "" };
             command = self.restore_command(Some(next_name), option, recovery);
             outcome = self.run_disturbed(&mut command, recovery).await?;
@@ -205,6 +212,19 @@ impl Run {
         }
         if command.is_forced() {
             self.places().into_iter().for_each(|place| self.expected.excuse_tombstones(place));
+        }
+        Ok(())
+    }
+
+    /// A partition whose leader had not ended its uploads has returned whole, so it has nothing for a topic of discards.
+    async fn check_whole_partitions(&mut self, recovery: &mut Recovery, ends: [i64; 2]) -> Result<(), Failure> {
+        for (place, end_min) in self.places().into_iter().zip(recovery.ends_min.iter_mut().flatten()) {
+            let Scenario { operator, user, .. } = &mut self.scenario;
+            if ends[place.1 as usize] >= *end_min {
+                let log = within!(operator, HEALTHY_MAX, read_log(user, place, false).await)
+                    .map_err(|why| operator.failure(NOT_RESTORED, &format!("{place}: {why}")))?;
+                *end_min = log.start.min(*end_min);
+            }
         }
         Ok(())
     }
