@@ -5,7 +5,7 @@ use std::ops::Range;
 use env::objects::ObjectError;
 use record::Offset;
 
-use crate::format::{Claim, FormatError};
+use crate::format::{Claim, FormatError, NOWHERE};
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum TierError {
@@ -45,6 +45,11 @@ impl TierError {
     /// Whether a sweep may remove the cause, by uploading records again.
     pub fn needs_sweep(&self) -> bool {
         self.is_lost_object() || matches!(self, Self::FaultyEntry(_))
+    }
+
+    /// Whether this is the conflict of a head that ends below the local records, and so contradicts none of them.
+    pub fn is_gap_below_log(&self) -> bool {
+        matches!(self, Self::Conflict(how) if how.contains(NOWHERE))
     }
 
     pub fn is_damaged_head(&self) -> bool {

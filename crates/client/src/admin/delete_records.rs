@@ -14,8 +14,8 @@ use crate::offset_lookup::{self, OffsetBounds, OffsetSpec, Offsets};
 use crate::request_routing::by_topic;
 use crate::{Error, Session, partition_name};
 
-const AWAITS_UPLOAD: &str = "nothing is deleted yet, since the records are uploaded first, which an open transaction \
-    delays. `ottla tier status` shows the progress; then repeat the command";
+const AWAITS_UPLOAD: &str = "nothing is deleted yet, since the records are uploaded first, which an open transaction, \
+    a conflict or a recent restart delays. `ottla tier status` shows the progress; then repeat the command";
 
 /// A partition with its current and its new log start offset.
 #[derive(Serialize)]

@@ -1,5 +1,6 @@
 //! Tests what the delete delay costs, that it ends, and how replicas that differ get records back.
 use private_api::deleted_topics::TopicOperation;
+use private_api::tier::Keep;
 use protocol::ErrorCode;
 use protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use record::Offset;
@@ -7,7 +8,12 @@ use tier::simulated_store::Faults;
 
 use super::deleted_topics::run;
 use super::fixture::*;
+use super::incomplete_copies::{start_restored, stored_key};
+use super::inherited_configs::set_files;
+use super::resolve::resolve;
 use crate::test_client::records::code;
+
+const BACKED_UP: &str = "cleanup.policy=compact,delete min.compaction.lag.ms=86400000";
 
 fn discarded(cluster: &BucketCluster) -> Option<std::ops::Range<i64>> {
     cluster.head(TOPIC).discards.first().map(|it| it.offsets.start.0..it.offsets.end.0)
@@ -216,16 +222,83 @@ fn a_new_leader_does_the_last_upload_before_a_wrong_retention() {
 }
 
 #[test]
-fn an_upload_that_finds_no_head_keeps_the_trimmed_records_restorable() {
-    with_bucket(1, "", |cluster| async move {
-        cluster.create(TOPIC, &[1], TIERED).await;
-        cluster.write(TOPIC, 4).await;
-        cluster.delete_records(4).await;
-        cluster.sleep(10.0).await;
+fn trimmed_records_return_although_their_head_has_vanished() {
+    for (configs, is_rebuilt, start) in
+        [(TIERED, false, 8), (BACKED_UP, false, 7), (BACKED_UP, true, 7), (BACKED_UP, true, 8)]
+    {
+        with_bucket(1, "", move |cluster| async move {
+            cluster.create(TOPIC, &[1], configs).await;
+            for start in [2, start] {
+                cluster.write(TOPIC, 4).await;
+                cluster.delete_records(start).await;
+                cluster.sleep(10.0).await;
+            }
 
-        let head = cluster.key(TOPIC).head();
-        cluster.store.lose(&cluster.store.keys().into_iter().find(|key| key.ends_with(&head)).unwrap());
-        cluster.write(TOPIC, 4).await;
-        cluster.until_it_is(Some(0..4), discarded).await;
+            cluster.store.lose(&stored_key(&cluster, &cluster.key(TOPIC).head()));
+            match is_rebuilt {
+                true => drop(resolve(&cluster, Keep::Objects).await.unwrap()),
+                false => cluster.write(TOPIC, 4).await,
+            }
+            cluster.until_it_is(Some(0..start), discarded).await;
+
+            let (topic, (name, configs, selection)) = (TOPIC.to_owned(), Default::default());
+            run(&cluster, TopicOperation::RestoreRecords { topic, name, configs, selection }).await.unwrap();
+            cluster.until_it_is(0, |it| it.offsets(1)[0]).await;
+            cluster.assert_reads(1, 0..cluster.offsets(1)[2]).await;
+        });
+    }
+}
+
+#[test]
+fn a_trim_just_after_a_restart_of_all_nodes_waits_for_its_upload() {
+    for configs in [TIERED, BACKED_UP] {
+        with_bucket(1, "", move |mut cluster| async move {
+            cluster.create(TOPIC, &[1], configs).await;
+            cluster.write(TOPIC, 2).await;
+            cluster.kill_process(1).await;
+            start_restored(&mut cluster, 1).await;
+
+            assert!(cluster.tier(1).permit.generation().is_err());
+            cluster.delete_records(2).await;
+            cluster.until_it_is(Some(0..2), discarded).await;
+        });
+    }
+}
+
+#[test]
+fn a_wrong_retention_in_the_files_waits_for_the_last_upload_of_a_compacted_topic() {
+    // With two records the topic has no head yet.
+    for (policy, count, check_ms) in [("compact,delete", 2, 200), ("compact,delete", 5, 200), ("delete", 5, 5000)] {
+        with_bucket(0, &format!("log.retention.check.interval.ms={check_ms}"), move |mut cluster| async move {
+            set_files(&mut cluster, &[1], "log.cleanup.policy=compact,delete");
+            cluster.start([1]).await.unwrap();
+            cluster.until_owner().await;
+            cluster.create(TOPIC, &[1], "").await;
+            cluster.write(TOPIC, count as usize).await;
+            cluster.sleep(5.0).await;
+
+            cluster.kill_process(1).await;
+            set_files(&mut cluster, &[1], &format!("log.cleanup.policy={policy} log.retention.ms=168"));
+            start_restored(&mut cluster, 1).await;
+            cluster.until_it_is([count; 3], |it| it.offsets(1)).await;
+            cluster.until_it_is(Some(count), |it| it.head(TOPIC).discarded_entries().map(|it| it.end.0).max()).await;
+        });
+    }
+}
+
+#[test]
+fn later_records_of_a_compacted_topic_are_uploaded_before_they_expire_unless_the_store_is_down() {
+    with_bucket(3, "log.retention.check.interval.ms=200", |cluster| async move {
+        cluster.create(TOPIC, &[2, 3], &format!("{BACKED_UP} retention.ms=100")).await;
+        cluster.sleep(5.0).await;
+        for end in 1..=3 {
+            cluster.write(TOPIC, 1).await;
+            assert_seconds(cluster.until_it_is([end; 3], |it| it.offsets(3)).await, 0.0..10.0);
+        }
+        cluster.until_it_is(Some(0..3), discarded).await;
+
+        cluster.store.set_down(true);
+        cluster.write(TOPIC, 1).await;
+        cluster.until_it_is([4; 3], |it| it.offsets(3)).await;
     });
 }

@@ -18,7 +18,7 @@ async fn write_old(cluster: &BucketCluster, topic: &str) {
     cluster.sleep(30.0).await;
 }
 
-fn set_files(cluster: &mut BucketCluster, ids: &[i32], keys: &str) {
+pub(super) fn set_files(cluster: &mut BucketCluster, ids: &[i32], keys: &str) {
     for id in ids {
         cluster.node_keys.insert(*id, keys.split_whitespace().map(str::to_owned).collect());
     }

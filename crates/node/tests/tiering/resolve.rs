@@ -12,7 +12,7 @@ use super::deleted_topics::{delete, restore_of, run, until_in_sync};
 use super::fixture::*;
 
 /// Returns the sentence of the leader, which is an error if it has refused.
-async fn resolve(cluster: &BucketCluster, keep: Keep) -> Result<String, String> {
+pub(super) async fn resolve(cluster: &BucketCluster, keep: Keep) -> Result<String, String> {
     let (leader, query) = (cluster.leader(TOPIC), ResolveTierConflict { topic: TOPIC.to_owned(), partition: 0, keep });
     let response = cluster.connect(leader).await.ask(&client::inspect::request(&query).unwrap(), 1).await.unwrap();
     client::inspect::result::<ResolveTierConflict>(leader, response).map_err(|error| error.message)
@@ -145,19 +145,22 @@ fn the_bucket_is_kept_on_one_replica_and_no_follower_returns_with_the_losing_rec
 
 #[test]
 fn a_conflict_holds_a_trim_back_and_a_deletion_keeps_both_its_sides() {
-    with_bucket(3, "", |cluster| async move {
+    with_bucket(3, "", |mut cluster| async move {
         sim_cluster::expect_errors(&["the log does not fit the bucket"]);
-        cluster.create(TOPIC, &[2, 3], &format!("{TIERED} remote.log.copy.disable=true")).await;
+        cluster.create(TOPIC, &[2, 3], &format!("{TIERED} remote.log.copy.disable=true min.insync.replicas=2")).await;
         cluster.write(TOPIC, 7).await;
         let mut other = Uploader::new(cluster.tier(1).clone(), cluster.key(TOPIC), TOPIC, LeaderEpoch(0));
         other.upload(&OtherHistory, Offset(5)).await.unwrap();
         cluster.configure("remote.log.copy.disable=false").await;
         cluster.until_it_is(true, |it| problems(it, 2).contains("does not fit")).await;
 
+        cluster.stop(3).await;
         tokio::select! { biased;
             () = cluster.delete_records(6) => panic!("the trim has not waited"),
             () = cluster.sleep(30.0) => {}
         }
+        assert_eq!(cluster.offsets(2)[0], 0);
+        cluster.start([3]).await.unwrap();
 
         let id = delete(&cluster).await;
         run(&cluster, restore_of(id, TOPIC, false)).await.unwrap();
@@ -165,5 +168,25 @@ fn a_conflict_holds_a_trim_back_and_a_deletion_keeps_both_its_sides() {
         cluster.assert_reads(cluster.leader(TOPIC), 0..7).await;
         let discard = &cluster.head(TOPIC).discards[0];
         assert_eq!((discard.cause, discard.offsets.end), (DiscardCause::Conflict, Offset(5)));
+    });
+}
+
+#[test]
+fn an_urgent_trim_in_an_outage_ends_a_conflict_without_joining_its_sides() {
+    with_bucket(3, "", |mut cluster| async move {
+        sim_cluster::expect_errors(&["the log does not fit the bucket"]);
+        cluster.create(TOPIC, &[2, 3], &format!("{TIERED} remote.log.copy.disable=true min.insync.replicas=2")).await;
+        cluster.write(TOPIC, 7).await;
+        let mut other = Uploader::new(cluster.tier(1).clone(), cluster.key(TOPIC), TOPIC, LeaderEpoch(0));
+        other.upload(&OtherHistory, Offset(5)).await.unwrap();
+        cluster.configure("remote.log.copy.disable=false").await;
+        cluster.until_it_is(true, |it| problems(it, 2).contains("does not fit")).await;
+
+        cluster.stop(3).await;
+        cluster.store.set_down(true);
+        cluster.until_it_is(true, |it| it.tier(2).bucket.problem().is_some()).await;
+        cluster.delete_records(6).await;
+        cluster.store.set_down(false);
+        cluster.until_it_is(Some(DiscardCause::Conflict), |it| Some(it.head(TOPIC).discards.first()?.cause)).await;
     });
 }

@@ -8,8 +8,9 @@ use metadata::configs::{Durability, TopicConfig};
 use metadata::record_restores::RecordRestore;
 use metadata::{Image, MissingReplica, Resource, Topic, Update};
 use protocol::Uuid;
-use record::{BrokerId, TopicPartition};
+use record::{BrokerId, Offset, TopicPartition};
 use storage::{CreateError, Log, LogConfig, LogDir};
+use tier::format::Purpose;
 
 use super::Replicas;
 use super::deleted_logs::delete_or_keep;
@@ -305,6 +306,10 @@ impl Replicas {
 
         let (directory, log) = match place {
             ReplicaPlace::Here(directory, log) => {
+                // The broker's file may have a new retention.
+                if self.purpose_of(&topic.name, config) == Some(Purpose::Backup) {
+                    self.defer_retention(&log);
+                }
                 log.configure(log_config);
                 (directory, log)
             }
@@ -410,14 +415,20 @@ impl Replicas {
         names
     }
 
+    /// The tiering task prolongs this until the log's backup has the records.
+    fn defer_retention(&self, log: &Log) {
+        if let Some(tier) = self.tier() {
+            log.defer_retention(Offset::ZERO, tier.settings().task_interval.saturating_mul(2));
+        }
+    }
+
     fn configure_topic(&self, Update { image, delta }: &Update, name: &str, config: &TopicConfig) {
         let Some(topic) = image.topics.by_name(name) else { return };
         for partition in self.partitions(name) {
             partition.set_rules(self.rules.of(config));
             let (log, log_config) = (partition.log(), self.log_config(topic, partition.name(), config));
-            if let Some(tier) = self.tier().filter(|_| log.is_compacted_with_other_retention(&log_config)) {
-                // The tiering task prolongs this until the backup has the last records.
-                log.defer_retention(tier.settings().task_interval.saturating_mul(2));
+            if log.is_compacted_with_other_retention(&log_config) {
+                self.defer_retention(&log);
             }
             log.configure(log_config);
 

@@ -154,18 +154,19 @@ impl Job {
             head.discard_below(log.start, head.cause_of_start(log.start, self.known_starts, now_ms), now_ms);
         }
 
-        // The leader that writes it may be behind with the store's time.
-        let lease_ms = self.tier.settings().lease.as_millis() as i64;
-        head.discards[written..].iter_mut().for_each(|expected| expected.first_ms -= lease_ms / 2);
+        // A slow write has the time at which it began, and its leader may be behind with the store's time.
+        let earliest_ms = self.writing_since_ms.unwrap_or(now_ms) - self.tier.settings().lease.as_millis() as i64 / 2;
+        head.discards[written..].iter_mut().for_each(|expected| expected.first_ms = earliest_ms);
         head
     }
 
     async fn describe(&self, selection: Option<Selection>, found: &mut PartitionDiscards) -> Result<(), TierError> {
-        let (tier, key, log) = (&self.tier, self.source.partition.tier_key(), self.source.facts()?);
+        let (tier, key) = (&self.tier, self.source.partition.tier_key());
         let head = match selection {
             Some(_) => tier.head_without_lost_discards(key).await?,
             None => Head::clone(&*tier.heads.load(key).await?.unwrap_or_default()),
         };
+        let log = self.source.facts()?;
         let head = self.expected_head(head, &log);
         found.unexplained_objects = head.unexplained_objects;
         let Some(Selection { since_ms, is_discarded_only }) = selection else {
@@ -185,7 +186,11 @@ impl Job {
         found.restored_bytes = stored.facts()?.size_bytes;
         found.oldest_ms = plan.oldest_ms().await?;
 
-        if !is_discarded_only && !found.discards.is_empty() {
+        if is_discarded_only {
+            // No log says which tombstones compaction had removed.
+            found.may_revive_keys =
+                plan.may_revive_keys(&LogFacts { start: end, removal_horizon: end, ..LogFacts::default() });
+        } else if !found.discards.is_empty() {
             found.may_revive_keys = plan.may_revive_keys(&log);
             found.needs_new_name = found.gaps.first().is_some_and(|gap| gap.end < log.removal_horizon.0);
             plan.check_history(&self.source).await?;

@@ -33,6 +33,7 @@ pub(super) struct Job {
     pub earlier_policy: Option<Policy>,
     pub known_starts: KnownStarts,
     pub end_at_change: Offset,
+    pub writing_since_ms: Option<i64>,
     pub keeps_failing: bool,
     pub outcome: Outcome,
 }

@@ -22,6 +22,8 @@ const MARKER_WAIT_MAX: Duration = Duration::from_secs(30 * 60);
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct NodeFacts {
     pub has_permit: bool,
+    /// The cluster has owned the bucket, the store works, and the node has yet to confirm that, as after a restart.
+    pub awaits_permit: bool,
     /// The store fails, and the last that the node has heard is not that another cluster owns it.
     pub is_outage: bool,
     pub is_takeover_open: bool,
@@ -273,7 +275,12 @@ impl ReplicaFacts<'_> {
     /// Whether a trim or retention is about to take records that the bucket lacks.
     pub fn is_last_chance(&self) -> bool {
         self.leader.is_some_and(|leader| {
-            let next_start = leader.trims_to.max(self.retention_end().unwrap_or_default());
+            // A backfill of expired records must not cost a backup an upload in every second.
+            let due_ms =
+                self.remote.map_or(0, |it| it.uploaded_ms.saturating_add(self.node.task_interval.as_millis() as i64));
+            let retention_end = self.retention_end().filter(|_| self.is_tiered || self.node.wall_ms >= due_ms);
+
+            let next_start = leader.trims_to.max(retention_end.unwrap_or_default());
             leader.is_backup_endangered || self.lacks_upload(&leader, next_start)
         })
     }
@@ -287,12 +294,32 @@ impl ReplicaFacts<'_> {
     /// The start to which the total retention moves the partition now. The head follows when it can. A wrong retention can
     /// be undone only for uploaded records, so they expire without an upload only if that fails or the disk is nearly full.
     pub fn expired_end(&self) -> Option<Offset> {
-        let leader = self.leader.filter(|_| self.policy.restore.is_none())?;
+        let leader = self.leader.filter(|_| self.is_tiered && self.policy.restore.is_none())?;
         let cannot_wait = !self.node.has_permit || leader.keeps_failing || self.is_disk_too_full;
         let end = self.retention_end()?;
 
         let awaits_marker = self.uploads() && leader.awaits_marker(end);
         (cannot_wait || !awaits_marker && !self.lacks_upload(&leader, end)).then_some(end)
+    }
+
+    /// The offset from which the log's own retention waits for the backup, within the same limits as that of a tiered log.
+    /// A follower takes its leader's start meanwhile.
+    pub fn retained_for_backup(&self) -> Option<Offset> {
+        let is_endangered = self.leader.is_some_and(|leader| leader.is_backup_endangered);
+        // Only the head shows whether the broker's file has just ended a backup.
+        let may_be_backed_up = is_endangered
+            || self.mode() == TierMode::Backup
+            || self.mode() == TierMode::SwitchingOff && self.remote.is_none();
+        let may_upload = self.node.has_permit || self.node.awaits_permit;
+        if !may_upload || self.is_disk_too_full || !may_be_backed_up {
+            return None;
+        }
+
+        match self.leader.filter(|_| !self.has_conflict) {
+            Some(leader) if leader.keeps_failing || leader.unstable_for >= MARKER_WAIT_MAX => None,
+            Some(_) if !is_endangered => Some(self.remote.map_or(Offset::ZERO, |remote| remote.uploaded_end())),
+            _ => Some(Offset::ZERO),
+        }
     }
 
     /// The start that the total retention wants, as far as the local segments show that.
@@ -301,7 +328,8 @@ impl ReplicaFacts<'_> {
         // A switch-off may wait long for a replica, and nothing expires in the bucket meanwhile.
         let is_waiting = self.lacks_records_for_switch();
         let may_delete = node.is_outage || node.has_permit && (self.remote.is_some() || is_waiting);
-        if !may_delete || self.has_conflict || !self.is_tiered || !(self.policy.wants_tiered_log() || is_waiting) {
+        let stays_tiered = self.is_tiered && (self.policy.wants_tiered_log() || is_waiting);
+        if !may_delete || self.has_conflict || !stays_tiered && self.mode() != TierMode::Backup {
             return None;
         }
         let is_all_local = ends.tiered_start >= ends.log_start;

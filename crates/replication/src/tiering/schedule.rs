@@ -194,15 +194,19 @@ impl Tiering {
         }
     }
 
-    fn node_facts(&self, schedule: &mut Schedule) -> NodeFacts {
+    pub(super) fn node_facts(&self, schedule: &mut Schedule) -> NodeFacts {
         let (permit, clock, settings) = (&self.tier.permit, &self.tier.env.clock, self.tier.settings());
         let (ownership, image) = (permit.ownership(), self.replicas.image());
         if !matches!(ownership, Ownership::Unknown(_)) {
             schedule.is_refused = matches!(ownership, Ownership::NotOwner(_));
         }
+
+        let has_permit = matches!(ownership, Ownership::Owner { .. });
+        let is_outage = !schedule.is_refused && self.tier.bucket.problem().is_some();
         NodeFacts {
-            has_permit: matches!(ownership, Ownership::Owner { .. }),
-            is_outage: !schedule.is_refused && self.tier.bucket.problem().is_some(),
+            has_permit,
+            awaits_permit: !has_permit && !schedule.is_refused && !is_outage && image.operations.has_owned_bucket(),
+            is_outage,
             is_takeover_open: image.is_takeover_open(),
             disk_percent_max: self.replicas.disk_percent_max(&image),
             wall_ms: clock.wall_ms(),
@@ -286,6 +290,7 @@ impl Tiering {
                     continue;
                 }
                 replica.backlog.uploading_to = work.uploads_to.unwrap_or_default();
+                replica.writing_since_ms = replica.writing_since_ms.or(node.store_ms.filter(|_| !work.reads_head));
                 schedule.started_jobs += 1;
                 queue.running += 1;
                 let (id, (stop, stopped)) = (schedule.started_jobs, oneshot::channel());
@@ -319,6 +324,7 @@ impl Tiering {
             earlier_policy: replica.earlier_policy,
             known_starts: replica.known_starts,
             end_at_change: replica.end_at_change,
+            writing_since_ms: replica.writing_since_ms,
             keeps_failing: replica.keeps_failing(),
             outcome: Outcome { remote: *remote, ..Outcome::default() },
         }

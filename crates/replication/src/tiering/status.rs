@@ -288,7 +288,7 @@ impl TieredReplica {
                 TierError::Conflict(how) if context.is_refused => {
                     format!("{how} Check `ottla.tier.url` first, since this cluster is not the bucket's owner.")
                 }
-                TierError::Conflict(how) if how.contains(tier::format::NOWHERE) => format!(
+                TierError::Conflict(how) if conflict.is_gap_below_log() => format!(
                     "{how} The head may have vanished or gone back, so run `ottla tier resolve {} --rebuild-head` before \
                      you keep a side.",
                     self.partition.name().topic

@@ -66,6 +66,8 @@ pub(super) struct TieredReplica {
     /// The log end when the policy last changed. A copy of the topic, and a backup before a new retention, must reach it.
     pub end_at_change: Offset,
     changed_at: Instant,
+    /// The store's time since which a job may have been writing the head.
+    pub writing_since_ms: Option<i64>,
     pub phase: Phase,
     pub check_at: Instant,
     /// No job begins before this time.
@@ -101,13 +103,14 @@ impl TieredReplica {
             missing: Vec::new(),
             lost: Vec::new(),
             swept_damage: None,
-            known_starts: KnownStarts { trimmed: Offset::ZERO, inherited: ends.tiered_start },
+            known_starts: KnownStarts { inherited: ends.tiered_start, ..KnownStarts::default() },
             trims_to: Offset::ZERO,
             unstable_since: None,
             early_sweep: EarlySweep::default(),
             restored_start: None,
             end_at_change: ends.log_end,
             changed_at: Instant::default(),
+            writing_since_ms: None,
             phase: Phase::Idle,
             check_at: Instant::NEVER,
             next_job_at: Instant::default(),
@@ -126,8 +129,14 @@ impl TieredReplica {
         if policy != self.policy {
             self.configure(policy, now);
         }
-        let Self { earlier_policy, changed_at, check_at, .. } = *self;
-        *self = Self { earlier_policy, changed_at, check_at, ..Self::new(partition, policy, epoch) };
+        let Self { earlier_policy, changed_at, writing_since_ms, check_at, .. } = *self;
+        *self = Self {
+            earlier_policy,
+            changed_at,
+            writing_since_ms: writing_since_ms.filter(|_| epoch.is_some()),
+            check_at,
+            ..Self::new(partition, policy, epoch)
+        };
     }
 
     pub fn configure(&mut self, policy: Policy, now: Instant) {
@@ -182,7 +191,7 @@ impl TieredReplica {
         if self.epoch.is_none() {
             self.earlier_policy.take_if(|_| now > self.changed_at + node.lease * EARLIER_POLICY_LEASES);
             if self.earlier_policy.is_some_and(|earlier| earlier.endangers_backup(&self.policy)) {
-                log.defer_retention(node.task_interval.saturating_mul(2));
+                log.defer_retention(Offset::ZERO, node.task_interval.saturating_mul(2));
             }
         }
 
@@ -295,6 +304,11 @@ impl TieredReplica {
         self.swept_damage = outcome.swept_damage.or(self.swept_damage.take());
         let (name, interval) = (self.partition.name(), JOB_INTERVAL.min(node.task_interval));
         let Some(error) = outcome.error else {
+            self.writing_since_ms.take_if(|_| node.has_permit);
+            if self.conflict.as_ref().is_some_and(|conflict| !conflict.is_gap_below_log()) {
+                let start = self.partition.log().ends().tiered_start;
+                self.known_starts.passed_conflict = self.remote.map(|remote| remote.end).filter(|end| *end <= start);
+            }
             (self.failure, self.conflict, self.failures_in_a_row) = (None, None, 0);
             self.next_job_at = now + if has_progress { interval } else { node.task_interval };
             return has_progress;
@@ -341,6 +355,13 @@ impl TieredReplica {
         self.partition.set_tiered_end(if remote.purpose == Purpose::Tiered { end } else { Offset::ZERO });
         self.backlog.settled(end);
 
+        // Only the head remembers a backup that the broker's file has ended.
+        if let Some(total) = remote.retention.filter(|_| remote.is_in_use && remote.purpose == Purpose::Backup)
+            && self.policy.goal == Goal::Nothing
+        {
+            self.earlier_policy.get_or_insert(Policy { goal: Goal::Backup, total, ..self.policy });
+        }
+
         // An earlier leader has ended the backup under this policy.
         let has_ended = self.policy.goal == Goal::Nothing && !remote.is_in_use && remote.has_undoable_change;
         self.earlier_policy.take_if(|_| has_ended && remote.retention == Some(self.policy.total));
@@ -364,11 +385,8 @@ fn change_log(log: &Log, facts: &ReplicaFacts<'_>) {
     } else if let Some(start) = facts.expired_end() {
         tracing::info!(partition = %log.name(), log_start = start.0, "retention removes the records below the log start");
         drop(log.advance_log_start(start));
-    } else if facts.node.has_permit
-        && !facts.has_conflict
-        && facts.leader.is_some_and(|leader| leader.is_backup_endangered && !leader.keeps_failing)
-    {
-        log.defer_retention(facts.node.task_interval.saturating_mul(2));
+    } else if let Some(from) = facts.retained_for_backup() {
+        log.defer_retention(from, facts.node.task_interval.saturating_mul(2));
     }
 }
 

@@ -3,8 +3,6 @@ use std::time::Duration;
 
 use env::Instant;
 use record::Offset;
-use tier::TierError;
-use tier::format::NOWHERE;
 
 use super::Tiering;
 use super::disk_usage::is_too_full;
@@ -13,14 +11,22 @@ use crate::Partition;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+/// What a trim waits for.
+#[derive(Clone, Copy, Eq, PartialEq)]
+enum Obstacle {
+    /// A trim would remove the batches that show it, and a restore would then join both sides.
+    Conflict,
+    Upload,
+}
+
 impl Tiering {
     /// Waits until the bucket has the records below `offset`, or until the deadline, and returns whether they may be
     /// deleted. They go without an upload if that cannot succeed, since a trim is also the remedy for a full disk.
     pub async fn upload_before_trim(&self, partition: &Partition, offset: Offset, deadline: Instant) -> bool {
         let clock = &self.tier.env.clock;
-        while self.request_upload(partition, offset) {
+        while let Some(obstacle) = self.prepare_trim(partition, offset) {
             if clock.now() >= deadline {
-                match self.is_trim_urgent(partition) {
+                match self.overrides(obstacle, partition) {
                     true => break,
                     false => return false,
                 }
@@ -35,44 +41,50 @@ impl Tiering {
         true
     }
 
-    /// Below the minimum ISR, it may be the followers whose disks are full.
-    fn is_trim_urgent(&self, partition: &Partition) -> bool {
-        let (image, directory) = (self.replicas.image(), partition.directory());
-        self.tier.bucket.problem().is_some()
-            || image.is_takeover_open()
-            || partition.is_under_min_isr()
-            || directory.is_short_of_space()
-            || is_too_full(&directory, self.replicas.disk_percent_max(&image))
+    /// Asks for the upload of the records below `offset`.
+    pub fn request_upload(&self, partition: &Partition, offset: Offset) {
+        self.prepare_trim(partition, offset);
     }
 
-    /// Asks for the upload of the records below `offset`, and returns whether it is worth waiting for.
-    pub fn request_upload(&self, partition: &Partition, offset: Offset) -> bool {
-        if !partition.ends(None).is_ok_and(|ends| offset <= ends.high_watermark) {
-            return false;
-        }
+    fn overrides(&self, obstacle: Obstacle, partition: &Partition) -> bool {
+        let (image, directory) = (self.replicas.image(), partition.directory());
+        let is_outage = self.tier.bucket.problem().is_some();
 
-        let has_permit = self.tier.permit.generation().is_ok();
-        let now = self.tier.env.clock.now();
+        // Below the minimum ISR, it may be the followers whose disks are full.
+        let needs_space = partition.is_under_min_isr()
+            || directory.is_short_of_space()
+            || is_too_full(&directory, self.replicas.disk_percent_max(&image));
+        match obstacle {
+            // While the store works, the operator can resolve it first.
+            Obstacle::Conflict => is_outage && needs_space,
+            Obstacle::Upload => is_outage || needs_space || image.is_takeover_open(),
+        }
+    }
+
+    fn prepare_trim(&self, partition: &Partition, offset: Offset) -> Option<Obstacle> {
+        partition.ends(None).ok().filter(|ends| offset <= ends.high_watermark)?;
+        let (ends, now) = (partition.log().ends(), self.tier.env.clock.now());
 
         let mut schedule = self.schedule.lock();
-        let Some(replica) = schedule.replicas.get_mut(partition.name()) else { return false };
+        let node = self.node_facts(&mut schedule);
+        let replica = schedule.replicas.get_mut(partition.name())?;
         replica.trims_to = replica.trims_to.max(offset);
 
-        // A trim would remove the batches that show a conflict, and a restore would then join both sides.
-        if has_permit && matches!(&replica.conflict, Some(TierError::Conflict(how)) if !how.contains(NOWHERE)) {
-            return offset > partition.log().ends().tiered_start;
+        let may_upload = node.has_permit || node.awaits_permit;
+        if replica.conflict.as_ref().is_some_and(|it| !it.is_gap_below_log()) && (may_upload || node.is_outage) {
+            return (offset > ends.tiered_start).then_some(Obstacle::Conflict);
         }
 
         let uploaded_end = replica.remote.map_or(Offset::ZERO, |remote| remote.uploaded_end());
-        let awaits = has_permit
-            && matches!(replica.policy.goal, Goal::Backup | Goal::Tier)
-            && !replica.keeps_failing()
-            && offset > uploaded_end.max(partition.log().ends().log_start);
-        if awaits {
-            replica.next_job_at = replica.next_job_at.min(now);
-            schedule.check_at(partition.name(), now);
-            self.changed.notify_one();
+        let uploads =
+            may_upload && matches!(replica.policy.goal, Goal::Backup | Goal::Tier) && !replica.keeps_failing();
+        if !uploads || offset <= uploaded_end.max(ends.log_start) {
+            return None;
         }
-        awaits
+
+        replica.next_job_at = replica.next_job_at.min(now);
+        schedule.check_at(partition.name(), now);
+        self.changed.notify_one();
+        Some(Obstacle::Upload)
     }
 }

@@ -102,8 +102,7 @@ fn retain(log: &Arc<Log>, expiry: Option<Timestamp>, wall: Timestamp, now: Insta
     let is_under_min_isr = listener.is_some_and(|listener| listener.is_under_min_isr());
     let log_start = {
         let mut state = log.state();
-        let is_deferred = now < state.retention_deferred_until && !log.shared.is_short_of_space() && !is_under_min_isr;
-        if state.gate() != AppendGate::Open || !state.is_configured || is_deferred {
+        if state.gate() != AppendGate::Open || !state.is_configured {
             return Deletion::Complete;
         }
         if must_roll_to_free_space(log, &state) {
@@ -122,11 +121,18 @@ fn retain(log: &Arc<Log>, expiry: Option<Timestamp>, wall: Timestamp, now: Insta
                 retention_bytes: config.retention_bytes,
             },
         };
+
+        let mut deletable_end = log.high_watermark_learned();
+        let (deferred_from, deferred_until) = state.deferred_retention;
+        if now < deferred_until && !log.shared.is_short_of_space() && !is_under_min_isr {
+            deletable_end = deletable_end.min(deferred_from.max(ends.log_start));
+        }
+
         let view = retention::RetainedLog {
             segments: &retained,
             log_start: state.ends().log_start,
             log_end: state.ends().log_end,
-            high_watermark: log.high_watermark_learned(),
+            high_watermark: deletable_end,
             is_follower,
         };
         let expired = retention::expired_count(&view, &rules, expiry, state.held_from());

@@ -1,5 +1,5 @@
 //! Makes retention and compaction wait for a topic's Iceberg table. The table's position is kept only in memory. A replica
-//! that has not been told it holds all records. A changed retention also waits for the last upload of a compacted log's backup.
+//! that has not been told it holds all records. Retention also waits for the backup of a compacted log.
 use std::time::Duration;
 
 use record::Offset;
@@ -29,9 +29,9 @@ impl Log {
         state.config().compacts && next.deletes && retention(state.config()) != retention(next)
     }
 
-    /// Has retention pass over this log for that long, unless the disk is short of space.
-    pub fn defer_retention(&self, duration: Duration) {
-        self.state().retention_deferred_until = self.shared.env.clock.now() + duration;
+    /// Has retention pass over the records from this offset on for that long, unless the disk is short of space.
+    pub fn defer_retention(&self, from: Offset, duration: Duration) {
+        self.state().deferred_retention = (from, self.shared.env.clock.now() + duration);
     }
 }
 

@@ -8,7 +8,7 @@ use super::head::{Head, Purpose};
 use crate::error::TierError;
 
 /// The words of the conflict that a lost head causes.
-pub const NOWHERE: &str = "are neither in the bucket nor on this disk";
+pub(crate) const NOWHERE: &str = "are neither in the bucket nor on this disk";
 
 /// Identifies a batch.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]

@@ -14,7 +14,8 @@ mod tests;
 
 pub use discard::{Discard, DiscardCause};
 pub use envelope::FormatError;
-pub use fit::{BatchMark, Fit, LogFacts, NOWHERE};
+pub(crate) use fit::NOWHERE;
+pub use fit::{BatchMark, Fit, LogFacts};
 pub use footer::{Chunk, EndState, Footer, OpenTransaction};
 pub use head::{HEAD_ITEMS_MAX, Head, Purpose, SWEEP_AFTER_REPAIR};
 pub use names::{Claim, NO_OWNER_KEY, OWNER_KEY, ObjectId, ObjectKind, PartitionKey, TOPICS_DIRECTORY};

@@ -23,12 +23,18 @@ pub struct KnownStarts {
     pub trimmed: Offset,
     /// The start with which the leadership began. Only an earlier leader knew its cause.
     pub inherited: Offset,
+    /// The log had a conflict with a head that ends here, until its start passed that.
+    pub passed_conflict: Option<Offset>,
 }
 
 impl Head {
     /// Why the log start rises to `start`. An unknown cause counts as a trim unless the records are old enough to have
     /// expired, so that a restore lists them.
     pub fn cause_of_start(&self, start: Offset, known: KnownStarts, now_ms: i64) -> DiscardCause {
+        if known.passed_conflict == Some(self.tiered_end) && !self.entries.is_empty() {
+            return DiscardCause::Conflict;
+        }
+
         let Some(rules) = self.retention.current.filter(has_limit) else { return DiscardCause::Trim };
         let last = self.entries.iter().rfind(|entry| entry.start() < start);
         let age_ms = last.map_or(i64::MAX, |last| now_ms.saturating_sub(last.age_from_ms));

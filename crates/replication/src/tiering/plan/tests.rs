@@ -232,3 +232,40 @@ fn a_backup_always_goes_to_the_stable_end() {
         assert_eq!(work("cleanup.policy=compact", change).uploads_to, end.map(Offset), "case {index}");
     }
 }
+
+#[test]
+fn retention_waits_for_a_transaction_for_half_an_hour() {
+    fn hang(case: &mut Case, minutes: u32) {
+        (case.leader.stable_end, case.leader.unstable_for) = (Offset(40), minutes * MINUTE);
+        case.ends.tiered_start = case.ends.log_start;
+    }
+    let configs = "remote.storage.enable=true retention.ms=1";
+    assert_eq!(decide(configs, |it| hang(it, 29), |facts| facts.expired_end()), None);
+    assert_eq!(decide(configs, |it| hang(it, 30), |facts| facts.expired_end()), Some(Offset(50)));
+}
+
+#[test]
+fn the_retention_of_a_compacted_log_waits_only_for_an_upload_that_can_succeed() {
+    let cases: [(Change, Option<i64>); 8] = [
+        (|_| {}, Some(40)),
+        (|it| it.is_leader = false, Some(0)),
+        (|it| (it.has_conflict, it.leader.keeps_failing) = (true, true), Some(0)),
+        (|it| (it.node.has_permit, it.node.awaits_permit) = (false, true), Some(40)),
+        (|it| it.node.has_permit = false, None),
+        (|it| it.leader.keeps_failing = true, None),
+        (|it| it.leader.unstable_for = 30 * MINUTE, None),
+        (|it| it.is_disk_too_full = true, None),
+    ];
+    for (index, (change, expected)) in cases.into_iter().enumerate() {
+        let retained = decide("cleanup.policy=compact,delete", change, |facts| {
+            ReplicaFacts { is_tiered: false, ..*facts }.retained_for_backup()
+        });
+        assert_eq!(retained, expected.map(Offset), "case {index}");
+    }
+}
+
+#[test]
+fn an_idle_leader_compares_its_head_with_the_objects_every_week() {
+    assert!(!work(TIERED, |it| it.node.store_ms = Some(7 * 86_400_000 - 1)).sweeps);
+    assert!(work(TIERED, |it| it.node.store_ms = Some(7 * 86_400_000)).sweeps);
+}

@@ -52,7 +52,8 @@ pub(crate) struct LogState {
     pub table_position: Offset,
     /// Whether the disk is too full for retention and compaction to wait for the table.
     pub is_hold_lifted: bool,
-    pub retention_deferred_until: env::Instant,
+    /// Retention takes no record from this offset on before this time.
+    pub deferred_retention: (Offset, env::Instant),
     pub listener: Option<Arc<dyn LogListener>>,
     ends: LogEnds,
     files: LogFiles,
@@ -123,7 +124,7 @@ impl LogState {
             has_searched_files: false,
             table_position: Offset::ZERO,
             is_hold_lifted: false,
-            retention_deferred_until: env::Instant::default(),
+            deferred_retention: Default::default(),
             listener: None,
             ends: LogEnds::at(start),
             files: LogFiles::with(VecDeque::from([segment]), start),
