@@ -30,9 +30,9 @@ impl Tier {
     /// The head that says which transactions are open at the tiered end. If its last object has been discarded, it names
     /// that again, since a restore may bring back records which need their markers.
     pub async fn head_with_last_object(&self, key: PartitionKey, head: &Head) -> Result<Head, TierError> {
-        let last = head.discards.last().filter(|it| it.cause.takes_prefix()).and_then(|it| it.entries.last());
-        let last =
-            last.filter(|last| head.entries.is_empty() && head.last_batch.is_some() && last.end == head.tiered_end);
+        let mut of_history = head.discards.iter().rev().take_while(|it| !it.cause.ends_history());
+        let last = of_history.find_map(|it| it.entries.last());
+        let last = last.filter(|last| head.entries.is_empty() && last.end == head.tiered_end);
         let Some(mut last) = last.copied() else { return Ok(head.clone()) };
 
         while last.is_page() {

@@ -55,8 +55,13 @@ impl Candidates {
                 let was_passed_over = |lost: &Entry| {
                     !lost.is_page() && !lost.is_merged && !lost.is_hole() && lost.id.claim > entry.id.claim
                 };
-                if offsets.is_empty()
-                    || origin == Origin::Unnamed && within(&found.missing, &offsets).any(was_passed_over)
+                if offsets.is_empty() {
+                    continue;
+                }
+                // But it may replace a backup as a whole, and the page with the older one may be lost.
+                if origin == Origin::Unnamed
+                    && within(&found.missing, &offsets).any(was_passed_over)
+                    && !(purpose == Purpose::Backup && stands_in(tier, found, &entry).await?)
                 {
                     continue;
                 }
@@ -201,21 +206,34 @@ async fn read_spare_objects(
     let garbage = found.garbage.iter().filter(|(item, _)| item.size_bytes != Garbage::FOREIGN && may_fill(&item.id));
     let garbage: Vec<_> = garbage.map(|(item, object)| (item.id, *object)).collect();
     let mut replaced: Vec<Entry> = read_entries(tier, found.key, &garbage).await?.into_iter().flatten().collect();
-    for (discard, entries) in head.discards.iter().zip(&found.discarded).rev() {
+
+    let mut was_switched_off = false;
+    for (discard, entries) in head.discards.iter().zip(&found.discarded).rev().filter(|_| !found.missing.is_empty()) {
+        was_switched_off |= discard.cause == DiscardCause::SwitchOff;
         match discard.cause {
-            cause if cause.ends_history() => break,
-            _ if found.missing.is_empty() => {}
-            DiscardCause::Compaction => replaced.extend(entries),
-            // A restore has put these records back into the log, unless a later leader has assigned their offsets again.
-            _ if is_backup => {
-                for entry in entries.iter().filter(|it| it.end > head.log_start && it.start() < head.tiered_end) {
-                    replaced.extend(has_epoch_of(tier, found, &head, entry).await?.then_some(entry));
+            DiscardCause::Conflict => break,
+            _ if discard.purpose != purpose => {}
+            DiscardCause::Compaction if !was_switched_off => replaced.extend(entries),
+            // These records may have been restored or have stayed on the disks, and have then been uploaded again.
+            _ => {
+                for entry in entries {
+                    replaced.extend(stands_in(tier, found, entry).await?.then_some(entry));
                 }
             }
-            _ => {}
         }
     }
     Ok((unnamed, replaced))
+}
+
+/// Whether an object of an earlier upload has records of a missing one. Its leader epoch shows that within a generation,
+/// since only a cluster that has gone back uses an epoch again.
+async fn stands_in(tier: &Tier, found: &Comparison, entry: &Entry) -> Result<bool, TierError> {
+    let is_wanted = within(&found.missing, &(entry.start()..entry.end))
+        .any(|lost| lost.id.claim.generation == entry.id.claim.generation);
+    let Some(head) = found.stored.used_head().filter(|head| is_wanted && entry.end > head.log_start) else {
+        return Ok(false);
+    };
+    has_epoch_of(tier, found, head, entry).await
 }
 
 /// The lowest tiered end that each leader is known to have had.
@@ -244,9 +262,14 @@ async fn has_epoch_of(tier: &Tier, found: &Comparison, head: &Head, entry: &Entr
     let last = entry.end.min(head.tiered_end) - 1;
     let batch = unless_lost(&|| Box::pin(tier.batch_in(found.key, entry, last))).await?.flatten();
 
-    // A backup knows its epochs only from the batches that compaction has left.
-    let fits = |ours, theirs| ours == theirs || head.purpose == Purpose::Backup && ours < theirs;
-    Ok(batch.is_some_and(|batch| head.epochs.epoch_for(last).is_none_or(|epoch| fits(epoch, batch.epoch))))
+    let Some(batch) = batch else { return Ok(false) };
+    Ok(match head.purpose {
+        Purpose::Tiered => head.epochs.epoch_for(last).is_none_or(|epoch| epoch == batch.epoch),
+        // A backup knows its epochs only from the batches that compaction has left.
+        Purpose::Backup => {
+            head.epochs.epoch_for(last).or(head.epochs.earliest().map(|it| it.epoch)) <= Some(batch.epoch)
+        }
+    })
 }
 
 /// Those of the ordered entries that overlap these offsets.

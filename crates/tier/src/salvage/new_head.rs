@@ -141,7 +141,7 @@ impl Salvage {
             // The records below the log start can still be restored.
             discard.entries.retain(|entry| entry.end <= first_used.start());
             discard.offsets.end = discard.offsets.end.min(self.offsets.start);
-            discard.cause.takes_prefix() && !discard.offsets.is_empty()
+            !discard.offsets.is_empty()
         });
 
         let fillers = self.found.present.iter().filter(|entry| entry.is_hole()).map(|entry| entry.id);

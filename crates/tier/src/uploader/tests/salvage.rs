@@ -454,8 +454,8 @@ fn a_backup_aborts_a_transaction_whose_last_record_is_in_a_hole_until_that_arriv
 }
 
 #[test]
-fn the_objects_of_an_undone_trim_stand_in_for_a_lost_backup_of_the_same_history() {
-    for is_same_history in [true, false] {
+fn the_objects_of_an_undone_mistake_stand_in_for_a_lost_backup_of_the_same_history() {
+    for (is_same_history, is_trim) in [(true, true), (true, false), (false, true), (false, false)] {
         run(1, move |cluster| async move {
             let (log, (_, mut uploader)) = (log_for(Purpose::Backup), cluster.leader(1));
             upload_each(&mut uploader, &log, 3).await;
@@ -467,7 +467,10 @@ fn the_objects_of_an_undone_trim_stand_in_for_a_lost_backup_of_the_same_history(
                 log.append(1, b"never uploaded", 1);
             }
             log.advance_start(log.end());
-            uploader.upload(&log, log.end()).await.unwrap();
+            match is_trim {
+                true => uploader.upload(&log, log.end()).await.unwrap(),
+                false => uploader.writer.empty().await.unwrap(),
+            };
 
             // The head has no records left, so it gives way to a log that starts lower.
             let mut edit = uploader.writer.edit().await.unwrap();
