@@ -28,12 +28,12 @@ pub(super) struct RecordRestore<'a> {
 impl RecordRestore<'_> {
     pub async fn run(&self, found: Discards, console: &mut Console) -> Result<(), Failure> {
         let Self { args, topic, .. } = *self;
-        let Some((_, name)) = &found.running else {
+        let Some((selection, name)) = &found.running else {
             if args.cancel {
                 return Err(Failure::usage(format!("no restore of {topic} is under way")));
             }
-            let has_begun = Box::pin(self.begin(&found, console)).await?;
-            return if has_begun { Box::pin(self.finish(args.name.as_deref(), console)).await } else { Ok(()) };
+            let Some(selection) = Box::pin(self.begin(&found, console)).await? else { return Ok(()) };
+            return Box::pin(self.finish(args.name.as_deref(), selection, console)).await;
         };
 
         if args.cancel {
@@ -51,11 +51,11 @@ impl RecordRestore<'_> {
         }
 
         console.say(&format!("a restore of {topic} is under way, with the options that it began with"));
-        if args.plan.dry_run { Ok(()) } else { Box::pin(self.finish(name.as_deref(), console)).await }
+        if args.plan.dry_run { Ok(()) } else { Box::pin(self.finish(name.as_deref(), *selection, console)).await }
     }
 
-    /// Shows the plan and asks. Returns whether the restore has begun.
-    async fn begin(&self, found: &Discards, console: &mut Console) -> Result<bool, Failure> {
+    /// Shows the plan and asks. Returns the selection if the restore has begun.
+    async fn begin(&self, found: &Discards, console: &mut Console) -> Result<Option<Selection>, Failure> {
         let Self { args, topic, session, env } = *self;
         let (selection, planned) = self.select(found).await?;
         let totals = planned.totals();
@@ -75,25 +75,37 @@ impl RecordRestore<'_> {
 
         let action = format!("restore {topic}{}", args.name.as_ref().map_or(String::new(), |it| format!(" as {it}")));
         self.print_plan(&action, &planned, &restored, console)?;
-        self.check_keys(&planned)?;
+        self.check_keys(&planned, args.name.is_some())?;
         if !args.plan.consents(&action, env, console).await? {
-            return Ok(false);
+            return Ok(None);
         }
 
         self.set_configs(&restored, false).await?;
 
-        // The wrong retention has applied until now, and may have made another gap.
-        if all.is_some_and(|all| all.is_compacted) {
-            let current = discards::describe(session, Some(topic), Some(selection)).await?;
-            current.require_all(session, topic).await?;
-            self.check_keys(&current)?;
+        if args.name.is_none() && restored.is_backed_up() {
+            discards::await_backups(session, topic, planned.partitions.len()).await?;
+            self.check_keys_again(selection, false).await?;
         }
-        operation::start(session, &begin, env).await.map(|()| true)
+        operation::start(session, &begin, env).await.map(|()| Some(selection))
     }
 
-    fn check_keys(&self, planned: &Discards) -> Result<(), Failure> {
+    /// The wrong retention has applied after the plan too, and may have made another gap.
+    async fn check_keys_again(&self, selection: Selection, is_copy: bool) -> Result<(), Failure> {
+        let Self { topic, session, .. } = *self;
+        let deadline = self.env.clock.now() + session.timeout();
+        loop {
+            let current = discards::describe(session, Some(topic), Some(selection)).await?;
+            match current.require_all(session, topic).await {
+                Ok(()) => return self.check_keys(&current, is_copy),
+                Err(_) if session.backoff(deadline).await => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    fn check_keys(&self, planned: &Discards, is_copy: bool) -> Result<(), Failure> {
         let args = self.args;
-        let lacks_name = args.name.is_none() && planned.partitions.iter().any(|it| it.needs_new_name);
+        let lacks_name = !is_copy && planned.partitions.iter().any(|it| it.needs_new_name);
         if lacks_name || !args.force && planned.partitions.iter().any(|it| it.may_revive_keys) {
             let options = if lacks_name { "--force --as NAME" } else { "--force" };
             let what = "tombstones that were never uploaded may be gone, so deleted keys could return";
@@ -187,7 +199,7 @@ impl RecordRestore<'_> {
     }
 
     /// Waits for the replicas, and ends the hold on the topic's log starts.
-    async fn finish(&self, name: Option<&str>, console: &mut Console) -> Result<(), Failure> {
+    async fn finish(&self, name: Option<&str>, selection: Selection, console: &mut Console) -> Result<(), Failure> {
         let Self { topic, session, env, .. } = *self;
         let advice =
             format!("{topic} deletes no records until `ottla topic restore {topic}` has ended, or got --cancel");
@@ -202,6 +214,9 @@ impl RecordRestore<'_> {
 
         let copy = deleted_topics::find_copy(session, topic, name).await?;
         waiter.until_done(None, console, || deleted_topics::upload_progress(session, &copy.id)).await?;
+        if !self.args.force {
+            self.check_keys_again(selection, true).await?;
+        }
 
         // Each coordinator copies its groups' offsets while the id is reserved, so none may be away for all that time.
         let coordinators = || async {

@@ -6,7 +6,7 @@ use env::collections::ColdSort;
 use env::join::{BoxedFuture, join_all};
 pub use private_api::discards::{Cause, Discarded, PartitionDiscards, Selection};
 use private_api::discards::{DescribeDiscards, PurgeDiscards, Retention};
-use private_api::tier::{DescribeTier, RestoreState};
+use private_api::tier::{DescribeTier, RestoreState, TierMode};
 
 use super::configs::{self, Resource, ResourceKind};
 use super::operation_progress::{Progress, observer};
@@ -263,6 +263,23 @@ pub async fn restore_progress(session: &Session, topic: &str, is_copy: bool) -> 
 
     obstacles.truncate(OBSTACLES_MAX);
     Ok(if left == 0 { Progress::Done } else { Progress::Running { left, bytes_left: 0, obstacles } })
+}
+
+/// Waits until the leaders of so many partitions have the configs of a backup, so that their retention waits for that.
+pub async fn await_backups(session: &Session, topic: &str, partitions: usize) -> Result<(), Error> {
+    let deadline = session.deadline();
+    loop {
+        let query = DescribeTier { topic: Some(topic.to_owned()), ..DescribeTier::default() };
+        let replicas = Box::pin(tier_status::describe(session, query)).await?.replicas;
+        if replicas.iter().filter(|it| it.status.is_leader && it.status.mode == TierMode::Backup).count() >= partitions
+        {
+            return Ok(());
+        }
+        if !session.backoff(deadline).await {
+            let error = Error::new(format!("not all leaders of {topic} have begun its backup"));
+            return Err(error.hint("`ottla tier status` says why; then repeat the command"));
+        }
+    }
 }
 
 /// Purges all partitions of a topic. Returns how many objects are left that nothing explains.
