@@ -1,5 +1,6 @@
 //! Tests what the delete delay costs, that it ends, and how replicas that differ get records back.
 use private_api::deleted_topics::TopicOperation;
+use private_api::discards::DescribeDiscards;
 use private_api::tier::Keep;
 use protocol::ErrorCode;
 use protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
@@ -300,5 +301,55 @@ fn later_records_of_a_compacted_topic_are_uploaded_before_they_expire_unless_the
         cluster.store.set_down(true);
         cluster.write(TOPIC, 1).await;
         cluster.until_it_is([4; 3], |it| it.offsets(3)).await;
+    });
+}
+
+#[test]
+fn a_follower_that_ends_inside_the_gap_of_a_restore_catches_up_and_a_new_epoch_fences_old_log_starts() {
+    with_bucket(2, "", |mut cluster| async move {
+        sim_cluster::expect_errors(&["the records of an outdated log are still set aside"]);
+        cluster.create(TOPIC, &[1, 2], "cleanup.policy=compact min.compaction.lag.ms=86400000").await;
+        cluster.write(TOPIC, 4).await;
+        cluster.configure("cleanup.policy=delete").await;
+        cluster.until_it_is(Some(0..4), discarded).await;
+        cluster.write(TOPIC, 3).await;
+        cluster.stop(2).await;
+        cluster.write(TOPIC, 3).await;
+        cluster.delete_records(9).await;
+
+        cluster.configure("cleanup.policy=compact").await;
+        let (topic, (name, configs, selection)) = (TOPIC.to_owned(), Default::default());
+        run(&cluster, TopicOperation::RestoreRecords { topic, name, configs, selection }).await.unwrap();
+        cluster.until_it_is((0, 10), |it| (it.head(TOPIC).log_start.0, it.tiered_end())).await;
+        cluster.start([2]).await.unwrap();
+        cluster.until_it_is(([0, 0, 10], 2), |it| (it.offsets(2), it.partition().isr.len())).await;
+
+        let epoch = cluster.partition().leader_epoch.0;
+        run(&cluster, TopicOperation::EndRestore { topic: TOPIC.to_owned() }).await.unwrap();
+        cluster.until_it_is(epoch + 1, |it| it.partition().leader_epoch.0).await;
+    });
+}
+
+#[test]
+fn the_time_that_a_plan_names_for_a_trim_reaches_a_discard_whose_write_is_slow() {
+    with_bucket(1, "", |cluster| async move {
+        cluster.create(TOPIC, &[1], BACKED_UP).await;
+        cluster.write(TOPIC, 4).await;
+        cluster.sleep(5.0).await;
+        cluster.configure("remote.log.manager.copy.max.bytes.per.second=1").await;
+        cluster.create("other", &[1], TIERED).await;
+        cluster.write("other", 4).await;
+        cluster.sleep(5.0).await;
+
+        cluster.write(TOPIC, 1).await;
+        cluster.delete_records(2).await;
+        cluster.sleep(60.0).await;
+        assert_eq!(discarded(&cluster), None);
+        let query = DescribeDiscards { topic: Some(TOPIC.to_owned()), ..Default::default() };
+        let since_ms = cluster.query(1, &query).await.unwrap().partitions[0].discards[0].discarded_ms;
+
+        cluster.configure("remote.log.manager.copy.max.bytes.per.second=1000000").await;
+        cluster.until_it_is(Some(0..2), discarded).await;
+        assert!(since_ms <= cluster.head(TOPIC).discards[0].last_ms);
     });
 }

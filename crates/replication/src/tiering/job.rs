@@ -301,6 +301,11 @@ impl Job {
             return Err(TierError::Changed);
         }
 
+        // A follower may get its lower start just before a late switch-off empties the head, which the restore then fills.
+        if self.policy.restore.is_some() && confirmed.as_ref().is_err_and(TierError::is_gap_below_log) {
+            return Err(TierError::Changed);
+        }
+
         let (end, log) = (confirmed?, self.source.log()?);
         partition.set_tiered_end(tiered_end);
         let before = log.ends().log_start;

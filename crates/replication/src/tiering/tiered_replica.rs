@@ -362,9 +362,9 @@ impl TieredReplica {
             self.earlier_policy.get_or_insert(Policy { goal: Goal::Backup, total, ..self.policy });
         }
 
-        // An earlier leader has ended the backup under this policy.
+        // An earlier leader or an interrupted job has ended the backup since the change.
         let has_ended = self.policy.goal == Goal::Nothing && !remote.is_in_use && remote.has_undoable_change;
-        self.earlier_policy.take_if(|_| has_ended && remote.retention == Some(self.policy.total));
+        self.earlier_policy.take_if(|earlier| has_ended && remote.retention != Some(earlier.total));
 
         if self.remote.replace(remote).is_none() {
             // Without this, leaders that change more often than the lag limit would never upload an active segment.
