@@ -353,3 +353,21 @@ fn the_time_that_a_plan_names_for_a_trim_reaches_a_discard_whose_write_is_slow()
         assert!(since_ms <= cluster.head(TOPIC).discards[0].last_ms);
     });
 }
+
+#[test]
+fn a_restore_fills_no_gap_in_which_an_open_transaction_has_begun() {
+    with_bucket(1, "", |cluster| async move {
+        cluster.create_remote(&[1]).await;
+        let abort = cluster.begin_transaction("open", cluster.now_ms()).await;
+        cluster.log(1, TOPIC).advance_log_start(Offset(11)).await.unwrap().unwrap();
+        cluster.sleep(5.0).await;
+
+        let (topic, (name, configs, selection)) = (TOPIC.to_owned(), Default::default());
+        run(&cluster, TopicOperation::RestoreRecords { topic, name, configs, selection }).await.unwrap();
+        cluster.sleep(20.0).await;
+        assert_eq!(cluster.head(TOPIC).entries, []);
+
+        cluster.end_transaction(&abort).await;
+        cluster.until_it_is(0, |it| it.offsets(1)[0]).await;
+    });
+}

@@ -28,6 +28,9 @@ impl Job {
             (Some(copy), _) => Ok(Box::pin(self.copy_to(copy, restore)).await?.then_some(ANY_START)),
             (None, Goal::Nothing) => Err(TierError::Source("The topic is neither tiered nor backed up.".to_owned())),
             (None, _) if is_tiered != self.policy.wants_tiered_log() => Ok(None),
+            (None, _) if is_leader && self.has_open_transaction_at_start()? => {
+                Err(TierError::Source("The restore waits for a transaction that is open at the log start.".to_owned()))
+            }
             (None, goal) => {
                 if is_leader && goal != Goal::TierWithoutCopies {
                     // The bucket must reach every replica's local start, and a compacted log's removal horizon.
@@ -41,6 +44,14 @@ impl Job {
                 }
             }
         }
+    }
+
+    /// The restored objects will reach the log start. A later leader would take a transaction that is open below their end
+    /// for one that has committed and lost its marker.
+    fn has_open_transaction_at_start(&self) -> Result<bool, TierError> {
+        let log = self.source.log()?;
+        let start = log.ends().tiered_start;
+        Ok(start > Offset::ZERO && log.first_unstable_offset().is_some_and(|first| first <= start))
     }
 
     pub(super) fn stable_end(&self) -> Result<Offset, TierError> {
