@@ -22,6 +22,15 @@ impl Salvage {
         ));
         }
 
+        let named_start = found.stored.used_head().map_or(Offset::ZERO, |head| head.log_start);
+        if named_start < self.offsets.start {
+            sentences.push(format!(
+                "No object has the offsets {}. Unless they had been deleted they are lost, and a transaction that had any of \
+                 them may return in part.",
+                name_offsets(std::slice::from_ref(&(named_start..self.offsets.start)))
+            ));
+        }
+
         let holes = self.holes();
         if !holes.is_empty() {
             let holes = name_offsets(&holes);

@@ -76,7 +76,9 @@ impl Salvage {
                 drop_unfinished_upload(&mut pieces, named_end, purpose);
             }
             // A head without entries does not say where the next upload began.
-            if head.is_none_or(|head| head.entries.is_empty()) && matches!(pieces.first(), Some(Piece::Filler(_))) {
+            let may_start_later =
+                head.is_none_or(|head| head.entries.is_empty() && lost_end != LostEnd::TruncatedAtHole);
+            if may_start_later && matches!(pieces.first(), Some(Piece::Filler(_))) {
                 pieces.remove(0);
             }
 

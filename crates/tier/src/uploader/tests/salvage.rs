@@ -504,3 +504,19 @@ fn a_log_stops_at_a_hole_only_until_a_leader_has_gone_on_after_it() {
         assert_eq!(end().await, Offset(8));
     });
 }
+
+#[test]
+fn a_repeated_restore_stops_at_a_lost_first_object_again_or_names_it() {
+    run(1, |cluster| async move {
+        let (log, (tier, mut uploader)) = (MemoryLog::default(), cluster.leader(1));
+        upload_each(&mut uploader, &log, 4).await;
+        lose(&cluster, &cluster.head().entries[0]);
+        for generation in [2, 3] {
+            let found = Comparison::of(&tier, KEY).await.unwrap();
+            let salvage = Salvage::plan(&tier, found, Purpose::Tiered, LostEnd::TruncatedAtHole).await.unwrap();
+            assert_eq!((salvage.offsets.end, numbers(&salvage.left_out)), (Offset(0), vec![(2, 8)]));
+            salvage.write(&tier, "flights", Claim { generation, ..salvage.found.claim }).await.unwrap();
+        }
+        assert!(restore(&cluster, Purpose::Tiered).await.describe().contains("No object has the offsets 0 to 1."));
+    });
+}
