@@ -371,3 +371,20 @@ fn a_restore_fills_no_gap_in_which_an_open_transaction_has_begun() {
         cluster.until_it_is(0, |it| it.offsets(1)[0]).await;
     });
 }
+
+#[test]
+fn a_trim_waits_for_its_upload_again_as_soon_as_an_outage_with_a_restart_has_ended() {
+    with_bucket(1, "remote.log.manager.task.interval.ms=30000", |mut cluster| async move {
+        cluster.create(TOPIC, &[1], TIERED).await;
+        cluster.write(TOPIC, 2).await;
+        cluster.store.set_down(true);
+        cluster.kill_process(1).await;
+        start_restored(&mut cluster, 1).await;
+        cluster.sleep(200.0).await;
+
+        cluster.store.set_down(false);
+        cluster.until_it_is(None, |it| it.tier(1).bucket.problem()).await;
+        cluster.delete_records(2).await;
+        cluster.until_it_is(Some(0..2), discarded).await;
+    });
+}

@@ -7,7 +7,7 @@ use std::time::Duration;
 use env::Instant;
 use metadata::configs::BrokerConfigs;
 use record::{Offset, TopicId, TopicPartition};
-use tier::Ownership;
+use tier::{Ownership, TierError};
 use tokio::sync::oneshot;
 
 use super::Tiering;
@@ -37,6 +37,8 @@ const STEP_INTERVAL: Duration = Duration::from_millis(50);
 const REFRESH_INTERVALS: u32 = 10;
 /// The check of many replicas is spread over the task interval, and that of a few comes sooner.
 const SPREAD_PER_REPLICA: Duration = Duration::from_millis(10);
+/// For so many leases deletions wait for a permit. A node that has none does not notice that the store refuses writes.
+const PERMIT_WAIT_LEASES: u32 = 4;
 
 /// A log directory, and the kind of the jobs.
 type QueueId = (TopicId, JobKind);
@@ -84,6 +86,8 @@ pub(super) struct Schedule {
     is_refused: bool,
     /// Whether the node had a permit and a working store at the last step.
     could_write: bool,
+    was_outage: bool,
+    awaits_permit_since: Option<Instant>,
     started_jobs: u64,
 }
 
@@ -105,6 +109,18 @@ impl Schedule {
         let mut names = Vec::new();
         for (name, replica) in self.replicas.iter_mut().filter(|(_, replica)| replica.backlog.lag(now).is_some()) {
             replica.next_job_at = replica.next_job_at.min(now);
+            names.push(name.clone());
+        }
+        names.iter().for_each(|name| self.check_at(name, now));
+    }
+
+    /// The failures of an outage that has ended must not let records go without their upload.
+    fn forget_store_failures(&mut self, now: Instant) {
+        let mut names = Vec::new();
+        for (name, replica) in
+            self.replicas.iter_mut().filter(|(_, it)| matches!(it.failure, Some(TierError::Store(_))))
+        {
+            (replica.failures_in_a_row, replica.next_job_at) = (0, replica.next_job_at.min(now));
             names.push(name.clone());
         }
         names.iter().for_each(|name| self.check_at(name, now));
@@ -203,9 +219,18 @@ impl Tiering {
 
         let has_permit = matches!(ownership, Ownership::Owner { .. });
         let is_outage = !schedule.is_refused && self.tier.bucket.problem().is_some();
+        let now = clock.now();
+        if std::mem::replace(&mut schedule.was_outage, is_outage) && !is_outage && !has_permit {
+            schedule.forget_store_failures(now);
+        }
+
+        let expects_permit = !has_permit && !schedule.is_refused && !is_outage && image.operations.has_owned_bucket();
+        schedule.awaits_permit_since = expects_permit.then(|| schedule.awaits_permit_since.unwrap_or(now));
         NodeFacts {
             has_permit,
-            awaits_permit: !has_permit && !schedule.is_refused && !is_outage && image.operations.has_owned_bucket(),
+            awaits_permit: schedule
+                .awaits_permit_since
+                .is_some_and(|since| now < since + settings.lease * PERMIT_WAIT_LEASES),
             is_outage,
             is_takeover_open: image.is_takeover_open(),
             disk_percent_max: self.replicas.disk_percent_max(&image),
