@@ -178,8 +178,8 @@ fn describe_changes(plan: &RestorePlan, is_read_only: bool) -> Vec<String> {
     }
     if plan.new_heads() > 0 {
         lines.push(format!(
-            "\nHeads and objects differ in {}. All that is intact returns, and consumers pass over lost offsets.\nIf the \
-             bucket is still being copied, wait for the end of that.",
+            "\nHeads and objects differ in {}. All that is intact returns, unless --stop-at-gap ends a partition, and \
+             consumers pass over lost offsets.\nIf the bucket is still being copied, wait for the end of that.",
             counted(plan.new_heads() as u64, "partition")
         ));
     }

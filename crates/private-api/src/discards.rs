@@ -63,6 +63,8 @@ pub struct PartitionDiscards {
     pub may_revive_keys: bool,
     /// Whether compaction has also removed tombstones after a gap. A log then takes no older records.
     pub needs_new_name: bool,
+    /// Whether the leader or the bucket's owner has changed within a gap, so that the log may have gone back there.
+    pub may_join_histories: bool,
     /// Why the head cannot be read, or the selection cannot be restored.
     pub obstacle: Option<String>,
 }

@@ -20,7 +20,7 @@ const OBJECTS_MAX: usize = 1 << 22;
 /// The sizes in which the end of an object is read, until the footer is in it.
 const TAIL_BYTES: [u64; 4] = [16 << 10, 256 << 10, 4 << 20, 64 << 20];
 /// Bytes that were damaged on their way must not be taken for a damaged object.
-const READ_ATTEMPTS: usize = 8;
+pub(crate) const READ_ATTEMPTS: usize = 8;
 
 pub struct Comparison {
     pub key: PartitionKey,

@@ -2,8 +2,9 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use record::Offset;
+use record::{LeaderEpoch, Offset};
 
+use crate::comparison::unless_lost;
 use crate::error::TierError;
 use crate::format::{BatchMark, Discard, DiscardCause, Entry, Head, LogFacts, PartitionKey, Purpose};
 use crate::lookups::first_batch;
@@ -138,6 +139,35 @@ impl RestorePlan {
             }
         }
         Ok(())
+    }
+
+    /// Whether the log may have gone back within a gap, where [`Self::check_history`] has nothing to compare.
+    pub async fn may_join_histories(&self, log: &LogFacts) -> Result<bool, TierError> {
+        let stored = self.records();
+        for gap in stored.gaps(log.start) {
+            if unless_lost(&|| Box::pin(self.has_one_leader(&stored, &gap, log))).await? != Some(true) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether the leader that has uploaded the records before a gap had those after it too. An unclean election begins
+    /// a leader epoch, and the claim after a rollback of the disks begins a generation.
+    async fn has_one_leader(&self, stored: &StoredLog, gap: &Range<Offset>, log: &LogFacts) -> Result<bool, TierError> {
+        let (before, _) = stored.object_before(gap.start).await?;
+        let last = self.tier.batch_in(self.key, &before, gap.start - 1).await?;
+        let epochs = last.map_or(LeaderEpoch::NONE, |batch| batch.epoch)..=before.id.claim.leader_epoch;
+
+        let (generation, epoch) = match stored.parts.iter().find(|part| part.offsets.start == gap.end) {
+            Some(part) => {
+                let (after, _) = stored.object_at(part, gap.end).await?;
+                let first = self.tier.batch_in(self.key, &after, gap.end).await?;
+                (Some(after.id.claim.generation), first.map(|batch| batch.epoch))
+            }
+            None => (self.tier.generation().ok(), log.epochs.epoch_for(gap.end)),
+        };
+        Ok(generation == Some(before.id.claim.generation) && epoch.is_some_and(|epoch| epochs.contains(&epoch)))
     }
 
     async fn batch_at(&self, entries: &[Entry], offset: Offset) -> Result<Option<BatchMark>, TierError> {

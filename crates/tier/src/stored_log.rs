@@ -111,7 +111,7 @@ impl StoredLog {
         unless_lost(&|| Box::pin(self.tier.end_state(self.key, &entry))).await
     }
 
-    async fn object_before(&self, end: Offset) -> Result<(Entry, Arc<Footer>), TierError> {
+    pub(crate) async fn object_before(&self, end: Offset) -> Result<(Entry, Arc<Footer>), TierError> {
         let part = self.parts.iter().find(|part| part.offsets.contains(&(end - 1))).ok_or(TierError::Changed)?;
         self.object_at(part, end - 1).await
     }

@@ -53,7 +53,7 @@ pub struct Restore {
     #[arg(long, requires = "name", conflicts_with_all = OF_DELETED)]
     pub(super) discarded_only: bool,
 
-    /// Restore the records of a compacted topic even if deleted keys may return
+    /// Restore the records even if deleted keys or replaced records may return
     #[arg(long, requires = "topic", conflicts_with_all = OF_DELETED)]
     pub(super) force: bool,
 

@@ -75,7 +75,7 @@ impl RecordRestore<'_> {
 
         let action = format!("restore {topic}{}", args.name.as_ref().map_or(String::new(), |it| format!(" as {it}")));
         self.print_plan(&action, &planned, &restored, console)?;
-        self.check_keys(&planned, args.name.is_some())?;
+        self.check_gaps(&planned, args.name.is_some())?;
         if !args.plan.consents(&action, env, console).await? {
             return Ok(None);
         }
@@ -84,34 +84,44 @@ impl RecordRestore<'_> {
 
         if args.name.is_none() && restored.is_backed_up() {
             discards::await_backups(session, topic, planned.partitions.len()).await?;
-            self.check_keys_again(selection, false).await?;
+            self.check_gaps_again(selection, false).await?;
         }
         operation::start(session, &begin, env).await.map(|()| Some(selection))
     }
 
     /// The wrong retention has applied after the plan too, and may have made another gap.
-    async fn check_keys_again(&self, selection: Selection, is_copy: bool) -> Result<(), Failure> {
+    async fn check_gaps_again(&self, selection: Selection, is_copy: bool) -> Result<(), Failure> {
         let Self { topic, session, .. } = *self;
         let deadline = self.env.clock.now() + session.timeout();
         loop {
             let current = discards::describe(session, Some(topic), Some(selection)).await?;
             match current.require_all(session, topic).await {
-                Ok(()) => return self.check_keys(&current, is_copy),
+                Ok(()) => return self.check_gaps(&current, is_copy),
                 Err(_) if session.backoff(deadline).await => {}
                 Err(error) => return Err(error.into()),
             }
         }
     }
 
-    fn check_keys(&self, planned: &Discards, is_copy: bool) -> Result<(), Failure> {
-        let args = self.args;
+    fn check_gaps(&self, planned: &Discards, is_copy: bool) -> Result<(), Failure> {
         let lacks_name = !is_copy && planned.partitions.iter().any(|it| it.needs_new_name);
-        if lacks_name || !args.force && planned.partitions.iter().any(|it| it.may_revive_keys) {
-            let options = if lacks_name { "--force --as NAME" } else { "--force" };
-            let what = "tombstones that were never uploaded may be gone, so deleted keys could return";
-            return Err(Failure::usage(what).remedy(format!("add {options} to accept that")));
+        let options = if lacks_name { "--force --as NAME" } else { "--force" };
+
+        let mut risks = Vec::new();
+        if lacks_name || planned.partitions.iter().any(|it| it.may_revive_keys) {
+            risks.push("tombstones that were never uploaded may be gone, so deleted keys could return");
         }
-        Ok(())
+        if planned.partitions.iter().any(|it| it.may_join_histories) {
+            risks.push(
+                "the leader may have changed within a gap, so after an unclean election or a rollback of the disks, records \
+                 could return that the log had replaced",
+            );
+        }
+
+        match lacks_name || !self.args.force && !risks.is_empty() {
+            true => Err(Failure::usage(risks.join("; ")).remedy(format!("add {options} to accept that"))),
+            false => Ok(()),
+        }
     }
 
     /// Chooses the discards, and has the leaders check their restore.
@@ -179,6 +189,7 @@ impl RecordRestore<'_> {
         if let count @ 1.. = gaps.count() {
             let (ranges, named) = (counted(count as u64, "range"), Vec::from_iter(named).join(", "));
             warnings.push(format!("The bucket lacks {ranges} of offsets, which consumers will skip: {named}."));
+            warnings.push("A transaction that had any of them may return in part.".to_owned());
         }
 
         let now_ms = self.env.clock.wall_ms();
@@ -215,7 +226,7 @@ impl RecordRestore<'_> {
         let copy = deleted_topics::find_copy(session, topic, name).await?;
         waiter.until_done(None, console, || deleted_topics::upload_progress(session, &copy.id)).await?;
         if !self.args.force {
-            self.check_keys_again(selection, true).await?;
+            self.check_gaps_again(selection, true).await?;
         }
 
         // Each coordinator copies its groups' offsets while the id is reserved, so none may be away for all that time.

@@ -9,9 +9,10 @@ use tier::simulated_store::Faults;
 
 use super::deleted_topics::run;
 use super::fixture::*;
-use super::incomplete_copies::{start_restored, stored_key};
+use super::incomplete_copies::{lose_all, start_restored, stored_key};
 use super::inherited_configs::set_files;
 use super::resolve::resolve;
+use super::restores::restore;
 use crate::test_client::records::code;
 
 const BACKED_UP: &str = "cleanup.policy=compact,delete min.compaction.lag.ms=86400000";
@@ -386,5 +387,40 @@ fn a_trim_waits_for_its_upload_again_as_soon_as_an_outage_with_a_restart_has_end
         cluster.until_it_is(None, |it| it.tier(1).bucket.problem()).await;
         cluster.delete_records(2).await;
         cluster.until_it_is(Some(0..2), discarded).await;
+    });
+}
+
+#[test]
+fn a_trim_waits_only_four_leases_for_a_permit_while_the_store_refuses_writes() {
+    with_bucket(2, "", |mut cluster| async move {
+        cluster.create(TOPIC, &[2], TIERED).await;
+        cluster.write(TOPIC, 2).await;
+        cluster.store.set_faults(Faults { is_full: true, ..Faults::default() });
+        cluster.kill_process(2).await;
+        cluster.start([2]).await.unwrap();
+        cluster.sleep(5.0).await;
+
+        let began = cluster.world.now();
+        cluster.delete_records(2).await;
+        assert_seconds(cluster.world.now().since(began), 50.0..90.0);
+    });
+}
+
+#[test]
+fn a_wrong_retention_of_a_new_owner_is_undone() {
+    with_bucket(1, "", |mut cluster| async move {
+        cluster.create_remote(&[1]).await;
+        cluster.sleep(30.0).await;
+        lose_all(&mut cluster).await;
+        restore(&cluster, 1, Default::default()).await;
+        start_restored(&mut cluster, 1).await;
+        cluster.configure("retention.ms=1000").await;
+        cluster.until_it_is((Some(0..9), 9), |it| (discarded(it), it.offsets(1)[0])).await;
+
+        cluster.configure("retention.ms=-1").await;
+        let (topic, (name, configs, selection)) = (TOPIC.to_owned(), Default::default());
+        run(&cluster, TopicOperation::RestoreRecords { topic, name, configs, selection }).await.unwrap();
+        cluster.until_it_is(0, |it| it.offsets(1)[0]).await;
+        cluster.assert_reads(1, 0..9).await;
     });
 }

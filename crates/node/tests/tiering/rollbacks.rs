@@ -1,6 +1,7 @@
 //! Tests disks that have gone back behind the bucket: nothing in the bucket may cost the records that are written then.
 use node::cluster_restore::RestoreOptions;
 use private_api::admin_messages::{Operation, Request};
+use private_api::discards::{DescribeDiscards, Selection};
 use private_api::tier::{Keep, ResolveTierConflict};
 use protocol::init_producer_id_request::InitProducerIdRequest;
 
@@ -196,5 +197,40 @@ fn logs_that_are_behind_their_backups_replace_none_after_a_claim_however_they_gr
             grow(&cluster, count).await;
             assert_eq!(backups(&cluster), before, "after {count} more records");
         }
+    });
+}
+
+#[test]
+fn a_plan_does_not_trust_a_gap_that_hides_a_rollback_from_every_leader() {
+    with_bucket(1, "", |mut cluster| async move {
+        sim_cluster::expect_errors(&["does not own the bucket"]);
+        sim_cluster::fault_errors::LOST_LOGS.expect();
+        cluster.create(TOPIC, &[1], TIERED).await;
+        cluster.write(TOPIC, 1).await;
+        cluster.sleep(10.0).await;
+        let snapshot = cluster.machines[&1].disk().durable_image();
+        cluster.write_objects(1).await;
+        cluster.sleep(30.0).await;
+
+        cluster.kill(1).await;
+        cluster.machines[&1].replace_disk(snapshot);
+        cluster.store.set_down(true);
+        cluster.start([1]).await.unwrap();
+        cluster.sleep(60.0).await;
+        cluster.write(TOPIC, 5).await;
+        cluster.delete_records(5).await;
+
+        cluster.store.set_down(false);
+        cluster.sleep(60.0).await;
+        cluster.running[&1].broker().controller.administer(Request::Run(Operation::ClaimBucket)).await.unwrap();
+        cluster.until_it_is(5, |it| it.head(TOPIC).log_start.0).await;
+
+        let query = DescribeDiscards {
+            topic: Some(TOPIC.to_owned()),
+            selection: Some(Selection::default()),
+            ..Default::default()
+        };
+        let planned = cluster.query(1, &query).await.unwrap().partitions.remove(0);
+        assert_eq!((planned.restored, planned.obstacle, planned.may_join_histories), (0..5, None, true));
     });
 }

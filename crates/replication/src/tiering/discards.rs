@@ -188,12 +188,14 @@ impl Job {
 
         if is_discarded_only {
             // No log says which tombstones compaction had removed.
-            found.may_revive_keys =
-                plan.may_revive_keys(&LogFacts { start: end, removal_horizon: end, ..LogFacts::default() });
+            let no_log = LogFacts { start: end, removal_horizon: end, ..LogFacts::default() };
+            found.may_revive_keys = plan.may_revive_keys(&no_log);
+            found.may_join_histories = Box::pin(plan.may_join_histories(&no_log)).await?;
         } else if !found.discards.is_empty() {
             found.may_revive_keys = plan.may_revive_keys(&log);
             found.needs_new_name = found.gaps.first().is_some_and(|gap| gap.end < log.removal_horizon.0);
             plan.check_history(&self.source).await?;
+            found.may_join_histories = Box::pin(plan.may_join_histories(&log)).await?;
         }
 
         // The store may lack the first objects too.
@@ -227,6 +229,12 @@ impl Job {
             let offsets = if is_other_history { end - first } else { (end.min(log.start) - first).max(0) };
             let is_undone = offsets == 0 && self.policy.goal != Goal::Nothing && self.policy.restore.is_none();
             let cause = if is_undone { if is_compacted { Cause::Compacted } else { Cause::Expired } } else { cause };
+
+            // The discard of an undone trim stays in a backup's head, so another trim has those offsets again.
+            let alike = discards.iter().take(index).skip(overwritten).filter(|it| it.cause == discard.cause);
+            let counted_end =
+                alike.filter(|it| it.offsets.start <= first).map(|it| it.offsets.end).fold(first, Offset::max);
+            let offsets = if is_other_history { offsets } else { (offsets - (counted_end - first)).max(0) };
 
             let retention = discard.retention.map(|it| Retention {
                 deletes: it.deletes,

@@ -104,10 +104,10 @@ impl Schedule {
         self.checks.insert((at, name.clone()));
     }
 
-    /// Ends the backoffs of the replicas whose records wait, and has them checked at once.
-    fn resume_uploads(&mut self, now: Instant) {
+    /// Ends the backoffs of these replicas, and has them checked at once.
+    fn resume(&mut self, now: Instant, is_chosen: &dyn Fn(&TieredReplica) -> bool) {
         let mut names = Vec::new();
-        for (name, replica) in self.replicas.iter_mut().filter(|(_, replica)| replica.backlog.lag(now).is_some()) {
+        for (name, replica) in self.replicas.iter_mut().filter(|(_, replica)| is_chosen(replica)) {
             replica.next_job_at = replica.next_job_at.min(now);
             names.push(name.clone());
         }
@@ -116,14 +116,9 @@ impl Schedule {
 
     /// The failures of an outage that has ended must not let records go without their upload.
     fn forget_store_failures(&mut self, now: Instant) {
-        let mut names = Vec::new();
-        for (name, replica) in
-            self.replicas.iter_mut().filter(|(_, it)| matches!(it.failure, Some(TierError::Store(_))))
-        {
-            (replica.failures_in_a_row, replica.next_job_at) = (0, replica.next_job_at.min(now));
-            names.push(name.clone());
-        }
-        names.iter().for_each(|name| self.check_at(name, now));
+        let has_failed = |replica: &TieredReplica| matches!(replica.failure, Some(TierError::Store(_)));
+        self.replicas.values_mut().filter(|it| has_failed(it)).for_each(|it| it.failures_in_a_row = 0);
+        self.resume(now, &has_failed);
     }
 
     fn remove(&mut self, name: &TopicPartition) {
@@ -169,7 +164,7 @@ impl Tiering {
         }
         let can_write = node.has_permit && !node.is_outage;
         if !std::mem::replace(&mut schedule.could_write, can_write) && can_write {
-            schedule.resume_uploads(now);
+            schedule.resume(now, &|replica| replica.backlog.lag(now).is_some());
         }
         if now >= schedule.measure_at {
             schedule.measure_at = now + node.task_interval;

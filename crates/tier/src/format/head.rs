@@ -105,6 +105,23 @@ impl Head {
         }
     }
 
+    /// The leader epochs for the next head of a backup. Each begins at the lowest offset that this head, the log or the
+    /// uploaded batches know for it, since Kafka's cleaner may have removed its first batches.
+    pub(crate) fn epochs_of_backup(&self, of_log: &LeaderEpochs, of_batches: &LeaderEpochs) -> LeaderEpochs {
+        let own = self.epochs.iter().filter(|_| !self.entries.is_empty());
+        let mut starts = Vec::from_iter(own.chain(of_log.iter()).chain(of_batches.iter()));
+        starts.retain(|it| of_batches.latest().is_some_and(|latest| it.epoch <= latest.epoch));
+        starts.cold_sort_by_key(|it| it.start);
+
+        let mut epochs = LeaderEpochs::default();
+        for it in starts {
+            if epochs.latest().is_none_or(|latest| latest.epoch < it.epoch) {
+                epochs.assign(it.epoch, it.start);
+            }
+        }
+        epochs
+    }
+
     /// A head without a batch cannot show that its start is one of this log's history. So it gives way to the records
     /// that a disk has below that start, as a follower's start does to a new leader's.
     pub fn lower_start(&mut self, local_start: Offset) {

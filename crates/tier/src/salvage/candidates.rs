@@ -65,9 +65,8 @@ impl Candidates {
                 {
                     continue;
                 }
-                if let Some(head) = head.filter(|_| purpose == Purpose::Tiered)
-                    && within(&named_holes, &offsets).next().is_some()
-                    && !has_epoch_of(tier, found, head, &entry).await?
+                if let Some((head, hole)) = head.zip(within(&named_holes, &offsets).last())
+                    && !may_fill_hole(tier, found, head, &entry, hole).await?
                 {
                     continue;
                 }
@@ -233,7 +232,20 @@ async fn stands_in(tier: &Tier, found: &Comparison, entry: &Entry) -> Result<boo
     let Some(head) = found.stored.used_head().filter(|head| is_wanted && entry.end > head.log_start) else {
         return Ok(false);
     };
-    has_epoch_of(tier, found, head, entry).await
+    has_epoch_of(tier, found, head, entry, entry.end).await
+}
+
+/// A hole does not say who had uploaded its records. A late object with a whole backup may reach beyond the restored end.
+async fn may_fill_hole(
+    tier: &Tier,
+    found: &Comparison,
+    head: &Head,
+    entry: &Entry,
+    hole: &Entry,
+) -> Result<bool, TierError> {
+    let end = if head.purpose == Purpose::Backup { entry.end.min(hole.end) } else { entry.end };
+    let is_unknown = head.purpose == Purpose::Backup && head.epochs.epoch_for(end - 1).is_none();
+    Ok(is_unknown || has_epoch_of(tier, found, head, entry, end).await?)
 }
 
 /// The lowest tiered end that each leader is known to have had.
@@ -257,15 +269,21 @@ fn is_salvaged(head: &Head) -> bool {
     Mark::Salvaged.is_on((head.write_id >> 64) as u64)
 }
 
-/// Whether the leader epoch shows that an object has the log's records. A hole does not say who had uploaded them.
-async fn has_epoch_of(tier: &Tier, found: &Comparison, head: &Head, entry: &Entry) -> Result<bool, TierError> {
-    let last = entry.end.min(head.tiered_end) - 1;
+/// Whether the leader epoch shows that an object has the log's records below `end`.
+async fn has_epoch_of(
+    tier: &Tier,
+    found: &Comparison,
+    head: &Head,
+    entry: &Entry,
+    end: Offset,
+) -> Result<bool, TierError> {
+    let last = end.min(head.tiered_end) - 1;
     let batch = unless_lost(&|| Box::pin(tier.batch_in(found.key, entry, last))).await?.flatten();
 
     let Some(batch) = batch else { return Ok(false) };
     Ok(match head.purpose {
         Purpose::Tiered => head.epochs.epoch_for(last).is_none_or(|epoch| epoch == batch.epoch),
-        // A backup knows its epochs only from the batches that compaction has left.
+        // An epoch may seem to begin later, since Kafka's cleaner removes its first batches.
         Purpose::Backup => {
             head.epochs.epoch_for(last).or(head.epochs.earliest().map(|it| it.epoch)) <= Some(batch.epoch)
         }

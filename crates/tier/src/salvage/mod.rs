@@ -7,6 +7,7 @@ mod description;
 mod fillers;
 mod new_head;
 mod piece;
+mod wrong_keys;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -134,12 +135,6 @@ impl Salvage {
     /// The offsets after the salvaged log that the head had.
     pub fn lost_end(&self) -> Option<Range<Offset>> {
         Some(self.offsets.end..self.found.stored.head()?.tiered_end).filter(|lost| !lost.is_empty())
-    }
-
-    /// Whether a backup is no state that its log ever had, so that a key may be absent, old, or back after its deletion.
-    pub fn may_have_wrong_keys(&self) -> bool {
-        let is_whole = self.pieces.iter().all(|piece| matches!(piece, Piece::Whole(_)) && piece.has_records());
-        self.purpose == Purpose::Backup && !(is_whole && self.pieces.last().is_none_or(Piece::ends_upload))
     }
 
     /// The objects whose records the salvaged log has, with the end of what it takes from each.

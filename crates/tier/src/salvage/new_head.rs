@@ -9,7 +9,7 @@ use super::piece::{Mark, Piece};
 use super::{Assembly, Salvage};
 use crate::comparison::{StoredHead, unless_lost};
 use crate::error::TierError;
-use crate::format::{Claim, Entry, Garbage, Head, ObjectId, ObjectKind, SWEEP_AFTER_REPAIR};
+use crate::format::{Claim, Entry, Garbage, Head, ObjectId, ObjectKind, Purpose, SWEEP_AFTER_REPAIR};
 use crate::heads::substitute_key;
 use crate::source::SourceFuture;
 use crate::tier::Tier;
@@ -125,6 +125,10 @@ impl Salvage {
             last_batch = unless_lost(&|| Box::pin(tier.batch_in(key, last, last.end - 1))).await?.flatten();
         }
         head.last_batch = last_batch;
+
+        if let Some(old) = self.found.stored.used_head().filter(|_| self.purpose == Purpose::Backup) {
+            assembly.epochs = old.epochs_of_backup(&Default::default(), &state.epochs);
+        }
         assembly.append(head, &entries).await
     }
 

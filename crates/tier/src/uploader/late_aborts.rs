@@ -8,15 +8,12 @@ use storage::producer_state::AbortedTransaction;
 
 use super::Uploader;
 use super::stored_source::StoredSource;
-use crate::comparison::unless_lost;
+use crate::comparison::{READ_ATTEMPTS, unless_lost};
 use crate::error::TierError;
 use crate::format::{Entry, Garbage, LogFacts, PartitionKey, Purpose};
 use crate::head_writer::Edit;
 use crate::source::Source;
 use crate::tier::Tier;
-
-/// Bytes that were damaged on their way must not be taken for a lost object.
-const ATTEMPTS_MAX: usize = 8;
 
 impl Uploader {
     /// It sends no request unless an aborted transaction spans the tiered end, and an earlier leader has uploaded some of it.
@@ -55,10 +52,8 @@ impl Uploader {
 
             attempts += 1;
             match added.await {
-                Err(error) if error.is_lost_object() && attempts < ATTEMPTS_MAX => continue,
-                Err(error) if error.is_lost_object() => {
-                    tracing::warn!("an object cannot be checked for a transaction that a restore has aborted. {error}");
-                }
+                Err(error) if error.is_lost_object() && attempts < READ_ATTEMPTS => continue,
+                Err(error) if error.is_lost_object() => warn_unchecked(&error),
                 added => added?,
             }
             (next, attempts) = (entry.end, 0);
@@ -116,7 +111,7 @@ impl Uploader {
         aborted: &[AbortedTransaction],
     ) -> Result<Vec<Entry>, TierError> {
         let (tier, key) = (self.writer.tier.clone(), self.writer.key);
-        for _ in (0..ATTEMPTS_MAX).filter(|_| entry.id.claim != edit.head.claim) {
+        for attempt in (1..=READ_ATTEMPTS).filter(|_| entry.id.claim != edit.head.claim) {
             let rewritten = async {
                 let Some(stored) = with_aborts(&tier, key, entry, aborted).await? else { return Ok(vec![entry]) };
                 let mut state = None;
@@ -126,7 +121,8 @@ impl Uploader {
                 stored.rewrite(&mut self.writer, edit, entry.start()..entry.end, state.as_mut()).await
             };
             match rewritten.await {
-                Err(error) if error.is_lost_object() => {}
+                Err(error) if error.is_lost_object() && attempt < READ_ATTEMPTS => {}
+                Err(error) if error.is_lost_object() => warn_unchecked(&error),
                 entries => return entries,
             }
         }
@@ -157,6 +153,10 @@ impl Uploader {
         edit.head.replace(index..index + 1, &entries, tier.garbage_due_ms()?);
         self.commit(edit, source, log).await.map(drop)
     }
+}
+
+fn warn_unchecked(error: &TierError) {
+    tracing::warn!("an object cannot be checked for a transaction that a restore has aborted. {error}");
 }
 
 /// The object with a footer that has these transactions, unless its own has them.

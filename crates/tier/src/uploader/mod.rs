@@ -137,7 +137,11 @@ impl Uploader {
                 return Ok(unchanged);
             }
             if let Some(last) = copied.entries.last() {
-                edit.head.append(&copied.entries, copied.last_batch, &end_state.epochs);
+                let epochs = match is_backup {
+                    true => &edit.head.epochs_of_backup(&log.epochs, &end_state.epochs),
+                    false => &end_state.epochs,
+                };
+                edit.head.append(&copied.entries, copied.last_batch, epochs);
                 edit.head.uploaded_ms = now_ms;
                 state = Some((*last, end_state));
             }

@@ -262,3 +262,45 @@ fn a_trim_outlasts_the_loss_of_its_head_and_a_lower_delete_delay_has_a_warning()
         assert_eq!(records(&cluster, "orders").await, all);
     });
 }
+
+#[test]
+fn a_gap_in_which_the_leader_has_changed_needs_force() {
+    for has_failover in [false, true] {
+        with_brokers(0, &[], async move |cluster| {
+            cluster.overrides.borrow_mut().push("ottla.tier.lag.max.ms=4000".to_owned());
+            let store = start(&cluster, TIERED).await;
+            let uploaded = records(&cluster, "orders").await;
+            store.set_down(true);
+            for id in (1..=3).filter(|_| has_failover) {
+                cluster.kill(id).await;
+                cluster.start([id]).await;
+                cluster.sleep(35).await;
+            }
+
+            write(&cluster).await;
+            cluster.sleep(60).await;
+            cluster.expect("topic trim orders --to end", 0, "").await;
+            store.set_down(false);
+            cluster.sleep(180).await;
+
+            if has_failover {
+                cluster.expect("topic restore orders", 2, "records could return that the log had replaced").await;
+            }
+            let force = if has_failover { " --force" } else { "" };
+            cluster.expect(&format!("topic restore orders{force}"), 0, "may return in part").await;
+            assert_eq!(records(&cluster, "orders").await, uploaded);
+        });
+    }
+}
+
+#[test]
+fn the_list_counts_the_offsets_of_a_backup_once_that_are_trimmed_again() {
+    with_brokers(0, &[], async |cluster| {
+        start(&cluster, "-c cleanup.policy=compact,delete").await;
+        cluster.expect("topic trim orders --to 5", 0, "").await;
+        cluster.sleep(40).await;
+        cluster.expect("topic restore orders", 0, "10 offsets return").await;
+        cluster.expect("topic trim orders --to 7", 0, "").await;
+        assert_eq!(cluster.json("topic restore").await[0]["offsets"], 14);
+    });
+}

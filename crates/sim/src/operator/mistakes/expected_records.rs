@@ -99,7 +99,7 @@ impl ExpectedRecords {
         let mut missing = self.required(place, i64::MAX, user.client.wall_ms());
         user.event_log.count("records compared", missing.len() as u64);
 
-        found.clone().for_each(|(offset, record)| _ = missing.remove(&(offset, record.id)));
+        log.records().for_each(|record| _ = missing.remove(&record));
         if let Some(((first, _), (last, _))) = missing.first().zip(missing.last()) {
             let ReadLog { start, end, .. } = log;
             return Err(format!(

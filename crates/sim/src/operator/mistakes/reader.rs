@@ -7,6 +7,7 @@ use protocol::Records;
 use protocol::fetch_response::PartitionData;
 use record::Batches;
 
+use super::expected_records::RecordId;
 use crate::operator::tiering::log_checks::{Cursor, EMPTY_BACKOFF, EMPTY_RESPONSES_MAX};
 use crate::operator::tiering::log_model::{Entry, LogModel, entries_of};
 use crate::operator::tiering::user::{EARLIEST, LATEST, User};
@@ -21,6 +22,12 @@ pub struct ReadLog {
     pub end: i64,
     /// They include those of aborted transactions.
     pub entries: Vec<(i64, Entry)>,
+}
+
+impl ReadLog {
+    pub fn records(&self) -> impl Iterator<Item = RecordId> {
+        self.entries.iter().filter_map(|(offset, entry)| Some((*offset, entry.record()?.id)))
+    }
 }
 
 impl Workload for Reader {

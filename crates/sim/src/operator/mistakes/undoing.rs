@@ -1,4 +1,5 @@
 //! Makes the mistakes of an incident, and undoes them or lets the delete delay pass.
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use env::Instant;
@@ -223,6 +224,13 @@ impl Run {
             if ends[place.1 as usize] >= *end_min {
                 let log = within!(operator, HEALTHY_MAX, read_log(user, place, false).await)
                     .map_err(|why| operator.failure(NOT_RESTORED, &format!("{place}: {why}")))?;
+
+                let found = BTreeSet::from_iter(log.records());
+                let required = self.expected.required(place, i64::MAX, user.client.wall_ms());
+                if let Some((offset, _)) = required.difference(&found).find(|it| (log.start..*end_min).contains(&it.0))
+                {
+                    return Err(operator.failure(NOT_RESTORED, &format!("{place}: the log lacks offset {offset}")));
+                }
                 *end_min = log.start.min(*end_min);
             }
         }

@@ -308,3 +308,25 @@ fn a_tiered_log_returns_around_any_discarded_object_that_is_lost() {
         });
     }
 }
+
+#[test]
+fn only_the_leader_that_has_uploaded_the_records_before_a_gap_vouches_for_those_after_it() {
+    for (epoch, is_damaged, may_join) in
+        [(0, false, true), (1, false, false), (2, false, false), (3, false, true), (2, true, true)]
+    {
+        run(1, move |cluster| async move {
+            let (log, (tier, mut uploader)) = (MemoryLog::default(), cluster.leader(2));
+            let first = uploader.upload(&log, log.append(1, b"a", 1)).await.unwrap().entries[0];
+            log.advance_start(log.append(1, b"never uploaded", 1));
+            let head = uploader.upload(&log, log.end()).await.unwrap();
+            log.0.lock().facts.epochs.assign(record::LeaderEpoch(epoch), Offset(4));
+
+            let mut bytes = cluster.store.object(&KEY.object(&first.id)).unwrap().to_vec();
+            bytes[30] ^= u8::from(is_damaged);
+            cluster.store.damage(&KEY.object(&first.id), bytes.into());
+
+            let plan = RestorePlan::before_log(&tier, KEY, &head, 0, Offset(4));
+            assert_eq!(plan.may_join_histories(&log.facts().unwrap()).await, Ok(may_join), "{epoch}");
+        });
+    }
+}

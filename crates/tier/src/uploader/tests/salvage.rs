@@ -520,3 +520,76 @@ fn a_repeated_restore_stops_at_a_lost_first_object_again_or_names_it() {
         assert!(restore(&cluster, Purpose::Tiered).await.describe().contains("No object has the offsets 0 to 1."));
     });
 }
+
+#[test]
+fn a_backup_from_before_an_unclean_election_is_not_taken_for_whole_where_compaction_hides_the_new_epoch() {
+    // A replica that has copied the compacted log sees the epoch begin only at its first remaining batch.
+    for (epoch_start, expected) in [(2, &[0, 8][..]), (6, &[0, 2, 4, 8])] {
+        run(1, move |cluster| async move {
+            let (log, (_, mut uploader)) = (log_for(Purpose::Backup), cluster.leader(1));
+            upload_each(&mut uploader, &log, 1).await;
+            let elected = log.fork();
+            upload_each(&mut uploader, &log, 2).await;
+            uploader.writer.empty().await.unwrap();
+
+            elected.append(2, b"compacted", 1);
+            elected.0.lock().batches.truncate(1);
+            elected.0.lock().facts.epochs.assign(LeaderEpoch(2), Offset(epoch_start));
+            upload_each(&mut cluster.leader(2).1, &elected, 2).await;
+            let entries = cluster.head().entries;
+            lose(&cluster, &entries[0]);
+
+            // Without the last object, no hole shows that anything is wrong.
+            let last = lose(&cluster, &entries[1]);
+            let tier = cluster.node(TierSettings::default());
+            let found = Comparison::of(&tier, KEY).await.unwrap();
+            let planned = Salvage::plan(&tier, found, Purpose::Backup, LostEnd::Truncated).await.unwrap();
+            put_back(&cluster, &entries[1], last).await;
+
+            restore(&cluster, Purpose::Backup).await;
+            assert_eq!(batches(&cluster).await, expected);
+            assert!(planned.may_have_wrong_keys());
+        });
+    }
+}
+
+#[test]
+fn an_older_backup_that_meets_a_newer_one_between_its_objects_may_revive_keys() {
+    for has_old_head in [false, true] {
+        run(1, move |cluster| async move {
+            let (log, (_, mut uploader)) = (log_for(Purpose::Backup), cluster.leader_with(1, tiny_objects()));
+            upload_each(&mut uploader, &log, 3).await;
+            let old_head = cluster.store.object(&KEY.head()).unwrap();
+
+            // Compaction removes the first batch, and its tombstone in the third.
+            log.append(1, b"a", 2);
+            log.0.lock().batches.retain(|(end, _)| ![2, 6].contains(&end.0));
+            log.0.lock().facts.compacted_end = Offset(8);
+            lose(&cluster, &uploader.upload(&log, log.end()).await.unwrap().entries[0]);
+            if has_old_head {
+                cluster.store.damage(&KEY.head(), old_head);
+            }
+
+            let salvage = restore(&cluster, Purpose::Backup).await;
+            assert_eq!((batches(&cluster).await, salvage.may_have_wrong_keys()), (vec![0, 2, 6], true));
+        });
+    }
+}
+
+#[test]
+fn the_plan_names_a_transaction_that_is_cut_inside_trimmed_records() {
+    for purpose in [Purpose::Tiered, Purpose::Backup] {
+        run(1, move |cluster| async move {
+            let (log, (tier, mut uploader)) = (log_for(purpose), cluster.leader(1));
+            [1, 2, 1].into_iter().for_each(|producer| log.append_in_transaction(producer));
+            (1..=2).for_each(|producer| log.end_transaction(producer, true));
+            uploader.upload(&log, Offset(4)).await.unwrap();
+            log.advance_start(Offset(4));
+            assert_eq!(uploader.upload(&log, Offset(4)).await.unwrap().entries, []);
+
+            let mut salvage = restore(&cluster, purpose).await;
+            salvage.find_cut_transactions(&tier).await.unwrap();
+            assert!(salvage.describe().contains("of producer 1 from offset 0 may lack"), "{purpose:?}");
+        });
+    }
+}
