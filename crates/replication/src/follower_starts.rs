@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use private_api::follower_starts::{FollowerStart, PARTITIONS_MAX, ReadFollowerStarts, STATES_BYTES_MAX};
 use record::{Batches, LeaderEpoch, Offset, TopicId};
-use storage::{Slice, TieredState};
+use storage::producer_state::ProducerState;
+use storage::{Log, Slice, TieredState};
 use tier::Tier;
 use tier::format::{BatchMark, Fit, LogFacts};
 use tokio::sync::oneshot;
@@ -106,6 +107,14 @@ async fn look_up(partition: &Partition, location: &Location, tier: &Tier) -> Opt
         }
         Fit::Fits | Fit::Shorter | Fit::CompactedDifferently => Some(InBucket::Nothing),
     }
+}
+
+/// The state with which a tiered log continues at `base`, if its local start lies inside the batch that begins there.
+pub(crate) fn state_at_split_batch(log: &Log, base: Offset) -> TieredState {
+    let later = log.state_at_local_start();
+    let mut producers = ProducerState::new(base);
+    producers.keep_below(base, &later.producers);
+    TieredState { start: later.start.min(base), end: base, epochs: later.epochs, producers }
 }
 
 /// The local batch that has this offset, or the next one if there is a gap.

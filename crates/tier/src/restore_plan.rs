@@ -32,13 +32,14 @@ impl RestorePlan {
     }
 
     /// Plans a log of the records that were discarded since that time, until other records have taken their offsets.
-    pub fn of_discards_alone(tier: &Arc<Tier>, key: PartitionKey, head: &Head, since_ms: i64) -> Self {
+    pub async fn of_discards_alone(
+        tier: &Arc<Tier>,
+        key: PartitionKey,
+        head: &Head,
+        since_ms: i64,
+    ) -> Result<Self, TierError> {
         let mut head = Head { discards: head.discards[first_since(head, since_ms)..].to_vec(), ..head.clone() };
-        let border = head.discards.iter().enumerate().position(|(index, discard)| {
-            let begins_again =
-                head.discards.get(index + 1).is_some_and(|next| next.offsets.start < discard.offsets.end);
-            discard.cause == DiscardCause::Conflict || begins_again && discard.cause != DiscardCause::Compaction
-        });
+        let border = Box::pin(last_of_history(tier, key, &head.discards)).await?;
         head.discards.truncate(border.map_or(usize::MAX, |index| index + 1));
 
         // The first object of the log may have discarded records too.
@@ -48,7 +49,7 @@ impl RestorePlan {
         head.entries.truncate(shares_object.into());
 
         let start = head.discards.first().map_or(Offset::ZERO, |first| first.offsets.start);
-        Self::of(tier, key, head, start)
+        Ok(Self::of(tier, key, head, start))
     }
 
     fn of(tier: &Arc<Tier>, key: PartitionKey, head: Head, log_start: Offset) -> Self {
@@ -171,7 +172,7 @@ impl RestorePlan {
     }
 
     async fn batch_at(&self, entries: &[Entry], offset: Offset) -> Result<Option<BatchMark>, TierError> {
-        self.tier.stored_batch(self.key, &Head { entries: entries.to_vec(), ..Head::default() }, offset).await
+        batch_at(&self.tier, self.key, entries, offset).await
     }
 }
 
@@ -183,6 +184,46 @@ pub async fn split_batch_end(source: &dyn Source) -> Result<Option<Offset>, Tier
     }
     let first = first_batch(&source.read(log.start..log.end, 1).await?);
     Ok(first.filter(|batch| batch.base < log.start).map(|batch| batch.end))
+}
+
+/// The index of the first discard whose offsets other records may have taken. After an undone mistake the same records are
+/// uploaded again, and a later discard has them too.
+async fn last_of_history(tier: &Tier, key: PartitionKey, discards: &[Discard]) -> Result<Option<usize>, TierError> {
+    for (index, discard) in discards.iter().enumerate() {
+        let later = &discards[index + 1..];
+        let begins_again = later.first().is_some_and(|next| next.offsets.start < discard.offsets.end);
+        let is_last = match discard.cause {
+            DiscardCause::Conflict => true,
+            DiscardCause::Compaction => false,
+            _ => begins_again && unless_lost(&|| Box::pin(is_repeated(tier, key, discard, later))).await? != Some(true),
+        };
+        if is_last {
+            return Ok(Some(index));
+        }
+    }
+    Ok(None)
+}
+
+/// Whether the next upload of a discard's last offset has the same batch there, as far as compaction lets that show.
+async fn is_repeated(tier: &Tier, key: PartitionKey, discard: &Discard, later: &[Discard]) -> Result<bool, TierError> {
+    let last = discard.entries.last().map_or(discard.offsets.end, |entry| entry.end) - 1;
+    let next = later.iter().find(|it| it.cause.ends_history() || Entry::find(&it.entries, last).is_some());
+    let Some(next) = next else { return Ok(false) };
+
+    let batches = (batch_at(tier, key, &discard.entries, last).await?, batch_at(tier, key, &next.entries, last).await?);
+    let (Some(one), Some(other)) = batches else { return Ok(false) };
+    let generation = |it: &Discard| Entry::find(&it.entries, last).map(|entry| entry.id.claim.generation);
+    let is_compacted = [discard.purpose, next.purpose].contains(&Purpose::Backup);
+    Ok(one == other || is_compacted && generation(discard) == generation(next) && one.epoch == other.epoch)
+}
+
+async fn batch_at(
+    tier: &Tier,
+    key: PartitionKey,
+    entries: &[Entry],
+    offset: Offset,
+) -> Result<Option<BatchMark>, TierError> {
+    tier.stored_batch(key, &Head { entries: entries.to_vec(), ..Head::default() }, offset).await
 }
 
 fn first_since(head: &Head, since_ms: i64) -> usize {

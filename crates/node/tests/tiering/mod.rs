@@ -17,4 +17,5 @@ mod resolve;
 mod restores;
 mod rollbacks;
 mod tail_replicas;
+mod undone_trims;
 mod upload_order;

@@ -201,7 +201,11 @@ impl Fetcher {
         }
         let now = Timestamp(self.common.env.clock.wall_ms());
         if asked.log_start < asked.from {
-            return partition.append_behind(&asked, &records, now);
+            match partition.append_behind(&asked, &records, now) {
+                // A tiered log may be empty above its start.
+                Err(FollowerError::Append(storage::AppendError::NotContiguous { .. })) => {}
+                appended => return appended,
+            }
         }
         // An empty log may have to be reset first, which waits for the disk.
         let owned = partition.clone();

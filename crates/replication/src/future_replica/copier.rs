@@ -18,6 +18,7 @@ use super::{FutureLog, Move, id_of};
 use crate::background_work;
 use crate::damage_reports::has_any_of;
 use crate::directory_moves::{Moves, Obstacle, Turn, UnmarkedMove};
+use crate::follower_starts::state_at_split_batch;
 use crate::log_dir_placement::Replica;
 use crate::partition::{Location, Partition};
 use crate::repair::set_damage_aside_for_move;
@@ -178,6 +179,10 @@ impl Copier<'_> {
         if ends.log_start < ends.log_end || state.start == state.end {
             return self.restart_copy(state.end).map(drop);
         }
+        self.reset_copy(copy, state).await
+    }
+
+    async fn reset_copy(&mut self, copy: &Location, state: storage::TieredState) -> Result<(), Stop> {
         let reset = self.wait_for(Obstacle::disk(&copy.directory), copy.log.reset_to_tiered(state, false)).await?;
         reset.map_err(|_| offline())?.map(drop).map_err(|error| Stop::Failed(error.to_string()))
     }
@@ -223,6 +228,9 @@ impl Copier<'_> {
                 return Ok(()); // The source has changed since the read, so it is read again.
             }
             copy = restarted.location;
+        } else if let Some(first) = first.filter(|first| *first < from && copy.log.ends().log_start == from) {
+            // The local start stays inside that batch if the trim is undone.
+            self.reset_copy(&copy, state_at_split_batch(&copy.log, first)).await?;
         }
         let now = Timestamp(clock.wall_ms());
         copy.log.note_catch_up_to(end);

@@ -8,6 +8,7 @@ use record::{BatchError, Batches, LeaderEpoch, Offset, Timestamp};
 use storage::{Log, Ticket, TieredState, TruncateError};
 
 use super::{AppendError, Follower, Partition, Role, Unconfirmed};
+use crate::follower_starts::state_at_split_batch;
 
 /// The offsets and epochs that a follower sends for one partition in a Fetch request.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -76,6 +77,15 @@ impl Partition {
             {
                 self.begin_at_leader_start(asked, found).await?;
                 self.append_behind(&FetchPosition { from: found, log_start: found, ..*asked }, batches, now)
+            }
+            // The leader's local start stays inside that batch if the trim is undone.
+            Err(FollowerError::Append(storage::AppendError::NotContiguous { expected, found }))
+                if expected == asked.from && self.log().ends().log_start == asked.from && found >= Offset::ZERO =>
+            {
+                let log = self.begin_truncation(asked)?;
+                let reset = log.reset_to_tiered(state_at_split_batch(&log, found), false);
+                self.end_truncation(reset.await.unwrap_or(Err(TruncateError::Offline)))?;
+                self.append_behind(&FetchPosition { from: found, ..*asked }, batches, now)
             }
             appended => appended,
         }

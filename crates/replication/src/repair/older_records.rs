@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use env::sync::Mutex;
-use record::{Batches, BrokerId, Offset};
+use record::{BatchView, Batches, BrokerId, Offset};
 use storage::producer_state::AbortedTransaction;
 use storage::{Log, LogChunk, UncommittedTransaction};
 use tier::format::LogFacts;
@@ -122,9 +122,17 @@ impl<'a> OlderRecords<'a> {
     }
 
     async fn chunk_at(&mut self, offset: Offset) -> Result<(LogChunk, (Source, SourceVersion)), TierError> {
-        let mut obstacle = None;
+        if let Some(found) = Box::pin(self.restored_chunk_at(offset)).await {
+            return Ok(found);
+        }
+
+        let (mut obstacle, local_start) = (None, self.log.ends().log_start);
         for (index, source) in self.order.clone().into_iter().enumerate() {
             match self.ask(source, offset).await {
+                // A stray never gets the marker.
+                Response::Found(chunk, _) if awaits_marker(&chunk, local_start) => {
+                    obstacle = obstacle.or(Some(unavailable(source, "has yet to get the marker of a transaction")));
+                }
                 Response::Found(chunk, version) if chunk.offsets.end > offset => {
                     self.order[..=index].rotate_right(1);
                     return Ok((chunk, (source, version)));
@@ -138,20 +146,53 @@ impl<'a> OlderRecords<'a> {
         ))))
     }
 
-    /// Records of another history count as lacking.
+    /// The log does not know the leader epochs of records that a restore has brought back, so it could not tell them
+    /// from those of a stray that has diverged. They come from the bucket, if that has them.
+    async fn restored_chunk_at(&mut self, offset: Offset) -> Option<(LogChunk, (Source, SourceVersion))> {
+        if self.log.epochs().epoch_for(offset).is_some() || !self.order.contains(&Source::Bucket) {
+            return None;
+        }
+
+        let Response::Found(chunk, version) = self.ask(Source::Bucket, offset).await else { return None };
+        let has_records =
+            Batches::new(&chunk.batches).flatten().any(|batch| batch.record_count() > 0 && !batch.is_control());
+        (has_records && chunk.offsets.end > offset).then_some((chunk, (Source::Bucket, version)))
+    }
+
+    /// Records of another history count as lacking, and so does all that follows them.
     async fn ask(&mut self, source: Source, offset: Offset) -> Response {
         let Self { replicas, partition, log, sources, .. } = self;
         let response = sources.ask(source, &Wanted { replicas, partition, log, offsets: offset..offset.next() }).await;
-        let Response::Found(chunk, _) = &response else { return response };
+        let Response::Found(mut chunk, version) = response else { return response };
 
-        let epochs = log.epochs();
-        let mut batches = Batches::new(&chunk.batches).map_while(Result::ok);
-        let first =
-            batches.find(|batch| batch.next_offset() > offset).filter(|it| !it.partition_leader_epoch().is_none());
-        let fits = first
-            .is_none_or(|it| epochs.epoch_for(it.last_offset()).is_none_or(|own| own == it.partition_leader_epoch()));
-        if fits { response } else { Response::Lacking { end: Offset(i64::MAX) } }
+        let (epochs, log_end) = (log.epochs(), log.ends().log_end);
+        let restored = replicas.image().operations.restored_partition(id_of(log)).filter(|_| source != Source::Bucket);
+        let fits = |batch: &BatchView<'_>| {
+            let (epoch, last) = (batch.partition_leader_epoch(), batch.last_offset());
+            let is_skipped_tail = restored.is_some_and(|(of_restore, end)| last >= end && epoch < of_restore);
+            !(offset..log_end).contains(&last)
+                || epoch.is_none()
+                || epochs.epoch_for(last).map_or(!is_skipped_tail, |own| own == epoch)
+        };
+
+        let batches = || Batches::new(&chunk.batches).map_while(Result::ok);
+        let Some(end) = batches().find(|batch| !fits(batch)).map(|batch| batch.base_offset()) else {
+            return Response::Found(chunk, version);
+        };
+        let common_bytes = batches().take_while(fits).map(|batch| batch.size_bytes()).sum();
+        if !batches().take_while(fits).any(|batch| batch.next_offset() > offset) {
+            return Response::Lacking { end: Offset(i64::MAX) };
+        }
+
+        chunk.batches.truncate(common_bytes);
+        chunk.offsets.end = end;
+        Response::Found(chunk, version)
     }
+}
+
+/// Whether a transaction with records in this chunk and below `end` is open at the source.
+fn awaits_marker(chunk: &LogChunk, end: Offset) -> bool {
+    chunk.uncommitted.iter().any(|it| it.marker == Offset(i64::MAX) && it.first_offset < chunk.offsets.end.min(end))
 }
 
 impl Copy<'_> {

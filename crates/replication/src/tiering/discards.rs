@@ -1,5 +1,6 @@
 //! Describes the records that the led partitions have discarded, and purges them. Both read the heads.
 use std::sync::Arc;
+use std::time::Duration;
 
 use env::join::{BoxedFuture, join_all};
 use private_api::discards::{
@@ -17,6 +18,8 @@ use super::policy::{Goal, Policy};
 use super::remote::Remote;
 use super::tiered_replica::TieredReplica;
 use super::{ResolveError, Tiering};
+
+const FOLLOWERS_WAIT_MAX: Duration = Duration::from_secs(2);
 
 impl Tiering {
     pub async fn describe_discards(
@@ -175,7 +178,7 @@ impl Job {
         };
 
         let plan = match is_discarded_only {
-            true => RestorePlan::of_discards_alone(tier, key, &head, since_ms),
+            true => RestorePlan::of_discards_alone(tier, key, &head, since_ms).await?,
             false => RestorePlan::before_log(tier, key, &head, since_ms, log.start),
         };
         let stored = plan.records();
@@ -196,6 +199,13 @@ impl Job {
             found.needs_new_name = found.gaps.first().is_some_and(|gap| gap.end < log.removal_horizon.0);
             plan.check_history(&self.source).await?;
             found.may_join_histories = Box::pin(plan.may_join_histories(&log)).await?;
+        }
+
+        // A follower with a lower start would keep records in the gap that the other replicas lack. Once the restore has begun,
+        // it no longer takes its leader's start.
+        if !found.gaps.is_empty() && self.policy.restore.is_none() {
+            let clock = &*tier.env.clock;
+            Box::pin(self.source.partition.until_deleted(log.start, clock, clock.now() + FOLLOWERS_WAIT_MAX)).await;
         }
 
         // The store may lack the first objects too.

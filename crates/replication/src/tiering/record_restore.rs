@@ -175,7 +175,7 @@ impl Job {
     ) -> Result<JoinedLog<'_>, TierError> {
         let (key, log) = (self.source.partition.tier_key(), self.source.facts()?);
         if restore.is_discarded_only {
-            let stored = RestorePlan::of_discards_alone(&self.tier, key, head, restore.since_ms).records();
+            let stored = RestorePlan::of_discards_alone(&self.tier, key, head, restore.since_ms).await?.records();
             let end = stored.offsets().end;
             return Ok(JoinedLog::new(purpose, stored, &self.source, end..end));
         }

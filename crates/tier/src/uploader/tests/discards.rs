@@ -196,7 +196,7 @@ fn records_of_another_history_return_only_by_themselves() {
             uploader.writer.is_restoring = true;
             assert_eq!(uploader.restore(&other, 0).await.is_ok(), is_conflict);
             assert!(cluster.head().entries.is_empty());
-            let alone = RestorePlan::of_discards_alone(&tier, KEY, &cluster.head(), 0).records();
+            let alone = RestorePlan::of_discards_alone(&tier, KEY, &cluster.head(), 0).await.unwrap().records();
             assert_eq!(all_batches(&alone).await, all_batches(&log).await);
         });
     }
@@ -229,7 +229,7 @@ fn an_older_history_does_not_return_in_the_place_of_trimmed_records() {
         cluster.sleep(5).await;
         other.advance_start(uploader.upload(&other, other.append(5, b"new", 1)).await.unwrap().tiered_end);
         uploader.upload(&other, other.end()).await.unwrap();
-        let alone = RestorePlan::of_discards_alone(&tier, KEY, &cluster.head(), 0).records();
+        let alone = RestorePlan::of_discards_alone(&tier, KEY, &cluster.head(), 0).await.unwrap().records();
         assert_eq!(all_batches(&alone).await, all_batches(&log).await);
 
         uploader.writer.is_restoring = true;
@@ -327,6 +327,23 @@ fn only_the_leader_that_has_uploaded_the_records_before_a_gap_vouches_for_those_
 
             let plan = RestorePlan::before_log(&tier, KEY, &head, 0, Offset(4));
             assert_eq!(plan.may_join_histories(&log.facts().unwrap()).await, Ok(may_join), "{epoch}");
+        });
+    }
+}
+
+#[test]
+fn an_undone_switch_off_does_not_end_the_discarded_records_of_the_same_history() {
+    for purpose in [Purpose::Tiered, Purpose::Backup] {
+        run(1, move |cluster| async move {
+            let (log, (tier, mut uploader)) = (MemoryLog::default(), cluster.leader(1));
+            log.0.lock().facts.purpose = purpose;
+            for _ in 0..3 {
+                uploader.upload(&log, log.append(2, b"a", 1)).await.unwrap();
+                uploader.writer.empty().await.unwrap();
+            }
+
+            let alone = RestorePlan::of_discards_alone(&tier, KEY, &cluster.head(), 0).await.unwrap().records();
+            assert_eq!(all_batches(&alone).await, all_batches(&log).await);
         });
     }
 }

@@ -1,0 +1,113 @@
+//! Tests the ordinary work on a tiered log whose trim was undone. Its local start may lie inside a batch, and it does not
+//! know the leader epochs below that.
+use private_api::deleted_topics::TopicOperation;
+use protocol::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
+};
+use record::{BatchBuilder, BrokerId, Offset, Timestamp};
+
+use super::deleted_topics::{delete, restore_of, run, until_in_sync};
+use super::fixture::*;
+
+const OFF: &str = "remote.storage.enable=false remote.log.delete.on.disable=true";
+
+async fn trim_and_undo(cluster: &BucketCluster, offset: i64) {
+    cluster.delete_records(offset).await;
+    let (topic, (name, configs, selection)) = (TOPIC.to_owned(), Default::default());
+    run(cluster, TopicOperation::RestoreRecords { topic, name, configs, selection }).await.unwrap();
+    cluster.until_it_is(true, |it| it.partition().isr.iter().all(|id| it.offsets(id.0)[0] == 0)).await;
+    run(cluster, TopicOperation::EndRestore { topic: TOPIC.to_owned() }).await.unwrap();
+    cluster.sleep(5.0).await;
+}
+
+/// Writes the offsets 0 to 6, and leaves the local start at 5, inside the last batch.
+async fn split_batch(cluster: &BucketCluster, replicas: &[i32]) {
+    cluster.create(TOPIC, replicas, TIERED).await;
+    cluster.write(TOPIC, 4).await;
+    let mut batch = BatchBuilder::default();
+    for value in [b"4", b"5", b"6"] {
+        batch.append(Timestamp(cluster.now_ms()), None, Some(value));
+    }
+    cluster.produce(TOPIC, batch).await;
+
+    trim_and_undo(cluster, 5).await;
+    assert_eq!(cluster.offsets(replicas[0]), [0, 5, 7]);
+}
+
+#[test]
+fn a_new_replica_begins_with_the_batch_that_has_its_leader_s_local_start() {
+    with_bucket(3, "follower.fetch.last.tiered.offset.enable=false", |mut cluster| async move {
+        split_batch(&cluster, &[2]).await;
+        cluster.move_to_brokers(&[2, 3]).await;
+        assert_eq!(cluster.offsets(3), [0, 4, 7]);
+
+        cluster.kill(3).await;
+        cluster.start([3]).await.unwrap();
+        cluster.move_to_brokers(&[3]).await;
+        cluster.write(TOPIC, 1).await;
+        cluster.assert_reads(3, 0..8).await;
+    });
+}
+
+#[test]
+fn a_log_whose_local_start_is_inside_a_batch_moves_to_another_directory() {
+    with_bucket(1, "log.dirs=/data,/other", |cluster| async move {
+        split_batch(&cluster, &[1]).await;
+        let directory = |it: &BucketCluster| {
+            it.running[&1].broker().replicas.partition(TOPIC, 0).unwrap().directory().path().display().to_string()
+        };
+        let path = if directory(&cluster) == "/data" { "/other" } else { "/data" }.to_owned();
+
+        let topics =
+            vec![AlterReplicaLogDirTopic { name: TOPIC.to_owned(), partitions: vec![0], ..Default::default() }];
+        let dirs = vec![AlterReplicaLogDir { path: path.clone(), topics, ..Default::default() }];
+        cluster.ask(1, &AlterReplicaLogDirsRequest { dirs, ..Default::default() }, 2).await;
+        cluster.until_it_is(path, directory).await;
+        cluster.assert_reads(1, 0..7).await;
+    });
+}
+
+#[test]
+fn a_local_start_inside_a_batch_becomes_the_start_of_all_replicas_at_a_switch_off() {
+    with_bucket(3, "", |cluster| async move {
+        split_batch(&cluster, &[2]).await;
+        cluster.move_to_brokers(&[2, 3]).await;
+        cluster.configure(OFF).await;
+        cluster.until_it_is([[5, 5, 7]; 2], |it| [it.offsets(2), it.offsets(3)]).await;
+    });
+}
+
+#[test]
+fn a_switch_off_copies_nothing_from_a_tail_that_a_restore_has_skipped() {
+    for has_undone_trim in [false, true] {
+        with_bucket(2, "", move |mut cluster| async move {
+            sim_cluster::expect_errors(&["a stray log is kept"]);
+            cluster.create(TOPIC, &[2], TIERED).await;
+            cluster.write(TOPIC, 2).await;
+            trim_and_undo(&cluster, 1).await;
+            let mut skipped = BatchBuilder::default();
+            skipped.append(Timestamp(cluster.now_ms()), None, Some(b"skipped"));
+            cluster.produce(TOPIC, skipped).await;
+
+            cluster.stop(2).await;
+            cluster.sleep(30.0).await;
+            let id = delete(&cluster).await;
+            run(&cluster, restore_of(id, TOPIC, true)).await.unwrap();
+            until_in_sync(&cluster, id, 1).await;
+            cluster.start([2]).await.unwrap();
+            cluster.write(TOPIC, 4).await;
+            cluster.until_it_is(5, BucketCluster::tiered_end).await;
+
+            cluster.move_to_brokers(&[1, 2]).await;
+            match has_undone_trim {
+                true => trim_and_undo(&cluster, 5).await,
+                false => drop(cluster.log(1, TOPIC).delete_local_below(Offset(5)).await),
+            }
+            assert_eq!((cluster.partition().leader, cluster.offsets(1)), (Some(BrokerId(1)), [0, 5, 6]));
+
+            cluster.configure(OFF).await;
+            cluster.until_it_is([[1, 1, 6]; 2], |it| [it.offsets(1), it.offsets(2)]).await;
+            cluster.assert_reads(1, 1..6).await;
+        });
+    }
+}
