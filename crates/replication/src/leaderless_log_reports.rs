@@ -77,7 +77,9 @@ fn describe(replica: &Partition, assignment: &Assignment) -> Option<ReplicaLog> 
     let log = replica.log();
     let end = log.acknowledged_end();
     // Leader epochs without records are left out, unless retention has emptied the log.
+    // An undone trim lowers the start of a tiered log below its epochs.
     let all = log.epochs();
+    let log_start = all.earliest().filter(|_| log.is_tiered()).map_or(log_start, |first| first.start.max(log_start));
     let shown = all.iter().filter(|entry| entry.start < end || entry.start == end && end <= log_start);
     let mut epochs: Vec<_> = shown.map(|entry| (entry.epoch, entry.start)).collect();
     epochs.drain(..epochs.len().saturating_sub(EPOCHS_MAX));

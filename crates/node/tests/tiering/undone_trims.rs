@@ -8,6 +8,7 @@ use record::{BatchBuilder, BrokerId, Offset, Timestamp};
 
 use super::deleted_topics::{delete, restore_of, run, until_in_sync};
 use super::fixture::*;
+use super::incomplete_copies::stored_key;
 
 const OFF: &str = "remote.storage.enable=false remote.log.delete.on.disable=true";
 
@@ -109,5 +110,71 @@ fn a_switch_off_copies_nothing_from_a_tail_that_a_restore_has_skipped() {
             cluster.until_it_is([[1, 1, 6]; 2], |it| [it.offsets(1), it.offsets(2)]).await;
             cluster.assert_reads(1, 1..6).await;
         });
+    }
+}
+
+#[test]
+fn the_lost_object_of_a_batch_with_the_local_start_is_uploaded_again() {
+    with_bucket(1, "", |cluster| async move {
+        cluster.create(TOPIC, &[1], TIERED).await;
+        cluster.write(TOPIC, 1).await;
+        trim_and_undo(&cluster, 1).await;
+        let mut batch = BatchBuilder::default();
+        for value in [b"1", b"2"] {
+            batch.append(Timestamp(cluster.now_ms()), None, Some(value));
+        }
+        cluster.produce(TOPIC, batch).await;
+        trim_and_undo(&cluster, 2).await;
+
+        let lost = *cluster.head(TOPIC).entries.last().unwrap();
+        assert_eq!((lost.start(), cluster.offsets(1)), (Offset(1), [0, 2, 3]));
+        cluster.store.lose(&stored_key(&cluster, &cluster.key(TOPIC).object(&lost.id)));
+        assert!(offsets_in(&cluster.fetch(1, &fetch_request(&[(TOPIC, 1)])).await).is_err());
+
+        cluster.until_it_is(false, |it| it.head(TOPIC).entries.contains(&lost)).await;
+        cluster.sleep(60.0).await;
+        cluster.assert_reads(1, 0..3).await;
+    });
+}
+
+#[test]
+fn a_follower_that_has_missed_the_trim_keeps_no_diverged_records_below_it() {
+    for configs in [TIERED, "cleanup.policy=compact,delete min.compaction.lag.ms=86400000"] {
+        // The follower returns before the leader has its records back, or after that.
+        for is_early in [false, true] {
+            with_bucket(3, "", move |mut cluster| async move {
+                sim_cluster::fault_errors::LOST_LOGS.expect();
+                sim_cluster::expect_errors(&["set aside"]);
+                cluster.create(TOPIC, &[2, 3], configs).await;
+                cluster.write(TOPIC, 4).await;
+                cluster.sleep(5.0).await;
+                cluster.stop(3).await;
+                for _ in 0..2 {
+                    let mut batch = BatchBuilder::default();
+                    batch.append(Timestamp(cluster.now_ms()), Some(b"key"), Some(b"diverged"));
+                    cluster.produce(TOPIC, batch).await;
+                }
+
+                cluster.kill(2).await;
+                cluster.sleep(20.0).await;
+                cluster.start([3]).await.unwrap();
+                assert!(cluster.elects_uncleanly().await);
+                cluster.write(TOPIC, 4).await;
+                cluster.delete_records(5).await;
+
+                cluster.store.set_reachable(3, !is_early);
+                let (topic, (name, configs, selection)) = (TOPIC.to_owned(), Default::default());
+                run(&cluster, TopicOperation::RestoreRecords { topic, name, configs, selection }).await.unwrap();
+                cluster.sleep(20.0).await;
+                cluster.start([2]).await.unwrap();
+                until_in_sync(&cluster, cluster.key(TOPIC).topic, 2).await;
+                cluster.store.set_reachable(3, true);
+                cluster.until_it_is([0, 0], |it| [it.offsets(2)[0], it.offsets(3)[0]]).await;
+
+                cluster.stop(3).await;
+                cluster.sleep(5.0).await;
+                cluster.assert_reads(2, 0..8).await;
+            });
+        }
     }
 }

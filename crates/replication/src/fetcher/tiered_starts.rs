@@ -120,8 +120,13 @@ impl Fetcher {
 
     fn begin_at(&self, asked: Asked, start: Option<FollowerStart>) {
         let decoded = start.and_then(|start| Some((TieredState::decode(&mut &start.state[..])?, start.has_conflict)));
+
+        // A leader without epochs for this log's records cannot check them for divergence.
+        let (from, has_epoch) = (asked.position.from, asked.position.last_epoch.is_some());
+        let replaces_log =
+            |state: &TieredState| state.end == from && state.start < from && state.epochs.is_empty() && has_epoch;
         match decoded {
-            Some((state, has_conflict)) if state.end > asked.position.from => {
+            Some((state, has_conflict)) if state.end > from || replaces_log(&state) => {
                 self.begin_with(asked, state, has_conflict)
             }
             Some(_) => self.end_query(&asked, Some("it names no offset above this log's end")),

@@ -89,7 +89,11 @@ impl Fetcher {
         self.repair(diverging).await;
         let (starts, mut resets) = (self.offsets_at(connection, behind, EARLIEST).await?, Vec::new());
         // The leader's log may have changed meanwhile, so that an offset is in range again.
-        for (asked, leader_start) in starts.into_iter().filter(|(asked, start)| *start > asked.position.from) {
+        // During a restore it also refuses a log that ends at its start, if it cannot check that for divergence.
+        let is_behind = |(Asked { partition, position }, start): &(Asked, Offset)| {
+            *start > position.from || *start == position.from && partition.is_restoring()
+        };
+        for (asked, leader_start) in starts.into_iter().filter(is_behind) {
             tracing::info!(
                 partition = %asked.partition.name(), log_end = asked.position.from.0, log_start = leader_start.0,
                 "resetting the log to the leader's log start offset, since the leader has deleted the earlier records"

@@ -80,7 +80,10 @@ impl Partition {
             }
             // The leader's local start stays inside that batch if the trim is undone.
             Err(FollowerError::Append(storage::AppendError::NotContiguous { expected, found }))
-                if expected == asked.from && self.log().ends().log_start == asked.from && found >= Offset::ZERO =>
+                if expected == asked.from
+                    && self.log().ends().log_start == asked.from
+                    && found >= Offset::ZERO
+                    && (asked.last_epoch.is_none() || !self.distrusts_leader_epochs()) =>
             {
                 let log = self.begin_truncation(asked)?;
                 let reset = log.reset_to_tiered(state_at_split_batch(&log, found), false);

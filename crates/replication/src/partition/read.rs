@@ -146,6 +146,26 @@ impl Partition {
         }
     }
 
+    /// A trim removes the leader epochs that would show where a follower has diverged below the new start. That follower
+    /// normally deletes those records, but a restore keeps it from taking the start. So it must begin again without them.
+    #[cold]
+    fn check_records_below_local_start(
+        &self,
+        follower: BrokerId,
+        last_epoch: LeaderEpoch,
+        ends: &ReplicaEnds,
+    ) -> Result<(), ReadError> {
+        let is_lowered = ends.log_start < ends.local_start;
+        let is_unchecked = (is_lowered || self.is_restoring())
+            && self.standing_outside_isr(follower, ends.local_start).is_some()
+            && self.log().epochs().earliest().is_some_and(|earliest| last_epoch < earliest.epoch);
+        match (is_unchecked, is_lowered) {
+            (false, _) => Ok(()),
+            (true, false) => Err(out_of_range(ends)),
+            (true, true) => Err(ReadError::MovedToTier),
+        }
+    }
+
     async fn read_at(
         &self,
         location: &Location,
@@ -181,6 +201,11 @@ impl Partition {
                 });
                 fetched.diverging = Some((ours, end));
                 return Ok(fetched);
+            }
+            if fetch.from == ends.local_start
+                && let Visibility::Replica(follower) = fetch.visibility
+            {
+                self.check_records_below_local_start(follower, epoch, &ends)?;
             }
         }
         let up_to = self.visible_end(&ends, fetch.visibility).map_err(|error| match error {

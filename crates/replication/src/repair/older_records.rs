@@ -122,8 +122,16 @@ impl<'a> OlderRecords<'a> {
     }
 
     async fn chunk_at(&mut self, offset: Offset) -> Result<(LogChunk, (Source, SourceVersion)), TierError> {
-        if let Some(found) = Box::pin(self.restored_chunk_at(offset)).await {
-            return Ok(found);
+        // The log does not know the leader epochs of records that a restore has brought back, so it could not tell them from
+        // those of a stray that has diverged.
+        if self.log.epochs().epoch_for(offset).is_none() && self.order.contains(&Source::Bucket) {
+            match self.ask(Source::Bucket, offset).await {
+                Response::Found(chunk, version) if chunk.offsets.end > offset => {
+                    return Ok((chunk, (Source::Bucket, version)));
+                }
+                Response::Unavailable(cause) => return Err(unavailable(Source::Bucket, &cause)),
+                Response::Found(..) | Response::Lacking { .. } | Response::Unsupported => {}
+            }
         }
 
         let (mut obstacle, local_start) = (None, self.log.ends().log_start);
@@ -144,19 +152,6 @@ impl<'a> OlderRecords<'a> {
         Err(obstacle.unwrap_or(TierError::Source(format!(
             "No copy of the older records has offset {offset}, so repair that range or trim the topic past it."
         ))))
-    }
-
-    /// The log does not know the leader epochs of records that a restore has brought back, so it could not tell them
-    /// from those of a stray that has diverged. They come from the bucket, if that has them.
-    async fn restored_chunk_at(&mut self, offset: Offset) -> Option<(LogChunk, (Source, SourceVersion))> {
-        if self.log.epochs().epoch_for(offset).is_some() || !self.order.contains(&Source::Bucket) {
-            return None;
-        }
-
-        let Response::Found(chunk, version) = self.ask(Source::Bucket, offset).await else { return None };
-        let has_records =
-            Batches::new(&chunk.batches).flatten().any(|batch| batch.record_count() > 0 && !batch.is_control());
-        (has_records && chunk.offsets.end > offset).then_some((chunk, (Source::Bucket, version)))
     }
 
     /// Records of another history count as lacking, and so does all that follows them.

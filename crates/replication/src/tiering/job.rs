@@ -340,7 +340,7 @@ impl Job {
 
     async fn sweep(&mut self, uploader: &mut Uploader) -> Result<(), TierError> {
         let damage = self.source.log()?.faulty_ranges();
-        let report = uploader.sweep(&self.source).await?;
+        let report = uploader.sweep(&self.source.with_split_batch().await?).await?;
         self.outcome.swept_damage = Some(damage);
 
         let (abandoned, repaired, missing) = (report.abandoned_objects, report.repaired_objects, &report.missing);

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use metadata::damage_report::{covers, intersection};
 use planted_bugs::planted;
-use record::{LeaderEpoch, Offset, ProducerId};
+use record::{Batches, LeaderEpoch, Offset, ProducerId};
 use storage::producer_state::{AbortedTransaction, ProducerState};
 use storage::{Log, ReadError, Slice};
 use tier::format::{LogFacts, Purpose};
@@ -16,6 +16,7 @@ use tier::{Source, SourceFuture, TierError};
 
 use super::policy::{Goal, Policy};
 use crate::Replicas;
+use crate::follower_starts::state_at_split_batch;
 use crate::partition::{Location, Partition, ReplicaEnds};
 
 pub(super) struct LogSource {
@@ -29,6 +30,8 @@ pub(super) struct LogSource {
     pub replicas: Arc<Replicas>,
     location: Arc<Location>,
     delete_retention_ms: i64,
+    /// The offsets of the first batch that lie below the local start, if they count as local.
+    split: Range<Offset>,
 }
 
 /// The offset below which a leader's records may be uploaded. That is the last stable offset, unless a tiered log
@@ -61,7 +64,27 @@ impl LogSource {
             replicas,
             location,
             delete_retention_ms,
+            split: Range::default(),
         }
+    }
+
+    /// After an undone trim the local start may lie inside a batch. The disk has that whole, so a sweep can upload it again.
+    pub async fn with_split_batch(&self) -> Result<Self, TierError> {
+        let ends = self.log()?.ends();
+        let mut split = Range::default();
+        if ends.tiered_start < ends.log_start && ends.log_start < ends.log_end {
+            let bytes = self.read_batches(ends.log_start..ends.log_end, 1).await.unwrap_or_default();
+            let first = Batches::new(&bytes).flatten().next();
+            split = first.map_or(split, |first| first.base_offset().min(ends.log_start)..ends.log_start);
+        }
+
+        let (partition, replicas, location) = (self.partition.clone(), self.replicas.clone(), self.location.clone());
+        Ok(Self { partition, replicas, location, split, read_bytes: AtomicU64::new(0), droppable: Vec::new(), ..*self })
+    }
+
+    /// The log has the batches and transactions of [`Self::split`] at its local start.
+    fn on_disk(&self, offsets: Range<Offset>) -> Range<Offset> {
+        if self.split.contains(&offsets.start) { self.split.end..offsets.end.max(self.split.end) } else { offsets }
     }
 
     /// Fails if the replica has moved to another directory, or no longer leads: its log may then be truncated.
@@ -119,7 +142,11 @@ impl Source for LogSource {
         Ok(LogFacts {
             purpose: self.purpose,
             start: ends.tiered_start,
-            local_start: ends.log_start,
+            local_start: if ends.log_start == self.split.end {
+                self.split.start.max(ends.tiered_start)
+            } else {
+                ends.log_start
+            },
             end: ends.log_end,
             epochs: log.epochs(),
             rewrites,
@@ -133,7 +160,7 @@ impl Source for LogSource {
 
     fn read(&self, offsets: Range<Offset>, bytes_max: usize) -> SourceFuture<'_, Bytes> {
         Box::pin(async move {
-            let bytes = self.read_batches(offsets, bytes_max).await?;
+            let bytes = self.read_batches(self.on_disk(offsets), bytes_max).await?;
             self.read_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
             Ok(bytes)
         })
@@ -167,11 +194,15 @@ impl Source for LogSource {
         if awaits_marker {
             return Err(TierError::Changed);
         }
-        log.aborted_transactions(offsets).map_err(tier_error)
+        log.aborted_transactions(self.on_disk(offsets)).map_err(tier_error)
     }
 
     fn producers_at_local_start(&self) -> SourceFuture<'_, Option<ProducerState>> {
-        Box::pin(std::future::ready(self.log().map(|log| Some(log.state_at_local_start().producers))))
+        let state = |log: &Log| match !self.split.is_empty() && log.ends().log_start == self.split.end {
+            true => state_at_split_batch(log, self.split.start),
+            false => log.state_at_local_start(),
+        };
+        Box::pin(std::future::ready(self.log().map(|log| Some(state(log).producers))))
     }
 
     fn producer_ids(&self) -> Option<BTreeSet<ProducerId>> {

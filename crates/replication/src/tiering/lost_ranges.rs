@@ -43,7 +43,8 @@ impl Tiering {
         Box::pin(asked).await.map_err(TierError::Source)?;
 
         let mut kept = shared.lock().await;
-        if Box::pin(job.uploader(&mut kept)?.give_up(&job.source, lost)).await? {
+        let source = Box::pin(job.source.with_split_batch()).await?;
+        if Box::pin(job.uploader(&mut kept)?.give_up(&source, lost)).await? {
             tracing::warn!(partition = %name, from = %lost.start, to = %lost.end, "damaged records are given up");
         }
 

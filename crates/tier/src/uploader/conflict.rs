@@ -7,6 +7,7 @@ use super::copy::{self, CopyPlan};
 use super::stored_source::StoredSource;
 use crate::error::TierError;
 use crate::format::{DiscardCause, Fit, Head, Purpose};
+use crate::lookups::first_batch;
 use crate::source::Source;
 
 impl Uploader {
@@ -23,11 +24,18 @@ impl Uploader {
         let now_ms = tier.store_time_ms()?;
         edit.head.tracked_since = edit.head.tracked_since.map(|_| (edit.head.claim, now_ms));
 
-        let (border, log_start) = (log.local_start, edit.head.log_start);
+        let (mut border, log_start) = (log.local_start, edit.head.log_start);
         let mut leads_up = log.start < border && log.purpose == Purpose::Tiered && edit.head.covers(border - 1);
         if leads_up {
             let epoch = log.epochs.epoch_for(border - 1);
             let last = tier.stored_batch(key, &edit.head, border - 1).await?;
+
+            // After an undone trim the local start may lie inside a batch, which stays if both sides have it.
+            if let Some(split) = last.filter(|last| last.end > border && border < log.end)
+                && first_batch(&source.read(border..log.end, 1).await?) == last
+            {
+                border = split.end;
+            }
             leads_up = last.is_some_and(|last| last.end == border && epoch.is_none_or(|epoch| epoch == last.epoch));
         }
         if leads_up {
@@ -48,7 +56,7 @@ impl Uploader {
         } else {
             edit.head.discard_all(DiscardCause::Conflict, now_ms);
             edit.head.purpose = log.purpose;
-            self.writer.raise_start(&mut edit, border).await?;
+            self.writer.raise_start(&mut edit, log.local_start).await?;
         }
         self.commit(edit, source, &log).await
     }

@@ -82,6 +82,15 @@ impl Uploader {
             assembly.aborted.extend(aborted);
         }
 
+        // The log knows no leader epoch below an undone trim, and followers refuse a batch with a lower one than the last.
+        if let Some(before) = before.filter(|_| log.epochs.epoch_for(entry.start()).is_none())
+            && let Some(last) = unless_lost(&|| Box::pin(tier.batch_in(key, before, before.end - 1))).await?.flatten()
+        {
+            assembly.epochs = Default::default();
+            assembly.epochs.assign(last.epoch, entry.start());
+            log.epochs.iter().for_each(|it| _ = assembly.epochs.assign(it.epoch, it.start));
+        }
+
         let mut state = None;
         if entry.end == edit.head.tiered_end {
             state = Some(match unless_lost(&|| Box::pin(tier.end_state(key, entry))).await? {

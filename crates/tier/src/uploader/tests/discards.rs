@@ -347,3 +347,36 @@ fn an_undone_switch_off_does_not_end_the_discarded_records_of_the_same_history()
         });
     }
 }
+
+#[test]
+fn the_log_keeps_its_remote_records_in_a_conflict_although_its_local_start_is_inside_a_batch() {
+    run(1, |cluster| async move {
+        let (loser, (_, mut uploader)) = (MemoryLog::default(), cluster.leader(1));
+        loser.append(3, b"common", 1);
+        let log = loser.fork();
+        uploader.upload(&loser, loser.append(1, b"loses", 1)).await.unwrap();
+        log.append(1, b"stays", 1);
+        log.0.lock().facts.local_start = Offset(3);
+
+        let head = uploader.keep_log(&log).await.unwrap();
+        assert_eq!((head.log_start, head.tiered_end), (Offset(0), Offset(4)));
+        uploader.upload(&log, log.end()).await.unwrap();
+        cluster.check(&log);
+    });
+}
+
+#[test]
+fn records_that_are_given_up_below_an_undone_trim_keep_the_leader_epoch_before_them() {
+    run(1, |cluster| async move {
+        let (log, (tier, mut uploader)) = (MemoryLog::default(), cluster.leader(1));
+        for _ in 0..3 {
+            uploader.upload(&log, log.append(1, b"a", 1)).await.unwrap();
+        }
+        log.0.lock().facts.local_start = Offset(4);
+        log.0.lock().facts.epochs.truncate_from_start(Offset(4));
+        cluster.store.lose(&KEY.object(&cluster.head().entries[1].id));
+
+        assert!(uploader.give_up(&log, &(Offset(2)..Offset(4))).await.unwrap());
+        assert_eq!(tier.stored_batch(KEY, &cluster.head(), Offset(2)).await.unwrap().unwrap().epoch.0, 1);
+    });
+}
