@@ -84,6 +84,7 @@ impl RecordRestore<'_> {
 
         if args.name.is_none() && restored.is_backed_up() {
             discards::await_backups(session, topic, planned.partitions.len()).await?;
+            Box::pin(discards::await_replicas(session, topic)).await?;
             self.check_gaps_again(selection, false).await?;
         }
         operation::start(session, &begin, env).await.map(|()| Some(selection))

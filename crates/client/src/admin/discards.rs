@@ -241,17 +241,24 @@ impl RestoredConfigs {
 /// Observes a restore until every replica has the records, or for a copy until every leader has copied them.
 pub async fn restore_progress(session: &Session, topic: &str, is_copy: bool) -> Result<Progress, Error> {
     let session = &observer(session).await?;
+    // A follower may have to begin again until it is in the ISR, so its state is read after that.
+    let partitions = topic_status::one(session, topic).await?.partitions;
     let query = DescribeTier { topic: Some(topic.to_owned()), with_followers: true, ..DescribeTier::default() };
     let replicas = Box::pin(tier_status::describe(session, query)).await?.replicas;
 
     let (mut left, mut obstacles) = (0, Vec::new());
-    for partition in topic_status::one(session, topic).await?.partitions {
+    for partition in partitions {
         let brokers = if is_copy { &[partition.leader][..] } else { &partition.replicas[..] };
         for &broker in brokers {
             let found =
                 replicas.binary_search_by_key(&(partition.index, broker), |it| (it.status.partition, it.broker));
             let reason = match found.map(|index| &replicas[index].status) {
-                Ok(status) if status.restore == Some(RestoreState::Done) && (status.is_leader || !is_copy) => continue,
+                Ok(status) if status.restore == Some(RestoreState::Done) && (status.is_leader || !is_copy) => {
+                    match partition.isr.contains(&broker) {
+                        true => continue,
+                        false => Some("It has yet to join the ISR."),
+                    }
+                }
                 Ok(status) => status.reason.as_deref().filter(|_| status.restore == Some(RestoreState::Failing)),
                 Err(_) if broker < 0 => Some("It has no leader."),
                 Err(_) => (!partition.isr.contains(&broker)).then_some("Start that broker, or move the replica."),
@@ -278,6 +285,26 @@ pub async fn await_backups(session: &Session, topic: &str, partitions: usize) ->
         if !session.backoff(deadline).await {
             let error = Error::new(format!("not all leaders of {topic} have begun its backup"));
             return Err(error.hint("`ottla tier status` says why; then repeat the command"));
+        }
+    }
+}
+
+/// Waits until all replicas of a compacted topic are in the ISR. Its restored records would not show an absent follower
+/// where it has diverged, or which tombstones it has missed.
+pub async fn await_replicas(session: &Session, topic: &str) -> Result<(), Error> {
+    let deadline = session.deadline();
+    loop {
+        let partitions = topic_status::one(session, topic).await?.partitions;
+        let absent =
+            partitions.iter().find_map(|it| Some((it.index, it.replicas.iter().find(|id| !it.isr.contains(id))?)));
+        let Some((index, broker)) = absent else { return Ok(()) };
+
+        if !session.backoff(deadline).await {
+            let error = Error::new(format!(
+                "the configs are set, but the records cannot return while broker {broker} is outside the ISR of {topic}-{index}"
+            ));
+            return Err(error
+                .hint("start that broker or move the replica, and repeat the command; `--as NAME` works without it"));
         }
     }
 }

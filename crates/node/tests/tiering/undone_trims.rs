@@ -116,6 +116,7 @@ fn a_switch_off_copies_nothing_from_a_tail_that_a_restore_has_skipped() {
 #[test]
 fn the_lost_object_of_a_batch_with_the_local_start_is_uploaded_again() {
     with_bucket(1, "", |cluster| async move {
+        sim_cluster::expect_errors(&["remote records cannot be read"]);
         cluster.create(TOPIC, &[1], TIERED).await;
         cluster.write(TOPIC, 1).await;
         trim_and_undo(&cluster, 1).await;

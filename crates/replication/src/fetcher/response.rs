@@ -72,6 +72,10 @@ impl Fetcher {
                     Some(ErrorCode::None) if self.may_skip_records(&asked, Offset(data.high_watermark)) => {
                         self.ask_for_start(asked)
                     }
+                    Some(ErrorCode::None) if self.has_missed_trim(key, &asked, Offset(data.log_start_offset)) => {
+                        self.partitions().mark_unanswered(key);
+                        repairs.push((asked, Repair::Reset { start: Offset(data.log_start_offset) }));
+                    }
                     Some(ErrorCode::OffsetMovedToTieredStorage) => self.ask_for_start(asked),
                     Some(ErrorCode::None) => match self.may_append(&asked, &data) {
                         Ok(()) => match self.append(&asked, &data, response, plan).await {
@@ -136,6 +140,15 @@ impl Fetcher {
             partitions.mark_changed(key);
         }
         Some(asked)
+    }
+
+    /// Whether a restore would let this log keep records below the leader's start, which that has not checked for
+    /// divergence. The leader refuses such a Fetch only once it knows of the restore too.
+    fn has_missed_trim(&self, key: PartitionKey, Asked { partition, position }: &Asked, leader_start: Offset) -> bool {
+        position.from == leader_start
+            && partition.is_restoring()
+            && partition.log().ends().log_start < leader_start
+            && self.partitions().in_epoch(key, position.leader_epoch).is_some_and(|it| !it.standing.is_in_isr)
     }
 
     pub(super) fn may_append(&self, asked: &Asked, data: &PartitionDataView<'_>) -> Result<(), Obstacle> {

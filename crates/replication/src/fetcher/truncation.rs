@@ -89,11 +89,12 @@ impl Fetcher {
         self.repair(diverging).await;
         let (starts, mut resets) = (self.offsets_at(connection, behind, EARLIEST).await?, Vec::new());
         // The leader's log may have changed meanwhile, so that an offset is in range again.
-        // During a restore it also refuses a log that ends at its start, if it cannot check that for divergence.
-        let is_behind = |(Asked { partition, position }, start): &(Asked, Offset)| {
-            *start > position.from || *start == position.from && partition.is_restoring()
-        };
-        for (asked, leader_start) in starts.into_iter().filter(is_behind) {
+        for (asked, leader_start) in starts.into_iter().filter(|(asked, start)| *start >= asked.position.from) {
+            // During a restore a leader refuses a log that ends at its start, if it cannot check that for divergence.
+            if leader_start == asked.position.from && !asked.partition.is_restoring() {
+                self.delay_for(&asked, "its fetch offset is out of range");
+                continue;
+            }
             tracing::info!(
                 partition = %asked.partition.name(), log_end = asked.position.from.0, log_start = leader_start.0,
                 "resetting the log to the leader's log start offset, since the leader has deleted the earlier records"

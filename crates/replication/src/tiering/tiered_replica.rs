@@ -172,7 +172,9 @@ impl TieredReplica {
         self.policy.restore?;
         let has_failed = self.conflict.is_some() || self.failure.as_ref().is_some_and(|it| *it != TierError::Changed);
         Some(match self.restored_start {
-            Some(start) if self.partition.log().ends().tiered_start <= start => RestoreState::Done,
+            Some(start) if self.partition.log().ends().tiered_start <= start && !self.partition.is_truncating() => {
+                RestoreState::Done
+            }
             _ if has_failed => RestoreState::Failing,
             _ => RestoreState::Running,
         })

@@ -304,3 +304,20 @@ fn the_list_counts_the_offsets_of_a_backup_once_that_are_trimmed_again() {
         assert_eq!(cluster.json("topic restore").await[0]["offsets"], 14);
     });
 }
+
+#[test]
+fn a_compacted_topic_gets_its_records_back_only_once_all_replicas_have_taken_the_trim() {
+    with_brokers(0, &[], async |cluster| {
+        start(&cluster, "-c cleanup.policy=compact,delete").await;
+        let all = records(&cluster, "orders").await;
+        cluster.stop(3).await;
+        cluster.expect("topic trim orders --to 5", 0, "").await;
+        assert!(cluster.run("topic restore orders").await.err.contains("while broker 3 is outside the ISR"));
+        cluster.expect("topic restore orders --as copy", 0, "").await;
+        assert_eq!(records(&cluster, "copy").await, all);
+
+        cluster.start([3]).await;
+        cluster.expect("topic restore orders", 0, "restored orders").await;
+        assert_eq!(records(&cluster, "orders").await, all);
+    });
+}
