@@ -216,7 +216,7 @@ impl RecordRestore<'_> {
         let advice =
             format!("{topic} deletes no records until `ottla topic restore {topic}` has ended, or got --cancel");
         let mut waiter = Waiter::new(advice, session, env, console);
-        waiter.until_done(None, console, || discards::restore_progress(session, topic, name.is_some())).await?;
+        waiter.until_done(None, console, || self.progress(selection, name.is_some())).await?;
 
         let Some(name) = name else {
             operation::start(session, &self.end(), env).await?;
@@ -242,6 +242,25 @@ impl RecordRestore<'_> {
         waiter.until_done(None, console, || deleted_topics::restore_progress(session, name)).await?;
         console.say(&format!("restored {name}"));
         Ok(())
+    }
+
+    /// Compaction runs from the change of the configs until the restore begins, so it may still have ruled that out.
+    async fn progress(&self, selection: Selection, is_copy: bool) -> Result<Progress, client::Error> {
+        let Self { topic, session, .. } = *self;
+        let progress = discards::restore_progress(session, topic, is_copy).await?;
+        let is_held_up = matches!(&progress, Progress::Running { obstacles, .. } if !obstacles.is_empty());
+        if is_copy || !is_held_up || !self.args.force {
+            return Ok(progress);
+        }
+
+        let current = Box::pin(discards::describe(session, Some(topic), Some(selection))).await;
+        Ok(match current.is_ok_and(|current| current.partitions.iter().any(|it| it.needs_new_name)) {
+            true => Progress::Unfinished(format!(
+                "compaction has removed tombstones after a gap, so {topic} cannot take its records back; give this restore up \
+                 with --cancel, and then add --force --as NAME"
+            )),
+            false => progress,
+        })
     }
 
     fn end(&self) -> Operation {

@@ -41,10 +41,15 @@ impl RestoreCommand {
                 _ => Duration::from_millis(1 << self.user.chance.in_range(4..13)),
             };
             self.interruptions = self.interruptions.saturating_sub(1);
-            let Err(printed) = self.run_once(limit).await else { return Ok(Outcome::Restored) };
+            let Err(printed) = self.run_once(limit).await else {
+                return Ok(if self.line.contains("--cancel") { Outcome::NeedsNewName } else { Outcome::Restored });
+            };
             output = printed;
 
-            if output.contains("add --force --as") {
+            if output.contains("with --cancel, and then") {
+                self.line = self.line.replace("--force", "--cancel");
+                continue;
+            } else if output.contains("add --force --as") || output.contains("no restore of") {
                 return Ok(Outcome::NeedsNewName);
             } else if output.contains("add --force") {
                 self.user.event_log.count("reached: a restore needs --force", 1);
