@@ -49,6 +49,7 @@ impl RestorePlan {
             store: &settings.store,
             backup_key: settings.backup_key.as_ref(),
             broker_configs: &component_settings::broker_configs(config),
+            lease: config.settings.ms("ottla.tier.lease.ms"),
         };
         Box::pin(PlannedRestore::make(env, &source, &options)).await.map(RestorePlan).map_err(StartError)
     }

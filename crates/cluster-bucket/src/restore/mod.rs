@@ -10,6 +10,7 @@ pub(crate) mod survey;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use env::objects::StoreSettings;
 use env::tls::Secret;
@@ -59,6 +60,8 @@ pub struct RestoreSource<'a> {
     pub store: &'a StoreSettings,
     pub backup_key: Option<&'a Secret>,
     pub broker_configs: &'a BrokerConfigs,
+    /// `ottla.tier.lease.ms`, by which the garbage of a new head becomes due.
+    pub lease: Duration,
 }
 
 /// What a restore will bring back. Times are by the store's clock, except those of records.
@@ -110,7 +113,8 @@ impl PlannedRestore {
             Box::pin(read_metadata(env, &backups, source, options)).await.map_err(in_store)?;
         let FoundBackup { entry, backup, loss } = found;
 
-        let tier = Tier::new(env, backups.bucket.clone(), TierSettings::default());
+        let tier =
+            Tier::new(env, backups.bucket.clone(), TierSettings { lease: source.lease, ..TierSettings::default() });
         tier.permit.saw_store_time(survey_options.now_ms);
         let failed = |error: TierError| in_store(error.to_string());
         let stored = tier.stored_topics().await.map_err(failed)?;

@@ -194,7 +194,7 @@ impl Run {
             self.watch.protect_until(recovery.deadline);
             self.committed_offset.take_if(|_| is_other_history);
             if is_other_history {
-                self.check_whole_partitions(recovery, stable_ends).await?;
+                self.check_whole_partitions(recovery).await?;
             }
             let option = if is_other_history { " --discarded-only" } else { "" };
             command = self.restore_command(Some(next_name), option, recovery);
@@ -218,13 +218,15 @@ impl Run {
     }
 
     /// A partition whose leader had not ended its uploads has returned whole, so it has nothing for a topic of discards.
-    async fn check_whole_partitions(&mut self, recovery: &mut Recovery, ends: [i64; 2]) -> Result<(), Failure> {
+    async fn check_whole_partitions(&mut self, recovery: &mut Recovery) -> Result<(), Failure> {
         for (place, end_min) in self.places().into_iter().zip(recovery.ends_min.iter_mut().flatten()) {
             let Scenario { operator, user, .. } = &mut self.scenario;
-            if ends[place.1 as usize] >= *end_min {
-                let log = within!(operator, HEALTHY_MAX, read_log(user, place, false).await)
-                    .map_err(|why| operator.failure(NOT_RESTORED, &format!("{place}: {why}")))?;
 
+            // This waits for the marker of a transaction that the restore has cut.
+            let log = within!(operator, HEALTHY_MAX, read_log(user, place, false).await)
+                .map_err(|why| operator.failure(NOT_RESTORED, &format!("{place}: {why}")))?;
+
+            if log.end >= *end_min {
                 let found = BTreeSet::from_iter(log.records());
                 let required = self.expected.required(place, i64::MAX, user.client.wall_ms());
                 if let Some((offset, _)) = required.difference(&found).find(|it| (log.start..*end_min).contains(&it.0))
