@@ -10,6 +10,8 @@ use super::{Catalog, CatalogError, CatalogFuture, LoadedTable};
 use crate::warehouse::{Content, Warehouse, catalog_key, file_name, is_own_file, split_name, table_directory};
 
 const ATTEMPTS_MAX: usize = 5;
+/// The pointer has no checksum, so a table counts as dropped only once so many reads have named the same missing file.
+const DANGLING_READS_MIN: usize = 3;
 const CACHED_BYTES_MAX: usize = 1 << 20;
 const POINTER: &str = "pointer";
 const SUFFIX: &str = ".metadata.json";
@@ -44,20 +46,20 @@ impl EmbeddedCatalog {
     /// Returns the table, and the pointer's version. A user drops a table by deleting its directory, and that leaves a
     /// pointer to a missing file.
     async fn read(&self, name: &str) -> Result<(Option<LoadedTable>, Option<Version>), String> {
-        let (key, mut dangling) = (catalog_key(name, POINTER), None);
-        for _ in 0..ATTEMPTS_MAX {
+        let (key, mut dangling) = (catalog_key(name, POINTER), Vec::<String>::new());
+        for _ in 0..=ATTEMPTS_MAX {
             let Some(pointer) = self.warehouse.object(&key).await? else { return Ok((None, None)) };
             let Some(file) = str::from_utf8(&pointer.bytes).ok().filter(|file| file.ends_with(SUFFIX)) else {
                 continue;
             };
             let version = Some(pointer.version.clone());
-            if dangling.as_deref() == Some(file) {
+            if dangling.iter().filter(|earlier| *earlier == file).count() + 1 >= DANGLING_READS_MIN {
                 return Ok((None, version));
             }
             let metadata_location = self.warehouse.url_of(&format!("{}/metadata/{file}", table_directory(name)));
             match self.warehouse.read(&metadata_location).await? {
                 // Later commits may have deleted the file since the pointer was read.
-                Content::Missing => dangling = Some(file.to_owned()),
+                Content::Missing => dangling.push(file.to_owned()),
                 content => {
                     let bytes = content.into_bytes(&metadata_location)?;
                     let (size_bytes, metadata) = (bytes.len(), self.parse(&metadata_location, bytes)?);

@@ -202,6 +202,7 @@ pub const STATEMENTS: &[&str] = &[
     "The bucket has no token from after", "The controller cannot", "the object store fail",
     "The object store is throttling", "The objects are deleted when", "The objects of the deleted topic",
     "The records are uploaded when their segment closes", "the table ", "The time of the store is unknown",
+    "The test of the object store's conditional writes did not finish",
     "This broker has not read the owner", "This broker may not write to the bucket",
     "This node could not confirm in time", "This node has not read the owner", "within ottla.tier.lag.max.ms",
     "The log cannot be read", "its marker waits for the followers", "Tiering begins only once",
