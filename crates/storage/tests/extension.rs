@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::sim::{Disk, SeededRng};
-use record::{BatchMut, Batches, LeaderEpoch, Offset};
+use record::{BatchMut, Batches, LeaderEpoch, Offset, ProducerId};
+use storage::producer_state::AbortedTransaction;
 use storage::{ExtensionError, ExtensionSource, Log, LogConfig, LogExtension, Settings};
 
 use crate::consumer::{Delivered, end, fetch, plain, transactional};
@@ -381,5 +382,29 @@ fn a_lowered_tiered_start_outlasts_a_crash_with_its_epochs() {
             assert!(replica.log.has_durable_start());
             break;
         }
+    }
+}
+
+#[test]
+fn an_aborted_transaction_without_records_needs_no_marker() {
+    let whole = Replica::with(&history());
+    for lost_marker in [25, 40] {
+        let replica = Replica::trimmed(12);
+        replica.until(|| Ok(LogExtension::prepare(&replica.log))).unwrap();
+
+        let offsets = Offset(0)..Offset(12);
+        let mut aborted = whole.log.aborted_transactions(offsets.clone()).unwrap();
+        aborted.push(AbortedTransaction { producer_id: ProducerId(9), last_offset: Offset(lost_marker), ..aborted[0] });
+        let all = history();
+        let size: usize = Batches::new(&all).flatten().take(12).map(|it| it.size_bytes()).sum();
+
+        let source = ExtensionSource { offsets, size_bytes: 0, removal_horizon: Offset::ZERO };
+        let mut extension = LogExtension::begin(&replica.log, source).unwrap();
+        extension.add(&all[..size], &aborted).unwrap();
+        while extension.add_own().unwrap() {}
+        assert_eq!(replica.until(|| extension.finish()), Ok(()));
+
+        let aborted = replica.log.aborted_transactions(Offset(0)..Offset(30)).unwrap();
+        assert_eq!(Vec::from_iter(aborted.iter().map(|it| it.last_offset.0)), [6, 9, 18]);
     }
 }

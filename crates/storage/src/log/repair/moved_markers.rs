@@ -52,6 +52,7 @@ impl SourceTransactions {
         lost: &Range<Offset>,
     ) -> Result<BTreeMap<Offset, AbortedTransaction>, RepairError> {
         let own = lost.end.max(log.ends().log_start)..log.ends().log_end;
+        let open_at_end = self.open.clone();
         if lost.is_empty() && !own.is_empty() && !self.open.is_empty() {
             let chunk = log.read_chunk_blocking(&own)?;
             chunk.views().take_while(|batch| batch.is_control()).for_each(|batch| self.apply(&batch));
@@ -62,6 +63,8 @@ impl SourceTransactions {
         for (&(id, expected), &first_offset) in &self.listed {
             let in_log = known.iter().find(|it| it.contains(id, first_offset)).map(|it| it.marker);
             match self.seen_marker((id, expected), first_offset).or(in_log) {
+                // Compaction has removed its records, so no leader writes its marker again if that is lost.
+                None if expected >= own.start && !open_at_end.contains_key(&id) => {}
                 None if !lost.is_empty() && expected >= lost.end && !has_marker(log, (id, expected))? => {
                     unmarked.push(((id, expected), first_offset));
                 }
