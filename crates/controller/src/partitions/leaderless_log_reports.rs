@@ -92,11 +92,13 @@ impl LeaderlessPartitions {
         planted!(ClearElrInOutage if last_leader.is_none() => let gives_up_disks = true);
         let has_all_disks = gives_up_disks || candidates.iter().all(|candidate| candidate.is_in_place);
         let waits_since = reports.and_then(|reports| reports.waits_since);
-        let reports = if lacks_report {
+
+        // A replica that cannot take the restored records, as on a full disk, never reports.
+        let has_restored = candidates.iter().any(|it| is_restored(it.log));
+        let is_late = reports.is_some_and(|it| it.first_reported_at + state.options.times.election_wait <= state.now);
+        let reports = if lacks_report && !(has_restored && is_late) {
             ReportState::Pending
-        } else if candidates.len() == partition.replicas.len() && has_all_disks
-            || candidates.iter().any(|it| is_restored(it.log))
-        {
+        } else if candidates.len() == partition.replicas.len() && has_all_disks || has_restored {
             ReportState::Complete
         } else if waits_since.is_some_and(|since| since + state.options.times.election_wait <= state.now) {
             ReportState::WaitOver

@@ -736,3 +736,19 @@ fn a_registry_that_has_started_without_its_older_records_loads_them_after_their_
         assert!(cluster.query(1, &subjects).await.unwrap().body.contains("int"));
     });
 }
+
+#[test]
+fn a_replica_that_cannot_take_the_records_does_not_keep_a_restored_topic_without_a_leader() {
+    for configs in [TIERED, COMPACTED] {
+        with_bucket(3, "", move |cluster| async move {
+            create_with_tail(&cluster, &[2, 3], configs).await;
+            let id = delete(&cluster).await;
+            cluster.sleep(60.0).await;
+
+            cluster.store.set_reachable(2, false);
+            run(&cluster, restore_of(id, TOPIC, false)).await.unwrap();
+            until_in_sync(&cluster, id, 2).await;
+            cluster.assert_reads(3, 0..11).await;
+        });
+    }
+}
