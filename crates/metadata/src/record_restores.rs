@@ -2,11 +2,12 @@
 //! [`OperationState`], no log start of the topic rises, so that no replica takes back what another has restored.
 
 use protocol::config_record::ConfigRecord;
-use record::TopicId;
+use record::{LeaderEpoch, TopicId};
 
-use crate::OperationState;
+use crate::{OperationState, PartitionId, Topic, partition_ends};
 
 pub(crate) const RESTORING: &str = "tier.restoring.";
+pub(crate) const RESTORE_EPOCHS: &str = "tier.restore-epochs.";
 const DISCARDED_ONLY: &str = "discarded";
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -30,9 +31,21 @@ impl RecordRestore {
         };
         OperationState::record(&format!("{RESTORING}{topic}"), restore.map(text).as_deref())
     }
+
+    /// Builds the records that note the leader epochs which follow a restore in place.
+    pub fn epoch_records(topic: &Topic) -> Vec<ConfigRecord> {
+        let epochs = topic.partitions.iter().map(|(index, it)| ((topic.id, index), i64::from(it.leader_epoch.0) + 1));
+        partition_ends::records(RESTORE_EPOCHS, epochs)
+    }
 }
 
 impl OperationState {
+    /// The first leader epoch after the partition's last restore in place. It formats no key unless a topic has had one.
+    pub fn epoch_after_restore(&self, id: PartitionId) -> Option<LeaderEpoch> {
+        self.with_prefix(RESTORE_EPOCHS).next()?;
+        partition_ends::find(self, RESTORE_EPOCHS, id)?.try_into().ok().map(LeaderEpoch)
+    }
+
     pub fn record_restore(&self, topic: TopicId) -> Option<RecordRestore> {
         let mut fields = self.get(&format!("{RESTORING}{topic}"))?.split(' ');
         Some(RecordRestore {

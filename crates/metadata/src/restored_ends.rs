@@ -33,7 +33,7 @@ impl RestoredEnds<'_> {
         }
 
         let prefix = format!("{PREFIX}{}.", self.epoch.0);
-        partition_ends::find(&self.image.operations, &prefix, (topic, index)).unwrap_or(Offset::ZERO)
+        partition_ends::find(&self.image.operations, &prefix, (topic, index)).map_or(Offset::ZERO, Offset)
     }
 }
 
@@ -65,7 +65,7 @@ pub fn records(image: &Image, epoch: LeaderEpoch, ends: &BTreeMap<PartitionId, O
         records.push(OperationState::record(&format!("{PREFIX}{}.{}.{DELETED}", epoch.0, kept.id), Some("")));
     }
 
-    let ends = ends.iter().map(|(id, end)| (*id, *end)).filter(|(_, end)| end.0 > 0);
+    let ends = ends.iter().map(|(id, end)| (*id, end.0)).filter(|(_, end)| *end > 0);
     records.extend(partition_ends::records(&format!("{PREFIX}{}.", epoch.0), ends));
     records
 }

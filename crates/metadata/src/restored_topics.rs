@@ -2,12 +2,15 @@
 //! so the entries `tier.restored.<topic id>` and `tier.ends.<topic id>.<run>` stay as long as the topic.
 
 use protocol::config_record::ConfigRecord;
-use record::{LeaderEpoch, Offset, TopicId};
+use record::{LeaderEpoch, Offset, OffsetAndEpoch, TopicId};
 
+use crate::record_restores::RESTORE_EPOCHS;
 use crate::{OperationState, PartitionId, partition_ends};
 
 pub(crate) const RESTORED: &str = "tier.restored.";
 const ENDS: &str = "tier.ends.";
+/// This entry outlasts another deletion, since the topic may return from that too.
+const RENAMED: &str = "tier.renamed.";
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct RestoredTopic {
@@ -22,8 +25,13 @@ impl RestoredTopic {
     pub fn records(&self, id: TopicId, ends: &[Offset]) -> Vec<ConfigRecord> {
         let value = format!("{} {}", self.epoch.0, self.restored_ms);
         let mut records = vec![OperationState::record(&format!("{RESTORED}{id}"), Some(&value))];
-        records.extend(partition_ends::records(ENDS, (0..).zip(ends).map(|(index, end)| ((id, index), *end))));
+        records.extend(partition_ends::records(ENDS, (0..).zip(ends).map(|(index, end)| ((id, index), end.0))));
         records
+    }
+
+    /// Builds the record that says that the batches up to this leader epoch may have been produced under another name.
+    pub fn rename_record(id: TopicId, epoch: LeaderEpoch) -> ConfigRecord {
+        OperationState::record(&format!("{RENAMED}{id}"), Some(&epoch.0.to_string()))
     }
 }
 
@@ -35,17 +43,29 @@ impl OperationState {
 
     /// The epoch of the restore and the end at which the partition has returned, unless it was added later.
     pub fn restored_partition(&self, id: PartitionId) -> Option<(LeaderEpoch, Offset)> {
-        Some((self.restored_topic(id.0)?.epoch, partition_ends::find(self, ENDS, id)?))
+        Some((self.restored_topic(id.0)?.epoch, Offset(partition_ends::find(self, ENDS, id)?)))
     }
 
     /// The end is 0 for a partition that came back empty, or did not come back.
     pub fn end_of_restored(&self, id: PartitionId) -> Offset {
-        partition_ends::find(self, ENDS, id).unwrap_or(Offset::ZERO)
+        partition_ends::find(self, ENDS, id).map_or(Offset::ZERO, Offset)
+    }
+
+    /// The bounds of the batches that the partition has taken over from a topic of another name.
+    pub fn renamed_at(&self, id: PartitionId) -> Option<OffsetAndEpoch> {
+        self.with_prefix(RENAMED).next()?;
+        let epoch = LeaderEpoch(self.get(&format!("{RENAMED}{}", id.0))?.parse().ok()?);
+        let offset = self.restored_topic(id.0).map_or(Offset(i64::MAX), |_| self.end_of_restored(id));
+        Some(OffsetAndEpoch { offset, epoch })
+    }
+
+    pub fn forget_rename(&self, id: TopicId) -> Vec<ConfigRecord> {
+        self.deletions(&format!("{RENAMED}{id}"))
     }
 
     /// Builds the records that delete the entries of a restored topic.
     pub fn forget_restored_topic(&self, id: TopicId) -> Vec<ConfigRecord> {
-        [RESTORED, ENDS].iter().flat_map(|prefix| self.deletions(&format!("{prefix}{id}"))).collect()
+        [RESTORED, ENDS, RESTORE_EPOCHS].iter().flat_map(|prefix| self.deletions(&format!("{prefix}{id}"))).collect()
     }
 }
 

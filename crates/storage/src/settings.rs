@@ -244,6 +244,8 @@ pub struct LogConfig {
     /// `max.compaction.lag.ms`. `segment_ms` must not exceed it.
     pub compaction_lag_ms_max: i64,
     pub producer_expiration_ms: i64,
+    /// The batches below this offset and up to this leader epoch were produced to a topic of another name.
+    pub renamed_at: Option<record::OffsetAndEpoch>,
 }
 
 impl Default for LogConfig {
@@ -265,6 +267,7 @@ impl Default for LogConfig {
             compaction_lag_ms_min: 0,
             compaction_lag_ms_max: i64::MAX,
             producer_expiration_ms: 24 * 3600 * 1000,
+            renamed_at: None,
         }
     }
 }

@@ -252,7 +252,7 @@ impl Ottla {
         let base = self.producers.end();
         let append_time = validated.log_append_time.map_or(-1, |time| time.0);
         if let Some(producer) = &validated.producer {
-            match self.producers.check_client(producer, base, None) {
+            match self.producers.check_client(producer, base, None, Offset::ZERO) {
                 Ok(ProducerCheck::Append) => {}
                 Ok(ProducerCheck::Duplicate(original)) => {
                     let (first, last) = (original.first_offset().0, original.last_offset.0);

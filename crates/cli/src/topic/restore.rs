@@ -135,6 +135,13 @@ impl Restore {
         let action =
             format!("restore {}{}", deleted.topic, self.name.as_ref().map_or(String::new(), |it| format!(" as {it}")));
         let mut plan = TopicPlan { action, deleted, operation: &operation, warnings: Vec::new() };
+        if *name != deleted.topic {
+            plan.warnings.push(format!(
+                "The topic keeps its id, so a Java producer that has written to {} may stall for minutes if it turns to {name}. \
+                 Restart it first.",
+                deleted.topic
+            ));
+        }
         if !plan.approve(&self.plan, session, env, console).await? {
             return Ok(());
         }

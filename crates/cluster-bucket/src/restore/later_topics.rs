@@ -2,8 +2,10 @@
 //! heads give their names, and what the survey needs to keep those records. The other unknown ones stay as strays.
 use std::collections::BTreeMap;
 
-use metadata::{Image, Partition, Replicas, directory_id};
-use record::{BrokerId, TopicId};
+use metadata::restored_topics::RestoredTopic;
+use metadata::{Image, PARTITION_EPOCH_GAP, Partition, Replicas, directory_id};
+use protocol::config_record::ConfigRecord;
+use record::{BrokerId, LeaderEpoch, TopicId};
 use tier::format::{Claim, Head};
 use tier::{StoredTopic, Tier, TierError};
 
@@ -27,6 +29,8 @@ pub(super) struct LaterTopics {
     pub strays: Vec<StrayTopic>,
     /// The highest generation and leader epoch in their heads.
     pub claim: Claim,
+    /// The records for the added topics that may be copies of others.
+    pub renames: Vec<ConfigRecord>,
 }
 
 impl LaterTopics {
@@ -41,7 +45,7 @@ impl LaterTopics {
         for (&id, topic) in stored {
             let mut indexes = Vec::from_iter(topic.partitions.iter().copied());
             indexes.retain(|index| image.topics.partition((id, *index)).is_none());
-            let (stray, uploaded_ms) = later.read_heads(tier, id, &indexes).await?;
+            let (stray, uploaded_ms, epoch) = later.read_heads(tier, id, &indexes).await?;
             let is_known = image.topics.by_id(id).is_some();
             if stray.partitions == 0 {
                 continue;
@@ -57,6 +61,11 @@ impl LaterTopics {
                 Some(last) => {
                     let partitions = add_partitions(image, &stray, last);
                     later.added.push(StrayTopic { partitions, ..stray });
+
+                    // Only a restore gives a new topic such an epoch.
+                    if !is_known && epoch.0 >= PARTITION_EPOCH_GAP / 2 {
+                        later.renames.push(RestoredTopic::rename_record(id, epoch));
+                    }
                 }
                 None => later.strays.push(stray),
             }
@@ -64,18 +73,25 @@ impl LaterTopics {
         Ok(later)
     }
 
-    /// Counts the partitions that have records or a lost head, and returns the time of their last upload too.
-    async fn read_heads(&mut self, tier: &Tier, id: TopicId, indexes: &[i32]) -> Result<(StrayTopic, i64), TierError> {
+    /// Counts the partitions that have records or a lost head, and returns the time of their last upload and their highest
+    /// leader epoch too.
+    async fn read_heads(
+        &mut self,
+        tier: &Tier,
+        id: TopicId,
+        indexes: &[i32],
+    ) -> Result<(StrayTopic, i64, LeaderEpoch), TierError> {
         let mut stray = StrayTopic { id, name: String::new(), partitions: indexes.len() };
-        let mut uploaded_ms = i64::MIN;
+        let (mut uploaded_ms, mut epoch) = (i64::MIN, LeaderEpoch::NONE);
         let mut visit = |_, head: &Head| {
             self.claim = highest(self.claim, head.claim);
             stray.partitions -= usize::from(head.entries.is_empty());
             stray.name.clone_from(&head.topic_name);
             uploaded_ms = uploaded_ms.max(head.uploaded_ms);
+            epoch = epoch.max(head.claim.leader_epoch);
         };
         tier.visit_heads(id, indexes, &mut visit).await?;
-        Ok((stray, uploaded_ms))
+        Ok((stray, uploaded_ms, epoch))
     }
 }
 

@@ -121,6 +121,7 @@ impl PlannedRestore {
         let since_ms = if options.at_ms.is_some() { i64::MAX } else { entry.written_ms };
         let later =
             Box::pin(LaterTopics::add_to(&mut metadata.image, &tier, &stored, since_ms)).await.map_err(failed)?;
+        later.renames.into_iter().for_each(|record| metadata.apply(record));
         if let Some(name) = options.stopped_at_gap.iter().find(|name| metadata.image.topics.by_name(name).is_none()) {
             return Err(format!(
                 "--stop-at-gap names {name:?}, which is no topic of the backup. The plan without it lists them"

@@ -43,6 +43,7 @@ pub(super) fn keep(
 
     let is_tiered = state.image.configs.of(&Resource::topic(&topic.name)).is_some_and(is_tiered);
     if !operations.has_bucket() || !has_store(&state.options.broker_configs) && !is_tiered {
+        records.extend(operations.forget_rename(topic.id));
         return Ok(records);
     }
     records.push(DeletedTopic { id: topic.id, name: topic.name.to_string(), since_ms: None }.record());
@@ -128,7 +129,11 @@ pub fn take_steps(state: &ControllerState, steps: &[DeletionStep]) -> Decision<b
     for DeletionStep { id, to, .. } in steps.iter().filter(|step| applies(step)) {
         draft.push(to.as_ref().map_or_else(|| DeletedTopic::tombstone(*id), DeletedTopic::record));
         if to.as_ref().is_none_or(DeletedTopic::is_purging) {
-            operations.forget_kept_topic(*id).into_iter().for_each(|record| draft.push(record));
+            operations
+                .forget_kept_topic(*id)
+                .into_iter()
+                .chain(operations.forget_rename(*id))
+                .for_each(|record| draft.push(record));
         }
     }
     Decision { draft, response: steps.iter().all(applies), note: None }

@@ -75,6 +75,9 @@ pub fn restore(state: &ControllerState, wanted: &TopicRestore) -> Result<(ImageD
     let configs = choose_configs(state, wanted, &mut warnings)?;
     let (assignments, is_pinned) = assign(state, wanted, &mut warnings).map_err(reason)?;
 
+    let is_copy = kept.as_ref().is_some_and(|kept| kept.source.is_some());
+    let keeps_name = operations.deleted_topic(*id).is_some_and(|deleted| deleted.name == *name);
+
     // A replica that has missed the deletion may have epochs that no head has seen.
     let highest = kept.iter().map(KeptTopic::final_epoch).fold(stored.epoch, LeaderEpoch::max);
     let epoch = highest.0.checked_add(PARTITION_EPOCH_GAP).filter(|epoch| *epoch < i32::MAX - PARTITION_EPOCH_GAP);
@@ -82,7 +85,8 @@ pub fn restore(state: &ControllerState, wanted: &TopicRestore) -> Result<(ImageD
 
     let topic = TopicRecord { name: name.clone(), topic_id: Uuid(id.0), ..Default::default() };
     let mut records = vec![MetadataRecord::from(topic), DeletedTopic::tombstone(*id).into()];
-    let restored = RestoredTopic { epoch, restored_ms: state.wall_ms }.records(*id, &stored.ends);
+    let mut restored = RestoredTopic { epoch, restored_ms: state.wall_ms }.records(*id, &stored.ends);
+    restored.extend((is_copy || !keeps_name).then(|| RestoredTopic::rename_record(*id, epoch)));
     let own = configs.iter().map(|(key, value)| config_record(&Resource::topic(name), Some(*id), key, Some(value)));
     records.extend(operations.forget_kept_topic(*id).into_iter().chain(restored).chain(own).map(Into::into));
     for (index, replicas) in (0..).zip(assignments) {

@@ -10,6 +10,7 @@ mod inherited_configs;
 mod keys;
 mod metrics;
 mod reads;
+mod renamed_topics;
 mod repairs;
 mod replicas;
 mod reported_elsewhere;

@@ -372,8 +372,10 @@ impl Replicas {
     }
 
     fn log_config(&self, topic: &Topic, name: &TopicPartition, config: &TopicConfig) -> LogConfig {
-        let config = topic_config::log_config_of(name, &self.rollback.restrict(topic.id, config));
-        match restore_of(&self.image(), topic).is_some() {
+        let image = self.image();
+        let mut config = topic_config::log_config_of(name, &self.rollback.restrict(topic.id, config));
+        config.renamed_at = image.operations.renamed_at((topic.id, name.partition));
+        match restore_of(&image, topic).is_some() {
             true => LogConfig { retention_ms: -1, retention_bytes: -1, ..config },
             false => config,
         }

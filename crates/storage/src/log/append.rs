@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use planted_bugs::planted;
-use record::{BatchError, Batches, LeaderEpoch, Offset, Timestamp};
+use record::{BatchError, Batches, LeaderEpoch, Offset, ProducerId, Timestamp};
 
 use super::state::{LockedLogState, index_settings};
 use super::{AppendGate, Log, LogState};
@@ -279,7 +279,7 @@ fn check_producer(state: &LogState, batch: &Validated, offset: Offset) -> Result
     if producer.transactional
         && let Origin::Verified { guard, .. } = batch.origin
         && !state.producers.has_open_transaction(producer.id, producer.epoch)
-        && state.producers.duplicate_of(producer).is_none()
+        && state.producers.duplicate_of(producer, state.sequences_start()).is_none()
     {
         state.producers.check_epoch(producer, offset)?;
         if !state.verifications.holds(producer.id, guard) {
@@ -290,7 +290,12 @@ fn check_producer(state: &LogState, batch: &Validated, offset: Offset) -> Result
         state.producers.check_coordinator(producer, offset)?;
         return Ok(None);
     }
-    match state.producers.check_client(producer, offset, state.verifications.of(producer.id))? {
+    match state.producers.check_client(
+        producer,
+        offset,
+        state.verifications.of(producer.id),
+        state.sequences_start(),
+    )? {
         ProducerCheck::Append => Ok(None),
         ProducerCheck::Duplicate(original) => Ok(Some(AppendedBatch {
             base_offset: original.first_offset(),
@@ -303,6 +308,21 @@ fn check_producer(state: &LogState, batch: &Validated, offset: Offset) -> Result
             is_duplicate: true,
             adds_state: false,
         })),
+    }
+}
+
+impl LogState {
+    /// A producer numbers its batches by topic name, so those from before a restore under a new name say nothing about its
+    /// next one. After an unclean election the log may have continued below the offset of that restore.
+    fn sequences_start(&self) -> Offset {
+        let Some(renamed) = self.config().renamed_at else { return Offset::ZERO };
+        let later = self.epochs.iter().find(|it| it.epoch > renamed.epoch);
+        later.map_or(renamed.offset, |later| later.start.min(renamed.offset))
+    }
+
+    /// Whether the producer may begin at any sequence number.
+    pub(crate) fn is_new_producer(&self, id: ProducerId) -> bool {
+        self.producers.producer(id).is_none_or(|entry| entry.ends_below(self.sequences_start()))
     }
 }
 

@@ -125,7 +125,7 @@ impl Log {
         }
 
         let mut state = self.state();
-        if !batch.transactional && !batch.first_sequence.is_none() && state.producers.producer(batch.id).is_none() {
+        if !batch.transactional && !batch.first_sequence.is_none() && state.is_new_producer(batch.id) {
             state.verifications.begin(batch, false, &self.shared.producer_memory);
         }
     }

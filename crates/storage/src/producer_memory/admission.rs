@@ -46,7 +46,7 @@ impl Log {
         let entry = state.producers.producer(batch.id);
         let begins_transaction = batch.transactional && entry.is_none_or(|entry| entry.txn_first_offset.is_none());
         let has_aborted = || aborted.iter().rev().take(FEW).any(|aborted| aborted.producer_id == batch.id);
-        let adds_state = entry.is_none() || begins_transaction && has_aborted();
+        let adds_state = state.is_new_producer(batch.id) || begins_transaction && has_aborted();
 
         // Consumers need every aborted transaction, and an abort cannot be refused, so the transaction must be.
         if begins_transaction && aborted.len() >= FEW {

@@ -65,31 +65,32 @@ pub enum ProducerError {
 const VERSION_UNKNOWN: i16 = -1;
 
 impl ProducerState {
-    /// Validates a client's batch that would be appended at `offset`.
+    /// Validates a client's batch that would be appended at `offset`. Sequence numbers count only from `sequences_start` on.
     pub fn check_client(
         &self,
         batch: &ProducerBatch,
         offset: Offset,
         verification: Option<Verification>,
+        sequences_start: Offset,
     ) -> Result<ProducerCheck, ProducerError> {
-        if let Some(original) = self.duplicate_of(batch) {
+        if let Some(original) = self.duplicate_of(batch, sequences_start) {
             return Ok(ProducerCheck::Duplicate(original));
         }
         let unknown = ProducerEntry::default();
         let entry = self.producer(batch.id).unwrap_or(&unknown);
         check_epoch(entry, batch, offset)?;
-        check_sequence(entry, batch, offset, verification)?;
+        check_sequence(if entry.ends_below(sequences_start) { &unknown } else { entry }, batch, offset, verification)?;
         check_transaction(entry, batch, offset)?;
         Ok(ProducerCheck::Append)
     }
 
     /// Returns the earlier batch with the same sequence numbers, if it is among the producer's last five. Transactional
     /// offset commits have no sequence numbers, and are never duplicates.
-    pub fn duplicate_of(&self, batch: &ProducerBatch) -> Option<BatchMetadata> {
+    pub fn duplicate_of(&self, batch: &ProducerBatch, sequences_start: Offset) -> Option<BatchMetadata> {
         if batch.first_sequence == Sequence::NONE {
             return None;
         }
-        self.producer(batch.id)?.duplicate_of(batch.epoch, batch.first_sequence, batch.last_sequence)
+        self.producer(batch.id)?.duplicate_of(batch, sequences_start)
     }
 
     /// Checks only the producer epoch, so that a fenced producer is rejected before its transaction is verified.

@@ -5,6 +5,8 @@ use std::time::Duration;
 use env::Instant;
 use record::{Offset, ProducerEpoch, Sequence, Timestamp};
 
+use super::ProducerBatch;
+
 /// The most batches that a client may have in flight, so that any retry is recognized
 /// (`ProducerStateEntry.NUM_BATCHES_TO_RETAIN`).
 pub const BATCHES_MAX: usize = 5;
@@ -126,12 +128,20 @@ impl ProducerEntry {
         self.idle_since = IdleSince::default();
     }
 
-    /// Finds the retained batch with exactly this epoch and these sequence numbers.
-    pub(super) fn duplicate_of(&self, epoch: ProducerEpoch, first: Sequence, last: Sequence) -> Option<BatchMetadata> {
-        if epoch != self.epoch {
+    /// Whether the entry has batches, and all lie below this offset.
+    pub(crate) fn ends_below(&self, offset: Offset) -> bool {
+        self.batches().last().is_some_and(|last| last.last_offset < offset)
+    }
+
+    /// Finds the retained batch from offset `start` on with exactly this epoch and these sequence numbers.
+    pub(super) fn duplicate_of(&self, batch: &ProducerBatch, start: Offset) -> Option<BatchMetadata> {
+        if batch.epoch != self.epoch {
             return None;
         }
-        self.batches().iter().find(|batch| batch.first_sequence() == first && batch.last_sequence == last).copied()
+        let mut retained = self.batches().iter().filter(|it| it.last_offset >= start);
+        retained
+            .find(|it| it.first_sequence() == batch.first_sequence && it.last_sequence == batch.last_sequence)
+            .copied()
     }
 
     pub(super) fn add(&mut self, epoch: ProducerEpoch, batch: BatchMetadata) {

@@ -37,7 +37,7 @@ impl Log {
     ) -> Result<(i64, i64), ProducerError> {
         let first = self.state.end();
         let last = first + i64::from(records - 1);
-        match self.state.check_client(&batch, first, verification)? {
+        match self.state.check_client(&batch, first, verification, Offset::ZERO)? {
             ProducerCheck::Append => {
                 self.state.apply_batch(&batch, first, last, Timestamp(first.0 * 10));
                 Ok((first.0, last.0))
