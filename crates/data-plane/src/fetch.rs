@@ -225,6 +225,10 @@ fn note_follower(call: &Call, follower: Follower, targets: &mut [PartitionFetch]
             let (from, log_start, log_end) = (target.from(), target.log_start(), fetched.log_end);
             let leader_epoch = fetched.leader_epoch;
             let fetch = FollowerFetch { follower: id, broker_epoch, leader_epoch, from, log_start, log_end, at };
+            if partition.has_follower_missed_restore(&fetch, target.last_fetched_epoch(), fetched.log_start) {
+                (target.read, target.needs_read) = (Err(ErrorCode::OffsetOutOfRange), false);
+                continue;
+            }
             replicas.follower_fetched(partition, &fetch);
             target.limit_again(call, follower, at);
         }

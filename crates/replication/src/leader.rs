@@ -336,6 +336,16 @@ impl Leader {
         })
     }
 
+    /// Whether this is the first Fetch of a process whose replica is neither in the ISR nor in the ELR. The metadata may
+    /// have yet to show that the broker has restarted.
+    pub(crate) fn is_returning(&self, fetch: &FollowerFetch) -> bool {
+        self.followers.iter().find(|follower| follower.id == fetch.follower).is_some_and(|follower| {
+            let is_first = follower.safe_end.is_none() || follower.broker_epoch != fetch.broker_epoch;
+            let is_electable = self.isr.contains(&follower.id) || follower.is_in_elr;
+            is_first && !is_electable || fetch.broker_epoch > self.brokers.epoch_of(follower.id)
+        })
+    }
+
     pub(crate) fn copy_progress(&mut self, id: BrokerId) -> Option<&mut CopyProgress> {
         let follower = self.followers.iter_mut().find(|follower| follower.id == id)?;
         Some(follower.copy_progress.get_or_insert_default())

@@ -31,6 +31,7 @@ mod leader_restart;
 mod leader_role;
 mod load;
 mod log_start_guard;
+mod missed_restore;
 mod read;
 mod remote_read;
 mod skipped_records;

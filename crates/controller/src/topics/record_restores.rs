@@ -89,6 +89,10 @@ pub fn end_record_restore(state: &ControllerState, topic: &str) -> Result<ImageD
     let mut draft = ImageDraft::of(&state.image);
     let Some(restore) = state.image.operations.record_restore(topic.id) else { return Ok(draft) };
 
+    if restore.copy.is_none() {
+        RecordRestore::epoch_records(topic).into_iter().for_each(|record| draft.push(record));
+    }
+
     // A late Fetch response may still have the leader's old log start offset. A new leader epoch makes followers ignore it.
     for (partition_id, partition) in topic.partitions.iter().filter(|_| restore.copy.is_none()) {
         if let Some(leader) = partition.leader {

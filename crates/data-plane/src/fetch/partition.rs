@@ -91,6 +91,10 @@ impl PartitionFetch {
         Offset(self.request.log_start_offset)
     }
 
+    pub fn last_fetched_epoch(&self) -> Option<LeaderEpoch> {
+        (self.request.last_fetched_epoch >= 0).then_some(LeaderEpoch(self.request.last_fetched_epoch))
+    }
+
     pub fn size_bytes(&self) -> u64 {
         self.chunks.iter().map(Chunk::len).sum()
     }
@@ -153,7 +157,7 @@ impl PartitionFetch {
             minimum_one,
             visibility: reader.visibility,
             leader_epoch: known(self.request.current_leader_epoch),
-            last_fetched_epoch: known(self.request.last_fetched_epoch),
+            last_fetched_epoch: self.last_fetched_epoch(),
         }
     }
 

@@ -25,7 +25,7 @@ pub(super) struct Asked {
 /// How a log is made to fit its leader's.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Repair {
-    /// The log is emptied, since it ends below the leader's removal horizon.
+    /// The log is emptied, since it ends below the leader's removal horizon, or has missed a restore.
     CopyAgain { start: Offset, sets_aside: bool },
     /// The log ends below the leader's log start offset.
     Reset { start: Offset },
@@ -88,10 +88,25 @@ impl Fetcher {
         }
         self.repair(diverging).await;
         let (starts, mut resets) = (self.offsets_at(connection, behind, EARLIEST).await?, Vec::new());
-        // The leader's log may have changed meanwhile, so that an offset is in range again.
-        for (asked, leader_start) in starts.into_iter().filter(|(asked, start)| *start >= asked.position.from) {
+        for (asked, leader_start) in starts {
+            let Asked { partition, position } = &asked;
+            if partition.has_missed_restore(position, leader_start) {
+                tracing::warn!(
+                    partition = %partition.name(), log_start = position.log_start.0, leader_start = leader_start.0,
+                    "this replica is emptied and copied again, since it lacks records that a restore has brought back"
+                );
+                let sets_aside = partition.log().ends().log_start < position.from;
+                resets.push((asked, Repair::CopyAgain { start: leader_start, sets_aside }));
+                continue;
+            }
+
+            // The leader's log may have changed meanwhile, so that an offset is in range again.
+            if leader_start < position.from && leader_start >= position.log_start {
+                continue;
+            }
+
             // During a restore a leader refuses a log that ends at its start, if it cannot check that for divergence.
-            if leader_start == asked.position.from && !asked.partition.is_restoring() {
+            if leader_start < position.from || leader_start == position.from && !partition.is_restoring() {
                 self.delay_for(&asked, "its fetch offset is out of range");
                 continue;
             }

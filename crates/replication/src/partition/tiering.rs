@@ -8,6 +8,7 @@ use tier::Tier;
 use tier::format::PartitionKey;
 
 use super::Partition;
+use super::missed_restore::LastRestore;
 use super::skipped_records::SuspectOffsets;
 
 #[derive(Default)]
@@ -15,6 +16,7 @@ pub(super) struct TierLink {
     tier: OnceLock<Arc<Tier>>,
     tiered_end: AtomicI64,
     is_restoring: AtomicBool,
+    pub last_restore: LastRestore,
     /// See [`tier::format::LogFacts::compared_end`].
     compared_end: AtomicI64,
     pub suspects: Mutex<Option<Box<SuspectOffsets>>>,

@@ -192,6 +192,7 @@ impl Replicas {
         }
         self.has_had_relaxed_logs.fetch_or(config.durability == Durability::Relaxed, Ordering::Relaxed);
         partition.set_restoring(restore_of(image, topic).is_some_and(|restore| restore.copy.is_none()));
+        partition.note_last_restore(image.operations.epoch_after_restore((topic.id, index)), wanted, self.node_id);
         partition.note_elections(wanted);
         let now = self.env.clock.now();
         self.load_reporter.track(&partition, wanted, self.node_id, now);

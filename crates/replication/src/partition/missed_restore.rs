@@ -1,0 +1,58 @@
+//! Keeps a log out of the ISR that has taken a trim and missed its restore, such as a disk's snapshot or a stray that is
+//! moved back. As the leader it would pass its log start offset on to all replicas. So its leader responds with
+//! OFFSET_OUT_OF_RANGE, and it is copied again.
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+
+use record::{BrokerId, LeaderEpoch, Offset};
+
+use super::{FetchPosition, Partition, Role};
+use crate::damaged_replicas::is_damaged;
+use crate::leader::FollowerFetch;
+
+#[derive(Default)]
+pub(super) struct LastRestore {
+    /// The first leader epoch after it, or 0 if the partition has had none.
+    next_epoch: AtomicI32,
+    /// Whether this replica is in the ISR or the ELR, so that it must keep its log.
+    is_electable: AtomicBool,
+}
+
+impl Partition {
+    pub(crate) fn note_last_restore(
+        &self,
+        next_epoch: Option<LeaderEpoch>,
+        assignment: &metadata::Partition,
+        node: BrokerId,
+    ) {
+        let is_electable = assignment.isr.contains(&node) || assignment.elr.contains(&node);
+        self.tier.last_restore.is_electable.store(is_electable, Ordering::Release);
+        self.tier.last_restore.next_epoch.store(next_epoch.map_or(0, |epoch| epoch.0), Ordering::Release);
+    }
+
+    /// Whether the leader must refuse this Fetch. A damaged one does not, since it may need the follower's records.
+    #[inline]
+    pub fn has_follower_missed_restore(
+        &self,
+        fetch: &FollowerFetch,
+        last_epoch: Option<LeaderEpoch>,
+        start: Offset,
+    ) -> bool {
+        fetch.log_start > start && self.precedes_restore(last_epoch) && self.is_returning(fetch) && !is_damaged(self)
+    }
+
+    /// Whether this follower must be copied again, after its leader has refused this position.
+    pub(crate) fn has_missed_restore(&self, position: &FetchPosition, leader_start: Offset) -> bool {
+        position.log_start > leader_start
+            && self.precedes_restore(position.last_epoch)
+            && !self.tier.last_restore.is_electable.load(Ordering::Acquire)
+    }
+
+    /// A log with later records has passed this check, so it is its own retention that has put it ahead of its leader.
+    fn precedes_restore(&self, last_epoch: Option<LeaderEpoch>) -> bool {
+        last_epoch.map_or(0, |epoch| epoch.0.max(0)) < self.tier.last_restore.next_epoch.load(Ordering::Acquire)
+    }
+
+    fn is_returning(&self, fetch: &FollowerFetch) -> bool {
+        matches!(&*self.role.lock(), Role::Leader(leader) if leader.is_returning(fetch))
+    }
+}
