@@ -15,6 +15,10 @@ pub struct ReadReplica {
     pub topic_id: [u8; 16],
     pub partition: i32,
     pub offset: i64,
+    /// The asking log's earliest leader epoch with its start offset, if that lies above `offset`. A log that may have
+    /// diverged responds only if it has this record too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub earliest_epoch: Option<(i32, i64)>,
 }
 
 impl Query for ReadReplica {

@@ -10,10 +10,15 @@ use super::deleted_topics::{delete, restore_of, run, until_in_sync};
 use super::fixture::*;
 use super::incomplete_copies::stored_key;
 
+const COMPACTED: &str = "cleanup.policy=compact,delete min.compaction.lag.ms=86400000";
 const OFF: &str = "remote.storage.enable=false remote.log.delete.on.disable=true";
 
 async fn trim_and_undo(cluster: &BucketCluster, offset: i64) {
     cluster.delete_records(offset).await;
+    undo(cluster).await;
+}
+
+async fn undo(cluster: &BucketCluster) {
     let (topic, (name, configs, selection)) = (TOPIC.to_owned(), Default::default());
     run(cluster, TopicOperation::RestoreRecords { topic, name, configs, selection }).await.unwrap();
     cluster.until_it_is(true, |it| it.partition().isr.iter().all(|id| it.offsets(id.0)[0] == 0)).await;
@@ -107,8 +112,11 @@ fn a_switch_off_copies_nothing_from_a_tail_that_a_restore_has_skipped() {
             assert_eq!((cluster.partition().leader, cluster.offsets(1)), (Some(BrokerId(1)), [0, 5, 6]));
 
             cluster.configure(OFF).await;
-            cluster.until_it_is([[1, 1, 6]; 2], |it| [it.offsets(1), it.offsets(2)]).await;
-            cluster.assert_reads(1, 1..6).await;
+
+            // Nothing shows where the stray has diverged below an undone trim, so only the bucket keeps those records.
+            let start = if has_undone_trim { 5 } else { 1 };
+            cluster.until_it_is([[start, start, 6]; 2], |it| [it.offsets(1), it.offsets(2)]).await;
+            cluster.assert_reads(1, start..6).await;
         });
     }
 }
@@ -140,7 +148,7 @@ fn the_lost_object_of_a_batch_with_the_local_start_is_uploaded_again() {
 
 #[test]
 fn a_follower_that_has_missed_the_trim_keeps_no_diverged_records_below_it() {
-    for configs in [TIERED, "cleanup.policy=compact,delete min.compaction.lag.ms=86400000"] {
+    for configs in [TIERED, COMPACTED] {
         // The follower returns before the leader has its records back, or after that.
         for is_early in [false, true] {
             with_bucket(3, "", move |mut cluster| async move {
@@ -178,4 +186,70 @@ fn a_follower_that_has_missed_the_trim_keeps_no_diverged_records_below_it() {
             });
         }
     }
+}
+
+#[test]
+fn a_replica_that_has_missed_the_restore_does_not_repeat_the_trim_as_the_leader() {
+    for (configs, trim) in [(TIERED, 5), (TIERED, 8), (COMPACTED, 5), (COMPACTED, 8)] {
+        for is_snapshot in [false, true] {
+            with_bucket(3, "", move |mut cluster| async move {
+                sim_cluster::fault_errors::LOST_LOGS.expect();
+                cluster.create(TOPIC, &[2, 3], configs).await;
+                cluster.write(TOPIC, 8).await;
+                cluster.delete_records(trim).await;
+                cluster.sleep(70.0).await;
+
+                if is_snapshot {
+                    let snapshot = cluster.machines[&3].disk().durable_image();
+                    undo(&cluster).await;
+                    cluster.kill(3).await;
+                    cluster.machines[&3].replace_disk(snapshot);
+                } else {
+                    cluster.kill(3).await;
+                    cluster.move_to_brokers(&[2]).await;
+                    undo(&cluster).await;
+                    cluster.reassign(1, &[2, 3]).await;
+                }
+                cluster.sleep(20.0).await;
+                cluster.start([3]).await.unwrap();
+                until_in_sync(&cluster, cluster.key(TOPIC).topic, 2).await;
+
+                cluster.stop(2).await;
+                cluster.sleep(30.0).await;
+                assert_eq!(cluster.offsets(3)[0], 0, "{configs} {trim} {is_snapshot}");
+                cluster.assert_reads(3, 0..8).await;
+            });
+        }
+    }
+}
+
+#[test]
+fn a_stray_that_may_have_diverged_below_an_undone_trim_does_not_stand_in_for_a_lost_object() {
+    with_bucket(3, "", |mut cluster| async move {
+        sim_cluster::fault_errors::LOST_LOGS.expect();
+        sim_cluster::expect_errors(&["a stray log is kept", "remote records cannot be read"]);
+        cluster.create(TOPIC, &[2, 3], TIERED).await;
+        cluster.stop(3).await;
+        for _ in 0..6 {
+            let mut batch = BatchBuilder::default();
+            batch.append(Timestamp(cluster.now_ms()), None, Some(b"diverged"));
+            cluster.produce(TOPIC, batch).await;
+        }
+
+        cluster.kill(2).await;
+        cluster.sleep(20.0).await;
+        cluster.start([3]).await.unwrap();
+        assert!(cluster.elects_uncleanly().await);
+        cluster.move_to_brokers(&[3]).await;
+        cluster.write(TOPIC, 7).await;
+        trim_and_undo(&cluster, 6).await;
+        cluster.start([2]).await.unwrap();
+        cluster.sleep(20.0).await;
+
+        cluster.objects(cluster.key(TOPIC)).iter().for_each(|key| _ = cluster.store.lose(key));
+        for _ in 0..10 {
+            assert!(offsets_in(&cluster.fetch(3, &fetch_request(&[(TOPIC, 0)])).await).is_err());
+            cluster.sleep(30.0).await;
+        }
+    });
 }

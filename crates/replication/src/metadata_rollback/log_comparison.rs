@@ -138,7 +138,12 @@ pub(crate) async fn compare(
     offsets: Range<Offset>,
     peer: BrokerId,
 ) -> Result<Comparison, String> {
-    let query = ReadReplica { topic_id: log.topic_id().0, partition: log.name().partition, offset: offsets.start.0 };
+    let query = ReadReplica {
+        topic_id: log.topic_id().0,
+        partition: log.name().partition,
+        offset: offsets.start.0,
+        earliest_epoch: None,
+    };
     let theirs = match connections.ask(replicas, peer, &query).await {
         Ok(Some(ReplicaRead::Found(chunk))) => spans_of(&chunk.batches),
         Ok(Some(ReplicaRead::Lacking { .. }) | None) => return Ok(Comparison::Unknown),

@@ -55,7 +55,7 @@ impl<'a> OlderRecords<'a> {
         // The store may hang, so it is asked last.
         order.retain(|source| matches!(source, Source::Broker(_) | Source::Strays(_)));
         order.push(Source::Bucket);
-        Ok(Self { tier, replicas, partition, log, sources: Sources::new(&tier.env), order })
+        Ok(Self { tier, replicas, partition, log, sources: Sources::of_older_records(&tier.env), order })
     }
 
     pub fn without_bucket(mut self) -> Self {
@@ -122,18 +122,6 @@ impl<'a> OlderRecords<'a> {
     }
 
     async fn chunk_at(&mut self, offset: Offset) -> Result<(LogChunk, (Source, SourceVersion)), TierError> {
-        // The log does not know the leader epochs of records that a restore has brought back, so it could not tell them from
-        // those of a stray that has diverged.
-        if self.log.epochs().epoch_for(offset).is_none() && self.order.contains(&Source::Bucket) {
-            match self.ask(Source::Bucket, offset).await {
-                Response::Found(chunk, version) if chunk.offsets.end > offset => {
-                    return Ok((chunk, (Source::Bucket, version)));
-                }
-                Response::Unavailable(cause) => return Err(unavailable(Source::Bucket, &cause)),
-                Response::Found(..) | Response::Lacking { .. } | Response::Unsupported => {}
-            }
-        }
-
         let (mut obstacle, local_start) = (None, self.log.ends().log_start);
         for (index, source) in self.order.clone().into_iter().enumerate() {
             match self.ask(source, offset).await {

@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use private_api::repair::{ReadReplica, ReplicaChunk, ReplicaRead};
-use record::{Offset, TopicId};
+use record::{LeaderEpoch, Offset, TopicId};
 use storage::{Log, LogChunk, ReadError};
 
 use crate::damaged_replicas::is_damaged;
-use crate::log_dir_placement::Replica;
 use crate::{Partition, Replicas};
 
 /// A follower has not diverged if its leader has accepted a Fetch within this time.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
+const NOT_COMPARED: &str = "has not yet compared its log with a leader's";
 /// A leader gives this cause for offsets below its log start offset. Other brokers compare the text.
 pub(crate) const HAS_DELETED: &str = "has deleted these records, and this replica will follow";
 
@@ -21,27 +21,28 @@ impl Replicas {
     pub async fn read_replica(&self, query: &ReadReplica) -> ReplicaRead {
         let clock = &self.repairs().clock;
         tokio::select! { biased;
-            read = self.read_any_log((TopicId(query.topic_id), query.partition), Offset(query.offset)) => read,
+            read = self.read_any_log(query) => read,
             () = clock.sleep_until(clock.now() + READ_TIMEOUT) => unavailable("waits for its disk"),
         }
     }
 
-    async fn read_any_log(&self, id: Replica, from: Offset) -> ReplicaRead {
-        let node = self.node_and_epoch().0;
+    async fn read_any_log(&self, query: &ReadReplica) -> ReplicaRead {
+        let (id, node) = ((TopicId(query.topic_id), query.partition), self.node_and_epoch().0);
         let is_elsewhere = self.image().topics.partition(id).is_some_and(|it| !it.replicas.contains(&node));
         let read = match self.served(id).filter(|partition| !partition.is_offline()) {
-            Some(partition) => self.read_partition(&partition, from).await,
+            Some(partition) => self.read_partition(&partition, query).await,
             None if is_elsewhere => ReplicaRead::Lacking { end: i64::MAX },
             None => unavailable("has its replica offline"),
         };
         let ReplicaRead::Lacking { end } = read else { return read };
-        self.read_strays(id, from, end).await
+        self.read_strays(query, end).await
     }
 
     /// Reads the strays that are kept for a repair. The leader epochs of their batches show whether they have diverged.
-    pub(super) async fn read_strays(&self, id: Replica, from: Offset, mut lacking_end: i64) -> ReplicaRead {
-        for log in self.kept_logs(id) {
-            match read_log(&log, from, true).await {
+    pub(super) async fn read_strays(&self, query: &ReadReplica, mut lacking_end: i64) -> ReplicaRead {
+        let strays = self.kept_logs((TopicId(query.topic_id), query.partition));
+        for log in strays.into_iter().filter(|log| has_common_record(log, query)) {
+            match read_log(&log, Offset(query.offset), true).await {
                 ReplicaRead::Lacking { end } => lacking_end = lacking_end.min(end),
                 read => return read,
             }
@@ -49,8 +50,8 @@ impl Replicas {
         ReplicaRead::Lacking { end: lacking_end }
     }
 
-    async fn read_partition(&self, partition: &Partition, from: Offset) -> ReplicaRead {
-        let log = partition.log();
+    async fn read_partition(&self, partition: &Partition, query: &ReadReplica) -> ReplicaRead {
+        let (log, from) = (partition.log(), Offset(query.offset));
         if partition.is_leader() && from < log.ends().tiered_start {
             return unavailable(HAS_DELETED);
         }
@@ -58,6 +59,9 @@ impl Replicas {
         let is_current = partition.is_leader() || self.has_heard_from_leader(partition, SILENCE_MAX);
         let read = read_log(&log, from, is_current).await;
         let end = match read {
+            ReplicaRead::Found(_) if !is_current && !has_common_record(&log, query) => {
+                return unavailable(NOT_COMPARED);
+            }
             ReplicaRead::Found(chunk) => {
                 return ReplicaRead::Found(ReplicaChunk { is_replica_intact: !is_damaged(partition), ..chunk });
             }
@@ -86,10 +90,17 @@ impl Replicas {
                 ReplicaRead::Lacking { end: end.min(tail.offsets.start.0) }
             }
             Ok(Ok(Some(tail))) if is_current => ReplicaRead::Found(encode(tail)),
-            Ok(Ok(Some(_))) => unavailable("has not yet compared its log with a leader's"),
+            Ok(Ok(Some(_))) => unavailable(NOT_COMPARED),
             Ok(Err(_)) | Err(_) => unavailable("cannot read the end of its own file"),
         }
     }
+}
+
+/// Two logs with the same leader epoch at an offset agree below it.
+fn has_common_record(log: &Log, query: &ReadReplica) -> bool {
+    query.earliest_epoch.is_none_or(|(epoch, start)| {
+        Offset(start) < log.ends().log_end && log.epoch_at(Offset(start)) == Some(LeaderEpoch(epoch))
+    })
 }
 
 /// A log that is not known to be current may have diverged above its high watermark.
@@ -108,7 +119,7 @@ async fn read_log(log: &Arc<Log>, from: Offset, is_current: bool) -> ReplicaRead
             unavailable("has yet to restore a removed segment from its open file")
         }
         Err(ReadError::Faulty { range, .. }) => ReplicaRead::Lacking { end: range.end.0 },
-        _ if from >= up_to => unavailable("has not yet compared its log with a leader's"),
+        _ if from >= up_to => unavailable(NOT_COMPARED),
         Ok(chunk) => ReplicaRead::Found(encode(chunk)),
         Err(ReadError::Cold | ReadError::OutOfRange { .. }) => unavailable("is changing its log"),
         Err(error) => unavailable(&format!("cannot read its replica: {error}")),

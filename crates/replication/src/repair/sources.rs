@@ -22,6 +22,7 @@ pub(super) struct Sources {
     connections: PeerConnections,
     /// Until when a source that has failed is not asked, and why. It would hold up each segment again.
     backoffs: BTreeMap<Source, (Instant, String)>,
+    needs_common_record: bool,
 }
 
 /// What a repair looks for.
@@ -58,7 +59,18 @@ const LACKS_ALL: Response = Response::Lacking { end: Offset(i64::MAX) };
 
 impl Sources {
     pub fn new(env: &Env) -> Self {
-        Self { env: env.clone(), connections: PeerConnections::new("repair"), backoffs: BTreeMap::new() }
+        Self {
+            env: env.clone(),
+            connections: PeerConnections::new("repair"),
+            backoffs: BTreeMap::new(),
+            needs_common_record: false,
+        }
+    }
+
+    /// A log does not know the leader epochs of the records that a restore has brought back below its local start. So it is
+    /// these sources that check for divergence there.
+    pub fn of_older_records(env: &Env) -> Self {
+        Self { needs_common_record: true, ..Self::new(env) }
     }
 
     pub fn disconnect(&mut self) {
@@ -76,8 +88,7 @@ impl Sources {
         let asking = Box::pin(async {
             match (source, wanted.replicas.tier()) {
                 (Source::Strays(id), _) if id == wanted.replicas.node_and_epoch().0 => {
-                    let from = wanted.offsets.start;
-                    Ok(decode(wanted.replicas.read_strays(id_of(wanted.log), from, i64::MAX).await, from))
+                    Ok(decode(wanted.replicas.read_strays(&self.query(wanted), i64::MAX).await, wanted.offsets.start))
                 }
                 (Source::Broker(id) | Source::Strays(id), _) => self.ask_broker(id, wanted).await,
                 (Source::Bucket, Some(tier)) => {
@@ -110,20 +121,26 @@ impl Sources {
             return None;
         }
 
-        let read = self.connections.ask(wanted.replicas, leader, &wanted.query()).await;
+        let query = self.query(wanted);
+        let read = self.connections.ask(wanted.replicas, leader, &query).await;
         matches!(read, Ok(Some(ReplicaRead::Found(chunk))) if chunk.is_replica_intact).then_some(Source::Broker(leader))
     }
 
     async fn ask_broker(&mut self, id: BrokerId, wanted: &Wanted<'_>) -> Result<Response, String> {
-        let read = self.connections.ask(wanted.replicas, id, &wanted.query()).await?;
+        let query = self.query(wanted);
+        let read = self.connections.ask(wanted.replicas, id, &query).await?;
         Ok(read.map_or(Response::Unsupported, |read| decode(read, wanted.offsets.start)))
     }
-}
 
-impl Wanted<'_> {
-    fn query(&self) -> ReadReplica {
-        let Self { log, offsets, .. } = self;
-        ReadReplica { topic_id: log.topic_id().0, partition: log.name().partition, offset: offsets.start.0 }
+    fn query(&self, Wanted { log, offsets, .. }: &Wanted<'_>) -> ReadReplica {
+        let earliest = log.epochs().earliest().map_or((LeaderEpoch::NONE.0, i64::MAX), |it| (it.epoch.0, it.start.0));
+        let earliest_epoch = Some(earliest).filter(|(_, start)| self.needs_common_record && offsets.start.0 < *start);
+        ReadReplica {
+            topic_id: log.topic_id().0,
+            partition: log.name().partition,
+            offset: offsets.start.0,
+            earliest_epoch,
+        }
     }
 }
 
