@@ -53,6 +53,9 @@ pub struct PartitionDiscards {
     /// One item for each cause, oldest first.
     pub discards: Vec<Discarded>,
     pub unexplained_objects: u32,
+    /// The earliest time that a discard can have which this list lacks, since its write has not ended.
+    #[serde(default)]
+    pub unlisted_since_ms: Option<i64>,
     /// The offsets that would return, and those among them that were never uploaded.
     pub restored: Range<i64>,
     pub gaps: Vec<Range<i64>>,

@@ -17,6 +17,7 @@ use crate::error::TierError;
 use crate::format::{
     Claim, DiscardCause, Garbage, Head, KnownStarts, ObjectId, ObjectKind, Page, PartitionKey, Purpose,
 };
+use crate::salvage::Mark;
 use crate::tier::Tier;
 
 /// Google Cloud Storage allows one write of an object in each second.
@@ -191,7 +192,12 @@ impl HeadWriter {
 
     /// Names a new object. If the edit is committed, its head must name that object.
     pub(crate) fn new_id(&mut self, edit: &Edit, base: Offset, kind: ObjectKind) -> ObjectId {
-        let id = ObjectId { base, claim: edit.head.claim, random: self.tier.env.rng.next_u64(), kind };
+        let mut id = ObjectId { base, claim: edit.head.claim, random: self.tier.env.rng.next_u64(), kind };
+        let is_segment = |id: &ObjectId| id.kind == ObjectKind::Segment;
+        if edit.head.purpose == Purpose::Backup && is_segment(&id) && self.created.iter().any(is_segment) {
+            id.random = Mark::Continuation.put_on(id.random);
+        }
+
         self.created.push(id);
         id
     }
@@ -209,7 +215,7 @@ impl HeadWriter {
         let (now_ms, due_ms) = (self.tier.store_time_ms()?, self.tier.garbage_due_ms()?);
         let cause = edit.head.cause_of_start(start, self.known_starts, now_ms);
         loop {
-            edit.head.discard_below(start, cause, now_ms);
+            edit.head.follow_start(start, cause, self.known_starts, now_ms);
             planted!(RetentionSkipsDelay => edit.head.expire_discards(i64::MAX, due_ms));
             let Some(first) = edit.head.entries.first().filter(|first| first.is_page() && first.start() < start) else {
                 return Ok(());

@@ -1,8 +1,14 @@
-//! Finds the discards that are not what their offsets suggest: the store lacks some of their objects, or the log has gone
-//! on with other records.
+//! Finds the discards that are not what their offsets suggest: the store lacks some of their objects, the log has gone
+//! on with other records, or it has got them back.
+use std::collections::BTreeMap;
+
+use record::ProducerId;
+
 use crate::comparison::{Comparison, unless_lost};
 use crate::error::TierError;
-use crate::format::{Discard, DiscardCause, Entry, Head, LogFacts, PartitionKey};
+use crate::format::{
+    Discard, DiscardCause, EndState, Entry, Footer, Head, LogFacts, OpenTransaction, PartitionKey, Purpose,
+};
 use crate::source::SourceFuture;
 use crate::tier::Tier;
 
@@ -33,19 +39,57 @@ impl Tier {
         let mut of_history = head.discards.iter().rev().take_while(|it| !it.cause.ends_history());
         let last = of_history.find_map(|it| it.entries.last());
         let last = last.filter(|last| head.entries.is_empty() && last.end == head.tiered_end);
-        let Some(mut last) = last.copied() else { return Ok(head.clone()) };
+        let Some(last) = last else { return Ok(head.clone()) };
 
+        Ok(match self.end_inside_transactions(key, *last).await? {
+            Some((last, ..)) => Head { log_start: last.start(), entries: vec![last], ..head.clone() },
+            None => head.clone(),
+        })
+    }
+
+    /// The last transaction of each producer that is open at the end of a replaced backup, unless its marker is known to lie
+    /// below the tiered end. A later backup lacks it if a trim or compaction has removed its records. An aborted one has no
+    /// `records_end`.
+    pub async fn open_in_replaced_backups(
+        &self,
+        key: PartitionKey,
+        head: &Head,
+    ) -> Result<BTreeMap<ProducerId, OpenTransaction>, TierError> {
+        let mut found = BTreeMap::new();
+        for discard in &head.discards {
+            if discard.cause == DiscardCause::Conflict {
+                found.clear();
+                continue;
+            }
+            let last =
+                discard.entries.last().filter(|_| discard.purpose == Purpose::Backup && !discard.cause.takes_prefix());
+            let Some(last) = last else { continue };
+            let Some((last, footer, state)) = self.end_inside_transactions(key, *last).await? else { continue };
+
+            for (id, open) in state.open {
+                match footer.aborted.iter().find(|it| it.producer_id == id && it.last_offset >= last.end) {
+                    Some(aborted) if aborted.last_offset < head.tiered_end => found.remove(&id),
+                    Some(_) => found.insert(id, OpenTransaction { records_end: None, ..open }),
+                    None => found.insert(id, open),
+                };
+            }
+        }
+        Ok(found)
+    }
+
+    /// The last object of an entry, if it is intact and transactions are open at its end.
+    async fn end_inside_transactions(
+        &self,
+        key: PartitionKey,
+        mut last: Entry,
+    ) -> Result<Option<(Entry, Footer, EndState)>, TierError> {
         while last.is_page() {
-            let Some(page) = unless_lost(&|| Box::pin(self.page(key, &last))).await? else { return Ok(head.clone()) };
+            let Some(page) = unless_lost(&|| Box::pin(self.page(key, &last))).await? else { return Ok(None) };
             last = *page.entries.last().expect("a page has entries");
         }
-        let read = || async { self.footer(key, &last).await.and(self.end_state(key, &last).await) };
-        Ok(match unless_lost(&|| Box::pin(read())).await? {
-            Some(state) if !state.open.is_empty() => {
-                Head { log_start: last.start(), entries: vec![last], ..head.clone() }
-            }
-            _ => head.clone(),
-        })
+
+        let read = || async { Ok((last, self.footer(key, &last).await?, self.end_state(key, &last).await?)) };
+        Ok(unless_lost(&|| Box::pin(read())).await?.filter(|(.., state)| !state.open.is_empty()))
     }
 
     /// Counts the first discards whose offsets the log has assigned again, as after it was restored empty. A later leader
@@ -70,6 +114,23 @@ impl Tier {
     }
 }
 
+impl Head {
+    /// Whether the log has got the records of this discard back, has uploaded all of them, and has discarded some again. A
+    /// restore of the later discard then needs nothing of this one.
+    pub fn is_discarded_again(&self, index: usize) -> bool {
+        let (discard, later) = (&self.discards[index], &self.discards[index + 1..]);
+        let again = later.iter().rposition(|it| it.offsets.contains(&discard.offsets.start));
+        let Some(again) = again.filter(|_| later.iter().all(|it| it.cause != DiscardCause::Conflict)) else {
+            return false;
+        };
+
+        let lists = later[again..].iter().map(|it| (it.purpose, &it.entries)).chain([(self.purpose, &self.entries)]);
+        let entries = lists.filter(|(purpose, _)| *purpose == discard.purpose).flat_map(|(_, entries)| entries);
+        let extend = |end, entry: &Entry| if entry.covers(end) && !entry.is_hole() { entry.end } else { end };
+        entries.fold(discard.offsets.start, extend) >= discard.offsets.end
+    }
+}
+
 /// Adds a discard for each run of adjacent objects.
 fn add_runs(head: &mut Head, discard: &Discard, present: &[Entry]) {
     let Some((first, last)) = discard.entries.first().zip(discard.entries.last()) else {
@@ -85,7 +146,7 @@ fn add_runs(head: &mut Head, discard: &Discard, present: &[Entry]) {
         if start > next {
             let offsets = run.offsets.start..next.max(run.offsets.start);
             head.discards.push(Discard { cause, offsets, entries: std::mem::take(&mut run.entries), ..run });
-            head.end_discarded_backup();
+            head.mark_discontinuity();
             run.offsets.start = start.clamp(run.offsets.start, run.offsets.end);
         }
         run.entries.extend(entry);

@@ -63,6 +63,10 @@ impl RestorePlan {
         plan
     }
 
+    pub fn head(&self) -> &Head {
+        &self.head
+    }
+
     pub fn discards(&self) -> &[Discard] {
         &self.head.discards
     }
@@ -120,7 +124,14 @@ impl RestorePlan {
             let is_tiered = lists[part.index].0 == Purpose::Tiered;
             let is_same = match later.filter(|_| last < log.local_start) {
                 Some((Purpose::Tiered, later)) if is_tiered => {
-                    self.batch_at(later, last).await?.is_none_or(|it| it == batch)
+                    // The log may have been compacted while its tiering was off.
+                    let has_backup = lists[part.index..].iter().any(|(purpose, _)| *purpose == Purpose::Backup);
+                    let may_be_compacted = (has_backup || batch.base < log.compacted_end)
+                        && generation_at(&part.entries, last) == generation_at(later, last);
+                    let is_compacted = |it: BatchMark| it.base > last || it == BatchMark { crc: it.crc, ..batch };
+                    self.batch_at(later, last)
+                        .await?
+                        .is_none_or(|it| it == batch || may_be_compacted && is_compacted(it))
                 }
                 Some((_, later)) => {
                     self.batch_at(later, last).await?.is_none_or(|it| it.base > last || it.epoch == batch.epoch)
@@ -142,10 +153,22 @@ impl RestorePlan {
         Ok(())
     }
 
-    /// Whether the log may have gone back within a gap, where [`Self::check_history`] has nothing to compare.
+    /// Whether the log may have gone back within a gap, where [`Self::check_history`] has nothing to compare. A
+    /// discontinuity counts as an empty gap.
     pub async fn may_join_histories(&self, log: &LogFacts) -> Result<bool, TierError> {
         let stored = self.records();
-        for gap in stored.gaps(log.start) {
+        let is_marked = |index: usize| self.head.discards.get(index + 1).is_some_and(Discard::is_discontinuity);
+        let marked = stored.parts.iter().filter(|part| is_marked(part.index));
+        let ends = marked.map(|part| part.offsets.end).filter(|end| *end < stored.offsets().end || *end <= log.end);
+
+        let mut gaps = stored.gaps(log.start);
+        for end in ends.filter(|end| *end <= log.start) {
+            if gaps.iter().all(|gap| gap.start != end) {
+                gaps.push(end..end);
+            }
+        }
+
+        for gap in gaps {
             if unless_lost(&|| Box::pin(self.has_one_leader(&stored, &gap, log))).await? != Some(true) {
                 return Ok(true);
             }
@@ -212,9 +235,13 @@ async fn is_repeated(tier: &Tier, key: PartitionKey, discard: &Discard, later: &
 
     let batches = (batch_at(tier, key, &discard.entries, last).await?, batch_at(tier, key, &next.entries, last).await?);
     let (Some(one), Some(other)) = batches else { return Ok(false) };
-    let generation = |it: &Discard| Entry::find(&it.entries, last).map(|entry| entry.id.claim.generation);
+    let generation = |it: &Discard| generation_at(&it.entries, last);
     let is_compacted = [discard.purpose, next.purpose].contains(&Purpose::Backup);
     Ok(one == other || is_compacted && generation(discard) == generation(next) && one.epoch == other.epoch)
+}
+
+fn generation_at(entries: &[Entry], offset: Offset) -> Option<u32> {
+    Entry::find(entries, offset).map(|entry| entry.id.claim.generation)
 }
 
 async fn batch_at(

@@ -105,11 +105,13 @@ impl Discards {
         totals
     }
 
-    /// The time of the first action that can be undone, or else of the first expiry.
+    /// The time of the first action that can be undone, or else of the first expiry. Another partition may have begun to
+    /// discard its records before that, and still be writing its head.
     pub fn default_since_ms(&self) -> Option<i64> {
         let all = self.partitions.iter().flat_map(|partition| &partition.discards);
         let undoable = all.filter(|it| !it.cause.is_routine() || it.cause == Cause::Expired && it.offsets > 0);
-        undoable.map(|it| (it.cause.is_routine(), it.discarded_ms)).min().map(|(_, ms)| ms)
+        let (_, first_ms) = undoable.map(|it| (it.cause.is_routine(), it.discarded_ms)).min()?;
+        Some(self.partitions.iter().filter_map(|it| it.unlisted_since_ms).fold(first_ms, i64::min))
     }
 
     pub fn nothing_to_restore(&self, topic: &str) -> Error {

@@ -221,3 +221,31 @@ fn a_cut_transaction_is_aborted_in_the_records_that_were_trimmed_and_return() {
         });
     }
 }
+
+#[test]
+fn a_transaction_that_only_a_replaced_backup_has_gets_its_lost_marker() {
+    for committed in [false, true] {
+        with_bucket(2, KEYS, move |mut cluster| async move {
+            cluster.create(TOPIC, &[1], "cleanup.policy=compact,delete min.compaction.lag.ms=86400000").await;
+            let ended = cluster.begin_transaction("ended", cluster.now_ms()).await;
+            cluster.write(TOPIC, 3).await;
+            cluster.begin_transaction("open", cluster.now_ms()).await;
+            cluster.end_transaction(&EndTxnRequest { committed, ..ended }).await;
+            cluster.delete_records(2).await;
+            for is_backed_up in [false, true] {
+                cluster.configure(&format!("ottla.backup={is_backed_up}")).await;
+                cluster.until_it_is(if is_backed_up { 4 } else { 0 }, BucketCluster::tiered_end).await;
+            }
+            cluster.sleep(120.0).await;
+
+            lose_and_restore(&mut cluster, 2).await;
+            let (topic, (name, configs, selection)) = (TOPIC.to_owned(), Default::default());
+            run(&cluster, TopicOperation::RestoreRecords { topic, name, configs, selection }).await.unwrap();
+            cluster.until_it_is(0, |it| it.offsets(1)[0]).await;
+
+            cluster.move_to_brokers(&[2]).await;
+            assert_eq!(cluster.log(2, TOPIC).first_unstable_offset(), None);
+            assert_eq!(aborted(&cluster).await, Vec::from_iter((!committed).then_some(0)));
+        });
+    }
+}

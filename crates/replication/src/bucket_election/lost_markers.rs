@@ -27,7 +27,7 @@ pub(crate) struct LostMarker {
     first_offset: Offset,
     /// The transaction commits if its records in the log reach this offset.
     commits_from: Option<Offset>,
-    /// If the log does not know the producer, the bucket has its records up to this offset.
+    /// If the log does not know the transaction, the bucket has its records up to this offset.
     discarded_end: Option<Offset>,
     created: Timestamp,
 }
@@ -53,6 +53,9 @@ impl LostMarker {
                     (Some((_, it)), _) if it.txn_first_offset == Some(first_offset) => {
                         let records_end = it.batches().last().map_or(first_offset, |last| last.last_offset.next());
                         (records_end, it.epoch, it.coordinator_epoch.max(0))
+                    }
+                    (Some((_, it)), Some(end)) if it.txn_first_offset.is_none() => {
+                        (end, it.epoch, it.coordinator_epoch.max(0))
                     }
                     (None, Some(end)) => (end, ProducerEpoch(0), 0),
                     _ => continue,
@@ -85,15 +88,40 @@ pub(crate) async fn find(
     may_lack_records: bool,
 ) -> Result<Vec<LostMarker>, TierError> {
     planted!(NoMarkerAfterReset => return Ok(Vec::new()));
-    let producers = replica.log().active_producers().into_iter();
-    let mut open: Vec<_> = producers.filter_map(|(id, producer)| Some((producer.txn_first_offset?, id))).collect();
-    open.retain(|(first_offset, _)| *first_offset < head.tiered_end);
 
     // A log that has downloaded a backup does not know the transactions whose records are discarded, and may return.
     let lacks_discards = head.purpose == Purpose::Backup
         && replica.log().ends().log_end == head.tiered_end
         && may_lack_records
         && head.log_start > Offset::ZERO;
+    let mut markers = find_at_tiered_end(tier, replica, head, may_lack_records, lacks_discards).await?;
+    if !lacks_discards {
+        return Ok(markers);
+    }
+
+    // Such a transaction may have its marker already. A second one changes nothing.
+    let mut replaced = Box::pin(tier.open_in_replaced_backups(replica.tier_key(), head)).await?;
+    replaced.retain(|id, _| markers.iter().all(|marker| marker.producer_id != *id));
+    markers.extend(replaced.into_iter().map(|(producer_id, open)| LostMarker {
+        producer_id,
+        first_offset: open.first_offset,
+        commits_from: open.records_end,
+        discarded_end: Some(head.tiered_end),
+        created: Timestamp(tier.env.clock.wall_ms()),
+    }));
+    Ok(markers)
+}
+
+async fn find_at_tiered_end(
+    tier: &Tier,
+    replica: &Partition,
+    head: &Head,
+    may_lack_records: bool,
+    lacks_discards: bool,
+) -> Result<Vec<LostMarker>, TierError> {
+    let producers = replica.log().active_producers().into_iter();
+    let mut open: Vec<_> = producers.filter_map(|(id, producer)| Some((producer.txn_first_offset?, id))).collect();
+    open.retain(|(first_offset, _)| *first_offset < head.tiered_end);
     if open.is_empty() && !lacks_discards {
         return Ok(Vec::new());
     }

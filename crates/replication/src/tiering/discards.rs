@@ -147,23 +147,34 @@ impl Job {
 
     /// The head with the discard that its next write will add.
     fn expected_head(&self, mut head: Head, log: &LogFacts) -> Head {
-        let now_ms = self.tier.permit.store_time_ms().unwrap_or_else(|| self.tier.env.clock.wall_ms());
+        let now_ms = self.store_time_ms();
         head.retention.note(self.policy.total, now_ms, self.tier.delete_delay_ms());
 
         let written = head.discards.len();
         if self.policy.goal == Goal::Nothing || head.purpose != log.purpose {
             head.discard_all(DiscardCause::SwitchOff, now_ms);
         } else if log.start > head.log_start {
-            head.discard_below(log.start, head.cause_of_start(log.start, self.known_starts, now_ms), now_ms);
+            let cause = head.cause_of_start(log.start, self.known_starts, now_ms);
+            head.follow_start(log.start, cause, self.known_starts, now_ms);
         }
 
-        // A slow write has the time at which it began, and its leader may be behind with the store's time.
-        let earliest_ms = self.writing_since_ms.unwrap_or(now_ms) - self.tier.settings().lease.as_millis() as i64 / 2;
+        let earliest_ms = self.unwritten_since_ms();
         head.discards[written..].iter_mut().for_each(|expected| expected.first_ms = earliest_ms);
         head
     }
 
+    fn store_time_ms(&self) -> i64 {
+        self.tier.permit.store_time_ms().unwrap_or_else(|| self.tier.env.clock.wall_ms())
+    }
+
+    /// A slow write has the time at which it began, and its leader may be behind with the store's time.
+    fn unwritten_since_ms(&self) -> i64 {
+        self.writing_since_ms.unwrap_or_else(|| self.store_time_ms())
+            - self.tier.settings().lease.as_millis() as i64 / 2
+    }
+
     async fn describe(&self, selection: Option<Selection>, found: &mut PartitionDiscards) -> Result<(), TierError> {
+        found.unlisted_since_ms = Some(self.unwritten_since_ms());
         let (tier, key) = (&self.tier, self.source.partition.tier_key());
         let head = match selection {
             Some(_) => tier.head_without_lost_discards(key).await?,
@@ -173,7 +184,7 @@ impl Job {
         let head = self.expected_head(head, &log);
         found.unexplained_objects = head.unexplained_objects;
         let Some(Selection { since_ms, is_discarded_only }) = selection else {
-            found.discards = Box::pin(self.summarize(&head.discards, &log)).await?;
+            found.discards = Box::pin(self.summarize(&head, &log)).await?;
             return Ok(());
         };
 
@@ -183,7 +194,7 @@ impl Job {
         };
         let stored = plan.records();
         let end = if is_discarded_only { stored.offsets().end } else { log.start };
-        found.discards = Box::pin(self.summarize(plan.discards(), &log)).await?;
+        found.discards = Box::pin(self.summarize(plan.head(), &log)).await?;
         found.restored = plan.start.0..end.0;
         found.gaps = stored.gaps(end).into_iter().map(|gap| gap.start.0..gap.end.0).collect();
         found.restored_bytes = stored.facts()?.size_bytes;
@@ -215,12 +226,13 @@ impl Job {
         Ok(())
     }
 
-    async fn summarize(&self, discards: &[Discard], log: &LogFacts) -> Result<Vec<Discarded>, TierError> {
+    async fn summarize(&self, head: &Head, log: &LogFacts) -> Result<Vec<Discarded>, TierError> {
+        let discards = &head.discards;
         let overwritten = self.tier.count_overwritten(self.source.partition.tier_key(), discards, log).await?;
         // A lower delay is shown before it applies.
         let delay_ms = i64::try_from(self.tier.settings().delete_delay.as_millis()).unwrap_or(i64::MAX);
 
-        let mut causes: Vec<Discarded> = Vec::new();
+        let (mut causes, mut counted) = (Vec::<Discarded>::new(), Vec::<&Discard>::new());
         for (index, discard) in discards.iter().enumerate() {
             let is_compacted = discard.purpose == Purpose::Backup;
             let cause = match discard.cause {
@@ -236,15 +248,24 @@ impl Job {
             // The log may still have the records, or have got them back.
             let (first, end) = (discard.offsets.start, discard.offsets.end);
             let is_other_history = cause == Cause::Conflict || end > log.end || index < overwritten;
-            let offsets = if is_other_history { end - first } else { (end.min(log.start) - first).max(0) };
-            let is_undone = offsets == 0 && self.policy.goal != Goal::Nothing && self.policy.restore.is_none();
-            let cause = if is_undone { if is_compacted { Cause::Compacted } else { Cause::Expired } } else { cause };
+            let is_superseded = !is_other_history && head.is_discarded_again(index);
+            let mut offsets = match is_other_history {
+                true => end - first,
+                false if is_superseded => 0,
+                false => (end.min(log.start) - first).max(0),
+            };
 
-            // The discard of an undone trim stays in a backup's head, so another trim has those offsets again.
-            let alike = discards.iter().take(index).skip(overwritten).filter(|it| it.cause == discard.cause);
-            let counted_end =
-                alike.filter(|it| it.offsets.start <= first).map(|it| it.offsets.end).fold(first, Offset::max);
-            let offsets = if is_other_history { offsets } else { (offsets - (counted_end - first)).max(0) };
+            let is_undone = offsets == 0 && self.policy.goal != Goal::Nothing && self.policy.restore.is_none();
+            let routine = if is_compacted { Cause::Compacted } else { Cause::Expired };
+            let cause = if is_undone || is_superseded { routine } else { cause };
+
+            // Two discards may have the same offsets.
+            if !is_other_history && !is_superseded {
+                let alike = counted.iter().filter(|it| it.cause == discard.cause && it.offsets.start <= first);
+                let counted_end = alike.map(|it| it.offsets.end).fold(first, Offset::max);
+                offsets = (offsets - (counted_end - first)).max(0);
+                counted.push(discard);
+            }
 
             let retention = discard.retention.map(|it| Retention {
                 deletes: it.deletes,

@@ -103,7 +103,7 @@ impl TieredReplica {
             missing: Vec::new(),
             lost: Vec::new(),
             swept_damage: None,
-            known_starts: KnownStarts { inherited: ends.tiered_start, ..KnownStarts::default() },
+            known_starts: KnownStarts { inherited: ends.tiered_start, is_unchecked: true, ..KnownStarts::default() },
             trims_to: Offset::ZERO,
             unstable_since: None,
             early_sweep: EarlySweep::default(),
@@ -290,6 +290,8 @@ impl TieredReplica {
         }
 
         if let Some(remote) = outcome.remote.filter(|_| outcome.remote != self.remote) {
+            self.known_starts.is_unchecked &=
+                remote.start < remote.end && remote.end <= self.partition.log().ends().tiered_start;
             self.learn(remote, node, now);
         }
 

@@ -12,7 +12,7 @@ use super::envelope::{Fields, FormatError, put_option, require};
 use super::fit::LogFacts;
 use super::head::{Head, Purpose};
 use super::page::{Entry, Garbage};
-use super::retention_history::{put_rules, take_rules};
+use super::retention_history::{KnownStarts, put_rules, take_rules};
 
 pub(super) const DISCARDS_MAX: usize = 64;
 /// Discards of one cause are joined within this fraction of the delete delay, so a record may stay that much longer.
@@ -82,6 +82,16 @@ impl Head {
         }
     }
 
+    /// Like [`Self::discard_below`], for the start of a leader's log. If that is exactly the tiered end, neither a batch nor a
+    /// gap is left to show a divergence.
+    pub fn follow_start(&mut self, start: Offset, cause: DiscardCause, known: KnownStarts, now_ms: i64) {
+        let may_have_diverged = known.is_unchecked && start == self.tiered_end && !self.entries.is_empty();
+        self.discard_below(start, cause, now_ms);
+        if may_have_diverged {
+            self.mark_discontinuity();
+        }
+    }
+
     /// Makes the head blank. It forgets the offsets too: the disks still have records below the old tiered end, which a
     /// log start there would delete if uploads began again.
     pub fn discard_all(&mut self, cause: DiscardCause, now_ms: i64) {
@@ -100,8 +110,9 @@ impl Head {
         self.epochs.truncate_from_end(base);
     }
 
-    /// Notes that the objects which follow may lack tombstones for the records of the last discard.
-    pub(crate) fn end_discarded_backup(&mut self) {
+    /// Notes that the objects which follow may lack tombstones for the records of the last discard, or may have
+    /// diverged from them.
+    pub(crate) fn mark_discontinuity(&mut self) {
         if let Some(last) = self.discards.last().filter(|last| last.cause.takes_prefix()) {
             let offsets = last.offsets.end..last.offsets.end;
             self.discards.push(Discard { cause: DiscardCause::Compaction, offsets, entries: Vec::new(), ..*last });
@@ -118,7 +129,7 @@ impl Head {
             let offsets = run[0].start().max(next)..run[run.len() - 1].end.min(log.start);
             next = offsets.end;
             self.add_discard(offsets, run.to_vec(), DiscardCause::Trim, now_ms);
-            self.end_discarded_backup();
+            self.mark_discontinuity();
         }
     }
 
@@ -265,6 +276,11 @@ fn joined_span_ms(pair: &[Discard]) -> Option<i64> {
 }
 
 impl Discard {
+    /// See [`Head::mark_discontinuity`].
+    pub(crate) fn is_discontinuity(&self) -> bool {
+        self.cause == DiscardCause::Compaction && self.offsets.is_empty() && self.entries.is_empty()
+    }
+
     pub fn size_bytes(&self) -> u64 {
         self.entries.iter().map(|entry| entry.size_bytes).sum()
     }

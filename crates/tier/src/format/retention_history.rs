@@ -25,6 +25,8 @@ pub struct KnownStarts {
     pub inherited: Offset,
     /// The log had a conflict with a head that ends here, until its start passed that.
     pub passed_conflict: Option<Offset>,
+    /// The leader has not seen that its log has the head's last record.
+    pub is_unchecked: bool,
 }
 
 impl Head {

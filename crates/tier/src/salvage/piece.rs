@@ -18,7 +18,9 @@ pub(crate) enum Piece {
 
 /// The upper half of the random number in an object's id, or of a head's write id.
 #[derive(Clone, Copy)]
-pub(super) enum Mark {
+pub(crate) enum Mark {
+    /// The object of a backup follows another one of the same upload.
+    Continuation = 0x0c07_71ed,
     /// The object has no records, and gives way to one that has.
     Filler = 0x0f11_1ed0,
     /// No leader has written this, so it does not show where a log has ended.

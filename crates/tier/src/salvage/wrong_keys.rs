@@ -1,6 +1,6 @@
 //! Decides whether a salvaged backup may be a state that its log never had. Adjacent objects alone do not rule that out,
 //! since they may be of two backups that are compacted differently, or of two histories.
-use super::{Piece, Salvage};
+use super::{Mark, Piece, Salvage};
 use crate::format::{DiscardCause, Entry, Head, Purpose};
 
 impl Salvage {
@@ -14,7 +14,13 @@ impl Salvage {
         let is_mixed = self.found.stored.used_head().is_some_and(|head| {
             self.replaces_part_of_upload() || self.joins_newer_backup(head) || self.may_precede_unclean_election(head)
         });
-        !is_whole || is_mixed || !self.pieces.last().is_none_or(Piece::ends_upload)
+        !is_whole || is_mixed || self.lacks_start_of_upload() || !self.pieces.last().is_none_or(Piece::ends_upload)
+    }
+
+    /// Whether one upload ends exactly where a later object of another one begins.
+    fn lacks_start_of_upload(&self) -> bool {
+        let mut pairs = self.objects().zip(self.objects().skip(1));
+        pairs.any(|(one, next)| one.state_bytes > 0 && Mark::Continuation.is_on(next.id.random))
     }
 
     /// Whether an object of the head meets another one in the middle of its upload.

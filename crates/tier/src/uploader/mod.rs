@@ -121,7 +121,7 @@ impl Uploader {
             if edit.head.entries.is_empty() {
                 edit.head.replaced_ms = now_ms;
                 if is_backup && log.removal_horizon > offsets.start {
-                    edit.head.end_discarded_backup();
+                    edit.head.mark_discontinuity();
                 }
             }
             let mut end_state = Box::pin(self.state_at_tiered_end(&edit.head, source, &log)).await?;

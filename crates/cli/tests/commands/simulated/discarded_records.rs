@@ -299,9 +299,16 @@ fn the_list_counts_the_offsets_of_a_backup_once_that_are_trimmed_again() {
         start(&cluster, "-c cleanup.policy=compact,delete").await;
         cluster.expect("topic trim orders --to 5", 0, "").await;
         cluster.sleep(40).await;
+        let first_ms = cluster.json("topic restore").await[0]["discarded_ms"].as_i64();
         cluster.expect("topic restore orders", 0, "10 offsets return").await;
+        cluster.sleep(120).await;
         cluster.expect("topic trim orders --to 7", 0, "").await;
         assert_eq!(cluster.json("topic restore").await[0]["offsets"], 14);
+
+        // The second restore does not reach back to the first trim.
+        assert!(cluster.json("topic restore").await[0]["discarded_ms"].as_i64() > first_ms);
+        cluster.expect("topic restore orders", 0, "14 offsets return").await;
+        assert_eq!(records(&cluster, "orders").await.len(), 40);
     });
 }
 

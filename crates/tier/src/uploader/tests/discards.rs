@@ -380,3 +380,37 @@ fn records_that_are_given_up_below_an_undone_trim_keep_the_leader_epoch_before_t
         assert_eq!(tier.stored_batch(KEY, &cluster.head(), Offset(2)).await.unwrap().unwrap().epoch.0, 1);
     });
 }
+
+#[test]
+fn a_log_that_was_compacted_while_its_tiering_was_off_gets_its_records_back() {
+    run(1, |cluster| async move {
+        let (log, (_, mut uploader)) = (MemoryLog::default(), cluster.leader(1));
+        uploader.upload(&log, log.append(3, b"a", 1)).await.unwrap();
+        uploader.writer.empty().await.unwrap();
+        log.advance_start(Offset(2));
+        log.append(1, b"a", 1);
+        log.0.lock().batches.retain(|(end, _)| end.0 != 6);
+        log.0.lock().facts.compacted_end = Offset(6);
+
+        upload_all(&mut uploader, &log).await;
+        log.0.lock().facts.local_start = Offset(8);
+        assert_eq!(restore(&mut uploader, &log).await, Offset(0));
+    });
+}
+
+#[test]
+fn a_trim_exactly_to_the_tiered_end_may_hide_a_divergence_unless_the_leader_has_compared_its_log() {
+    for is_unchecked in [false, true] {
+        run(1, move |cluster| async move {
+            let (log, (tier, mut uploader)) = (MemoryLog::default(), cluster.leader(2));
+            cluster.leader(1).1.upload(&log, log.append(2, b"a", 1)).await.unwrap();
+            log.advance_start(log.end());
+            log.0.lock().facts.epochs.assign(LeaderEpoch(2), Offset(4));
+            uploader.writer.known_starts.is_unchecked = is_unchecked;
+            uploader.upload(&log, log.end()).await.unwrap();
+
+            let plan = RestorePlan::before_log(&tier, KEY, &cluster.head(), 0, Offset(4));
+            assert_eq!(plan.may_join_histories(&log.facts().unwrap()).await, Ok(is_unchecked));
+        });
+    }
+}

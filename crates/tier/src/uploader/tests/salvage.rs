@@ -593,3 +593,24 @@ fn the_plan_names_a_transaction_that_is_cut_inside_trimmed_records() {
         });
     }
 }
+
+#[test]
+fn an_old_backup_that_ends_where_a_later_object_of_a_new_one_begins_may_have_wrong_keys() {
+    for is_replaced in [false, true] {
+        run(1, move |cluster| async move {
+            let (log, (_, mut uploader)) = (log_for(Purpose::Backup), cluster.leader_with(1, tiny_objects()));
+            upload_each(&mut uploader, &log, 1).await;
+            let old_head = cluster.store.object(&KEY.head()).unwrap();
+            if is_replaced {
+                uploader.replace_backup();
+            }
+            let head = uploader.upload(&log, log.append(2, b"b", 2)).await.unwrap();
+
+            cluster.store.damage(&KEY.head(), old_head);
+            if is_replaced {
+                lose(&cluster, &head.entries[0]);
+            }
+            assert_eq!(restore(&cluster, Purpose::Backup).await.may_have_wrong_keys(), is_replaced);
+        });
+    }
+}
