@@ -9,6 +9,7 @@ use crate::error::TierError;
 use crate::format::{
     Discard, DiscardCause, EndState, Entry, Footer, Head, LogFacts, OpenTransaction, PartitionKey, Purpose,
 };
+use crate::restore_plan::is_repeated;
 use crate::source::SourceFuture;
 use crate::tier::Tier;
 
@@ -92,6 +93,28 @@ impl Tier {
         Ok(unless_lost(&|| Box::pin(read())).await?.filter(|(.., state)| !state.open.is_empty()))
     }
 
+    /// Whether the log has got the records of this discard back, has uploaded all of them, and has discarded some again. A
+    /// restore of the later discard then needs nothing of this one.
+    pub async fn is_discarded_again(&self, key: PartitionKey, head: &Head, index: usize) -> Result<bool, TierError> {
+        let (discard, later) = (&head.discards[index], &head.discards[index + 1..]);
+        let again = later.iter().rposition(|it| it.offsets.contains(&discard.offsets.start));
+        let Some(again) = again.filter(|_| later.iter().all(|it| it.cause != DiscardCause::Conflict)) else {
+            return Ok(false);
+        };
+
+        let mut uploads = later[again..].to_vec();
+        let offsets = head.log_start..head.tiered_end;
+        uploads.push(Discard { purpose: head.purpose, offsets, entries: head.entries.clone(), ..*discard });
+        uploads.retain(|it| it.purpose == discard.purpose);
+
+        let extend = |end, entry: &Entry| if entry.covers(end) && !entry.is_hole() { entry.end } else { end };
+        if uploads.iter().flat_map(|it| &it.entries).fold(discard.offsets.start, extend) < discard.offsets.end {
+            return Ok(false);
+        }
+        Ok(discard.entries.is_empty()
+            || unless_lost(&|| Box::pin(is_repeated(self, key, discard, &uploads))).await? == Some(true))
+    }
+
     /// Counts the first discards whose offsets the log has assigned again, as after it was restored empty. A later leader
     /// has then written them.
     pub async fn count_overwritten(
@@ -111,23 +134,6 @@ impl Tier {
             }
         }
         Ok(0)
-    }
-}
-
-impl Head {
-    /// Whether the log has got the records of this discard back, has uploaded all of them, and has discarded some again. A
-    /// restore of the later discard then needs nothing of this one.
-    pub fn is_discarded_again(&self, index: usize) -> bool {
-        let (discard, later) = (&self.discards[index], &self.discards[index + 1..]);
-        let again = later.iter().rposition(|it| it.offsets.contains(&discard.offsets.start));
-        let Some(again) = again.filter(|_| later.iter().all(|it| it.cause != DiscardCause::Conflict)) else {
-            return false;
-        };
-
-        let lists = later[again..].iter().map(|it| (it.purpose, &it.entries)).chain([(self.purpose, &self.entries)]);
-        let entries = lists.filter(|(purpose, _)| *purpose == discard.purpose).flat_map(|(_, entries)| entries);
-        let extend = |end, entry: &Entry| if entry.covers(end) && !entry.is_hole() { entry.end } else { end };
-        entries.fold(discard.offsets.start, extend) >= discard.offsets.end
     }
 }
 

@@ -127,6 +127,7 @@ impl RestorePlan {
                     // The log may have been compacted while its tiering was off.
                     let has_backup = lists[part.index..].iter().any(|(purpose, _)| *purpose == Purpose::Backup);
                     let may_be_compacted = (has_backup || batch.base < log.compacted_end)
+                        && log.epochs.epoch_for(last) <= Some(batch.epoch)
                         && generation_at(&part.entries, last) == generation_at(later, last);
                     let is_compacted = |it: BatchMark| it.base > last || it == BatchMark { crc: it.crc, ..batch };
                     self.batch_at(later, last)
@@ -228,7 +229,12 @@ async fn last_of_history(tier: &Tier, key: PartitionKey, discards: &[Discard]) -
 }
 
 /// Whether the next upload of a discard's last offset has the same batch there, as far as compaction lets that show.
-async fn is_repeated(tier: &Tier, key: PartitionKey, discard: &Discard, later: &[Discard]) -> Result<bool, TierError> {
+pub(crate) async fn is_repeated(
+    tier: &Tier,
+    key: PartitionKey,
+    discard: &Discard,
+    later: &[Discard],
+) -> Result<bool, TierError> {
     let last = discard.entries.last().map_or(discard.offsets.end, |entry| entry.end) - 1;
     let next = later.iter().find(|it| it.cause.ends_history() || Entry::find(&it.entries, last).is_some());
     let Some(next) = next else { return Ok(false) };

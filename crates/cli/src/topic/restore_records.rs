@@ -32,8 +32,8 @@ impl RecordRestore<'_> {
             if args.cancel {
                 return Err(Failure::usage(format!("no restore of {topic} is under way")));
             }
-            let Some(selection) = Box::pin(self.begin(&found, console)).await? else { return Ok(()) };
-            return Box::pin(self.finish(args.name.as_deref(), selection, console)).await;
+            let Some((selection, planned)) = Box::pin(self.begin(&found, console)).await? else { return Ok(()) };
+            return Box::pin(self.finish(args.name.as_deref(), selection, &planned, console)).await;
         };
 
         if args.cancel {
@@ -51,11 +51,15 @@ impl RecordRestore<'_> {
         }
 
         console.say(&format!("a restore of {topic} is under way, with the options that it began with"));
-        if args.plan.dry_run { Ok(()) } else { Box::pin(self.finish(name.as_deref(), *selection, console)).await }
+        if args.plan.dry_run {
+            Ok(())
+        } else {
+            Box::pin(self.finish(name.as_deref(), *selection, &Discards::default(), console)).await
+        }
     }
 
-    /// Shows the plan and asks. Returns the selection if the restore has begun.
-    async fn begin(&self, found: &Discards, console: &mut Console) -> Result<Option<Selection>, Failure> {
+    /// Shows the plan and asks. Returns the selection and the plan if the restore has begun.
+    async fn begin(&self, found: &Discards, console: &mut Console) -> Result<Option<(Selection, Discards)>, Failure> {
         let Self { args, topic, session, env } = *self;
         let (selection, planned) = self.select(found).await?;
         let totals = planned.totals();
@@ -87,7 +91,7 @@ impl RecordRestore<'_> {
             Box::pin(discards::await_replicas(session, topic)).await?;
             self.check_gaps_again(selection, false).await?;
         }
-        operation::start(session, &begin, env).await.map(|()| Some(selection))
+        operation::start(session, &begin, env).await.map(|()| Some((selection, planned)))
     }
 
     /// The wrong retention has applied after the plan too, and may have made another gap.
@@ -211,7 +215,13 @@ impl RecordRestore<'_> {
     }
 
     /// Waits for the replicas, and ends the hold on the topic's log starts.
-    async fn finish(&self, name: Option<&str>, selection: Selection, console: &mut Console) -> Result<(), Failure> {
+    async fn finish(
+        &self,
+        name: Option<&str>,
+        selection: Selection,
+        planned: &Discards,
+        console: &mut Console,
+    ) -> Result<(), Failure> {
         let Self { topic, session, env, .. } = *self;
         let advice =
             format!("{topic} deletes no records until `ottla topic restore {topic}` has ended, or got --cancel");
@@ -219,6 +229,7 @@ impl RecordRestore<'_> {
         waiter.until_done(None, console, || self.progress(selection, name.is_some())).await?;
 
         let Some(name) = name else {
+            Box::pin(self.compare_with_plan(topic, planned, console)).await;
             operation::start(session, &self.end(), env).await?;
             console.say(&format!("restored {topic}; a group that has skipped records needs `ottla group seek`"));
             return Ok(());
@@ -240,8 +251,23 @@ impl RecordRestore<'_> {
 
         waiter.advice = format!("the restore goes on in the cluster; `ottla topic describe {name}` shows the leaders");
         waiter.until_done(None, console, || deleted_topics::restore_progress(session, name)).await?;
+        Box::pin(self.compare_with_plan(name, planned, console)).await;
         console.say(&format!("restored {name}"));
         Ok(())
+    }
+
+    /// The leaders choose the discards again when the restore begins, and some may have expired or been lost by then.
+    async fn compare_with_plan(&self, restored: &str, planned: &Discards, console: &mut Console) {
+        match planned.first_missing(self.session, restored).await {
+            Ok(None) => {}
+            Ok(Some((index, offsets))) => console.warn_once(format!(
+                "Less has returned than planned: {restored}-{index} lacks the offsets {} to {}. `ottla topic restore` lists what \
+                 the bucket still has.",
+                offsets.start,
+                offsets.end - 1
+            )),
+            Err(error) => console.warn_once(format!("The result cannot be compared with the plan: {error}")),
+        }
     }
 
     /// Compaction runs from the change of the configs until the restore begins, so it may still have ruled that out.

@@ -1,5 +1,6 @@
 //! Lists the records that existing topics have discarded, and plans and observes their restore or purge.
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use env::collections::ColdSort;
@@ -7,12 +8,13 @@ use env::join::{BoxedFuture, join_all};
 pub use private_api::discards::{Cause, Discarded, PartitionDiscards, Selection};
 use private_api::discards::{DescribeDiscards, PurgeDiscards, Retention};
 use private_api::tier::{DescribeTier, RestoreState, TierMode};
+use record::TopicPartition;
 
 use super::configs::{self, Resource, ResourceKind};
 use super::operation_progress::{Progress, observer};
 use super::traffic::some_results;
 use super::{PartialResult, config_units, tier_status, topic_status};
-use crate::{Error, ErrorKind, Session, Topics, inspect};
+use crate::{Error, ErrorKind, Session, Topics, inspect, offset_lookup};
 
 /// The list does without a broker that has not read its first heads by then. A restore needs all, and waits longer.
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -112,6 +114,16 @@ impl Discards {
         let undoable = all.filter(|it| !it.cause.is_routine() || it.cause == Cause::Expired && it.offsets > 0);
         let (_, first_ms) = undoable.map(|it| (it.cause.is_routine(), it.discarded_ms)).min()?;
         Some(self.partitions.iter().filter_map(|it| it.unlisted_since_ms).fold(first_ms, i64::min))
+    }
+
+    /// The first partition of the restored topic that starts above this plan, with the offsets that it lacks.
+    pub async fn first_missing(&self, session: &Session, topic: &str) -> Result<Option<(i32, Range<i64>)>, Error> {
+        let planned = Vec::from_iter(self.partitions.iter().filter(|it| !it.restored.is_empty()));
+        let names = Vec::from_iter(planned.iter().map(|it| TopicPartition::new(topic, it.partition)));
+        let starts = offset_lookup::at(session, &names, offset_lookup::EARLIEST).await?;
+
+        let mut missing = planned.iter().zip(&names).map(|(it, name)| (it.partition, it.restored.start..starts[name]));
+        Ok(missing.find(|(_, offsets)| !offsets.is_empty()))
     }
 
     pub fn nothing_to_restore(&self, topic: &str) -> Error {

@@ -227,10 +227,13 @@ impl Job {
     }
 
     async fn summarize(&self, head: &Head, log: &LogFacts) -> Result<Vec<Discarded>, TierError> {
-        let discards = &head.discards;
-        let overwritten = self.tier.count_overwritten(self.source.partition.tier_key(), discards, log).await?;
+        let (key, discards) = (self.source.partition.tier_key(), &head.discards);
+        let overwritten = self.tier.count_overwritten(key, discards, log).await?;
         // A lower delay is shown before it applies.
         let delay_ms = i64::try_from(self.tier.settings().delete_delay.as_millis()).unwrap_or(i64::MAX);
+
+        // A new leader may have yet to take the start that retention has given the head.
+        let start = if head.purpose == Purpose::Tiered { log.start.max(head.log_start) } else { log.start };
 
         let (mut causes, mut counted) = (Vec::<Discarded>::new(), Vec::<&Discard>::new());
         for (index, discard) in discards.iter().enumerate() {
@@ -248,11 +251,12 @@ impl Job {
             // The log may still have the records, or have got them back.
             let (first, end) = (discard.offsets.start, discard.offsets.end);
             let is_other_history = cause == Cause::Conflict || end > log.end || index < overwritten;
-            let is_superseded = !is_other_history && head.is_discarded_again(index);
+            let is_superseded =
+                !is_other_history && !cause.is_routine() && self.tier.is_discarded_again(key, head, index).await?;
             let mut offsets = match is_other_history {
                 true => end - first,
                 false if is_superseded => 0,
-                false => (end.min(log.start) - first).max(0),
+                false => (end.min(start) - first).max(0),
             };
 
             let is_undone = offsets == 0 && self.policy.goal != Goal::Nothing && self.policy.restore.is_none();

@@ -138,7 +138,6 @@ impl Source for LogSource {
         let log = self.log()?;
         // The count comes first, so that it changes if any later fact is of a rewritten log.
         let (rewrites, ends) = (log.rewrites(), log.ends());
-        let is_backup = self.purpose == Purpose::Backup;
         Ok(LogFacts {
             purpose: self.purpose,
             start: ends.tiered_start,
@@ -150,7 +149,7 @@ impl Source for LogSource {
             end: ends.log_end,
             epochs: log.epochs(),
             rewrites,
-            compacted_end: if is_backup { log.compacted_end() } else { Offset::ZERO },
+            compacted_end: log.compacted_end(),
             removal_horizon: log.removal_horizon().end,
             compared_end: self.partition.compared_end(),
             size_bytes: log.size_bytes(),

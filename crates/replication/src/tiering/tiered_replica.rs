@@ -144,7 +144,8 @@ impl TieredReplica {
             (self.backlog, self.conflict, self.missing, self.lost, self.swept_damage) = Default::default();
         }
         if policy.restore != self.policy.restore {
-            (self.restored_start, self.known_starts) = Default::default();
+            self.restored_start = None;
+            self.known_starts = KnownStarts { is_unchecked: self.known_starts.is_unchecked, ..KnownStarts::default() };
         }
         self.end_at_change = self.partition.log().ends().log_end;
         self.changed_at = now;

@@ -38,7 +38,7 @@ pub struct LogFacts {
     pub epochs: LeaderEpochs,
     /// A count that changes with each truncation and compaction.
     pub rewrites: u64,
-    /// Only a backup needs this field and those after it. Compaction has changed no batch from this offset on.
+    /// Compaction has changed no batch from this offset on. Only a backup needs the fields after this one.
     pub compacted_end: Offset,
     /// Compaction has removed no tombstone or marker from this offset on. It is 0 if that is not known.
     pub removal_horizon: Offset,
@@ -145,7 +145,8 @@ impl Head {
     /// Whether more than leader epochs can show that the log continues this head. A log that has downloaded a backup
     /// begins its next leader epoch exactly at the backup's end.
     pub fn may_be_compared_with(&self, log: &LogFacts) -> bool {
-        self.last_batch.is_none_or(|batch| batch.base >= log.compacted_end)
+        log.purpose == Purpose::Tiered
+            || self.last_batch.is_none_or(|batch| batch.base >= log.compacted_end)
             || [log.compared_end, log.end].contains(&self.tiered_end)
             || log.epochs.iter().any(|epoch| epoch.start == self.tiered_end)
     }

@@ -75,8 +75,12 @@ impl Uploader {
     ) -> Result<(), TierError> {
         let (tier, key) = (self.writer.tier.clone(), self.writer.key);
         let (mut edit, due_ms) = (self.fitting_edit(source, log).await?, tier.garbage_due_ms()?);
-        let of_history =
-            edit.head.discards.iter().rposition(|it| !it.cause.takes_prefix()).map_or(0, |index| index + 1);
+        let of_history = edit
+            .head
+            .discards
+            .iter()
+            .rposition(|it| !it.cause.takes_prefix() && !it.is_discontinuity())
+            .map_or(0, |index| index + 1);
 
         let mut has_changed = false;
         for index in of_history..edit.head.discards.len() {

@@ -328,3 +328,46 @@ fn a_compacted_topic_gets_its_records_back_only_once_all_replicas_have_taken_the
         assert_eq!(records(&cluster, "orders").await, all);
     });
 }
+
+#[test]
+fn a_topic_that_was_compacted_while_its_tiering_was_off_gets_its_older_records_back() {
+    with_brokers(0, &[], async |cluster| {
+        start(&cluster, TIERED).await;
+        let all = records(&cluster, "orders").await;
+        cluster.expect("topic trim orders --to 5", 0, "").await;
+        cluster.expect(SWITCH_OFF, 0, "").await;
+        cluster.sleep(70).await;
+
+        let compact = "cleanup.policy=compact ottla.backup=false min.cleanable.dirty.ratio=0 segment.ms=1000";
+        cluster.expect(&format!("config set topic orders {compact}"), 0, "").await;
+        for _ in 0..2 {
+            write(&cluster).await;
+            cluster.sleep(40).await;
+        }
+        assert!(records(&cluster, "orders").await.len() <= 80, "the first records are compacted");
+
+        cluster.expect("topic restore orders", 0, "restored orders").await;
+        assert!(records(&cluster, "orders").await.contains(&all[0]));
+    });
+}
+
+#[test]
+fn a_restore_says_that_less_has_returned_than_its_plan_had() {
+    with_brokers(0, &[], async |cluster| {
+        let store = start(&cluster, "-c cleanup.policy=compact,delete").await;
+        cluster.expect("topic trim orders --to end", 0, "").await;
+        cluster.stop(3).await;
+        cluster.sleep(40).await;
+
+        // The command waits for that broker after its plan.
+        let lose_objects = async {
+            cluster.sleep(5).await;
+            store.keys().iter().filter(|key| key.ends_with(".seg")).for_each(|key| _ = store.lose(key));
+            cluster.start([3]).await;
+        };
+        tokio::join!(
+            cluster.expect("topic restore orders --force", 0, "orders-0 lacks the offsets 0 to"),
+            lose_objects
+        );
+    });
+}

@@ -231,6 +231,7 @@ fn an_older_history_does_not_return_in_the_place_of_trimmed_records() {
         uploader.upload(&other, other.end()).await.unwrap();
         let alone = RestorePlan::of_discards_alone(&tier, KEY, &cluster.head(), 0).await.unwrap().records();
         assert_eq!(all_batches(&alone).await, all_batches(&log).await);
+        assert_eq!(tier.is_discarded_again(KEY, &cluster.head(), 0).await, Ok(false));
 
         uploader.writer.is_restoring = true;
         assert!(uploader.restore(&other, 0).await.is_err());
