@@ -66,7 +66,7 @@ pub struct PartitionDiscards {
     pub may_revive_keys: bool,
     /// Whether compaction has also removed tombstones after a gap. A log then takes no older records.
     pub needs_new_name: bool,
-    /// Whether the leader or the bucket's owner has changed within a gap, so that the log may have gone back there.
+    /// Whether the leader or the bucket's owner has changed within a gap or while the uploads were off, so that the log may have gone back there.
     pub may_join_histories: bool,
     /// Why the head cannot be read, or the selection cannot be restored.
     pub obstacle: Option<String>,
@@ -75,6 +75,7 @@ pub struct PartitionDiscards {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Discarded {
     pub cause: Cause,
+    /// Whether all of the records are of a backup. If any were tiered, a restore must not begin to compact them.
     pub is_compacted: bool,
     /// How many offsets have left the log, and the size of their objects.
     pub offsets: i64,
@@ -128,6 +129,7 @@ impl Retention {
 impl Discarded {
     /// Adds another discard, and keeps this one's cause.
     pub fn add(&mut self, other: &Discarded) {
+        self.is_compacted &= other.is_compacted;
         self.retention = self.retention.into_iter().chain(other.retention).reduce(Retention::union);
         self.discarded_ms = self.discarded_ms.min(other.discarded_ms);
         self.until_ms = self.until_ms.min(other.until_ms);

@@ -37,7 +37,7 @@ pub use heads::Heads;
 pub use joined_log::JoinedLog;
 pub use permit::{Ownership, Permit};
 pub use reader::Reader;
-pub use restore_plan::{RestorePlan, split_batch_end};
+pub use restore_plan::{Agreement, RestorePlan, split_batch_end};
 pub use salvage::{LostEnd, Salvage};
 pub use settings::TierSettings;
 pub use source::{Source, SourceFuture};

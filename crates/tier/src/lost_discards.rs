@@ -9,7 +9,7 @@ use crate::error::TierError;
 use crate::format::{
     Discard, DiscardCause, EndState, Entry, Footer, Head, LogFacts, OpenTransaction, PartitionKey, Purpose,
 };
-use crate::restore_plan::is_repeated;
+use crate::restore_plan::{batch_at, is_repeated};
 use crate::source::SourceFuture;
 use crate::tier::Tier;
 
@@ -127,8 +127,7 @@ impl Tier {
             let last = discard.entries.last().map(|entry| entry.end - 1);
             let Some(last) = last.filter(|last| *last >= log.start) else { continue };
 
-            let head = Head { entries: discard.entries.clone(), ..Head::default() };
-            let batch = unless_lost(&|| Box::pin(self.stored_batch(key, &head, last))).await?.flatten();
+            let batch = unless_lost(&|| Box::pin(batch_at(self, key, &discard.entries, last))).await?.flatten();
             if last >= log.end || batch.is_some_and(|batch| log.epochs.epoch_for(last) > Some(batch.epoch)) {
                 return Ok(index + 1);
             }

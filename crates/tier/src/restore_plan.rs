@@ -21,6 +21,14 @@ pub struct RestorePlan {
     pub start: Offset,
 }
 
+/// How sure it is that the restored records are those that the log has had at their offsets.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub enum Agreement {
+    Shown,
+    /// Two uploads differ as compaction explains, but so would an unclean election while the uploads were off.
+    Unknown,
+}
+
 impl RestorePlan {
     /// Plans to put what was discarded since that time in front of a log that begins at `log_start`. The log does not
     /// continue what was discarded before a conflict.
@@ -108,50 +116,74 @@ impl RestorePlan {
 
     /// Fails if the log has other records than the bucket at some offset, as after an unclean election during which the
     /// topic was not uploaded. Leader epochs show that, and so do the batches unless compaction may have changed them.
-    pub async fn check_history(&self, source: &dyn Source) -> Result<(), TierError> {
+    pub async fn check_history(&self, source: &dyn Source) -> Result<Agreement, TierError> {
         let (stored, log) = (self.records(), source.facts()?);
         let discarded = self.head.discards.iter().map(|discard| (discard.purpose, &discard.entries));
         let lists = discarded.chain([(self.head.purpose, &self.head.entries)]).collect::<Vec<_>>();
+
+        let mut agreement = Agreement::Shown;
         for part in &stored.parts {
             // A later discard, or the head, has what the log had at that offset before its start passed it.
             let last = part.offsets.end - 1;
-            let later = lists[part.index + 1..].iter().find(|(_, entries)| Entry::find(entries, last).is_some());
+            let later = (part.index + 1..lists.len()).find(|index| Entry::find(lists[*index].1, last).is_some());
             if last < log.start && later.is_none() {
                 continue;
             }
-            let Some(batch) = self.batch_at(&part.entries, last).await? else { continue };
+            let Some(batch) = batch_at(&self.tier, self.key, &part.entries, last).await? else { continue };
 
             let is_tiered = lists[part.index].0 == Purpose::Tiered;
-            let is_same = match later.filter(|_| last < log.local_start) {
-                Some((Purpose::Tiered, later)) if is_tiered => {
-                    // The log may have been compacted while its tiering was off.
-                    let has_backup = lists[part.index..].iter().any(|(purpose, _)| *purpose == Purpose::Backup);
-                    let may_be_compacted = (has_backup || batch.base < log.compacted_end)
-                        && log.epochs.epoch_for(last) <= Some(batch.epoch)
-                        && generation_at(&part.entries, last) == generation_at(later, last);
-                    let is_compacted = |it: BatchMark| it.base > last || it == BatchMark { crc: it.crc, ..batch };
-                    self.batch_at(later, last)
-                        .await?
-                        .is_none_or(|it| it == batch || may_be_compacted && is_compacted(it))
-                }
-                Some((_, later)) => {
-                    self.batch_at(later, last).await?.is_none_or(|it| it.base > last || it.epoch == batch.epoch)
-                }
+            let found = match later.filter(|_| last < log.local_start) {
+                Some(later) => self.compare_uploads(&lists, part.index..later, (last, batch), &log).await?,
                 None => {
                     let is_unchanged = is_tiered && last >= log.local_start && batch.base >= log.compacted_end;
-                    last < log.end
+                    let is_same = last < log.end
                         && log.epochs.epoch_for(last) <= Some(batch.epoch)
-                        && (!is_unchanged || first_batch(&source.read(last..log.end, 1).await?) == Some(batch))
+                        && (!is_unchanged || first_batch(&source.read(last..log.end, 1).await?) == Some(batch));
+                    is_same.then_some(Agreement::Shown)
                 }
             };
-            if !is_same {
-                return Err(TierError::Source(format!(
+
+            agreement = agreement.max(found.ok_or_else(|| {
+                TierError::Source(format!(
                     "The log does not have the discarded record of offset {last}, so the two cannot be joined. \
                      `--discarded-only --as NAME` restores the discarded records alone, and `--since` later ones."
-                )));
-            }
+                ))
+            })?);
         }
-        Ok(())
+        Ok(agreement)
+    }
+
+    /// Compares the `batch` that the list `indexes.start` has at `offset` with that of the list `indexes.end`. Returns
+    /// `None` if the two have diverged.
+    async fn compare_uploads(
+        &self,
+        lists: &[(Purpose, &Vec<Entry>)],
+        indexes: Range<usize>,
+        (offset, batch): (Offset, BatchMark),
+        log: &LogFacts,
+    ) -> Result<Option<Agreement>, TierError> {
+        let ((purpose, earlier), (later_purpose, later)) = (lists[indexes.start], lists[indexes.end]);
+        let Some(other) = batch_at(&self.tier, self.key, later, offset).await?.filter(|other| *other != batch) else {
+            return Ok(Some(Agreement::Shown));
+        };
+        let is_removed = other.base > offset;
+
+        // A tiered log may have been compacted while its tiering was off.
+        let has_backup = lists[indexes.start..].iter().any(|(purpose, _)| *purpose == Purpose::Backup);
+        let may_be_compacted = if [purpose, later_purpose].contains(&Purpose::Backup) {
+            is_removed || other.epoch == batch.epoch
+        } else {
+            (has_backup || batch.base < log.compacted_end)
+                && log.epochs.epoch_for(offset) <= Some(batch.epoch)
+                && generation_at(earlier, offset) == generation_at(later, offset)
+                && (is_removed || other == BatchMark { crc: other.crc, ..batch })
+        };
+
+        // Each leader has compared its log with the head, unless the uploads were off in between.
+        let was_compared = self.head.discards[indexes].iter().all(|discard| !discard.cause.ends_history());
+        let has_same_epoch = other.epoch == batch.epoch || log.epochs.epoch_for(offset) == Some(batch.epoch);
+        let is_shown = was_compared || has_backup && has_same_epoch;
+        Ok(may_be_compacted.then_some(if is_shown { Agreement::Shown } else { Agreement::Unknown }))
     }
 
     /// Whether the log may have gone back within a gap, where [`Self::check_history`] has nothing to compare. A
@@ -194,10 +226,6 @@ impl RestorePlan {
         };
         Ok(generation == Some(before.id.claim.generation) && epoch.is_some_and(|epoch| epochs.contains(&epoch)))
     }
-
-    async fn batch_at(&self, entries: &[Entry], offset: Offset) -> Result<Option<BatchMark>, TierError> {
-        batch_at(&self.tier, self.key, entries, offset).await
-    }
 }
 
 /// The end of the log's first batch, if the log starts inside that. Restored objects must end where that batch begins.
@@ -215,7 +243,8 @@ pub async fn split_batch_end(source: &dyn Source) -> Result<Option<Offset>, Tier
 async fn last_of_history(tier: &Tier, key: PartitionKey, discards: &[Discard]) -> Result<Option<usize>, TierError> {
     for (index, discard) in discards.iter().enumerate() {
         let later = &discards[index + 1..];
-        let begins_again = later.first().is_some_and(|next| next.offsets.start < discard.offsets.end);
+        let next = later.iter().find(|it| !it.is_discontinuity());
+        let begins_again = next.is_some_and(|next| next.offsets.start < discard.offsets.end);
         let is_last = match discard.cause {
             DiscardCause::Conflict => true,
             DiscardCause::Compaction => false,
@@ -250,7 +279,7 @@ fn generation_at(entries: &[Entry], offset: Offset) -> Option<u32> {
     Entry::find(entries, offset).map(|entry| entry.id.claim.generation)
 }
 
-async fn batch_at(
+pub(crate) async fn batch_at(
     tier: &Tier,
     key: PartitionKey,
     entries: &[Entry],

@@ -9,7 +9,7 @@ use private_api::discards::{
 };
 use record::{Offset, TopicPartition};
 use tier::format::{Discard, DiscardCause, Head, LogFacts, Purpose};
-use tier::{Comparison, RestorePlan, Source, TierError};
+use tier::{Agreement, Comparison, RestorePlan, Source, TierError};
 use tokio::sync::oneshot;
 
 use super::job::{Job, SharedUploader};
@@ -208,8 +208,8 @@ impl Job {
         } else if !found.discards.is_empty() {
             found.may_revive_keys = plan.may_revive_keys(&log);
             found.needs_new_name = found.gaps.first().is_some_and(|gap| gap.end < log.removal_horizon.0);
-            plan.check_history(&self.source).await?;
-            found.may_join_histories = Box::pin(plan.may_join_histories(&log)).await?;
+            let is_unknown = Box::pin(plan.check_history(&self.source)).await? == Agreement::Unknown;
+            found.may_join_histories = is_unknown || Box::pin(plan.may_join_histories(&log)).await?;
         }
 
         // A follower with a lower start would keep records in the gap that the other replicas lack. Once the restore has begun,

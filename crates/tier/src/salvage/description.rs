@@ -59,7 +59,7 @@ impl Salvage {
 
         if !self.unused.is_empty() {
             sentences.push(format!(
-            "Objects with the offsets {} stay unused, since they are of an unfinished upload or of another history.",
+            "Objects with the offsets {} stay unused, since they are of an unfinished upload or of a log that has diverged.",
             name_offsets(&self.unused)
         ));
         }

@@ -5,8 +5,8 @@ use record::{Batches, LeaderEpoch, Offset};
 
 use super::fixture::{Cluster, KEY, MemoryLog, run};
 use super::{rules, tiny_objects};
-use crate::format::{DiscardCause, PartitionKey, Purpose};
-use crate::{JoinedLog, RestorePlan, Source, TierSettings, Uploader};
+use crate::format::{DiscardCause, Head, PartitionKey, Purpose};
+use crate::{Agreement, JoinedLog, RestorePlan, Source, TierSettings, Uploader};
 
 async fn segments_after(cluster: &Cluster, uploader: &mut Uploader, hours: u64) -> usize {
     for _ in 0..hours {
@@ -237,6 +237,51 @@ fn an_older_history_does_not_return_in_the_place_of_trimmed_records() {
         assert!(uploader.restore(&other, 0).await.is_err());
         assert_eq!(uploader.restore(&other, since_ms).await.unwrap().log_start, Offset(0));
         cluster.check(&other);
+    });
+}
+
+#[test]
+fn a_divergence_that_compaction_and_a_trim_have_hidden_is_not_taken_for_agreement() {
+    for purpose in [Purpose::Tiered, Purpose::Backup] {
+        run(1, move |cluster| async move {
+            let (log, (tier, mut uploader)) = (MemoryLog::default(), cluster.leader(1));
+            log.0.lock().facts.purpose = purpose;
+            log.append(2, b"common", 1);
+            let elected = log.fork();
+            uploader.upload(&log, log.append(1, b"replaced", 1)).await.unwrap();
+            uploader.writer.empty().await.unwrap();
+
+            // Compaction removes the batch that the next leader has written at the offsets 4 and 5.
+            elected.0.lock().facts.epochs.assign(LeaderEpoch(2), Offset(4));
+            elected.append(3, b"new", 1);
+            elected.0.lock().batches.remove(2);
+            elected.0.lock().facts.compacted_end = Offset(6);
+            upload_all(&mut cluster.leader(2).1, &elected).await;
+            elected.advance_start(Offset(8));
+            elected.0.lock().facts.epochs.truncate_from_start(Offset(8));
+
+            let plan = RestorePlan::before_log(&tier, KEY, &cluster.head(), 0, Offset(8));
+            assert_eq!(plan.check_history(&elected).await, Ok(Agreement::Unknown), "{purpose:?}");
+        });
+    }
+}
+
+#[test]
+fn the_discarded_records_alone_end_at_a_divergence_that_follows_a_trim_to_the_tiered_end() {
+    run(1, |cluster| async move {
+        let (log, other, (tier, mut uploader)) = (MemoryLog::default(), MemoryLog::default(), cluster.leader(1));
+        uploader.upload(&log, log.append(3, b"old", 1)).await.unwrap();
+        let mut head = cluster.head();
+        head.discard_below(Offset(6), DiscardCause::Trim, 1);
+        head.mark_discontinuity();
+
+        uploader.writer.empty().await.unwrap();
+        let mut later = Head::clone(&uploader.upload(&other, other.append(5, b"new", 1)).await.unwrap());
+        later.discards = head.discards;
+        later.discard_below(Offset(10), DiscardCause::Trim, 2);
+
+        let alone = RestorePlan::of_discards_alone(&tier, KEY, &later, 0).await.unwrap().records();
+        assert_eq!(all_batches(&alone).await, all_batches(&log).await);
     });
 }
 
