@@ -292,7 +292,10 @@ pub const LONG: &[Part] = &[
         FindBug("tiering --count 20 --incidents 1 --only copied-cluster --shape plain --bug NoOwnershipWait"),
         FindBug("tiering --count 20 --incidents 1 --only copied-cluster --shape plain --bug PermitFromOldToken"),
     ])),
-    Part(3, Step("mistakes/seeds", "new seeds of mistakes on topics, and of restores from incomplete buckets", &[NewSeeds(180, "mistakes")])),
+    Part(3, Step("mistakes/seeds", "new seeds of mistakes on topics, and of restores from incomplete buckets", &[
+        NewSeeds(180, "mistakes"),
+        NewSeeds(60, "mistakes --then claim"),
+    ])),
     Part(1, Step("mistakes/bugs", "they find the planted bugs of the delete delay and of restores", &[
         FindBug("mistakes --count 30 --incidents 1 --topic tiered --only trim --then early-restore --shape plain --bug CopyLacksAborts"),
         FindBug("mistakes --from 12 --count 60 --incidents 1 --topic compacted --only trim --then late-restore --shape plain --bug DiscardsExpireDuringRestore"),

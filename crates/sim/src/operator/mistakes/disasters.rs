@@ -9,12 +9,24 @@ use record::Offset;
 use super::plan::Kind;
 use super::store_watch::UploadedObject;
 use super::{NOT_RESTORED, Run};
-use crate::operator::Failure;
 use crate::operator::incident_fault_selection::{ReturnDisk, StopMethod};
+use crate::operator::tiering::Scenario;
 use crate::operator::tiering::disasters::restore_cluster;
 use crate::operator::write_history::PartitionName;
+use crate::operator::{Failure, HEALTHY_MAX, Operator};
 
 impl Run {
+    /// Removes the object `owner`, and waits until the cluster has noticed that.
+    pub(super) async fn lose_ownership(&mut self) -> Result<(), Failure> {
+        sim_cluster::expect_errors(&["does not own the bucket"]);
+        let Scenario { operator, bucket, .. } = &self.scenario;
+        operator.note("the object `owner` is lost", "");
+        assert!(bucket.store.lose(&bucket.path("owner")), "the cluster has owned the bucket");
+
+        let has_noticed = |it: &Operator| it.hosts.image().operations.bucket_ownership().loss.is_some();
+        operator.until("the cluster keeps a bucket without an owner", HEALTHY_MAX, has_noticed).await
+    }
+
     pub(super) async fn lose_disks(&mut self) -> Result<(), Failure> {
         // The backup of the metadata must have the mistakes.
         self.scenario.bucket.store.heal();

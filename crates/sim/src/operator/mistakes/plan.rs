@@ -41,7 +41,7 @@ pub enum Mistake {
     BrokerRetention,
     /// Records are deleted up to some offset, or to the end.
     Trim,
-    /// Tiering is switched off, or `compact` is removed.
+    /// Tiering is switched off, or `compact` is removed, or the backup is switched off.
     SwitchOff,
     /// The topic is deleted.
     Deletion,
@@ -51,6 +51,9 @@ pub enum Mistake {
 pub enum Sequel {
     /// The operator raises the delete delay, and restores the topic soon.
     EarlyRestore,
+    /// The cluster does not own the bucket during the mistakes. Its claim carries them out there, and an early restore
+    /// follows. Only `--then` draws this.
+    Claim,
     /// The restore begins seconds before the delay is over.
     LateRestore,
     /// All disks are lost. The cluster is restored with other files, and then the topic.

@@ -44,7 +44,10 @@ impl Run {
 
     async fn make_and_undo(&mut self, mistakes: &[Mistake], sequel: Sequel) -> Result<(), Failure> {
         let world = self.scenario.operator.world.clone();
-        let is_early = sequel == Sequel::EarlyRestore;
+        let is_early = matches!(sequel, Sequel::EarlyRestore | Sequel::Claim);
+        if sequel == Sequel::Claim {
+            self.lose_ownership().await?;
+        }
         let has_absent_broker = is_early && self.draw_absent_broker().await;
         let mut deadline = world.now() + DELETE_DELAY;
 
@@ -59,6 +62,10 @@ impl Run {
                 Box::pin(self.disturb()).await?;
             }
             self.scenario.operator.pause(200..9_000).await;
+        }
+        if sequel == Sequel::Claim {
+            self.command("ottla tier claim --yes").await?;
+            self.scenario.until_new_tokens(1).await?;
         }
 
         let is_deleted = mistakes.contains(&Mistake::Deletion);
@@ -113,7 +120,9 @@ impl Run {
         }
 
         let is_variant = self.scenario.operator.chance.happens(0.3);
+        let ends_backup = is_variant && mistake == Mistake::SwitchOff && self.scenario.operator.chance.happens(0.5);
         let configs = match (mistake, self.kind) {
+            (Mistake::SwitchOff, Kind::Compacted) if ends_backup => "ottla.backup=false",
             (Mistake::TopicRetention, _) if is_variant => "retention.bytes=3000",
             (Mistake::TopicRetention, _) => WRONG_RETENTION,
             (Mistake::SwitchOff, Kind::Tiered) => "remote.storage.enable=false remote.log.delete.on.disable=true",
@@ -290,7 +299,7 @@ impl Run {
 
         let configs = match self.kind {
             Kind::Tiered => "remote.storage.enable=true remote.log.delete.on.disable=false",
-            Kind::Compacted => "cleanup.policy=compact",
+            Kind::Compacted => "cleanup.policy=compact ottla.backup=true",
         };
         self.scenario.configure(self.places()[0], configs).await
     }
