@@ -159,6 +159,11 @@ async fn list(
     is_read_committed: bool,
     offsets: &mut Offsets,
 ) -> Result<Option<Error>, Error> {
+    if let Some(first) = wanted.first().filter(|_| leader < 0) {
+        let error = Error::new(format!("{} has no leader", partition_name(first)));
+        return Ok(Some(error.hint("`ottla cluster health` says why")));
+    }
+
     let topics = request_topics(wanted.iter().copied(), timestamp);
     let request =
         ListOffsetsRequest { replica_id: -1, isolation_level: is_read_committed.into(), topics, ..Default::default() };

@@ -85,6 +85,8 @@ fn objects_without_a_head_or_a_backup_with_a_gap_block_the_election_until_the_he
             };
             until_health_says(&cluster, "ottla tier resolve orders --rebuild-head").await;
             assert!(!is_elected().await);
+            let refusal = cluster.run("consume orders --offset start --exit").await.err;
+            assert!(refusal.contains("has no leader"), "{refusal}");
             cluster.expect("tier verify", 10, "--rebuild-head").await;
             cluster.expect("tier resolve orders --rebuild-head --yes", 0, "continues at offset 3").await;
             cluster.until("the partition has a leader", is_elected).await;
@@ -105,5 +107,32 @@ fn the_preview_of_a_claim_names_a_trim() {
 
         cluster.expect("topic trim orders --to 1 --yes", 0, "").await;
         cluster.expect("tier claim --dry-run", 0, "will delete them there: orders/0 below offset 1.").await;
+    });
+}
+
+#[test]
+fn an_object_that_nothing_explains_is_reported_and_stays_until_it_is_purged_by_name() {
+    with_brokers(0, &[], async |cluster| {
+        let store = start(&cluster, &format!("-r 3 {TIERED}")).await;
+        cluster.expect("config set broker default ottla.tier.delete.delay.ms=1000", 0, "").await;
+        write(&cluster, 2).await;
+
+        let (original, mut objects) = (keys(&store, ".seg").remove(0), store.objects());
+        let name = "00000000000000000000-0-0-0123456789abcdef.seg";
+        let stranger = format!("{}/{name}", original.rsplit_once('/').unwrap().0);
+        objects.insert(stranger.clone(), objects[&original].clone());
+        store.replace_objects(objects);
+
+        let listed = &cluster.json("tier verify orders").await["partitions"][0]["unnamed_keys"];
+        assert!(listed[0].as_str().unwrap().ends_with(name) && listed[1].is_null(), "{listed}");
+        until_health_says(&cluster, "objects that nothing explains: 1 of them").await;
+        cluster.sleep(300).await;
+        cluster.expect("tier purge orders --yes", 0, "only --unexplained deletes").await;
+        assert!(store.object(&stranger).is_some());
+
+        cluster.expect("tier purge orders --unexplained --yes", 0, "purged").await;
+        assert!(store.object(&stranger).is_none());
+        expect_offsets(&cluster, "0,1,").await;
+        assert!(!cluster.run("cluster health").await.out.contains("nothing explains"));
     });
 }
