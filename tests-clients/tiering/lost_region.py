@@ -87,6 +87,34 @@ def check_records(cluster: Cluster, plan: dict[str, Any], logs: dict[tuple[str, 
             expect(topic != "events" or 0 < committed <= part["end"], f"the group is at offset {committed} of {part}")
 
 
+def printed_plan(cluster: Cluster, *flags: str) -> str:
+    done = cluster.run_ottla("cluster", "restore", "--config", cluster[1].config, "--dry-run", *flags)
+    expect(done.returncode == 0, f"the plan has failed: {done.stderr}")
+    return done.stdout
+
+
+def expect_plan(cluster: Cluster, flags: list[str], *sentences: str) -> None:
+    plan = printed_plan(cluster, *flags)
+    expect(all(sentence in plan for sentence in sentences), f"the plan with {flags} lacks one of {sentences}:\n{plan}")
+
+
+def lose_disks(cluster: Cluster) -> None:
+    cluster.kill(*cluster.first_nodes)
+    for node in cluster.nodes.values():
+        node.wipe_data()
+        node.write_config()
+
+
+def check_rewind(cluster: Cluster, plan: dict[str, Any]) -> None:
+    """The group has committed only acknowledged offsets, so it must go back to before each partition's first gap."""
+    ottla(cluster, *plan["rewind"]["command"].replace("GROUP", "readers").split()[1:], "--yes")
+    for part in next(topic for topic in plan["topics"] if topic["topic"] == "events")["stored"]:
+        with consumer(cluster) as client:
+            committed = client.committed([TopicPartition("events", part["partition"])], TIMEOUT_SECONDS)[0].offset
+        whole_end = min([part["end"], *(gap["start"] for gap in part["gaps"])])
+        expect(0 <= committed <= whole_end, f"the group is rewound to offset {committed} of {part}")
+
+
 def a_copy_that_was_made_under_load_restores_as_planned(cluster: Cluster) -> None:
     store = tiered.start_store(cluster, Minio)
     tiered.connect(cluster, store)
@@ -121,11 +149,10 @@ def a_copy_that_was_made_under_load_restores_as_planned(cluster: Cluster) -> Non
     tiered.connect(cluster, store, "copy")
 
     for flags in (["--read-only"], []):
-        cluster.kill(*cluster.first_nodes)
-        for node in cluster.nodes.values():
-            node.wipe_data()
-            node.write_config()
-        expect(tiered.contents(store, "copy/") == copied, "the drill has changed the copy")
+        lose_disks(cluster)
+        expect_plan(cluster, flags, "are lost, and a transaction", "add `--stop-at-gap TOPIC`", "ottla group seek GROUP --as-of")
+        expect_plan(cluster, [*flags, "--stop-at-gap", "events"], "It ends before its first gap")
+        expect(tiered.contents(store, "copy/") == copied, "a plan or the drill has changed the copy")
 
         done = cluster.run_ottla("cluster", "restore", "--config", cluster[1].config, "-o", "json", "--yes", *flags)
         expect(done.returncode == 0, f"the restore has failed: {done.stderr}")
@@ -135,6 +162,7 @@ def a_copy_that_was_made_under_load_restores_as_planned(cluster: Cluster) -> Non
         cluster.wait_until_healthy()
 
         check_records(cluster, plan, logs)
+        check_rewind(cluster, plan)
         wait_until(lambda: registry.call("GET", "/subjects")[0] == 200, "the registry responds")
         expect_equal([registry.call("GET", f"/schemas/ids/{it}")[0] for it in schema_ids], [200, 404, 200], "the responses for the schemas")
 
@@ -143,5 +171,26 @@ def a_copy_that_was_made_under_load_restores_as_planned(cluster: Cluster) -> Non
     wait_until(lambda: cluster.ottla("tier", "verify").returncode == 0, "the restored bucket is whole")
 
 
+def records_that_have_expired_meanwhile_are_named_and_can_be_kept(cluster: Cluster) -> None:
+    tiered.connect(cluster, tiered.start_store(cluster, Minio))
+    cluster.start_all()
+    cluster.create_topic("brief", [[1, 2, 3]], tiered.TIERED | {"retention.ms": "40000"})
+    written = cluster.produce("brief", 10)
+    tiered.wait_until_uploaded(cluster, "brief")
+    lose_disks(cluster)
+
+    wait_until(lambda: "The oldest 10 of the 10 offsets of brief" in printed_plan(cluster), "the plan names the expired records", seconds=90)
+    expect_plan(cluster, ["--keep-expired"], "these configs are set until you change them", "retention.ms")
+    expect("What expires at once" not in printed_plan(cluster, "--keep-expired"), "records expire in spite of --keep-expired")
+
+    done = cluster.run_ottla("cluster", "restore", "--config", cluster[1].config, "--keep-expired", "--yes")
+    expect(done.returncode == 0, f"the restore has failed: {done.stderr}")
+    cluster.start(*cluster.first_nodes)
+    cluster.wait_until_healthy()
+    written += cluster.produce("brief", 10)
+    tiered.wait_until_uploaded(cluster, "brief")
+    expect_equal(cluster.consume("brief"), written, "the records")
+
+
 if __name__ == "__main__":
-    run(a_copy_that_was_made_under_load_restores_as_planned, all_need=["plain"])
+    run(a_copy_that_was_made_under_load_restores_as_planned, records_that_have_expired_meanwhile_are_named_and_can_be_kept, all_need=["plain"])

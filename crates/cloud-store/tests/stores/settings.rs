@@ -31,6 +31,7 @@ fn a_setting_without_effect_stops_the_start() {
             ("s3", "endpoint=http://host virtual_hosted_style_request=true", keys, "must name the bucket"),
             ("s3", "endpoint_file=/nowhere", keys, "no option endpoint_file"),
             ("s3", &format!("secret_access_key_file={SECRET}"), "", "secret_access_key_file names a file that cannot"),
+            ("s3", "", &format!("{keys} AWS_CA_BUNDLE={}", program.path), "ca_file cannot be used"),
             ("s3", "", &format!("{keys} AWS_ROLE_ARN=r"), "variable AWS_ROLE_ARN has no effect"),
             ("s3", "", &format!("{keys} AWS_USE_FIPS_ENDPOINT=true"), "or set the option endpoint"),
             ("s3", "", &format!("{keys} AWS_PROXY_URL=http://proxy"), "variable AWS_PROXY_URL"),
