@@ -21,8 +21,18 @@ pub enum TopicOperation {
     RestoreRecords { topic: String, name: Option<String>, configs: BTreeMap<String, String>, selection: Selection },
     /// Ends or cancels that.
     EndRestore { topic: String },
-    /// Brings a deleted or stray topic back as `name`. Without `skips_tail`, its tail must be in the bucket.
-    Restore { id: String, topic: String, name: String, configs: BTreeMap<String, String>, skips_tail: bool },
+    /// Brings a deleted or stray topic back as `name`.
+    Restore { id: String, topic: String, name: String, configs: BTreeMap<String, String>, omissions: Omissions },
+}
+
+/// The records without which a deleted topic may return.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct Omissions {
+    /// The restore does not wait until the tail is in the bucket.
+    pub skips_tail: bool,
+    /// Each partition ends before its first missing object, so that no transaction returns in part.
+    pub stops_at_gap: bool,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]

@@ -4,7 +4,7 @@ use std::time::Duration;
 use clap::Args;
 use client::Session;
 use client::admin::balancing::{self, Verdict};
-use client::admin::deleted_topics::{self, DeletedState, DeletedTopic};
+use client::admin::deleted_topics::{self, DeletedState, DeletedTopic, Omissions};
 use client::admin::discards::{self, Discards};
 use client::admin::operation_progress::Progress;
 use client::offset_lookup::OffsetSpec;
@@ -22,7 +22,7 @@ use crate::standard_streams::Console;
 use crate::table_output::{Output, Table, counted, printable, size, time_span, to_json};
 
 /// The options that apply only to a deleted topic.
-const OF_DELETED: [&str; 2] = ["id", "skip_tail"];
+const OF_DELETED: [&str; 3] = ["id", "skip_tail", "stop_at_gap"];
 
 #[derive(Args, Debug)]
 pub struct Restore {
@@ -44,6 +44,10 @@ pub struct Restore {
     /// Do not wait for the upload of a deleted topic's last records, and give them up
     #[arg(long, requires = "topic")]
     skip_tail: bool,
+
+    /// End each partition of a deleted topic before its first missing object, and abort the transactions that are cut there
+    #[arg(long, requires = "topic")]
+    stop_at_gap: bool,
 
     /// Of a topic that exists, restore what was discarded since this time, such as -2h or 2026-11-26T10:00Z [default: since the first change that can be undone]
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true, requires = "topic", conflicts_with_all = OF_DELETED)]
@@ -70,7 +74,8 @@ impl Restore {
         let session = self.plan.connect.session(&env, console)?;
         let Some(topic) = &self.topic else { return self.list(&session, &env, console).await };
 
-        let mut existing = if self.id.is_none() { discards::of_existing(&session, topic).await? } else { None };
+        let is_of_deleted = self.id.is_some() || self.skip_tail || self.stop_at_gap;
+        let mut existing = if is_of_deleted { None } else { discards::of_existing(&session, topic).await? };
         let is_of_records = self.since.is_some() || self.discarded_only || self.force || self.cancel;
         let records = RecordRestore { args: &self, topic, session: &session, env: &env };
         let has_change = |found: &Discards| found.totals().iter().any(|total| !total.discarded.cause.is_routine());
@@ -131,7 +136,8 @@ impl Restore {
         console: &mut Console,
     ) -> Result<(), Failure> {
         let name = self.name.as_ref().unwrap_or(&deleted.topic);
-        let operation = deleted_topics::restore_operation(deleted, name, &self.config, self.skip_tail)?;
+        let omissions = Omissions { skips_tail: self.skip_tail, stops_at_gap: self.stop_at_gap };
+        let operation = deleted_topics::restore_operation(deleted, name, &self.config, omissions)?;
         let action =
             format!("restore {}{}", deleted.topic, self.name.as_ref().map_or(String::new(), |it| format!(" as {it}")));
         let mut plan = TopicPlan { action, deleted, operation: &operation, warnings: Vec::new() };

@@ -6,7 +6,7 @@ use client::admin::operation_progress::Progress;
 use client::admin::{balancing, deleted_topics, groups};
 use env::Env;
 use private_api::admin_messages::Operation;
-use private_api::deleted_topics::TopicOperation;
+use private_api::deleted_topics::{Omissions, TopicOperation};
 use serde_json::{Value, json};
 
 use super::restore::Restore;
@@ -17,6 +17,8 @@ use crate::table_output::{Output, Table, counted, printable, time_span};
 
 /// A warning names so many gaps.
 const GAPS_MAX: usize = 5;
+/// A discard has the time of its head's write, and a group may have reset its position a task interval before that.
+const REWIND_MARGIN_MS: i64 = 60_000;
 
 pub(super) struct RecordRestore<'a> {
     pub args: &'a Restore,
@@ -118,8 +120,8 @@ impl RecordRestore<'_> {
         }
         if planned.partitions.iter().any(|it| it.may_join_histories) {
             risks.push(
-                "the leader may have changed within a gap, so after an unclean election or a rollback of the disks, records \
-                 could return that the log had replaced",
+                "the leader may have changed within a gap or while the uploads were off, so after an unclean election or a \
+                 rollback of the disks, records could return that the log had replaced",
             );
         }
 
@@ -231,7 +233,11 @@ impl RecordRestore<'_> {
         let Some(name) = name else {
             Box::pin(self.compare_with_plan(topic, planned, console)).await;
             operation::start(session, &self.end(), env).await?;
-            console.say(&format!("restored {topic}; a group that has skipped records needs `ottla group seek`"));
+            let before_ms = selection.since_ms.saturating_sub(REWIND_MARGIN_MS).max(0);
+            console.say(&format!(
+                "restored {topic}; a group that has skipped these records goes back with `ottla group seek GROUP --topic {topic} \
+                 --as-of {before_ms}`"
+            ));
             return Ok(());
         };
 
@@ -247,7 +253,8 @@ impl RecordRestore<'_> {
             Ok(listed.map_or_else(|error| Progress::waiting(vec![error.message]), |_| Progress::Done))
         };
         waiter.until_done(None, console, coordinators).await?;
-        operation::start(session, &deleted_topics::restore_operation(&copy, name, &[], false)?, env).await?;
+        let restore = deleted_topics::restore_operation(&copy, name, &[], Omissions::default())?;
+        operation::start(session, &restore, env).await?;
 
         waiter.advice = format!("the restore goes on in the cluster; `ottla topic describe {name}` shows the leaders");
         waiter.until_done(None, console, || deleted_topics::restore_progress(session, name)).await?;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use private_api::admin_messages::{Operation, Request, Response};
 use private_api::deleted_topics::TopicOperation;
-pub use private_api::deleted_topics::{DeletedState, DeletedTopic, DeletedTopics};
+pub use private_api::deleted_topics::{DeletedState, DeletedTopic, DeletedTopics, Omissions};
 use record::TopicId;
 
 use super::balancing;
@@ -78,7 +78,7 @@ pub fn restore_operation(
     deleted: &DeletedTopic,
     name: &str,
     configs: &[(String, String)],
-    skips_tail: bool,
+    omissions: Omissions,
 ) -> Result<Operation, Error> {
     let mut plain = BTreeMap::new();
     for (key, text) in configs {
@@ -86,12 +86,13 @@ pub fn restore_operation(
         plain.insert(key.clone(), config_units::without_unit(ResourceKind::Topic, key, text)?);
     }
 
+    let skips_tail = omissions.skips_tail || deleted.state == DeletedState::TailMissing;
     Ok(Operation::Topic(TopicOperation::Restore {
         id: deleted.id.clone(),
         topic: deleted.topic.clone(),
         name: name.to_owned(),
         configs: plain,
-        skips_tail: skips_tail || deleted.state == DeletedState::TailMissing,
+        omissions: Omissions { skips_tail, ..omissions },
     }))
 }
 

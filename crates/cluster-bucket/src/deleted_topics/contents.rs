@@ -47,6 +47,7 @@ pub(super) enum Depth {
     /// Each head is compared with its objects, as a restore needs it. The purpose applies if no head has one.
     Objects {
         is_tiered: Option<bool>,
+        stops_at_gap: bool,
     },
 }
 
@@ -147,13 +148,13 @@ impl Contents {
         contents.records.ends = vec![Offset::ZERO; count as usize];
         tier.visit_heads(topic, &indexes, &mut |index, head| contents.add_head(index, head, kept)).await?;
 
-        let Depth::Objects { is_tiered } = depth else { return Ok(contents) };
+        let Depth::Objects { is_tiered, stops_at_gap } = depth else { return Ok(contents) };
         let is_tiered = contents.records.is_tiered.or(is_tiered);
         let purpose = if is_tiered == Some(false) { Purpose::Backup } else { Purpose::Tiered };
+        let lost_end = if stops_at_gap { LostEnd::TruncatedAtHole } else { LostEnd::Truncated };
         for indexes in indexes.chunks(PARTITIONS_IN_FLIGHT_MAX) {
-            let keys = Vec::from_iter(
-                indexes.iter().map(|&index| (PartitionKey { topic, index }, Some(purpose), LostEnd::Truncated)),
-            );
+            let keys =
+                Vec::from_iter(indexes.iter().map(|&index| (PartitionKey { topic, index }, Some(purpose), lost_end)));
             plan_salvages(tier, &keys).await?.into_iter().for_each(|salvage| contents.add_salvage(salvage, purpose));
         }
         contents.records.is_tiered = is_tiered.filter(|_| contents.has_offsets());

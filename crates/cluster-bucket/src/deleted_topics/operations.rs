@@ -7,7 +7,7 @@ use controller::{DeletionStep, TopicRestore};
 use metadata::Image;
 use metadata::kept_topics::KeptTopic;
 use private_api::admin_messages::{Preview, Response};
-use private_api::deleted_topics::{DeletedState, DeletedTopic, TopicOperation};
+use private_api::deleted_topics::{DeletedState, DeletedTopic, Omissions, TopicOperation};
 use protocol::ErrorCode;
 use record::TopicId;
 
@@ -46,8 +46,8 @@ impl BucketOwner {
             (_, TopicOperation::EndRestore { topic }) => {
                 controller.end_record_restore(topic, runs).await?.map_err(Failure::Refused)
             }
-            (_, TopicOperation::Restore { id, topic, name, configs, skips_tail }) => {
-                self.restore((&id, &topic), name, configs, skips_tail, runs).await
+            (_, TopicOperation::Restore { id, topic, name, configs, omissions }) => {
+                self.restore((&id, &topic), name, configs, omissions, runs).await
             }
         };
 
@@ -64,7 +64,7 @@ impl BucketOwner {
         (id, old_name): (&str, &str),
         name: String,
         configs: BTreeMap<String, String>,
-        skips_tail: bool,
+        Omissions { skips_tail, stops_at_gap }: Omissions,
         runs: bool,
     ) -> Verdict {
         let (image, id) = (self.access.controller.image(), parse_id(id)?);
@@ -72,7 +72,7 @@ impl BucketOwner {
             return Ok(Vec::new());
         }
         let kept = image.operations.kept_topic(id);
-        let depth = Depth::Objects { is_tiered: was_tiered(kept.as_ref(), &configs) };
+        let depth = Depth::Objects { is_tiered: was_tiered(kept.as_ref(), &configs), stops_at_gap };
         let (topic, contents) = self.find(&image, id, old_name, depth).await?;
 
         let note = topic.note.unwrap_or_default();
@@ -122,6 +122,12 @@ impl BucketOwner {
         warnings.extend(contents.damage.iter().take(DAMAGED_MAX).cloned());
         if contents.damage.len() > DAMAGED_MAX {
             warnings.push(format!("{} more partitions lack something.", contents.damage.len() - DAMAGED_MAX));
+        }
+        if contents.salvages.iter().any(|salvage| salvage.whole_end() < salvage.offsets.end) {
+            warnings.push(
+                "If transactions must be whole, add --stop-at-gap. Each partition then ends before its first gap."
+                    .to_owned(),
+            );
         }
 
         let controller = &self.access.controller;

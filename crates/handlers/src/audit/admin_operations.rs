@@ -56,8 +56,9 @@ pub(super) fn subjects(json: &[u8]) -> Option<Subjects> {
             TopicOperation::RestoreRecords { topic, name: Some(name), .. } => {
                 format!("copy topic {topic:.249} to {name:.249}")
             }
-            TopicOperation::Restore { id, topic, name, skips_tail, .. } => {
-                format!("restore topic {topic:.249} with id {id:.40} as {name:.249}{}", forced(skips_tail))
+            TopicOperation::Restore { id, topic, name, omissions, .. } => {
+                let gives_up_records = omissions.skips_tail || omissions.stops_at_gap;
+                format!("restore topic {topic:.249} with id {id:.40} as {name:.249}{}", forced(gives_up_records))
             }
         }),
         Operation::Registry(operation) => Subjects::one(match operation {

@@ -2,7 +2,7 @@
 use std::collections::BTreeSet;
 
 use node::cluster_restore::{RestoreOptions, RestorePlan};
-use private_api::deleted_topics::TopicOperation;
+use private_api::deleted_topics::{Omissions, TopicOperation};
 use protocol::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
 use protocol::end_txn_request::EndTxnRequest;
 use protocol::fetch_request::FetchRequest;
@@ -13,7 +13,7 @@ use protocol::txn_offset_commit_request::{
 use record::{BatchBuilder, ProducerEpoch, ProducerId, Sequence};
 use tier::TierSettings;
 
-use super::deleted_topics::run;
+use super::deleted_topics::{delete, restore_without, run, until_in_sync};
 use super::fixture::*;
 use super::incomplete_copies::{lose_all, start_restored};
 use super::restores::{committed, restore};
@@ -163,22 +163,27 @@ fn the_offsets_of_a_transaction_return_only_if_the_backup_has_them_all() {
     }
 }
 
+/// Returns the keys of the objects from offset 6 on. The first has the second record of the transaction at offset 0.
+async fn upload_beyond_cut(cluster: &BucketCluster) -> Vec<String> {
+    write_cut_and_whole(cluster).await;
+    let earlier = cluster.objects(cluster.key(TOPIC)).len();
+
+    // A new producer of this name aborts the open transaction.
+    cluster.end_transaction(&cluster.begin_transaction("open", cluster.now_ms()).await).await;
+    cluster.sleep(5.0).await;
+    cluster.write(TOPIC, 1).await;
+    cluster.sleep(5.0).await;
+    cluster.objects(cluster.key(TOPIC)).split_off(earlier)
+}
+
 #[test]
 fn a_topic_that_stops_at_its_gap_aborts_the_transaction_that_reaches_beyond_and_keeps_the_later_objects() {
     for configs in [REMOTE, "cleanup.policy=compact min.compaction.lag.ms=86400000"] {
         with_bucket(1, &format!("{KEYS} ottla.tier.delete.delay.ms=1000"), move |mut cluster| async move {
             cluster.create(TOPIC, &[1], configs).await;
-            write_cut_and_whole(&cluster).await;
-            let gap = cluster.objects(cluster.key(TOPIC)).len();
-
-            // A new producer of this name aborts the open transaction.
-            cluster.end_transaction(&cluster.begin_transaction("open", cluster.now_ms()).await).await;
-            cluster.sleep(5.0).await;
-            cluster.write(TOPIC, 1).await;
-            cluster.sleep(5.0).await;
-            let objects = cluster.objects(cluster.key(TOPIC));
+            let objects = upload_beyond_cut(&cluster).await;
             lose_all(&mut cluster).await;
-            assert!(cluster.store.lose(&objects[gap]));
+            assert!(cluster.store.lose(&objects[0]));
 
             let options = RestoreOptions { stopped_at_gap: vec![TOPIC.to_owned()], ..Default::default() };
             let damage = restore(&cluster, 1, options).await.damage.concat();
@@ -191,7 +196,31 @@ fn a_topic_that_stops_at_its_gap_aborts_the_transaction_that_reaches_beyond_and_
 
             cluster.write(TOPIC, 20).await;
             cluster.sleep(300.0).await;
-            assert!(objects[gap + 1..].iter().all(|key| cluster.store.object(key).is_some()));
+            assert!(objects[1..].iter().all(|key| cluster.store.object(key).is_some()));
+        });
+    }
+}
+
+#[test]
+fn a_deleted_topic_that_stops_at_its_gap_aborts_the_transaction_that_reaches_beyond() {
+    for configs in [REMOTE, "cleanup.policy=compact min.compaction.lag.ms=86400000"] {
+        with_bucket(3, &format!("{KEYS} ottla.tier.delete.delay.ms=100000"), move |cluster| async move {
+            cluster.create(TOPIC, &[2, 3, 1], configs).await;
+            let objects = upload_beyond_cut(&cluster).await;
+            let id = delete(&cluster).await;
+            cluster.sleep(30.0).await;
+            assert!(cluster.store.lose(&objects[0]));
+
+            let restore = restore_without(id, TOPIC, Omissions { skips_tail: false, stops_at_gap: true });
+            let warnings = run(&cluster, restore).await.unwrap();
+            assert!(warnings.contains("ends before its first gap"), "{warnings}");
+            until_in_sync(&cluster, id, 3).await;
+            assert_eq!((aborted(&cluster).await, cluster.offsets(1)[2]), (vec![0], 9), "{configs}");
+
+            cluster.write(TOPIC, 20).await;
+            cluster.sleep(400.0).await;
+            assert_eq!((aborted(&cluster).await, cluster.tiered_end()), (vec![0], 29), "{configs}");
+            assert!(objects[1..].iter().all(|key| cluster.store.object(key).is_some()));
         });
     }
 }

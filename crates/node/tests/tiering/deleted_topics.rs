@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 
 use metadata::Resource;
 use private_api::admin_messages::{Operation, RegistryOperation, Request, Response};
-use private_api::deleted_topics::{DeletedState, TopicOperation};
+use private_api::deleted_topics::{DeletedState, Omissions, TopicOperation};
 use private_api::registry::CallRegistry;
 use protocol::ErrorCode;
 use protocol::delete_topics_request::DeleteTopicsRequest;
@@ -25,8 +25,12 @@ const COMPACTED: &str = "cleanup.policy=compact min.compaction.lag.ms=86400000";
 const OTHER: &str = "mail";
 
 pub(super) fn restore_of(id: TopicId, name: &str, skips_tail: bool) -> TopicOperation {
+    restore_without(id, name, Omissions { skips_tail, stops_at_gap: false })
+}
+
+pub(super) fn restore_without(id: TopicId, name: &str, omissions: Omissions) -> TopicOperation {
     let (topic, name) = (TOPIC.to_owned(), name.to_owned());
-    TopicOperation::Restore { id: id.to_string(), topic, name, configs: BTreeMap::new(), skips_tail }
+    TopicOperation::Restore { id: id.to_string(), topic, name, configs: BTreeMap::new(), omissions }
 }
 
 fn purge_of(id: TopicId) -> TopicOperation {
@@ -484,7 +488,8 @@ fn a_reserved_id_is_restored_once_its_copy_is_complete_with_the_configs_and_offs
 
         let kept = cluster.image().operations.kept_topics().next().unwrap();
         let (id, topic, name) = (kept.id.to_string(), OTHER.to_owned(), OTHER.to_owned());
-        let restore = TopicOperation::Restore { id, topic, name, configs: BTreeMap::new(), skips_tail: true };
+        let omissions = Omissions { skips_tail: true, stops_at_gap: false };
+        let restore = TopicOperation::Restore { id, topic, name, configs: BTreeMap::new(), omissions };
         assert!(run(&cluster, restore.clone()).await.unwrap_err().contains("is not complete"));
         cluster.configure("remote.log.manager.copy.max.bytes.per.second=1000000").await;
         run(&cluster, restore).await.unwrap();
@@ -565,7 +570,10 @@ fn all_that_is_intact_returns_whatever_has_become_of_the_head_and_the_plan_names
 
             let restore = restore_of(id, TOPIC, fault.is_some());
             let plan = format!("{:?}", administer(&cluster, Request::Preview(Operation::Topic(restore.clone()))).await);
-            assert!(plan.contains("The offsets 1 to 1 are lost"), "{fault:?}: {plan}");
+            assert!(
+                plan.contains("The offsets 1 to 1 are lost") && plan.contains("--stop-at-gap"),
+                "{fault:?}: {plan}"
+            );
             run(&cluster, restore).await.unwrap();
             until_in_sync(&cluster, id, 1).await;
             cluster.write(TOPIC, 1).await;

@@ -371,3 +371,86 @@ fn a_restore_says_that_less_has_returned_than_its_plan_had() {
         );
     });
 }
+
+#[test]
+fn records_that_were_tiered_are_not_compacted_because_the_topic_had_been_before() {
+    with_brokers(0, &[], async |cluster| {
+        start(&cluster, COMPACTED).await;
+        cluster.expect("config set topic orders cleanup.policy=delete", 0, "").await;
+        cluster.sleep(70).await;
+        cluster.expect("config set topic orders remote.storage.enable=true local.retention.ms=1000", 0, "").await;
+        write(&cluster).await;
+        cluster.sleep(120).await;
+        let all = records(&cluster, "orders").await;
+        cluster.expect(SWITCH_OFF, 0, "").await;
+        until_empty(&cluster).await;
+        cluster.sleep(40).await;
+
+        let plan = cluster.expect("topic restore orders", 0, "set remote.storage.enable=true").await;
+        assert!(!plan.out.contains("cleanup.policy"), "{}", plan.out);
+        assert_lasts(&cluster, &all).await;
+    });
+}
+
+#[test]
+fn the_restore_names_the_command_that_moves_a_group_back_which_has_skipped_the_records() {
+    with_brokers(0, &[], async |cluster| {
+        start(&cluster, TIERED).await;
+        cluster.expect("group seek readers --topic orders --to 3", 0, "").await;
+        cluster.sleep(120).await;
+        cluster.expect("topic trim orders --to 7", 0, "").await;
+        cluster.expect("group seek readers --to start", 0, "").await;
+        cluster.sleep(120).await;
+
+        let done = cluster.expect("topic restore orders", 0, "goes back with `ottla ").await;
+        let said = done.out + &done.err;
+        let command = said.split("goes back with `ottla ").nth(1).unwrap().split('`').next().unwrap();
+        cluster.expect(&command.replace("GROUP", "readers"), 0, "").await;
+        assert_eq!(cluster.json("group list --lag").await[0]["lag"], 40 - 2 * 3);
+    });
+}
+
+#[test]
+fn expired_records_return_from_the_chosen_time_on() {
+    with_brokers(0, &[], async |cluster| {
+        start(&cluster, "-c remote.storage.enable=true -c retention.ms=60000").await;
+        let first = records(&cluster, "orders").await;
+        until_empty(&cluster).await;
+        cluster.sleep(3000).await;
+
+        write(&cluster).await;
+        let second = records(&cluster, "orders").await;
+        while !records(&cluster, "orders").await.is_empty() {
+            cluster.sleep(60).await;
+        }
+        cluster.sleep(40).await;
+
+        cluster.expect("topic restore orders --since=-20m -c retention.ms=-1", 0, "40 offsets return").await;
+        assert_eq!(records(&cluster, "orders").await, second);
+        cluster.expect("topic restore orders --since=-2h", 0, "40 offsets return").await;
+        assert_eq!(records(&cluster, "orders").await.len(), first.len() + second.len());
+    });
+}
+
+#[test]
+fn a_cancelled_restore_allows_trims_again() {
+    with_brokers(0, &[], async |cluster| {
+        start(&cluster, TIERED).await;
+        cluster.expect("topic trim orders --to 7", 0, "").await;
+        cluster.expect("topic restore orders --cancel", 2, "no restore of orders is under way").await;
+
+        cluster.stop(3).await;
+        let user = User::default();
+        let interrupt = async {
+            cluster.until_said(&user, "Start that broker").await;
+            user.press_ctrl_c();
+        };
+        tokio::join!(cluster.run_as(&user, "topic restore orders"), interrupt);
+        assert_ne!(cluster.run("topic trim orders --to 9").await.code, 0);
+
+        cluster.expect("topic restore orders --cancel", 0, "may discard the records again").await;
+        cluster.start([3]).await;
+        cluster.expect("topic trim orders --to 9", 0, "").await;
+        assert_eq!(records(&cluster, "orders").await.len(), 40 - 2 * 9);
+    });
+}
