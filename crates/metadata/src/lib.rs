@@ -16,6 +16,7 @@ pub mod damage_report;
 mod deleted_topic_ids;
 mod delta;
 mod disk_rollback_detection;
+pub mod earlier_retention;
 pub mod failing_disks;
 mod features;
 mod image;

@@ -5,6 +5,7 @@
 mod alter_config_ops;
 pub mod broker_validation;
 mod min_isr_change;
+mod retention_change;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -231,15 +232,25 @@ struct ConfigUpdater<'m> {
     min_isr_changed: BTreeSet<Resource>,
     /// The resources whose `durability` or `log.durability` is set or deleted.
     durability_changed: BTreeSet<Resource>,
+    /// The resources whose retention or cleanup policy is set or deleted.
+    retention_changed: BTreeSet<Resource>,
 }
 
 impl<'m> ConfigUpdater<'m> {
     fn new(state: &'m ControllerState, sender: RequestOrigin) -> Self {
-        let (min_isr_changed, durability_changed) = Default::default();
-        Self { state, draft: ImageDraft::of(&state.image), sender, min_isr_changed, durability_changed }
+        let (min_isr_changed, durability_changed, retention_changed) = Default::default();
+        Self {
+            state,
+            draft: ImageDraft::of(&state.image),
+            sender,
+            min_isr_changed,
+            durability_changed,
+            retention_changed,
+        }
     }
 
-    fn finish(self) -> ImageDraft {
+    fn finish(mut self) -> ImageDraft {
+        retention_change::add_entries(self.state, &mut self.draft, &self.retention_changed);
         let draft = min_isr_change::with_elr_changes(self.state, self.draft, &self.min_isr_changed);
         durability_changes::with_entries(self.state, draft, &self.durability_changed)
     }
@@ -286,6 +297,9 @@ impl<'m> ConfigUpdater<'m> {
         records().for_each(|record| self.draft.push(record));
         if all().any(|(name, _)| name == MIN_ISR) {
             self.min_isr_changed.insert(resource.clone());
+        }
+        if all().any(|(name, _)| retention_change::is_of_retention(name)) {
+            self.retention_changed.insert(resource.clone());
         }
         if changes_durability {
             self.durability_changed.insert(resource.clone());

@@ -39,6 +39,7 @@ pub(super) fn keep(
 ) -> Result<Vec<ConfigRecord>, ApiError> {
     let operations = &state.image.operations;
     let mut records = operations.forget_restored_topic(topic.id);
+    records.extend(operations.forget_earlier_retention(topic.id));
     records.extend(operations.record_restore(topic.id).map(|_| RecordRestore::record(topic.id, None)));
 
     let is_tiered = state.image.configs.of(&Resource::topic(&topic.name)).is_some_and(is_tiered);

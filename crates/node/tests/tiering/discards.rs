@@ -5,6 +5,7 @@ use private_api::tier::Keep;
 use protocol::ErrorCode;
 use protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use record::Offset;
+use tier::format::DiscardCause;
 use tier::simulated_store::Faults;
 
 use super::deleted_topics::run;
@@ -423,4 +424,31 @@ fn a_wrong_retention_of_a_new_owner_is_undone() {
         cluster.until_it_is(0, |it| it.offsets(1)[0]).await;
         cluster.assert_reads(1, 0..9).await;
     });
+}
+
+#[test]
+fn a_partition_without_any_upload_remembers_its_earlier_retention_through_a_restart() {
+    for (configs, mistake, cause) in [
+        ("cleanup.policy=compact", "cleanup.policy=delete retention.ms=1000", DiscardCause::SwitchOff),
+        ("cleanup.policy=compact", "cleanup.policy=compact,delete retention.ms=1000", DiscardCause::LoweredRetention),
+        (TIERED, "retention.ms=1000", DiscardCause::LoweredRetention),
+    ] {
+        with_bucket(1, "log.retention.check.interval.ms=2000", move |mut cluster| async move {
+            cluster.create(TOPIC, &[1], configs).await;
+            cluster.write(TOPIC, 2).await;
+
+            // Uploads wait after a restart of all nodes.
+            cluster.kill_process(1).await;
+            start_restored(&mut cluster, 1).await;
+            cluster.configure(mistake).await;
+            assert_eq!(cluster.tiered_end(), 0);
+            cluster.kill_process(1).await;
+            start_restored(&mut cluster, 1).await;
+
+            cluster.until_it_is([2; 3], |it| it.offsets(1)).await;
+            cluster.until_it_is(Some(0..2), discarded).await;
+            let discard = cluster.head(TOPIC).discards.remove(0);
+            assert_eq!((discard.cause, discard.retention.map(|it| it.retention_ms)), (cause, Some(604_800_000)));
+        });
+    }
 }

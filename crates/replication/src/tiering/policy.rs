@@ -1,6 +1,7 @@
 //! What a topic's configs ask of the bucket.
 use metadata::TRANSACTION_STATE_TOPIC;
 use metadata::configs::TopicConfig;
+use metadata::earlier_retention::EarlierRetention;
 use metadata::record_restores::RecordRestore;
 use private_api::tier::TierMode;
 use storage::retention::RetentionRules;
@@ -60,6 +61,13 @@ impl Policy {
             delete_retention_ms: config.delete_retention_ms,
             restore: None,
         }
+    }
+
+    /// This policy as it was before a change that the metadata remembers.
+    pub fn before(&self, earlier: &EarlierRetention) -> Self {
+        let EarlierRetention { is_backup, deletes, retention_ms, retention_bytes, .. } = *earlier;
+        let goal = if is_backup { Goal::Backup } else { Goal::Tier };
+        Self { goal, total: RetentionRules { deletes, retention_ms, retention_bytes }, ..*self }
     }
 
     /// Whether the change to `next` may let retention take records of a compacted log that its backup lacks so far.

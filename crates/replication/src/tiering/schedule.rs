@@ -260,6 +260,13 @@ impl Tiering {
             let policy = Policy { restore, ..Policy::of(&name.topic, &config) };
             let epoch = partition.led_epoch();
 
+            // A log that has begun after the change has no record that the earlier configs had kept.
+            let began_before = |ms| partition.log().segment_summaries().first().is_some_and(|it| it.created.0 <= ms);
+            let earlier = image.operations.earlier_retention(partition.topic_id()).filter(|it| {
+                node.wall_ms < it.changed_ms.saturating_add(node.delete_delay_ms) && began_before(it.changed_ms)
+            });
+            let recorded_policy = earlier.map(|earlier| policy.before(&earlier));
+
             // Other records may have taken the offsets of a cached head, while the topic was deleted or not tiered.
             let is_continuous =
                 |known: &TieredReplica| Arc::ptr_eq(&known.partition, &partition) && known.policy.wants_tiered_log();
@@ -277,14 +284,18 @@ impl Tiering {
                 // A replica stays known after its configs have changed, since it may still have garbage.
                 Some(known) if known.partition.topic_id() == partition.topic_id() => {
                     known.change_role(partition, policy, epoch, now);
+                    known.recorded_policy = recorded_policy;
                 }
                 _ => {
                     schedule.remove(&name);
                     let has_objects = restore.is_some() || schedule.stored_topics.contains(&partition.topic_id());
-                    if !policy.may_have_objects && !has_objects && !partition.log().is_tiered() {
+                    if !policy.may_have_objects && !has_objects && earlier.is_none() && !partition.log().is_tiered() {
                         continue;
                     }
-                    schedule.replicas.insert(name.clone(), TieredReplica::new(partition, policy, epoch));
+
+                    let mut replica = TieredReplica::new(partition, policy, epoch);
+                    replica.recorded_policy = recorded_policy;
+                    schedule.replicas.insert(name.clone(), replica);
                 }
             }
             // After a failover, the new leaders must not all read their heads at once.

@@ -39,6 +39,8 @@ pub(super) struct TieredReplica {
     pub policy: Policy,
     /// The policy before a change that the head has not seen. A new topic has no head that would remember it.
     pub earlier_policy: Option<Policy>,
+    /// The policy before a recent change, as the metadata has it. It counts only for a partition without any upload.
+    pub recorded_policy: Option<Policy>,
     /// The epoch in which the replica leads. Another epoch or role begins with a new `TieredReplica`.
     pub epoch: Option<LeaderEpoch>,
     pub uploader: SharedUploader,
@@ -93,6 +95,7 @@ impl TieredReplica {
             partition,
             policy,
             earlier_policy: None,
+            recorded_policy: None,
             epoch,
             uploader: SharedUploader::default(),
             remote: None,
@@ -365,6 +368,12 @@ impl TieredReplica {
             && self.policy.goal == Goal::Nothing
         {
             self.earlier_policy.get_or_insert(Policy { goal: Goal::Backup, total, ..self.policy });
+        }
+
+        if let Some(recorded) =
+            self.recorded_policy.take().filter(|_| remote.uploaded_ms == 0 && remote.retention.is_none())
+        {
+            self.earlier_policy.get_or_insert(recorded);
         }
 
         // An earlier leader or an interrupted job has ended the backup since the change.
