@@ -120,7 +120,11 @@ impl BucketOwner {
 
         // The configs precede the token in the metadata, so no broker has the permit without them.
         if let Ok(FoundBackup { backup, .. }) = last {
-            access.controller.commit_configs(Box::new(move |own, _| inheritance(&backup.image, own).records)).await?;
+            let last = backup.image.clone();
+            access.controller.commit_configs(Box::new(move |own, _| inheritance(&last, own).records)).await?;
+
+            // A new partition takes the bucket's records only if its topic has the configs for that by now.
+            access.controller.add_lost_partitions(&backup.image).await?;
         }
         self.term.lock().strays = None;
 

@@ -1,6 +1,8 @@
 //! Says what a claim would do to the records of the bucket's last owner, and finds the configs that keep them.
+use controller::topics_with_lost_partitions;
 use metadata::Image;
 use metadata::inherited_configs::Inheritance;
+use metadata::record_restores::RecordRestore;
 
 /// The most differences of one kind that a preview names.
 const NAMED_MAX: usize = 20;
@@ -9,6 +11,10 @@ pub(crate) fn inheritance(backup: &Image, own: &Image) -> Inheritance {
     let mut inheritance = Inheritance::new(own.clone());
     inheritance.inherit_defaults(backup);
     inheritance.inherit_topics(backup);
+
+    // A restore of records that has ended since would undo each trim that has followed it.
+    let ended = own.operations.restoring_topics().filter(|topic| backup.operations.record_restore(*topic).is_none());
+    ended.for_each(|topic| inheritance.apply(RecordRestore::record(topic, None)));
     inheritance
 }
 
@@ -21,12 +27,19 @@ pub(crate) fn differences(backup: &Image, own: &Image) -> Vec<String> {
     }
     let Inheritance { configs, uncompacted, .. } = inheritance(backup, own);
     let configs = configs.iter().map(ToString::to_string).collect();
+    let grown = topics_with_lost_partitions(backup, own)
+        .map(|(topic, count)| format!("{} from {count} to {}", topic.name, topic.partitions.iter().count()));
 
     let lists = [
         ("This cluster has deleted these topics of the last backup, and will delete their objects", deleted),
         (
             "Only the bucket has these topics. A claim leaves them as strays, and `ottla cluster restore` reads them",
             unknown,
+        ),
+        (
+            "The claim adds the partitions that the last owner has added. Groups have no offsets there, so set those with \
+             `ottla group seek`",
+            grown.collect(),
         ),
         ("This cluster would delete more than the last owner, so the claim first sets", configs),
         (
@@ -80,5 +93,16 @@ mod tests {
         assert!(ends[2].ends_with(", retention.ms=9 of kept."), "{ends:?}");
         assert!(ends[2].contains("log.retention.ms=-1 of all brokers"), "a backup without brokers has no defaults");
         assert_eq!(differences(&backup, &inheritance(&backup, &own).image).len(), 2);
+    }
+
+    #[test]
+    fn a_claim_ends_a_restore_of_records_that_the_last_owner_has_ended() {
+        let (topic, mut own) = (TopicId([1; 16]), Image::default());
+        let restore = RecordRestore { began_ms: 1, since_ms: 0, copy: None, is_discarded_only: false };
+        own.apply(RecordRestore::record(topic, Some(restore)).into(), &mut Delta::default()).unwrap();
+
+        for (backup, expected) in [(&own, Some(restore)), (&Image::default(), None)] {
+            assert_eq!(inheritance(backup, &own).image.operations.record_restore(topic), expected);
+        }
     }
 }

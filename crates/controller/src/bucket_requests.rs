@@ -46,6 +46,20 @@ impl ControllerHandle {
         self.send(Instant::NEVER, decide).await
     }
 
+    /// Commits the partitions that the same topics have in the `backup` of the bucket's last owner.
+    pub async fn add_lost_partitions(&self, backup: &metadata::Image) -> Result<(), ErrorCode> {
+        loop {
+            let backup = backup.clone();
+            let decide = move |state: &ControllerState| {
+                let draft = topics::add_lost_partitions(state, &backup);
+                Decision { response: draft.records().is_empty(), draft, note: None }
+            };
+            if self.send(Instant::NEVER, decide).await? {
+                return Ok(());
+            }
+        }
+    }
+
     /// A producer id that this cluster will not reach for hours.
     pub async fn producer_id_ceiling(&self) -> Result<i64, ErrorCode> {
         self.send(Instant::NEVER, |state| Decision::nothing(producer_ids::ceiling(state))).await

@@ -79,4 +79,6 @@ pub use producer_ids::first_free_id as first_free_producer_id;
 pub use startup_config::{
     CheckBroker, ControllerOptions, ControllerTimeouts, Placement, SnapshotPolicy, TokenOptions, TopicDefaults,
 };
-pub use topics::{DeletionStep, StoredRecords, TopicRestore, delete_by_name};
+pub use topics::{
+    DeletionStep, StoredRecords, TopicRestore, delete_by_name, original_replicas, topics_with_lost_partitions,
+};

@@ -91,8 +91,7 @@ impl Inheritance {
             let theirs = last.effective_config(&topic.name, &their_defaults);
             let ours = self.image.effective_config(&name, &our_defaults);
             match theirs.remote {
-                Some(_) if ours.deletes_remote_on_disable || ours.is_backed_up => self.keep_tiered(topic.id, &ours),
-                Some(_) => {}
+                Some(_) => self.keep_tiered(topic.id, &ours),
                 None if !theirs.is_backed_up => continue,
                 None if ours.is_backed_up => {}
                 None if theirs.cleanup.compact && !ours.cleanup.compact => self.uncompacted.push(name.to_string()),

@@ -2,6 +2,7 @@
 //! partition has a leader, and every number that the lost cluster may have used after the backup is skipped.
 use std::collections::{BTreeMap, BTreeSet};
 
+use controller::original_replicas;
 use metadata::{
     Delta, Image, PARTITION_EPOCH_GAP, Partition, PartitionId, Replicas, directory_id, restored_ends, schema_registry,
 };
@@ -78,12 +79,6 @@ impl Restoration<'_> {
 pub(super) fn apply(image: &mut Image, records: Vec<ConfigRecord>) -> Result<(), String> {
     let mut apply = |record: ConfigRecord| image.apply(record.into(), &mut Delta::default());
     records.into_iter().try_for_each(&mut apply).map_err(|error| error.to_string())
-}
-
-/// A reassignment that was under way is undone.
-fn original_replicas(partition: &Partition) -> Replicas {
-    let original: Replicas = partition.replicas.iter().copied().filter(|id| !partition.adding.contains(id)).collect();
-    if original.is_empty() { partition.replicas.clone() } else { original }
 }
 
 /// As many new brokers as old ones replace them in order, which keeps the spread over racks. Any other number of

@@ -4,6 +4,7 @@ mod create_partitions;
 mod create_topics;
 mod delete_topics;
 mod kept_topics;
+mod lost_partitions;
 mod record_restores;
 mod restore_topic;
 
@@ -16,6 +17,7 @@ pub use self::create_partitions::{create_partitions, create_partitions_refused};
 pub use self::create_topics::{create, create_refused};
 pub use self::delete_topics::{delete, delete_by_name, delete_refused};
 pub use self::kept_topics::{DeletionStep, take_steps};
+pub use self::lost_partitions::{add_lost_partitions, original_replicas, topics_with_lost_partitions};
 pub use self::record_restores::{WantedCopy, begin_record_restore, end_record_restore};
 pub use self::restore_topic::{StoredRecords, TopicRestore, restore};
 use crate::api_error::ApiError;

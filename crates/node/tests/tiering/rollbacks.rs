@@ -3,11 +3,15 @@ use node::cluster_restore::RestoreOptions;
 use private_api::admin_messages::{Operation, Request};
 use private_api::discards::{DescribeDiscards, Selection};
 use private_api::tier::{Keep, ResolveTierConflict};
+use protocol::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
 use protocol::init_producer_id_request::InitProducerIdRequest;
+use record::BatchBuilder;
 
 use super::backups::{KEYS, keys, put};
 use super::fixture::*;
+use super::incomplete_copies::admin;
 use super::restores::restore;
+use crate::test_client::records::produce_request;
 
 fn has_conflict(cluster: &BucketCluster) -> bool {
     let tiering = cluster.running[&2].broker().tiering.as_ref().expect("it has a store");
@@ -232,5 +236,74 @@ fn a_plan_does_not_trust_a_gap_that_hides_a_rollback_from_every_leader() {
         };
         let planned = cluster.query(1, &query).await.unwrap().partitions.remove(0);
         assert_eq!((planned.restored, planned.obstacle, planned.may_join_histories), (0..5, None, true));
+    });
+}
+
+/// Writes a record to partition 1, and returns its offset.
+async fn write_to_second(cluster: &BucketCluster) -> i64 {
+    let batch = cluster.with_record(TOPIC, BatchBuilder::default(), cluster.now_ms());
+    cluster.ask(1, &produce_request(TOPIC, 1, batch), 9).await.responses[0].partition_responses[0].base_offset
+}
+
+#[test]
+fn a_claim_brings_back_the_partitions_that_were_added_after_the_snapshot_of_the_disks() {
+    for configs in [TIERED, "cleanup.policy=compact min.compaction.lag.ms=86400000"] {
+        with_bucket(1, "ottla.tier.lag.max.ms=2000", move |mut cluster| async move {
+            sim_cluster::expect_errors(&["does not own the bucket"]);
+            cluster.create(TOPIC, &[1], configs).await;
+            cluster.sleep(10.0).await;
+            let snapshot = cluster.machines[&1].disk().durable_image();
+
+            let topic =
+                CreatePartitionsTopic { name: TOPIC.to_owned(), count: 2, assignments: None, ..Default::default() };
+            let request = CreatePartitionsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
+            cluster.ask(1, &request, 3).await;
+            assert_eq!(write_to_second(&cluster).await, 0);
+            cluster.sleep(30.0).await;
+
+            cluster.kill(1).await;
+            cluster.machines[&1].replace_disk(snapshot);
+            cluster.start([1]).await.unwrap();
+            cluster.until_it_is(true, |it| it.image().operations.bucket_ownership().loss.is_some()).await;
+            let preview = format!("{:?}", admin(&cluster, 1, Request::Preview(Operation::ClaimBucket)).await);
+            assert!(preview.contains("letters from 1 to 2"), "{preview}");
+            admin(&cluster, 1, Request::Run(Operation::ClaimBucket)).await;
+
+            assert_eq!(write_to_second(&cluster).await, 1);
+            cluster.sleep(30.0).await;
+            let mut request = fetch_request(&[(TOPIC, 0)]);
+            request.topics[0].partitions[0].partition = 1;
+            assert_eq!(offsets_in(&cluster.fetch(1, &request).await).unwrap()[0], 0);
+            assert_eq!(cluster.running[&1].broker().tiering.as_ref().unwrap().problems(), [""; 0]);
+        });
+    }
+}
+
+#[test]
+fn a_claim_does_not_hide_the_records_of_a_topic_that_was_tiered_after_the_snapshot_of_the_disks() {
+    with_bucket(1, "ottla.tier.lag.max.ms=2000", move |mut cluster| async move {
+        sim_cluster::expect_errors(&["does not own the bucket", "the log does not fit the bucket"]);
+        cluster.create(TOPIC, &[1], "").await;
+        cluster.write(TOPIC, 1).await;
+        cluster.sleep(10.0).await;
+        let snapshot = cluster.machines[&1].disk().durable_image();
+        cluster.configure(TIERED).await;
+        cluster.write(TOPIC, 9).await;
+        cluster.sleep(30.0).await;
+
+        cluster.kill(1).await;
+        cluster.machines[&1].replace_disk(snapshot);
+        cluster.start([1]).await.unwrap();
+        cluster.until_it_is(true, |it| it.image().operations.bucket_ownership().loss.is_some()).await;
+        let preview = format!("{:?}", admin(&cluster, 1, Request::Preview(Operation::ClaimBucket)).await);
+        assert!(preview.contains("remote.storage.enable=true of letters"), "{preview}");
+        admin(&cluster, 1, Request::Run(Operation::ClaimBucket)).await;
+
+        let problems = |it: &BucketCluster| it.running[&1].broker().tiering.as_ref().unwrap().problems().concat();
+        cluster.until_it_is(true, |it| problems(it).contains("does not fit")).await;
+        cluster.kill_process(1).await;
+        cluster.start([1]).await.unwrap();
+        cluster.until_it_is(10, |it| it.partition().leader.map_or(0, |_| it.offsets(1)[2])).await;
+        cluster.assert_reads(1, 0..10).await;
     });
 }

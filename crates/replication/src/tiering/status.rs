@@ -323,10 +323,16 @@ impl TieredReplica {
             return (TierState::Blocked, Some(reason));
         }
         let is_held_back = self.partition.ends(None).is_ok_and(|ends| ends.last_stable_offset < ends.high_watermark);
+        let keeps_objects =
+            !self.policy.deletes_remote && self.remote.is_some_and(|it| it.is_in_use && it.purpose == Purpose::Tiered);
         let (state, reason) = match (mode, open) {
             _ if self.epoch.is_none() => (TierState::UpToDate, None),
             _ if matches!(self.phase, Phase::Running { is_upload: true, .. }) => (TierState::Uploading, None),
             _ if self.remote.is_none() => (TierState::Unknown, None),
+            (TierMode::SwitchingOff, _) if keeps_objects => because(
+                TierState::Waiting,
+                "The objects stay until the topic is tiered again, or gets remote.log.delete.on.disable=true.",
+            ),
             (TierMode::SwitchingOff, _) => {
                 because(TierState::Waiting, "The objects are deleted when ottla.tier.delete.delay.ms has passed.")
             }

@@ -201,6 +201,7 @@ pub const STATEMENTS: &[&str] = &[
     "so the work will be repeated", "The backups of the metadata fail", "The bucket cannot be listed",
     "The bucket has no token from after", "The controller cannot", "the object store fail",
     "The object store is throttling", "The objects are deleted when", "The objects of the deleted topic",
+    "The objects stay until the topic is tiered again",
     "The records are uploaded when their segment closes", "the table ", "The time of the store is unknown",
     "The test of the object store's conditional writes did not finish",
     "This broker has not read the owner", "This broker may not write to the bucket",
