@@ -15,7 +15,7 @@ use tier::TierSettings;
 
 use super::deleted_topics::{delete, restore_without, run, until_in_sync};
 use super::fixture::*;
-use super::incomplete_copies::{lose_all, start_restored};
+use super::incomplete_copies::{consumed, lose_all, start_restored};
 use super::restores::{committed, restore};
 use crate::test_client::records::produce_request;
 
@@ -34,6 +34,15 @@ pub async fn lose_and_restore(cluster: &mut BucketCluster, nodes: i32) -> Restor
     plan
 }
 
+async fn write_second_record(cluster: &BucketCluster, transaction: &EndTxnRequest) {
+    let (id, epoch) = (ProducerId(transaction.producer_id), ProducerEpoch(transaction.producer_epoch));
+    let batch = cluster.with_record(TOPIC, BatchBuilder::default().with_producer(id, epoch, Sequence(1), true), 1);
+
+    let transactional_id = Some(transaction.transactional_id.clone());
+    let request = ProduceRequest { transactional_id, ..produce_request(TOPIC, 0, batch) };
+    cluster.ask(cluster.leader(TOPIC), &request, 9).await;
+}
+
 /// The bucket gets the offsets 0 to 5, and no marker. Two transactions commit: the one at offset 0 has another record
 /// beyond the bucket, and the one at offset 1 has none.
 async fn write_cut_and_whole(cluster: &BucketCluster) {
@@ -43,11 +52,7 @@ async fn write_cut_and_whole(cluster: &BucketCluster) {
     let border = cluster.begin_transaction("border", cluster.now_ms()).await;
     cluster.write(TOPIC, 2).await;
     cluster.begin_transaction("open", cluster.now_ms()).await;
-
-    let (id, epoch) = (ProducerId(cut.producer_id), ProducerEpoch(cut.producer_epoch));
-    let batch = cluster.with_record(TOPIC, BatchBuilder::default().with_producer(id, epoch, Sequence(1), true), 1);
-    let request = ProduceRequest { transactional_id: Some("cut".to_owned()), ..produce_request(TOPIC, 0, batch) };
-    cluster.ask(cluster.leader(TOPIC), &request, 9).await;
+    write_second_record(cluster, &cut).await;
 
     // The third transaction makes that several objects.
     for end in [cut, whole, border] {
@@ -204,7 +209,7 @@ fn a_topic_that_stops_at_its_gap_aborts_the_transaction_that_reaches_beyond_and_
 #[test]
 fn a_deleted_topic_that_stops_at_its_gap_aborts_the_transaction_that_reaches_beyond() {
     for configs in [REMOTE, "cleanup.policy=compact min.compaction.lag.ms=86400000"] {
-        with_bucket(3, &format!("{KEYS} ottla.tier.delete.delay.ms=100000"), move |cluster| async move {
+        with_bucket(3, KEYS, move |cluster| async move {
             cluster.create(TOPIC, &[2, 3, 1], configs).await;
             let objects = upload_beyond_cut(&cluster).await;
             let id = delete(&cluster).await;
@@ -218,7 +223,7 @@ fn a_deleted_topic_that_stops_at_its_gap_aborts_the_transaction_that_reaches_bey
             assert_eq!((aborted(&cluster).await, cluster.offsets(1)[2]), (vec![0], 9), "{configs}");
 
             cluster.write(TOPIC, 20).await;
-            cluster.sleep(400.0).await;
+            cluster.sleep(20.0).await;
             assert_eq!((aborted(&cluster).await, cluster.tiered_end()), (vec![0], 29), "{configs}");
             assert!(objects[1..].iter().all(|key| cluster.store.object(key).is_some()));
         });
@@ -275,6 +280,37 @@ fn a_transaction_that_only_a_replaced_backup_has_gets_its_lost_marker() {
             cluster.move_to_brokers(&[2]).await;
             assert_eq!(cluster.log(2, TOPIC).first_unstable_offset(), None);
             assert_eq!(aborted(&cluster).await, Vec::from_iter((!committed).then_some(0)));
+        });
+    }
+}
+
+#[test]
+fn a_copy_has_the_whole_transaction_that_it_has_waited_for_although_a_later_one_is_open() {
+    for configs in [REMOTE, "cleanup.policy=compact min.compaction.lag.ms=86400000"] {
+        with_bucket(1, KEYS, move |cluster| async move {
+            cluster.create(TOPIC, &[1], configs).await;
+            let awaited = cluster.begin_transaction("awaited", cluster.now_ms()).await;
+            let (topic, name, (given, selection)) = (TOPIC.to_owned(), Some("copy".to_owned()), Default::default());
+            run(&cluster, TopicOperation::RestoreRecords { topic, name, configs: given, selection }).await.unwrap();
+            cluster.sleep(5.0).await;
+
+            let later = cluster.begin_transaction("later", cluster.now_ms()).await;
+            write_second_record(&cluster, &awaited).await;
+            for transaction in [awaited, later] {
+                cluster.end_transaction(&EndTxnRequest { committed: true, ..transaction }).await;
+                cluster.sleep(20.0).await;
+            }
+
+            let id = cluster.image().operations.kept_topics().next().unwrap().id;
+            let (topic, name, (configs, omissions)) = ("copy".to_owned(), "copy".to_owned(), Default::default());
+            run(&cluster, TopicOperation::Restore { id: id.to_string(), topic, name, configs, omissions })
+                .await
+                .unwrap();
+            until_in_sync(&cluster, id, 1).await;
+
+            assert_eq!(consumed(&cluster, "copy").await[..3], [0, 1, 2]);
+            let data = cluster.fetch(1, &FetchRequest { isolation_level: 1, ..fetch_request(&[("copy", 0)]) }).await;
+            assert_eq!((aborted_in(&data), data.last_stable_offset), (vec![], 5));
         });
     }
 }

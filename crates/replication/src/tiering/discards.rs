@@ -146,7 +146,7 @@ impl Job {
     }
 
     /// The head with the discard that its next write will add.
-    fn expected_head(&self, mut head: Head, log: &LogFacts) -> Head {
+    pub(super) fn expected_head(&self, mut head: Head, log: &LogFacts) -> Head {
         let now_ms = self.store_time_ms();
         head.retention.note(self.policy.total, now_ms, self.tier.delete_delay_ms());
 

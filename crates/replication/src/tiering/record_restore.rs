@@ -150,14 +150,14 @@ impl Job {
 
         let mut uploader = Box::new(Uploader::new(self.tier.clone(), target, &reserved.name, epoch));
         uploader.skips_faults = true;
-        match Box::pin(uploader.upload(&joined, end)).await {
+        let copied = match Box::pin(uploader.upload(&joined, end)).await {
             Err(TierError::Fenced(claim)) if claim.leader_epoch >= kept.final_epoch() => return Ok(true),
             // It is the copy that does not fit, and not this partition's own head.
             Err(TierError::Conflict(how)) => return Err(TierError::Source(format!("The copy cannot go on. {how}"))),
             Ok(copied) if copied.tiered_end < end => return Ok(false),
-            copied => drop(copied?),
-        }
-        if end < self.end_at_change && !restore.is_discarded_only {
+            copied => copied?,
+        };
+        if !restore.is_discarded_only && self.lacks_earlier_transactions(target, &copied, end).await? {
             return Err(TierError::Source(format!(
                 "The copy waits for a transaction to end, or for the followers, at offset {end}."
             )));
@@ -165,6 +165,26 @@ impl Job {
 
         Box::pin(HeadWriter::new(self.tier.clone(), target, &reserved.name, kept.final_epoch()).claim()).await?;
         Ok(true)
+    }
+
+    /// Whether a copy that ends at `end` lacks records of a transaction that had begun when the restore did. That has ended
+    /// once the last stable offset has passed its first record, but a later one may hold that offset below its last record.
+    async fn lacks_earlier_transactions(
+        &self,
+        copy: PartitionKey,
+        head: &Head,
+        end: Offset,
+    ) -> Result<bool, TierError> {
+        if end < self.end_at_change {
+            return Ok(true);
+        }
+        if end >= self.source.log()?.ends().log_end {
+            return Ok(false);
+        }
+
+        let open = self.tier.open_at_tiered_end(copy, head).await?;
+        let mut earlier = open.values().filter(|it| it.first_offset < self.end_at_change);
+        Ok(earlier.any(|it| it.records_end.is_none_or(|records_end| records_end > end)))
     }
 
     async fn joined_log(
@@ -175,6 +195,8 @@ impl Job {
     ) -> Result<JoinedLog<'_>, TierError> {
         let (key, log) = (self.source.partition.tier_key(), self.source.facts()?);
         if restore.is_discarded_only {
+            // The objects of a topic that is no longer tiered stay in its head, unless its configs allow their deletion.
+            let head = &self.expected_head(head.clone(), &log);
             let stored = RestorePlan::of_discards_alone(&self.tier, key, head, restore.since_ms).await?.records();
             let end = stored.offsets().end;
             return Ok(JoinedLog::new(purpose, stored, &self.source, end..end));
