@@ -68,6 +68,8 @@ pub struct DeletedTopic {
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DeletedState {
+    /// The restore that was copying records to it has been cancelled, or its source is deleted.
+    Abandoned,
     /// Its id is reserved, and the leaders of another topic copy their records to it.
     Copying,
     Deleted,

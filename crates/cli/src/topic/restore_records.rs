@@ -17,8 +17,6 @@ use crate::table_output::{Output, Table, counted, printable, time_span};
 
 /// A warning names so many gaps.
 const GAPS_MAX: usize = 5;
-/// A discard has the time of its head's write, and a group may have reset its position a task interval before that.
-const REWIND_MARGIN_MS: i64 = 60_000;
 
 pub(super) struct RecordRestore<'a> {
     pub args: &'a Restore,
@@ -44,6 +42,11 @@ impl RecordRestore<'_> {
                     "A partition may discard the records again, unless all its replicas have them.".to_owned(),
                 );
             }
+            if let Some(name) = name {
+                console.warn_once(format!(
+                    "What was copied stays for the delete delay, or until `ottla tier purge {name}`."
+                ));
+            }
             let action = format!("cancel the restore of {topic}");
             return args.plan.run_at_once(&self.end(), action, self.session, self.env, console).await.map(drop);
         }
@@ -63,6 +66,11 @@ impl RecordRestore<'_> {
     /// Shows the plan and asks. Returns the selection and the plan if the restore has begun.
     async fn begin(&self, found: &Discards, console: &mut Console) -> Result<Option<(Selection, Discards)>, Failure> {
         let Self { args, topic, session, env } = *self;
+        if let Some(name) = &args.name {
+            // Without the permission to describe the new topic, the command could not find its copy later.
+            discards::of_existing(session, name).await?;
+        }
+
         let (selection, planned) = self.select(found).await?;
         let totals = planned.totals();
         let first = totals.iter().map(|total| &total.discarded).min_by_key(|it| it.cause.is_routine());
@@ -210,6 +218,13 @@ impl RecordRestore<'_> {
             }
         }
 
+        if self.args.name.is_some() && !self.args.discarded_only {
+            warnings.push(
+                "Each partition of the copy ends on its own. Stop the producers first if it must have all records, or each \
+                 transaction in all its partitions."
+                    .to_owned(),
+            );
+        }
         if restored.begins_compaction() {
             warnings.push("Compaction will remove the records that were written without a key.".to_owned());
         }
@@ -233,10 +248,11 @@ impl RecordRestore<'_> {
         let Some(name) = name else {
             Box::pin(self.compare_with_plan(topic, planned, console)).await;
             operation::start(session, &self.end(), env).await?;
-            let before_ms = selection.since_ms.saturating_sub(REWIND_MARGIN_MS).max(0);
+
+            // A discard has the time at which its head was written, which may be long after the mistake.
             console.say(&format!(
                 "restored {topic}; a group that has skipped these records goes back with `ottla group seek GROUP --topic {topic} \
-                 --as-of {before_ms}`"
+                 --as-of TIME`, where TIME is before the mistake"
             ));
             return Ok(());
         };

@@ -112,7 +112,11 @@ impl Discards {
     pub fn default_since_ms(&self) -> Option<i64> {
         let all = self.partitions.iter().flat_map(|partition| &partition.discards);
         let undoable = all.filter(|it| !it.cause.is_routine() || it.cause == Cause::Expired && it.offsets > 0);
-        let (_, first_ms) = undoable.map(|it| (it.cause.is_routine(), it.discarded_ms)).min()?;
+
+        // A partition that had no head when the brokers' files lowered the retention knows only the wrong one.
+        let lowered = undoable.clone().find(|it| it.cause == Cause::RetentionLowered).and_then(|it| it.retention);
+        let is_routine = |it: &Discarded| it.cause.is_routine() && (lowered.is_none() || it.retention == lowered);
+        let (_, first_ms) = undoable.map(|it| (is_routine(it), it.discarded_ms)).min()?;
         Some(self.partitions.iter().filter_map(|it| it.unlisted_since_ms).fold(first_ms, i64::min))
     }
 
@@ -275,7 +279,8 @@ pub async fn restore_progress(session: &Session, topic: &str, is_copy: bool) -> 
                 }
                 Ok(status) => status.reason.as_deref().filter(|_| status.restore == Some(RestoreState::Failing)),
                 Err(_) if broker < 0 => Some("It has no leader."),
-                Err(_) => (!partition.isr.contains(&broker)).then_some("Start that broker, or move the replica."),
+                Err(_) => (!partition.isr.contains(&broker))
+                    .then_some("Start that broker, repair its disk, or move the replica."),
             };
             left += 1;
             obstacles.extend(reason.map(|reason| format!("{topic}-{} on broker {broker}: {reason}", partition.index)));
@@ -339,4 +344,34 @@ pub async fn purge(session: &Session, topic: &str, with_unexplained: bool) -> Re
         }
     }
     Ok(unexplained)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_time_reaches_the_records_that_a_lowered_retention_has_taken_as_expired() {
+        let partition = |cause, discarded_ms, ms| {
+            let retention = Some(Retention { deletes: true, ms, bytes: -1 });
+            let discarded = Discarded {
+                cause,
+                is_compacted: false,
+                offsets: 1,
+                size_bytes: 1,
+                discarded_ms,
+                until_ms: 0,
+                retention,
+            };
+            PartitionDiscards { discards: vec![discarded], ..Default::default() }
+        };
+
+        for (retention_of_expired, expected_ms) in [(5, 100), (9000, 200)] {
+            let partitions = vec![
+                partition(Cause::Expired, 100, retention_of_expired),
+                partition(Cause::RetentionLowered, 200, 9000),
+            ];
+            assert_eq!(Discards { partitions, ..Discards::default() }.default_since_ms(), Some(expected_ms));
+        }
+    }
 }

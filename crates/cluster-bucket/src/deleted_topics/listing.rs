@@ -114,6 +114,7 @@ impl BucketOwner {
             _ if contents.is_none() => DeletedState::Unknown,
             None => DeletedState::Stray,
             Some(_) if note.is_none() => DeletedState::Deleted,
+            Some(_) if source.is_some() && image.operations.copied_topic(id).is_none() => DeletedState::Abandoned,
             Some(_) if source.is_some() => DeletedState::Copying,
             Some(ms) if now_ms - ms < (access.lease * TAIL_LEASES).as_millis() as i64 => DeletedState::UploadingTail,
             Some(_) => DeletedState::TailMissing,

@@ -14,6 +14,7 @@ use record::TopicId;
 use super::contents::{Contents, Depth};
 use super::listing::STORE_WAIT_MAX;
 use crate::bucket_owner::BucketOwner;
+use crate::drill;
 
 /// The most partitions whose damage a plan describes.
 const DAMAGED_MAX: usize = 100;
@@ -36,8 +37,12 @@ type Verdict = Result<Vec<String>, Failure>;
 impl BucketOwner {
     pub(crate) async fn operate_on_topic(&self, operation: TopicOperation, runs: bool) -> Result<Response, ErrorCode> {
         let controller = &self.access.controller;
+        let is_drill = drill::is_drill(&controller.image().operations.bucket_ownership());
         let verdict = match (controller.check_topic_restores().await?, operation) {
             (Err(hold), _) => Err(Failure::Refused(hold)),
+            (_, TopicOperation::Purge { .. } | TopicOperation::RestoreRecords { .. }) if is_drill => {
+                Err(Failure::Refused(drill::READS_ONLY.to_owned()))
+            }
             (_, TopicOperation::Purge { id, topic }) => self.begin_purge(&id, &topic, runs).await,
             (_, TopicOperation::RestoreRecords { topic, name, configs, selection }) => {
                 let copy = name.map(|name| (name, configs));
@@ -81,6 +86,12 @@ impl BucketOwner {
             DeletedState::Purging => {
                 return Err(Failure::Refused("The topic is purged, and cannot return.".to_owned()));
             }
+            DeletedState::Abandoned => {
+                return Err(Failure::Refused(format!(
+                    "The copy was given up before it was complete. Restore its source again with `--as {name}`. `ottla tier \
+                     purge {old_name} --id {id}` deletes this one."
+                )));
+            }
             DeletedState::Copying if runs => return Err(Failure::NotNow(note)),
             DeletedState::UploadingTail | DeletedState::TailMissing if skips_tail => {
                 warnings.push(format!("{note} The topic returns without them, and new records get their offsets."));
@@ -116,7 +127,7 @@ impl BucketOwner {
         }
         if contents.has_undoable_change {
             warnings.push(format!(
-                "A trim or a config had discarded records before the deletion. They need a second `ottla topic restore {name}`."
+                "A trim or a config had discarded records before the deletion. Unless they have returned, they need a second `ottla topic restore {name}`."
             ));
         }
         warnings.extend(contents.damage.iter().take(DAMAGED_MAX).cloned());

@@ -62,7 +62,8 @@ pub async fn list(caller: Caller, _: NoArguments, paging: Paging) -> Result<Page
     let deleted = Box::pin(list_deleted(session)).await.map_err(|error| errors.push(error)).unwrap_or_default();
     let taken = topic_status::all(session).await?.into_iter().map(|topic| topic.name).collect_set();
 
-    let topics = deleted.topics.into_iter().filter(|topic| topic.state != DeletedState::Purging);
+    let lost_states = [DeletedState::Abandoned, DeletedState::Purging];
+    let topics = deleted.topics.into_iter().filter(|topic| !lost_states.contains(&topic.state));
     let mut rows = Vec::from_iter(topics.map(|topic| Restorable::of_topic(topic, &taken)));
     rows.extend(discarded.into_iter().map(|records| Restorable::of_records(records, &taken)));
 

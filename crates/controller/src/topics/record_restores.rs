@@ -62,6 +62,9 @@ fn reserve(
     source: &Topic,
     (name, changes): &WantedCopy,
 ) -> Result<TopicId, String> {
+    if state.image.topics.by_name(name).is_some() {
+        return Err(format!("The topic {name} exists. Choose another name for the copy."));
+    }
     check_name(&state.image, name)?;
     let original = describe(state, source);
 

@@ -145,13 +145,18 @@ fn an_idle_leader_notices_that_its_head_has_vanished_or_gone_back() {
 
 #[test]
 fn an_idle_leader_finds_a_lost_object_by_itself_within_a_week() {
-    with_bucket(1, "ottla.tier.lease.ms=1000 remote.log.manager.task.interval.ms=5000", |cluster| async move {
+    with_bucket(1, "", |cluster| async move {
         cluster.create_remote(&[1]).await;
         cluster.sleep(60.0).await;
         assert!(cluster.store.lose(&cluster.objects(cluster.key(TOPIC))[0]));
 
-        // The interval is 10,080 leases.
-        cluster.sleep(10_100.0).await;
+        cluster.sleep(60.0).await;
+        assert!(!health(&cluster, 1).await.contains("--give-up"));
+
+        // The interval is 10,080 leases, and the store has the client's clock.
+        cluster.machines[&1].jump_wall_ms(10_100 * 20_000);
+        cluster.client.jump_wall_ms(10_100 * 20_000);
+        cluster.sleep(120.0).await;
         let said = health(&cluster, 1).await;
         assert!(said.contains("--give-up"), "{said}");
     });

@@ -183,8 +183,12 @@ impl Head {
     /// Joins discards, and keeps their number within its limit. The objects of one that no longer fits become garbage
     /// that is due at `delayed_ms`.
     pub fn limit_discards(&mut self, delay_ms: i64, delayed_ms: i64) {
+        // A restore takes a discard as a whole, and of two trims only one may be a mistake.
+        let keeps_trims_apart = self.discards.len() <= DISCARDS_MAX / 2;
         let is_alike = |pair: &[Discard]| {
-            pair[0].cause == pair[1].cause && joined_span_ms(pair).is_some_and(|ms| ms <= delay_ms / JOINS_PER_DELAY)
+            pair[0].cause == pair[1].cause
+                && !(pair[0].cause == DiscardCause::Trim && keeps_trims_apart)
+                && joined_span_ms(pair).is_some_and(|ms| ms <= delay_ms / JOINS_PER_DELAY)
         };
         while let Some(index) = self.discards.windows(2).position(is_alike) {
             self.join_discards(index);

@@ -405,7 +405,7 @@ fn the_restore_names_the_command_that_moves_a_group_back_which_has_skipped_the_r
         let done = cluster.expect("topic restore orders", 0, "goes back with `ottla ").await;
         let said = done.out + &done.err;
         let command = said.split("goes back with `ottla ").nth(1).unwrap().split('`').next().unwrap();
-        cluster.expect(&command.replace("GROUP", "readers"), 0, "").await;
+        cluster.expect(&command.replace("GROUP", "readers").replace("TIME", "-3m"), 0, "").await;
         assert_eq!(cluster.json("group list --lag").await[0]["lag"], 40 - 2 * 3);
     });
 }
@@ -413,19 +413,22 @@ fn the_restore_names_the_command_that_moves_a_group_back_which_has_skipped_the_r
 #[test]
 fn expired_records_return_from_the_chosen_time_on() {
     with_brokers(0, &[], async |cluster| {
+        cluster.overrides.borrow_mut().push("ottla.tier.delete.delay.ms=1800000".to_owned());
         start(&cluster, "-c remote.storage.enable=true -c retention.ms=60000").await;
         let first = records(&cluster, "orders").await;
         until_empty(&cluster).await;
-        cluster.sleep(3000).await;
+        cluster.sleep(80).await;
 
+        let began = cluster.world.now();
         write(&cluster).await;
         let second = records(&cluster, "orders").await;
-        while !records(&cluster, "orders").await.is_empty() {
-            cluster.sleep(60).await;
-        }
+        until_empty(&cluster).await;
         cluster.sleep(40).await;
 
-        cluster.expect("topic restore orders --since=-20m -c retention.ms=-1", 0, "40 offsets return").await;
+        let seconds = cluster.world.now().since(began).as_secs();
+        cluster
+            .expect(&format!("topic restore orders --since=-{seconds}s -c retention.ms=-1"), 0, "40 offsets return")
+            .await;
         assert_eq!(records(&cluster, "orders").await, second);
         cluster.expect("topic restore orders --since=-2h", 0, "40 offsets return").await;
         assert_eq!(records(&cluster, "orders").await.len(), first.len() + second.len());
@@ -452,5 +455,43 @@ fn a_cancelled_restore_allows_trims_again() {
         cluster.start([3]).await;
         cluster.expect("topic trim orders --to 9", 0, "").await;
         assert_eq!(records(&cluster, "orders").await.len(), 40 - 2 * 9);
+    });
+}
+
+#[test]
+fn a_wrong_trim_is_undone_without_the_wanted_one_just_before_it() {
+    with_brokers(0, &[], async |cluster| {
+        start(&cluster, TIERED).await;
+        for offset in [5, 9] {
+            cluster.expect(&format!("topic trim orders --to {offset}"), 0, "").await;
+            cluster.sleep(120).await;
+        }
+        cluster.expect("topic restore orders --since=-150s", 0, "8 offsets return").await;
+        assert_eq!(records(&cluster, "orders").await.len(), 40 - 2 * 5);
+    });
+}
+
+#[test]
+fn a_cancelled_copy_is_listed_as_abandoned_and_cannot_be_restored() {
+    with_brokers(0, &[], async |cluster| {
+        start(&cluster, TIERED).await;
+
+        // The upload before the trim uses the rate up, so that the copy cannot end.
+        cluster.expect("config set broker default remote.log.manager.copy.max.bytes.per.second=1", 0, "").await;
+        cluster.sleep(5).await;
+        cluster.expect("topic trim orders --to 7", 0, "").await;
+
+        let user = User::default();
+        let interrupt = async {
+            cluster.sleep(15).await;
+            user.press_ctrl_c();
+        };
+        tokio::join!(cluster.run_as(&user, "topic restore orders --as copy"), interrupt);
+        cluster.expect("topic restore orders --cancel", 0, "ottla tier purge copy").await;
+
+        cluster.expect("topic restore", 0, "abandoned").await;
+        cluster.expect("topic restore copy", 1, "The copy was given up").await;
+        cluster.expect("tier purge copy --yes", 0, "purged copy").await;
+        cluster.expect("topic restore orders --as orders", 1, "Choose another name").await;
     });
 }
