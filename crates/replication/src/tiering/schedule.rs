@@ -260,11 +260,8 @@ impl Tiering {
             let policy = Policy { restore, ..Policy::of(&name.topic, &config) };
             let epoch = partition.led_epoch();
 
-            // A log that has begun after the change has no record that the earlier configs had kept.
-            let began_before = |ms| partition.log().segment_summaries().first().is_some_and(|it| it.created.0 <= ms);
-            let earlier = image.operations.earlier_retention(partition.topic_id()).filter(|it| {
-                node.wall_ms < it.changed_ms.saturating_add(node.delete_delay_ms) && began_before(it.changed_ms)
-            });
+            let earlier = image.operations.earlier_retention(partition.topic_id());
+            let earlier = earlier.filter(|it| node.wall_ms < it.changed_ms.saturating_add(node.delete_delay_ms));
             let recorded_policy = earlier.map(|earlier| policy.before(&earlier));
 
             // Other records may have taken the offsets of a cached head, while the topic was deleted or not tiered.
