@@ -163,7 +163,8 @@ impl History {
 
     /// Keeps the versions that were served after this moment, which must survive from now on, and forgets all others.
     pub fn settle(&mut self, since: u64) -> Result<(), Failure> {
-        let key = |entry: &Entry| (entry.subject, entry.version, entry.id);
+        // A later schema may have got both the version and the id of a lost one, if its reservation is lost too.
+        let key = |entry: &Entry| (entry.subject, entry.version, entry.id, entry.schema);
         let served: BTreeSet<_> = self.entries.iter().filter(|entry| entry.during.start > since).map(key).collect();
         let is_lost = |it: &&Entry| it.is_first && !served.contains(&key(it)) && self.lasts_until(it) == u64::MAX;
         (0..self.entries.iter().filter(is_lost).count()).for_each(|_| self.count("registrations excused as lost"));
