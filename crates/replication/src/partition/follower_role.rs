@@ -7,6 +7,7 @@ use planted_bugs::planted;
 use record::{BatchError, Batches, LeaderEpoch, Offset, Timestamp};
 use storage::{Log, Ticket, TieredState, TruncateError};
 
+use super::truncation_safety::has_copied_compaction;
 use super::{AppendError, Follower, Partition, Role, Unconfirmed};
 use crate::follower_starts::state_at_split_batch;
 
@@ -243,7 +244,8 @@ impl Partition {
     }
 
     /// Truncates this log after a diverging epoch response: in the leader's log, `epoch` ends at offset `end`. The next
-    /// Fetch reveals any remaining divergence. The truncation begins with the call, and the future must be awaited.
+    /// Fetch reveals any remaining divergence. Unless the log must be read first, the truncation begins with the call. The
+    /// future must be awaited.
     pub(crate) fn truncate_to_leader(
         &self,
         asked: &FetchPosition,
@@ -253,18 +255,28 @@ impl Partition {
         let begun = self.begin_truncation(asked).map(|log| (self.request_truncation(&log, asked, epoch, end), log));
         async move {
             let ((to, truncation), log) = begun?;
-            let Some(truncation) = truncation else { return self.end_truncation(Ok(to)) };
-            let cut = match truncation.await {
+            planted!(KeepEmptyEpochs if truncation.is_none() && to >= log.ends().log_end => return self.end_truncation(Ok(to)));
+            let cut = match truncation {
+                Some(truncation) => truncation.await,
+                None if has_copied_compaction(&log, to).await => Ok(Err(TruncateError::ResetRequired)),
+                None => log.truncate_and_set_aside(to).await,
+            };
+
+            let cut = match cut {
                 // The log cannot be truncated at this offset, which never happens in an ordinary failover. It is emptied
                 // and refetched. The start of the partition must not rise to the local start by that.
-                Ok(Err(TruncateError::ResetRequired)) => log.reset_and_set_aside(to.min(log.ends().tiered_start)).await,
+                Ok(Err(TruncateError::ResetRequired)) => {
+                    self.was_in_isr.store(false, std::sync::atomic::Ordering::Relaxed);
+                    log.reset_and_set_aside(to.min(log.ends().tiered_start)).await
+                }
                 cut => cut,
             };
             self.end_truncation(cut.unwrap_or(Err(TruncateError::Offline)))
         }
     }
 
-    /// Returns the offset from which this log diverges, and the result of truncating it there.
+    /// Returns the offset from which this log diverges, and the result of truncating it there. There is none yet if the log
+    /// may lack values that the truncated records have superseded.
     fn request_truncation(
         &self,
         log: &Log,
@@ -291,6 +303,8 @@ impl Partition {
         }
         // The leader's log prevails. Records that may have been acknowledged are first saved to a separate directory.
         let truncation = match self.may_be_acknowledged(log, to, asked.leader_epoch) {
+            true if self.is_electable() => log.truncate_uncommitted_and_set_aside(to.min(ends.log_end)),
+            true if to < ends.log_end && log.may_be_compacted() => return (to, None),
             true => log.truncate_and_set_aside(to.min(ends.log_end)),
             false => log.truncate_committed_to(to.min(ends.log_end)),
         };

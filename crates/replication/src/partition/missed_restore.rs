@@ -1,9 +1,9 @@
 //! Keeps a log out of the ISR that has taken a trim and missed its restore, such as a disk's snapshot or a stray that is
 //! moved back. As the leader it would pass its log start offset on to all replicas. So its leader responds with
 //! OFFSET_OUT_OF_RANGE, and it is copied again.
-use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+use std::sync::atomic::{AtomicI32, Ordering};
 
-use record::{BrokerId, LeaderEpoch, Offset};
+use record::{LeaderEpoch, Offset};
 
 use super::{FetchPosition, Partition, Role};
 use crate::damaged_replicas::is_damaged;
@@ -13,19 +13,10 @@ use crate::leader::FollowerFetch;
 pub(super) struct LastRestore {
     /// The first leader epoch after it, or 0 if the partition has had none.
     next_epoch: AtomicI32,
-    /// Whether this replica is in the ISR or the ELR, so that it must keep its log.
-    is_electable: AtomicBool,
 }
 
 impl Partition {
-    pub(crate) fn note_last_restore(
-        &self,
-        next_epoch: Option<LeaderEpoch>,
-        assignment: &metadata::Partition,
-        node: BrokerId,
-    ) {
-        let is_electable = assignment.isr.contains(&node) || assignment.elr.contains(&node);
-        self.tier.last_restore.is_electable.store(is_electable, Ordering::Release);
+    pub(crate) fn note_last_restore(&self, next_epoch: Option<LeaderEpoch>) {
         self.tier.last_restore.next_epoch.store(next_epoch.map_or(0, |epoch| epoch.0), Ordering::Release);
     }
 
@@ -42,9 +33,7 @@ impl Partition {
 
     /// Whether this follower must be copied again, after its leader has refused this position.
     pub(crate) fn has_missed_restore(&self, position: &FetchPosition, leader_start: Offset) -> bool {
-        position.log_start > leader_start
-            && self.precedes_restore(position.last_epoch)
-            && !self.tier.last_restore.is_electable.load(Ordering::Acquire)
+        position.log_start > leader_start && self.precedes_restore(position.last_epoch) && !self.is_electable()
     }
 
     /// A log with later records has passed this check, so it is its own retention that has put it ahead of its leader.

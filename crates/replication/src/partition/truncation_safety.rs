@@ -1,8 +1,9 @@
 //! Decides whether records that the leader lacks may have been acknowledged, and so must be saved before a truncation.
 //! The replica's own high watermark lags too much to tell, so the decision uses the history of leader elections.
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 
-use record::{LeaderEpoch, Offset};
+use record::{BrokerId, LeaderEpoch, Offset};
 use storage::{AppendError, Log};
 
 use super::{FetchPosition, FollowerError, Partition};
@@ -14,6 +15,7 @@ pub(super) struct Elections {
     matched_epoch: AtomicI32,
     /// Whether the log may have leader epochs that the metadata has forgotten, and has used again for other elections.
     may_be_forgotten: AtomicBool,
+    is_electable: AtomicBool,
 }
 
 impl Default for Elections {
@@ -22,14 +24,22 @@ impl Default for Elections {
             lossy_epoch: LeaderEpoch::NONE.0.into(),
             matched_epoch: LeaderEpoch::NONE.0.into(),
             may_be_forgotten: false.into(),
+            is_electable: false.into(),
         }
     }
 }
 
 impl Partition {
     /// Records the last election that may have lost records. Must be called before following in the assignment's epoch.
-    pub(crate) fn note_elections(&self, assignment: &metadata::Partition) {
+    pub(crate) fn note_elections(&self, assignment: &metadata::Partition, node: BrokerId) {
+        let is_electable = assignment.isr.contains(&node) || assignment.elr.contains(&node);
+        self.elections.is_electable.store(is_electable, Ordering::Release);
         self.elections.lossy_epoch.store(assignment.lossy_epoch.0, Ordering::Release);
+    }
+
+    /// Whether this replica is in the ISR or the ELR, so that it must keep its log. An unclean election clears both.
+    pub(super) fn is_electable(&self) -> bool {
+        self.elections.is_electable.load(Ordering::Acquire)
     }
 
     /// Makes truncations save their records until this replica has matched a leader.
@@ -88,6 +98,26 @@ impl Partition {
         // If the leader lacks records of its own leader epoch or a later one, its disk or its metadata was rolled back.
         first.0 < self.elections.lossy_epoch.load(Ordering::Acquire) || last >= leader_epoch
     }
+}
+
+/// Whether the log may lack values below `end` that records from `end` on have superseded in the log that it was copied from:
+/// its leader's, or its own in another log directory. A copy has such records in its active segment too. They are committed,
+/// so the high watermark usually protects them. After a crash it is too low, which a missing offset above it shows.
+pub(super) async fn has_copied_compaction(log: &Arc<Log>, end: Offset) -> bool {
+    if end < log.removal_horizon().end {
+        return true;
+    }
+
+    let mut from = log.high_watermark_learned().max(log.ends().log_start).max(log.compacted_end());
+    while from < end {
+        // Damage is no sign of compaction, and a repair may need the rest of this log.
+        let Ok(Ok(chunk)) = log.read_chunk(from..end).await else { return false };
+        if chunk.last_gap_end() > from {
+            return true;
+        }
+        from = chunk.offsets.end;
+    }
+    false
 }
 
 /// The leader epoch of the last record, or `None` for an empty log. [`Log::latest_epoch`] also counts epochs without

@@ -192,8 +192,8 @@ impl Replicas {
         }
         self.has_had_relaxed_logs.fetch_or(config.durability == Durability::Relaxed, Ordering::Relaxed);
         partition.set_restoring(restore_of(image, topic).is_some_and(|restore| restore.copy.is_none()));
-        partition.note_last_restore(image.operations.epoch_after_restore((topic.id, index)), wanted, self.node_id);
-        partition.note_elections(wanted);
+        partition.note_elections(wanted, self.node_id);
+        partition.note_last_restore(image.operations.epoch_after_restore((topic.id, index)));
         let now = self.env.clock.now();
         self.load_reporter.track(&partition, wanted, self.node_id, now);
         match wanted.leader.filter(|_| !self.is_replaced.load(Ordering::Relaxed)) {

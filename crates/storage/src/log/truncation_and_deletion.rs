@@ -74,16 +74,27 @@ impl Log {
     /// Like [`Self::truncate_to`], but may go below the high watermark, which is right only after an unclean election.
     /// Committed records are first backed up to `set-aside/`, and the high watermark falls to the new log end offset.
     pub fn truncate_committed_to(&self, offset: Offset) -> Ticket<Result<Offset, TruncateError>> {
-        self.truncate(offset, false)
+        self.truncate(offset, Backup::OfCommitted, false)
     }
 
     /// Like [`Self::truncate_committed_to`], but backs up the removed records even above the high watermark. This is
     /// for records that may have been acknowledged without this replica knowing.
     pub fn truncate_and_set_aside(&self, offset: Offset) -> Ticket<Result<Offset, TruncateError>> {
-        self.truncate(offset, true)
+        self.truncate(offset, Backup::OfAll, true)
     }
 
-    fn truncate(&self, offset: Offset, sets_aside: bool) -> Ticket<Result<Offset, TruncateError>> {
+    /// Like [`Self::truncate_and_set_aside`], but takes the records above the high watermark for uncommitted, so that no
+    /// compaction has used them. This is for a replica that may be elected, and must not be emptied on a suspicion.
+    pub fn truncate_uncommitted_and_set_aside(&self, offset: Offset) -> Ticket<Result<Offset, TruncateError>> {
+        self.truncate(offset, Backup::OfAll, false)
+    }
+
+    fn truncate(
+        &self,
+        offset: Offset,
+        backup: Backup,
+        may_be_committed: bool,
+    ) -> Ticket<Result<Offset, TruncateError>> {
         let (sender, ticket) = oneshot::channel();
         let mut state = self.state();
         match self.may_change(&state) {
@@ -95,13 +106,12 @@ impl Log {
                 state.epochs.truncate_from_end(end);
                 resolve(sender, Ok(end));
             }
-            Ok(()) if offset < state.ends().log_start || self.may_lack_older_values(&state, offset, sets_aside) => {
+            Ok(())
+                if offset < state.ends().log_start || self.may_lack_older_values(&state, offset, may_be_committed) =>
+            {
                 resolve(sender, Err(TruncateError::ResetRequired));
             }
-            Ok(()) => {
-                let backup = if sets_aside { Backup::OfAll } else { Backup::OfCommitted };
-                self.plan(state, TruncationTarget::Truncate { to: offset }, offset, backup, sender);
-            }
+            Ok(()) => self.plan(state, TruncationTarget::Truncate { to: offset }, offset, backup, sender),
         }
         ticket
     }
@@ -114,7 +124,7 @@ impl Log {
         }
         // It is unknown how far the offset map of an unfinished compaction, or of one on the leader, reached. But only
         // committed records supersede others, so offsets from the high watermark on are safe. After a crash the high
-        // watermark may be too low; the active segment is still safe, since the cleaner never reads it.
+        // watermark may be too low; the active segment is still safe from this log's cleaner, which never reads it.
         let is_compacted = state.config().compacts || state.compaction.is_replacing() || state.was_compacted();
         is_compacted
             && (offset < self.high_watermark_learned() || may_be_committed && offset < files.active().base_offset())

@@ -100,6 +100,47 @@ fn after_a_rollback_a_log_that_has_missed_a_compaction_is_set_aside_for_good() {
     }
 }
 
+/// The high watermark is 0, as after a crash that comes before the first checkpoint of a copied log.
+#[test]
+fn a_copy_of_a_compacted_log_is_emptied_if_a_truncated_record_may_have_superseded_one_that_it_lacks() {
+    for (second_base, removal_horizon, log_end) in [(5, 0, 10), (8, 0, 0), (5, 15, 0)] {
+        simulate(move |world| async move {
+            let partition = follower(&world);
+            partition.log().configure(LogConfig { compacts: true, ..LogConfig::default() });
+            partition.log().inherit_removal_horizon(Offset(removal_horizon));
+            take(&partition, &batch(0, 5)).await;
+            take(&partition, &batch(second_base, 10 - second_base)).await;
+            take(&partition, &batch(10, 10)).await;
+
+            let asked = partition.position(EPOCH).expect("it follows");
+            partition.truncate_to_leader(&asked, EPOCH, Offset(10)).await.expect("it follows in this epoch");
+            assert_eq!((partition.log().ends().log_end, partition.directory().set_aside_count()), (Offset(log_end), 1));
+        });
+    }
+}
+
+/// The uncommitted tail begins in a closed segment, so only the ELR shows that no compaction has used it.
+#[test]
+fn a_compacted_log_is_not_emptied_on_a_suspicion_while_it_may_be_elected() {
+    for (elr, log_end) in [(BrokerId(1), 10), (BrokerId(3), 0)] {
+        simulate(move |world| async move {
+            let partition = follower(&world);
+            partition.log().configure(LogConfig { compacts: true, segment_bytes: 100, ..LogConfig::default() });
+            partition.note_elections(
+                &metadata::Partition { elr: [elr].into_iter().collect(), ..Default::default() },
+                BrokerId(1),
+            );
+            for base in [0, 10, 20] {
+                take(&partition, &batch(base, 10)).await;
+            }
+
+            let asked = partition.position(EPOCH).expect("it follows");
+            partition.truncate_to_leader(&asked, EPOCH, Offset(10)).await.expect("it follows in this epoch");
+            assert_eq!((partition.log().ends().log_end, partition.directory().set_aside_count()), (Offset(log_end), 1));
+        });
+    }
+}
+
 #[test]
 fn a_guarded_replica_keeps_the_records_below_the_start_of_the_bucket() {
     simulate(|world| async move {
@@ -294,7 +335,7 @@ fn truncated_records_are_set_aside_unless_only_ordinary_failovers_followed_them(
             let env = world.host("broker").env();
             let partition = follower_in(&env);
             let (record_epoch, lossy_epoch) = (LeaderEpoch(record_epoch), LeaderEpoch(lossy_epoch));
-            partition.note_elections(&metadata::Partition { lossy_epoch, ..Default::default() });
+            partition.note_elections(&metadata::Partition { lossy_epoch, ..Default::default() }, BrokerId(1));
             take(&partition, &batch_in(LeaderEpoch(0), 0, 2)).await;
             let dropped = batch_in(record_epoch, 2, 3);
             partition.log().append_as_follower(&dropped, Timestamp(1)).expect("it continues the log");

@@ -46,7 +46,7 @@ impl LogChunk {
     }
 
     /// The offset from which the chunk has a record at each offset, and so has lost nothing to compaction.
-    pub(super) fn last_gap_end(&self) -> Offset {
+    pub fn last_gap_end(&self) -> Offset {
         let mut gap_end = self.offsets.start;
         let mut next = self.offsets.start;
         for batch in self.views() {
