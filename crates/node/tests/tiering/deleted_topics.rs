@@ -343,6 +343,31 @@ fn a_full_disk_does_not_wait_for_the_tail() {
 }
 
 #[test]
+fn a_backup_that_does_not_fit_is_not_downloaded_until_there_is_space() {
+    with_bucket(1, "", |cluster| async move {
+        cluster.create(TOPIC, &[1], COMPACTED).await;
+        cluster.write(TOPIC, 600).await;
+        let replicas = cluster.running[&1].broker().replicas.clone();
+        let free_bytes_min = replicas.partition(TOPIC, 0).unwrap().directory().settings().free_bytes_min;
+        let id = delete(&cluster).await;
+        cluster.sleep(30.0).await;
+
+        let disk = cluster.machines[&1].disk();
+        disk.mount("/data", free_bytes_min + 400 * VALUE_BYTES as u64, 0);
+        cluster.sleep(5.0).await;
+        run(&cluster, restore_of(id, TOPIC, false)).await.unwrap();
+        cluster.sleep(120.0).await;
+        let notice = replicas.bucket_election_notice().unwrap();
+        assert!(notice.contains("has no space for the backup of 6 MiB"), "{notice}");
+        assert_eq!(cluster.offsets(1)[2], 0);
+
+        disk.mount("/data", 1 << 30, 0);
+        until_in_sync(&cluster, id, 1).await;
+        assert_eq!(cluster.offsets(1)[2], 600);
+    });
+}
+
+#[test]
 fn a_share_group_continues_where_it_was_or_at_the_restored_end() {
     const ACCEPT: i8 = 1;
     for (has_tail, last_offset, next) in [(true, 5, 6), (false, 10, 9)] {

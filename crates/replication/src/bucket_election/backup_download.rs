@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use env::sync::Mutex;
 use record::{Batches, LeaderEpoch, Offset, Timestamp};
 use tier::format::Head;
 use tier::reader::BackupStream;
@@ -15,11 +16,69 @@ use super::head_consultation::{begin_reset, failed, last_epoch};
 use crate::partition::{FetchPosition, FollowerError};
 use crate::{Partition, background_work};
 
+/// The most downloads that append to one log directory at the same time.
+const TURNS: usize = 2;
 const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// A download appends at most this much in one turn, and then waits until it is durable.
 const STEP_BYTES_MAX: usize = 4 << 20;
 /// The partition is offline meanwhile, so a download leaves the volume to producers only after a step that took this long.
 const SLOW_STEP: Duration = Duration::from_millis(80);
+
+/// What the downloads into one log directory share.
+pub(super) struct DirectoryDownloads {
+    /// A download keeps its turn until what it has appended is durable.
+    turns: Semaphore,
+    /// How much the running downloads have yet to append.
+    reserved_bytes: Mutex<u64>,
+}
+
+/// The space that one download still needs.
+struct Reservation<'a> {
+    downloads: &'a DirectoryDownloads,
+    size_bytes: u64,
+}
+
+impl Default for DirectoryDownloads {
+    fn default() -> Self {
+        Self { turns: Semaphore::new(TURNS), reserved_bytes: Mutex::new(0) }
+    }
+}
+
+impl DirectoryDownloads {
+    /// A download that does not fit would fill the disk for all other topics, and would begin again without end.
+    fn reserve(&self, replica: &Partition, size_bytes: u64) -> Result<Reservation<'_>, TierError> {
+        let (directory, log) = (replica.directory(), replica.log());
+        let is_unfinished_copy = log.removal_horizon().end > log.ends().log_end;
+        let added_bytes = size_bytes.saturating_sub(if is_unfinished_copy { log.size_bytes() } else { 0 });
+        let space = directory.space_after_appends();
+
+        let mut reserved_bytes = self.reserved_bytes.lock();
+        if space.is_some_and(|space| space.lacks(directory.settings().free_bytes_min + *reserved_bytes + added_bytes)) {
+            return Err(TierError::Source(format!(
+                "The log directory {} has no space for the backup of {} MiB, so free space there.",
+                directory.path().display(),
+                size_bytes.div_ceil(1 << 20)
+            )));
+        }
+
+        *reserved_bytes += size_bytes;
+        Ok(Reservation { downloads: self, size_bytes })
+    }
+}
+
+impl Reservation<'_> {
+    fn release(&mut self, bytes: u64) {
+        let bytes = bytes.min(self.size_bytes);
+        self.size_bytes -= bytes;
+        *self.downloads.reserved_bytes.lock() -= bytes;
+    }
+}
+
+impl Drop for Reservation<'_> {
+    fn drop(&mut self) {
+        self.release(self.size_bytes);
+    }
+}
 
 /// The high watermark rises only once the whole backup is durable, so an interrupted download begins again.
 pub(super) async fn download(
@@ -28,8 +87,9 @@ pub(super) async fn download(
     head: &Head,
     position: &FetchPosition,
     sets_aside: bool,
-    turns: &Semaphore,
+    downloads: &DirectoryDownloads,
 ) -> Result<(), TierError> {
+    let (mut reservation, turns) = (downloads.reserve(replica, head.size_bytes())?, &downloads.turns);
     let (key, epoch, clock) = (replica.tier_key(), position.leader_epoch, &tier.env.clock);
     let mut stream = BackupStream::start(tier, key, head);
     let mut next = stream.next().await?;
@@ -60,6 +120,7 @@ pub(super) async fn download(
         }
 
         replica.append_from_backup(epoch, &part.bytes, Timestamp(clock.wall_ms())).map_err(failed)?;
+        reservation.release(part.bytes.len() as u64);
         *step_bytes += part.bytes.len();
         let from = part.offsets.end;
         drop(part);

@@ -7,9 +7,8 @@ use record::{Batches, LeaderEpoch, Offset};
 use storage::Log;
 use tier::format::{BatchMark, Fit, Head, LogFacts, Purpose};
 use tier::{HeadWriter, Ownership, Tier, TierError};
-use tokio::sync::Semaphore;
 
-use super::backup_download::download;
+use super::backup_download::{DirectoryDownloads, download};
 use super::lost_markers;
 use super::rules::{Action, Comparison, Need};
 use crate::Partition;
@@ -31,7 +30,7 @@ pub(super) async fn consult(
     epoch: LeaderEpoch,
     need: Need,
     has_owned_bucket: bool,
-    download_turns: &Semaphore,
+    downloads: &DirectoryDownloads,
 ) -> Result<Finding, TierError> {
     let (key, ownership) = (replica.tier_key(), tier.permit.ownership());
     let is_owner = matches!(ownership, Ownership::Owner { .. });
@@ -68,7 +67,7 @@ pub(super) async fn consult(
         Action::Replace { sets_aside } => {
             match purpose {
                 Purpose::Tiered => reset(tier, replica, &head, &position, need, sets_aside).await?,
-                Purpose::Backup => download(tier, replica, &head, &position, sets_aside, download_turns).await?,
+                Purpose::Backup => download(tier, replica, &head, &position, sets_aside, downloads).await?,
             }
             tracing::info!(
                 partition = %replica.name(), old_end = position.from.0, log_end = head.tiered_end.0,

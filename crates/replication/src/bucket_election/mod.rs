@@ -19,8 +19,8 @@ use protocol::Uuid;
 use record::{BrokerId, LeaderEpoch, TopicId};
 use tier::format::Purpose;
 use tier::{Ownership, Tier};
-use tokio::sync::Semaphore;
 
+use self::backup_download::DirectoryDownloads;
 use self::head_consultation::Finding;
 #[cfg(test)]
 pub(crate) use self::head_consultation::compare;
@@ -32,8 +32,6 @@ use crate::{Partition, Replicas};
 
 /// The most partitions that consult the bucket at the same time. Each has at most one chunk in memory.
 const WORKERS_MAX: usize = 32;
-/// The most downloads that append to one log directory at the same time.
-const DOWNLOAD_TURNS: usize = 2;
 
 #[derive(Default)]
 pub(crate) struct BucketElections {
@@ -49,8 +47,8 @@ struct Queue {
     workers: usize,
     succeeded_at: Instant,
     has_new_reports: bool,
-    /// By the id of a log directory. A download keeps its turn until what it has appended is durable.
-    download_turns: BTreeMap<TopicId, Arc<Semaphore>>,
+    /// By the id of a log directory.
+    downloads: BTreeMap<TopicId, Arc<DirectoryDownloads>>,
 }
 
 /// The state of a replica that has been without a leader.
@@ -179,11 +177,6 @@ impl BucketElections {
         }
     }
 
-    fn download_turns(&self, directory: TopicId) -> Arc<Semaphore> {
-        let mut queue = self.queue.lock();
-        queue.download_turns.entry(directory).or_insert_with(|| Arc::new(Semaphore::new(DOWNLOAD_TURNS))).clone()
-    }
-
     async fn work(self: Arc<Self>, tier: Arc<Tier>) {
         while let Some((replica, purpose)) = self.next() {
             let wanted = replica.with_election(|ElectionState { consultation, .. }| {
@@ -191,9 +184,10 @@ impl BucketElections {
                 Some((consultation.epoch?, consultation.need)).filter(|_| consultation.is_queued)
             });
             let Some((epoch, need)) = wanted else { continue };
-            let turns = self.download_turns(replica.directory().id());
+            let directory = replica.directory().id();
+            let downloads = self.queue.lock().downloads.entry(directory).or_default().clone();
             let has_owned = self.has_owned_bucket.load(Ordering::Relaxed);
-            let consultation = head_consultation::consult(&tier, &replica, purpose, epoch, need, has_owned, &turns);
+            let consultation = head_consultation::consult(&tier, &replica, purpose, epoch, need, has_owned, &downloads);
             let outcome = Box::pin(consultation).await;
             tracing::debug!(partition = %replica.name(), epoch = epoch.0, ?need, ?outcome, "consulted the bucket");
             if outcome.is_ok() {
