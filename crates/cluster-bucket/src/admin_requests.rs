@@ -12,6 +12,7 @@ use protocol::ErrorCode;
 use crate::bucket_owner::BucketOwner;
 use crate::claim_preview::{differences, inheritance};
 use crate::drill;
+use crate::lost_metadata::with_deleted_topics;
 use crate::metadata_backup::BackupError;
 use crate::owner_object::FoundOwner;
 use crate::ownership::{Step, WAITS_FOR_COPIES};
@@ -160,7 +161,11 @@ impl BucketOwner {
         let backups = Backups::of(self.access.tier.bucket.clone(), self.access.cluster_id.clone()).await?;
         match backups.read(None, None).await {
             Err(BackupError::Unavailable(reason)) => Err(reason),
-            last => Ok((backups.generation, last.map_err(String::from))),
+            Err(error) => Ok((backups.generation, Err(error.into()))),
+            Ok(mut last) => {
+                last.backup.image = with_deleted_topics(last.backup.image, &self.access.controller.image());
+                Ok((backups.generation, Ok(last)))
+            }
         }
     }
 

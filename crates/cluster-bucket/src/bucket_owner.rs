@@ -50,13 +50,14 @@ pub(crate) struct Term {
     /// How many strays there are, and the first of them.
     pub strays: Option<(usize, Vec<StrayTopic>)>,
     /// For each [`Duty`] that fails, since when and why.
-    failures: [Option<(Instant, String)>; 3],
+    failures: [Option<(Instant, String)>; 4],
 }
 
 #[derive(Clone, Copy)]
 pub(crate) enum Duty {
     Tokens,
     Backups,
+    Partitions,
     Topics,
 }
 
@@ -98,6 +99,7 @@ impl BucketOwner {
         owner.access.spawn("bucket owner", Box::pin(owner.clone().keep_ownership()));
         owner.access.spawn("metadata backups", Box::pin(owner.clone().keep_backups()));
         owner.access.spawn("deleted topics", Box::pin(owner.clone().keep_topics()));
+        owner.access.spawn("lost partitions", Box::pin(owner.clone().report_lost_partitions()));
         owner
     }
 
@@ -122,6 +124,10 @@ impl BucketOwner {
             tracing::warn!("{reason}");
         }
         *failure = Some((failure.as_ref().map_or(self.access.now(), |(since, _)| *since), reason));
+    }
+
+    pub fn failure(&self, duty: Duty) -> Option<String> {
+        self.term.lock().failures[duty as usize].as_ref().map(|(_, reason)| reason.clone())
     }
 
     /// The failures that have lasted for half a lease. A standby controller has none.

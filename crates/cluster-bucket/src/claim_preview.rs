@@ -27,8 +27,9 @@ pub(crate) fn differences(backup: &Image, own: &Image) -> Vec<String> {
     }
     let Inheritance { configs, uncompacted, .. } = inheritance(backup, own);
     let configs = configs.iter().map(ToString::to_string).collect();
-    let grown = topics_with_lost_partitions(backup, own)
-        .map(|(topic, count)| format!("{} from {count} to {}", topic.name, topic.partitions.iter().count()));
+    let grown = topics_with_lost_partitions(backup, own).filter_map(|(topic, count)| {
+        Some(format!("{} from {count} to {}", own.topics.by_id(topic.id)?.name, topic.partitions.len()))
+    });
 
     let lists = [
         ("This cluster has deleted these topics of the last backup, and will delete their objects", deleted),

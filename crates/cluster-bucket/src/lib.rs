@@ -7,6 +7,7 @@ mod bucket_owner;
 mod claim_preview;
 mod deleted_topics;
 mod drill;
+mod lost_metadata;
 mod metadata_backup;
 mod notices;
 mod owner_object;

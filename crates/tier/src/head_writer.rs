@@ -156,9 +156,14 @@ impl HeadWriter {
 
     /// Makes the head blank when tiering or the backup is switched off.
     pub async fn empty(&mut self) -> Result<Arc<Head>, TierError> {
+        self.empty_as(DiscardCause::SwitchOff).await
+    }
+
+    /// Like [`Self::empty`], for a discard with this cause.
+    pub async fn empty_as(&mut self, cause: DiscardCause) -> Result<Arc<Head>, TierError> {
         let (mut edit, now_ms) = (self.edit().await?, self.tier.store_time_ms()?);
         edit.head.discard_set_aside(now_ms);
-        edit.head.discard_all(DiscardCause::SwitchOff, now_ms);
+        edit.head.discard_all(cause, now_ms);
         self.commit(edit).await
     }
 

@@ -6,11 +6,9 @@ use record::ProducerId;
 
 use crate::comparison::{Comparison, unless_lost};
 use crate::error::TierError;
-use crate::format::{
-    Discard, DiscardCause, EndState, Entry, Footer, Head, LogFacts, OpenTransaction, PartitionKey, Purpose,
-};
-use crate::restore_plan::{batch_at, is_repeated};
-use crate::source::SourceFuture;
+use crate::format::{Discard, DiscardCause, EndState, Entry, Footer, Head, OpenTransaction, PartitionKey, Purpose};
+use crate::restore_plan::{batch_at, differs_since_claim, is_repeated};
+use crate::source::{Source, SourceFuture};
 use crate::tier::Tier;
 
 impl Tier {
@@ -116,19 +114,25 @@ impl Tier {
     }
 
     /// Counts the first discards whose offsets the log has assigned again, as after it was restored empty. A later leader
-    /// has then written them.
+    /// has then written them, unless the disks have gone back.
     pub async fn count_overwritten(
         &self,
         key: PartitionKey,
         discards: &[Discard],
-        log: &LogFacts,
+        source: &dyn Source,
     ) -> Result<usize, TierError> {
+        let log = source.facts()?;
         for (index, discard) in discards.iter().enumerate().rev().filter(|(_, it)| !it.cause.is_routine()) {
             let last = discard.entries.last().map(|entry| entry.end - 1);
             let Some(last) = last.filter(|last| *last >= log.start) else { continue };
 
             let batch = unless_lost(&|| Box::pin(batch_at(self, key, &discard.entries, last))).await?.flatten();
             if last >= log.end || batch.is_some_and(|batch| log.epochs.epoch_for(last) > Some(batch.epoch)) {
+                return Ok(index + 1);
+            }
+            if let Some(batch) = batch
+                && differs_since_claim(self, &discard.entries, (last, batch), source).await?
+            {
                 return Ok(index + 1);
             }
         }

@@ -2,7 +2,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use record::{LeaderEpoch, Offset};
+use record::{BatchView, Batches, LeaderEpoch, Offset};
 
 use crate::comparison::unless_lost;
 use crate::error::TierError;
@@ -24,7 +24,7 @@ pub struct RestorePlan {
 /// How sure it is that the restored records are those that the log has had at their offsets.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Agreement {
-    Shown,
+    Verified,
     /// Two uploads differ as compaction explains, but so would an unclean election while the uploads were off.
     Unknown,
 }
@@ -121,7 +121,7 @@ impl RestorePlan {
         let discarded = self.head.discards.iter().map(|discard| (discard.purpose, &discard.entries));
         let lists = discarded.chain([(self.head.purpose, &self.head.entries)]).collect::<Vec<_>>();
 
-        let mut agreement = Agreement::Shown;
+        let mut agreement = Agreement::Verified;
         for part in &stored.parts {
             // A later discard, or the head, has what the log had at that offset before its start passed it.
             let last = part.offsets.end - 1;
@@ -138,8 +138,9 @@ impl RestorePlan {
                     let is_unchanged = is_tiered && last >= log.local_start && batch.base >= log.compacted_end;
                     let is_same = last < log.end
                         && log.epochs.epoch_for(last) <= Some(batch.epoch)
-                        && (!is_unchanged || first_batch(&source.read(last..log.end, 1).await?) == Some(batch));
-                    is_same.then_some(Agreement::Shown)
+                        && (!is_unchanged || first_batch(&source.read(last..log.end, 1).await?) == Some(batch))
+                        && !differs_since_claim(&self.tier, &part.entries, (last, batch), source).await?;
+                    is_same.then_some(Agreement::Verified)
                 }
             };
 
@@ -164,7 +165,7 @@ impl RestorePlan {
     ) -> Result<Option<Agreement>, TierError> {
         let ((purpose, earlier), (later_purpose, later)) = (lists[indexes.start], lists[indexes.end]);
         let Some(other) = batch_at(&self.tier, self.key, later, offset).await?.filter(|other| *other != batch) else {
-            return Ok(Some(Agreement::Shown));
+            return Ok(Some(Agreement::Verified));
         };
         let is_removed = other.base > offset;
 
@@ -182,8 +183,8 @@ impl RestorePlan {
         // Each leader has compared its log with the head, unless the uploads were off in between.
         let was_compared = self.head.discards[indexes].iter().all(|discard| !discard.cause.ends_history());
         let has_same_epoch = other.epoch == batch.epoch || log.epochs.epoch_for(offset) == Some(batch.epoch);
-        let is_shown = was_compared || has_backup && has_same_epoch;
-        Ok(may_be_compacted.then_some(if is_shown { Agreement::Shown } else { Agreement::Unknown }))
+        let is_verified = was_compared || has_backup && has_same_epoch;
+        Ok(may_be_compacted.then_some(if is_verified { Agreement::Verified } else { Agreement::Unknown }))
     }
 
     /// Whether the log may have gone back within a gap, where [`Self::check_history`] has nothing to compare. A
@@ -273,6 +274,31 @@ pub(crate) async fn is_repeated(
     let generation = |it: &Discard| generation_at(&it.entries, last);
     let is_compacted = [discard.purpose, next.purpose].contains(&Purpose::Backup);
     Ok(one == other || is_compacted && generation(discard) == generation(next) && one.epoch == other.epoch)
+}
+
+/// Whether the bucket was claimed since `entries` got this batch, and the log has another one at its offset that compaction has
+/// not touched. Disks that have gone back use their leader epochs again, so only the batches show that.
+pub(crate) async fn differs_since_claim(
+    tier: &Tier,
+    entries: &[Entry],
+    (offset, uploaded): (Offset, BatchMark),
+    source: &dyn Source,
+) -> Result<bool, TierError> {
+    let log = source.facts()?;
+    if generation_at(entries, offset) >= tier.generation().ok() || !(log.local_start..log.end).contains(&offset) {
+        return Ok(false);
+    }
+
+    let bytes = match source.read(offset..log.end, 1).await {
+        Err(TierError::Faulty(_)) => return Ok(false),
+        bytes => bytes?,
+    };
+    let is_untouched = |batch: &BatchView<'_>| {
+        batch.base_offset() <= offset
+            && i64::from(batch.record_count()) == batch.next_offset() - batch.base_offset()
+            && batch.delete_horizon().is_none()
+    };
+    Ok(Batches::new(&bytes).flatten().next().is_some_and(|it| is_untouched(&it) && BatchMark::of(&it) != uploaded))
 }
 
 fn generation_at(entries: &[Entry], offset: Offset) -> Option<u32> {

@@ -1,5 +1,6 @@
 //! Work on whole topics in the bucket: finding which ones it has, and removing a deleted one.
 use std::collections::{BTreeMap, BTreeSet};
+use std::str::FromStr;
 use std::sync::Arc;
 
 use record::TopicId;
@@ -31,12 +32,21 @@ impl Tier {
 
     /// Lists the directories of the topics.
     pub async fn topic_ids(&self) -> Result<BTreeSet<TopicId>, TierError> {
-        let (mut ids, mut page) = (BTreeSet::new(), None);
+        self.directories_below(TOPICS_DIRECTORY).await
+    }
+
+    /// Lists the directories of a topic's partitions.
+    pub async fn partition_indexes(&self, topic: TopicId) -> Result<BTreeSet<i32>, TierError> {
+        self.directories_below(&format!("{TOPICS_DIRECTORY}{topic}/")).await
+    }
+
+    async fn directories_below<T: FromStr + Ord>(&self, prefix: &str) -> Result<BTreeSet<T>, TierError> {
+        let (mut names, mut page) = (BTreeSet::new(), None);
         loop {
-            let listing = self.bucket.list_shallow(TOPICS_DIRECTORY, page).await?;
-            let id_of = |key: &str| key.strip_prefix(TOPICS_DIRECTORY)?.split_once('/')?.0.parse::<TopicId>().ok();
-            ids.extend(listing.objects.iter().filter_map(|object| id_of(&object.key)));
-            let Some(next) = listing.next else { return Ok(ids) };
+            let listing = self.bucket.list_shallow(prefix, page).await?;
+            let name_of = |key: &str| key.strip_prefix(prefix)?.split_once('/')?.0.parse::<T>().ok();
+            names.extend(listing.objects.iter().filter_map(|object| name_of(&object.key)));
+            let Some(next) = listing.next else { return Ok(names) };
             page = Some(next);
         }
     }

@@ -10,7 +10,7 @@ use tier::format::{Claim, Head};
 use tier::{StoredTopic, Tier, TierError};
 
 /// The name of a directory must not make the metadata huge.
-const PARTITIONS_MAX: i32 = 100_000;
+pub(crate) const PARTITIONS_MAX: i32 = 100_000;
 const REPLICAS_MAX: usize = 3;
 
 /// Partitions that the bucket has records of, but the metadata backup lacks.

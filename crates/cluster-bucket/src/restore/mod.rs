@@ -2,7 +2,7 @@
 //! only `owner` and the heads that do not fit their objects, and leaves
 //! the metadata log to the node.
 pub(crate) mod backups;
-mod later_topics;
+pub(crate) mod later_topics;
 pub(crate) mod new_heads;
 mod restored_image;
 mod rewind;
@@ -34,6 +34,7 @@ pub use self::rewind::Rewind;
 pub use self::survey::{LastRecord, RestoredPartition, RestoredTopic};
 use self::survey::{Survey, SurveyOptions};
 use crate::drill;
+use crate::lost_metadata::with_deleted_topics;
 use crate::metadata_backup::{BackupError, MetadataBackup};
 use crate::owner_object::{BackupEntry, Owner};
 
@@ -265,7 +266,7 @@ async fn read_metadata(
             Err(_) => is_newest_lost = true,
             Ok(newest) => {
                 is_newest_lost = newest.loss.is_some();
-                last = newest.backup.image;
+                last = with_deleted_topics(newest.backup.image, &chosen.backup.image);
                 metadata.inherit_defaults(&last);
                 metadata.inherit_compaction(&last);
                 metadata.inherit_topics(&last);

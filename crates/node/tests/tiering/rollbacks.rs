@@ -1,13 +1,15 @@
 //! Tests disks that have gone back behind the bucket: nothing in the bucket may cost the records that are written then.
+use env::sim::Disk;
 use node::cluster_restore::RestoreOptions;
 use private_api::admin_messages::{Operation, Request};
-use private_api::discards::{DescribeDiscards, Selection};
+use private_api::discards::{Cause, DescribeDiscards, Selection};
 use private_api::tier::{Keep, ResolveTierConflict};
 use protocol::create_partitions_request::{CreatePartitionsRequest, CreatePartitionsTopic};
 use protocol::init_producer_id_request::InitProducerIdRequest;
 use record::BatchBuilder;
 
 use super::backups::{KEYS, keys, put};
+use super::deleted_topics::delete;
 use super::fixture::*;
 use super::incomplete_copies::admin;
 use super::restores::restore;
@@ -245,37 +247,153 @@ async fn write_to_second(cluster: &BucketCluster) -> i64 {
     cluster.ask(1, &produce_request(TOPIC, 1, batch), 9).await.responses[0].partition_responses[0].base_offset
 }
 
+async fn add_second_partition(cluster: &BucketCluster) {
+    let topic = CreatePartitionsTopic { name: TOPIC.to_owned(), count: 2, assignments: None, ..Default::default() };
+    let request = CreatePartitionsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
+    cluster.ask(1, &request, 3).await;
+}
+
+/// Returns a snapshot of the disk from before the topic has got a second partition, with one uploaded record.
+async fn snapshot_and_grow(cluster: &BucketCluster, configs: &str) -> Disk {
+    sim_cluster::expect_errors(&["does not own the bucket"]);
+    cluster.create(TOPIC, &[1], configs).await;
+    cluster.sleep(10.0).await;
+    let snapshot = cluster.machines[&1].disk().durable_image();
+
+    add_second_partition(cluster).await;
+    assert_eq!(write_to_second(cluster).await, 0);
+    cluster.sleep(30.0).await;
+    snapshot
+}
+
+/// Starts the stopped node on the snapshot, and returns the preview of the claim.
+async fn start_on(cluster: &mut BucketCluster, snapshot: Disk) -> String {
+    cluster.machines[&1].replace_disk(snapshot);
+    cluster.start([1]).await.unwrap();
+    cluster.until_it_is(true, |it| it.image().operations.bucket_ownership().loss.is_some()).await;
+    format!("{:?}", admin(cluster, 1, Request::Preview(Operation::ClaimBucket)).await)
+}
+
+async fn bucket_status(cluster: &BucketCluster) -> String {
+    format!("{:?}", admin(cluster, 1, Request::BucketStatus).await)
+}
+
+async fn assert_second_partition_continues(cluster: &BucketCluster) {
+    assert_eq!(write_to_second(cluster).await, 1);
+    cluster.sleep(30.0).await;
+
+    let mut request = fetch_request(&[(TOPIC, 0)]);
+    request.topics[0].partitions[0].partition = 1;
+    assert_eq!(offsets_in(&cluster.fetch(1, &request).await).unwrap()[0], 0);
+    assert_eq!(cluster.running[&1].broker().tiering.as_ref().unwrap().problems(), [""; 0]);
+    assert!(bucket_status(cluster).await.contains("problems: []"));
+}
+
 #[test]
 fn a_claim_brings_back_the_partitions_that_were_added_after_the_snapshot_of_the_disks() {
+    let all_configs = [TIERED, "cleanup.policy=compact min.compaction.lag.ms=86400000"];
+    for (configs, is_deleted) in all_configs.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        with_bucket(
+            1,
+            "ottla.tier.lag.max.ms=2000 ottla.tier.delete.delay.ms=3600000",
+            move |mut cluster| async move {
+                let snapshot = snapshot_and_grow(&cluster, configs).await;
+                cluster.configure("delete.retention.ms=999999999").await;
+                if is_deleted {
+                    delete(&cluster).await;
+                    cluster.create(TOPIC, &[1], "").await;
+                }
+                cluster.sleep(30.0).await;
+
+                cluster.kill(1).await;
+                let preview = start_on(&mut cluster, snapshot).await;
+                assert!(preview.contains("letters from 1 to 2"), "{preview}");
+                assert!(preview.contains("delete.retention.ms=999999999 of letters"), "{preview}");
+                admin(&cluster, 1, Request::Run(Operation::ClaimBucket)).await;
+                assert_second_partition_continues(&cluster).await;
+            },
+        );
+    }
+}
+
+#[test]
+fn after_a_claim_an_idle_leader_replaces_the_claim_that_the_last_owner_s_deletion_has_left() {
+    with_bucket(1, "ottla.tier.lag.max.ms=2000 ottla.tier.delete.delay.ms=3600000", move |mut cluster| async move {
+        sim_cluster::expect_errors(&["does not own the bucket"]);
+        cluster.create(TOPIC, &[1], TIERED).await;
+        cluster.write(TOPIC, 3).await;
+        cluster.sleep(30.0).await;
+        let snapshot = cluster.machines[&1].disk().durable_image();
+        delete(&cluster).await;
+        cluster.sleep(30.0).await;
+
+        cluster.kill(1).await;
+        start_on(&mut cluster, snapshot).await;
+        assert!(cluster.head(TOPIC).claim.leader_epoch.0 > metadata::PARTITION_EPOCH_GAP / 2);
+        admin(&cluster, 1, Request::Run(Operation::ClaimBucket)).await;
+        cluster.until_it_is(true, |it| it.head(TOPIC).claim.leader_epoch == it.partition().leader_epoch).await;
+        cluster.assert_reads(1, 0..3).await;
+    });
+}
+
+#[test]
+fn partitions_that_no_metadata_backup_has_are_reported_after_a_claim_with_a_remedy_that_works() {
     for configs in [TIERED, "cleanup.policy=compact min.compaction.lag.ms=86400000"] {
         with_bucket(1, "ottla.tier.lag.max.ms=2000", move |mut cluster| async move {
-            sim_cluster::expect_errors(&["does not own the bucket"]);
-            cluster.create(TOPIC, &[1], configs).await;
-            cluster.sleep(10.0).await;
-            let snapshot = cluster.machines[&1].disk().durable_image();
-
-            let topic =
-                CreatePartitionsTopic { name: TOPIC.to_owned(), count: 2, assignments: None, ..Default::default() };
-            let request = CreatePartitionsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
-            cluster.ask(1, &request, 3).await;
-            assert_eq!(write_to_second(&cluster).await, 0);
-            cluster.sleep(30.0).await;
-
+            sim_cluster::expect_errors(&["the log does not fit the bucket"]);
+            let snapshot = snapshot_and_grow(&cluster, configs).await;
             cluster.kill(1).await;
-            cluster.machines[&1].replace_disk(snapshot);
-            cluster.start([1]).await.unwrap();
-            cluster.until_it_is(true, |it| it.image().operations.bucket_ownership().loss.is_some()).await;
-            let preview = format!("{:?}", admin(&cluster, 1, Request::Preview(Operation::ClaimBucket)).await);
-            assert!(preview.contains("letters from 1 to 2"), "{preview}");
-            admin(&cluster, 1, Request::Run(Operation::ClaimBucket)).await;
+            let backups = cluster.store.keys().into_iter().filter(|key| key.contains("/metadata/"));
+            assert!(backups.filter(|key| cluster.store.lose(key)).count() > 0);
 
-            assert_eq!(write_to_second(&cluster).await, 1);
-            cluster.sleep(30.0).await;
-            let mut request = fetch_request(&[(TOPIC, 0)]);
-            request.topics[0].partitions[0].partition = 1;
-            assert_eq!(offsets_in(&cluster.fetch(1, &request).await).unwrap()[0], 0);
-            assert_eq!(cluster.running[&1].broker().tiering.as_ref().unwrap().problems(), [""; 0]);
+            start_on(&mut cluster, snapshot).await;
+            admin(&cluster, 1, Request::Run(Operation::ClaimBucket)).await;
+            cluster.sleep(60.0).await;
+            let status = bucket_status(&cluster).await;
+            assert!(status.contains("`ottla topic add-partitions letters --total 2`"), "{status}");
+
+            add_second_partition(&cluster).await;
+            cluster.sleep(10.0).await;
+            cluster.kill_process(1).await;
+            cluster.start([1]).await.unwrap();
+            cluster.until_owner().await;
+            assert_second_partition_continues(&cluster).await;
         });
+    }
+}
+
+/// Only a backup whose retention differs from the topic's gets a last upload, which finds the conflict.
+#[test]
+fn a_backup_of_another_history_stays_listed_and_is_not_joined_although_the_log_has_its_leader_epoch() {
+    for (policy, cause) in [("compact", Cause::Conflict), ("compact,delete", Cause::BackupEnded)] {
+        with_bucket(
+            1,
+            "ottla.tier.lag.max.ms=2000 ottla.tier.delete.delay.ms=3600000",
+            move |mut cluster| async move {
+                sim_cluster::expect_errors(&["does not own the bucket"]);
+                cluster.create(TOPIC, &[1], "").await;
+                cluster.write(TOPIC, 1).await;
+                cluster.sleep(10.0).await;
+                let snapshot = cluster.machines[&1].disk().durable_image();
+                cluster.configure(&format!("cleanup.policy={policy}")).await;
+                cluster.write(TOPIC, 4).await;
+                cluster.sleep(30.0).await;
+
+                cluster.kill(1).await;
+                start_on(&mut cluster, snapshot).await;
+                cluster.write(TOPIC, 9).await;
+                admin(&cluster, 1, Request::Run(Operation::ClaimBucket)).await;
+                cluster.until_it_is(1, |it| it.head(TOPIC).discards.len()).await;
+
+                let mut query = DescribeDiscards { topic: Some(TOPIC.to_owned()), ..Default::default() };
+                let listed = cluster.query(1, &query).await.unwrap().partitions.remove(0).discards.remove(0);
+                assert_eq!((listed.cause, listed.offsets), (cause, 5));
+
+                query.selection = Some(Selection::default());
+                let planned = cluster.query(1, &query).await.unwrap().partitions.remove(0);
+                assert!(planned.discards.is_empty() || planned.obstacle.is_some(), "{planned:?}");
+            },
+        );
     }
 }
 
@@ -292,10 +410,7 @@ fn a_claim_does_not_hide_the_records_of_a_topic_that_was_tiered_after_the_snapsh
         cluster.sleep(30.0).await;
 
         cluster.kill(1).await;
-        cluster.machines[&1].replace_disk(snapshot);
-        cluster.start([1]).await.unwrap();
-        cluster.until_it_is(true, |it| it.image().operations.bucket_ownership().loss.is_some()).await;
-        let preview = format!("{:?}", admin(&cluster, 1, Request::Preview(Operation::ClaimBucket)).await);
+        let preview = start_on(&mut cluster, snapshot).await;
         assert!(preview.contains("remote.storage.enable=true of letters"), "{preview}");
         admin(&cluster, 1, Request::Run(Operation::ClaimBucket)).await;
 

@@ -9,7 +9,7 @@ use private_api::discards::{
 };
 use record::{Offset, TopicPartition};
 use tier::format::{Discard, DiscardCause, Head, LogFacts, Purpose};
-use tier::{Agreement, Comparison, RestorePlan, Source, TierError};
+use tier::{Agreement, Comparison, Ownership, RestorePlan, Source, TierError};
 use tokio::sync::oneshot;
 
 use super::job::{Job, SharedUploader};
@@ -40,10 +40,25 @@ impl Tiering {
         let next = names.get(PARTITIONS_MAX - 1).map(|last| (last.topic.to_string(), last.partition));
         let jobs = names.iter().take(PARTITIONS_MAX).filter_map(|name| self.job_of_leader(name));
         let describe = |(job, _)| -> BoxedFuture<'_, _> { Box::pin(describe_partition(job, query.selection)) };
-        let partitions = join_all(jobs.map(describe).collect()).await;
+        let mut partitions = join_all(jobs.map(describe).collect()).await;
 
         let running = query.topic.as_ref().and_then(|topic| self.running_restore(topic));
+        if query.selection.is_some() && running.is_none() {
+            self.note_conflicts(&mut partitions);
+        }
         BrokerDiscards { partitions, next, running }
+    }
+
+    /// A leader in conflict does no work on the bucket, so a restore that began now would wait for the operator.
+    fn note_conflicts(&self, partitions: &mut [PartitionDiscards]) {
+        let is_refused = matches!(self.tier.permit.ownership(), Ownership::NotOwner(_));
+        let schedule = self.schedule.lock();
+        for found in partitions.iter_mut().filter(|found| found.obstacle.is_none()) {
+            let replica = schedule.replicas.get(&TopicPartition::new(found.topic.as_str(), found.partition));
+            let reason = replica.and_then(|it| it.conflict_with_remedy(is_refused));
+            found.obstacle =
+                reason.map(|it| format!("Nothing returns while the log is in conflict with the bucket. {it}"));
+        }
     }
 
     fn running_restore(&self, topic: &str) -> Option<(Selection, Option<String>)> {
@@ -228,7 +243,7 @@ impl Job {
 
     async fn summarize(&self, head: &Head, log: &LogFacts) -> Result<Vec<Discarded>, TierError> {
         let (key, discards) = (self.source.partition.tier_key(), &head.discards);
-        let overwritten = self.tier.count_overwritten(key, discards, log).await?;
+        let overwritten = self.tier.count_overwritten(key, discards, &self.source).await?;
         // A lower delay is shown before it applies.
         let delay_ms = i64::try_from(self.tier.settings().delete_delay.as_millis()).unwrap_or(i64::MAX);
 

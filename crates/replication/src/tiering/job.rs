@@ -7,7 +7,7 @@ use metadata::damage_report::{covers, intersection};
 use planted_bugs::planted;
 use private_api::tier::TierMode;
 use record::Offset;
-use tier::format::{Claim, Fit, Head, KnownStarts, Purpose};
+use tier::format::{Claim, DiscardCause, Fit, Head, KnownStarts, Purpose};
 use tier::{Ownership, Source, Tier, TierError, Uploader};
 
 use super::figures::RequestCounts;
@@ -85,7 +85,8 @@ impl Job {
             return Box::pin(self.switch_off()).await;
         }
         if work.reads_head {
-            Box::pin(self.read_head(kept.as_deref_mut())).await?;
+            let uploader = if work.claims_head { Some(self.uploader(kept)?) } else { kept.as_deref_mut() };
+            Box::pin(self.read_head(uploader)).await?;
             return Box::pin(self.prefetch(kept)).await;
         }
         if work.searches_disks {
@@ -93,8 +94,8 @@ impl Job {
         }
         Box::pin(self.require_complete_replicas()).await?;
         if work.empties_head {
-            Box::pin(self.complete_backup(self.uploader(kept)?)).await?;
-            let head = Box::pin(self.uploader(kept)?.writer.empty()).await?;
+            let cause = Box::pin(self.complete_backup(self.uploader(kept)?)).await?;
+            let head = Box::pin(self.uploader(kept)?.writer.empty_as(cause)).await?;
             tracing::info!(partition = %self.source.partition.name(), "the objects will be deleted after the delete delay");
             self.note_written(&head).await?;
         }
@@ -227,9 +228,10 @@ impl Job {
     }
 
     /// Does the last upload after `compact` was removed from `cleanup.policy`, since retention may now take the whole log.
-    async fn complete_backup(&mut self, uploader: &mut Uploader) -> Result<(), TierError> {
+    /// Returns the cause with which the backup is then discarded.
+    async fn complete_backup(&mut self, uploader: &mut Uploader) -> Result<DiscardCause, TierError> {
         if !self.earlier_policy.is_some_and(|earlier| earlier.endangers_backup(&self.policy)) {
-            return Ok(());
+            return Ok(DiscardCause::SwitchOff);
         }
 
         let purpose = std::mem::replace(&mut self.source.purpose, Purpose::Backup);
@@ -246,10 +248,16 @@ impl Job {
         match result {
             Err(error) if self.keeps_failing => {
                 tracing::warn!(partition = %self.source.partition.name(), "the backup lacks the last records. {error}");
-                Ok(())
+
+                // After a rollback the log uses the same leader epochs again, so nothing else would show its other history.
+                let last_batch = uploader.writer.head().and_then(|head| head.last_batch);
+                let compacted_end = self.source.log()?.compacted_end();
+                let is_comparable = last_batch.is_some_and(|batch| batch.base >= compacted_end);
+                let has_diverged = is_comparable && matches!(error, TierError::Conflict(_));
+                Ok(if has_diverged { DiscardCause::Conflict } else { DiscardCause::SwitchOff })
             }
             Err(TierError::Conflict(how)) => Err(TierError::Source(how)),
-            result => result,
+            result => result.map(|()| DiscardCause::SwitchOff),
         }
     }
 

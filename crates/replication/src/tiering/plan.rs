@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use private_api::tier::TierMode;
-use record::{Offset, Timestamp};
+use record::{LeaderEpoch, Offset, Timestamp};
 use storage::LogOffsets;
 use storage::retention::{self, RetainedLog, RetainedSegment, RetentionRules};
 use storage::segment::SegmentSummary;
@@ -65,6 +65,7 @@ pub(super) struct ReplicaFacts<'a> {
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct LeaderFacts {
+    pub epoch: LeaderEpoch,
     pub high_watermark: Offset,
     /// The records below this offset are durable, and their transactions have ended.
     pub stable_end: Offset,
@@ -96,6 +97,8 @@ impl LeaderFacts {
 pub(super) struct Work {
     pub switches_off: bool,
     pub reads_head: bool,
+    /// Whether the head is claimed before it is read.
+    pub claims_head: bool,
     pub searches_disks: bool,
     pub empties_head: bool,
     pub uploads_to: Option<Offset>,
@@ -132,6 +135,11 @@ impl ReplicaFacts<'_> {
         };
         if !self.node.has_permit || mode == TierMode::Suspended || self.switch().is_some() {
             return Work::default();
+        }
+
+        // The last owner may have deleted the topic. Its claim would tell the next deletion that the head has the tail.
+        if remote.claimed_epoch > leader.epoch && (self.uploads() || mode == TierMode::CopyDisabled) {
+            return Work { claims_head: true, ..reads_head };
         }
 
         let upload_end = self.upload_end(&leader, &remote).filter(|_| self.uploads());

@@ -1,5 +1,5 @@
 //! The few facts about a head that tell when a partition has work. An idle partition keeps only these, not its head.
-use record::Offset;
+use record::{LeaderEpoch, Offset};
 use storage::retention::RetentionRules;
 use tier::format::{Discard, DiscardCause, Entry, Garbage, Head, Purpose};
 
@@ -7,6 +7,7 @@ use tier::format::{Discard, DiscardCause, Entry, Garbage, Head, Purpose};
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(super) struct Remote {
     pub purpose: Purpose,
+    pub claimed_epoch: LeaderEpoch,
     /// The records are of another purpose, or a backup that is compacted differently. The next upload replaces them.
     pub is_foreign: bool,
     /// Whether the head has offsets, records or records that are set aside.
@@ -43,6 +44,7 @@ impl Remote {
     pub fn of(head: &Head, is_foreign: bool) -> Self {
         Self {
             purpose: head.purpose,
+            claimed_epoch: head.claim.leader_epoch,
             is_foreign,
             is_in_use: head.tiered_end > Offset::ZERO || !head.set_aside.is_empty(),
             start: head.log_start,

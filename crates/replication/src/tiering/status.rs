@@ -274,6 +274,23 @@ impl TieredReplica {
         }
     }
 
+    /// `is_refused` says that the cluster does not own the bucket.
+    pub(super) fn conflict_with_remedy(&self, is_refused: bool) -> Option<String> {
+        let conflict = self.conflict.as_ref()?;
+        Some(match conflict {
+            // Only the owner can resolve a conflict, and under a wrong prefix there is none to resolve.
+            TierError::Conflict(how) if is_refused => {
+                format!("{how} Check `ottla.tier.url` first, since this cluster is not the bucket's owner.")
+            }
+            TierError::Conflict(how) if conflict.is_gap_below_log() => format!(
+                "{how} The head may have vanished or gone back, so run `ottla tier resolve {} --rebuild-head` before you \
+                 keep a side.",
+                self.partition.name().topic
+            ),
+            _ => conflict.to_string(),
+        })
+    }
+
     fn state(
         &self,
         mode: TierMode,
@@ -282,19 +299,7 @@ impl TieredReplica {
         context: &Context,
     ) -> (TierState, Option<String>) {
         let because = |state: TierState, reason: &str| (state, Some(reason.to_owned()));
-        if let Some(conflict) = &self.conflict {
-            let reason = match conflict {
-                // Only the owner can resolve a conflict, and under a wrong prefix there is none to resolve.
-                TierError::Conflict(how) if context.is_refused => {
-                    format!("{how} Check `ottla.tier.url` first, since this cluster is not the bucket's owner.")
-                }
-                TierError::Conflict(how) if conflict.is_gap_below_log() => format!(
-                    "{how} The head may have vanished or gone back, so run `ottla tier resolve {} --rebuild-head` before \
-                     you keep a side.",
-                    self.partition.name().topic
-                ),
-                _ => conflict.to_string(),
-            };
+        if let Some(reason) = self.conflict_with_remedy(context.is_refused) {
             return (TierState::Conflict, Some(reason));
         }
         if mode == TierMode::Suspended {

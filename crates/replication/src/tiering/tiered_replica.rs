@@ -148,8 +148,14 @@ impl TieredReplica {
         }
         if policy.restore != self.policy.restore {
             self.restored_start = None;
+        }
+
+        // A copy leaves the log start alone, so a trim that the head has yet to follow remains one.
+        let in_place = |policy: &Policy| policy.restore.filter(|restore| restore.copy.is_none());
+        if in_place(&policy) != in_place(&self.policy) {
             self.known_starts = KnownStarts { is_unchecked: self.known_starts.is_unchecked, ..KnownStarts::default() };
         }
+
         self.end_at_change = self.partition.log().ends().log_end;
         self.changed_at = now;
         self.earlier_policy.get_or_insert(self.policy);
@@ -255,6 +261,7 @@ impl TieredReplica {
             self.unstable_since = (stable_end < leader.high_watermark).then_some((stable_end, since));
 
             facts.leader = Some(LeaderFacts {
+                epoch: self.epoch.unwrap_or_default(),
                 high_watermark: leader.high_watermark,
                 stable_end,
                 unstable_for: now.since(since),
