@@ -61,6 +61,8 @@ pub struct DeletedTopic {
     pub until_ms: Option<i64>,
     /// The id of the topic that this one is a copy of.
     pub source_id: Option<String>,
+    /// Whether the restore that makes this copy is under way. A cancelled one may have left a complete copy too.
+    pub has_running_restore: bool,
     /// What is missing or unknown, in a sentence.
     pub note: Option<String>,
 }

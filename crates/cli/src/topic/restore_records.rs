@@ -1,7 +1,7 @@
 //! `ottla topic restore` for a topic that still exists: it brings discarded records back to it, or to a copy of it.
 use client::Session;
 use client::admin::configs::{self, Change, Resource, ResourceKind};
-use client::admin::discards::{self, Discards, RestoredConfigs, Selection, TopicDiscards};
+use client::admin::discards::{self, Cause, Discards, RestoredConfigs, Selection, TopicDiscards};
 use client::admin::operation_progress::Progress;
 use client::admin::{balancing, deleted_topics, groups};
 use env::Env;
@@ -72,6 +72,12 @@ impl RecordRestore<'_> {
         }
 
         let (selection, planned) = self.select(found).await?;
+        if !args.discarded_only && found.totals().iter().any(|total| total.discarded.cause == Cause::Conflict) {
+            console.warn_once(
+                "Records that were discarded in a conflict return only with `--discarded-only --as NAME`.".to_owned(),
+            );
+        }
+
         let totals = planned.totals();
         let first = totals.iter().map(|total| &total.discarded).min_by_key(|it| it.cause.is_routine());
         let mut all = first.cloned();

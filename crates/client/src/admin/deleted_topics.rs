@@ -66,11 +66,11 @@ pub fn not_found(name: &str) -> Error {
     Error::not_found(format!("the bucket has no records of a deleted topic {name}")).hint(SEE_LIST)
 }
 
-/// Finds the id that was last reserved for a copy of an existing topic.
+/// Finds the copy that the running restore of an existing topic makes.
 pub async fn find_copy(session: &Session, topic: &str, name: &str) -> Result<DeletedTopic, Error> {
     let source_id = session.topics(&[topic.to_owned()]).await?.topic(topic).map(|source| source.id.to_string());
     let mut found = ask(session, Some(name), None).await?.topics.into_iter();
-    found.find(|copy| copy.source_id.is_some() && copy.source_id == source_id).ok_or_else(|| not_found(name))
+    found.find(|copy| copy.has_running_restore && copy.source_id == source_id).ok_or_else(|| not_found(name))
 }
 
 /// The values of `configs` may have units. A tail that has not come in time is skipped, which the preview says.
@@ -164,6 +164,6 @@ pub(super) async fn way_back(session: &Session, topic: &str, what: &str) -> Opti
         None if has("remote.log.copy.disable", "true") => {
             format!("{command}, without the records that only the disks have.")
         }
-        None => format!("{command}; the newest records only if the store works now."),
+        None => format!("{command}; the newest records only if the store works now and the disks have room."),
     })
 }

@@ -7,7 +7,7 @@ use env::collections::ColdSort;
 use env::join::{BoxedFuture, join_all};
 pub use private_api::discards::{Cause, Discarded, PartitionDiscards, Selection};
 use private_api::discards::{DescribeDiscards, PurgeDiscards, Retention};
-use private_api::tier::{DescribeTier, RestoreState, TierMode};
+use private_api::tier::{DescribeTier, RestoreState, TierMode, TierState};
 use record::TopicPartition;
 
 use super::configs::{self, Resource, ResourceKind};
@@ -276,6 +276,14 @@ pub async fn restore_progress(session: &Session, topic: &str, is_copy: bool) -> 
                         true => continue,
                         false => Some("It has yet to join the ISR."),
                     }
+                }
+                Ok(status) if status.is_leader && status.state == TierState::Conflict => {
+                    return Ok(Progress::Unfinished(format!(
+                        "{topic}-{}: Nothing returns while the log is in conflict with the bucket. {} Then repeat the command, or \
+                         give the restore up with --cancel.",
+                        partition.index,
+                        status.reason.as_deref().unwrap_or_default()
+                    )));
                 }
                 Ok(status) => status.reason.as_deref().filter(|_| status.restore == Some(RestoreState::Failing)),
                 Err(_) if broker < 0 => Some("It has no leader."),

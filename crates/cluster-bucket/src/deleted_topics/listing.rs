@@ -15,7 +15,7 @@ use protocol::ErrorCode;
 use record::TopicId;
 
 use super::contents::{Contents, Depth};
-use crate::bucket_owner::BucketOwner;
+use crate::bucket_owner::{BucketOwner, Duty};
 
 /// The longest wait for the store in a request, which must end before the client's timeout.
 pub(super) const STORE_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -50,6 +50,7 @@ impl BucketOwner {
             }
             for (topic, contents) in join_all(reads).await {
                 let is_listed = contents.is_none_or(|contents| match topic.state {
+                    _ if topic.has_running_restore => true,
                     DeletedState::Deleted | DeletedState::Purging => contents.has_records || id.is_some(),
                     DeletedState::Stray => contents.size_bytes > 0,
                     _ => true,
@@ -109,12 +110,13 @@ impl BucketOwner {
         let now_ms = access.tier.permit.store_time_ms().unwrap_or_else(|| access.tier.env.clock.wall_ms());
         let since_ms = deleted.as_ref().map(|deleted| deleted.since_ms.unwrap_or(now_ms));
         let source = kept.as_ref().and_then(|kept| kept.source);
+        let has_running_restore = image.operations.copied_topic(id).is_some();
         let state = match since_ms {
             _ if is_purging => DeletedState::Purging,
             _ if contents.is_none() => DeletedState::Unknown,
             None => DeletedState::Stray,
             Some(_) if note.is_none() => DeletedState::Deleted,
-            Some(_) if source.is_some() && image.operations.copied_topic(id).is_none() => DeletedState::Abandoned,
+            Some(_) if source.is_some() && !has_running_restore => DeletedState::Abandoned,
             Some(_) if source.is_some() => DeletedState::Copying,
             Some(ms) if now_ms - ms < (access.lease * TAIL_LEASES).as_millis() as i64 => DeletedState::UploadingTail,
             Some(_) => DeletedState::TailMissing,
@@ -129,7 +131,8 @@ impl BucketOwner {
             size_bytes: contents.as_ref().map(|contents| contents.size_bytes),
             until_ms: since_ms.map(|ms| if is_purging { now_ms } else { ms.saturating_add(self.delete_delay_ms()) }),
             source_id: source.map(|source| source.to_string()),
-            note: note.or_else(|| self.problems().pop().filter(|_| is_purging)),
+            has_running_restore,
+            note: note.or_else(|| self.failure(Duty::Topics).filter(|_| is_purging)),
         };
         (topic, contents)
     }

@@ -12,7 +12,7 @@ use protocol::partition_change_record::PartitionChangeRecord;
 use record::TopicId;
 
 use super::kept_topics::describe;
-use super::restore_topic::check_name;
+use super::restore_topic::{check_name, place_anew, reason};
 use crate::controller_result::ImageDraft;
 use crate::controller_state::ControllerState;
 use crate::tiered_topics;
@@ -66,13 +66,17 @@ fn reserve(
         return Err(format!("The topic {name} exists. Choose another name for the copy."));
     }
     check_name(&state.image, name)?;
+
+    // The copy may take long, so the limits of its topic are checked before it too.
     let original = describe(state, source);
+    let (count, factor) = (original.partitions as usize, original.replication_factor as usize);
+    place_anew(state, name, count, Some(factor), &mut Vec::new()).map_err(reason)?;
 
     // The table belongs to the source.
     let kept =
         original.configs.iter().filter(|(key, _)| !key.starts_with("ottla.table") && !changes.contains_key(*key));
     let configs: Overrides = kept.chain(changes.iter().map(|(key, value)| (&**key, &**value))).collect();
-    tiered_topics::check_topic(state, &state.image, name, &configs).map_err(super::restore_topic::reason)?;
+    tiered_topics::check_topic(state, &state.image, name, &configs).map_err(reason)?;
     let inherited = original.inherited.iter().filter(|(key, _)| !changes.contains_key(*key)).collect();
 
     let (id, source) = (state.new_topic_id(), Some(source.id));

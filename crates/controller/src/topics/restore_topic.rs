@@ -196,18 +196,32 @@ fn assign(
     warnings: &mut Vec<String>,
 ) -> Result<(Vec<Replicas>, bool), ApiError> {
     let (image, count) = (&state.image, stored.ends.len());
-    let takes_replicas = |id: &BrokerId| {
-        image.brokers.find(*id).is_some_and(|it| it.has_uncordoned_directory())
-            && image.operations.drain_of(*id).is_none()
+    let is_usable = |it: &Replicas| {
+        it.iter().all(|id| takes_replicas(image, *id)) && it.iter().any(|id| image.brokers.is_active(*id))
     };
-    let is_usable = |it: &Replicas| it.iter().all(takes_replicas) && it.iter().any(|id| image.brokers.is_active(*id));
     let earlier = Vec::from_iter((0..count as i32).map(|index| image.operations.kept_partition((*id, index)).replicas));
     if earlier.iter().all(is_usable) && partition_limits::check_new_partitions(state, image, name, &earlier).is_ok() {
         return Ok((earlier, kept.as_ref().is_some_and(|kept| kept.is_pinned)));
     }
 
     let known = kept.as_ref().map(|kept| kept.replication_factor as usize);
-    let brokers = image.brokers.iter().filter(|broker| takes_replicas(&broker.id)).count();
+    Ok((place_anew(state, name, count, known, warnings)?, false))
+}
+
+fn takes_replicas(image: &Image, id: BrokerId) -> bool {
+    image.brokers.find(id).is_some_and(|it| it.has_uncordoned_directory()) && image.operations.drain_of(id).is_none()
+}
+
+/// Places so many partitions with the `known` replication factor, as far as there are brokers for it.
+pub(super) fn place_anew(
+    state: &ControllerState,
+    name: &str,
+    count: usize,
+    known: Option<usize>,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<Replicas>, ApiError> {
+    let image = &state.image;
+    let brokers = image.brokers.iter().filter(|broker| takes_replicas(image, broker.id)).count();
     let usual = REPLICAS_IF_UNKNOWN.max(state.options.defaults.replication_factor as usize);
     let factor = known.unwrap_or(usual).min(brokers.max(1));
     if known != Some(factor) {
@@ -216,7 +230,7 @@ fn assign(
 
     let placed = replica_placement::place(state, image, 0..count, factor as i16)?;
     partition_limits::check_new_partitions(state, image, name, &placed)?;
-    Ok((placed, false))
+    Ok(placed)
 }
 
 pub(super) fn reason(error: ApiError) -> String {

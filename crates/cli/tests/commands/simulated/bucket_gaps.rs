@@ -54,6 +54,8 @@ fn verify_finds_an_old_head_and_a_lost_object_which_is_given_up_alone() {
         store.damage(&head, old);
         cluster.expect("tier verify", 10, "Its head has gone back").await;
         until_health_says(&cluster, "ottla tier resolve orders --rebuild-head").await;
+        let refusal = cluster.expect("topic restore orders --since=-1d", 1, "in conflict with the bucket").await;
+        assert!(refusal.err.contains("--rebuild-head"), "{}", refusal.err);
         cluster.expect("tier resolve orders --rebuild-head --yes", 0, "offsets 0 to 3").await;
 
         store.lose(&keys(&store, ".seg")[2]);

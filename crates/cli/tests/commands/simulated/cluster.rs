@@ -123,6 +123,17 @@ impl Cluster {
         self.nodes.lock().await.kill(id).await;
     }
 
+    /// Restarts three brokers with an authorizer. They restart in turn, since nodes that are no super users cannot elect a
+    /// controller before they have loaded the ACLs.
+    pub async fn enable_acls(&self) {
+        let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+        self.overrides.borrow_mut().extend([authorizer, "allow.everyone.if.no.acl.found=true"].map(str::to_owned));
+        for id in 1..=3 {
+            self.kill(id).await;
+            self.start([id]).await;
+        }
+    }
+
     pub async fn restart_as_controller(&self, id: i32) {
         self.nodes.lock().await.stop(id).await;
         self.kill(id).await;

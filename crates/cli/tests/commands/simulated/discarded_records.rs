@@ -495,3 +495,55 @@ fn a_cancelled_copy_is_listed_as_abandoned_and_cannot_be_restored() {
         cluster.expect("topic restore orders --as orders", 1, "Choose another name").await;
     });
 }
+
+#[test]
+fn a_copy_does_not_begin_under_a_name_that_the_user_may_not_describe() {
+    with_brokers(0, &[], async |cluster| {
+        start(&cluster, TIERED).await;
+        cluster.expect("topic trim orders --to 7", 0, "").await;
+        cluster.enable_acls().await;
+        cluster.expect("acl add --allow User:* --operation create --topic secret", 0, "").await;
+        cluster.sleep(1).await;
+
+        cluster.expect("topic restore orders --as secret", 4, "secret").await;
+        cluster.expect("topic restore orders --cancel", 2, "no restore of orders is under way").await;
+    });
+}
+
+/// The two reserved ids are random, so their order in the list differs between the rounds.
+#[test]
+fn a_copy_that_is_begun_again_does_not_take_the_cancelled_one_and_leaves_the_trim_listed() {
+    with_brokers(0, &[], async |cluster| {
+        start(&cluster, TIERED).await;
+        cluster.expect("topic trim orders --to 7", 0, "").await;
+
+        let is_running = async || cluster.run("topic restore orders --cancel --dry-run").await.code == 0;
+        for round in 0..6 {
+            let (user, line) = (User::default(), format!("topic restore orders --as copy{round}"));
+            let interrupt = async {
+                while !is_running().await {}
+                user.press_ctrl_c();
+            };
+            tokio::join!(cluster.run_as(&user, &line), interrupt);
+            cluster.sleep(2).await;
+            cluster.expect("topic restore orders --cancel", 0, "").await;
+
+            write(&cluster).await;
+            cluster.expect(&line, 0, "14 offsets return").await;
+            assert_eq!(records(&cluster, &format!("copy{round}")).await.len(), 80 + 40 * round);
+        }
+        cluster.expect("topic restore", 0, "trimmed").await;
+    });
+}
+
+#[test]
+fn a_copy_does_not_begin_if_the_brokers_could_not_hold_its_replicas() {
+    with_brokers(0, &[], async |cluster| {
+        cluster.overrides.replace(vec!["ottla.replicas.max=3".to_owned()]);
+        start(&cluster, TIERED).await;
+        cluster.expect("topic trim orders --to 7", 0, "").await;
+
+        cluster.expect("topic restore orders --as copy", 1, "needs 2 more replica(s)").await;
+        cluster.expect("topic restore orders --cancel", 2, "no restore of orders is under way").await;
+    });
+}

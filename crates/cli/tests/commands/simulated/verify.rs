@@ -96,12 +96,7 @@ fn the_scrubber_takes_damage_that_nobody_reads_to_health() {
 #[test]
 fn verify_needs_read_on_the_topic_and_alter_on_the_cluster() {
     with_brokers(3, &[], async |cluster| {
-        let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-        cluster.overrides.replace(vec![authorizer.to_owned(), "allow.everyone.if.no.acl.found=true".to_owned()]);
-        for id in 1..=3 {
-            cluster.kill(id).await;
-            cluster.start([id]).await;
-        }
+        cluster.enable_acls().await;
         cluster.expect("topic create open secret -p 1 -r 3", 0, "").await;
 
         for (resource, operation, topic) in [("--topic secret", "read", "secret"), ("--cluster", "alter", "open")] {
