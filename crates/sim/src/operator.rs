@@ -407,7 +407,12 @@ impl Operator {
     /// Checks that every partition gets a leader. If enough nodes have kept their disks (`is_intact`), that must happen
     /// without an administrator's command.
     async fn check_leaders(&mut self, is_intact: bool) -> Result<(), Failure> {
-        let Err(leaderless) = within!(self, ELECTION_MAX, self.client.check_leaders().await) else { return Ok(()) };
+        let mut leaders = within!(self, ELECTION_MAX, self.client.check_leaders().await);
+        if leaders.is_err() && self.hosts.rejoin_waiting_brokers().await? {
+            leaders = within!(self, ELECTION_MAX, self.client.check_leaders().await);
+        }
+        let Err(leaderless) = leaders else { return Ok(()) };
+
         let names =
             |places: &[PartitionName]| places.iter().map(PartitionName::to_string).collect::<Vec<_>>().join(", ");
         if self.hosts.serving().is_empty() {
@@ -441,8 +446,12 @@ impl Operator {
 
     /// Waits until all nodes serve, all replicas are in the ISR, and all controllers vote with their present disks.
     async fn until_healthy(&mut self) -> Result<(), Failure> {
-        within!(self, HEALTHY_MAX, self.client.check_healthy().await)
-            .map_err(|why| self.failure("not healthy again", &why))?;
+        let mut health = within!(self, HEALTHY_MAX, self.client.check_healthy().await);
+        if health.is_err() && self.hosts.rejoin_waiting_brokers().await? {
+            health = within!(self, HEALTHY_MAX, self.client.check_healthy().await);
+        }
+
+        health.map_err(|why| self.failure("not healthy again", &why))?;
         self.note("healthy", "");
         Ok(())
     }

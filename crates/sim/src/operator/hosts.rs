@@ -204,6 +204,23 @@ impl Hosts {
         self.all().into_iter().filter(|node| std::mem::take(&mut self.service(*node).state().has_rejoined)).collect()
     }
 
+    /// Runs `ottla quorum rejoin` on the brokers that wait for that instead of exiting. Returns whether there were any.
+    pub async fn rejoin_waiting_brokers(&self) -> Result<bool, Failure> {
+        let mut waiting = self.brokers();
+        waiting.retain(|node| self.service(*node).awaits_rejoin(&self.event_log));
+
+        for &node in &waiting {
+            self.stop(node, StopMethod::Sigterm);
+            self.until_stopped(node).await;
+
+            self.event_log.note(&self.world, "command: quorum rejoin, as a log has advised", &format!("node {node}"));
+            self.launch(node).rejoin().await.map_err(|error| Failure::new("a command fails", error.0))?;
+            self.service(node).state().has_rejoined = true;
+            self.start(node);
+        }
+        Ok(!waiting.is_empty())
+    }
+
     pub fn has_started(&self, node: i32) -> bool {
         self.service(node).state().has_started
     }

@@ -4,6 +4,7 @@
 //!
 //! 1. After `ottla topic restore` or `ottla cluster restore`, each replica leads in turn and must serve those records.
 //! 2. The store must keep a copy of each of them during the delay, and no discarded object long after it.
+mod conflicts;
 mod disasters;
 mod disturbances;
 mod expected_records;

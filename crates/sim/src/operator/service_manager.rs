@@ -40,6 +40,8 @@ pub struct ServiceState {
     pub synced_at_power_loss: Option<Disk>,
     /// Whether `ottla quorum rejoin` was run, as a log had advised.
     pub has_rejoined: bool,
+    /// How many lines the event log had when the last process began.
+    lines_before: usize,
     stop: Option<StopMethod>,
 }
 
@@ -86,6 +88,14 @@ impl Service {
         self.stop_requested.notify_one();
     }
 
+    /// Whether the process waits without having started, and a log has advised to stop it for `ottla quorum rejoin`.
+    pub fn awaits_rejoin(&self, event_log: &EventLog) -> bool {
+        let state = self.state();
+        state.is_active
+            && !state.has_started
+            && event_log.mentions("stop this node and run `ottla quorum rejoin", state.lines_before)
+    }
+
     async fn until_stop_requested(&self) -> StopMethod {
         loop {
             let stop = self.state().stop;
@@ -101,6 +111,7 @@ impl Service {
         let node_id = launch.node.config.node_id;
         loop {
             let lines_before = event_log.len();
+            self.state().lines_before = lines_before;
             let sigterm = Arc::new(Notify::new());
             machine.kill();
             let mut ended = self.clone().spawn(launch.clone(), sigterm.clone());

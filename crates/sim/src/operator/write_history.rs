@@ -32,6 +32,8 @@ pub const SPECIAL: &str = "special";
 pub const UNREPLICATED: &str = "unreplicated";
 /// The names of the topic on which the operator makes mistakes. Each restore under a new name takes the next one.
 pub const MISHANDLED: [&str; 7] = ["events", "events2", "events3", "events4", "events5", "events6", "events7"];
+/// The topic that gets the records which have lost a conflict.
+pub const DISCARDED: &str = "discarded";
 
 pub fn known_topic(name: &str) -> Option<&'static str> {
     PARTITIONS
@@ -39,6 +41,7 @@ pub fn known_topic(name: &str) -> Option<&'static str> {
         .map(|place| place.0)
         .chain([ARCHIVE, SCHEMAS.0, SPECIAL, UNREPLICATED])
         .chain(MISHANDLED)
+        .chain([DISCARDED])
         .find(|known| *known == name)
 }
 

@@ -19,6 +19,10 @@ impl Run {
     /// Removes the object `owner`, and waits until the cluster has noticed that.
     pub(super) async fn lose_ownership(&mut self) -> Result<(), Failure> {
         sim_cluster::expect_errors(&["does not own the bucket"]);
+        if self.kind == Kind::Compacted {
+            sim_cluster::expect_errors(&["the log does not fit the bucket"]);
+        }
+
         let Scenario { operator, bucket, .. } = &self.scenario;
         operator.note("the object `owner` is lost", "");
         assert!(bucket.store.lose(&bucket.path("owner")), "the cluster has owned the bucket");

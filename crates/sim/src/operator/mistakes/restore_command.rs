@@ -13,6 +13,8 @@ pub struct RestoreCommand {
     /// The topic that the command creates, unless it restores records in place.
     pub new_topic: Option<&'static str>,
     pub interruptions: u64,
+    /// After a claim, a compacted log may be in a conflict that does not end by itself.
+    pub expects_conflict: bool,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -24,6 +26,8 @@ pub enum Outcome {
     OtherHistory,
     /// The log has removed tombstones after a gap.
     NeedsNewName,
+    /// The command asks for `ottla tier resolve`.
+    Conflict,
 }
 
 impl RestoreCommand {
@@ -51,6 +55,8 @@ impl RestoreCommand {
                 continue;
             } else if output.contains("add --force --as") || output.contains("no restore of") {
                 return Ok(Outcome::NeedsNewName);
+            } else if self.expects_conflict && output.contains("in conflict with the bucket") {
+                return Ok(Outcome::Conflict);
             } else if output.contains("add --force") {
                 self.user.event_log.count("reached: a restore needs --force", 1);
                 self.line += " --force";
@@ -63,6 +69,8 @@ impl RestoreCommand {
             world.sleep(POLL_INTERVAL).await;
             if self.new_topic.is_some_and(|name| self.user.hosts.image().topics.by_name(name).is_some()) {
                 return Ok(Outcome::Restored);
+            } else if output.contains("have lost a conflict") {
+                return Ok(if self.expects_conflict { Outcome::Conflict } else { Outcome::OtherHistory });
             } else if output.contains("no records that could return") {
                 return Ok(Outcome::NothingToRestore);
             } else if output.contains("cannot be joined") {

@@ -27,6 +27,7 @@ struct Recovery {
     ends_min: Option<[i64; 2]>,
     /// Whether the topic has lost its logs while it was not uploaded, and so begins again at offset 0.
     has_other_history: bool,
+    follows_claim: bool,
 }
 
 impl Run {
@@ -71,8 +72,8 @@ impl Run {
         let is_deleted = mistakes.contains(&Mistake::Deletion);
         let has_lost_disks = sequel == Sequel::LostDisks;
         let has_other_history = mistakes.contains(&Mistake::SwitchOff) && (is_deleted || has_lost_disks);
-        let mut recovery =
-            Recovery { deadline, is_late: sequel == Sequel::LateRestore, ends_min: None, has_other_history };
+        let (is_late, follows_claim) = (sequel == Sequel::LateRestore, sequel == Sequel::Claim);
+        let mut recovery = Recovery { deadline, is_late, ends_min: None, has_other_history, follows_claim };
 
         // A topic that is not uploaded loses its groups' offsets at its deletion, as in Kafka.
         self.committed_offset.take_if(|_| is_deleted && has_other_history);
@@ -155,7 +156,7 @@ impl Run {
         Ok(())
     }
 
-    async fn delete(&mut self, topic: &str) -> Result<(), Failure> {
+    pub(super) async fn delete(&mut self, topic: &str) -> Result<(), Failure> {
         let Scenario { operator, user, .. } = &mut self.scenario;
         within!(operator, HEALTHY_MAX, user.delete_topic(topic).await)
             .map_err(|why| operator.failure("a command fails", &why))
@@ -211,6 +212,10 @@ impl Run {
         }
 
         self.scenario.operator.note(format!("outcome: {outcome:?}"), "");
+        if outcome == Outcome::Conflict {
+            self.correct_configs().await?;
+            return Box::pin(self.recover_from_conflict()).await;
+        }
         if outcome == Outcome::OtherHistory {
             return Err(self.scenario.operator.failure(NOT_RESTORED, "the command says that the histories differ"));
         }
@@ -260,7 +265,13 @@ impl Run {
 
         let mut user = self.scenario.user.another();
         let interruptions = if self.is_calm || recovery.is_late { 0 } else { user.chance.in_range(0..3) };
-        RestoreCommand { user, line, new_topic, interruptions }
+        RestoreCommand {
+            user,
+            line,
+            new_topic,
+            interruptions,
+            expects_conflict: recovery.follows_claim && self.kind == Kind::Compacted,
+        }
     }
 
     /// A late restore is disturbed only once it has begun, and then outlasts the delay.

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 
 use super::{EXPIRING, SWITCHED};
 use crate::operator::Failure;
-use crate::operator::write_history::{MISHANDLED, PartitionName};
+use crate::operator::write_history::{DISCARDED, MISHANDLED, PartitionName};
 
 /// `retention.ms` of the partition that expires.
 pub const RETENTION_MS: i64 = 15_000;
@@ -241,7 +241,7 @@ impl Entry {
 
 /// A partition forgets a producer whose records are all deleted, and then accepts a retry as a new batch.
 pub fn forgets_producers(place: PartitionName) -> bool {
-    [EXPIRING, SWITCHED].contains(&place) || MISHANDLED.contains(&place.0)
+    [EXPIRING, SWITCHED].contains(&place) || MISHANDLED.contains(&place.0) || place.0 == DISCARDED
 }
 
 /// The offset of the value of each key that is not deleted.

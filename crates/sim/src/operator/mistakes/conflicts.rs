@@ -1,0 +1,81 @@
+//! Follows the manual if a claim has left a compacted log in conflict: the log is kept, and the bucket's records return as
+//! another topic. Each expected record must then be in one of the two.
+use std::collections::BTreeSet;
+
+use private_api::tier::{Keep, ResolveTierConflict, TierState};
+
+use super::reader::read_log;
+use super::restore_command::{Outcome, RestoreCommand};
+use super::{NOT_RESTORED, Run};
+use crate::operator::tiering::Scenario;
+use crate::operator::tiering::user::User;
+use crate::operator::write_history::{DISCARDED, PartitionName};
+use crate::operator::{Failure, HEALTHY_MAX, within};
+
+impl Run {
+    pub(super) async fn recover_from_conflict(&mut self) -> Result<(), Failure> {
+        let topic = self.topic();
+        self.scenario.operator.note("reached: a claim leaves a log in conflict", topic);
+        self.scenario.pause_clients().await?;
+        if self.scenario.operator.hosts.image().operations.restoring_topics().next().is_some() {
+            self.command(&format!("ottla topic restore {topic} --cancel --yes")).await?;
+        }
+
+        for place in self.places() {
+            let Scenario { operator, user, .. } = &mut self.scenario;
+            within!(operator, HEALTHY_MAX, keep_log(user, place).await)
+                .map_err(|why| operator.failure("a conflict does not end", &format!("{place}: {why}")))?;
+        }
+
+        let line = format!("ottla topic restore {topic} --as {DISCARDED} --discarded-only --yes");
+        let user = self.scenario.user.another();
+        let mut command =
+            RestoreCommand { user, line, new_topic: Some(DISCARDED), interruptions: 0, expects_conflict: false };
+        let outcome = command.run().await?;
+        if outcome != Outcome::Restored {
+            return Err(self.scenario.operator.failure(NOT_RESTORED, &format!("after a conflict: {outcome:?}")));
+        }
+
+        for place in self.places() {
+            self.check_both_topics(place).await?;
+        }
+        self.delete(DISCARDED).await
+    }
+
+    /// Afterwards the topic need not have the records below its log start.
+    async fn check_both_topics(&mut self, place: PartitionName) -> Result<(), Failure> {
+        self.expected.excuse_unsaved(place, self.watch.take_highest_start(place));
+        let Scenario { operator, user, .. } = &mut self.scenario;
+        let copy = PartitionName(DISCARDED, place.1);
+        user.model.copy(place, copy);
+
+        let (mut found, mut log_start) = (BTreeSet::new(), 0);
+        for name in [copy, place] {
+            let log = within!(operator, HEALTHY_MAX, read_log(user, name, false).await)
+                .map_err(|why| operator.failure(NOT_RESTORED, &format!("{name}: {why}")))?;
+            found.extend(log.records());
+            log_start = log.start;
+        }
+
+        let required = self.expected.required(place, i64::MAX, user.client.wall_ms());
+        if let Some((offset, _)) = required.difference(&found).next() {
+            return Err(operator.failure(NOT_RESTORED, &format!("neither {place} nor {copy} has offset {offset}")));
+        }
+        self.expected.excuse(place, |offset, _| offset < log_start);
+        Ok(())
+    }
+}
+
+/// Resolves the partition's conflict if it has one. Succeeds once the leader has found that its log fits.
+async fn keep_log(user: &mut User, place: PartitionName) -> Result<(), String> {
+    match user.tier_status(place).await?.state {
+        TierState::UpToDate | TierState::Waiting | TierState::Uploading => Ok(()),
+        TierState::Conflict => {
+            let query = ResolveTierConflict { topic: place.0.to_owned(), partition: place.1, keep: Keep::Log };
+            let done = user.ask_leader(place, query).await?;
+            user.event_log.note(&user.world, "command: tier resolve", &done);
+            Err("the log was in conflict".to_owned())
+        }
+        state => Err(format!("its state is {state:?}")),
+    }
+}
