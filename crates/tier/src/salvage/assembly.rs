@@ -1,4 +1,5 @@
 //! Turns pieces into entries. It writes an object for each piece that is not a whole one, with one of them in memory.
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -56,16 +57,18 @@ impl<'a> Assembly<'a> {
     ) -> Result<(Vec<Entry>, Option<BatchMark>), TierError> {
         let (mut entries, mut last_batch) = (Vec::new(), None);
         let (mut open, mut scanned) = (Transactions::default(), 0);
+        let mut late_aborts = Box::pin(self.find_late_aborts(pieces)).await?;
         for (index, piece) in pieces.iter().enumerate() {
             let (before, after) = (&pieces[..index], &pieces[index + 1..]);
             let (offsets, state) = (piece.offsets(), state.filter(|_| after.is_empty()));
+            let lacking = late_aborts.remove(&index).unwrap_or_default();
             let content = match piece {
-                Piece::Whole(entry) if state.is_none() || entry.state_bytes > 0 => {
+                Piece::Whole(entry) if lacking.is_empty() && (state.is_none() || entry.state_bytes > 0) => {
                     entries.push(*entry);
                     last_batch = last_batch.filter(|_| entry.is_faulty);
                     continue;
                 }
-                Piece::Whole(entry) | Piece::Copy(entry, _) => self.read(entry, &offsets).await?,
+                Piece::Whole(entry) | Piece::Copy(entry, _) => self.read(entry, &offsets, lacking).await?,
                 Piece::Faulty(_) => self.hole(&offsets, before, after).await?,
                 Piece::Filler(_) => {
                     let (mut content, mut next_run) = (self.hole(&offsets, before, after).await?, None);
@@ -220,10 +223,51 @@ impl<'a> Assembly<'a> {
         Ok(())
     }
 
-    async fn read(&self, entry: &Entry, offsets: &Range<Offset>) -> Result<Content, TierError> {
+    /// Returns the aborted transactions that the footers of a tiered log lack, by the indexes of their pieces. A leader replaces
+    /// the objects of a transaction that a restore has cut and aborted, but an object from before that may stand in for them.
+    async fn find_late_aborts(&self, pieces: &[Piece]) -> Result<BTreeMap<usize, Vec<AbortedTransaction>>, TierError> {
+        let mut found = BTreeMap::new();
+        if self.purpose != Purpose::Tiered {
+            return Ok(found);
+        }
+
+        let (mut known, mut next) = (self.aborted.clone(), None::<&Entry>);
+        for (index, piece) in pieces.iter().enumerate().rev() {
+            let Some(entry) = piece.object() else { continue };
+            let end = piece.offsets().end;
+
+            // One leader uploads only transactions that have ended, so its footers agree.
+            known.extend(self.aborted_in(next.filter(|next| next.id.claim != entry.id.claim)).await?);
+            known.retain(|it| it.first_offset < end);
+            next = Some(entry);
+
+            let mut lacking = overlapping(known.clone(), &(end - 1..end));
+            lacking.retain(|it| it.last_offset >= end && piece.has_records());
+            if !lacking.is_empty()
+                && let Some(footer) = unless_lost(&|| Box::pin(self.tier.footer(self.key, entry))).await?
+            {
+                let is_listed = |id| footer.aborted.iter().any(|it| it.producer_id == id && it.last_offset >= end);
+                lacking.retain(|it| !is_listed(it.producer_id));
+                found.insert(index, lacking);
+            }
+        }
+        Ok(found)
+    }
+
+    /// The footer of the copy gets the `added` transactions too.
+    async fn read(
+        &self,
+        entry: &Entry,
+        offsets: &Range<Offset>,
+        added: Vec<AbortedTransaction>,
+    ) -> Result<Content, TierError> {
         let mut batches = Vec::new();
         let footer = self.read_chunks(entry, offsets, &mut |bytes| batches.push(bytes)).await?;
-        Ok(Content { batches, aborted: overlapping(footer.aborted, offsets), age_from_ms: entry.age_from_ms })
+        Ok(Content {
+            batches,
+            aborted: overlapping([footer.aborted, added].concat(), offsets),
+            age_from_ms: entry.age_from_ms,
+        })
     }
 
     async fn read_chunks(

@@ -140,6 +140,33 @@ fn transactions_keep_their_outcomes_when_their_markers_are_in_a_hole_of_a_backup
 }
 
 #[test]
+fn a_cut_transaction_stays_aborted_if_an_object_from_before_its_abort_stands_in() {
+    for has_old_head in [false, true] {
+        run(1, move |cluster| async move {
+            let (log, (tier, mut uploader)) = (MemoryLog::default(), cluster.leader(1));
+            log.append_in_transaction(7);
+            let restored = log.fork();
+            log.append_in_transaction(7);
+            log.end_transaction(7, true);
+            uploader.upload(&log, Offset(2)).await.unwrap();
+            let old_head = cluster.store.object(&KEY.head()).unwrap();
+
+            restored.end_transaction(7, false);
+            let head = cluster.leader(2).1.upload(&restored, restored.end()).await.unwrap();
+            lose(&cluster, &head.entries[0]);
+            if has_old_head {
+                cluster.store.damage(&KEY.head(), old_head);
+            }
+
+            let salvage = restore(&cluster, Purpose::Tiered).await;
+            assert_eq!((numbers(&salvage.holes()), salvage.offsets), (Vec::new(), Offset(0)..Offset(3)));
+            let footer = tier.footer(KEY, &cluster.head().entries[0]).await.unwrap();
+            assert_eq!(Vec::from_iter(footer.aborted.iter().map(|it| (it.producer_id.0, it.last_offset.0))), [(7, 2)]);
+        });
+    }
+}
+
+#[test]
 fn a_log_that_ends_within_an_upload_knows_its_open_transactions_and_an_unfinished_upload_makes_no_hole() {
     for has_old_head in [false, true] {
         run(1, move |cluster| async move {
