@@ -168,11 +168,15 @@ impl TieredReplica {
     }
 
     /// Whether a few jobs have failed in a row, unless the last has only waited for the permit or the schemas, or a restore
-    /// has failed while the store works.
+    /// has failed while the store works. The last upload of a backup precedes a restore, so its failures count.
     pub fn keeps_failing(&self) -> bool {
+        let ends_backup = self.policy.goal == Goal::Nothing
+            && self.earlier_policy.is_some_and(|earlier| earlier.endangers_backup(&self.policy));
         match self.failure {
             Some(TierError::NoPermit(_)) => false,
-            Some(TierError::Source(_) | TierError::Missing { .. }) if self.policy.restore.is_some() => false,
+            Some(TierError::Source(_) | TierError::Missing { .. }) if self.policy.restore.is_some() && !ends_backup => {
+                false
+            }
             _ => self.failures_in_a_row >= STORE_FAILURES_LOGGED,
         }
     }
