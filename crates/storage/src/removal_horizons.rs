@@ -1,13 +1,14 @@
 //! The removal horizons of a log directory's logs, and the `removal-horizons` file that keeps them. A log's removal
 //! horizon is the offset below which compaction may have removed tombstones or transaction markers, on this replica or
 //! on the one that it was copied from. A replica whose log ends below it cannot learn of those deletions and aborts.
+//! The file also has the [copy epoch](Log::copy_epoch) of each log that is catching up through compacted records.
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
 use env::disk::{is_exhausted, read_file, replace_file};
 use env::sync::Mutex;
-use record::Offset;
+use record::{LeaderEpoch, Offset};
 
 use crate::log::{Log, LogState};
 use crate::log_dir_layout::REMOVAL_HORIZONS;
@@ -29,7 +30,7 @@ pub(crate) struct RemovalHorizons(Mutex<FileState>);
 
 #[derive(Default)]
 struct FileState {
-    /// By log id: the horizon, and the version of the file that has it first.
+    /// By log id: the horizon, and the version of the file that has it first. See also [`COPY_EPOCH_BIT`].
     entries: BTreeMap<u64, (Offset, u64)>,
     version: u64,
     /// `None` while there is no intact file.
@@ -39,6 +40,8 @@ struct FileState {
 }
 
 const FILE_BYTES_MAX: u64 = 64 << 20;
+/// The entry whose log id has this bit holds that log's copy epoch. Earlier builds take it for the horizon of a deleted log.
+const COPY_EPOCH_BIT: u64 = 1 << 63;
 
 impl Log {
     pub fn removal_horizon(&self) -> RemovalHorizon {
@@ -61,11 +64,40 @@ impl Log {
             (stored, version) if stored >= end => version,
             _ => file.set(self.log_id(), end),
         };
-        let is_durable = file.durable_version >= Some(version);
-        if !is_durable {
+        self.shared.ensure_horizons_written(&mut file, version)
+    }
+
+    /// Whether a copy or a download has not reached the removal horizon that the log has inherited for it.
+    pub fn is_unfinished_copy(&self) -> bool {
+        self.removal_horizon().end > self.ends().log_end
+    }
+
+    /// The leader epoch since which this log has copied compacted records without catching up. It may lack values, and
+    /// also the records that have superseded them.
+    pub fn copy_epoch(&self) -> Option<LeaderEpoch> {
+        let file = self.shared.horizons.0.lock();
+        let (epoch, _) = file.entries.get(&(self.log_id() | COPY_EPOCH_BIT))?;
+        i32::try_from(epoch.0).ok().map(LeaderEpoch)
+    }
+
+    /// Gives the log this copy epoch unless it has one, and returns whether that is durable. The caller must ask again
+    /// until it is, and only then append compacted records.
+    pub fn begin_copy_epoch(&self, epoch: LeaderEpoch) -> bool {
+        let (mut file, key) = (self.shared.horizons.0.lock(), self.log_id() | COPY_EPOCH_BIT);
+        let version = match file.entries.get(&key) {
+            Some((_, version)) => *version,
+            None => file.set(key, Offset(epoch.0.max(0).into())),
+        };
+        self.shared.ensure_horizons_written(&mut file, version)
+    }
+
+    /// Notes that the log has durably caught up or was emptied. After a crash it may have its copy epoch again.
+    pub fn end_copy_epoch(&self) {
+        let mut file = self.shared.horizons.0.lock();
+        if file.entries.remove(&(self.log_id() | COPY_EPOCH_BIT)).is_some() {
+            file.version += 1;
             self.shared.queue_horizons_write(&mut file);
         }
-        is_durable
     }
 
     /// Lowers the horizon to the log end offset, since a leader is about to use the offsets from there on for new
@@ -84,7 +116,9 @@ impl Log {
 impl RemovalHorizons {
     /// Leaves a deleted log out of the next version of the file.
     pub fn forget(&self, log_id: u64) {
-        self.0.lock().entries.remove(&log_id);
+        let mut file = self.0.lock();
+        file.entries.remove(&log_id);
+        file.entries.remove(&(log_id | COPY_EPOCH_BIT));
     }
 }
 
@@ -118,8 +152,20 @@ impl LogDirContext {
                 state.compaction.horizon.end = end;
                 file.entries.insert(log.log_id(), (end, 0));
             }
+
+            let key = log.log_id() | COPY_EPOCH_BIT;
+            file.entries.extend(stored.iter().filter_map(|all| Some((key, (*all.get(&key)?, 0)))));
         }
         *self.horizons.0.lock() = file;
+    }
+
+    /// Returns whether this version of the file is durable, and has it written if not.
+    fn ensure_horizons_written(self: &Arc<Self>, file: &mut FileState, version: u64) -> bool {
+        let is_durable = file.durable_version >= Some(version);
+        if !is_durable {
+            self.queue_horizons_write(file);
+        }
+        is_durable
     }
 
     /// All writes run on the disk reader thread, one after the other, and each has all changes up to its start.

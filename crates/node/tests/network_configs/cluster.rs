@@ -64,7 +64,7 @@ pub fn with_nodes_in<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
 ) -> T {
     let keys = keys.iter().map(|key| (*key).to_owned()).collect();
     let scenario = |world: World| async move {
-        let mut cluster = Cluster::new(&world);
+        let mut cluster = Cluster::new(&world, nodes.max(3));
         cluster.keys = keys;
         cluster.start(1..=nodes).await.expect("the nodes start");
         test(cluster).await
@@ -87,9 +87,9 @@ impl DerefMut for Cluster {
 }
 
 impl Cluster {
-    fn new(world: &World) -> Self {
+    fn new(world: &World, machines: i32) -> Self {
         let mut cluster = Self {
-            nodes: sim_cluster::Cluster::new(world, 3, 1),
+            nodes: sim_cluster::Cluster::new(world, machines, 1),
             recorder: Recorder::default(),
             workers: HeldWorkers::default(),
             store: SimulatedStore::new(1),

@@ -227,6 +227,54 @@ fn an_outdated_log_stays_and_is_reported_if_the_leader_is_lost_during_the_copy()
     });
 }
 
+/// Broker 4 copies a log whose first value has been compacted away. The election of broker 3 loses the newer value.
+#[test]
+fn an_unfinished_copy_gets_the_older_values_that_an_unclean_election_brings_back() {
+    for is_ahead in [false, true] {
+        with_nodes(4, &COMPACTED, move |mut cluster| async move {
+            cluster.create(&[2, 3, 4]).await;
+            cluster.set(OF_TOPIC, TOPIC, "min.insync.replicas", "1").await;
+            cluster.stop(4).await;
+            cluster.put(BatchBuilder::default(), "superseded", Some(1));
+            for key in 0..300 {
+                if key == if is_ahead { 0 } else { 299 } {
+                    cluster.world.sleep(seconds(2.0)).await;
+                    cluster.stop(3).await;
+                }
+                cluster.put(BatchBuilder::default(), &key.to_string(), Some(100_000));
+                cluster.world.sleep(seconds(0.01)).await;
+            }
+            for _ in 0..40 {
+                cluster.put(BatchBuilder::default(), "superseded", Some(1));
+                cluster.world.sleep(seconds(0.5)).await;
+            }
+
+            cluster.throttle_leaders("20000").await;
+            cluster.start([4]).await.unwrap();
+            cluster.until(|cluster| cluster.replica_on(4).log().ends().durable_end > Offset(1)).await;
+            assert!(!cluster.live_keys(4).contains("superseded"));
+            cluster.cut_power(4).await;
+
+            if is_ahead {
+                sim_cluster::expect_errors(&["set aside"]);
+            }
+            cluster.kill(2).await;
+            cluster.throttle_leaders("100000000").await;
+            cluster.set(OF_TOPIC, TOPIC, "unclean.leader.election.enable", "true").await;
+            cluster.start([3]).await.unwrap();
+            cluster.until(|cluster| cluster.partition().leader == Some(record::BrokerId(3))).await;
+            cluster.start([4]).await.unwrap();
+            cluster.until(|cluster| cluster.partition().isr.len() == 2).await;
+            cluster.world.sleep(seconds(15.0)).await;
+
+            assert!(cluster.live_keys(3).contains("superseded"));
+            assert_eq!(cluster.live_keys(4), cluster.live_keys(3));
+            assert_eq!(cluster.replica_on(4).log().copy_epoch(), None);
+            assert_eq!(cluster.replica_on(4).directory().set_aside_count() > 0, is_ahead);
+        });
+    }
+}
+
 #[test]
 fn an_outdated_log_stays_and_is_reported_if_the_leader_is_damaged() {
     with_nodes(3, &COMPACTED, |mut cluster| async move {

@@ -48,8 +48,7 @@ impl DirectoryDownloads {
     /// A download that does not fit would fill the disk for all other topics, and would begin again without end.
     fn reserve(&self, replica: &Partition, size_bytes: u64) -> Result<Reservation<'_>, TierError> {
         let (directory, log) = (replica.directory(), replica.log());
-        let is_unfinished_copy = log.removal_horizon().end > log.ends().log_end;
-        let added_bytes = size_bytes.saturating_sub(if is_unfinished_copy { log.size_bytes() } else { 0 });
+        let added_bytes = size_bytes.saturating_sub(if log.is_unfinished_copy() { log.size_bytes() } else { 0 });
         let space = directory.space_after_appends();
 
         let mut reserved_bytes = self.reserved_bytes.lock();
@@ -103,7 +102,7 @@ pub(super) async fn download(
     }
 
     // A backup does not say which tombstones and markers its log had removed.
-    while !replica.log().inherit_removal_horizon(head.tiered_end) {
+    while !(replica.log().inherit_removal_horizon(head.tiered_end) & replica.log().begin_copy_epoch(epoch)) {
         replica.position(epoch).ok_or(TierError::Changed)?;
         clock.sleep_until(clock.now() + SYNC_POLL_INTERVAL).await;
     }
@@ -153,6 +152,7 @@ pub(super) async fn download(
     // The next heartbeat must not report the log before its lost markers are known.
     begin_reset(replica, position)?;
     replica.finish_backup(epoch, end, head.log_start).map_err(failed)?;
+    replica.log().end_copy_epoch();
 
     // The controller elects in an epoch above those of the reported logs.
     let next = LeaderEpoch(epoch.max(last_epoch(&replica.log())).0.saturating_add(1));

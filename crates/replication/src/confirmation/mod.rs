@@ -138,6 +138,15 @@ impl PartitionConfirmations {
         }
     }
 
+    /// Like [`Self::poll`], for an unfinished copy, of which only the offsets below `end` must be confirmed.
+    pub fn poll_below(&self, id: PartitionId, leader_epoch: LeaderEpoch, end: Offset, now: Instant) -> Verdict {
+        let is_confirmed = self.0.lock().get(&(id, leader_epoch)).is_some_and(|(it, _)| it.unconfirmed().start >= end);
+        match self.poll(id, leader_epoch, end, now) {
+            Verdict::Keep if is_confirmed => Verdict::Delete,
+            verdict => verdict,
+        }
+    }
+
     pub fn notice(&self) -> Option<String> {
         self.0.lock().values().find_map(|(confirmation, _)| confirmation.notice())
     }

@@ -25,7 +25,7 @@ pub(crate) struct UnreportedRanges {
 }
 
 /// A partition is not fetched while one of these exists.
-struct FetchHold(Arc<Partition>);
+pub(super) struct FetchHold(Arc<Partition>);
 
 /// An intact replica has this long to take over before a follower accepts a placeholder.
 const FAILOVER_WAIT: Duration = Duration::from_secs(5);
@@ -50,7 +50,7 @@ impl UnreportedRanges {
 }
 
 impl FetchHold {
-    fn of(partition: &Arc<Partition>) -> Self {
+    pub(super) fn of(partition: &Arc<Partition>) -> Self {
         partition.fetch_holds.fetch_add(1, Ordering::AcqRel);
         Self(partition.clone())
     }

@@ -162,14 +162,15 @@ impl Lanes {
         self.table.lock().lanes.iter().filter_map(|lane| lane.failing.notice(now)).collect()
     }
 
-    /// Adds a partition, or applies a metadata change to it. That includes a new configuration or log directory.
+    /// Adds a partition, or applies a metadata change to it. That includes a new configuration or log directory. Returns
+    /// the index of its lane if it is new in this leader epoch.
     pub fn follow(
         self: &Arc<Self>,
         common: &FetcherContext,
         partition: &Arc<Partition>,
         epoch: LeaderEpoch,
         standing: Standing,
-    ) {
+    ) -> Option<usize> {
         let (key, now) = (key_of(partition), common.env.clock.now());
         partition.relink(Arc::downgrade(self));
         let mut table = self.table.lock();
@@ -187,7 +188,8 @@ impl Lanes {
                 Lane::CatchUp if standing.is_in_isr => _ = partitions.leaving.insert(key),
                 _ => {}
             }
-            return self.changed(index).notify_one();
+            self.changed(index).notify_one();
+            return None;
         }
         // Any other replica begins in the in-sync lane, so that a short restart costs no extra round trip.
         let catches_up = !standing.is_in_isr && (standing.is_adding || standing.is_throttled(common));
@@ -196,6 +198,7 @@ impl Lanes {
         // A new leadership may be the first sign that the broker is back.
         table.lanes[index].backoff.restart(now);
         self.changed(index).notify_one();
+        Some(index)
     }
 
     pub fn forget(&self, key: PartitionKey) {

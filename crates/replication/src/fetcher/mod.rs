@@ -6,6 +6,7 @@ mod catch_up_writes;
 mod failing_partitions;
 mod faulty_ranges;
 mod fetch_loop;
+mod interrupted_copies;
 mod lag;
 mod lane_partitions;
 mod lanes;
@@ -33,7 +34,7 @@ use storage::LogDirs;
 use tokio::sync::Notify;
 
 use self::catch_up_writes::CatchUpWrites;
-use self::faulty_ranges::UnreportedRanges;
+use self::faulty_ranges::{FetchHold, UnreportedRanges};
 use self::lane_partitions::LanePartitions;
 pub(crate) use self::lanes::Standing;
 use self::lanes::{CATCH_UP, IN_SYNC_LANES_MAX, Lane, Lanes};
@@ -199,7 +200,14 @@ impl Fetchers {
             self.start_fetchers(leader, &lanes);
             lanes
         });
-        lanes.follow(&self.common, partition, epoch, standing);
+
+        // The hold precedes the first Fetch of this leader epoch.
+        let hold = partition.has_interrupted_copy(epoch).then(|| FetchHold::of(partition));
+        let new_lane = lanes.follow(&self.common, partition, epoch, standing);
+        if let Some((hold, index)) = hold.zip(new_lane) {
+            let task = Fetcher::new(&self.common, leader, lanes, index).restart_copy(partition.clone(), epoch, hold);
+            self.common.env.spawn.task("interrupted copy", Box::pin(task));
+        }
     }
 
     /// When the leader last responded, or `None` if the partition has been backing off after an error since then.

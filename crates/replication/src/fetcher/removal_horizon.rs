@@ -71,7 +71,7 @@ impl Fetcher {
 
         // A replica that is being added may have its earlier log back, which is no mere copy.
         let is_new_copy = standing.is_adding && partition.is_new_copy.load(Ordering::Relaxed);
-        let is_unfinished_copy = is_new_copy || log.removal_horizon().end > position.from;
+        let is_unfinished_copy = is_new_copy || log.is_unfinished_copy();
         let is_full = partition.directory().refuses_produce();
         let now = self.common.env.clock.now();
         let is_confirmed = || {

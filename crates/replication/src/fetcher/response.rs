@@ -9,6 +9,7 @@ use protocol::fetch_request::FetchRequest;
 use protocol::fetch_response::PartitionDataView;
 use record::{LeaderEpoch, Offset, Timestamp, TopicId};
 
+use super::interrupted_copies::mark_copy;
 use super::lag::Progress;
 use super::plan::FetchPlan;
 use super::removal_horizon::Obstacle;
@@ -152,8 +153,10 @@ impl Fetcher {
     }
 
     pub(super) fn may_append(&self, asked: &Asked, data: &PartitionDataView<'_>) -> Result<(), Obstacle> {
-        let Some(horizon) = tagged_field::read_horizon(data) else { return Ok(()) };
-        self.check_horizon(asked, &horizon, Offset(data.log_start_offset), Offset(data.high_watermark))
+        if let Some(horizon) = tagged_field::read_horizon(data) {
+            self.check_horizon(asked, &horizon, Offset(data.log_start_offset), Offset(data.high_watermark))?;
+        }
+        mark_copy(asked, data.records.unwrap_or_default())
     }
 
     /// Appends the partition's records, if it has any, and returns the log end offset.

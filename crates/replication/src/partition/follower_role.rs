@@ -374,6 +374,22 @@ impl Partition {
         async move { self.end_truncation(begun?.await.unwrap_or(Err(TruncateError::Offline))) }
     }
 
+    /// Empties a log that [has an interrupted copy](Self::has_interrupted_copy). With `sets_aside` the old log is kept
+    /// and reported. Otherwise the ISR must have confirmed its records.
+    pub(crate) async fn restart_copy(&self, asked: &FetchPosition, sets_aside: bool) -> Result<(), FollowerError> {
+        if sets_aside {
+            let log = self.begin_truncation(asked)?;
+            self.was_in_isr.store(false, std::sync::atomic::Ordering::Relaxed);
+            let reset = log.reset_and_set_aside(asked.log_start);
+            self.end_truncation(reset.await.unwrap_or(Err(TruncateError::Offline)))?;
+        } else {
+            self.empty_for_copy(asked, asked.log_start, false).await?;
+        }
+
+        self.log().end_copy_epoch();
+        Ok(())
+    }
+
     /// Empties the log of a leaderless partition for the download of its backup. With `sets_aside` the old log is reported.
     /// Otherwise the backup has its records, and it stays until the next ISR has confirmed them, or is an unfinished copy.
     pub(crate) async fn empty_for_download(
@@ -387,7 +403,7 @@ impl Partition {
 
         let reset = if sets_aside || self.guards_against_copy(start) {
             log.reset_and_set_aside(start)
-        } else if log.removal_horizon().end <= log.ends().log_end {
+        } else if !log.is_unfinished_copy() {
             log.reset_outdated(start, asked.leader_epoch)
         } else {
             log.reset_and_discard(start)

@@ -41,8 +41,7 @@ impl Partition {
 
     /// Whether a new copy from `start` on may lack records that only a restored retention or compaction has removed.
     pub(super) fn guards_against_copy(&self, start: Offset) -> bool {
-        let log = self.log();
-        let is_unfinished_copy = log.removal_horizon().end > log.ends().log_end;
+        let is_unfinished_copy = self.log().is_unfinished_copy();
         self.guards_records_below(start) || self.log_start_guard.was_on.load(Ordering::Acquire) && !is_unfinished_copy
     }
 

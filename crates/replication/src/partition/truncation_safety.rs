@@ -35,10 +35,20 @@ impl Partition {
         let is_electable = assignment.isr.contains(&node) || assignment.elr.contains(&node);
         self.elections.is_electable.store(is_electable, Ordering::Release);
         self.elections.lossy_epoch.store(assignment.lossy_epoch.0, Ordering::Release);
+        if is_electable && assignment.leader.is_some() {
+            self.log().end_copy_epoch();
+        }
+    }
+
+    /// Whether this log was catching up through compacted records before an election that may have lost records, or
+    /// before the metadata went back.
+    pub(crate) fn has_interrupted_copy(&self, leader_epoch: LeaderEpoch) -> bool {
+        let lossless = LeaderEpoch(self.elections.lossy_epoch.load(Ordering::Acquire))..=leader_epoch;
+        !self.is_electable() && self.log().copy_epoch().is_some_and(|epoch| !lossless.contains(&epoch))
     }
 
     /// Whether this replica is in the ISR or the ELR, so that it must keep its log. An unclean election clears both.
-    pub(super) fn is_electable(&self) -> bool {
+    pub(crate) fn is_electable(&self) -> bool {
         self.elections.is_electable.load(Ordering::Acquire)
     }
 
