@@ -118,6 +118,8 @@ QUERIES_NOT_GROWING = {"DescribeControllerHealth", "DescribeHealth", "IdentifyEn
 QUERIES_NOT_GROWING.add("FindCatalogEndpoint")
 # This returns one offset.
 QUERIES_NOT_GROWING.add("ConfirmRecords")
+# This returns true or false.
+QUERIES_NOT_GROWING.add("ClaimHead")
 # This returns one count.
 QUERIES_NOT_GROWING.add("HoldCleanupLimits")
 # This returns one principal.

@@ -123,6 +123,7 @@ private_fields! {
 pub const QUERIES: &[(&str, &str)] = &[
     ("call_registry", "Makes one request of the schema registry's REST API."),
     ("check-access", "Asks the authorizer for a decision, and for the ACL that makes it."),
+    ("ClaimHead", "Makes a leader finish or fence all earlier writes of a tiered partition's head."),
     ("CommitTablePositions", "Commits the positions of a table's writer to the table's group."),
     ("ConfirmRecords", "Asks a replica how far it has the records of a log that is about to be deleted."),
     ("DescribeControllerHealth", "Makes a broker ask the controllers for their health."),

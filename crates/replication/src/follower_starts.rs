@@ -3,15 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use private_api::confirmation::ClaimHead;
 use private_api::follower_starts::{FollowerStart, PARTITIONS_MAX, ReadFollowerStarts, STATES_BYTES_MAX};
 use record::{Batches, LeaderEpoch, Offset, TopicId};
 use storage::producer_state::ProducerState;
 use storage::{Log, Slice, TieredState};
-use tier::Tier;
 use tier::format::{BatchMark, Fit, LogFacts};
 use tokio::sync::oneshot;
 
 use crate::partition::Location;
+use crate::tiering::Tiering;
 use crate::{Partition, Replicas};
 
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -26,17 +27,20 @@ enum InBucket {
 
 impl Replicas {
     /// Looks at all partitions of the query at once.
-    pub async fn follower_starts(&self, query: &ReadFollowerStarts) -> Vec<Option<FollowerStart>> {
+    pub async fn follower_starts(
+        &self,
+        query: &ReadFollowerStarts,
+        tiering: Option<&Arc<Tiering>>,
+    ) -> Vec<Option<FollowerStart>> {
         let (image, mut tickets) = (self.image(), Vec::new());
         for &(topic_id, index, epoch) in query.partitions.iter().take(PARTITIONS_MAX) {
             let (sender, ticket) = oneshot::channel();
             tickets.push(ticket);
             let topic_id = TopicId(topic_id);
             let partition = image.topics.by_id(topic_id).and_then(|topic| self.partition(&topic.name, index));
-            if let Some((partition, tier)) = partition.filter(|it| it.topic_id() == topic_id).zip(self.tier().cloned())
-            {
-                let spawn = tier.env.spawn.clone();
-                let task = async move { drop(sender.send(start_of(&partition, &tier, LeaderEpoch(epoch)).await)) };
+            if let Some((partition, tiering)) = partition.filter(|it| it.topic_id() == topic_id).zip(tiering.cloned()) {
+                let spawn = tiering.tier().env.spawn.clone();
+                let task = async move { drop(sender.send(start_of(&partition, &tiering, LeaderEpoch(epoch)).await)) };
                 spawn.task("follower start", Box::pin(task));
             }
         }
@@ -53,14 +57,14 @@ impl Replicas {
     }
 }
 
-async fn start_of(partition: &Partition, tier: &Tier, epoch: LeaderEpoch) -> Option<FollowerStart> {
-    let location = partition.location();
+async fn start_of(partition: &Partition, tiering: &Tiering, epoch: LeaderEpoch) -> Option<FollowerStart> {
+    let (location, tier) = (partition.location(), tiering.tier());
     partition.ends(Some(epoch)).ok().filter(|_| location.log.is_tiered())?;
     let clock = &tier.env.clock;
     let in_bucket = match tier.bucket.problem() {
         Some(_) => InBucket::Nothing,
         None => tokio::select! { biased;
-            found = look_up(partition, &location, tier) => found.unwrap_or(InBucket::Nothing),
+            found = look_up(partition, &location, tiering, epoch) => found.unwrap_or(InBucket::Nothing),
             () = clock.sleep_until(clock.now() + STORE_TIMEOUT) => InBucket::Nothing,
         },
     };
@@ -85,9 +89,20 @@ async fn start_of(partition: &Partition, tier: &Tier, epoch: LeaderEpoch) -> Opt
     Some(FollowerStart { state: encoded, has_conflict })
 }
 
-async fn look_up(partition: &Partition, location: &Location, tier: &Tier) -> Option<InBucket> {
+async fn look_up(
+    partition: &Partition,
+    location: &Location,
+    tiering: &Tiering,
+    epoch: LeaderEpoch,
+) -> Option<InBucket> {
     // The starts are read before the head, which is then at least as new as the one that has let them move.
-    let (log, before) = (&location.log, location.log.ends());
+    let (log, before, tier) = (&location.log, location.log.ends(), tiering.tier());
+
+    // A late write of a switch-off may still empty the head of a complete log.
+    let claim =
+        ClaimHead { topic_id: partition.topic_id().0, partition: partition.name().partition, leader_epoch: epoch.0 };
+    let is_fenced = before.tiered_start < before.log_start || tiering.claim_head(&claim).await == Ok(true);
+
     let head = tier.heads.load(partition.tier_key()).await.ok()?.unwrap_or_default();
     let (start, local_start, end) = (before.tiered_start, before.log_start, log.ends().log_end);
     let stored = head.last_batch.filter(|batch| batch.end > local_start && batch.end <= end);
@@ -97,7 +112,7 @@ async fn look_up(partition: &Partition, location: &Location, tier: &Tier) -> Opt
     };
     match head.fit(&LogFacts { start, local_start, end, epochs: log.epochs(), ..LogFacts::default() }, local, stored) {
         Fit::Conflict(_) => Some(InBucket::Conflict),
-        Fit::Fits if head.covers(local_start) && tier.settings().followers_start_at_tiered_end => {
+        Fit::Fits if is_fenced && head.covers(local_start) && tier.settings().followers_start_at_tiered_end => {
             // The follower must also get the records that were damaged at their upload, or know that it lacks them.
             let skipped = tier.entries_within(partition.tier_key(), &head, local_start..head.tiered_end, usize::MAX);
             if skipped.await.ok()?.iter().any(|entry| entry.is_faulty) {

@@ -96,6 +96,11 @@ impl HeadWriter {
         self.claimed.as_ref().map(|(head, _)| head)
     }
 
+    /// Whether the outcome of every write is known. Another writer with the same claim could not fence one that is not.
+    pub fn is_settled(&self) -> bool {
+        self.unsettled.is_none()
+    }
+
     /// The time until which the next write of the head would sleep.
     pub fn next_write_at(&self) -> Instant {
         self.next_write_at
@@ -155,12 +160,7 @@ impl HeadWriter {
     }
 
     /// Makes the head blank when tiering or the backup is switched off.
-    pub async fn empty(&mut self) -> Result<Arc<Head>, TierError> {
-        self.empty_as(DiscardCause::SwitchOff).await
-    }
-
-    /// Like [`Self::empty`], for a discard with this cause.
-    pub async fn empty_as(&mut self, cause: DiscardCause) -> Result<Arc<Head>, TierError> {
+    pub async fn empty(&mut self, cause: DiscardCause) -> Result<Arc<Head>, TierError> {
         let (mut edit, now_ms) = (self.edit().await?, self.tier.store_time_ms()?);
         edit.head.discard_set_aside(now_ms);
         edit.head.discard_all(cause, now_ms);

@@ -2,6 +2,7 @@
 use private_api::tier::{Keep, ResolveTierConflict};
 use protocol::fetch_request::FetchRequest;
 use record::{BrokerId, Offset};
+use tier::simulated_store::Faults;
 
 use super::fixture::*;
 
@@ -94,6 +95,44 @@ fn a_switch_off_gives_every_replica_what_any_disk_has_whoever_leads_and_without_
             cluster.until_it_is(0, BucketCluster::tiered_end).await;
             change_leader(&mut cluster).await;
             until_switched_off(&cluster).await;
+        });
+    }
+}
+
+#[test]
+fn no_replica_deletes_or_skips_records_while_a_late_write_of_a_switch_off_may_empty_the_head() {
+    for (leader_dies, loses_disk) in [(false, false), (true, false), (false, true)] {
+        with_bucket(3, "", move |mut cluster| async move {
+            fill(&cluster, &REPLICAS).await;
+            cluster.store.set_faults(Faults { late_write: 1.0, ..Faults::default() });
+            cluster.configure(OFF).await;
+            cluster.until_it_is([false; 3], |it| REPLICAS.map(|id| it.log(id, TOPIC).is_tiered())).await;
+            cluster.sleep(2.0).await;
+            cluster.store.delay(2, &["/head"]);
+            cluster.store.set_faults(Faults::default());
+            assert_eq!(cluster.tiered_end(), 12, "the write that empties the head is still under way");
+
+            if leader_dies {
+                take_down(&mut cluster, 2).await;
+            }
+            cluster.configure(&format!("{REMOTE} remote.log.delete.on.disable=false")).await;
+            if loses_disk {
+                cluster.lose_disk(3).await;
+                cluster.start([3]).await.unwrap();
+            }
+            cluster.sleep(20.0).await;
+            cluster.store.apply_late_writes();
+            for id in cluster.running.keys() {
+                let [_, local_start, _] = cluster.offsets(*id);
+                assert!(local_start <= cluster.tiered_end(), "broker {id} starts at {local_start}");
+            }
+
+            cluster.store.heal();
+            if leader_dies {
+                bring_back(&mut cluster, 2).await;
+            }
+            cluster.until_it_is([[0, 12, 13]; 3], all_offsets).await;
+            cluster.assert_reads(cluster.leader(TOPIC), 0..13).await;
         });
     }
 }

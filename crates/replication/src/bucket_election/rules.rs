@@ -48,8 +48,9 @@ impl Standing {
         planted!(ReportWithoutHead => return Need::Nothing);
         match self.purpose {
             _ if self.is_proven || self.has_group_offsets => Need::Nothing,
-            // A replica that is out of sync catches up from the leader, which is cheaper than a download.
-            Purpose::Backup if self.eligible_runs && !self.is_listed => Need::Nothing,
+            // A replica that is out of sync catches up from the leader, which is cheaper than a download. The leader
+            // also knows whether a late write of a switch-off can still empty the head.
+            _ if self.eligible_runs && !self.is_listed => Need::Nothing,
             Purpose::Backup if self.is_behind => Need::Claim,
             _ if self.eligible_runs || self.is_copy_disabled => Need::Read,
             Purpose::Backup if self.has_committed => Need::Read,
@@ -151,7 +152,8 @@ mod tests {
             (tiered, Need::Claim),
             (Standing { has_committed: true, ..tiered }, Need::Claim),
             (Standing { is_copy_disabled: true, ..tiered }, Need::Read),
-            (Standing { eligible_runs: true, ..tiered }, Need::Read),
+            (Standing { eligible_runs: true, ..tiered }, Need::Nothing),
+            (Standing { eligible_runs: true, is_listed: true, ..tiered }, Need::Read),
             (Standing { eligible_runs: true, is_proven: true, ..tiered }, Need::Nothing),
             (backup, Need::Claim),
             (Standing { has_committed: true, ..backup }, Need::Read),

@@ -43,11 +43,11 @@ impl Replicas {
         if !location.log.has_durable_start() {
             return Err("is changing its log".to_owned());
         }
-        let has_only_tail = ends.tiered_start < ends.log_start;
+        let (has_only_tail, is_tiered) = (ends.tiered_start < ends.log_start, location.log.is_tiered());
         let skipped = wanted.start.max(ends.tiered_start)..wanted.end.min(ends.log_start);
         if !skipped.is_empty() {
             let end = Box::pin(self.confirm_skipped(&partition, skipped)).await?;
-            return Ok(Confirmed { end: end.0, given_up_from: None, has_only_tail });
+            return Ok(Confirmed { end: end.0, given_up_from: None, has_only_tail, is_tiered });
         }
 
         let stored = wanted.start..wanted.end.min(ends.log_end);
@@ -71,7 +71,7 @@ impl Replicas {
             return Err(format!("cannot read offset {}", wanted.start));
         }
         let given_up_from = given_up_from.filter(|from| *from < end).map(|from| from.0);
-        Ok(Confirmed { end: end.0, given_up_from, has_only_tail })
+        Ok(Confirmed { end: end.0, given_up_from, has_only_tail, is_tiered })
     }
 
     /// Confirms the first of these offsets, which the replica serves from the bucket, and returns their end.

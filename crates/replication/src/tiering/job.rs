@@ -50,6 +50,8 @@ pub(super) struct Outcome {
     pub swept_damage: Option<Vec<Range<Offset>>>,
     pub has_deleted_local: bool,
     pub has_written_head: bool,
+    /// See [`Job::fence_switch_off`]. It begins as what the replica knew before the job.
+    pub is_switch_off_fenced: bool,
     /// The result of a step of [`Job::restore`], if the job has taken one.
     pub restored_start: Option<Option<Offset>>,
     pub counts: RequestCounts,
@@ -95,7 +97,7 @@ impl Job {
         Box::pin(self.require_complete_replicas()).await?;
         if work.empties_head {
             let cause = Box::pin(self.complete_backup(self.uploader(kept)?)).await?;
-            let head = Box::pin(self.uploader(kept)?.writer.empty_as(cause)).await?;
+            let head = Box::pin(self.uploader(kept)?.writer.empty(cause)).await?;
             tracing::info!(partition = %self.source.partition.name(), "the objects will be deleted after the delete delay");
             self.note_written(&head).await?;
         }
@@ -283,10 +285,7 @@ impl Job {
     }
 
     async fn delete_local(&mut self, kept: &mut Option<Box<Uploader>>, border: Offset) -> Result<(), TierError> {
-        if self.policy.deletes_remote && self.source.epoch.is_some() {
-            // Tiering may just have been off, and an earlier leader's write that empties the head may still be under way.
-            self.uploader(kept)?.writer.claim().await?;
-        }
+        Box::pin(self.fence_switch_off(kept)).await?;
         if self.work.drops_damage {
             self.source.droppable = self.source.lost_ranges().await;
         }

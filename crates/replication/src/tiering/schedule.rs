@@ -342,7 +342,7 @@ impl Tiering {
     }
 
     pub(super) fn job(&self, replica: &TieredReplica, work: Work) -> Job {
-        let TieredReplica { partition, policy, epoch, remote, .. } = replica;
+        let TieredReplica { partition, policy, epoch, remote, is_switch_off_fenced, .. } = replica;
         Job {
             tier: self.tier.clone(),
             schemas: self.schemas.clone(),
@@ -354,7 +354,7 @@ impl Tiering {
             end_at_change: replica.end_at_change,
             writing_since_ms: replica.writing_since_ms,
             keeps_failing: replica.keeps_failing(),
-            outcome: Outcome { remote: *remote, ..Outcome::default() },
+            outcome: Outcome { remote: *remote, is_switch_off_fenced: *is_switch_off_fenced, ..Outcome::default() },
         }
     }
 

@@ -5,13 +5,18 @@
 //! 3. The leader empties the head once no replica needs the bucket.
 //!
 //! No step is recorded. Nothing leaves a disk meanwhile, so the next leader comes to the same start.
-use private_api::confirmation::ConfirmRecords;
+//!
+//! The write of step 3 may take effect long after it was sent, when tiering is on again. So a complete replica deletes
+//! nothing until its leader has claimed the head, which finishes or fences that write.
+use private_api::confirmation::{ClaimHead, ConfirmRecords};
 use private_api::tier::TierMode;
-use tier::TierError;
+use record::{LeaderEpoch, TopicId};
 use tier::format::Purpose;
+use tier::{TierError, Uploader};
 
+use super::Tiering;
 use super::job::Job;
-use super::plan::{NodeFacts, ReplicaFacts};
+use super::plan::{NodeFacts, ReplicaFacts, Work};
 use crate::damage_reports::id_of;
 use crate::peer_connections::PeerConnections;
 
@@ -75,7 +80,8 @@ impl Job {
         Ok(())
     }
 
-    /// Fails if this job would take the tiered records out of the head while a replica may still lack them on its disk.
+    /// Fails if this job would take the tiered records out of the head while a replica may lack them on its disk, or may
+    /// still delete them there.
     pub(super) async fn require_complete_replicas(&self) -> Result<(), TierError> {
         let begins_backup = self.work.uploads_to.is_some() && self.source.purpose == Purpose::Backup;
         let is_tiered = self.outcome.remote.is_some_and(|remote| remote.is_in_use && remote.purpose == Purpose::Tiered);
@@ -91,7 +97,9 @@ impl Job {
         for broker in assignment.replicas.iter().filter(|broker| **broker != replicas.node_and_epoch().0) {
             match connections.ask(replicas, *broker, &query).await.and_then(Option::transpose) {
                 // That broker reports it if its copy fails.
-                Ok(Some(confirmed)) if confirmed.has_only_tail => return Err(TierError::Changed),
+                Ok(Some(confirmed)) if confirmed.has_only_tail || confirmed.is_tiered => {
+                    return Err(TierError::Changed);
+                }
                 Ok(_) => {}
                 Err(cause) => {
                     return Err(TierError::Source(format!("The objects stay for broker {broker}, which {cause}.")));
@@ -99,5 +107,68 @@ impl Job {
             }
         }
         Ok(())
+    }
+
+    /// Makes sure that no write of an earlier switch-off can still empty the head. A later switch-off finds this log
+    /// tiered, and waits for it.
+    pub(super) async fn fence_switch_off(&mut self, kept: &mut Option<Box<Uploader>>) -> Result<(), TierError> {
+        // No head is emptied while a replica has only the tail, unless by a leader of an earlier release.
+        let ends = self.source.log()?.ends();
+        let may_be_emptied =
+            ends.tiered_start >= ends.log_start || self.policy.deletes_remote && self.source.epoch.is_some();
+        if self.outcome.is_switch_off_fenced || !may_be_emptied {
+            return Ok(());
+        }
+
+        match self.source.epoch {
+            Some(_) => drop(self.uploader(kept)?.writer.claim().await?),
+            None => self.ask_leader_to_claim().await?,
+        }
+        self.outcome.is_switch_off_fenced = true;
+        Ok(())
+    }
+
+    async fn ask_leader_to_claim(&self) -> Result<(), TierError> {
+        let (replicas, (topic_id, partition)) = (&self.source.replicas, id_of(self.source.log()?));
+        let (leader, leader_epoch) = self.source.partition.leader(replicas.node_and_epoch().0);
+        let leader = leader.ok_or(TierError::Changed)?;
+
+        let query = ClaimHead { topic_id: topic_id.0, partition, leader_epoch: leader_epoch.0 };
+        match PeerConnections::new("tiering").ask(replicas, leader, &query).await.and_then(Option::transpose) {
+            // A leader of an earlier release does not know the query.
+            Ok(Some(true) | None) => Ok(()),
+            Ok(Some(false)) => Err(TierError::Changed),
+            Err(cause) => Err(TierError::Source(format!("The local records stay for broker {leader}, which {cause}."))),
+        }
+    }
+}
+
+impl Tiering {
+    /// Returns true once a follower may delete or skip its first local records.
+    pub async fn claim_head(&self, query: &ClaimHead) -> Result<bool, String> {
+        let (job, shared) = {
+            let Some(partition) = self.replicas.served((TopicId(query.topic_id), query.partition)) else {
+                return Ok(false);
+            };
+            let schedule = self.schedule.lock();
+            let replica = schedule.replicas.get(partition.name()).filter(|replica| {
+                replica.partition.topic_id() == partition.topic_id()
+                    && replica.epoch == Some(LeaderEpoch(query.leader_epoch))
+                    && replica.policy.wants_tiered_log()
+            });
+            match replica {
+                None => return Ok(false),
+                Some(replica) if replica.is_switch_off_fenced => return Ok(true),
+                Some(replica) => (self.job(replica, Work::default()), replica.uploader.clone()),
+            }
+        };
+
+        let mut kept = shared.lock().await;
+        match async { job.uploader(&mut kept)?.writer.claim().await }.await {
+            Ok(_) => Ok(true),
+            // The leader reports these failures itself.
+            Err(TierError::Changed | TierError::NoPermit(_) | TierError::Fenced(_)) => Ok(false),
+            Err(error) => Err(format!("cannot claim the head: {}", error.to_string().trim_end_matches('.'))),
+        }
     }
 }

@@ -45,6 +45,8 @@ pub(super) struct TieredReplica {
     pub epoch: Option<LeaderEpoch>,
     pub uploader: SharedUploader,
     pub remote: Option<Remote>,
+    /// Whether the leader has claimed the head since the goal last changed.
+    pub is_switch_off_fenced: bool,
     pub backlog: Backlog,
     /// It lasts through other failures, until the log is found to fit the head.
     pub conflict: Option<TierError>,
@@ -99,6 +101,7 @@ impl TieredReplica {
             epoch,
             uploader: SharedUploader::default(),
             remote: None,
+            is_switch_off_fenced: false,
             backlog: Backlog::default(),
             conflict: None,
             cleaner_pause: None,
@@ -145,6 +148,7 @@ impl TieredReplica {
     pub fn configure(&mut self, policy: Policy, now: Instant) {
         if policy.goal != self.policy.goal {
             (self.backlog, self.conflict, self.missing, self.lost, self.swept_damage) = Default::default();
+            self.is_switch_off_fenced = false;
         }
         if policy.restore != self.policy.restore {
             self.restored_start = None;
@@ -286,7 +290,7 @@ impl TieredReplica {
         if work == Work::default() && node.has_permit && !matches!(self.phase, Phase::Running { .. }) {
             (self.failure, self.conflict, self.failures_in_a_row) = (None, None, 0);
             if let Ok(mut uploader) = self.uploader.try_lock() {
-                uploader.take_if(|_| now >= self.next_job_at + UPLOADER_IDLE_MAX);
+                uploader.take_if(|it| it.writer.is_settled() && now >= self.next_job_at + UPLOADER_IDLE_MAX);
             }
         }
         work
@@ -317,6 +321,7 @@ impl TieredReplica {
         }
 
         self.phase = Phase::Idle;
+        self.is_switch_off_fenced = outcome.is_switch_off_fenced || outcome.has_written_head;
         self.early_sweep.is_due &= outcome.missing.is_none();
         self.missing = outcome.missing.unwrap_or_else(|| std::mem::take(&mut self.missing));
         self.lost = outcome.lost.unwrap_or_else(|| std::mem::take(&mut self.lost));

@@ -7,5 +7,5 @@ use super::refusal::Refusal;
 
 pub(super) async fn read(call: &Call, query: ReadFollowerStarts) -> Result<Vec<Option<FollowerStart>>, Refusal> {
     check_is_broker(call)?;
-    Ok(call.broker.replicas.follower_starts(&query).await)
+    Ok(call.broker.replicas.follower_starts(&query, call.broker.tiering.as_ref()).await)
 }

@@ -22,7 +22,7 @@ use data_plane::admission::UNKNOWN_RESPONSE_BYTES;
 use data_plane::request_context::{Call, RequestResult};
 use network::connection::Handled;
 use private_api::advertised_addresses::{IdentifyEndpoint, ProbeAddresses};
-use private_api::confirmation::ConfirmRecords;
+use private_api::confirmation::{ClaimHead, ConfirmRecords};
 use private_api::console_logins::FindConsoleLogin;
 use private_api::follower_starts::ReadFollowerStarts;
 use private_api::groups::{ReadLogBounds, ReadRecordTimes};
@@ -88,6 +88,7 @@ handlers! {
     tables::load,
     tables::reset,
     takeover::describe,
+    tier::claim_head,
     tier::describe,
     tier::describe_discards,
     tier::purge,
@@ -99,7 +100,8 @@ handlers! {
 /// These queries do not wait for handler memory. A coordinator holds memory while it asks for logs, scans have the budget
 /// of fetched records, and a busy node must not look unreachable. The schema registry bounds its forwarded writes itself,
 /// whose senders hold memory. Healing and tables must not wait for clients, and a flush waits without memory.
-const URGENT: [&str; 15] = [
+const URGENT: [&str; 16] = [
+    ClaimHead::NAME,
     CommitTablePositions::NAME,
     ConfirmRecords::NAME,
     FlushTable::NAME,

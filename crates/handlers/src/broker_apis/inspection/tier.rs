@@ -5,13 +5,21 @@ use std::sync::Arc;
 use broker_services::required_acl_permissions::On;
 use data_plane::request_context::Call;
 use data_plane::resource_descriptions::Subjects;
+use private_api::confirmation::ClaimHead;
 use private_api::discards::{BrokerDiscards, DescribeDiscards, PurgeDiscards};
 use private_api::tier::{BrokerTier, DescribeTier, Keep, NodeTier, ResolveTierConflict, VerifiedPartition, VerifyTier};
 use protocol::{ApiKey, ErrorCode};
 use replication::tiering::{ResolveError, Tiering};
 
 use super::audit::audited;
+use super::groups::check_is_broker;
 use super::refusal::Refusal;
+
+pub(super) async fn claim_head(call: &Call, query: ClaimHead) -> Result<Result<bool, String>, Refusal> {
+    check_is_broker(call)?;
+    let tiering = call.broker.tiering.as_ref().ok_or_else(|| Refusal::invalid("this broker has no ottla.tier.url"))?;
+    Ok(tiering.claim_head(&query).await)
+}
 
 pub(super) async fn describe(call: &Call, query: DescribeTier) -> Result<BrokerTier, Refusal> {
     let (broker, sees_cluster) = (&call.broker, call.may_as(ApiKey::DescribeLogDirs, On::Cluster));

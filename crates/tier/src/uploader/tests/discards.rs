@@ -110,7 +110,7 @@ fn any_series_of_trims_and_switch_offs_is_undone_and_leaks_nothing() {
                 let start = log.facts().unwrap().local_start;
                 log.advance_start((start + random(log.end() - start + 5)).min(log.end()));
                 match random(4) {
-                    0 => drop(uploader.writer.empty().await.unwrap()),
+                    0 => drop(uploader.writer.empty(DiscardCause::SwitchOff).await.unwrap()),
                     1 => assert_eq!(restore(&mut uploader, &log).await, Offset(0), "seed {seed}"),
                     _ => {}
                 }
@@ -191,7 +191,12 @@ fn records_of_another_history_return_only_by_themselves() {
             uploader.upload(&log, log.append(3, b"old", 1)).await.unwrap();
             other.append(5, b"new", 1);
             other.advance_start(Offset(2));
-            if is_conflict { uploader.keep_log(&other).await } else { uploader.writer.empty().await }.unwrap();
+            if is_conflict {
+                uploader.keep_log(&other).await
+            } else {
+                uploader.writer.empty(DiscardCause::SwitchOff).await
+            }
+            .unwrap();
 
             uploader.writer.is_restoring = true;
             assert_eq!(uploader.restore(&other, 0).await.is_ok(), is_conflict);
@@ -208,7 +213,7 @@ fn keys_may_return_if_the_log_has_removed_tombstones_from_after_its_last_backup(
         let (log, (tier, mut uploader)) = (MemoryLog::default(), cluster.leader(1));
         log.0.lock().facts.purpose = Purpose::Backup;
         uploader.upload(&log, log.append(3, b"a", 1)).await.unwrap();
-        let head = uploader.writer.empty().await.unwrap();
+        let head = uploader.writer.empty(DiscardCause::SwitchOff).await.unwrap();
         log.append(2, b"a", 1);
 
         for (start, horizon, may_return) in [(4, 6, false), (4, 7, true), (8, 0, true)] {
@@ -225,7 +230,7 @@ fn an_older_history_does_not_return_in_the_place_of_trimmed_records() {
     run(1, |cluster| async move {
         let (log, other, (tier, mut uploader)) = (MemoryLog::default(), MemoryLog::default(), cluster.leader(1));
         uploader.upload(&log, log.append(3, b"old", 1)).await.unwrap();
-        let since_ms = uploader.writer.empty().await.unwrap().discards[0].last_ms + 1;
+        let since_ms = uploader.writer.empty(DiscardCause::SwitchOff).await.unwrap().discards[0].last_ms + 1;
         cluster.sleep(5).await;
         other.advance_start(uploader.upload(&other, other.append(5, b"new", 1)).await.unwrap().tiered_end);
         uploader.upload(&other, other.end()).await.unwrap();
@@ -249,7 +254,7 @@ fn a_divergence_that_compaction_and_a_trim_have_hidden_is_not_taken_for_agreemen
             log.append(2, b"common", 1);
             let elected = log.fork();
             uploader.upload(&log, log.append(1, b"replaced", 1)).await.unwrap();
-            uploader.writer.empty().await.unwrap();
+            uploader.writer.empty(DiscardCause::SwitchOff).await.unwrap();
 
             // Compaction removes the batch that the next leader has written at the offsets 4 and 5.
             elected.0.lock().facts.epochs.assign(LeaderEpoch(2), Offset(4));
@@ -275,7 +280,7 @@ fn the_discarded_records_alone_end_at_a_divergence_that_follows_a_trim_to_the_ti
         head.discard_below(Offset(6), DiscardCause::Trim, 1);
         head.mark_discontinuity();
 
-        uploader.writer.empty().await.unwrap();
+        uploader.writer.empty(DiscardCause::SwitchOff).await.unwrap();
         let mut later = Head::clone(&uploader.upload(&other, other.append(5, b"new", 1)).await.unwrap());
         later.discards = head.discards;
         later.discard_below(Offset(10), DiscardCause::Trim, 2);
@@ -343,7 +348,7 @@ fn a_tiered_log_returns_around_any_discarded_object_that_is_lost() {
         run(1, move |cluster| async move {
             let (log, (tier, mut uploader)) = (MemoryLog::default(), cluster.leader_with(1, tiny_objects()));
             let head = uploader.upload(&log, log.append(3, b"a", 1)).await.unwrap();
-            uploader.writer.empty().await.unwrap();
+            uploader.writer.empty(DiscardCause::SwitchOff).await.unwrap();
             log.advance_start(log.end());
             cluster.store.lose(&KEY.object(&head.entries[lost].id));
 
@@ -385,7 +390,7 @@ fn an_undone_switch_off_does_not_end_the_discarded_records_of_the_same_history()
             log.0.lock().facts.purpose = purpose;
             for _ in 0..3 {
                 uploader.upload(&log, log.append(2, b"a", 1)).await.unwrap();
-                uploader.writer.empty().await.unwrap();
+                uploader.writer.empty(DiscardCause::SwitchOff).await.unwrap();
             }
 
             let alone = RestorePlan::of_discards_alone(&tier, KEY, &cluster.head(), 0).await.unwrap().records();
@@ -432,7 +437,7 @@ fn a_log_that_was_compacted_while_its_tiering_was_off_gets_its_records_back() {
     run(1, |cluster| async move {
         let (log, (_, mut uploader)) = (MemoryLog::default(), cluster.leader(1));
         uploader.upload(&log, log.append(3, b"a", 1)).await.unwrap();
-        uploader.writer.empty().await.unwrap();
+        uploader.writer.empty(DiscardCause::SwitchOff).await.unwrap();
         log.advance_start(Offset(2));
         log.append(1, b"a", 1);
         log.0.lock().batches.retain(|(end, _)| end.0 != 6);

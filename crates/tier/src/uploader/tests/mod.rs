@@ -12,7 +12,7 @@ use record::{Offset, ProducerId};
 use storage::retention::RetentionRules;
 
 use self::fixture::{KEY, MemoryLog, run};
-use crate::format::{Fit, Purpose};
+use crate::format::{DiscardCause, Fit, Purpose};
 use crate::simulated_store::Faults;
 use crate::{Ownership, Source, TierError, TierSettings};
 
@@ -293,7 +293,7 @@ fn switching_off_keeps_objects_for_the_delay_and_no_start_for_the_next_time() {
     run(1, |cluster| async move {
         let (log, (tier, mut uploader)) = (MemoryLog::default(), cluster.leader(1));
         uploader.upload(&log, log.append(3, b"a", 1)).await.unwrap();
-        uploader.writer.empty().await.unwrap();
+        uploader.writer.empty(DiscardCause::SwitchOff).await.unwrap();
         cluster.sleep(23 * 3600).await;
         assert_eq!(uploader.writer.delete_garbage().await.unwrap().discards.len(), 1);
         let head = uploader.upload(&log, log.end()).await.unwrap();

@@ -6,7 +6,7 @@ use record::{LeaderEpoch, Offset};
 
 use super::fixture::{Cluster, KEY, MemoryLog, run};
 use super::tiny_objects;
-use crate::format::{Head, Purpose, envelope};
+use crate::format::{DiscardCause, Head, Purpose, envelope};
 use crate::simulated_store::Faults;
 use crate::{Ownership, TierError, Uploader};
 
@@ -194,7 +194,7 @@ fn a_head_that_is_missing_or_was_created_again_is_rebuilt_but_one_that_was_empti
             assert_eq!((&rebuilt.head.entries, rebuilt.damaged_copy), (&old.entries, None));
         }
         let (_, mut last) = cluster.leader(5);
-        last.writer.empty().await.unwrap();
+        last.writer.empty(DiscardCause::SwitchOff).await.unwrap();
         assert_eq!(last.rebuild_head(&log).await, Ok(None));
     });
 }

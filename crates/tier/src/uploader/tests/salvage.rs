@@ -9,7 +9,7 @@ use storage::producer_state::ProducerState;
 
 use super::fixture::{Cluster, KEY, MemoryLog, run};
 use super::tiny_objects;
-use crate::format::{Claim, Entry, Purpose};
+use crate::format::{Claim, DiscardCause, Entry, Purpose};
 use crate::{Comparison, LostEnd, Ownership, Salvage, Tier, TierError, TierSettings, Uploader};
 
 /// Salvages the partition as a restore does, and checks that the new head is whole and final.
@@ -496,7 +496,7 @@ fn the_objects_of_an_undone_mistake_stand_in_for_a_lost_backup_of_the_same_histo
             log.advance_start(log.end());
             match is_trim {
                 true => uploader.upload(&log, log.end()).await.unwrap(),
-                false => uploader.writer.empty().await.unwrap(),
+                false => uploader.writer.empty(DiscardCause::SwitchOff).await.unwrap(),
             };
 
             // The head has no records left, so it gives way to a log that starts lower.
@@ -557,7 +557,7 @@ fn a_backup_from_before_an_unclean_election_is_not_taken_for_whole_where_compact
             upload_each(&mut uploader, &log, 1).await;
             let elected = log.fork();
             upload_each(&mut uploader, &log, 2).await;
-            uploader.writer.empty().await.unwrap();
+            uploader.writer.empty(DiscardCause::SwitchOff).await.unwrap();
 
             elected.append(2, b"compacted", 1);
             elected.0.lock().batches.truncate(1);
