@@ -285,7 +285,6 @@ impl Job {
     }
 
     async fn delete_local(&mut self, kept: &mut Option<Box<Uploader>>, border: Offset) -> Result<(), TierError> {
-        Box::pin(self.fence_switch_off(kept)).await?;
         if self.work.drops_damage {
             self.source.droppable = self.source.lost_ranges().await;
         }
@@ -316,6 +315,12 @@ impl Job {
         let (end, log) = (confirmed?, self.source.log()?);
         partition.set_tiered_end(tiered_end);
         let before = log.ends().log_start;
+        if end > before && self.may_meet_switch_off()? {
+            // Only a head that is read after the claim counts.
+            Box::pin(self.fence_switch_off(kept)).await?;
+            return Box::pin(self.delete_local(kept, border)).await;
+        }
+
         let dropped = intersection(&self.source.droppable, std::slice::from_ref(&(before..end.max(before))));
         if !dropped.is_empty() {
             let saved = set_damage_aside(&self.tier.env, log, &dropped).await;

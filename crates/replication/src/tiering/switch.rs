@@ -109,17 +109,16 @@ impl Job {
         Ok(())
     }
 
-    /// Makes sure that no write of an earlier switch-off can still empty the head. A later switch-off finds this log
-    /// tiered, and waits for it.
-    pub(super) async fn fence_switch_off(&mut self, kept: &mut Option<Box<Uploader>>) -> Result<(), TierError> {
-        // No head is emptied while a replica has only the tail, unless by a leader of an earlier release.
-        let ends = self.source.log()?.ends();
-        let may_be_emptied =
-            ends.tiered_start >= ends.log_start || self.policy.deletes_remote && self.source.epoch.is_some();
-        if self.outcome.is_switch_off_fenced || !may_be_emptied {
-            return Ok(());
-        }
+    /// Whether a write of an earlier switch-off may still empty the head. None is sent while a replica has only the tail,
+    /// unless by a leader of an earlier release.
+    pub(super) fn may_meet_switch_off(&self) -> Result<bool, TierError> {
+        let (ends, is_leader) = (self.source.log()?.ends(), self.source.epoch.is_some());
+        let is_fenced = self.outcome.is_switch_off_fenced || self.outcome.has_written_head;
+        Ok(!is_fenced && (ends.tiered_start >= ends.log_start || self.policy.deletes_remote && is_leader))
+    }
 
+    /// Finishes or fences such a write. A later switch-off finds this log tiered, and waits for it.
+    pub(super) async fn fence_switch_off(&mut self, kept: &mut Option<Box<Uploader>>) -> Result<(), TierError> {
         match self.source.epoch {
             Some(_) => drop(self.uploader(kept)?.writer.claim().await?),
             None => self.ask_leader_to_claim().await?,

@@ -147,6 +147,10 @@ fn a_follower_deletes_only_records_that_the_bucket_has() {
             follower.append(5, value);
             follower.log().learn_high_watermark(record::Offset(5));
             world.sleep(20 * SECOND).await;
+            assert_eq!(follower.offsets().1, 0, "it cannot ask its leader to claim the head");
+
+            follower.tiering.schedule.lock().replicas.values_mut().for_each(|it| it.is_switch_off_fenced = true);
+            world.sleep(20 * SECOND).await;
             assert_eq!(follower.offsets().1, local_start);
             assert_eq!(follower.tiering.problems().is_empty(), local_start > 0);
         });

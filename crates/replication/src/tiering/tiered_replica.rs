@@ -321,7 +321,7 @@ impl TieredReplica {
         }
 
         self.phase = Phase::Idle;
-        self.is_switch_off_fenced = outcome.is_switch_off_fenced || outcome.has_written_head;
+        self.is_switch_off_fenced |= outcome.is_switch_off_fenced || outcome.has_written_head;
         self.early_sweep.is_due &= outcome.missing.is_none();
         self.missing = outcome.missing.unwrap_or_else(|| std::mem::take(&mut self.missing));
         self.lost = outcome.lost.unwrap_or_else(|| std::mem::take(&mut self.lost));
