@@ -1,7 +1,8 @@
 //! The removal horizons of a log directory's logs, and the `removal-horizons` file that keeps them. A log's removal
 //! horizon is the offset below which compaction may have removed tombstones or transaction markers, on this replica or
 //! on the one that it was copied from. A replica whose log ends below it cannot learn of those deletions and aborts.
-//! The file also has the [copy epoch](Log::copy_epoch) of each log that is catching up through compacted records.
+//! The file also has the [copy epoch](Log::copy_epoch) of each log that is catching up through compacted records, and
+//! marks those that [never have](Log::lacks_values).
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -42,6 +43,8 @@ struct FileState {
 const FILE_BYTES_MAX: u64 = 64 << 20;
 /// The entry whose log id has this bit holds that log's copy epoch. Earlier builds take it for the horizon of a deleted log.
 const COPY_EPOCH_BIT: u64 = 1 << 63;
+/// The entry whose log id has this bit says that the log lacks values.
+const LACKS_VALUES_BIT: u64 = 1 << 62;
 
 impl Log {
     pub fn removal_horizon(&self) -> RemovalHorizon {
@@ -83,10 +86,25 @@ impl Log {
     /// Gives the log this copy epoch unless it has one, and returns whether that is durable. The caller must ask again
     /// until it is, and only then append compacted records.
     pub fn begin_copy_epoch(&self, epoch: LeaderEpoch) -> bool {
-        let (mut file, key) = (self.shared.horizons.0.lock(), self.log_id() | COPY_EPOCH_BIT);
+        self.store_once(COPY_EPOCH_BIT, Offset(epoch.0.max(0).into()))
+    }
+
+    /// Whether this log, or one that it was copied from, was elected before it had caught up. An older replica may then
+    /// have the last values of keys that are missing below the removal horizon.
+    pub fn lacks_values(&self) -> bool {
+        self.shared.horizons.0.lock().entries.contains_key(&(self.log_id() | LACKS_VALUES_BIT))
+    }
+
+    /// Marks the log as one that [lacks values](Self::lacks_values), and returns whether that is durable.
+    pub fn note_lacking_values(&self) -> bool {
+        self.store_once(LACKS_VALUES_BIT, Offset::ZERO)
+    }
+
+    fn store_once(&self, bit: u64, value: Offset) -> bool {
+        let (mut file, key) = (self.shared.horizons.0.lock(), self.log_id() | bit);
         let version = match file.entries.get(&key) {
             Some((_, version)) => *version,
-            None => file.set(key, Offset(epoch.0.max(0).into())),
+            None => file.set(key, value),
         };
         self.shared.ensure_horizons_written(&mut file, version)
     }
@@ -117,8 +135,9 @@ impl RemovalHorizons {
     /// Leaves a deleted log out of the next version of the file.
     pub fn forget(&self, log_id: u64) {
         let mut file = self.0.lock();
-        file.entries.remove(&log_id);
-        file.entries.remove(&(log_id | COPY_EPOCH_BIT));
+        for bit in [0, COPY_EPOCH_BIT, LACKS_VALUES_BIT] {
+            file.entries.remove(&(log_id | bit));
+        }
     }
 }
 
@@ -153,8 +172,9 @@ impl LogDirContext {
                 file.entries.insert(log.log_id(), (end, 0));
             }
 
-            let key = log.log_id() | COPY_EPOCH_BIT;
-            file.entries.extend(stored.iter().filter_map(|all| Some((key, (*all.get(&key)?, 0)))));
+            for key in [COPY_EPOCH_BIT, LACKS_VALUES_BIT].map(|bit| log.log_id() | bit) {
+                file.entries.extend(stored.iter().filter_map(|all| Some((key, (*all.get(&key)?, 0)))));
+            }
         }
         *self.horizons.0.lock() = file;
     }

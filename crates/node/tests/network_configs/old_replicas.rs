@@ -150,6 +150,33 @@ impl Cluster {
         assert_eq!(self.keeps_and_reports_old_log(), (true, false));
     }
 
+    /// Cuts the power of broker 4 while it copies a log whose first value has been compacted away. Broker 3 has been stopped
+    /// with that value and without the newer one, either beyond the end of that copy or before it.
+    async fn interrupt_compacted_copy(&mut self, is_ahead: bool) {
+        self.create(&[2, 3, 4]).await;
+        self.set(OF_TOPIC, TOPIC, "min.insync.replicas", "1").await;
+        self.stop(4).await;
+        self.put(BatchBuilder::default(), "superseded", Some(1));
+        for key in 0..300 {
+            if key == if is_ahead { 0 } else { 299 } {
+                self.world.sleep(seconds(2.0)).await;
+                self.stop(3).await;
+            }
+            self.put(BatchBuilder::default(), &key.to_string(), Some(100_000));
+            self.world.sleep(seconds(0.01)).await;
+        }
+        for _ in 0..40 {
+            self.put(BatchBuilder::default(), "superseded", Some(1));
+            self.world.sleep(seconds(0.5)).await;
+        }
+
+        self.throttle_leaders("20000").await;
+        self.start([4]).await.unwrap();
+        self.until(|cluster| cluster.replica_on(4).log().ends().durable_end > Offset(1)).await;
+        assert!(!self.live_keys(4).contains("superseded"));
+        self.cut_power(4).await;
+    }
+
     /// Starts broker 3, checks its log once it is in the ISR, and waits until it has deleted the old one.
     async fn bring_back_broker_3(&mut self) {
         self.start([3]).await.unwrap();
@@ -227,34 +254,11 @@ fn an_outdated_log_stays_and_is_reported_if_the_leader_is_lost_during_the_copy()
     });
 }
 
-/// Broker 4 copies a log whose first value has been compacted away. The election of broker 3 loses the newer value.
 #[test]
 fn an_unfinished_copy_gets_the_older_values_that_an_unclean_election_brings_back() {
     for is_ahead in [false, true] {
         with_nodes(4, &COMPACTED, move |mut cluster| async move {
-            cluster.create(&[2, 3, 4]).await;
-            cluster.set(OF_TOPIC, TOPIC, "min.insync.replicas", "1").await;
-            cluster.stop(4).await;
-            cluster.put(BatchBuilder::default(), "superseded", Some(1));
-            for key in 0..300 {
-                if key == if is_ahead { 0 } else { 299 } {
-                    cluster.world.sleep(seconds(2.0)).await;
-                    cluster.stop(3).await;
-                }
-                cluster.put(BatchBuilder::default(), &key.to_string(), Some(100_000));
-                cluster.world.sleep(seconds(0.01)).await;
-            }
-            for _ in 0..40 {
-                cluster.put(BatchBuilder::default(), "superseded", Some(1));
-                cluster.world.sleep(seconds(0.5)).await;
-            }
-
-            cluster.throttle_leaders("20000").await;
-            cluster.start([4]).await.unwrap();
-            cluster.until(|cluster| cluster.replica_on(4).log().ends().durable_end > Offset(1)).await;
-            assert!(!cluster.live_keys(4).contains("superseded"));
-            cluster.cut_power(4).await;
-
+            cluster.interrupt_compacted_copy(is_ahead).await;
             if is_ahead {
                 sim_cluster::expect_errors(&["set aside"]);
             }
@@ -273,6 +277,31 @@ fn an_unfinished_copy_gets_the_older_values_that_an_unclean_election_brings_back
             assert_eq!(cluster.replica_on(4).directory().set_aside_count() > 0, is_ahead);
         });
     }
+}
+
+#[test]
+fn a_replica_with_values_that_an_elected_copy_lacks_is_set_aside_and_copied_again() {
+    with_nodes(4, &COMPACTED, |mut cluster| async move {
+        cluster.interrupt_compacted_copy(true).await;
+        sim_cluster::expect_errors(&["set aside"]);
+        cluster.kill(2).await;
+        cluster.throttle_leaders("100000000").await;
+        cluster.set(OF_TOPIC, TOPIC, "unclean.leader.election.enable", "true").await;
+        cluster.start([4]).await.unwrap();
+        cluster.until(|cluster| cluster.partition().leader == Some(record::BrokerId(4))).await;
+        cluster.world.sleep(seconds(2.0)).await;
+
+        cluster.restart_with(4, None).await;
+        cluster.until(|cluster| cluster.partition().leader == Some(record::BrokerId(4))).await;
+        cluster.start([3]).await.unwrap();
+        cluster.until(|cluster| cluster.partition().isr.len() == 2).await;
+        cluster.world.sleep(seconds(60.0)).await;
+
+        assert!(!cluster.live_keys(4).contains("superseded"));
+        assert_eq!(cluster.live_keys(3), cluster.live_keys(4));
+        assert_eq!(cluster.keeps_and_reports_old_log(), (true, true));
+        assert!(cluster.replica_on(3).log().lacks_values());
+    });
 }
 
 #[test]

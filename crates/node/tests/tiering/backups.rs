@@ -59,6 +59,35 @@ fn a_key_that_is_deleted_during_an_outage_does_not_return_from_the_backup() {
 }
 
 #[test]
+fn an_unfinished_copy_of_compacted_batches_gives_way_to_the_backup_without_an_alarm() {
+    with_bucket(3, KEYS, |mut cluster| async move {
+        cluster.create(TOPIC, &[2], "cleanup.policy=compact min.compaction.lag.ms=3600000").await;
+        for key in 0..1000 {
+            let (mut batch, now) = (BatchBuilder::default(), Timestamp(cluster.now_ms()));
+            batch.append(now, Some(b"superseded"), Some(b"value"));
+            batch.append(now, Some(key.to_string().as_bytes()), Some(&[0; 30_000]));
+            cluster.produce(TOPIC, batch).await;
+        }
+        cluster.until_it_is(2000, BucketCluster::tiered_end).await;
+        cluster.configure("min.compaction.lag.ms=0 min.cleanable.dirty.ratio=0").await;
+        cluster.until_it_is(true, |it| it.log(2, TOPIC).compacted_end() >= Offset(1990)).await;
+
+        cluster.configure("leader.replication.throttled.rate=20000").await;
+        cluster.configure("leader.replication.throttled.replicas=*").await;
+        cluster.reassign(1, &[2, 3]).await;
+        cluster.sleep(10.0).await;
+        assert!((1..2000).contains(&cluster.offsets(3)[2]));
+
+        cluster.kill(2).await;
+        assert!(cluster.elects_uncleanly().await);
+        cluster.sleep(30.0).await;
+        assert_eq!(cluster.offsets(3), [0, 0, 2000]);
+        assert!(!cluster.log(3, TOPIC).lacks_values());
+        assert!(cluster.running[&3].broker().replicas.directories().online().all(|it| it.set_aside_count() == 0));
+    });
+}
+
+#[test]
 fn a_backup_shrinks_with_its_log_which_stays_local() {
     with_bucket(2, &format!("{KEYS} ottla.tier.delete.delay.ms=100000"), |cluster| async move {
         cluster.create(TOPIC, &[2], COMPACTED).await;

@@ -94,7 +94,7 @@ impl Replicas {
         let directory = Uuid(replica.directory().id().0);
         let is_older_copy = image.brokers.find(node).is_some_and(|it| it.older_copies.0.contains(&directory));
         let ends = log.ends();
-        let is_unfinished_copy = log.is_unfinished_copy();
+        let is_unfinished_copy = log.is_unfinished_copy() || log.copy_epoch().is_some();
         let standing = Standing {
             purpose,
             eligible_runs: is_proven || eligible_runs(image, assignment, node),

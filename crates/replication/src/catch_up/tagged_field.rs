@@ -13,6 +13,8 @@ use crate::partition::{LeaderHorizon, Placeholder};
 
 /// The first version of Fetch with tagged fields.
 const VERSION_MIN: i16 = 12;
+/// The bit in the count of removals by which a leader says that it lacks values. Earlier builds only compare that count.
+const LACKS_VALUES: u64 = 1 << 63;
 
 /// `IS_AWAITED` has one byte, 1 or 0.
 pub fn write(is_awaited: Option<bool>, horizon: Option<&LeaderHorizon>, version: i16) -> Vec<TaggedField> {
@@ -38,9 +40,10 @@ pub fn write_placeholder(placeholder: Placeholder, version: i16) -> Vec<TaggedFi
 }
 
 /// The field has the offset, the count of removals, and the start and the end of each faulty range, with 8 bytes each.
-fn horizon_field(LeaderHorizon { horizon, faulty_ranges }: &LeaderHorizon) -> TaggedField {
+fn horizon_field(LeaderHorizon { horizon, lacks_values, faulty_ranges }: &LeaderHorizon) -> TaggedField {
+    let removals = horizon.removals | if *lacks_values { LACKS_VALUES } else { 0 };
     let bounds = faulty_ranges.iter().flatten().flat_map(|range| [range.start, range.end]);
-    let mut value = [horizon.end.0.to_be_bytes(), horizon.removals.to_be_bytes()].concat();
+    let mut value = [horizon.end.0.to_be_bytes(), removals.to_be_bytes()].concat();
     value.extend(bounds.flat_map(|offset| offset.0.to_be_bytes()));
 
     let tag = if faulty_ranges.is_some() { DAMAGED_REMOVAL_HORIZON } else { REMOVAL_HORIZON };
@@ -62,8 +65,10 @@ pub(crate) fn read_horizon(data: &PartitionDataView<'_>) -> Option<LeaderHorizon
 
     let offset = |bytes: &[u8; 8]| Offset(i64::from_be_bytes(*bytes));
     let ranges = bounds.as_chunks::<2>().0.iter().map(|[start, end]| offset(start)..offset(end));
+    let removals = u64::from_be_bytes(*removals);
     Some(LeaderHorizon {
-        horizon: RemovalHorizon { end: offset(end), removals: u64::from_be_bytes(*removals) },
+        horizon: RemovalHorizon { end: offset(end), removals: removals & !LACKS_VALUES },
+        lacks_values: removals & LACKS_VALUES != 0,
         faulty_ranges: (field.tag == DAMAGED_REMOVAL_HORIZON).then(|| ranges.collect()),
     })
 }

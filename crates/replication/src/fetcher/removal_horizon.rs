@@ -36,7 +36,7 @@ impl Fetcher {
     pub(super) fn check_horizon(
         &self,
         Asked { partition, position }: &Asked,
-        LeaderHorizon { horizon, faulty_ranges }: &LeaderHorizon,
+        LeaderHorizon { horizon, lacks_values, faulty_ranges }: &LeaderHorizon,
         leader_start: Offset,
         high_watermark: Offset,
     ) -> Result<(), Obstacle> {
@@ -53,7 +53,7 @@ impl Fetcher {
         };
         if is_current {
             // This replica may lead one day, and must then know what its log lacks.
-            let is_durable = log.inherit_removal_horizon(horizon.end);
+            let is_durable = log.inherit_removal_horizon(horizon.end) & (!lacks_values || log.note_lacking_values());
             return is_durable.then_some(()).ok_or(Obstacle::Wait("the file removal-horizons is being written"));
         }
         if standing.is_in_isr {
@@ -72,6 +72,14 @@ impl Fetcher {
         // A replica that is being added may have its earlier log back, which is no mere copy.
         let is_new_copy = standing.is_adding && partition.is_new_copy.load(Ordering::Relaxed);
         let is_unfinished_copy = is_new_copy || log.is_unfinished_copy();
+        if *lacks_values && !is_unfinished_copy && partition.predates_lossy_election() {
+            tracing::warn!(
+                partition = %partition.name(), log_end = position.from.0,
+                "this replica is set aside and copied again, since it may have keys that an unclean election has lost"
+            );
+            return Err(Obstacle::Outdated(Repair::SetAside));
+        }
+
         let is_full = partition.directory().refuses_produce();
         let now = self.common.env.clock.now();
         let is_confirmed = || {

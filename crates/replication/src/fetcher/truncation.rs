@@ -29,6 +29,8 @@ pub(super) enum Repair {
     CopyAgain { start: Offset, sets_aside: bool },
     /// The log ends below the leader's log start offset.
     Reset { start: Offset },
+    /// The log is emptied and reported, since it may have values that its leader lacks.
+    SetAside,
     /// The log goes beyond the offset at which this epoch ends in the leader's log.
     Truncate { epoch: LeaderEpoch, end: Offset },
 }
@@ -40,6 +42,7 @@ impl Repair {
         match self {
             Self::CopyAgain { start, sets_aside } => Box::pin(partition.empty_for_copy(position, start, sets_aside)),
             Self::Reset { start } => Box::pin(partition.begin_at_leader_start(position, start)),
+            Self::SetAside => Box::pin(partition.restart_copy(position, true)),
             Self::Truncate { epoch, end } => Box::pin(partition.truncate_to_leader(position, epoch, end)),
         }
     }

@@ -374,7 +374,7 @@ impl Partition {
         async move { self.end_truncation(begun?.await.unwrap_or(Err(TruncateError::Offline))) }
     }
 
-    /// Empties a log that [has an interrupted copy](Self::has_interrupted_copy). With `sets_aside` the old log is kept
+    /// Empties a log that may differ from its leader's in the values that compaction has left. With `sets_aside` the old log is kept
     /// and reported. Otherwise the ISR must have confirmed its records.
     pub(crate) async fn restart_copy(&self, asked: &FetchPosition, sets_aside: bool) -> Result<(), FollowerError> {
         if sets_aside {

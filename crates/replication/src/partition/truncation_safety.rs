@@ -35,9 +35,21 @@ impl Partition {
         let is_electable = assignment.isr.contains(&node) || assignment.elr.contains(&node);
         self.elections.is_electable.store(is_electable, Ordering::Release);
         self.elections.lossy_epoch.store(assignment.lossy_epoch.0, Ordering::Release);
-        if is_electable && assignment.leader.is_some() {
-            self.log().end_copy_epoch();
+
+        let log = self.log();
+        if assignment.leader == Some(node) && log.copy_epoch().is_some_and(|epoch| epoch < assignment.lossy_epoch) {
+            // This copy can never be finished. An older replica has values that it lacks, and so must be copied again.
+            log.note_lacking_values();
+            log.inherit_removal_horizon(log.ends().log_end);
         }
+        if is_electable && assignment.leader.is_some() {
+            log.end_copy_epoch();
+        }
+    }
+
+    /// Whether all records of this log are from before an election that may have lost records.
+    pub(crate) fn predates_lossy_election(&self) -> bool {
+        last_record_epoch(&self.log()).is_some_and(|last| last.0 < self.elections.lossy_epoch.load(Ordering::Acquire))
     }
 
     /// Whether this log was catching up through compacted records before an election that may have lost records, or

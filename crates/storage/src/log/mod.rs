@@ -233,6 +233,9 @@ impl Log {
         if let Some(epoch) = source.copy_epoch() {
             self.begin_copy_epoch(epoch);
         }
+        if source.lacks_values() {
+            self.note_lacking_values();
+        }
 
         let horizon = source.removal_horizon();
         let mut state = self.state();
@@ -249,6 +252,7 @@ impl Log {
     pub fn has_durable_producers(&self) -> bool {
         let end = self.removal_horizon().end;
         (end == Offset::ZERO || self.store_removal_horizon(end))
+            && (!self.lacks_values() || self.note_lacking_values())
             && self.copy_epoch().is_none_or(|epoch| self.begin_copy_epoch(epoch))
             && !self.state().compaction.checkpointed.lacks_producers()
     }
