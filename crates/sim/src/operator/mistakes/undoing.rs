@@ -214,6 +214,11 @@ impl Run {
         self.scenario.operator.note(format!("outcome: {outcome:?}"), "");
         if outcome == Outcome::Conflict {
             self.correct_configs().await?;
+            if command.new_topic.is_none() {
+                // Until then the mistake may have discarded more records, which have lost no conflict.
+                self.scenario.operator.pause(3_000..4_000).await;
+                command.run().await?;
+            }
             return Box::pin(self.recover_from_conflict()).await;
         }
         if outcome == Outcome::OtherHistory {
