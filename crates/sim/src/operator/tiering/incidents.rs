@@ -80,6 +80,16 @@ impl Scenario {
     pub async fn stop_all(&mut self, how: StopMethod) {
         let hosts = &self.operator.hosts;
         self.operator.note(format!("stop of all nodes: {how:?}"), "");
+
+        // A follower that skips records while the store fails keeps its old log until the ISR has confirmed them. A time
+        // without a leader before that has the log reported (docs/durability.md).
+        let has_old_log = |node: &i32| {
+            hosts.disk(*node).files().iter().any(|(path, _)| path.contains("set-aside") && path.ends_with(".log"))
+        };
+        if hosts.brokers().iter().any(has_old_log) {
+            sim_cluster::expect_errors(&["the records of an outdated log are still set aside"]);
+        }
+
         hosts.all().into_iter().for_each(|node| hosts.stop(node, how));
         for node in hosts.all() {
             hosts.until_stopped(node).await;
