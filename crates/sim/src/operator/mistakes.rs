@@ -47,6 +47,8 @@ struct Run {
     is_calm: bool,
     /// How often the applications have moved to a topic that was restored under a new name.
     renames: usize,
+    /// When the operator last finished the recovery from a conflict.
+    recovered_at: Option<env::Instant>,
     expected: ExpectedRecords,
     watch: StoreWatch,
     /// The group's offset in the first partition, unless a disaster may have taken it.
@@ -79,8 +81,16 @@ pub fn run(
 
         let expected = ExpectedRecords::new(&model, kind, retention_ms);
         let watch = StoreWatch::new(&scenario.bucket, &expected);
-        let mut run =
-            Run { scenario, kind, is_calm: options.calm, renames: 0, expected, watch, committed_offset: None };
+        let mut run = Run {
+            scenario,
+            kind,
+            is_calm: options.calm,
+            renames: 0,
+            recovered_at: None,
+            expected,
+            watch,
+            committed_offset: None,
+        };
         tiering::guard(&hosts, &model, Box::pin(run.run(seed, &incidents))).await
     })
 }

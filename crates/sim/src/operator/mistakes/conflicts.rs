@@ -27,7 +27,11 @@ impl Run {
                 .map_err(|why| operator.failure("a conflict does not end", &format!("{place}: {why}")))?;
         }
 
-        let line = format!("ottla topic restore {topic} --as {DISCARDED} --discarded-only --yes");
+        // Without `--since` the copy would have the records of an earlier conflict again.
+        let world = self.scenario.user.world.clone();
+        let elapsed = self.recovered_at.map(|at| world.now().since(at).as_secs() + 1);
+        let since = elapsed.map_or(String::new(), |seconds| format!(" --since=-{seconds}s"));
+        let line = format!("ottla topic restore {topic} --as {DISCARDED} --discarded-only{since} --yes");
         let user = self.scenario.user.another();
         let mut command =
             RestoreCommand { user, line, new_topic: Some(DISCARDED), interruptions: 0, expects_conflict: false };
@@ -39,6 +43,7 @@ impl Run {
         for place in self.places() {
             self.check_both_topics(place).await?;
         }
+        self.recovered_at = Some(world.now());
         self.delete(DISCARDED).await
     }
 
