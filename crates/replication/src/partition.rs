@@ -273,6 +273,7 @@ impl Partition {
                 // An idle partition has not been told the time since its last news.
                 leader.update(brokers.clone(), *now);
                 leader.assign(assignment);
+                self.abandon_unfinished_copy(leader, assignment, *node);
                 leader.advance_high_watermark()
             }
             Role::Follower(follower) if follower.is_truncating => {
@@ -291,6 +292,7 @@ impl Partition {
 
                 leader.configure(*in_sync_min, *lag_max);
                 leader.refresh(brokers.clone(), *now);
+                self.abandon_unfinished_copy(&mut leader, assignment, *node);
                 let high_watermark = leader.high_watermark();
                 tracing::debug!(
                     partition = %self.name, leader_epoch = leader.epoch().0, log_end = epoch_start.0,

@@ -37,6 +37,7 @@ mod bypass_threshold;
 mod checkpoint;
 mod cleaner;
 mod compaction;
+mod copied_compaction;
 mod coverage_counters;
 mod dangling_links;
 pub mod directory_state;

@@ -1,15 +1,14 @@
 //! The removal horizons of a log directory's logs, and the `removal-horizons` file that keeps them. A log's removal
 //! horizon is the offset below which compaction may have removed tombstones or transaction markers, on this replica or
 //! on the one that it was copied from. A replica whose log ends below it cannot learn of those deletions and aborts.
-//! The file also has the [copy epoch](Log::copy_epoch) of each log that is catching up through compacted records, and
-//! marks those that [never have](Log::lacks_values).
+//! The file also has what [`crate::copied_compaction`] knows of each log.
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
 use env::disk::{is_exhausted, read_file, replace_file};
 use env::sync::Mutex;
-use record::{LeaderEpoch, Offset};
+use record::Offset;
 
 use crate::log::{Log, LogState};
 use crate::log_dir_layout::REMOVAL_HORIZONS;
@@ -31,7 +30,7 @@ pub(crate) struct RemovalHorizons(Mutex<FileState>);
 
 #[derive(Default)]
 struct FileState {
-    /// By log id: the horizon, and the version of the file that has it first. See also [`COPY_EPOCH_BIT`].
+    /// By [`Field::key`]: the value, and the version of the file that has it first.
     entries: BTreeMap<u64, (Offset, u64)>,
     version: u64,
     /// `None` while there is no intact file.
@@ -40,11 +39,25 @@ struct FileState {
     has_write_failed: bool,
 }
 
+/// What a line of the file says about its log. Earlier builds take all but the horizon for that of a deleted log.
+#[derive(Clone, Copy)]
+pub(crate) enum Field {
+    Horizon = 0,
+    LacksValues = 1,
+    CopyEpoch = 2,
+    CopiedEnd = 3,
+}
+
 const FILE_BYTES_MAX: u64 = 64 << 20;
-/// The entry whose log id has this bit holds that log's copy epoch. Earlier builds take it for the horizon of a deleted log.
-const COPY_EPOCH_BIT: u64 = 1 << 63;
-/// The entry whose log id has this bit says that the log lacks values.
-const LACKS_VALUES_BIT: u64 = 1 << 62;
+
+impl Field {
+    pub(crate) const OF_COPIES: [Self; 3] = [Self::LacksValues, Self::CopyEpoch, Self::CopiedEnd];
+
+    /// The field takes the two highest bits of the log id.
+    fn key(self, log_id: u64) -> u64 {
+        log_id | (self as u64) << 62
+    }
+}
 
 impl Log {
     pub fn removal_horizon(&self) -> RemovalHorizon {
@@ -62,12 +75,7 @@ impl Log {
 
     /// Returns whether the file durably has at least this horizon for the log, and has it written if not.
     pub(crate) fn store_removal_horizon(&self, end: Offset) -> bool {
-        let mut file = self.shared.horizons.0.lock();
-        let version = match file.entries.get(&self.log_id()).copied().unwrap_or_default() {
-            (stored, version) if stored >= end => version,
-            _ => file.set(self.log_id(), end),
-        };
-        self.shared.ensure_horizons_written(&mut file, version)
+        self.raise_field(Field::Horizon, end)
     }
 
     /// Whether a copy or a download has not reached the removal horizon that the log has inherited for it.
@@ -75,33 +83,23 @@ impl Log {
         self.removal_horizon().end > self.ends().log_end
     }
 
-    /// The leader epoch since which this log has copied compacted records without catching up. It may lack values, and
-    /// also the records that have superseded them.
-    pub fn copy_epoch(&self) -> Option<LeaderEpoch> {
-        let file = self.shared.horizons.0.lock();
-        let (epoch, _) = file.entries.get(&(self.log_id() | COPY_EPOCH_BIT))?;
-        i32::try_from(epoch.0).ok().map(LeaderEpoch)
+    pub(crate) fn field(&self, field: Field) -> Option<Offset> {
+        self.shared.horizons.0.lock().entries.get(&field.key(self.log_id())).map(|(value, _)| *value)
     }
 
-    /// Gives the log this copy epoch unless it has one, and returns whether that is durable. The caller must ask again
-    /// until it is, and only then append compacted records.
-    pub fn begin_copy_epoch(&self, epoch: LeaderEpoch) -> bool {
-        self.store_once(COPY_EPOCH_BIT, Offset(epoch.0.max(0).into()))
+    /// Returns whether the file durably has at least this value, and has it written if not. A missing line stands for 0.
+    pub(crate) fn raise_field(&self, field: Field, value: Offset) -> bool {
+        let (mut file, key) = (self.shared.horizons.0.lock(), field.key(self.log_id()));
+        let version = match file.entries.get(&key).copied().unwrap_or_default() {
+            (stored, version) if stored >= value => version,
+            _ => file.set(key, value),
+        };
+        self.shared.ensure_horizons_written(&mut file, version)
     }
 
-    /// Whether this log, or one that it was copied from, was elected before it had caught up. An older replica may then
-    /// have the last values of keys that are missing below the removal horizon.
-    pub fn lacks_values(&self) -> bool {
-        self.shared.horizons.0.lock().entries.contains_key(&(self.log_id() | LACKS_VALUES_BIT))
-    }
-
-    /// Marks the log as one that [lacks values](Self::lacks_values), and returns whether that is durable.
-    pub fn note_lacking_values(&self) -> bool {
-        self.store_once(LACKS_VALUES_BIT, Offset::ZERO)
-    }
-
-    fn store_once(&self, bit: u64, value: Offset) -> bool {
-        let (mut file, key) = (self.shared.horizons.0.lock(), self.log_id() | bit);
+    /// Returns whether the file durably has any value, and has this one written if there is none.
+    pub(crate) fn set_field_once(&self, field: Field, value: Offset) -> bool {
+        let (mut file, key) = (self.shared.horizons.0.lock(), field.key(self.log_id()));
         let version = match file.entries.get(&key) {
             Some((_, version)) => *version,
             None => file.set(key, value),
@@ -109,10 +107,10 @@ impl Log {
         self.shared.ensure_horizons_written(&mut file, version)
     }
 
-    /// Notes that the log has durably caught up or was emptied. After a crash it may have its copy epoch again.
-    pub fn end_copy_epoch(&self) {
+    /// The removal becomes durable no earlier than the changes before it.
+    pub(crate) fn remove_field(&self, field: Field) {
         let mut file = self.shared.horizons.0.lock();
-        if file.entries.remove(&(self.log_id() | COPY_EPOCH_BIT)).is_some() {
+        if file.entries.remove(&field.key(self.log_id())).is_some() {
             file.version += 1;
             self.shared.queue_horizons_write(&mut file);
         }
@@ -135,16 +133,16 @@ impl RemovalHorizons {
     /// Leaves a deleted log out of the next version of the file.
     pub fn forget(&self, log_id: u64) {
         let mut file = self.0.lock();
-        for bit in [0, COPY_EPOCH_BIT, LACKS_VALUES_BIT] {
-            file.entries.remove(&(log_id | bit));
+        for field in Field::OF_COPIES.into_iter().chain([Field::Horizon]) {
+            file.entries.remove(&field.key(log_id));
         }
     }
 }
 
 impl FileState {
-    fn set(&mut self, log_id: u64, end: Offset) -> u64 {
+    fn set(&mut self, key: u64, value: Offset) -> u64 {
         self.version += 1;
-        self.entries.insert(log_id, (end, self.version));
+        self.entries.insert(key, (value, self.version));
         self.version
     }
 }
@@ -172,7 +170,7 @@ impl LogDirContext {
                 file.entries.insert(log.log_id(), (end, 0));
             }
 
-            for key in [COPY_EPOCH_BIT, LACKS_VALUES_BIT].map(|bit| log.log_id() | bit) {
+            for key in Field::OF_COPIES.map(|field| field.key(log.log_id())) {
                 file.entries.extend(stored.iter().filter_map(|all| Some((key, (*all.get(&key)?, 0)))));
             }
         }

@@ -99,6 +99,21 @@ fn a_copy_in_another_directory_inherits_the_horizon_durably() {
     assert_eq!(after_power_loss(&test).log("copy").removal_horizon().end, Offset(9));
 }
 
+#[test]
+fn an_abandoned_copy_skips_an_offset_below_its_horizon_durably() {
+    let test = Harness::new(quick());
+    let log = with_tombstone_and_marker(&test);
+    let (end, epoch) = (log.ends().log_end, record::LeaderEpoch(40));
+    log.begin_copy_epoch(record::LeaderEpoch(0));
+    log.abandon_copy(epoch).unwrap();
+    test.run();
+
+    let restarted = after_power_loss(&test);
+    let log = restarted.log("t");
+    assert_eq!([log.ends().log_end, log.removal_horizon().end, log.copied_end()], [end.next(); 3]);
+    assert_eq!((log.copy_epoch(), log.lacks_values_since(), log.epoch_at(end)), (None, Some(epoch), Some(epoch)));
+}
+
 struct Copying(AtomicBool);
 
 impl LogListener for Copying {

@@ -150,15 +150,12 @@ impl Cluster {
         assert_eq!(self.keeps_and_reports_old_log(), (true, false));
     }
 
-    /// Cuts the power of broker 4 while it copies a log whose first value has been compacted away. Broker 3 has been stopped
-    /// with that value and without the newer one, either beyond the end of that copy or before it.
-    async fn interrupt_compacted_copy(&mut self, is_ahead: bool) {
-        self.create(&[2, 3, 4]).await;
-        self.set(OF_TOPIC, TOPIC, "min.insync.replicas", "1").await;
-        self.stop(4).await;
+    /// Writes a value, 300 other keys and newer values, so that broker 2 removes the first. Broker 3 is stopped once it has the
+    /// first value and this many of those keys.
+    async fn supersede_value_of_broker_3(&mut self, keys_on_3: i64) {
         self.put(BatchBuilder::default(), "superseded", Some(1));
         for key in 0..300 {
-            if key == if is_ahead { 0 } else { 299 } {
+            if key == keys_on_3 {
                 self.world.sleep(seconds(2.0)).await;
                 self.stop(3).await;
             }
@@ -170,11 +167,47 @@ impl Cluster {
             self.world.sleep(seconds(0.5)).await;
         }
 
+        // No throttle holds back a follower that was caught up within `replica.lag.time.max.ms`.
+        self.world.sleep(seconds(30.0)).await;
+    }
+
+    /// Cuts the power of broker 4 while it copies a log whose first value has been compacted away, and returns its log end.
+    async fn interrupt_compacted_copy(&mut self, keys_on_3: i64) -> Offset {
+        self.create(&[2, 3, 4]).await;
+        self.set(OF_TOPIC, TOPIC, "min.insync.replicas", "1").await;
+        self.stop(4).await;
+        self.supersede_value_of_broker_3(keys_on_3).await;
+
         self.throttle_leaders("20000").await;
         self.start([4]).await.unwrap();
         self.until(|cluster| cluster.replica_on(4).log().ends().durable_end > Offset(1)).await;
+        self.world.sleep(seconds(1.0)).await;
         assert!(!self.live_keys(4).contains("superseded"));
+
+        let end = self.replica_on(4).log().ends().durable_end;
         self.cut_power(4).await;
+        end
+    }
+
+    /// Kills the leader, and has this stopped broker elected uncleanly.
+    async fn replace_leader_with(&mut self, broker: i32) {
+        let leader = self.partition().leader.expect("it has a leader");
+        self.kill(leader.0).await;
+        self.throttle_leaders("100000000").await;
+        self.set(OF_TOPIC, TOPIC, "unclean.leader.election.enable", "true").await;
+        self.start([broker]).await.unwrap();
+        self.until(|cluster| cluster.partition().leader == Some(record::BrokerId(broker))).await;
+        self.world.sleep(seconds(2.0)).await;
+    }
+
+    /// Starts this broker, and checks that it has the leader's keys from the moment at which it joins the ISR.
+    async fn rejoin_with_keys_of(&mut self, broker: i32, leader: i32) {
+        self.start([broker]).await.unwrap();
+        self.until(|cluster| cluster.partition().isr.len() == 2).await;
+        for _ in 0..2 {
+            assert_eq!(self.live_keys(broker), self.live_keys(leader));
+            self.world.sleep(seconds(60.0)).await;
+        }
     }
 
     /// Starts broker 3, checks its log once it is in the ISR, and waits until it has deleted the old one.
@@ -254,53 +287,88 @@ fn an_outdated_log_stays_and_is_reported_if_the_leader_is_lost_during_the_copy()
     });
 }
 
+/// The number of keys with which broker 3 ends exactly where the interrupted copy does.
+fn keys_of_interrupted_copy() -> i64 {
+    with_nodes(4, &COMPACTED, |mut cluster| async move { cluster.interrupt_compacted_copy(0).await.0 - 1 })
+}
+
 #[test]
 fn an_unfinished_copy_gets_the_older_values_that_an_unclean_election_brings_back() {
-    for is_ahead in [false, true] {
+    for (keys_on_3, is_copy_ahead) in [(299, false), (0, true)] {
         with_nodes(4, &COMPACTED, move |mut cluster| async move {
-            cluster.interrupt_compacted_copy(is_ahead).await;
-            if is_ahead {
+            cluster.interrupt_compacted_copy(keys_on_3).await;
+            if is_copy_ahead {
                 sim_cluster::expect_errors(&["set aside"]);
             }
-            cluster.kill(2).await;
-            cluster.throttle_leaders("100000000").await;
-            cluster.set(OF_TOPIC, TOPIC, "unclean.leader.election.enable", "true").await;
-            cluster.start([3]).await.unwrap();
-            cluster.until(|cluster| cluster.partition().leader == Some(record::BrokerId(3))).await;
-            cluster.start([4]).await.unwrap();
-            cluster.until(|cluster| cluster.partition().isr.len() == 2).await;
-            cluster.world.sleep(seconds(15.0)).await;
+            cluster.replace_leader_with(3).await;
+            cluster.rejoin_with_keys_of(4, 3).await;
 
             assert!(cluster.live_keys(3).contains("superseded"));
-            assert_eq!(cluster.live_keys(4), cluster.live_keys(3));
             assert_eq!(cluster.replica_on(4).log().copy_epoch(), None);
-            assert_eq!(cluster.replica_on(4).directory().set_aside_count() > 0, is_ahead);
+            assert_eq!(cluster.replica_on(4).directory().set_aside_count() > 0, is_copy_ahead);
         });
     }
 }
 
 #[test]
 fn a_replica_with_values_that_an_elected_copy_lacks_is_set_aside_and_copied_again() {
-    with_nodes(4, &COMPACTED, |mut cluster| async move {
-        cluster.interrupt_compacted_copy(true).await;
+    let same = keys_of_interrupted_copy();
+    for (keys_on_3, restarts) in [(0, true), (same, false), (same, true), (same + 1, false)] {
+        with_nodes(4, &COMPACTED, move |mut cluster| async move {
+            assert_eq!(cluster.interrupt_compacted_copy(keys_on_3).await, Offset(same + 1));
+            sim_cluster::expect_errors(&["set aside"]);
+            cluster.replace_leader_with(4).await;
+            if restarts {
+                cluster.restart_with(4, None).await;
+                cluster.until(|cluster| cluster.partition().leader == Some(record::BrokerId(4))).await;
+            }
+            cluster.rejoin_with_keys_of(3, 4).await;
+
+            assert!(!cluster.live_keys(4).contains("superseded"));
+            assert_eq!(cluster.keeps_and_reports_old_log(), (true, true));
+            assert!(cluster.replica_on(3).log().lacks_values_since().is_some());
+            assert_eq!(cluster.replica_on(4).log().ends().log_end, Offset(same + 2), "one offset is skipped");
+        });
+    }
+}
+
+#[test]
+fn an_elected_copy_gets_the_older_values_that_a_second_unclean_election_brings_back() {
+    let same = keys_of_interrupted_copy();
+    with_nodes(4, &COMPACTED, move |mut cluster| async move {
+        cluster.interrupt_compacted_copy(same).await;
         sim_cluster::expect_errors(&["set aside"]);
-        cluster.kill(2).await;
-        cluster.throttle_leaders("100000000").await;
-        cluster.set(OF_TOPIC, TOPIC, "unclean.leader.election.enable", "true").await;
-        cluster.start([4]).await.unwrap();
-        cluster.until(|cluster| cluster.partition().leader == Some(record::BrokerId(4))).await;
-        cluster.world.sleep(seconds(2.0)).await;
+        cluster.replace_leader_with(4).await;
+        cluster.replace_leader_with(3).await;
+        cluster.rejoin_with_keys_of(4, 3).await;
 
-        cluster.restart_with(4, None).await;
-        cluster.until(|cluster| cluster.partition().leader == Some(record::BrokerId(4))).await;
+        assert!(cluster.live_keys(4).contains("superseded"));
+        assert_eq!(cluster.replica_on(4).log().lacks_values_since(), None);
+    });
+}
+
+#[test]
+fn a_repair_takes_gaps_only_once_the_replica_has_the_records_that_caused_them() {
+    with_nodes(3, &COMPACTED, |mut cluster| async move {
+        sim_cluster::fault_errors::CORRUPTION.expect();
+        cluster.create(&[2, 3]).await;
+        cluster.set(OF_TOPIC, TOPIC, "min.insync.replicas", "1").await;
+        cluster.supersede_value_of_broker_3(0).await;
+        cluster.set(OF_TOPIC, TOPIC, "min.compaction.lag.ms", "3600000").await;
+        cluster.throttle_leaders("20000").await;
         cluster.start([3]).await.unwrap();
-        cluster.until(|cluster| cluster.partition().isr.len() == 2).await;
-        cluster.world.sleep(seconds(60.0)).await;
+        cluster.world.sleep(seconds(5.0)).await;
 
-        assert!(!cluster.live_keys(4).contains("superseded"));
-        assert_eq!(cluster.live_keys(3), cluster.live_keys(4));
-        assert_eq!(cluster.keeps_and_reports_old_log(), (true, true));
-        assert!(cluster.replica_on(3).log().lacks_values());
+        damaged_replicas::damage(&cluster, 3, 0..1);
+        cluster.world.sleep(seconds(60.0)).await;
+        let log = cluster.replica_on(3).log();
+        assert!(log.ends().log_end < Offset(300));
+        assert!(log.is_faulty_at(Offset(0)), "the key is lost without a trace if this replica is elected");
+
+        cluster.throttle_leaders("100000000").await;
+        cluster.until(|cluster| cluster.partition().isr.len() == 2).await;
+        assert_eq!(cluster.live_keys(3), cluster.live_keys(2));
+        assert_eq!(log.copied_end(), Offset(341));
     });
 }
 

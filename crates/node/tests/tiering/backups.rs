@@ -82,8 +82,52 @@ fn an_unfinished_copy_of_compacted_batches_gives_way_to_the_backup_without_an_al
         assert!(cluster.elects_uncleanly().await);
         cluster.sleep(30.0).await;
         assert_eq!(cluster.offsets(3), [0, 0, 2000]);
-        assert!(!cluster.log(3, TOPIC).lacks_values());
+        assert_eq!(cluster.log(3, TOPIC).lacks_values_since(), None);
         assert!(cluster.running[&3].broker().replicas.directories().online().all(|it| it.set_aside_count() == 0));
+    });
+}
+
+#[test]
+fn an_unfinished_copy_is_reported_if_it_has_records_that_the_backup_has_replaced_with_others() {
+    with_bucket(4, KEYS, |mut cluster| async move {
+        let configs = "cleanup.policy=compact min.cleanable.dirty.ratio=0 min.insync.replicas=1";
+        cluster.create(TOPIC, &[2, 3, 4], configs).await;
+        put(&cluster, "first", Some(b"value")).await;
+        cluster.until_it_is(1, BucketCluster::tiered_end).await;
+        cluster.stop(3).await;
+        cluster.stop(4).await;
+        cluster.store.set_down(true);
+        for key in 0..300 {
+            put(&cluster, "superseded", Some(b"value")).await;
+            put(&cluster, &key.to_string(), Some(&[0; 30_000])).await;
+        }
+        cluster.until_it_is(true, |it| it.log(2, TOPIC).compacted_end() >= Offset(590)).await;
+
+        cluster.configure("leader.replication.throttled.rate=20000").await;
+        cluster.configure("leader.replication.throttled.replicas=*").await;
+        cluster.sleep(40.0).await;
+        cluster.start([4]).await.unwrap();
+        cluster.until_it_is(true, |it| it.offsets(4)[2] > 1).await;
+        cluster.stop(4).await;
+        cluster.kill(2).await;
+        cluster.store.set_down(false);
+        cluster.sleep(30.0).await;
+
+        cluster.start([3]).await.unwrap();
+        assert!(cluster.elects_uncleanly().await);
+        for key in 0..600 {
+            put(&cluster, &format!("other {key}"), Some(b"value")).await;
+        }
+        cluster.until_it_is(601, BucketCluster::tiered_end).await;
+        cluster.kill(3).await;
+
+        sim_cluster::expect_errors(&["set aside"]);
+        cluster.sleep(20.0).await;
+        cluster.start([4]).await.unwrap();
+        assert!(cluster.elects_uncleanly().await);
+        cluster.sleep(30.0).await;
+        assert_eq!(cluster.offsets(4), [0, 0, 601]);
+        assert!(cluster.running[&4].broker().replicas.directories().online().any(|it| it.set_aside_count() > 0));
     });
 }
 

@@ -119,9 +119,11 @@ pub(crate) async fn compare(tier: &Tier, replica: &Partition, head: &Head) -> Re
     let fit = head.fit(&facts, local, stored);
     let may_be_in_backup = head.purpose == Purpose::Backup && fit == Fit::Shorter;
     // The batches of a copy are compacted, so only its leader epochs can be compared.
+    let is_copy_of_same_history =
+        log.copy_epoch().is_some() && !head.precedes_claim() && head.epochs.epoch_for(last) == log.epoch_at(last);
     let is_contained = ends.log_start == ends.log_end
         || stored.is_some()
-        || may_be_in_backup && (log.copy_epoch().is_some() || has_same_batch(tier, replica, head, last).await?);
+        || may_be_in_backup && (is_copy_of_same_history || has_same_batch(tier, replica, head, last).await?);
     Ok(Comparison {
         fit,
         is_contained,

@@ -6,15 +6,13 @@ use env::collections::ColdSort;
 use protocol::TaggedField;
 use protocol::fetch_response::PartitionDataView;
 use protocol::private_fields::{DAMAGED_REMOVAL_HORIZON, IS_AWAITED, PLACEHOLDER, REMOVAL_HORIZON};
-use record::Offset;
+use record::{LeaderEpoch, Offset};
 use storage::RemovalHorizon;
 
 use crate::partition::{LeaderHorizon, Placeholder};
 
 /// The first version of Fetch with tagged fields.
 const VERSION_MIN: i16 = 12;
-/// The bit in the count of removals by which a leader says that it lacks values. Earlier builds only compare that count.
-const LACKS_VALUES: u64 = 1 << 63;
 
 /// `IS_AWAITED` has one byte, 1 or 0.
 pub fn write(is_awaited: Option<bool>, horizon: Option<&LeaderHorizon>, version: i16) -> Vec<TaggedField> {
@@ -40,8 +38,11 @@ pub fn write_placeholder(placeholder: Placeholder, version: i16) -> Vec<TaggedFi
 }
 
 /// The field has the offset, the count of removals, and the start and the end of each faulty range, with 8 bytes each.
-fn horizon_field(LeaderHorizon { horizon, lacks_values, faulty_ranges }: &LeaderHorizon) -> TaggedField {
-    let removals = horizon.removals | if *lacks_values { LACKS_VALUES } else { 0 };
+/// The upper half of the count has the leader epoch since which the log lacks values, or 0. Earlier builds only compare
+/// that count with its last value.
+fn horizon_field(LeaderHorizon { horizon, lacks_values_since, faulty_ranges }: &LeaderHorizon) -> TaggedField {
+    let since = lacks_values_since.map_or(0, |epoch| epoch.0.max(0) as u64);
+    let removals = since << 32 | u64::from(horizon.removals as u32);
     let bounds = faulty_ranges.iter().flatten().flat_map(|range| [range.start, range.end]);
     let mut value = [horizon.end.0.to_be_bytes(), removals.to_be_bytes()].concat();
     value.extend(bounds.flat_map(|offset| offset.0.to_be_bytes()));
@@ -67,8 +68,8 @@ pub(crate) fn read_horizon(data: &PartitionDataView<'_>) -> Option<LeaderHorizon
     let ranges = bounds.as_chunks::<2>().0.iter().map(|[start, end]| offset(start)..offset(end));
     let removals = u64::from_be_bytes(*removals);
     Some(LeaderHorizon {
-        horizon: RemovalHorizon { end: offset(end), removals: removals & !LACKS_VALUES },
-        lacks_values: removals & LACKS_VALUES != 0,
+        horizon: RemovalHorizon { end: offset(end), removals: u64::from(removals as u32) },
+        lacks_values_since: Some(LeaderEpoch((removals >> 32) as i32)).filter(|epoch| epoch.0 > 0),
         faulty_ranges: (field.tag == DAMAGED_REMOVAL_HORIZON).then(|| ranges.collect()),
     })
 }

@@ -36,7 +36,7 @@ impl Fetcher {
     pub(super) fn check_horizon(
         &self,
         Asked { partition, position }: &Asked,
-        LeaderHorizon { horizon, lacks_values, faulty_ranges }: &LeaderHorizon,
+        LeaderHorizon { horizon, lacks_values_since, faulty_ranges }: &LeaderHorizon,
         leader_start: Offset,
         high_watermark: Offset,
     ) -> Result<(), Obstacle> {
@@ -53,7 +53,8 @@ impl Fetcher {
         };
         if is_current {
             // This replica may lead one day, and must then know what its log lacks.
-            let is_durable = log.inherit_removal_horizon(horizon.end) & (!lacks_values || log.note_lacking_values());
+            let is_durable = log.inherit_removal_horizon(horizon.end)
+                & lacks_values_since.is_none_or(|epoch| log.note_lacking_values(epoch));
             return is_durable.then_some(()).ok_or(Obstacle::Wait("the file removal-horizons is being written"));
         }
         if standing.is_in_isr {
@@ -69,10 +70,7 @@ impl Fetcher {
             ));
         }
 
-        // A replica that is being added may have its earlier log back, which is no mere copy.
-        let is_new_copy = standing.is_adding && partition.is_new_copy.load(Ordering::Relaxed);
-        let is_unfinished_copy = is_new_copy || log.is_unfinished_copy();
-        if *lacks_values && !is_unfinished_copy && partition.predates_lossy_election() {
+        if lacks_values_since.is_some_and(|epoch| partition.predates(epoch)) && !log.is_unfinished_copy() {
             tracing::warn!(
                 partition = %partition.name(), log_end = position.from.0,
                 "this replica is set aside and copied again, since it may have keys that an unclean election has lost"
@@ -80,6 +78,9 @@ impl Fetcher {
             return Err(Obstacle::Outdated(Repair::SetAside));
         }
 
+        // A replica that is being added may have its earlier log back, which is no mere copy.
+        let is_new_copy = standing.is_adding && partition.is_new_copy.load(Ordering::Relaxed);
+        let is_unfinished_copy = is_new_copy || log.is_unfinished_copy();
         let is_full = partition.directory().refuses_produce();
         let now = self.common.env.clock.now();
         let is_confirmed = || {

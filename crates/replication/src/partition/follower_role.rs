@@ -266,12 +266,11 @@ impl Partition {
                 // The log cannot be truncated at this offset, which never happens in an ordinary failover. It is emptied
                 // and refetched. The start of the partition must not rise to the local start by that.
                 Ok(Err(TruncateError::ResetRequired)) => {
-                    self.was_in_isr.store(false, std::sync::atomic::Ordering::Relaxed);
-                    log.reset_and_set_aside(to.min(log.ends().tiered_start)).await
+                    self.set_log_aside(&log, to.min(log.ends().tiered_start)).await
                 }
-                cut => cut,
+                cut => cut.unwrap_or(Err(TruncateError::Offline)),
             };
-            self.end_truncation(cut.unwrap_or(Err(TruncateError::Offline)))
+            self.end_truncation(cut)
         }
     }
 
@@ -379,15 +378,21 @@ impl Partition {
     pub(crate) async fn restart_copy(&self, asked: &FetchPosition, sets_aside: bool) -> Result<(), FollowerError> {
         if sets_aside {
             let log = self.begin_truncation(asked)?;
-            self.was_in_isr.store(false, std::sync::atomic::Ordering::Relaxed);
-            let reset = log.reset_and_set_aside(asked.log_start);
-            self.end_truncation(reset.await.unwrap_or(Err(TruncateError::Offline)))?;
-        } else {
-            self.empty_for_copy(asked, asked.log_start, false).await?;
+            return self.end_truncation(self.set_log_aside(&log, asked.log_start).await);
         }
 
-        self.log().end_copy_epoch();
+        // The caller keeps this replica from fetching, so no new copy has begun.
+        self.empty_for_copy(asked, asked.log_start, false).await?;
+        self.log().forget_copied_compaction();
         Ok(())
+    }
+
+    /// Empties a log whose truncation has begun, and reports its records.
+    async fn set_log_aside(&self, log: &Log, start: Offset) -> Result<Offset, TruncateError> {
+        self.was_in_isr.store(false, std::sync::atomic::Ordering::Relaxed);
+        let end = log.reset_and_set_aside(start).await.unwrap_or(Err(TruncateError::Offline))?;
+        log.forget_copied_compaction();
+        Ok(end)
     }
 
     /// Empties the log of a leaderless partition for the download of its backup. With `sets_aside` the old log is reported.

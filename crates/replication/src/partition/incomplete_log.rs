@@ -11,8 +11,8 @@ use super::{Partition, ReplicaEnds};
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct LeaderHorizon {
     pub horizon: RemovalHorizon,
-    /// See [`Log::lacks_values`].
-    pub lacks_values: bool,
+    /// See [`Log::lacks_values_since`].
+    pub lacks_values_since: Option<LeaderEpoch>,
     /// The leader's faulty ranges below the fetch offset, of which the follower may have the only intact copy. `None` if
     /// the leader has no faulty range at all.
     pub faulty_ranges: Option<Vec<Range<Offset>>>,
@@ -45,7 +45,7 @@ impl Partition {
 
         let all = log.faulty_ranges();
         let faulty_ranges = (!all.is_empty()).then(|| ranges_below(&all, from));
-        Some(LeaderHorizon { horizon, lacks_values: log.lacks_values(), faulty_ranges })
+        Some(LeaderHorizon { horizon, lacks_values_since: log.lacks_values_since(), faulty_ranges })
     }
 
     /// The placeholder for a follower whose Fetch in this leader epoch has met a faulty range.

@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use record::{BrokerId, LeaderEpoch, Offset};
 use storage::{AppendError, Log};
 
-use super::{FetchPosition, FollowerError, Partition};
+use super::{FetchPosition, FollowerError, Partition, Role};
+use crate::leader::Leader;
 
 pub(super) struct Elections {
     /// The last leader epoch whose election may have lost records: see [`metadata::Partition::lossy_epoch`].
@@ -37,26 +38,60 @@ impl Partition {
         self.elections.lossy_epoch.store(assignment.lossy_epoch.0, Ordering::Release);
 
         let log = self.log();
-        if assignment.leader == Some(node) && log.copy_epoch().is_some_and(|epoch| epoch < assignment.lossy_epoch) {
-            // This copy can never be finished. An older replica has values that it lacks, and so must be copied again.
-            log.note_lacking_values();
-            log.inherit_removal_horizon(log.ends().log_end);
-        }
-        if is_electable && assignment.leader.is_some() {
+        if is_elected_unfinished(&log, assignment, node) {
+            // It may have none, and a new leader's removal horizon no longer shows that it is unfinished.
+            log.begin_copy_epoch(LeaderEpoch(0));
+        } else if is_electable && assignment.leader.is_some() {
             log.end_copy_epoch();
         }
     }
 
-    /// Whether all records of this log are from before an election that may have lost records.
-    pub(crate) fn predates_lossy_election(&self) -> bool {
-        last_record_epoch(&self.log()).is_some_and(|last| last.0 < self.elections.lossy_epoch.load(Ordering::Acquire))
+    /// Has the older replicas copied again if this leader is a copy that can never be finished, since they have values that
+    /// it lacks. The caller has the lock of the role. An attempt that fails is repeated at the next change of the partition.
+    pub(super) fn abandon_unfinished_copy(
+        &self,
+        leader: &mut Leader,
+        assignment: &metadata::Partition,
+        node: BrokerId,
+    ) {
+        let log = self.log();
+        if !is_elected_unfinished(&log, assignment, node) || self.is_paused() {
+            return;
+        }
+
+        let error = log.abandon_copy(assignment.leader_epoch).err().map(tracing::field::display);
+        leader.require_for_isr(log.ends().log_end);
+        tracing::warn!(
+            partition = %self.name, error,
+            "this replica was elected before it had caught up with a compacted log, so keys whose last records are lost \
+             also lack their older values"
+        );
+    }
+
+    /// Whether this log has records, and all of them are from before this leader epoch.
+    pub(crate) fn predates(&self, epoch: LeaderEpoch) -> bool {
+        last_record_epoch(&self.log()).is_some_and(|last| last < epoch)
     }
 
     /// Whether this log was catching up through compacted records before an election that may have lost records, or
     /// before the metadata went back.
     pub(crate) fn has_interrupted_copy(&self, leader_epoch: LeaderEpoch) -> bool {
         let lossless = LeaderEpoch(self.elections.lossy_epoch.load(Ordering::Acquire))..=leader_epoch;
-        !self.is_electable() && self.log().copy_epoch().is_some_and(|epoch| !lossless.contains(&epoch))
+        let log = self.log();
+        let is_interrupted = log.copy_epoch().is_some_and(|epoch| !lossless.contains(&epoch))
+            || has_lost_skipped_offset(&log) && self.predates(*lossless.start());
+        is_interrupted && !self.is_electable()
+    }
+
+    /// Whether this replica has the records that any other can have used in its compaction, which has reached at least
+    /// `compacted_end`. Those are committed.
+    pub(crate) fn has_superseding_records(&self, compacted_end: Offset) -> bool {
+        let leader_high_watermark = match &*self.role.lock() {
+            Role::Follower(follower) => follower.leader_high_watermark,
+            Role::Leader(_) => return true,
+        };
+        let log_end = self.log().ends().log_end;
+        self.is_electable() || leader_high_watermark.is_some_and(|end| end.max(compacted_end) <= log_end)
     }
 
     /// Whether this replica is in the ISR or the ELR, so that it must keep its log. An unclean election clears both.
@@ -122,11 +157,25 @@ impl Partition {
     }
 }
 
+/// Whether this node leads alone, with a log that was catching up through compacted records.
+fn is_elected_unfinished(log: &Log, assignment: &metadata::Partition, node: BrokerId) -> bool {
+    assignment.leader == Some(node)
+        && assignment.isr.len() == 1
+        && (log.copy_epoch().is_some_and(|epoch| epoch < assignment.lossy_epoch) || has_lost_skipped_offset(log))
+        && last_record_epoch(log).is_some()
+}
+
+/// A crash may lose the empty batch of [`Log::abandon_copy`], and keep the removal horizon above it.
+fn has_lost_skipped_offset(log: &Log) -> bool {
+    log.lacks_values_since().is_some() && log.is_unfinished_copy()
+}
+
 /// Whether the log may lack values below `end` that records from `end` on have superseded in the log that it was copied from:
 /// its leader's, or its own in another log directory. A copy has such records in its active segment too. They are committed,
-/// so the high watermark usually protects them. After a crash it is too low, which a missing offset above it shows.
+/// so the high watermark usually protects them. After a crash it is too low. The log's copied end then shows that, or a missing
+/// offset above the high watermark if an earlier release has made the copy.
 pub(super) async fn has_copied_compaction(log: &Arc<Log>, end: Offset) -> bool {
-    if end < log.removal_horizon().end {
+    if end < log.removal_horizon().end.max(log.copied_end()) {
         return true;
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use env::spawn::run_blocking;
 use env::{Env, Instant};
-use record::{BrokerId, Offset};
+use record::{BrokerId, LeaderEpoch, Offset};
 use storage::{
     CheckedChunk, DamagedSegment, InPlaceWrite, KeyScan, OutcomeConflict, RecoverableBatches, RepairError,
     SegmentRepair, Ticket, TransactionInDoubt,
@@ -31,6 +31,8 @@ pub(super) struct Attempt<'a> {
     pub with_deleted_keys: BTreeSet<BrokerId>,
     /// The batches that this attempt has had to take back, and does not take again.
     pub conflicts: Vec<OutcomeConflict>,
+    /// The partition's leader epoch when the segment was begun.
+    pub leader_epoch: LeaderEpoch,
 }
 
 #[derive(Clone, Copy, Eq, PartialEq)]
@@ -339,6 +341,7 @@ impl Attempt<'_> {
         let (may_be_foreign, differs_from_summary) =
             self.blocking(move || (segment.may_be_foreign(), segment.differs_from_summary())).await?;
         let mut recoverable = None;
+        self.leader_epoch = self.partition.leader_epoch();
         while let Some(remaining) = repair.as_ref().map(SegmentRepair::remaining).filter(|it| !it.is_empty()) {
             let began = self.env.clock.now();
             let own_end = if may_be_foreign || differs_from_summary {
@@ -397,7 +400,24 @@ impl Attempt<'_> {
             }
             repair.as_mut().ok_or(STOPPING)?.conclude(check);
         }
+        self.check_gaps(&chunk)?;
         self.step(repair, move |repair| repair.add(&chunk)).await
+    }
+
+    /// A replica that took gaps without the records that have caused them would lose their keys, if an unclean election
+    /// kept it from fetching those records.
+    fn check_gaps(&self, chunk: &CheckedChunk) -> Result<(), RepairError> {
+        if !chunk.has_gaps() || !self.segment.log().may_be_compacted() {
+            Ok(())
+        } else if !self.partition.has_superseding_records(chunk.compacted_end()) {
+            Err(RepairError::Postponed(
+                "the other copy is compacted, so this replica must first catch up with its leader",
+            ))
+        } else if self.partition.leader_epoch() != self.leader_epoch {
+            Err(RepairError::Postponed("the leader has changed"))
+        } else {
+            Ok(())
+        }
     }
 
     /// Copies the beginning of these offsets from a source, since the segment's file may be another replica's. If no source
@@ -410,7 +430,10 @@ impl Attempt<'_> {
     ) -> Result<Option<Offset>, RepairError> {
         match self.find(offsets).await {
             Ok(chunk) if chunk.is_given_up() => Ok(Some(chunk.end())),
-            Ok(chunk) => self.step(repair, move |repair| repair.add(&chunk)).await.map(|()| None),
+            Ok(chunk) => {
+                self.check_gaps(&chunk)?;
+                self.step(repair, move |repair| repair.add(&chunk)).await.map(|()| None)
+            }
             Err(missing) if awaits_sources => self.await_source(&missing).map(|()| Some(missing.offsets.end)),
             Err(missing) => Ok(Some(missing.offsets.end)),
         }

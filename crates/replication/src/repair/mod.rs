@@ -80,6 +80,7 @@ async fn take_turn(env: &Env, replicas: &Replicas, partition: &Partition, source
             key_scans,
             with_deleted_keys,
             conflicts,
+            leader_epoch: partition.leader_epoch(),
         };
         let outcome = attempt.run().await;
         repairs.record(&attempt.segment, attempt.status);

@@ -16,6 +16,7 @@ use planted_bugs::planted;
 use record::Offset;
 use tokio::sync::oneshot::error::TryRecvError;
 
+pub(crate) use self::log_selection::avoids_empty_batches;
 pub(crate) use self::uncleanable_logs::CleanerFailure;
 use crate::compaction::{CleanedSegment, CleanerProgress, CleanerRun, CompactionError, TransactionFindings};
 use crate::log::{AppendGate, Log};

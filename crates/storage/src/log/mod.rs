@@ -224,18 +224,13 @@ impl Log {
         self.limit_removal_horizon(&mut state);
     }
 
-    /// Copies the producer state, the removal horizon and the copy epoch of `source` before this fully caught-up future log
+    /// Copies the producer state and the lines in `removal-horizons` of `source` before this fully caught-up future log
     /// replaces it. Batches removed by compaction or DeleteRecords were never copied, but producers may still retry them.
     /// [`Self::has_durable_producers`] reports when the state is durable.
     pub fn inherit_producers_of(&self, source: &Log) {
         let mut producers = source.state().producers.clone();
         producers.high_watermark_moved(self.high_watermark_learned());
-        if let Some(epoch) = source.copy_epoch() {
-            self.begin_copy_epoch(epoch);
-        }
-        if source.lacks_values() {
-            self.note_lacking_values();
-        }
+        self.inherit_copied_compaction(source);
 
         let horizon = source.removal_horizon();
         let mut state = self.state();
@@ -248,12 +243,12 @@ impl Log {
         }
     }
 
-    /// Whether this log's whole producer state, its removal horizon and its copy epoch would survive a restart.
+    /// Whether this log's whole producer state and its lines in `removal-horizons` would survive a restart. It has those
+    /// lines written if not.
     pub fn has_durable_producers(&self) -> bool {
         let end = self.removal_horizon().end;
         (end == Offset::ZERO || self.store_removal_horizon(end))
-            && (!self.lacks_values() || self.note_lacking_values())
-            && self.copy_epoch().is_none_or(|epoch| self.begin_copy_epoch(epoch))
+            && self.store_copied_compaction()
             && !self.state().compaction.checkpointed.lacks_producers()
     }
 

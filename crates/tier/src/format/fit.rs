@@ -152,7 +152,7 @@ impl Head {
     }
 
     /// Whether the last upload was before the bucket was last claimed or restored.
-    fn precedes_claim(&self) -> bool {
+    pub fn precedes_claim(&self) -> bool {
         self.entries.last().is_some_and(|entry| entry.id.claim.generation < self.claim.generation)
     }
 }

@@ -119,6 +119,29 @@ fn a_copy_of_a_compacted_log_is_emptied_if_a_truncated_record_may_have_supersede
     }
 }
 
+/// The high watermark has fallen to an offset above the last gap, so the log itself shows no sign of its source's compaction.
+#[test]
+fn a_finished_copy_is_emptied_if_it_is_truncated_below_the_offset_at_which_it_caught_up() {
+    for (caught_up_at, log_end) in [(20, 20), (30, 0)] {
+        simulate(move |world| async move {
+            let partition = follower(&world);
+            let log = partition.log();
+            log.configure(LogConfig { compacts: true, ..LogConfig::default() });
+            log.begin_copy_epoch(EPOCH);
+            for (base, count) in [(0, 5), (8, 2), (10, 10), (20, 10)] {
+                if take(&partition, &batch(base, count)).await == Offset(caught_up_at) {
+                    log.end_copy_epoch();
+                }
+            }
+            log.learn_high_watermark(Offset(10));
+
+            let asked = partition.position(EPOCH).expect("it follows");
+            partition.truncate_to_leader(&asked, EPOCH, Offset(20)).await.expect("it follows in this epoch");
+            assert_eq!((log.ends().log_end, partition.directory().set_aside_count()), (Offset(log_end), 1));
+        });
+    }
+}
+
 /// The uncommitted tail begins in a closed segment, so only the ELR shows that no compaction has used it.
 #[test]
 fn a_compacted_log_is_not_emptied_on_a_suspicion_while_it_may_be_elected() {

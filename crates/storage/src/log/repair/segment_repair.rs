@@ -19,6 +19,7 @@ use crate::Ticket;
 use crate::leader_epochs::LeaderEpochs;
 use crate::log::{CleanerPause, ReadError};
 use crate::range_set::unite;
+use crate::removal_horizons::Field;
 use crate::segment::{BatchPosition, FileKind, FilePosition, Segment, SegmentSummary, UnlistedFiles, fault_of};
 
 pub struct SegmentRepair {
@@ -176,6 +177,12 @@ impl SegmentRepair {
         }
         if !checked.has_all_tombstones() {
             self.removed_end = Some(chunk.removal_horizon.min(chunk.offsets.end));
+        }
+
+        // The replacement waits until this is durable.
+        let log = &self.damaged.log;
+        if checked.has_gaps() && log.may_be_compacted() {
+            log.raise_field(Field::CopiedEnd, log.ends().log_end);
         }
 
         self.write(&chunk.batches, chunk.offsets.end, Origin::OtherCopy)?;

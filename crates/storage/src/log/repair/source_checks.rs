@@ -52,6 +52,16 @@ impl CheckedChunk {
         self.compact_up_to.is_some()
     }
 
+    /// Whether compaction may have removed records of the chunk, in favour of later ones.
+    pub fn has_gaps(&self) -> bool {
+        !self.is_given_up() && self.chunk.last_gap_end() > self.chunk.offsets.start
+    }
+
+    /// The other copy is compacted at least up to here.
+    pub fn compacted_end(&self) -> Offset {
+        self.chunk.compacted_end
+    }
+
     pub fn has_all_tombstones(&self) -> bool {
         self.chunk.removal_horizon <= self.chunk.offsets.start
     }
