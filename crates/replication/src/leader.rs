@@ -28,8 +28,8 @@ pub struct Leader {
     epoch: LeaderEpoch,
     /// The log end offset at the start of this leader epoch.
     epoch_start: Offset,
-    /// A follower joins the ISR only from this offset on. It is at least `epoch_start`.
-    join_offset_min: Offset,
+    /// A follower joins the ISR only from this offset on, which is at least `epoch_start`. None does without it.
+    pub(crate) join_offset_min: Option<Offset>,
     /// `min.insync.replicas`
     in_sync_min: usize,
     replicas: Replicas,
@@ -201,7 +201,7 @@ impl Leader {
             node,
             epoch: assignment.leader_epoch,
             epoch_start,
-            join_offset_min: epoch_start,
+            join_offset_min: Some(epoch_start),
             in_sync_min: 1,
             replicas: Replicas::new(),
             replication_factor: 0,
@@ -423,11 +423,6 @@ impl Leader {
         self.advance_high_watermark()
     }
 
-    /// Keeps followers out of the ISR until they have reached this offset.
-    pub fn require_for_isr(&mut self, offset: Offset) {
-        self.join_offset_min = self.join_offset_min.max(offset);
-    }
-
     /// Returns the next ISR change to propose, if one is due and none is pending. The high watermark waits for the
     /// proposed ISR from now on, unless the controller rejects it. The changes that are due take turns then, since a
     /// damaged follower may be refused for as long as it keeps an intact one from joining.
@@ -438,12 +433,12 @@ impl Leader {
         let joins = |follower: &&Follower| {
             let has_reached = |offset| follower.safe_end.is_some_and(|end| end >= offset);
             let (offset_min, broker_epoch) = (self.join_offset_min, follower.broker_epoch);
-            planted!(JoinBeforeEpochStart => let offset_min = self.high_watermark);
+            planted!(JoinBeforeEpochStart => let offset_min = Some(self.high_watermark));
             planted!(JoinWithStaleBrokerEpoch => let broker_epoch = -1);
             !self.isr.contains(&follower.id)
                 && Some(follower.fetched_at) > follower.left_isr_at
                 && has_reached(self.high_watermark)
-                && has_reached(offset_min)
+                && offset_min.is_some_and(has_reached)
                 && self.is_caught_up(follower)
                 && self.brokers.is_eligible(follower.id, broker_epoch)
                 && !self.is_kept_out(follower)

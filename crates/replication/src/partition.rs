@@ -273,7 +273,6 @@ impl Partition {
                 // An idle partition has not been told the time since its last news.
                 leader.update(brokers.clone(), *now);
                 leader.assign(assignment);
-                self.abandon_unfinished_copy(leader, assignment, *node);
                 leader.advance_high_watermark()
             }
             Role::Follower(follower) if follower.is_truncating => {
@@ -283,6 +282,8 @@ impl Partition {
             _ => {
                 let log = self.log();
                 let epoch_start = log.ends().log_end;
+                let is_unfinished_copy = truncation_safety::is_elected_unfinished(&log, assignment, *node);
+
                 // The epoch enters the leader epoch cache before any append, so that followers can find its start
                 // offset (KIP-101).
                 log.assign_epoch(assignment.leader_epoch, epoch_start);
@@ -292,7 +293,10 @@ impl Partition {
 
                 leader.configure(*in_sync_min, *lag_max);
                 leader.refresh(brokers.clone(), *now);
-                self.abandon_unfinished_copy(&mut leader, assignment, *node);
+                if is_unfinished_copy {
+                    self.begin_to_abandon_copy(&mut leader);
+                }
+
                 let high_watermark = leader.high_watermark();
                 tracing::debug!(
                     partition = %self.name, leader_epoch = leader.epoch().0, log_end = epoch_start.0,

@@ -116,14 +116,18 @@ impl Log {
         }
     }
 
-    /// Lowers the horizon to the log end offset, since a leader is about to use the offsets from there on for new
-    /// records.
-    pub(crate) fn limit_removal_horizon(&self, state: &mut LogState) {
-        let log_end = state.ends().log_end;
-        if state.compaction.horizon.end > log_end {
-            state.compaction.horizon.end = log_end;
+    /// Like [`Self::inherit_removal_horizon`] for an empty log, whose earlier horizon was that of other records.
+    pub fn replace_removal_horizon(&self, end: Offset) -> bool {
+        self.limit_removal_horizon(&mut self.state(), end);
+        self.inherit_removal_horizon(end)
+    }
+
+    /// Lowers the horizon to `end`, since the offsets from there on are about to be used for other records.
+    pub(crate) fn limit_removal_horizon(&self, state: &mut LogState, end: Offset) {
+        if state.compaction.horizon.end > end {
+            state.compaction.horizon.end = end;
             let mut file = self.shared.horizons.0.lock();
-            file.set(self.log_id(), log_end);
+            file.set(self.log_id(), end);
             self.shared.queue_horizons_write(&mut file);
         }
     }

@@ -347,6 +347,27 @@ fn an_elected_copy_gets_the_older_values_that_a_second_unclean_election_brings_b
     });
 }
 
+/// The old leader has removed a tombstone above the end of the elected copy, so its own horizon was the higher one.
+#[test]
+fn a_replica_that_has_copied_an_elected_copy_raises_no_alarm_when_it_leads_alone() {
+    with_nodes(4, &COMPACTED, |mut cluster| async move {
+        cluster.interrupt_compacted_copy(0).await;
+        let horizon = cluster.replica_on(2).log().ends().log_end;
+        cluster.replica_on(2).log().inherit_removal_horizon(horizon);
+        cluster.world.sleep(seconds(1.0)).await;
+        sim_cluster::expect_errors(&["set aside"]);
+        cluster.replace_leader_with(4).await;
+        cluster.rejoin_with_keys_of(2, 4).await;
+        let end = cluster.replica_on(4).log().ends().log_end;
+
+        cluster.stop(4).await;
+        cluster.until(|cluster| cluster.partition().leader == Some(record::BrokerId(2))).await;
+        cluster.rejoin_with_keys_of(4, 2).await;
+        assert_eq!(cluster.replica_on(4).log().ends().log_end, end);
+        assert_eq!(cluster.replica_on(4).directory().set_aside_count(), 0);
+    });
+}
+
 #[test]
 fn a_repair_takes_gaps_only_once_the_replica_has_the_records_that_caused_them() {
     with_nodes(3, &COMPACTED, |mut cluster| async move {

@@ -1,6 +1,9 @@
 //! Tests the backup of compacted topics.
 use env::{Disk, OpenOptions};
+use metadata::Resource;
 use protocol::Records;
+use protocol::offset_commit_request::{OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use protocol::offset_fetch_request::OffsetFetchRequest;
 use record::{BatchBuilder, Batches, Offset, Timestamp};
 
 use super::fixture::*;
@@ -128,6 +131,44 @@ fn an_unfinished_copy_is_reported_if_it_has_records_that_the_backup_has_replaced
         cluster.sleep(30.0).await;
         assert_eq!(cluster.offsets(4), [0, 0, 601]);
         assert!(cluster.running[&4].broker().replicas.directories().online().any(|it| it.set_aside_count() > 0));
+    });
+}
+
+#[test]
+fn an_unfinished_copy_of_the_offsets_of_groups_gives_way_to_the_backup() {
+    const OFFSETS: &str = "__consumer_offsets";
+    with_bucket(3, KEYS, |mut cluster| async move {
+        let configs = "cleanup.policy=compact min.cleanable.dirty.ratio=0 min.insync.replicas=1";
+        cluster.create(OFFSETS, &[2, 3], configs).await;
+        cluster.create(TOPIC, &[1], "retention.ms=-1").await;
+        cluster.stop(3).await;
+
+        let coordinator = cluster.coordinator(GROUP, 0).await;
+        for (group, committed_offset) in (0..100).flat_map(|group| [(group, 1), (group, 2)]) {
+            let committed_metadata = Some("x".repeat(4000));
+            let partition = OffsetCommitRequestPartition { committed_offset, committed_metadata, ..Default::default() };
+            let topic =
+                OffsetCommitRequestTopic { name: TOPIC.to_owned(), partitions: vec![partition], ..Default::default() };
+            let request =
+                OffsetCommitRequest { group_id: group.to_string(), topics: vec![topic], ..Default::default() };
+            assert_eq!(cluster.ask(coordinator, &request, 7).await.topics[0].partitions[0].error_code, 0);
+        }
+        cluster.sleep(60.0).await;
+        let end = cluster.log(2, OFFSETS).ends().log_end;
+        assert_eq!(cluster.head(OFFSETS).tiered_end, end);
+
+        cluster.configure("leader.replication.throttled.rate=4000").await;
+        cluster.set(Resource::TOPIC_TYPE, OFFSETS, "leader.replication.throttled.replicas", "*").await;
+        cluster.start([3]).await.unwrap();
+        cluster.until_it_is(true, |it| it.log(3, OFFSETS).ends().log_end > Offset::ZERO).await;
+        cluster.kill(2).await;
+        assert!(cluster.log(3, OFFSETS).ends().log_end < end);
+
+        cluster.set(Resource::TOPIC_TYPE, OFFSETS, "unclean.leader.election.enable", "true").await;
+        cluster.sleep(60.0).await;
+        let request = OffsetFetchRequest { group_id: "99".to_owned(), topics: None, ..Default::default() };
+        let topics = cluster.ask(3, &request, 7).await.topics;
+        assert_eq!(Vec::from_iter(topics.iter().map(|topic| topic.partitions[0].committed_offset)), [2]);
     });
 }
 

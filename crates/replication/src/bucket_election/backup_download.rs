@@ -98,11 +98,12 @@ pub(super) async fn download(
     if position.from > Offset::ZERO || start > Offset::ZERO {
         begin_reset(replica, position)?;
         replica.empty_for_download(position, start, sets_aside).await.map_err(failed)?;
+        replica.log().forget_copied_compaction();
         replica.with_election(|election| election.consultation.is_resetting = false);
     }
 
     // A backup does not say which tombstones and markers its log had removed.
-    while !(replica.log().inherit_removal_horizon(head.tiered_end) & replica.log().begin_copy_epoch(epoch)) {
+    while !(replica.log().replace_removal_horizon(head.tiered_end) & replica.log().begin_copy_epoch(epoch)) {
         replica.position(epoch).ok_or(TierError::Changed)?;
         clock.sleep_until(clock.now() + SYNC_POLL_INTERVAL).await;
     }

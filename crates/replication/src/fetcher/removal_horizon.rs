@@ -53,8 +53,11 @@ impl Fetcher {
         };
         if is_current {
             // This replica may lead one day, and must then know what its log lacks.
-            let is_durable = log.inherit_removal_horizon(horizon.end)
-                & lacks_values_since.is_none_or(|epoch| log.note_lacking_values(epoch));
+            let has_horizon = match is_empty {
+                true => log.replace_removal_horizon(horizon.end),
+                false => log.inherit_removal_horizon(horizon.end),
+            };
+            let is_durable = has_horizon & lacks_values_since.is_none_or(|epoch| log.note_lacking_values(epoch));
             return is_durable.then_some(()).ok_or(Obstacle::Wait("the file removal-horizons is being written"));
         }
         if standing.is_in_isr {

@@ -86,9 +86,19 @@ impl Partition {
 
     /// Returns the next ISR change to propose to the controller.
     pub(crate) fn next_isr_change(&self) -> Option<IsrChange> {
-        match &mut *self.role.lock() {
+        let mut role = self.role.lock();
+        match &mut *role {
             // A copy of such a log looks intact. In the ISR it would take over, and the loss would pass unnoticed.
             Role::Leader(leader) if leader.isr().len() == 1 && self.log().has_unknown_end() => None,
+            Role::Leader(leader) if leader.join_offset_min.is_none() => {
+                self.try_to_abandon_copy(leader);
+                let has_appended = leader.join_offset_min.is_some();
+                drop(role);
+                if has_appended {
+                    self.watch.appended();
+                }
+                None
+            }
             Role::Leader(leader) => leader.next_isr_change(),
             Role::Follower(_) => None,
         }

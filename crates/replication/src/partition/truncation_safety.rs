@@ -46,26 +46,24 @@ impl Partition {
         }
     }
 
-    /// Has the older replicas copied again if this leader is a copy that can never be finished, since they have values that
-    /// it lacks. The caller has the lock of the role. An attempt that fails is repeated at the next change of the partition.
-    pub(super) fn abandon_unfinished_copy(
-        &self,
-        leader: &mut Leader,
-        assignment: &metadata::Partition,
-        node: BrokerId,
-    ) {
-        let log = self.log();
-        if !is_elected_unfinished(&log, assignment, node) || self.is_paused() {
-            return;
-        }
-
-        let error = log.abandon_copy(assignment.leader_epoch).err().map(tracing::field::display);
-        leader.require_for_isr(log.ends().log_end);
+    /// Has the older replicas copied again, since this leader is a copy that can never be finished, and lacks values that
+    /// they have. The caller has the lock of the role.
+    pub(super) fn begin_to_abandon_copy(&self, leader: &mut Leader) {
         tracing::warn!(
-            partition = %self.name, error,
+            partition = %self.name,
             "this replica was elected before it had caught up with a compacted log, so keys whose last records are lost \
              also lack their older values"
         );
+        leader.join_offset_min = None;
+        self.try_to_abandon_copy(leader);
+    }
+
+    /// No follower joins the ISR until this has succeeded. It fails while the log takes no appends.
+    pub(super) fn try_to_abandon_copy(&self, leader: &mut Leader) {
+        let log = self.log();
+        if !self.is_paused() && log.abandon_copy(leader.epoch()).is_ok() {
+            leader.join_offset_min = Some(log.ends().log_end);
+        }
     }
 
     /// Whether this log has records, and all of them are from before this leader epoch.
@@ -158,7 +156,7 @@ impl Partition {
 }
 
 /// Whether this node leads alone, with a log that was catching up through compacted records.
-fn is_elected_unfinished(log: &Log, assignment: &metadata::Partition, node: BrokerId) -> bool {
+pub(super) fn is_elected_unfinished(log: &Log, assignment: &metadata::Partition, node: BrokerId) -> bool {
     assignment.leader == Some(node)
         && assignment.isr.len() == 1
         && (log.copy_epoch().is_some_and(|epoch| epoch < assignment.lossy_epoch) || has_lost_skipped_offset(log))

@@ -341,7 +341,7 @@ impl Attempt<'_> {
         let (may_be_foreign, differs_from_summary) =
             self.blocking(move || (segment.may_be_foreign(), segment.differs_from_summary())).await?;
         let mut recoverable = None;
-        self.leader_epoch = self.partition.leader_epoch();
+        (self.leader_epoch, self.sources.backup_end) = (self.partition.leader_epoch(), Offset::ZERO);
         while let Some(remaining) = repair.as_ref().map(SegmentRepair::remaining).filter(|it| !it.is_empty()) {
             let began = self.env.clock.now();
             let own_end = if may_be_foreign || differs_from_summary {
@@ -409,7 +409,7 @@ impl Attempt<'_> {
     fn check_gaps(&self, chunk: &CheckedChunk) -> Result<(), RepairError> {
         if !chunk.has_gaps() || !self.segment.log().may_be_compacted() {
             Ok(())
-        } else if !self.partition.has_superseding_records(chunk.compacted_end()) {
+        } else if !self.partition.has_superseding_records(chunk.compacted_end().max(self.sources.backup_end)) {
             Err(RepairError::Postponed(
                 "the other copy is compacted, so this replica must first catch up with its leader",
             ))

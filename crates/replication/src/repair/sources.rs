@@ -23,6 +23,8 @@ pub(super) struct Sources {
     /// Until when a source that has failed is not asked, and why. It would hold up each segment again.
     backoffs: BTreeMap<Source, (Instant, String)>,
     needs_common_record: bool,
+    /// The end of the backup that was last read. Its records may have superseded any that its chunks lack.
+    pub backup_end: Offset,
 }
 
 /// What a repair looks for.
@@ -64,6 +66,7 @@ impl Sources {
             connections: PeerConnections::new("repair"),
             backoffs: BTreeMap::new(),
             needs_common_record: false,
+            backup_end: Offset::ZERO,
         }
     }
 
@@ -92,7 +95,8 @@ impl Sources {
                 }
                 (Source::Broker(id) | Source::Strays(id), _) => self.ask_broker(id, wanted).await,
                 (Source::Bucket, Some(tier)) => {
-                    let mut read = read_bucket(tier, wanted.partition.tier_key(), &wanted.offsets).await;
+                    let mut read =
+                        read_bucket(tier, wanted.partition.tier_key(), &wanted.offsets, &mut self.backup_end).await;
                     let has_owned = wanted.replicas.image().operations.has_owned_bucket();
                     if has_owned && matches!(read, Ok(Response::Lacking { .. })) {
                         read = tier.require_owner_object().await.and(read);
@@ -216,8 +220,15 @@ async fn read_unrecorded_tail(Wanted { log, offsets, .. }: &Wanted<'_>) -> Resul
     }
 }
 
-async fn read_bucket(tier: &Tier, key: PartitionKey, offsets: &Range<Offset>) -> Result<Response, TierError> {
+async fn read_bucket(
+    tier: &Tier,
+    key: PartitionKey,
+    offsets: &Range<Offset>,
+    backup_end: &mut Offset,
+) -> Result<Response, TierError> {
     let Some(head) = tier.heads.load(key).await? else { return Ok(LACKS_ALL) };
+    *backup_end = if head.purpose == Purpose::Backup { head.tiered_end } else { Offset::ZERO };
+
     let Some(entry) = tier.entries_within(key, &head, offsets.clone(), 1).await?.pop() else { return Ok(LACKS_ALL) };
     if entry.start() > offsets.start {
         return Ok(Response::Lacking { end: entry.start() });

@@ -221,7 +221,8 @@ impl Log {
         let mut state = self.state();
         state.epochs.assign(epoch, start);
         state.producer_charge.lead_from(start);
-        self.limit_removal_horizon(&mut state);
+        let log_end = state.ends().log_end;
+        self.limit_removal_horizon(&mut state, log_end);
     }
 
     /// Copies the producer state and the lines in `removal-horizons` of `source` before this fully caught-up future log
