@@ -252,8 +252,9 @@ impl RecordRestore<'_> {
         waiter.until_done(None, console, || self.progress(selection, name.is_some())).await?;
 
         let Some(name) = name else {
-            Box::pin(self.compare_with_plan(topic, planned, console)).await;
+            let compared = Box::pin(self.compare_with_plan(topic, planned, console)).await;
             operation::start(session, &self.end(), env).await?;
+            compared?;
 
             // A discard has the time at which its head was written, which may be long after the mistake.
             console.say(&format!(
@@ -280,23 +281,34 @@ impl RecordRestore<'_> {
 
         waiter.advice = format!("the restore goes on in the cluster; `ottla topic describe {name}` shows the leaders");
         waiter.until_done(None, console, || deleted_topics::restore_progress(session, name)).await?;
-        Box::pin(self.compare_with_plan(name, planned, console)).await;
+        Box::pin(self.compare_with_plan(name, planned, console)).await?;
         console.say(&format!("restored {name}"));
         Ok(())
     }
 
     /// The leaders choose the discards again when the restore begins, and some may have expired or been lost by then.
-    async fn compare_with_plan(&self, restored: &str, planned: &Discards, console: &mut Console) {
-        match planned.first_missing(self.session, restored).await {
-            Ok(None) => {}
-            Ok(Some((index, offsets))) => console.warn_once(format!(
-                "Less has returned than planned: {restored}-{index} lacks the offsets {} to {}. `ottla topic restore` lists what \
-                 the bucket still has.",
-                offsets.start,
-                offsets.end - 1
-            )),
-            Err(error) => console.warn_once(format!("The result cannot be compared with the plan: {error}")),
+    async fn compare_with_plan(
+        &self,
+        restored: &str,
+        planned: &Discards,
+        console: &mut Console,
+    ) -> Result<(), Failure> {
+        let missing = planned.missing(self.session, restored).await.unwrap_or_else(|error| {
+            console.warn_once(format!("The result cannot be compared with the plan: {error}"));
+            Vec::new()
+        });
+        if missing.is_empty() {
+            return Ok(());
         }
+
+        let partitions = counted(missing.len() as u64, "partition");
+        let named = missing.iter().take(GAPS_MAX);
+        let named = named.map(|(index, gap)| format!("{} to {} of partition {index}", gap.start, gap.end - 1));
+        let what = format!(
+            "the restore has ended, but {restored} lacks planned offsets in {partitions}: {}",
+            Vec::from_iter(named).join(", ")
+        );
+        Err(Failure::unfinished(what).remedy("`ottla topic restore` lists what the bucket still has"))
     }
 
     /// Compaction runs from the change of the configs until the restore begins, so it may still have ruled that out.

@@ -120,14 +120,14 @@ impl Discards {
         Some(self.partitions.iter().filter_map(|it| it.unlisted_since_ms).fold(first_ms, i64::min))
     }
 
-    /// The first partition of the restored topic that starts above this plan, with the offsets that it lacks.
-    pub async fn first_missing(&self, session: &Session, topic: &str) -> Result<Option<(i32, Range<i64>)>, Error> {
+    /// The partitions of the restored topic that start above this plan, with the offsets that they lack.
+    pub async fn missing(&self, session: &Session, topic: &str) -> Result<Vec<(i32, Range<i64>)>, Error> {
         let planned = Vec::from_iter(self.partitions.iter().filter(|it| !it.restored.is_empty()));
         let names = Vec::from_iter(planned.iter().map(|it| TopicPartition::new(topic, it.partition)));
         let starts = offset_lookup::at(session, &names, offset_lookup::EARLIEST).await?;
 
-        let mut missing = planned.iter().zip(&names).map(|(it, name)| (it.partition, it.restored.start..starts[name]));
-        Ok(missing.find(|(_, offsets)| !offsets.is_empty()))
+        let missing = planned.iter().zip(&names).map(|(it, name)| (it.partition, it.restored.start..starts[name]));
+        Ok(missing.filter(|(_, offsets)| !offsets.is_empty()).collect())
     }
 
     pub fn nothing_to_restore(&self, topic: &str) -> Error {

@@ -1,6 +1,9 @@
 //! Makes mistakes on topics that go on existing, and undoes them. Three brokers run with the default timers.
+use std::sync::mpsc;
+use std::time::Duration;
+
 use serde_json::json;
-use tier::simulated_store::SimulatedStore;
+use tier::simulated_store::{Faults, SimulatedStore};
 
 use super::cluster::{Cluster, User, with_brokers};
 
@@ -546,4 +549,44 @@ fn a_copy_does_not_begin_if_the_brokers_could_not_hold_its_replicas() {
         cluster.expect("topic restore orders --as copy", 1, "needs 2 more replica(s)").await;
         cluster.expect("topic restore orders --cancel", 2, "no restore of orders is under way").await;
     });
+}
+
+/// Returns the store, and the records from before the trim.
+async fn trim_with_short_delay(cluster: &Cluster) -> (SimulatedStore, Vec<String>) {
+    cluster.overrides.borrow_mut().push("ottla.tier.delete.delay.ms=60000".to_owned());
+    let store = start(cluster, TIERED).await;
+    let all = records(cluster, "orders").await;
+    cluster.expect("topic trim orders --to 7", 0, "").await;
+    assert_listed(cluster, "trimmed").await;
+    (store, all)
+}
+
+/// The store is slow, so the records may expire between the plan and the restore.
+#[test]
+fn a_restore_at_the_end_of_the_delay_exits_with_0_only_if_all_records_return() {
+    let (sender, expiry) = mpsc::channel();
+    with_brokers(0, &[], async move |cluster| {
+        trim_with_short_delay(&cluster).await;
+        let began = cluster.world.now();
+        cluster.until("the records expire", async || cluster.json("topic restore").await == json!([])).await;
+        sender.send(cluster.world.now().since(began).as_secs()).unwrap();
+    });
+
+    let (expiry, (sender, codes)) = (expiry.recv().unwrap(), mpsc::channel());
+    for seconds_left in [30, 5, 3, 2, 1, 0] {
+        let sender = sender.clone();
+        with_brokers(0, &[], async move |cluster| {
+            let (store, all) = trim_with_short_delay(&cluster).await;
+            cluster.sleep(expiry - seconds_left - 3).await;
+            store.set_faults(Faults { latency: Duration::from_secs(2), ..Faults::default() });
+            cluster.sleep(3).await;
+
+            let restore = cluster.run("topic restore orders").await;
+            assert_eq!(restore.code == 0, records(&cluster, "orders").await == all, "{}", restore.err);
+            assert_eq!(restore.code == 12, restore.err.contains("lacks planned offsets"), "{}", restore.err);
+            sender.send(restore.code).unwrap();
+        });
+    }
+    let codes = Vec::from_iter(codes.try_iter());
+    assert!(codes.contains(&0) && codes.contains(&12), "{codes:?}");
 }
