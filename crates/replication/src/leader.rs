@@ -310,6 +310,11 @@ impl Leader {
         alive.map(|follower| follower.log_start).fold(log_start, Offset::min)
     }
 
+    /// A follower in the ISR that is not known to have deleted the records below `log_start`.
+    pub(crate) fn in_sync_follower_below(&self, log_start: Offset) -> Option<BrokerId> {
+        self.followers.iter().find(|it| self.isr.contains(&it.id) && it.log_start < log_start).map(|it| it.id)
+    }
+
     /// The replicas that the high watermark waits for, this one included.
     #[cfg(feature = "mutants")]
     pub fn awaited_replicas(&self) -> Vec<BrokerId> {

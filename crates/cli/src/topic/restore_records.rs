@@ -104,6 +104,8 @@ impl RecordRestore<'_> {
 
         if args.name.is_none() && restored.is_backed_up() {
             discards::await_backups(session, topic, planned.partitions.len()).await?;
+        }
+        if args.name.is_none() && (restored.is_backed_up() || planned.inner_gaps().next().is_some()) {
             Box::pin(discards::await_replicas(session, topic)).await?;
             self.check_gaps_again(selection, false).await?;
         }
@@ -188,8 +190,7 @@ impl RecordRestore<'_> {
         }
 
         let offsets: i64 = planned.partitions.iter().map(|it| it.restored.end - it.restored.start).sum();
-        let gaps = planned.partitions.iter().flat_map(|it| it.gaps.iter().filter(|gap| gap.start >= it.restored.start));
-        let offsets = gaps.fold(offsets, |offsets, gap| offsets - (gap.end - gap.start));
+        let offsets = planned.inner_gaps().fold(offsets, |offsets, gap| offsets - (gap.end - gap.start));
         console.print(&format!("{action}: {} return", counted(offsets.max(0) as u64, "offset")))?;
         Table::of(DISCARD_COLUMNS, rows).with_sizes().print(output, console)?;
         restored

@@ -120,6 +120,11 @@ impl Discards {
         Some(self.partitions.iter().filter_map(|it| it.unlisted_since_ms).fold(first_ms, i64::min))
     }
 
+    /// The offsets that will stay missing above the restored starts.
+    pub fn inner_gaps(&self) -> impl Iterator<Item = &Range<i64>> {
+        self.partitions.iter().flat_map(|it| it.gaps.iter().filter(|gap| gap.start >= it.restored.start))
+    }
+
     /// The partitions of the restored topic that start above this plan, with the offsets that they lack.
     pub async fn missing(&self, session: &Session, topic: &str) -> Result<Vec<(i32, Range<i64>)>, Error> {
         let planned = Vec::from_iter(self.partitions.iter().filter(|it| !it.restored.is_empty()));
@@ -316,8 +321,8 @@ pub async fn await_backups(session: &Session, topic: &str, partitions: usize) ->
     }
 }
 
-/// Waits until all replicas of a compacted topic are in the ISR. Its restored records would not show an absent follower
-/// where it has diverged, or which tombstones it has missed.
+/// Waits until all replicas are in the ISR. An absent follower would keep its records in a gap of the restore. The restored
+/// records of a compacted topic would also not show it where it has diverged, or which tombstones it has missed.
 pub async fn await_replicas(session: &Session, topic: &str) -> Result<(), Error> {
     let deadline = session.deadline();
     loop {

@@ -3,7 +3,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use env::{Clock, Instant};
-use record::Offset;
+use record::{BrokerId, Offset};
 
 use super::{Partition, ReadError, Role};
 use crate::purgatory::{DelayedRequest, WaitCondition};
@@ -31,6 +31,14 @@ impl Partition {
                 return Some(low_watermark);
             }
             waiting.until(clock, deadline).await;
+        }
+    }
+
+    /// A follower in the ISR that is not known to have deleted the records below `offset`, if this broker leads.
+    pub(crate) fn in_sync_follower_below(&self, offset: Offset) -> Option<BrokerId> {
+        match &*self.role.lock() {
+            Role::Leader(leader) => leader.in_sync_follower_below(offset),
+            Role::Follower(_) => None,
         }
     }
 

@@ -227,11 +227,8 @@ impl Job {
             found.may_join_histories = is_unknown || Box::pin(plan.may_join_histories(&log)).await?;
         }
 
-        // A follower with a lower start would keep records in the gap that the other replicas lack. Once the restore has begun,
-        // it no longer takes its leader's start.
-        if !found.gaps.is_empty() && self.policy.restore.is_none() {
-            let clock = &*tier.env.clock;
-            Box::pin(self.source.partition.until_deleted(log.start, clock, clock.now() + FOLLOWERS_WAIT_MAX)).await;
+        if !found.gaps.is_empty() && !is_discarded_only && self.policy.restore.is_none() {
+            Box::pin(self.require_start_on_followers(log.start)).await?;
         }
 
         // The store may lack the first objects too.
@@ -239,6 +236,19 @@ impl Job {
             found.gaps.insert(0, first.offsets.start.0..plan.start.0);
         }
         Ok(())
+    }
+
+    /// A follower with a lower start would serve records at offsets that the other replicas skip. Once the restore has begun, it
+    /// no longer takes its leader's start. The command waits for the replicas outside the ISR.
+    async fn require_start_on_followers(&self, start: Offset) -> Result<(), TierError> {
+        let (partition, clock) = (&self.source.partition, &*self.tier.env.clock);
+        partition.until_deleted(start, clock, clock.now() + FOLLOWERS_WAIT_MAX).await;
+
+        let Some(broker) = partition.in_sync_follower_below(start) else { return Ok(()) };
+        Err(TierError::Source(format!(
+            "Broker {broker} may still have the records below offset {start}. Repeat the command once it fetches from the \
+             leader again."
+        )))
     }
 
     async fn summarize(&self, head: &Head, log: &LogFacts) -> Result<Vec<Discarded>, TierError> {

@@ -226,14 +226,7 @@ fn records_whose_offsets_are_assigned_again_stay_in_the_list_and_are_not_served_
 #[test]
 fn a_compacted_topic_returns_around_a_discarded_object_that_is_lost() {
     with_brokers(0, &[], async |cluster| {
-        cluster.overrides.borrow_mut().push("ottla.tier.lag.max.ms=4000".to_owned());
-        let store = start(&cluster, "-c cleanup.policy=compact,delete").await;
-        let earlier = store.keys();
-        write(&cluster).await;
-        cluster.sleep(10).await;
-        let lost =
-            Vec::from_iter(store.keys().into_iter().filter(|key| key.ends_with(".seg") && !earlier.contains(key)));
-        write(&cluster).await;
+        let (store, lost) = start_with_three_uploads(&cluster, "-c cleanup.policy=compact,delete").await;
         cluster.expect("topic trim orders --to end", 0, "").await;
         cluster.sleep(10).await;
         lost.iter().for_each(|key| _ = store.lose(key));
@@ -243,6 +236,66 @@ fn a_compacted_topic_returns_around_a_discarded_object_that_is_lost() {
             .expect("topic restore orders --force -c min.compaction.lag.ms=1d", 0, "The bucket lacks 2 ranges")
             .await;
         assert_eq!(records(&cluster, "orders").await.len(), 80);
+    });
+}
+
+/// Uploads three runs of records, and returns the keys of the objects that have the second.
+async fn start_with_three_uploads(cluster: &Cluster, configs: &str) -> (SimulatedStore, Vec<String>) {
+    cluster.overrides.borrow_mut().push("ottla.tier.lag.max.ms=4000".to_owned());
+    let store = start(cluster, configs).await;
+    let earlier = store.keys();
+
+    write(cluster).await;
+    cluster.sleep(10).await;
+    let second = Vec::from_iter(store.keys().into_iter().filter(|key| key.ends_with(".seg") && !earlier.contains(key)));
+
+    write(cluster).await;
+    cluster.sleep(10).await;
+    (store, second)
+}
+
+/// Restores the first and the third run of records, and checks that no replica has the second.
+async fn restore_around_gap(cluster: &Cluster) {
+    cluster.sleep(20).await;
+    cluster.expect("topic restore orders --force", 0, "The bucket lacks 2 ranges").await;
+
+    let restored = records(cluster, "orders").await;
+    assert_eq!(restored.len(), 80);
+    assert_lasts(cluster, &restored).await;
+}
+
+#[test]
+fn a_follower_in_the_isr_that_has_missed_a_trim_keeps_no_records_in_the_gap_of_a_restore() {
+    for configs in [TIERED, "-c cleanup.policy=compact,delete -c min.compaction.lag.ms=1d"] {
+        with_brokers(0, &[], async move |cluster| {
+            let (store, lost) = start_with_three_uploads(&cluster, configs).await;
+
+            // One of these two brokers leads a partition, and both go on sending heartbeats.
+            let controller = cluster.active_controller().await;
+            let others = Vec::from_iter((1..=3).filter(|id| *id != controller).map(|id| &cluster.hosts[&id]));
+            cluster.world.partition(others[0], others[1]);
+            cluster.expect("topic trim orders --to end --timeout 4s", 5, "").await;
+            lost.iter().for_each(|key| _ = store.lose(key));
+            cluster.expect("topic restore orders --force", 1, "may still have the records below offset 60").await;
+
+            cluster.world.heal();
+            restore_around_gap(&cluster).await;
+        });
+    }
+}
+
+#[test]
+fn a_replica_that_was_down_during_a_trim_keeps_no_records_in_the_gap_of_a_restore() {
+    with_brokers(0, &[], async |cluster| {
+        let (store, lost) = start_with_three_uploads(&cluster, TIERED).await;
+        cluster.stop(3).await;
+        cluster.expect("topic trim orders --to end", 0, "").await;
+        cluster.sleep(10).await;
+        lost.iter().for_each(|key| _ = store.lose(key));
+        cluster.expect("topic restore orders --force", 1, "broker 3 is outside the ISR").await;
+
+        cluster.start([3]).await;
+        restore_around_gap(&cluster).await;
     });
 }
 
@@ -369,7 +422,7 @@ fn a_restore_says_that_less_has_returned_than_its_plan_had() {
             cluster.start([3]).await;
         };
         tokio::join!(
-            cluster.expect("topic restore orders --force", 0, "orders-0 lacks the offsets 0 to"),
+            cluster.expect("topic restore orders --force", 12, "in 2 partitions: 0 to 19 of partition 0"),
             lose_objects
         );
     });
