@@ -158,18 +158,8 @@ impl Restore {
             waiter.until_done(None, console, || deleted_topics::upload_progress(session, &deleted.id)).await?;
         }
 
-        let last_verdict = Mutex::new(None);
-        let start = || async {
-            let verdict = settled(env, || balancing::run(session, &operation)).await?;
-            let waits = is_still_reading(&verdict);
-            *last_verdict.lock() = Some(verdict);
-            Ok(if waits { Progress::waiting(vec![STILL_READING.to_owned()]) } else { Progress::Done })
-        };
-        "the same command goes on with the restore".clone_into(&mut waiter.advice);
-        waiter.until_done(None, console, start).await?;
-
         // The plan was made without the tail.
-        let mut warnings = last_verdict.lock().take().transpose()?.unwrap_or_default().warnings;
+        let mut warnings = start_restore(&operation, &mut waiter, session, env, console).await?;
         warnings.retain(|warning| !plan.warnings.contains(warning));
         warnings.iter().for_each(|warning| console.warn_once(printable(warning)));
 
@@ -178,6 +168,27 @@ impl Restore {
         console.say(&format!("restored {name}"));
         Ok(())
     }
+}
+
+/// Starts the restore of a deleted topic or of a copy once the controller has read its objects, and returns its warnings.
+pub(super) async fn start_restore(
+    operation: &Operation,
+    waiter: &mut Waiter,
+    session: &Session,
+    env: &Env,
+    console: &mut Console,
+) -> Result<Vec<String>, Failure> {
+    let last_verdict = Mutex::new(None);
+    let start = || async {
+        let verdict = settled(env, || balancing::run(session, operation)).await?;
+        let waits = is_still_reading(&verdict);
+        *last_verdict.lock() = Some(verdict);
+        Ok(if waits { Progress::waiting(vec![STILL_READING.to_owned()]) } else { Progress::Done })
+    };
+
+    "the same command goes on with the restore".clone_into(&mut waiter.advice);
+    waiter.until_done(None, console, start).await?;
+    Ok(last_verdict.lock().take().transpose()?.unwrap_or_default().warnings)
 }
 
 /// The controller's read ends with its result or with the store's timeout, so a command may wait for it.

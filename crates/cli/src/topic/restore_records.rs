@@ -9,7 +9,7 @@ use private_api::admin_messages::Operation;
 use private_api::deleted_topics::{Omissions, TopicOperation};
 use serde_json::{Value, json};
 
-use super::restore::Restore;
+use super::restore::{Restore, start_restore};
 use crate::command_error::Failure;
 use crate::operation::{self, Waiter, settled};
 use crate::standard_streams::Console;
@@ -69,6 +69,14 @@ impl RecordRestore<'_> {
         if let Some(name) = &args.name {
             // Without the permission to describe the new topic, the command could not find its copy later.
             discards::of_existing(session, name).await?;
+        }
+
+        if args.since_ms(env.clock.wall_ms()).is_some_and(|since_ms| found.has_change_just_before(since_ms)) {
+            console.warn_once(
+                "Records were discarded just before the time of --since, or are dated too early. They may not return unless \
+                 that time is two minutes earlier."
+                    .to_owned(),
+            );
         }
 
         let (selection, planned) = self.select(found).await?;
@@ -278,7 +286,7 @@ impl RecordRestore<'_> {
         };
         waiter.until_done(None, console, coordinators).await?;
         let restore = deleted_topics::restore_operation(&copy, name, &[], Omissions::default())?;
-        operation::start(session, &restore, env).await?;
+        start_restore(&restore, &mut waiter, session, env, console).await?;
 
         waiter.advice = format!("the restore goes on in the cluster; `ottla topic describe {name}` shows the leaders");
         waiter.until_done(None, console, || deleted_topics::restore_progress(session, name)).await?;

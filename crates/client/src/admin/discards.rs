@@ -21,6 +21,8 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 const PURGES_IN_FLIGHT_MAX: usize = 16;
 /// An observation names so many of the replicas that wait.
 const OBSTACLES_MAX: usize = 3;
+/// A leader dates a discard by the store's clock, which it learns late. This is two default leases.
+const DATING_ERROR_MS_MAX: i64 = 120_000;
 
 #[derive(Default)]
 pub struct Discards {
@@ -125,14 +127,28 @@ impl Discards {
         self.partitions.iter().flat_map(|it| it.gaps.iter().filter(|gap| gap.start >= it.restored.start))
     }
 
-    /// The partitions of the restored topic that start above this plan, with the offsets that they lack.
+    /// The partitions of the restored topic that start above this plan or end below it, with the first offsets that they lack.
     pub async fn missing(&self, session: &Session, topic: &str) -> Result<Vec<(i32, Range<i64>)>, Error> {
         let planned = Vec::from_iter(self.partitions.iter().filter(|it| !it.restored.is_empty()));
         let names = Vec::from_iter(planned.iter().map(|it| TopicPartition::new(topic, it.partition)));
         let starts = offset_lookup::at(session, &names, offset_lookup::EARLIEST).await?;
+        let ends = offset_lookup::at(session, &names, offset_lookup::LATEST).await?;
 
-        let missing = planned.iter().zip(&names).map(|(it, name)| (it.partition, it.restored.start..starts[name]));
-        Ok(missing.filter(|(_, offsets)| !offsets.is_empty()).collect())
+        let mut missing = Vec::new();
+        for (PartitionDiscards { partition, restored, gaps, .. }, name) in planned.into_iter().zip(&names) {
+            // A copy ends before a gap that no records follow.
+            let end = gaps.iter().find(|gap| gap.end == restored.end).map_or(restored.end, |gap| gap.start);
+            let lacked = [restored.start..starts[name], ends[name].max(restored.start)..end];
+            missing.extend(lacked.into_iter().find(|offsets| !offsets.is_empty()).map(|offsets| (*partition, offsets)));
+        }
+        Ok(missing)
+    }
+
+    /// Whether somebody's action is dated shortly before this time, and so may really have followed it.
+    pub fn has_change_just_before(&self, time_ms: i64) -> bool {
+        let shortly_before = time_ms.saturating_sub(DATING_ERROR_MS_MAX)..time_ms;
+        let mut all = self.partitions.iter().flat_map(|partition| &partition.discards);
+        all.any(|it| !it.cause.is_routine() && shortly_before.contains(&it.discarded_ms))
     }
 
     pub fn nothing_to_restore(&self, topic: &str) -> Error {

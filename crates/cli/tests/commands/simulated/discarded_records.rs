@@ -625,21 +625,40 @@ fn a_restore_at_the_end_of_the_delay_exits_with_0_only_if_all_records_return() {
         sender.send(cluster.world.now().since(began).as_secs()).unwrap();
     });
 
-    let (expiry, (sender, codes)) = (expiry.recv().unwrap(), mpsc::channel());
-    for seconds_left in [30, 5, 3, 2, 1, 0] {
-        let sender = sender.clone();
-        with_brokers(0, &[], async move |cluster| {
-            let (store, all) = trim_with_short_delay(&cluster).await;
-            cluster.sleep(expiry - seconds_left - 3).await;
-            store.set_faults(Faults { latency: Duration::from_secs(2), ..Faults::default() });
-            cluster.sleep(3).await;
+    let expiry = expiry.recv().unwrap();
+    for (option, topic) in [("", "orders"), (" --discarded-only --as copy", "copy")] {
+        let (sender, codes) = mpsc::channel();
+        for seconds_left in [30, 8, 5, 3, 1] {
+            let sender = sender.clone();
+            with_brokers(0, &[], async move |cluster| {
+                let (store, all) = trim_with_short_delay(&cluster).await;
+                cluster.sleep(expiry - seconds_left - 3).await;
+                store.set_faults(Faults { latency: Duration::from_secs(2), ..Faults::default() });
+                cluster.sleep(3).await;
 
-            let restore = cluster.run("topic restore orders").await;
-            assert_eq!(restore.code == 0, records(&cluster, "orders").await == all, "{}", restore.err);
-            assert_eq!(restore.code == 12, restore.err.contains("lacks planned offsets"), "{}", restore.err);
-            sender.send(restore.code).unwrap();
-        });
+                let restore = cluster.run(&format!("topic restore orders{option}")).await;
+                if matches!(restore.code, 0 | 12) {
+                    assert_eq!(restore.code == 0, records(&cluster, topic).await == all, "{}", restore.err);
+                }
+                assert_eq!(restore.code == 12, restore.err.contains("lacks planned offsets"), "{}", restore.err);
+                sender.send(restore.code).unwrap();
+            });
+        }
+
+        let codes = Vec::from_iter(codes.try_iter());
+        assert!(codes.contains(&0) && codes.contains(&12), "{topic}: {codes:?}");
     }
-    let codes = Vec::from_iter(codes.try_iter());
-    assert!(codes.contains(&0) && codes.contains(&12), "{codes:?}");
+}
+
+#[test]
+fn a_restore_warns_if_its_time_is_so_close_to_a_trim_that_this_may_be_dated_before_it() {
+    with_brokers(0, &[], async |cluster| {
+        start(&cluster, TIERED).await;
+        cluster.expect("topic trim orders --to 7", 0, "").await;
+        cluster.sleep(60).await;
+
+        cluster.expect("topic restore orders --since=-30s", 3, "unless that time is two minutes earlier").await;
+        let restore = cluster.expect("topic restore orders --since=-150s", 0, "14 offsets return").await;
+        assert!(!restore.err.contains("two minutes"), "{}", restore.err);
+    });
 }
