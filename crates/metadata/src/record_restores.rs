@@ -4,6 +4,7 @@
 use protocol::config_record::ConfigRecord;
 use record::{LeaderEpoch, TopicId};
 
+use crate::restored_topics::RESTORED;
 use crate::{OperationState, PartitionId, Topic, partition_ends};
 
 pub(crate) const RESTORING: &str = "tier.restoring.";
@@ -40,10 +41,15 @@ impl RecordRestore {
 }
 
 impl OperationState {
-    /// The first leader epoch after the partition's last restore in place. It formats no key unless a topic has had one.
+    /// The first leader epoch after the partition's last restore, in place or from a deletion. Both may lower its log start
+    /// offset. It formats no key unless a topic has had one.
     pub fn epoch_after_restore(&self, id: PartitionId) -> Option<LeaderEpoch> {
-        self.with_prefix(RESTORE_EPOCHS).next()?;
-        partition_ends::find(self, RESTORE_EPOCHS, id)?.try_into().ok().map(LeaderEpoch)
+        let in_place =
+            self.with_prefix(RESTORE_EPOCHS).next().and_then(|_| partition_ends::find(self, RESTORE_EPOCHS, id));
+        let in_place = in_place.and_then(|epoch| epoch.try_into().ok()).map(LeaderEpoch);
+
+        let from_deletion = self.with_prefix(RESTORED).next().and_then(|_| self.restored_partition(id));
+        in_place.max(from_deletion.map(|(epoch, _)| epoch))
     }
 
     pub fn record_restore(&self, topic: TopicId) -> Option<RecordRestore> {

@@ -167,6 +167,39 @@ fn a_topic_returns_beside_its_namesake_or_in_its_place_and_each_has_its_own_offs
 }
 
 #[test]
+fn a_broker_that_has_missed_the_restore_does_not_repeat_a_trim_that_the_bucket_had_not_followed() {
+    for configs in [TIERED, "cleanup.policy=compact,delete min.compaction.lag.ms=86400000"] {
+        with_bucket(3, "ottla.tier.lag.max.ms=4000", move |mut cluster| async move {
+            sim_cluster::expect_errors(&["set aside"]);
+            cluster.create(TOPIC, &[2, 3], configs).await;
+            cluster.write(TOPIC, 8).await;
+            cluster.until_it_is(8, BucketCluster::tiered_end).await;
+
+            cluster.store.set_down(true);
+            cluster.sleep(60.0).await;
+            cluster.delete_records(5).await;
+            cluster.until_it_is(5, |it| it.offsets(3)[0]).await;
+            cluster.stop(3).await;
+            let id = delete(&cluster).await;
+            cluster.sleep(250.0).await;
+            cluster.store.set_down(false);
+            cluster.until_owner().await;
+
+            run(&cluster, restore_of(id, TOPIC, true)).await.unwrap();
+            until_in_sync(&cluster, id, 1).await;
+            assert_eq!(cluster.offsets(2)[0], 0);
+            cluster.start([3]).await.unwrap();
+            until_in_sync(&cluster, id, 2).await;
+
+            cluster.stop(2).await;
+            cluster.sleep(30.0).await;
+            assert_eq!(cluster.offsets(3)[0], 0, "{configs}");
+            cluster.assert_reads(3, 0..8).await;
+        });
+    }
+}
+
+#[test]
 fn a_broker_and_coordinator_that_has_missed_the_deletion_and_the_restore_catches_up() {
     const SNAPSHOTS: &str = "metadata.log.max.snapshot.interval.ms=5000 metadata.max.retention.ms=1000";
     for (name, configs, is_killed, keys) in [

@@ -1,6 +1,6 @@
 //! Keeps a log out of the ISR that has taken a trim and missed its restore, such as a disk's snapshot or a stray that is
-//! moved back. As the leader it would pass its log start offset on to all replicas. So its leader responds with
-//! OFFSET_OUT_OF_RANGE, and it is copied again.
+//! moved back. A deleted topic also returns without a trim that the bucket had not followed. As the leader such a log would
+//! pass its log start offset on to all replicas. So its leader responds with OFFSET_OUT_OF_RANGE, and it is copied again.
 use std::sync::atomic::{AtomicI32, Ordering};
 
 use record::{LeaderEpoch, Offset};
