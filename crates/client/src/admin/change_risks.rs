@@ -90,6 +90,8 @@ pub async fn of_configs(
             _ => {}
         }
     }
+
+    let ends_uploads = changes.iter().any(|(_, change)| ends_tiered_uploads(change));
     let mut risks = Vec::new();
     for (key, change) in changes {
         let old = match &change.old {
@@ -105,13 +107,24 @@ pub async fn of_configs(
         }
         if discards
             && resource.kind == ResourceKind::Topic
-            && let Some(way_back) = Box::pin(super::deleted_topics::way_back(session, &resource.name, "them")).await
+            && let Some(way_back) =
+                Box::pin(super::deleted_topics::way_back(session, &resource.name, "them", ends_uploads)).await
         {
             risk = format!("{risk} {way_back}");
         }
         risks.push(risk);
     }
     risks
+}
+
+/// Unlike a backup, a tiered topic gets no last upload.
+fn ends_tiered_uploads(ChangePreview { key, old, new, .. }: &ChangePreview) -> bool {
+    let is_on = |value: &Option<String>| value.as_deref().is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
+    match key.as_str() {
+        "remote.storage.enable" => is_on(old) && !is_on(new),
+        "remote.log.copy.disable" => is_on(new),
+        _ => false,
+    }
 }
 
 /// Whether the change deletes a topic's backup while a partition has no leader, so that it may have the only copy.
@@ -160,7 +173,7 @@ pub fn of_replicas(old: Option<usize>, new: usize) -> Option<String> {
 pub async fn of_deletion(session: &Session, topic: &str) -> Option<String> {
     let session = &impatient(session);
     topic_status::one(session, topic).await.ok()?;
-    let way_back = Box::pin(super::deleted_topics::way_back(session, topic, "the topic")).await;
+    let way_back = Box::pin(super::deleted_topics::way_back(session, topic, "the topic", false)).await;
     match Box::pin(offsets_before(session, &[topic.to_owned()], OffsetSpec::End)).await {
         Ok((_, all)) => of_deleted_offsets(all, way_back),
         Err(_) => {
@@ -175,7 +188,7 @@ pub async fn of_trim(session: &Session, plan: &[delete_records::RecordDeletion])
     let mut counts: BTreeMap<Option<String>, i64> = BTreeMap::new();
     for of_topic in plan.chunk_by(|one, next| one.topic == next.topic) {
         let session = &impatient(session);
-        let mut way_back = Box::pin(super::deleted_topics::way_back(session, &of_topic[0].topic, "them")).await;
+        let mut way_back = Box::pin(super::deleted_topics::way_back(session, &of_topic[0].topic, "them", false)).await;
         if let Some(way_back) = &mut way_back
             && Box::pin(passes_open_transaction(session, of_topic)).await
         {

@@ -131,8 +131,9 @@ pub async fn purge_progress(session: &Session, id: &str) -> Result<Progress, Err
     Ok(left.map_or(Progress::Done, |topic| Progress::waiting(topic.note.into_iter().collect())))
 }
 
-/// Says how a deletion of a topic or of its records, which the sentence calls `what`, can be undone, if it can.
-pub(super) async fn way_back(session: &Session, topic: &str, what: &str) -> Option<String> {
+/// Says how a deletion of a topic or of its records, which the sentence calls `what`, can be undone, if it can. With
+/// `ends_uploads`, the change that deletes them also stops the topic's uploads.
+pub(super) async fn way_back(session: &Session, topic: &str, what: &str, ends_uploads: bool) -> Option<String> {
     let Ok((mut described, _)) = topics::describe(session, &[topic.to_owned()], true).await else {
         return Some("The topic's configs cannot be read, so it is unknown whether that can be undone.".to_owned());
     };
@@ -161,7 +162,7 @@ pub(super) async fn way_back(session: &Session, topic: &str, what: &str) -> Opti
     let command = format!("For {delay}, `ottla topic restore {topic}` brings {what} back");
     Some(match obstacle {
         Some(obstacle) => format!("Only records that are in the bucket already may be restored later. {obstacle}"),
-        None if has("remote.log.copy.disable", "true") => {
+        None if ends_uploads || has("remote.log.copy.disable", "true") => {
             format!("{command}, without the records that only the disks have.")
         }
         None => format!("{command}; the newest records only if the store works now and the disks have room."),

@@ -154,6 +154,24 @@ fn tiering_that_was_switched_off_returns_with_its_history() {
 }
 
 #[test]
+fn a_lower_retention_does_not_promise_the_newest_records_if_the_same_change_ends_the_uploads() {
+    with_brokers(0, &[], async |cluster| {
+        start(&cluster, TIERED).await;
+        for (others, is_promised) in [
+            ("", true),
+            (" remote.storage.enable=false remote.log.delete.on.disable=true", false),
+            (" remote.log.copy.disable=true", false),
+        ] {
+            let line = format!("config set topic orders retention.ms=1000{others} --dry-run");
+            let output = cluster.expect(&line, 0, "brings them back").await;
+            let said = output.out + &output.err;
+            assert_eq!(said.contains("the newest records"), is_promised, "{said}");
+            assert_eq!(said.contains("without the records that only the disks have"), !is_promised, "{said}");
+        }
+    });
+}
+
+#[test]
 fn a_purge_leaves_nothing_to_restore() {
     with_brokers(0, &[], async |cluster| {
         let store = start(&cluster, TIERED).await;
