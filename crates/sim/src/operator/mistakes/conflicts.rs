@@ -33,8 +33,14 @@ impl Run {
         let since = elapsed.map_or(String::new(), |seconds| format!(" --since=-{seconds}s"));
         let line = format!("ottla topic restore {topic} --as {DISCARDED} --discarded-only{since} --yes");
         let user = self.scenario.user.another();
-        let mut command =
-            RestoreCommand { user, line, new_topic: Some(DISCARDED), interruptions: 0, expects_conflict: false };
+        let mut command = RestoreCommand {
+            user,
+            line,
+            new_topic: Some(DISCARDED),
+            interruptions: 0,
+            expects_conflict: false,
+            has_conflict_warning: false,
+        };
         let outcome = command.run().await?;
         if outcome != Outcome::Restored {
             return Err(self.scenario.operator.failure(NOT_RESTORED, &format!("after a conflict: {outcome:?}")));

@@ -15,6 +15,8 @@ pub struct RestoreCommand {
     pub interruptions: u64,
     /// After a claim, a compacted log may be in a conflict that does not end by itself.
     pub expects_conflict: bool,
+    /// Whether the command has warned that it leaves out the records that a conflict has discarded.
+    pub has_conflict_warning: bool,
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -45,7 +47,10 @@ impl RestoreCommand {
                 _ => Duration::from_millis(1 << self.user.chance.in_range(4..13)),
             };
             self.interruptions = self.interruptions.saturating_sub(1);
-            let Err(printed) = self.run_once(limit).await else {
+            let result = self.run_once(limit).await;
+            let (Ok(printed) | Err(printed)) = &result;
+            self.has_conflict_warning |= printed.contains("discarded in a conflict return only");
+            let Err(printed) = result else {
                 return Ok(if self.line.contains("--cancel") { Outcome::NeedsNewName } else { Outcome::Restored });
             };
             output = printed;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use env::Instant;
 use metadata::Image;
 use record::Batches;
-use tier::format::{Head, PartitionKey};
+use tier::format::{DiscardCause, Head, PartitionKey};
 
 use super::expected_records::{ExpectedRecords, RecordId};
 use crate::operator::tiering::bucket_checks::Bucket;
@@ -37,6 +37,8 @@ struct WatchedPartition {
     objects: BTreeMap<String, UploadedObject>,
     /// The highest log start of any replica since it was last taken.
     highest_start: i64,
+    /// The ends of the ranges that any head has discarded in a conflict.
+    conflict_ends: BTreeSet<i64>,
     protected_until: Instant,
 }
 
@@ -66,6 +68,7 @@ impl StoreWatch {
             head: Bytes::new(),
             objects: BTreeMap::new(),
             highest_start: 0,
+            conflict_ends: BTreeSet::new(),
             protected_until: Instant::NEVER,
         };
         *self.partitions() = places.map(watched).into();
@@ -78,6 +81,11 @@ impl StoreWatch {
 
     pub fn take_highest_start(&self, place: PartitionName) -> i64 {
         std::mem::take(&mut self.partitions()[place.1 as usize].highest_start)
+    }
+
+    /// How many conflicts have discarded records of these partitions.
+    pub fn conflict_count(&self) -> usize {
+        self.partitions().iter().map(|partition| partition.conflict_ends.len()).sum()
     }
 
     /// The uploaded objects that the store has.
@@ -111,6 +119,8 @@ impl StoreWatch {
         let discards: Vec<_> =
             head.discards.iter().map(|it| (it.cause, it.offsets.start.0..it.offsets.end.0)).collect();
         tracing::debug!(?head.claim, ?discards, "HEAD of {place}: {}..{}", head.log_start.0, head.tiered_end.0);
+        let conflicts = discards.iter().filter(|(cause, _)| *cause == DiscardCause::Conflict);
+        partition.conflict_ends.extend(conflicts.map(|(_, offsets)| offsets.end));
 
         partition.objects.values_mut().for_each(|object| object.is_live = false);
         for (index, named) in head.entries.iter().chain(head.discarded_entries()).enumerate() {

@@ -28,6 +28,8 @@ struct Recovery {
     /// Whether the topic has lost its logs while it was not uploaded, and so begins again at offset 0.
     has_other_history: bool,
     follows_claim: bool,
+    /// How many conflicts had discarded records before this incident.
+    earlier_conflicts: usize,
 }
 
 impl Run {
@@ -46,6 +48,7 @@ impl Run {
     async fn make_and_undo(&mut self, mistakes: &[Mistake], sequel: Sequel) -> Result<(), Failure> {
         let world = self.scenario.operator.world.clone();
         let is_early = matches!(sequel, Sequel::EarlyRestore | Sequel::Claim);
+        let earlier_conflicts = self.watch.conflict_count();
         if sequel == Sequel::Claim {
             self.lose_ownership().await?;
         }
@@ -73,7 +76,8 @@ impl Run {
         let has_lost_disks = sequel == Sequel::LostDisks;
         let has_other_history = mistakes.contains(&Mistake::SwitchOff) && (is_deleted || has_lost_disks);
         let (is_late, follows_claim) = (sequel == Sequel::LateRestore, sequel == Sequel::Claim);
-        let mut recovery = Recovery { deadline, is_late, ends_min: None, has_other_history, follows_claim };
+        let mut recovery =
+            Recovery { deadline, is_late, ends_min: None, has_other_history, follows_claim, earlier_conflicts };
 
         // A topic that is not uploaded loses its groups' offsets at its deletion, as in Kafka.
         self.committed_offset.take_if(|_| is_deleted && has_other_history);
@@ -211,6 +215,17 @@ impl Run {
             outcome = self.run_disturbed(&mut command, recovery).await?;
         }
 
+        // A conflict ends without `ottla tier resolve` if the log start passes the backup. Then the restore only warns.
+        let has_new_conflict = command.has_conflict_warning && self.watch.conflict_count() > recovery.earlier_conflicts;
+        if outcome == Outcome::Restored && command.expects_conflict && has_new_conflict {
+            match command.new_topic {
+                Some(copy) => self.delete(copy).await?,
+                None if command.is_forced() => self.excuse_tombstones(),
+                None => {}
+            }
+            outcome = Outcome::Conflict;
+        }
+
         self.scenario.operator.note(format!("outcome: {outcome:?}"), "");
         if outcome == Outcome::Conflict {
             self.correct_configs().await?;
@@ -231,9 +246,13 @@ impl Run {
             self.rename();
         }
         if command.is_forced() {
-            self.places().into_iter().for_each(|place| self.expected.excuse_tombstones(place));
+            self.excuse_tombstones();
         }
         Ok(())
+    }
+
+    fn excuse_tombstones(&self) {
+        self.places().into_iter().for_each(|place| self.expected.excuse_tombstones(place));
     }
 
     /// A partition whose leader had not ended its uploads has returned whole, so it has nothing for a topic of discards.
@@ -276,6 +295,7 @@ impl Run {
             new_topic,
             interruptions,
             expects_conflict: recovery.follows_claim && self.kind == Kind::Compacted,
+            has_conflict_warning: false,
         }
     }
 
