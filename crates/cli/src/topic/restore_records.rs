@@ -1,4 +1,6 @@
 //! `ottla topic restore` for a topic that still exists: it brings discarded records back to it, or to a copy of it.
+use std::time::Duration;
+
 use client::Session;
 use client::admin::configs::{self, Change, Resource, ResourceKind};
 use client::admin::discards::{self, Cause, Discards, RestoredConfigs, Selection, TopicDiscards};
@@ -17,6 +19,8 @@ use crate::table_output::{Output, Table, counted, printable, time_span};
 
 /// A warning names so many gaps.
 const GAPS_MAX: usize = 5;
+/// How often a command that waits asks whether its restore is still under way. Brokers learn of a new one much sooner.
+const END_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(super) struct RecordRestore<'a> {
     pub args: &'a Restore,
@@ -56,10 +60,27 @@ impl RecordRestore<'_> {
         }
 
         console.say(&format!("a restore of {topic} is under way, with the options that it began with"));
-        if args.plan.dry_run {
-            Ok(())
-        } else {
-            Box::pin(self.finish(name.as_deref(), *selection, &Discards::default(), console)).await
+        if args.plan.dry_run { Ok(()) } else { Box::pin(self.resume(name.as_deref(), *selection, console)).await }
+    }
+
+    /// Finishes the restore that another command has begun. Of its plan it is known only that it had some discards.
+    async fn resume(&self, name: Option<&str>, selection: Selection, console: &mut Console) -> Result<(), Failure> {
+        let Self { topic, session, .. } = *self;
+        console.warn_once(
+            "Its plan is not stored. If it began near the end of the delete delay, compare the restored offsets with that plan."
+                .to_owned(),
+        );
+
+        // A copy leaves its discards listed, and holds them beyond the delay.
+        let current = discards::describe(session, Some(topic), Some(selection)).await?;
+        let has_no_discards = current.require_all(session, topic).await.is_ok() && current.totals().is_empty();
+        Box::pin(self.finish(name, selection, &Discards::default(), console)).await?;
+
+        match name.filter(|_| has_no_discards) {
+            Some(name) => Err(Failure::unfinished(format!(
+                "the restore has ended, but {name} lacks planned offsets: the discarded records had expired when it began"
+            ))),
+            None => Ok(()),
         }
     }
 
@@ -258,7 +279,14 @@ impl RecordRestore<'_> {
         let advice =
             format!("{topic} deletes no records until `ottla topic restore {topic}` has ended, or got --cancel");
         let mut waiter = Waiter::new(advice, session, env, console);
-        waiter.until_done(None, console, || self.progress(selection, name.is_some())).await?;
+        tokio::select! { biased;
+            waited = waiter.until_done(None, console, || self.progress(selection, name.is_some())) => waited?,
+            () = Box::pin(self.until_ended_elsewhere()) => {
+                let remedy = format!("`ottla topic describe {}` shows what has returned", name.unwrap_or(topic));
+                let what = format!("another command has finished or cancelled the restore of {topic}");
+                return Err(Failure::unfinished(what).remedy(remedy));
+            }
+        }
 
         let Some(name) = name else {
             let compared = Box::pin(self.compare_with_plan(topic, planned, console)).await;
@@ -293,6 +321,17 @@ impl RecordRestore<'_> {
         Box::pin(self.compare_with_plan(name, planned, console)).await?;
         console.say(&format!("restored {name}"));
         Ok(())
+    }
+
+    /// Returns once all brokers say that no restore of the topic is under way. Its replicas then report no progress.
+    async fn until_ended_elsewhere(&self) {
+        loop {
+            self.env.clock.sleep_until(self.env.clock.now() + END_CHECK_INTERVAL).await;
+            let found = discards::describe(self.session, Some(self.topic), None).await;
+            if found.is_ok_and(|found| found.errors.is_empty() && found.running.is_none()) {
+                return;
+            }
+        }
     }
 
     /// The leaders choose the discards again when the restore begins, and some may have expired or been lost by then.

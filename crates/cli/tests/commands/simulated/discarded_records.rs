@@ -571,6 +571,21 @@ fn a_cancelled_copy_is_listed_as_abandoned_and_cannot_be_restored() {
 }
 
 #[test]
+fn a_command_stops_waiting_for_a_restore_that_another_one_has_cancelled() {
+    with_brokers(0, &[], async |cluster| {
+        start(&cluster, TIERED).await;
+        cluster.expect("topic trim orders --to 7", 0, "").await;
+        cluster.stop(3).await;
+
+        let cancel = async {
+            cluster.sleep(70).await;
+            cluster.expect("topic restore orders --cancel", 0, "").await;
+        };
+        tokio::join!(cluster.expect("topic restore orders", 12, "has finished or cancelled the restore"), cancel);
+    });
+}
+
+#[test]
 fn a_copy_does_not_begin_under_a_name_that_the_user_may_not_describe() {
     with_brokers(0, &[], async |cluster| {
         start(&cluster, TIERED).await;
@@ -632,9 +647,8 @@ async fn trim_with_short_delay(cluster: &Cluster) -> (SimulatedStore, Vec<String
     (store, all)
 }
 
-/// The store is slow, so the records may expire between the plan and the restore.
-#[test]
-fn a_restore_at_the_end_of_the_delay_exits_with_0_only_if_all_records_return() {
+/// How long the records of `trim_with_short_delay` stay listed.
+fn seconds_until_expiry() -> u64 {
     let (sender, expiry) = mpsc::channel();
     with_brokers(0, &[], async move |cluster| {
         trim_with_short_delay(&cluster).await;
@@ -642,8 +656,47 @@ fn a_restore_at_the_end_of_the_delay_exits_with_0_only_if_all_records_return() {
         cluster.until("the records expire", async || cluster.json("topic restore").await == json!([])).await;
         sender.send(cluster.world.now().since(began).as_secs()).unwrap();
     });
+    expiry.recv().unwrap()
+}
 
-    let expiry = expiry.recv().unwrap();
+#[test]
+fn a_copy_that_is_interrupted_at_the_end_of_the_delay_does_not_exit_with_0_if_it_is_empty() {
+    let (expiry, (sender, codes)) = (seconds_until_expiry(), mpsc::channel());
+    for seconds_left in [30, 8, 5, 3] {
+        let sender = sender.clone();
+        with_brokers(0, &[], async move |cluster| {
+            let (store, _) = trim_with_short_delay(&cluster).await;
+            cluster.sleep(expiry - seconds_left - 3).await;
+            store.set_faults(Faults { latency: Duration::from_secs(2), ..Faults::default() });
+            cluster.sleep(3).await;
+
+            let (user, line) = (User::default(), "topic restore orders --discarded-only --as copy");
+            let interrupt = async {
+                while cluster.run("topic restore orders --cancel --dry-run").await.code != 0 {}
+                user.press_ctrl_c();
+            };
+            tokio::join!(cluster.run_as(&user, line), interrupt);
+
+            let resumed = cluster.run(line).await;
+            assert!(resumed.err.contains("Its plan is not stored"), "{}", resumed.err);
+            assert_eq!(
+                resumed.code,
+                if records(&cluster, "copy").await.is_empty() { 12 } else { 0 },
+                "{}",
+                resumed.err
+            );
+            sender.send(resumed.code).unwrap();
+        });
+    }
+
+    let codes = Vec::from_iter(codes.try_iter());
+    assert!(codes.contains(&0) && codes.contains(&12), "{codes:?}");
+}
+
+/// The store is slow, so the records may expire between the plan and the restore.
+#[test]
+fn a_restore_at_the_end_of_the_delay_exits_with_0_only_if_all_records_return() {
+    let expiry = seconds_until_expiry();
     for (option, topic) in [("", "orders"), (" --discarded-only --as copy", "copy")] {
         let (sender, codes) = mpsc::channel();
         for seconds_left in [30, 8, 5, 3, 1] {
