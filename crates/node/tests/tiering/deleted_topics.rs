@@ -7,6 +7,9 @@ use private_api::deleted_topics::{DeletedState, Omissions, TopicOperation};
 use private_api::registry::CallRegistry;
 use protocol::ErrorCode;
 use protocol::delete_topics_request::DeleteTopicsRequest;
+use protocol::describe_share_group_offsets_request::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup,
+};
 use protocol::end_txn_request::EndTxnRequest;
 use protocol::fetch_request::FetchRequest;
 use protocol::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestTopic};
@@ -403,7 +406,9 @@ fn a_backup_that_does_not_fit_is_not_downloaded_until_there_is_space() {
 #[test]
 fn a_share_group_continues_where_it_was_or_at_the_restored_end() {
     const ACCEPT: i8 = 1;
-    for (has_tail, last_offset, next) in [(true, 5, 6), (false, 10, 9)] {
+    for (has_tail, last_offset, next, fetches_first) in
+        [(true, 5, 6, false), (false, 10, 9, false), (true, 5, 6, true), (false, 10, 9, true)]
+    {
         with_bucket(2, "", move |cluster| async move {
             cluster.create("__consumer_offsets", &[1], "cleanup.policy=compact").await;
             cluster.create("__share_group_state", &[if has_tail { 2 } else { 1 }], "").await;
@@ -421,8 +426,29 @@ fn a_share_group_continues_where_it_was_or_at_the_restored_end() {
             run(&cluster, restore_of(id, TOPIC, !has_tail)).await.unwrap();
             until_in_sync(&cluster, id, 1).await;
             cluster.write(TOPIC, 3).await;
-            let response = wire.ask(&join_share_group(&cluster).await, 1).await.unwrap();
+
+            // A member that has not noticed the deletion fetches before its next heartbeat.
+            request.share_session_epoch = 0;
+            request.topics[0].partitions[0].acknowledgement_batches.clear();
+            if !fetches_first {
+                join_share_group(&cluster).await;
+            }
+            let response = wire.ask(&request, 1).await.unwrap();
             assert_eq!(response.responses[0].partitions[0].acquired_records[0].first_offset, next);
+
+            join_share_group(&cluster).await;
+            let group =
+                DescribeShareGroupOffsetsRequestGroup { group_id: GROUP.into(), topics: None, ..Default::default() };
+            let describe = DescribeShareGroupOffsetsRequest { groups: vec![group], ..Default::default() };
+            let partition = &cluster.ask(1, &describe, 0).await.groups[0].topics[0].partitions[0];
+            assert!((0..=next).contains(&partition.start_offset), "{partition:?}");
+
+            request.share_session_epoch = 1;
+            let (first_offset, acknowledge_types) = (next, vec![ACCEPT]);
+            let accepted =
+                AcknowledgementBatch { first_offset, last_offset: next, acknowledge_types, ..Default::default() };
+            request.topics[0].partitions[0].acknowledgement_batches = vec![accepted];
+            assert_eq!(wire.ask(&request, 1).await.unwrap().responses[0].partitions[0].acknowledge_error_code, 0);
         });
     }
 }

@@ -20,6 +20,9 @@ use super::{ShareGroupRequest, ShareGroupResponse, ShareInitialization, SharePar
 use crate::group::{GroupResponse, Groups};
 
 const UNKNOWN_PARTITION: &str = "This server does not host this topic-partition.";
+/// A share coordinator keeps the state of a restored topic unless it gets a start offset.
+const NEEDS_OFFSET: &str =
+    "A restored topic needs a start offset. DeleteShareGroupOffsets removes the group's offsets.";
 const NO_OFFSETS: &str = "There is no offset information to delete.";
 
 impl<T> Groups<T> {
@@ -68,8 +71,12 @@ impl<T> Groups<T> {
                 let partition_index = partition.partition_index;
                 let exists = known.is_some_and(|known| known.partitions.find(partition_index).is_some());
                 let mut answer = AlterShareGroupOffsetsResponsePartition { partition_index, ..Default::default() };
-                if exists {
-                    let start_offset = Some(Offset(partition.start_offset)).filter(|offset| !offset.is_none());
+                let start_offset = Some(Offset(partition.start_offset)).filter(|offset| !offset.is_none());
+                let is_restored = known.is_some_and(|known| self.image.operations.restored_topic(known.id).is_some());
+                if exists && is_restored && start_offset.is_none() {
+                    answer.error_code = ErrorCode::InvalidRequest.code();
+                    answer.error_message = Some(NEEDS_OFFSET.to_owned());
+                } else if exists {
                     initialization.partitions.insert((topic_id, partition_index), start_offset);
                     of_topic.partitions.insert(partition_index);
                 } else {

@@ -73,8 +73,11 @@ impl GroupDraft<'_> {
         for (topic_id, topic) in &missing {
             // A partition added to a known topic starts at offset 0, so that none of its records is skipped.
             let is_known = topics.initialized.contains_key(topic_id) || topics.initializing.contains_key(topic_id);
-            let start_offset = is_known.then_some(Offset::ZERO);
-            partitions.extend(topic.partitions.iter().map(|index| ((*topic_id, *index), start_offset)));
+            for index in &topic.partitions {
+                // The share coordinator may have kept the state of a restored partition, which an offset would replace.
+                let is_restored = image.operations.restored_partition((TopicId(topic_id.0), *index)).is_some();
+                partitions.insert((*topic_id, *index), (is_known && !is_restored).then_some(Offset::ZERO));
+            }
         }
         topics.initialize(missing);
         self.write_topics(&topics);
