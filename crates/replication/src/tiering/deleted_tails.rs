@@ -6,7 +6,7 @@ use std::time::Duration;
 use env::{Backoff, Instant};
 use metadata::kept_topics::TAIL_LEASES;
 use record::{Offset, Timestamp};
-use tier::format::{Fit, Head};
+use tier::format::{Fit, Head, Purpose};
 use tier::{HeadWriter, Source, TierError, Uploader};
 
 use super::Tiering;
@@ -155,7 +155,11 @@ impl TailUpload<'_> {
         uploader.writer.retention = Some(self.policy.total);
         uploader.writer.known_starts.inherited = log.ends().tiered_start;
 
-        let head = Box::pin(self.repair_head(&mut uploader, head, is_damaged)).await?;
+        let mut head = Box::pin(self.repair_head(&mut uploader, head, is_damaged)).await?;
+        if Box::pin(self.had_conflict(&head)).await? {
+            let Some(ended) = Box::pin(self.end_conflict(&mut uploader, undecided)).await? else { return Ok(false) };
+            head = ended;
+        }
 
         // The whole log is uploaded, since an election of this replica would have committed all of it.
         self.upload(&mut uploader, head, undecided.unwrap_or(log.ends().log_end)).await?;
@@ -205,12 +209,37 @@ impl TailUpload<'_> {
         } else if let Some(rebuilt) = Box::pin(uploader.recover_discards(&self.source)).await? {
             head = rebuilt.head;
         }
-
-        if Box::pin(self.had_conflict(&head)).await? {
-            tracing::warn!(partition = %partition.name(), "the deletion ends a conflict, and the bucket's side becomes a discard");
-            head = Box::pin(uploader.keep_log(&self.source)).await?;
-        }
         Ok(head)
+    }
+
+    /// Keeps the log. A backup is replaced in one step, since a restore without the tail may begin at any time. Returns `None`
+    /// if that must wait for the `undecided` transaction.
+    async fn end_conflict(
+        &self,
+        uploader: &mut Uploader,
+        undecided: Option<Offset>,
+    ) -> Result<Option<Arc<Head>>, TierError> {
+        let partition = &self.deleted.partition;
+        let mut replaced = None;
+        if self.source.purpose == Purpose::Backup {
+            uploader.replaces_conflicting_backup = true;
+            let uploaded =
+                Box::pin(uploader.upload(&self.source, undecided.unwrap_or(partition.log().ends().log_end))).await;
+            uploader.replaces_conflicting_backup = false;
+
+            match uploaded {
+                Ok(head) if !Box::pin(self.had_conflict(&head)).await? => replaced = Some(head),
+                Ok(_) if undecided.is_some() => return Ok(None),
+                Ok(_) | Err(TierError::Conflict(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+
+        tracing::warn!(partition = %partition.name(), "the deletion ends a conflict, and the bucket's side becomes a discard");
+        match replaced {
+            Some(head) => Ok(Some(head)),
+            None => Box::pin(uploader.keep_log(&self.source)).await.map(Some),
+        }
     }
 
     async fn upload(&self, uploader: &mut Uploader, mut head: Arc<Head>, end: Offset) -> Result<(), TierError> {

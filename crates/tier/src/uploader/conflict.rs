@@ -6,7 +6,8 @@ use super::Uploader;
 use super::copy::{self, CopyPlan};
 use super::stored_source::StoredSource;
 use crate::error::TierError;
-use crate::format::{DiscardCause, Fit, Head, Purpose};
+use crate::format::{DiscardCause, Fit, Head, LogFacts, Purpose};
+use crate::head_writer::Edit;
 use crate::lookups::first_batch;
 use crate::source::Source;
 
@@ -19,10 +20,6 @@ impl Uploader {
         if matches!(self.fit(&mut edit.head, source, &log).await?, Fit::Fits | Fit::CompactedDifferently) {
             return self.commit(edit, source, &log).await;
         }
-
-        // The head may have been lost or put back, so the objects that it does not name may be the only copy.
-        let now_ms = tier.store_time_ms()?;
-        edit.head.tracked_since = edit.head.tracked_since.map(|_| (edit.head.claim, now_ms));
 
         let (mut border, log_start) = (log.local_start, edit.head.log_start);
         let mut leads_up = log.start < border && log.purpose == Purpose::Tiered && edit.head.covers(border - 1);
@@ -39,6 +36,9 @@ impl Uploader {
             leads_up = last.is_some_and(|last| last.end == border && epoch.is_none_or(|epoch| epoch == last.epoch));
         }
         if leads_up {
+            let now_ms = tier.store_time_ms()?;
+            protect_unnamed_objects(&mut edit.head, now_ms);
+
             // The object at the border is cut there. Its first part is written again, with the state at its new end.
             let index = self.writer.unfold_to(&mut edit, border - 1, None).await?;
             let entry = edit.head.entries[index];
@@ -54,10 +54,23 @@ impl Uploader {
             edit.head.append(&copied.entries, copied.last_batch, &state.epochs);
             edit.head.discard_below(log_start, DiscardCause::Conflict, now_ms);
         } else {
-            edit.head.discard_all(DiscardCause::Conflict, now_ms);
-            edit.head.purpose = log.purpose;
-            self.writer.raise_start(&mut edit, log.local_start).await?;
+            self.discard_in_conflict(&mut edit, &log).await?;
         }
         self.commit(edit, source, &log).await
     }
+
+    /// Discards all records of the head, which then begins at the log's local start.
+    pub(super) async fn discard_in_conflict(&self, edit: &mut Edit, log: &LogFacts) -> Result<(), TierError> {
+        let now_ms = self.writer.tier.store_time_ms()?;
+        protect_unnamed_objects(&mut edit.head, now_ms);
+
+        edit.head.discard_all(DiscardCause::Conflict, now_ms);
+        edit.head.purpose = log.purpose;
+        self.writer.raise_start(edit, log.local_start).await
+    }
+}
+
+/// A head in conflict may have been lost or put back, so the objects that it does not name may be the only copy.
+fn protect_unnamed_objects(head: &mut Head, now_ms: i64) {
+    head.tracked_since = head.tracked_since.map(|_| (head.claim, now_ms));
 }

@@ -47,6 +47,9 @@ pub struct Uploader {
     pub skips_faults: bool,
     /// Objects with records from this offset on wait for the topic's table, and expire only by the doubled rules.
     pub held_from: Option<Offset>,
+    /// Whether a compacted log replaces a backup that it is in conflict with. Unlike after [`Self::keep_log`], the head is
+    /// never without a backup.
+    pub replaces_conflicting_backup: bool,
     /// Whether an upload also applies the writer's retention, which saves a write of the head.
     pub retains_with_upload: bool,
     /// The state at the end of the last upload, and the object that has it. It saves a download.
@@ -67,6 +70,7 @@ impl Uploader {
             writer: HeadWriter::new(tier, key, topic_name, leader_epoch),
             skips_faults: false,
             held_from: None,
+            replaces_conflicting_backup: false,
             retains_with_upload: false,
             state: None,
             oldest: None,
@@ -90,7 +94,10 @@ impl Uploader {
         let fit = self.fit(&mut edit.head, source, &log).await?;
         let is_backup = log.purpose == Purpose::Backup && log.start == log.local_start;
         planted!(ShortLogReplacesBackup if is_backup && fit != Fit::Fits => let fit = Fit::CompactedDifferently);
-        fit.require(&edit.head, &log)?;
+        let ends_conflict = is_backup && self.replaces_conflicting_backup && matches!(fit, Fit::Conflict(_));
+        if !ends_conflict {
+            fit.require(&edit.head, &log)?;
+        }
 
         let is_foreign = fit != Fit::Fits || edit.head.purpose != log.purpose;
         let is_whole = is_foreign
@@ -101,7 +108,10 @@ impl Uploader {
         if is_whole {
             // The new entries should not end below the old ones.
             at_least = at_least.max(unchanged.tiered_end.min(up_to));
-            self.begin_again(&mut edit, &log).await?;
+            match ends_conflict {
+                true => self.discard_in_conflict(&mut edit, &log).await?,
+                false => self.begin_again(&mut edit, &log).await?,
+            }
         }
         let is_same_purpose = unchanged.purpose == log.purpose;
         if up_to < at_least || is_whole && is_same_purpose && up_to < unchanged.tiered_end.min(log.end) {

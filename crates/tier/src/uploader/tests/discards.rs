@@ -417,6 +417,28 @@ fn the_log_keeps_its_remote_records_in_a_conflict_although_its_local_start_is_in
 }
 
 #[test]
+fn a_backup_in_conflict_can_be_replaced_by_one_write_of_the_head() {
+    run(1, |cluster| async move {
+        let (loser, (_, mut uploader)) = (MemoryLog::default(), cluster.leader(1));
+        loser.0.lock().facts.purpose = Purpose::Backup;
+        loser.append(3, b"common", 1);
+        let log = loser.fork();
+        uploader.upload(&loser, loser.append(1, b"loses", 1)).await.unwrap();
+        log.0.lock().facts.epochs.assign(LeaderEpoch(2), Offset(6));
+        let (end, (_, mut uploader)) = (log.append(2, b"stays", 1), cluster.leader(2));
+        assert!(matches!(uploader.upload(&log, end).await, Err(crate::TierError::Conflict(_))));
+
+        let head_writes = || cluster.store.changes().iter().filter(|change| change.key == KEY.head()).count();
+        let before = head_writes();
+        uploader.replaces_conflicting_backup = true;
+        let head = uploader.upload(&log, end).await.unwrap();
+        assert_eq!((head.tiered_end, head_writes()), (end, before + 1));
+        assert_eq!((head.discards[0].cause, head.discards[0].offsets.end), (DiscardCause::Conflict, loser.end()));
+        cluster.check(&log);
+    });
+}
+
+#[test]
 fn records_that_are_given_up_below_an_undone_trim_keep_the_leader_epoch_before_them() {
     run(1, |cluster| async move {
         let (log, (tier, mut uploader)) = (MemoryLog::default(), cluster.leader(1));
