@@ -56,6 +56,10 @@ pub struct PartitionDiscards {
     /// The earliest time that a discard can have which this list lacks, since its write has not ended.
     #[serde(default)]
     pub unlisted_since_ms: Option<i64>,
+    /// The offsets that any discarded object has, if the query has no selection.
+    pub discarded_offsets: Vec<Range<i64>>,
+    /// The offsets whose objects are missing or only stand in for records. Only a selection finds all.
+    pub lost_offsets: Vec<Range<i64>>,
     /// The offsets that would return, and those among them that were never uploaded.
     pub restored: Range<i64>,
     pub gaps: Vec<Range<i64>>,

@@ -11,14 +11,22 @@ use crate::restore_plan::{batch_at, differs_since_claim, is_repeated};
 use crate::source::{Source, SourceFuture};
 use crate::tier::Tier;
 
+/// A node remembers the lost objects of so many partitions.
+const NOTED_PARTITIONS_MAX: usize = 1000;
+
 impl Tier {
     /// The head with its discards split around their missing objects, so that a restore takes those for gaps. Their
     /// pages are then unfolded, and left to the sweep if this head is written.
     pub fn head_without_lost_discards(&self, key: PartitionKey) -> SourceFuture<'_, Head> {
+        Box::pin(async move { Ok(self.head_and_lost_entries(key).await?.0) })
+    }
+
+    /// The same head, and its entries whose records the store lacks, whether discarded or not.
+    pub fn head_and_lost_entries(&self, key: PartitionKey) -> SourceFuture<'_, (Head, Vec<Entry>)> {
         Box::pin(async move {
             let found = Comparison::of(self, key).await?;
             let Some(stored) = found.stored.head() else {
-                return Ok(Head::clone(&*self.heads.load(key).await?.unwrap_or_default()));
+                return Ok((Head::clone(&*self.heads.load(key).await?.unwrap_or_default()), Vec::new()));
             };
 
             let mut head = Head::clone(stored);
@@ -28,8 +36,24 @@ impl Tier {
                     add_runs(&mut head, discard, present);
                 }
             }
-            Ok(head)
+
+            let present = found.discarded.iter().flatten().chain(&found.present);
+            let missing = found.missing_discarded.iter().chain(&found.missing);
+            Ok((head, missing.chain(present.filter(|entry| entry.is_hole())).copied().collect()))
         })
+    }
+
+    /// The objects that this node's last restore of the partition has found lost.
+    pub fn lost_at_restore(&self, key: PartitionKey) -> Vec<Entry> {
+        self.lost_at_restore.lock().get(&key).cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn note_lost_at_restore(&self, key: PartitionKey, lost: Vec<Entry>) {
+        let mut noted = self.lost_at_restore.lock();
+        if noted.len() >= NOTED_PARTITIONS_MAX {
+            noted.pop_first();
+        }
+        noted.insert(key, lost);
     }
 
     /// The head that says which transactions are open at the tiered end. If its last object has been discarded, it names

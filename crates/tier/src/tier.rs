@@ -1,4 +1,5 @@
 //! What all partitions of a node share: the bucket, the permit, the caches, and the memory and rate of uploads.
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -10,6 +11,7 @@ use env::{Env, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::error::TierError;
+use crate::format::{Entry, PartitionKey};
 use crate::heads::Heads;
 use crate::{Bucket, Permit, Reader, TierSettings};
 
@@ -35,6 +37,8 @@ pub struct Tier {
     copy_rate_used_until: Mutex<Instant>,
     /// The delete delay before it was last lowered, and the time until which that still applies.
     earlier_delete_delay: Mutex<(Duration, Instant)>,
+    /// The lost objects that a partition's last restore on this node has replaced by empty batches, which its head no longer shows.
+    pub(crate) lost_at_restore: Mutex<BTreeMap<PartitionKey, Vec<Entry>>>,
 }
 
 /// Totals since the node started.
@@ -72,6 +76,7 @@ impl Tier {
             head_items_max: crate::format::HEAD_ITEMS_MAX,
             copy_rate_used_until: Mutex::default(),
             earlier_delete_delay: Mutex::default(),
+            lost_at_restore: Mutex::default(),
         })
     }
 

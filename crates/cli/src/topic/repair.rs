@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
+use client::ErrorKind;
 use client::admin::node_health::FaultyReplicaRange;
 use client::admin::topic_repair::{GiveUpOutcome, TopicDamage, TopicRepair};
-use client::admin::transactions_in_doubt;
+use client::admin::{discards, transactions_in_doubt};
 use env::Env;
 use env::collections::Collect;
 use metadata::TRANSACTION_STATE_TOPIC;
+use private_api::health::RepairState;
 use private_api::repair::{TransactionInDoubt, TransactionPlace};
 
 use crate::command_error::{Exit, Failure};
@@ -138,6 +140,7 @@ impl GiveUp<'_> {
         console: &mut Console,
     ) -> Result<Option<Vec<TransactionInDoubt>>, Failure> {
         let Self { env, repair, damage, is_confirmed } = self;
+        Box::pin(self.check_discards(lost, console)).await?;
         let offsets = announce(lost, repair.is_forced, console);
         show_doubts(repair, with_stated_outcomes(repair, damage, console), console).await;
         if !is_confirmed && !console.input_is_terminal {
@@ -154,11 +157,52 @@ impl GiveUp<'_> {
             GiveUpOutcome::InDoubt(in_doubt) => Ok(Some(in_doubt)),
             GiveUpOutcome::Refused(range) => Err(refusal(&range)),
             GiveUpOutcome::Unfinished(range) => {
-                let remedy =
-                    "a segment that is being written is finished; run the command again with a longer --timeout";
+                let needs_copy = |it: &FaultyReplicaRange| {
+                    it.range.partition == range.range.partition && it.range.repair == Some(RepairState::NeedsCopy)
+                };
+                let remedy = if !repair.is_forced && damage.ranges.iter().any(needs_copy) {
+                    "a segment that also has a needs-copy range is written only with --force; docs/repair.md says what to \
+                     save first. Otherwise run the command again with a longer --timeout"
+                } else {
+                    "a segment that is being written is finished; run the command again with a longer --timeout"
+                };
                 Err(self.with_force_hint(Failure::unfinished(format!("the time is up. {range}")).remedy(remedy)))
             }
         }
+    }
+
+    /// A broker takes no records from the bucket's discards, which may be of another history. So the operator must decide.
+    async fn check_discards(&self, lost: &[FaultyReplicaRange], console: &mut Console) -> Result<(), Failure> {
+        let TopicRepair { session, topic, is_forced, .. } = &self.repair;
+        let found = match discards::describe(session, Some(topic), None).await {
+            // The cluster has no bucket.
+            Err(error) if error.kind == ErrorKind::InvalidArgument => return Ok(()),
+            found => found.unwrap_or_default(),
+        };
+
+        for FaultyReplicaRange { range, .. } in lost {
+            let name = format!("{topic}-{}", range.partition);
+            let known = found.partitions.iter().find(|it| it.partition == range.partition && it.obstacle.is_none());
+            let Some(known) = known else {
+                console.warn_once(format!("It is unknown whether the bucket has discarded records of {name}."));
+                continue;
+            };
+
+            let end = range.end.unwrap_or(i64::MAX);
+            if !is_forced && known.discarded_offsets.iter().any(|it| it.start < end && range.start < it.end) {
+                let what = format!(
+                    "{REFUSED}, since the bucket has discarded records of {name} within the lost range at offset {}",
+                    range.start
+                );
+                let remedy = format!(
+                    "save them with `ottla topic restore {topic} --discarded-only --as NAME`, if necessary with --since, and \
+                     then add `--partition {} --force`, which also gives up that partition's needs-copy ranges",
+                    range.partition
+                );
+                return Err(Failure { exit: Exit::NotNow, ..Failure::new(what) }.remedy(remedy));
+            }
+        }
+        Ok(())
     }
 
     /// Names the way out if no replica can go on without giving up records that another one has.

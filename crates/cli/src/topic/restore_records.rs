@@ -1,4 +1,5 @@
 //! `ottla topic restore` for a topic that still exists: it brings discarded records back to it, or to a copy of it.
+use std::ops::Range;
 use std::time::Duration;
 
 use client::Session;
@@ -21,6 +22,9 @@ use crate::table_output::{Output, Table, counted, printable, time_span};
 const GAPS_MAX: usize = 5;
 /// How often a command that waits asks whether its restore is still under way. Brokers learn of a new one much sooner.
 const END_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// A partition and the first offsets that it lacks.
+type MissingOffsets = (i32, Range<i64>);
 
 pub(super) struct RecordRestore<'a> {
     pub args: &'a Restore,
@@ -136,19 +140,27 @@ impl RecordRestore<'_> {
         }
         if args.name.is_none() && (restored.is_backed_up() || planned.inner_gaps().next().is_some()) {
             Box::pin(discards::await_replicas(session, topic)).await?;
-            self.check_gaps_again(selection, false).await?;
+        }
+
+        // The wrong retention has applied after the plan too, and may have made another gap.
+        let current = self.plan_again(selection).await?;
+        self.check_gaps(&current, args.name.is_some())?;
+        let lost = planned.lost_since(&current);
+        if !lost.is_empty() {
+            let what =
+                format!("the restore has not begun, since the bucket has just lost offsets {}", in_partitions(&lost));
+            return Err(Failure::new(what).remedy("put their objects back, or repeat the command to restore the rest"));
         }
         operation::start(session, &begin, env).await.map(|()| Some((selection, planned)))
     }
 
-    /// The wrong retention has applied after the plan too, and may have made another gap.
-    async fn check_gaps_again(&self, selection: Selection, is_copy: bool) -> Result<(), Failure> {
+    async fn plan_again(&self, selection: Selection) -> Result<Discards, Failure> {
         let Self { topic, session, .. } = *self;
         let deadline = self.env.clock.now() + session.timeout();
         loop {
             let current = discards::describe(session, Some(topic), Some(selection)).await?;
             match current.require_all(session, topic).await {
-                Ok(()) => return self.check_gaps(&current, is_copy),
+                Ok(()) => return Ok(current),
                 Err(_) if session.backoff(deadline).await => {}
                 Err(error) => return Err(error.into()),
             }
@@ -289,7 +301,8 @@ impl RecordRestore<'_> {
         }
 
         let Some(name) = name else {
-            let compared = Box::pin(self.compare_with_plan(topic, planned, console)).await;
+            let lost = Box::pin(self.lost_since(planned, selection, console)).await;
+            let compared = Box::pin(self.compare_with_plan(topic, planned, &lost, console)).await;
             operation::start(session, &self.end(), env).await?;
             compared?;
 
@@ -304,8 +317,9 @@ impl RecordRestore<'_> {
         let copy = deleted_topics::find_copy(session, topic, name).await?;
         waiter.until_done(None, console, || deleted_topics::upload_progress(session, &copy.id)).await?;
         if !self.args.force {
-            self.check_gaps_again(selection, true).await?;
+            self.check_gaps(&self.plan_again(selection).await?, true)?;
         }
+        let lost = Box::pin(self.lost_since(planned, selection, console)).await;
 
         // Each coordinator copies its groups' offsets while the id is reserved, so none may be away for all that time.
         let coordinators = || async {
@@ -318,7 +332,7 @@ impl RecordRestore<'_> {
 
         waiter.advice = format!("the restore goes on in the cluster; `ottla topic describe {name}` shows the leaders");
         waiter.until_done(None, console, || deleted_topics::restore_progress(session, name)).await?;
-        Box::pin(self.compare_with_plan(name, planned, console)).await?;
+        Box::pin(self.compare_with_plan(name, planned, &lost, console)).await?;
         console.say(&format!("restored {name}"));
         Ok(())
     }
@@ -334,29 +348,49 @@ impl RecordRestore<'_> {
         }
     }
 
+    /// The planned offsets whose objects the store has lost during the restore.
+    async fn lost_since(&self, planned: &Discards, selection: Selection, console: &mut Console) -> Vec<MissingOffsets> {
+        if planned.partitions.is_empty() {
+            return Vec::new();
+        }
+
+        let Self { topic, session, .. } = *self;
+        let (current, completeness) = match discards::describe(session, Some(topic), Some(selection)).await {
+            Ok(current) => {
+                let completeness = current.require_all(session, topic).await;
+                (current, completeness)
+            }
+            Err(error) => (Discards::default(), Err(error)),
+        };
+
+        if let Err(error) = completeness {
+            console.warn_once(format!("The result cannot be compared with the plan: {error}"));
+        }
+        planned.lost_since(&current)
+    }
+
     /// The leaders choose the discards again when the restore begins, and some may have expired or been lost by then.
     async fn compare_with_plan(
         &self,
         restored: &str,
         planned: &Discards,
+        lost: &[MissingOffsets],
         console: &mut Console,
     ) -> Result<(), Failure> {
         let missing = planned.missing(self.session, restored).await.unwrap_or_else(|error| {
             console.warn_once(format!("The result cannot be compared with the plan: {error}"));
             Vec::new()
         });
-        if missing.is_empty() {
-            return Ok(());
-        }
 
-        let partitions = counted(missing.len() as u64, "partition");
-        let named = missing.iter().take(GAPS_MAX);
-        let named = named.map(|(index, gap)| format!("{} to {} of partition {index}", gap.start, gap.end - 1));
-        let what = format!(
-            "the restore has ended, but {restored} lacks planned offsets in {partitions}: {}",
-            Vec::from_iter(named).join(", ")
-        );
-        Err(Failure::unfinished(what).remedy("`ottla topic restore` lists what the bucket still has"))
+        let what = if !missing.is_empty() {
+            format!("{restored} lacks planned offsets {}", in_partitions(&missing))
+        } else if !lost.is_empty() {
+            format!("the bucket has lost objects meanwhile, so {restored} may lack offsets {}", in_partitions(lost))
+        } else {
+            return Ok(());
+        };
+        let failure = Failure::unfinished(format!("the restore has ended, but {what}"));
+        Err(failure.remedy("`ottla topic restore` lists what the bucket still has"))
     }
 
     /// Compaction runs from the change of the configs until the restore begins, so it may still have ruled that out.
@@ -381,6 +415,12 @@ impl RecordRestore<'_> {
     fn end(&self) -> Operation {
         Operation::Topic(TopicOperation::EndRestore { topic: self.topic.to_owned() })
     }
+}
+
+fn in_partitions(missing: &[MissingOffsets]) -> String {
+    let named = missing.iter().take(GAPS_MAX);
+    let named = named.map(|(index, gap)| format!("{} to {} of partition {index}", gap.start, gap.end - 1));
+    format!("in {}: {}", counted(missing.len() as u64, "partition"), Vec::from_iter(named).join(", "))
 }
 
 pub(crate) const DISCARD_COLUMNS: &[&str] = &["STATE", "PARTITIONS", "OFFSETS", "SIZE=size_bytes", "AGE", "TIME_LEFT"];

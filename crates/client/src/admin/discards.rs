@@ -127,6 +127,24 @@ impl Discards {
         self.partitions.iter().flat_map(|it| it.gaps.iter().filter(|gap| gap.start >= it.restored.start))
     }
 
+    /// The first planned offsets of each partition whose objects the store has lost by the time of a later plan.
+    pub fn lost_since(&self, later: &Self) -> Vec<(i32, Range<i64>)> {
+        let first_lost = |planned: &PartitionDiscards| {
+            let index = later.partitions.binary_search_by_key(&planned.partition, |it| it.partition).ok()?;
+
+            // The empty batches that a restore writes for a gap may differ from it by a part of a batch.
+            let was_known = |lost: &Range<i64>| {
+                planned.lost_offsets.iter().any(|it| it.start <= lost.start && lost.end <= it.end)
+                    || planned.gaps.iter().any(|gap| gap.start < lost.end && lost.start < gap.end)
+            };
+
+            let Range { start, end } = planned.restored;
+            let mut lost = later.partitions[index].lost_offsets.iter().map(|it| it.start.max(start)..it.end.min(end));
+            Some((planned.partition, lost.find(|lost| !lost.is_empty() && !was_known(lost))?))
+        };
+        self.partitions.iter().filter_map(first_lost).collect()
+    }
+
     /// The partitions of the restored topic that start above this plan or end below it, with the first offsets that they lack.
     pub async fn missing(&self, session: &Session, topic: &str) -> Result<Vec<(i32, Range<i64>)>, Error> {
         let planned = Vec::from_iter(self.partitions.iter().filter(|it| !it.restored.is_empty()));

@@ -1,4 +1,5 @@
 //! Describes the records that the led partitions have discarded, and purges them. Both read the heads.
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use private_api::discards::{
     Selection,
 };
 use record::{Offset, TopicPartition};
-use tier::format::{Discard, DiscardCause, Head, LogFacts, Purpose};
+use tier::format::{Discard, DiscardCause, Entry, Head, LogFacts, Purpose};
 use tier::{Agreement, Comparison, Ownership, RestorePlan, Source, TierError};
 use tokio::sync::oneshot;
 
@@ -191,14 +192,17 @@ impl Job {
     async fn describe(&self, selection: Option<Selection>, found: &mut PartitionDiscards) -> Result<(), TierError> {
         found.unlisted_since_ms = Some(self.unwritten_since_ms());
         let (tier, key) = (&self.tier, self.source.partition.tier_key());
-        let head = match selection {
-            Some(_) => tier.head_without_lost_discards(key).await?,
-            None => Head::clone(&*tier.heads.load(key).await?.unwrap_or_default()),
+        let (head, lost) = match selection {
+            Some(_) => tier.head_and_lost_entries(key).await?,
+            None => (Head::clone(&*tier.heads.load(key).await?.unwrap_or_default()), Vec::new()),
         };
+        found.lost_offsets = offsets_of(&mut lost.iter().chain(&tier.lost_at_restore(key)));
+
         let log = self.source.facts()?;
         let head = self.expected_head(head, &log);
         found.unexplained_objects = head.unexplained_objects;
         let Some(Selection { since_ms, is_discarded_only }) = selection else {
+            found.discarded_offsets = offsets_of(&mut head.discarded_entries().filter(|entry| !entry.is_hole()));
             found.discards = Box::pin(self.summarize(&head, &log)).await?;
             return Ok(());
         };
@@ -317,6 +321,18 @@ impl Job {
         }
         Ok(causes)
     }
+}
+
+/// The offsets of these entries, with adjacent ranges joined.
+fn offsets_of(entries: &mut dyn Iterator<Item = &Entry>) -> Vec<Range<i64>> {
+    let mut ranges: Vec<Range<i64>> = Vec::new();
+    for entry in entries {
+        match ranges.last_mut().filter(|last| last.end == entry.start().0) {
+            Some(last) => last.end = entry.end.0,
+            None => ranges.push(entry.start().0..entry.end.0),
+        }
+    }
+    ranges
 }
 
 async fn describe_partition(job: Job, selection: Option<Selection>) -> PartitionDiscards {

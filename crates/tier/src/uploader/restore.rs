@@ -63,10 +63,14 @@ impl Uploader {
         self.commit(edit, source, &log).await
     }
 
-    /// Turns the discarded objects that the store lacks into gaps, as the plan has shown them.
+    /// Turns the discarded objects that the store lacks into gaps. The plan has shown them, unless they were lost after it.
     async fn drop_lost_discards(&self, edit: &mut Edit) -> Result<(), TierError> {
-        let intact = self.writer.tier.head_without_lost_discards(self.writer.key).await?;
+        let (intact, lost) = self.writer.tier.head_and_lost_entries(self.writer.key).await?;
         let claimed = self.writer.head().filter(|head| head.write_id == intact.write_id).ok_or(TierError::Changed)?;
+        if intact.discards != claimed.discards {
+            self.writer.tier.note_lost_at_restore(self.writer.key, lost);
+        }
+
         edit.head.discards.splice(..claimed.discards.len(), intact.discards);
         Ok(())
     }

@@ -272,6 +272,51 @@ async fn start_with_three_uploads(cluster: &Cluster, configs: &str) -> (Simulate
     (store, second)
 }
 
+#[test]
+fn a_restore_exits_with_12_if_the_bucket_loses_objects_in_its_middle_meanwhile() {
+    const COMPACTED: &str = "-c cleanup.policy=compact,delete -c min.compaction.lag.ms=1d";
+    for (configs, options, topic) in
+        [(TIERED, " --as copy", "copy"), (TIERED, " --discarded-only --as copy", "copy"), (COMPACTED, "", "orders")]
+    {
+        with_brokers(0, &[], async move |cluster| {
+            let (store, lost) = start_with_three_uploads(&cluster, configs).await;
+            cluster.expect("topic trim orders --to end", 0, "").await;
+            cluster.sleep(10).await;
+            store.set_faults(Faults { latency: Duration::from_millis(500), ..Faults::default() });
+
+            let lose_objects = async {
+                while cluster.run("topic restore orders --cancel --dry-run").await.code != 0 {}
+                lost.iter().for_each(|key| _ = store.lose(key));
+            };
+            let line = format!("topic restore orders{options}");
+            tokio::join!(cluster.expect(&line, 12, "in 2 partitions: 20 to 39 of partition 0"), lose_objects);
+            assert_eq!(records(&cluster, topic).await.len(), 80);
+        });
+    }
+}
+
+#[test]
+fn a_tiered_topic_that_loses_restored_objects_while_its_restore_waits_exits_with_12() {
+    // The objects are lost before and after the leaders take them back.
+    for seconds in [0, 20] {
+        with_brokers(0, &[], async move |cluster| {
+            let (store, lost) = start_with_three_uploads(&cluster, TIERED).await;
+            cluster.expect("topic trim orders --to end", 0, "").await;
+            cluster.stop(3).await;
+
+            let user = User::default();
+            let lose_objects = async {
+                cluster.until_said(&user, "Start that broker").await;
+                cluster.sleep(seconds).await;
+                lost.iter().for_each(|key| _ = store.lose(key));
+                cluster.start([3]).await;
+            };
+            let (restore, ()) = tokio::join!(cluster.run_as(&user, "topic restore orders"), lose_objects);
+            restore.expect(12, "may lack offsets in 2 partitions: 20 to 39 of partition 0");
+        });
+    }
+}
+
 /// Restores the first and the third run of records, and checks that no replica has the second.
 async fn restore_around_gap(cluster: &Cluster) {
     cluster.sleep(20).await;
@@ -426,7 +471,7 @@ fn a_topic_that_was_compacted_while_its_tiering_was_off_gets_its_older_records_b
 }
 
 #[test]
-fn a_restore_says_that_less_has_returned_than_its_plan_had() {
+fn a_restore_does_not_begin_if_the_bucket_has_lost_objects_since_its_plan() {
     with_brokers(0, &[], async |cluster| {
         let store = start(&cluster, "-c cleanup.policy=compact,delete").await;
         cluster.expect("topic trim orders --to end", 0, "").await;
@@ -440,7 +485,11 @@ fn a_restore_says_that_less_has_returned_than_its_plan_had() {
             cluster.start([3]).await;
         };
         tokio::join!(
-            cluster.expect("topic restore orders --force", 12, "in 2 partitions: 0 to 19 of partition 0"),
+            cluster.expect(
+                "topic restore orders --force",
+                1,
+                "just lost offsets in 2 partitions: 0 to 19 of partition 0"
+            ),
             lose_objects
         );
     });

@@ -54,6 +54,30 @@ fn replicas_become_whole_if_each_batch_is_intact_on_one_of_them() {
 }
 
 #[test]
+fn records_that_the_bucket_has_discarded_are_given_up_only_with_force() {
+    with_brokers(0, &[], async |cluster| {
+        cluster.add_store().await;
+        cluster.overrides.borrow_mut().push("ottla.tier.lag.max.ms=1000".to_owned());
+        cluster.start(1..=3).await;
+        fill(&cluster).await;
+        cluster.expect("config set topic orders remote.storage.enable=true", 0, "").await;
+        cluster.sleep(60).await;
+        let switch_off = "config set topic orders remote.storage.enable=false remote.log.delete.on.disable=true --yes";
+        cluster.expect(switch_off, 0, "").await;
+        cluster.sleep(60).await;
+
+        (1..=3).for_each(|id| damage(&cluster, id, [3]));
+        cluster.expect("topic verify orders", 10, "").await;
+        until_health_says(&cluster, "No replica has these records").await;
+        cluster.expect("topic repair orders --give-up --yes", 11, "the bucket has discarded records of orders-0").await;
+
+        cluster.expect("topic restore orders --discarded-only --as saved", 0, "restored saved").await;
+        cluster.expect(&CONSUME.replace("orders", "saved"), 0, "0,1,2,3,4,5,6,7,").await;
+        cluster.expect("topic repair orders --give-up --force --yes", 0, "gave up 1 offset").await;
+    });
+}
+
+#[test]
 fn only_what_no_replica_has_is_given_up_and_not_while_one_is_away() {
     with_brokers(3, &[], async |cluster| {
         fill(&cluster).await;
