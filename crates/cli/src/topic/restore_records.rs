@@ -2,14 +2,15 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use client::Session;
 use client::admin::configs::{self, Change, Resource, ResourceKind};
 use client::admin::discards::{self, Cause, Discards, RestoredConfigs, Selection, TopicDiscards};
 use client::admin::operation_progress::Progress;
 use client::admin::{balancing, deleted_topics, groups};
+use client::{ErrorKind, Session, inspect};
 use env::Env;
 use private_api::admin_messages::Operation;
 use private_api::deleted_topics::{Omissions, TopicOperation};
+use private_api::discards::DescribeDiscards;
 use serde_json::{Value, json};
 
 use super::restore::{Restore, start_restore};
@@ -321,12 +322,7 @@ impl RecordRestore<'_> {
         }
         let lost = Box::pin(self.lost_since(planned, selection, console)).await;
 
-        // Each coordinator copies its groups' offsets while the id is reserved, so none may be away for all that time.
-        let coordinators = || async {
-            let listed = groups::list(session).await;
-            Ok(listed.map_or_else(|error| Progress::waiting(vec![error.message]), |_| Progress::Done))
-        };
-        waiter.until_done(None, console, coordinators).await?;
+        waiter.until_done(None, console, || Box::pin(self.coordinator_progress())).await?;
         let restore = deleted_topics::restore_operation(&copy, name, &[], Omissions::default())?;
         start_restore(&restore, &mut waiter, session, env, console).await?;
 
@@ -335,6 +331,33 @@ impl RecordRestore<'_> {
         Box::pin(self.compare_with_plan(name, planned, &lost, console)).await?;
         console.say(&format!("restored {name}"));
         Ok(())
+    }
+
+    /// Each coordinator copies its groups' offsets while the copy's id is reserved. So none may be away for all that time, or
+    /// have metadata from before it.
+    async fn coordinator_progress(&self) -> Result<Progress, client::Error> {
+        let Self { topic, session, .. } = *self;
+        let after_all_partitions = Some((topic.to_owned(), i32::MAX));
+        let query = DescribeDiscards { topic: Some(topic.to_owned()), selection: None, after: after_all_partitions };
+
+        let (mut is_running, mut behind) = (false, None);
+        for (broker, response) in inspect::ask_all(session, &query).await? {
+            match response {
+                Ok(response) if response.running.is_some() => is_running = true,
+                // A broker without a bucket refuses the query.
+                Err(error) if error.kind == ErrorKind::InvalidArgument => {}
+                _ => behind = Some(broker),
+            }
+        }
+
+        if let Some(broker) = behind.filter(|_| is_running) {
+            let reason =
+                format!("Broker {broker} must learn of the restore, so that its groups get offsets in the copy.");
+            return Ok(Progress::waiting(vec![reason]));
+        }
+
+        let listed = groups::list(session).await;
+        Ok(listed.map_or_else(|error| Progress::waiting(vec![error.message]), |_| Progress::Done))
     }
 
     /// Returns once all brokers say that no restore of the topic is under way. Its replicas then report no progress.

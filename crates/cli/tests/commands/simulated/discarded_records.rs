@@ -620,6 +620,24 @@ fn a_cancelled_copy_is_listed_as_abandoned_and_cannot_be_restored() {
 }
 
 #[test]
+fn a_copy_waits_for_a_broker_that_responds_but_has_not_learned_of_it() {
+    with_brokers(0, &[], async |cluster| {
+        start(&cluster, TIERED).await;
+        cluster.expect("topic trim orders --to 7", 0, "").await;
+        cluster.start([4]).await;
+        (1..=3).for_each(|id| cluster.world.partition(&cluster.hosts[&4], &cluster.hosts[&id]));
+
+        let user = User::default();
+        let heal = async {
+            cluster.until_said(&user, "Broker 4 must learn of the restore").await;
+            cluster.world.heal();
+        };
+        let (restore, ()) = tokio::join!(cluster.run_as(&user, "topic restore orders --as copy"), heal);
+        restore.expect(0, "restored copy");
+    });
+}
+
+#[test]
 fn a_command_stops_waiting_for_a_restore_that_another_one_has_cancelled() {
     with_brokers(0, &[], async |cluster| {
         start(&cluster, TIERED).await;
