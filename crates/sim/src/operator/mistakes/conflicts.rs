@@ -13,7 +13,7 @@ use crate::operator::write_history::{DISCARDED, PartitionName};
 use crate::operator::{Failure, HEALTHY_MAX, within};
 
 impl Run {
-    pub(super) async fn recover_from_conflict(&mut self) -> Result<(), Failure> {
+    pub(super) async fn recover_from_conflict(&mut self, earlier_conflicts: usize) -> Result<(), Failure> {
         let topic = self.topic();
         self.scenario.operator.note("reached: a claim leaves a log in conflict", topic);
         self.scenario.pause_clients().await?;
@@ -25,6 +25,11 @@ impl Run {
             let Scenario { operator, user, .. } = &mut self.scenario;
             within!(operator, HEALTHY_MAX, keep_log(user, place).await)
                 .map_err(|why| operator.failure("a conflict does not end", &format!("{place}: {why}")))?;
+        }
+
+        // The command has only named an earlier incident's conflict, so the topic itself must have all records.
+        if self.watch.conflict_count() == earlier_conflicts {
+            return Ok(());
         }
 
         // Without `--since` the copy would have the records of an earlier conflict again.

@@ -234,7 +234,7 @@ impl Run {
                 self.scenario.operator.pause(3_000..4_000).await;
                 command.run().await?;
             }
-            return Box::pin(self.recover_from_conflict()).await;
+            return Box::pin(self.recover_from_conflict(recovery.earlier_conflicts)).await;
         }
         if outcome == Outcome::OtherHistory {
             return Err(self.scenario.operator.failure(NOT_RESTORED, "the command says that the histories differ"));
