@@ -82,9 +82,19 @@ fn a_kafka_controller_and_a_broker_follow_a_leader_of_ours_and_take_over() {
     });
 
     // Restart Kafka, so that the Ottla node leads again. One of two voters is no majority, so the election completes
-    // only once Kafka is back.
-    controller.stop();
-    controller.start();
+    // only once Kafka is back. Kafka may win it, and is then restarted again.
+    for _ in 0..5 {
+        let epoch = node.quorum().role().epoch;
+        controller.stop();
+        controller.start();
+        node.until_with(&mut [&mut controller, &mut broker], "an election ends", |node| {
+            let role = node.quorum().role();
+            role.epoch > epoch && role.leader_id.is_some()
+        });
+        if node.quorum().role().leader_id != Some(BrokerId(2)) {
+            break;
+        }
+    }
     node.until_with(&mut [&mut controller, &mut broker], "Kafka follows again", |node| {
         let end = node.quorum().role().log_end.0;
         node.leads() && node.ends().get(&2) == Some(&end)
