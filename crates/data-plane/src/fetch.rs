@@ -22,6 +22,7 @@ use network::connection::{Close, RequestResult};
 use network::response_memory::Reservation;
 use protocol::fetch_request::FetchRequestView;
 use protocol::fetch_response::{FetchResponse, FetchableTopicResponse, PartitionData};
+use protocol::private_fields::HAS_NO_CONSUMERS;
 use protocol::{ErrorCode, Uuid};
 use replication::leader::FollowerFetch;
 
@@ -104,6 +105,7 @@ fn session_request(call: &Call, request: &FetchRequestView<'_>, reader: &Reader)
                 current_leader_epoch: partition.current_leader_epoch,
                 last_fetched_epoch: partition.last_fetched_epoch,
                 log_start_offset: partition.log_start_offset,
+                has_no_consumers: partition.unknown_tagged_fields.contains(HAS_NO_CONSUMERS),
             };
             let key = PartitionKey { topic: topic_key.clone(), partition: partition.partition };
             RequestedPartition { key, request }

@@ -116,6 +116,9 @@ private_fields! {
     QUORUM_EPOCHS = 0x0774_6cd9 in feature_level_record::FeatureLevelRecord;
     /// The follower lacks memory for more producers. Its byte is 1 if aborted transactions are the cause.
     PRODUCER_SHORTAGE = 0x0774_6ce7 in fetch_request::FetchRequest;
+    /// It is empty, and says that no consumer reads this partition from the follower. So a new high watermark alone does
+    /// not end the Fetch.
+    HAS_NO_CONSUMERS = 0x0774_6ce8 in fetch_request::FetchPartition;
 }
 
 /// The name and the purpose of each query in the field [`QUERY`]. `private-api` and `search` have their types. They do

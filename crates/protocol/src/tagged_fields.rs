@@ -46,6 +46,15 @@ impl UnknownTags<'_> {
         fields
     }
 
+    pub fn contains(self, tag: u32) -> bool {
+        let mut reader = Reader::new(self.section, 0, true);
+        (0..self.count).any(|_| {
+            let (found, size) = (reader.unsigned_varint(), reader.unsigned_varint());
+            reader.slice(size as usize);
+            found == tag
+        })
+    }
+
     pub fn is_empty(self) -> bool {
         self.section.is_empty()
     }

@@ -40,6 +40,7 @@ pub struct Watch {
     /// The reference is weak, so that a session that its client has left pins no files of a deleted partition.
     partition: Weak<Partition>,
     id: WatchId,
+    interest: Interest,
 }
 
 /// Names a [`Watch`] within its partition. Arming one that has been dropped is harmless.
@@ -121,15 +122,15 @@ impl Watch {
     pub fn new(partition: &Arc<Partition>, list: &Arc<NewsList>, slot: u32, interest: Interest) -> Self {
         let watcher = Watcher { list: list.clone(), slot, interest, state: WatchState::Woken };
         let id = partition.purgatory().with_watchers(|watchers| watchers.add(watcher));
-        Self { partition: Arc::downgrade(partition), id }
+        Self { partition: Arc::downgrade(partition), id, interest }
     }
 
     pub fn id(&self) -> WatchId {
         self.id
     }
 
-    pub fn is_on(&self, partition: &Arc<Partition>) -> bool {
-        std::ptr::eq(self.partition.as_ptr(), Arc::as_ptr(partition))
+    pub fn is_on(&self, partition: &Arc<Partition>, interest: Interest) -> bool {
+        std::ptr::eq(self.partition.as_ptr(), Arc::as_ptr(partition)) && self.interest == interest
     }
 
     pub fn partition(&self) -> Option<Arc<Partition>> {

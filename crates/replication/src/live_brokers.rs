@@ -23,6 +23,7 @@ struct LiveBroker {
     /// The broker is neither fenced nor in controlled shutdown.
     is_active: bool,
     runs_kafka: bool,
+    has_rack: bool,
     /// The endpoint of the broker's inter-broker listener.
     endpoint: Option<Endpoint>,
 }
@@ -32,7 +33,8 @@ impl LiveBrokers {
         let live = |broker: &Arc<metadata::Broker>| {
             let endpoint = broker.endpoint(inter_broker_listener).cloned();
             let runs_kafka = !broker.features.contains_key(metadata::ottla_version::FEATURE);
-            (broker.id, LiveBroker { epoch: broker.epoch, is_active: broker.is_active(), runs_kafka, endpoint })
+            let (is_active, has_rack) = (broker.is_active(), broker.rack.is_some());
+            (broker.id, LiveBroker { epoch: broker.epoch, is_active, runs_kafka, has_rack, endpoint })
         };
         Self {
             by_id: image.brokers.iter().map(live).collect(),
@@ -54,6 +56,10 @@ impl LiveBrokers {
     /// Whether the brokers are being taken over from Kafka.
     pub fn is_takeover_open(&self) -> bool {
         self.is_takeover_open
+    }
+
+    pub fn has_rack(&self, broker: BrokerId) -> bool {
+        self.by_id.get(&broker).is_some_and(|broker| broker.has_rack)
     }
 
     /// Whether both have the same brokers, with the same epochs, states and endpoints.

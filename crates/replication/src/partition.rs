@@ -1,6 +1,6 @@
 //! One partition's replica on this broker, as leader or follower. The rules are those of `kafka.cluster.Partition`. The
 //! log is called directly, under a short lock.
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
@@ -64,6 +64,8 @@ pub struct Partition {
     has_followers_outside_isr: AtomicBool,
     /// Whether `leader.replication.throttled.replicas` names this replica.
     is_leader_throttled: AtomicBool,
+    /// Until this time, in nanoseconds, this follower counts as having consumers.
+    has_consumers_until: AtomicU64,
     watch: Arc<Purgatory>,
     pub(crate) lag_check: OnceLock<LagCheck>,
     rules: ArcSwap<Rules>,
@@ -147,6 +149,7 @@ impl Partition {
             was_in_isr: AtomicBool::new(false),
             has_followers_outside_isr: AtomicBool::new(false),
             is_leader_throttled: AtomicBool::new(false),
+            has_consumers_until: AtomicU64::new(0),
             watch: Arc::default(),
             lag_check: OnceLock::new(),
             rules: ArcSwap::new(rules.into()),

@@ -47,6 +47,8 @@ pub struct PartitionRequest {
     pub current_leader_epoch: i32,
     pub last_fetched_epoch: i32,
     pub log_start_offset: i64,
+    /// Whether a follower has said that no consumer reads this partition from it.
+    pub has_no_consumers: bool,
 }
 
 /// Everything besides a partition's own state that decides what reading it returns. No partition reports a change of

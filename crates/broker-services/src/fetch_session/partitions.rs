@@ -9,7 +9,7 @@ use env::Instant;
 use protocol::ErrorCode;
 use record::Offset;
 use replication::Partition;
-use replication::fetch_watch::{NewsList, Watch};
+use replication::fetch_watch::{Interest, NewsList, Watch};
 use replication::leader::LastFetch;
 use replication::partition::Visibility;
 
@@ -127,15 +127,19 @@ impl SessionPartitions {
             (0..self.capacity() as u32).for_each(|slot| self.make_ready(slot));
         }
         let interest = viewpoint.interest;
-        let has_other_interest = self.viewpoint.replace(viewpoint).is_some_and(|last| last.interest != interest);
+        self.viewpoint = Some(viewpoint);
         let Self { slots, ready, news, last_fetch, .. } = self;
         ready.sort_unstable_by_key(|slot| slots[*slot].place);
         let ready = ready.iter().map(|&slot| {
             let cached = &mut slots[slot];
             cached.stop_sharing(last_fetch);
             let partition = find(&cached.key, &mut cached.topic);
+            let interest = match interest {
+                Interest::AppendsAndCommits if cached.request.has_no_consumers => Interest::Appends,
+                interest => interest,
+            };
             match (&partition, &cached.watch) {
-                (Ok(partition), Some(watch)) if watch.is_on(partition) && !has_other_interest => {}
+                (Ok(partition), Some(watch)) if watch.is_on(partition, interest) => {}
                 (Ok(partition), _) => cached.watch = Some(Watch::new(partition, news, slot, interest)),
                 (Err(_), _) => cached.watch = None,
             }

@@ -29,6 +29,7 @@ fn wanted(partitions: &[i32]) -> Vec<RequestedPartition> {
         current_leader_epoch: -1,
         last_fetched_epoch: -1,
         log_start_offset: -1,
+        has_no_consumers: false,
     };
     partitions.iter().map(|partition| RequestedPartition { key: key(*partition), request }).collect()
 }

@@ -47,7 +47,7 @@ pub struct PartitionFetch {
     pub preferred: Option<BrokerId>,
     /// Whether a follower that serves consumers has yet to be sent this high watermark in this leader epoch.
     is_high_watermark_new: bool,
-    /// Whether that ends the wait: it is the first one, or it makes more of the follower's records readable.
+    /// Whether that ends the wait: it is the first one, or it lets the follower's consumers read more.
     pub is_high_watermark_due: bool,
     /// The fetched records, in the form in which they are written to the socket.
     pub chunks: Chunks,
@@ -114,8 +114,12 @@ impl PartitionFetch {
         let mut fetch = self.to_fetch(reader, bytes_left, minimum_one);
         if let Some(selection) = &reader.selection {
             self.role = if partition.is_leader() { ReadRole::Leader } else { ReadRole::Follower };
+            if self.role == ReadRole::Follower {
+                partition.note_consumer_on_follower(call.broker.env.clock.now());
+            }
             self.preferred = selection.preferred(&call.broker, partition, fetch.from);
-            if self.preferred.is_some() {
+            if let Some(follower) = self.preferred {
+                partition.expect_consumer_on(follower);
                 (fetch.bytes_max, fetch.minimum_one) = (0, false);
             }
         }
@@ -130,8 +134,11 @@ impl PartitionFetch {
         })?;
         if let Some(follower) = reader.follower.filter(|follower| follower.serves_consumers) {
             let sent = partition.high_watermark_sent(follower.id);
-            self.is_high_watermark_new = sent != Some(fetched.high_watermark);
-            self.is_high_watermark_due = sent.is_none_or(|sent| sent < fetch.from.min(fetched.high_watermark));
+            self.is_high_watermark_new = sent.is_none_or(|sent| sent.offset != fetched.high_watermark);
+            self.is_high_watermark_due = sent.is_none_or(|sent| {
+                let has_consumers = !self.request.has_no_consumers || sent.expects_consumer;
+                has_consumers && sent.offset < fetch.from.min(fetched.high_watermark)
+            });
         }
         let has_more = fetch.from < reader.visible_end(&fetched);
         if let (ReadRole::Follower, Some(selection)) = (self.role, &reader.selection) {

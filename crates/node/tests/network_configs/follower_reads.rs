@@ -140,9 +140,17 @@ fn a_consumer_that_waits_on_a_follower_gets_a_record_without_the_fetch_wait_of_r
 }
 
 #[test]
-fn only_a_selector_costs_replica_fetches_and_none_while_the_partition_is_idle() {
-    let fetches = |keys: &[&str]| {
-        with_records(&[keys, &["replica.fetch.wait.max.ms=25000"]].concat(), |cluster| async move {
+fn only_a_follower_with_consumers_fetches_for_a_high_watermark_and_never_while_the_partition_is_idle() {
+    let fetches = |keys: &[&str], read_seconds_ago: Option<f64>| {
+        with_records(&[keys, &["replica.fetch.wait.max.ms=25000"]].concat(), move |cluster| async move {
+            if let Some(pause) = read_seconds_ago {
+                cluster.read_on(FOLLOWER, 0).await;
+                cluster.world.sleep(seconds(pause)).await;
+            }
+            // This write restarts the fetch wait of both followers.
+            cluster.write(-1).await;
+            cluster.world.sleep(seconds(1.0)).await;
+
             let count = || cluster.recorder.sent(BROKER_PORT, ApiKey::Fetch).len();
             let before = count();
             cluster.write(-1).await;
@@ -150,7 +158,20 @@ fn only_a_selector_costs_replica_fetches_and_none_while_the_partition_is_idle() 
             count() - before
         })
     };
-    assert_eq!((fetches(&[]), fetches(&[SELECTOR])), (2, 4));
+    assert_eq!(fetches(&[], Some(0.0)), 2);
+    assert_eq!(fetches(&[SELECTOR], None), 2);
+    assert_eq!(fetches(&[SELECTOR], Some(280.0)), 3);
+    assert_eq!(fetches(&[SELECTOR], Some(300.0)), 2);
+}
+
+#[test]
+fn the_first_consumer_that_is_sent_to_a_follower_finds_all_committed_records_there() {
+    with_records(&[SELECTOR, "replica.fetch.wait.max.ms=25000"], |cluster| async move {
+        assert_eq!(direction(&cluster.read_on(LEADER, 0).await), (ErrorCode::None, FOLLOWER));
+
+        let served = cluster.read_on(FOLLOWER, 0).await;
+        assert_eq!((offsets(&served), served.high_watermark), (vec![0, 1], 2));
+    });
 }
 
 #[test]

@@ -1,8 +1,12 @@
 //! The replica fetcher's loop: fetch, append, wait until the records are durable, and fetch again. The leader treats
 //! all records below the fetch offset as durable on this follower. All fetchers of a leader run this loop.
+use bytes::Bytes;
 use connections::{Address, Attempt, Connection, ConnectionOptions};
+use env::Instant;
+use protocol::TaggedField;
 use protocol::fetch_request::{FetchRequest, ReplicaState};
-use record::BrokerId;
+use protocol::private_fields::HAS_NO_CONSUMERS;
+use record::{BrokerId, TopicId};
 
 use super::catch_up_queue::CatchUpQueue;
 use super::lane_partitions::LanePartitions;
@@ -16,6 +20,8 @@ const PURPOSE: &str = "replica-fetcher";
 
 /// The session epoch of a Fetch that wants no fetch session.
 const SESSIONLESS: i32 = -1;
+/// The first version of Fetch with tagged fields.
+const TAGGED_FIELDS_VERSION: i16 = 12;
 
 pub(super) async fn run(fetcher: Fetcher) {
     let clock = &fetcher.common.env.clock;
@@ -144,13 +150,20 @@ impl Fetcher {
         let (common, settings) = (&self.common, &self.common.settings);
         let broker_epoch = common.cluster.load().brokers.epoch_of(common.node);
         let mut request = empty_request(settings, common.node, broker_epoch, version);
-        (request.max_bytes, request.max_wait_ms) = (plan.bytes_max, plan.max_wait_ms(common.env.clock.now()));
+        let now = common.env.clock.now();
+        (request.max_bytes, request.max_wait_ms) = (plan.bytes_max, plan.max_wait_ms(now));
         request.unknown_tagged_fields.extend(crate::producer_shortages::tagged_field(&common.directories, version));
         match self.lane {
             Lane::InSync => {
                 session.stamp(&mut request);
                 let unsent = self.partitions().take_unsent(session.is_full());
                 add_partitions(&mut request, unsent, settings.partition_bytes_max);
+                if !session.is_full()
+                    && version >= TAGGED_FIELDS_VERSION
+                    && common.cluster.load().brokers.has_rack(common.node)
+                {
+                    self.mark_partitions_without_consumers(&mut request, now);
+                }
             }
             Lane::CatchUp => {
                 // A session would omit a partition without news, whose response decides whether it is handed over.
@@ -160,6 +173,20 @@ impl Fetcher {
             }
         }
         request
+    }
+
+    /// A leader with a replica selector sends each high watermark at once to a follower with a rack, unless the partition
+    /// has this mark. A request names a partition after each append, which is just when the high watermark advances.
+    fn mark_partitions_without_consumers(&self, request: &mut FetchRequest, now: Instant) {
+        let partitions = self.partitions();
+        for topic in &mut request.topics {
+            for fetched in &mut topic.partitions {
+                let followed = partitions.followed.get(&(TopicId(topic.topic_id.0), fetched.partition));
+                if followed.is_some_and(|followed| !followed.partition.has_consumers_on_follower(now)) {
+                    fetched.unknown_tagged_fields = vec![TaggedField { tag: HAS_NO_CONSUMERS, value: Bytes::new() }];
+                }
+            }
+        }
     }
 }
 

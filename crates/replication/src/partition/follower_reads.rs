@@ -1,5 +1,6 @@
 //! Reading from followers (KIP-392) on one partition: what a follower may serve to a consumer, and the leader's choice of
 //! that follower.
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use env::Instant;
@@ -7,8 +8,21 @@ use planted_bugs::planted;
 use record::{BrokerId, LeaderEpoch, Offset};
 
 use super::{Partition, ReadError, ReplicaEnds, Role};
+use crate::leader::SentHighWatermark;
+
+/// How long after a consumer's last read a follower still asks for each high watermark at once. This is Kafka's default of
+/// `max.poll.interval.ms`, and of `metadata.max.age.ms`, after which a Java consumer asks the leader again.
+const CONSUMER_PAUSE_MAX: Duration = Duration::from_secs(300);
 
 impl Partition {
+    pub fn note_consumer_on_follower(&self, now: Instant) {
+        self.has_consumers_until.store((now + CONSUMER_PAUSE_MAX).0, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_consumers_on_follower(&self, now: Instant) -> bool {
+        now.0 < self.has_consumers_until.load(Ordering::Relaxed)
+    }
+
     /// Returns the offsets up to which this follower serves consumers. Kafka's followers serve in any state. This one
     /// must be in the ISR and must have passed the divergence check of the current leader, so that it holds no record
     /// below its high watermark that the leader lacks.
@@ -63,8 +77,20 @@ impl Partition {
         matches!(&*self.role.lock(), Role::Leader(leader) if leader.isr().iter().copied().any(eligible))
     }
 
+    /// On the leader, ends the Fetch of a follower that lacks the high watermark, since a consumer is on its way there.
+    pub fn expect_consumer_on(&self, follower: BrokerId) {
+        let mut role = self.role.lock();
+        let Role::Leader(leader) = &mut *role else { return };
+        let is_overdue = leader.expect_consumer_on(follower);
+        drop(role);
+
+        if is_overdue {
+            self.watch.changed();
+        }
+    }
+
     /// On the leader, returns the high watermark that this follower was last sent in this leader epoch.
-    pub fn high_watermark_sent(&self, follower: BrokerId) -> Option<Offset> {
+    pub fn high_watermark_sent(&self, follower: BrokerId) -> Option<SentHighWatermark> {
         let Role::Leader(leader) = &*self.role.lock() else { return None };
         leader.high_watermark_sent(follower)
     }
