@@ -1,14 +1,17 @@
 //! The queue of a socket's requests, with one task that writes request frames and one that reads response frames. A
-//! broker responds in order, so each response belongs to the oldest request in flight.
+//! request that finds the socket idle writes its frame itself, and leaves to the task what the socket does not take at
+//! once. A broker responds in order, so each response belongs to the oldest request in flight.
 use std::collections::VecDeque;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 
 use bytes::{Buf, Bytes, BytesMut};
 use env::net::{Receive, Send};
-use env::sync::Mutex;
+use env::sync::{Mutex, MutexGuard};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
 /// The size of the first read of a response. A response that fits takes one system call.
 const FIRST_READ_BYTES: usize = 4 << 10;
@@ -23,19 +26,24 @@ pub(crate) struct RequestQueue {
     pub in_flight: Arc<Semaphore>,
     /// This semaphore is closed when the connection closes, which stops the reader and the writer task.
     stop: Semaphore,
+    /// Wakes the writer task.
+    has_frames: Notify,
 }
 
 struct QueueState {
-    /// The frames for the writer task, or `None` once the connection is closed. The in-flight permits bound their number.
-    frames: Option<mpsc::UnboundedSender<OutgoingFrame>>,
+    /// The frames that wait for the socket. The in-flight permits bound their number.
+    frames: VecDeque<OutgoingFrame>,
+    /// Whoever writes takes the socket out, and looks for new frames when it puts the socket back.
+    sender: Option<Box<dyn Send>>,
     waiting: VecDeque<InFlightRequest>,
     next_correlation_id: i32,
     closed: Option<String>,
 }
 
 /// A request frame to be written. If the request has no response, `written` signals when it has been sent.
-pub(crate) struct OutgoingFrame {
+struct OutgoingFrame {
     frame: Vec<u8>,
+    sent_bytes: usize,
     written: Option<oneshot::Sender<()>>,
     _permit: Option<OwnedSemaphorePermit>,
 }
@@ -47,21 +55,26 @@ struct InFlightRequest {
 }
 
 impl RequestQueue {
-    pub fn new(in_flight_max: usize) -> (Arc<RequestQueue>, mpsc::UnboundedReceiver<OutgoingFrame>) {
-        let (frames, receiver) = mpsc::unbounded_channel();
-        let queue = QueueState { frames: Some(frames), waiting: VecDeque::new(), next_correlation_id: 0, closed: None };
+    pub fn new(in_flight_max: usize, sender: Box<dyn Send>) -> Arc<RequestQueue> {
+        let (frames, waiting) = Default::default();
+        let queue = QueueState { frames, sender: Some(sender), waiting, next_correlation_id: 0, closed: None };
         let in_flight = Arc::new(Semaphore::new(in_flight_max.max(1)));
-        (Arc::new(RequestQueue { queue: Mutex::new(queue), in_flight, stop: Semaphore::new(0) }), receiver)
+        Arc::new(RequestQueue {
+            queue: Mutex::new(queue),
+            in_flight,
+            stop: Semaphore::new(0),
+            has_frames: Notify::new(),
+        })
     }
 
     /// Assigns a correlation id to a request frame and queues it. The returned channel gets the response without its
     /// length prefix.
     pub fn send(&self, mut frame: Vec<u8>, permit: OwnedSemaphorePermit) -> Result<oneshot::Receiver<Bytes>, String> {
         let (response, receiver) = oneshot::channel();
-        let mut queue = self.queue.lock();
+        let mut queue = self.lock_if_open()?;
         let correlation_id = queue.number(&mut frame);
-        queue.push(OutgoingFrame { frame, written: None, _permit: None })?;
         queue.waiting.push_back(InFlightRequest { correlation_id, response, _permit: permit });
+        self.write_or_queue(queue, OutgoingFrame { frame, sent_bytes: 0, written: None, _permit: None });
         Ok(receiver)
     }
 
@@ -72,20 +85,67 @@ impl RequestQueue {
         permit: OwnedSemaphorePermit,
     ) -> Result<oneshot::Receiver<()>, String> {
         let (written, receiver) = oneshot::channel();
-        let mut queue = self.queue.lock();
+        let mut queue = self.lock_if_open()?;
         queue.number(&mut frame);
-        queue.push(OutgoingFrame { frame, written: Some(written), _permit: Some(permit) })?;
+        self.write_or_queue(
+            queue,
+            OutgoingFrame { frame, sent_bytes: 0, written: Some(written), _permit: Some(permit) },
+        );
         Ok(receiver)
+    }
+
+    fn lock_if_open(&self) -> Result<MutexGuard<'_, QueueState>, String> {
+        let queue = self.queue.lock();
+        queue.closed.clone().map_or(Ok(queue), Err)
+    }
+
+    fn write_or_queue(&self, mut queue: MutexGuard<'_, QueueState>, mut frame: OutgoingFrame) {
+        let is_next = queue.frames.is_empty();
+        let Some(mut sender) = queue.sender.take_if(|_| is_next) else { return queue.frames.push_back(frame) };
+        drop(queue);
+
+        let written = pin!(frame.write(&mut *sender)).poll(&mut Context::from_waker(Waker::noop()));
+        match written {
+            Poll::Ready(Ok(())) => self.put_back(sender, None),
+            Poll::Ready(Err(error)) => self.close(error.to_string()),
+            Poll::Pending => self.put_back(sender, Some(frame)),
+        }
+    }
+
+    fn take_next_frame(&self) -> Option<(Box<dyn Send>, OutgoingFrame)> {
+        let mut queue = self.queue.lock();
+        let has_frames = !queue.frames.is_empty();
+        let sender = queue.sender.take_if(|_| has_frames)?;
+        Some((sender, queue.frames.pop_front()?))
+    }
+
+    /// Ends a write, and wakes the writer task if a frame is `unfinished` or has come meanwhile.
+    fn put_back(&self, sender: Box<dyn Send>, unfinished: Option<OutgoingFrame>) {
+        let Ok(mut queue) = self.lock_if_open() else { return };
+        queue.sender = Some(sender);
+        if let Some(frame) = unfinished {
+            queue.frames.push_front(frame);
+        }
+
+        if !queue.frames.is_empty() {
+            drop(queue);
+            self.has_frames.notify_one();
+        }
     }
 
     pub fn close(&self, reason: impl Into<String>) {
         let mut queue = self.queue.lock();
         if queue.closed.is_none() {
             queue.closed = Some(reason.into());
-            queue.frames = None;
+            queue.frames.clear();
             queue.waiting.clear(); // Dropping the senders fails all requests in flight.
             self.in_flight.close();
             self.stop.close();
+
+            // Closing the socket is a system call, which needs no lock.
+            let sender = queue.sender.take();
+            drop(queue);
+            drop(sender);
         }
     }
 
@@ -121,38 +181,43 @@ impl QueueState {
         frame[CORRELATION_ID].copy_from_slice(&id.to_be_bytes());
         id
     }
+}
 
-    fn push(&mut self, outgoing: OutgoingFrame) -> Result<(), String> {
-        let closed = || self.closed.clone().unwrap_or_else(|| "closed".to_owned());
-        let frames = self.frames.as_ref().ok_or_else(closed)?;
-        frames.send(outgoing).map_err(|_| "the writer task has ended".to_owned())
+impl OutgoingFrame {
+    /// Writes and flushes what is left of the frame. This is cancel safe.
+    async fn write(&mut self, sender: &mut dyn Send) -> io::Result<()> {
+        while self.sent_bytes < self.frame.len() {
+            match sender.write(&self.frame[self.sent_bytes..]).await? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                bytes => self.sent_bytes += bytes,
+            }
+        }
+        sender.flush().await?;
+
+        if let Some(written) = self.written.take() {
+            let _ = written.send(()); // The caller may have dropped its receiver.
+        }
+        Ok(())
     }
 }
 
-pub(crate) async fn write(
-    shared: Arc<RequestQueue>,
-    mut sender: Box<dyn Send>,
-    mut frames: mpsc::UnboundedReceiver<OutgoingFrame>,
-) {
+pub(crate) async fn write(shared: Arc<RequestQueue>) {
     let work = async {
-        while let Some(OutgoingFrame { frame, written, _permit }) = frames.recv().await {
-            sender.write_all(&frame).await?;
-            if frames.is_empty() || written.is_some() {
-                sender.flush().await?;
+        loop {
+            let Some((mut sender, mut frame)) = shared.take_next_frame() else {
+                shared.has_frames.notified().await;
+                continue;
+            };
+            if let Err(error) = frame.write(&mut *sender).await {
+                return error;
             }
-            if let Some(written) = written {
-                let _ = written.send(()); // The caller may have dropped its receiver.
-            }
+            shared.put_back(sender, None);
         }
-        Ok::<(), io::Error>(())
     };
     tokio::select! {
         biased;
         () = shared.stopped() => {}
-        result = work => match result {
-            Ok(()) => shared.close("closed by the client"),
-            Err(error) => shared.close(error.to_string()),
-        }
+        error = work => shared.close(error.to_string()),
     }
 }
 

@@ -75,9 +75,9 @@ impl Socket {
     pub async fn open(env: &Env, address: &Address, options: &ConnectionOptions) -> Result<Socket, CallError> {
         let lookup_timeout = options.request_timeout.max(options.connect_timeout);
         let connection = reach_within(env, address, lookup_timeout, options.connect_timeout).await?;
-        let (shared, frames) = RequestQueue::new(options.in_flight_max);
         let env::net::Connection { receiver, sender, renew_at, .. } = connection;
-        env.spawn.task("client-write", Box::pin(request_queue::write(shared.clone(), sender, frames)));
+        let shared = RequestQueue::new(options.in_flight_max, sender);
+        env.spawn.task("client-write", Box::pin(request_queue::write(shared.clone())));
         let bytes_max = options.response_bytes_max;
         env.spawn.task("client-read", Box::pin(request_queue::read(shared.clone(), receiver, bytes_max)));
         let (env, options, versions) = (env.clone(), options.clone(), Versions::default());
@@ -192,6 +192,9 @@ impl Socket {
         deadline: env::Instant,
         timeout: Duration,
     ) -> Result<OwnedSemaphorePermit, CallError> {
+        if let Ok(permit) = self.shared.in_flight.clone().try_acquire_owned() {
+            return Ok(permit);
+        }
         tokio::select! {
             biased;
             permit = self.shared.in_flight.clone().acquire_owned() => permit.map_err(|_| self.closed("closed")),
