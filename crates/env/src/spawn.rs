@@ -10,6 +10,11 @@ use crate::clock::Instant;
 pub trait Spawn: Send + Sync {
     /// Runs a future until it ends or the node does. If it panics, the process ends.
     fn task(&self, name: &'static str, future: BoxFuture<()>);
+    /// Like [`Self::task`], but a worker that [runs eager tasks](Worker::runs_eager_tasks) may poll the future on its own
+    /// thread after waking it. The poll that follows such a wake-up must be short.
+    fn eager_task(&self, name: &'static str, future: BoxFuture<()>) {
+        self.task(name, future);
+    }
     /// Runs a future that serves one accepted connection. If it panics, only that connection ends, so that no request
     /// can end the process. In the simulator every panic fails the run.
     fn connection(&self, future: BoxFuture<()>) {
@@ -65,6 +70,11 @@ pub trait Worker: Send {
     /// Whether its thread should get only the CPU time that others leave. It must then hold no lock that they need for
     /// long. This is only a hint.
     fn is_background(&self) -> bool {
+        false
+    }
+    /// Whether its thread may poll the [eager tasks](Spawn::eager_task) that a step has woken. They wait for the end of
+    /// that step, so no step may block after a wake-up. This is only a hint.
+    fn runs_eager_tasks(&self) -> bool {
         false
     }
 }

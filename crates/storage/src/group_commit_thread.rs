@@ -416,6 +416,11 @@ impl Worker for Committer {
     fn busy_wait(&self) -> Duration {
         self.small_commit_time.map_or(Duration::ZERO, |time| 2 * time)
     }
+
+    /// A replica fetcher sends its next Fetch as soon as its records are durable.
+    fn runs_eager_tasks(&self) -> bool {
+        true
+    }
 }
 
 /// Moves the pending appends and other operations of logs into a group commit.

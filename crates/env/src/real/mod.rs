@@ -2,6 +2,7 @@
 mod busy_wait;
 mod clock;
 mod disk;
+mod inline_polls;
 mod net;
 mod resolver;
 mod rng;

@@ -12,6 +12,7 @@ use tokio::runtime::Handle;
 
 use super::Clock;
 use super::busy_wait::BusyWait;
+use super::inline_polls::{self, Affinity, with_eager_tasks};
 use super::wake_signal::{WakeSignal, with_deferred_wakes};
 use crate::spawn::{Next, ThreadUsage, Worker, WorkerHandle};
 use crate::{BoxFuture, Clock as _, Instant};
@@ -41,24 +42,45 @@ impl Spawn {
     pub(super) fn guarded(tokio: Handle, guard: &ShutdownGuard) -> Self {
         Self { tokio, is_shutting_down: guard.0.clone() }
     }
+
+    /// Connections and eager tasks poll each other inline. Other tasks take no part, since their polls may be long.
+    fn spawn_hosted(&self, future: BoxFuture<()>, is_eager: bool) {
+        let affinity = Affinity { runtime: Arc::as_ptr(&self.is_shutting_down).addr(), is_eager };
+        self.tokio.spawn(inline_polls::host(future, affinity, || Clock.now()));
+    }
+
+    fn aborting_on_panic(&self, name: &'static str, future: BoxFuture<()>) -> impl Future<Output = ()> + use<> {
+        let is_shutting_down = self.is_shutting_down.clone();
+        async move {
+            if panics(future).await && !is_shutting_down.load(Ordering::Acquire) {
+                abort("task", name);
+            }
+        }
+    }
 }
 
 impl crate::Spawn for Spawn {
     fn task(&self, name: &'static str, future: BoxFuture<()>) {
-        let is_shutting_down = self.is_shutting_down.clone();
-        self.tokio.spawn(async move {
-            if panics(future).await && !is_shutting_down.load(Ordering::Acquire) {
-                abort("task", name);
-            }
+        self.tokio.spawn(self.aborting_on_panic(name, future));
+    }
+
+    fn eager_task(&self, name: &'static str, future: BoxFuture<()>) {
+        let (tokio, mut future) = (self.tokio.clone(), Box::pin(self.aborting_on_panic(name, future)));
+        // Timers and sockets need the runtime on a worker's thread too.
+        let in_runtime = std::future::poll_fn(move |context| {
+            let _entered = tokio.enter();
+            future.as_mut().poll(context)
         });
+        self.spawn_hosted(Box::pin(in_runtime), true);
     }
 
     fn connection(&self, future: BoxFuture<()>) {
-        self.tokio.spawn(async move {
+        let contained = async move {
             if panics(future).await {
                 report(format_args!("the task of a connection panicked; only that connection is closed"));
             }
-        });
+        };
+        self.spawn_hosted(Box::pin(contained), false);
     }
 
     fn worker(&self, name: &'static str, worker: Box<dyn Worker>) -> WorkerHandle {
@@ -96,7 +118,11 @@ pub(super) fn run(mut worker: Box<dyn Worker>, signal: &WakeSignal) {
     loop {
         // The signal is cleared before the step, so that a wake-up during the step causes another step.
         signal.clear();
-        let until = match worker.step() {
+        let next = match worker.runs_eager_tasks() {
+            true => with_eager_tasks(|| worker.step(), || signal.is_woken()),
+            false => worker.step(),
+        };
+        let until = match next {
             Next::Again => continue,
             Next::At(at) => at,
             Next::Idle => Instant::NEVER,

@@ -180,7 +180,7 @@ impl Fetchers {
     fn start_fetchers(&self, leader: BrokerId, lanes: &Arc<Lanes>) {
         for index in lanes.resize(self.in_sync_count.load(Ordering::Relaxed)) {
             let fetcher = Fetcher::new(&self.common, leader, lanes, index);
-            self.common.env.spawn.task("fetcher", Box::pin(fetch_loop::run(fetcher)));
+            self.common.env.spawn.eager_task("fetcher", Box::pin(fetch_loop::run(fetcher)));
         }
     }
 

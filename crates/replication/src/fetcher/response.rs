@@ -117,8 +117,13 @@ impl Fetcher {
         if self.partitions().has_omitted_unanswered() {
             session.forget();
         }
-        self.repair(repairs).await;
-        self.handle_out_of_range(connection, out_of_range).await
+        if repairs.is_empty() && out_of_range.is_empty() {
+            return Ok(());
+        }
+
+        // These rare paths are boxed to keep the future of a fetcher small.
+        Box::pin(self.repair(repairs)).await;
+        Box::pin(self.handle_out_of_range(connection, out_of_range)).await
     }
 
     fn note_response(&self) {
