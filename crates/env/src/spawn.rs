@@ -72,8 +72,8 @@ pub trait Worker: Send {
     fn is_background(&self) -> bool {
         false
     }
-    /// Whether its thread may poll the [eager tasks](Spawn::eager_task) that a step has woken. They wait for the end of
-    /// that step, so no step may block after a wake-up. This is only a hint.
+    /// Whether its thread may poll the [eager tasks](Spawn::eager_task) that its next step wakes. They wait for the end
+    /// of that step, so it must not block after a wake-up. This is only a hint.
     fn runs_eager_tasks(&self) -> bool {
         false
     }

@@ -62,7 +62,7 @@ async fn rest(mut validation: Validation<'_>) -> Result<Validated, ValidateError
     }
 }
 
-async fn yield_now() {
+pub(crate) async fn yield_now() {
     let mut has_let = false;
     poll_fn(|context| {
         if has_let {

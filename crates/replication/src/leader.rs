@@ -12,7 +12,6 @@ use record::{BrokerId, LeaderEpoch, Offset};
 use smallvec::SmallVec;
 
 pub use self::idle_followers::LastFetch;
-pub use self::read_replicas::SentHighWatermark;
 use self::stall_detection::Stall;
 pub use self::stall_detection::{STALL_CHECKS, StallCheck};
 use crate::catch_up::CopyProgress;
@@ -89,7 +88,7 @@ struct Follower {
     is_in_elr: bool,
     stall: Stall,
     /// The high watermark in the last Fetch response. It is kept only for a follower that may serve consumers.
-    high_watermark_sent: Option<SentHighWatermark>,
+    high_watermark_sent: Option<Offset>,
     /// This is kept only while the follower is outside the ISR.
     copy_progress: Option<Box<CopyProgress>>,
 }

@@ -66,6 +66,8 @@ pub struct Partition {
     is_leader_throttled: AtomicBool,
     /// Until this time, in nanoseconds, this follower counts as having consumers.
     has_consumers_until: AtomicU64,
+    /// Until this time, in nanoseconds, this leader expects a consumer to arrive on a follower. It is 0 if none is expected.
+    expects_consumer_until: AtomicU64,
     watch: Arc<Purgatory>,
     pub(crate) lag_check: OnceLock<LagCheck>,
     rules: ArcSwap<Rules>,
@@ -150,6 +152,7 @@ impl Partition {
             has_followers_outside_isr: AtomicBool::new(false),
             is_leader_throttled: AtomicBool::new(false),
             has_consumers_until: AtomicU64::new(0),
+            expects_consumer_until: AtomicU64::new(0),
             watch: Arc::default(),
             lag_check: OnceLock::new(),
             rules: ArcSwap::new(rules.into()),
@@ -405,6 +408,9 @@ impl Partition {
         self.location.load().log.learn_high_watermark(high_watermark);
         // Fetch sessions are told before a producer with acks=1 is, whose client may fetch its records at once.
         self.watch.committed_advanced(high_watermark);
+        if self.expects_consumer_on_follower() {
+            self.watch.changed(); // A commit does not wake the Fetch of a follower that knows of no consumer.
+        }
         self.watch.durable_advanced(self.safe_end());
         if let Some(listener) = &*self.committed_listener.read() {
             listener(high_watermark);

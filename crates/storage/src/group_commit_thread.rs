@@ -417,9 +417,10 @@ impl Worker for Committer {
         self.small_commit_time.map_or(Duration::ZERO, |time| 2 * time)
     }
 
-    /// A replica fetcher sends its next Fetch as soon as its records are durable.
+    /// A replica fetcher sends its next Fetch as soon as its records are durable. It must not delay the next commit.
     fn runs_eager_tasks(&self) -> bool {
-        true
+        let may_complete = matches!(self.stage, CommitStage::Sync | CommitStage::SyncDirect);
+        may_complete && self.backlog.is_empty() && self.deferred.is_empty()
     }
 }
 

@@ -118,8 +118,8 @@ impl PartitionFetch {
                 partition.note_consumer_on_follower(call.broker.env.clock.now());
             }
             self.preferred = selection.preferred(&call.broker, partition, fetch.from);
-            if let Some(follower) = self.preferred {
-                partition.expect_consumer_on(follower);
+            if self.preferred.is_some() {
+                partition.expect_consumer_on_follower(call.broker.env.clock.now());
                 (fetch.bytes_max, fetch.minimum_one) = (0, false);
             }
         }
@@ -134,11 +134,10 @@ impl PartitionFetch {
         })?;
         if let Some(follower) = reader.follower.filter(|follower| follower.serves_consumers) {
             let sent = partition.high_watermark_sent(follower.id);
-            self.is_high_watermark_new = sent.is_none_or(|sent| sent.offset != fetched.high_watermark);
-            self.is_high_watermark_due = sent.is_none_or(|sent| {
-                let has_consumers = !self.request.has_no_consumers || sent.expects_consumer;
-                has_consumers && sent.offset < fetch.from.min(fetched.high_watermark)
-            });
+            let has_consumers = !self.request.has_no_consumers || partition.expects_consumer_on_follower();
+            self.is_high_watermark_new = sent != Some(fetched.high_watermark);
+            self.is_high_watermark_due =
+                sent.is_none_or(|sent| has_consumers && sent < fetch.from.min(fetched.high_watermark));
         }
         let has_more = fetch.from < reader.visible_end(&fetched);
         if let (ReadRole::Follower, Some(selection)) = (self.role, &reader.selection) {

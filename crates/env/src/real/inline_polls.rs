@@ -1,6 +1,7 @@
 //! Polls a woken task on the thread that has woken it, once that thread's own poll or step has ended. Waking another thread
 //! takes more time than most polls do. Each task has a tokio task as its host, which polls it at all other times.
 use std::cell::{Cell, RefCell};
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
@@ -21,6 +22,9 @@ use crate::{BoxFuture, Instant};
 
 /// A host polls other tasks only until its own poll and theirs have taken this long. Longer polls are worth another thread.
 const INLINE_TIME_MAX: Duration = Duration::from_micros(150);
+/// After a long poll, a task is polled inline again once it has had this many short ones in a row. The polls that only
+/// read a request are short even on a connection whose responses take long.
+const SHORT_POLLS_MIN: u8 = 3;
 
 /// The threads on which a task may be polled.
 #[derive(Clone, Copy)]
@@ -33,6 +37,7 @@ pub(super) struct Affinity {
 
 struct Task {
     affinity: Affinity,
+    short_polls_missing: AtomicU8,
     state: Mutex<TaskState>,
 }
 
@@ -70,15 +75,16 @@ thread_local! {
 pub(super) async fn host(future: BoxFuture<()>, affinity: Affinity, now: impl Fn() -> Instant) {
     let host = Waker::noop().clone();
     let state = Mutex::new(TaskState { future: Some(future), needs_another_poll: false, has_ended: false, host });
-    let guard = HostGuard(Arc::new(Task { affinity, state }));
+    let guard = HostGuard(Arc::new(Task { affinity, short_polls_missing: AtomicU8::new(0), state }));
 
     std::future::poll_fn(|context| {
-        let deadline = now() + INLINE_TIME_MAX;
-        let has_ended = guard.0.poll_on_task_thread(Some(context.waker()));
+        let mut time = now();
+        let deadline = time + INLINE_TIME_MAX;
+        let has_ended = guard.0.poll_on_task_thread(Some(context.waker()), &mut time, &now);
 
         while let Some(task) = next_woken() {
-            match now() < deadline {
-                true => _ = task.poll_on_task_thread(None),
+            match time < deadline {
+                true => _ = task.poll_on_task_thread(None, &mut time, &now),
                 false => task.wake_host(),
             }
         }
@@ -116,8 +122,22 @@ impl Task {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn poll_on_task_thread(self: &Arc<Self>, host: Option<&Waker>) -> bool {
-        during(Activity::Poll { runtime: self.affinity.runtime, task: Arc::as_ptr(self) }, || self.poll(host))
+    /// Like [`Self::poll`], and advances `time` from the poll's beginning to its end.
+    fn poll_on_task_thread(
+        self: &Arc<Self>,
+        host: Option<&Waker>,
+        time: &mut Instant,
+        now: impl Fn() -> Instant,
+    ) -> bool {
+        let activity = Activity::Poll { runtime: self.affinity.runtime, task: Arc::as_ptr(self) };
+        let has_ended = during(activity, || self.poll(host));
+
+        let began = std::mem::replace(time, now());
+        let is_long = *time - began > INLINE_TIME_MAX;
+        let missing =
+            if is_long { SHORT_POLLS_MIN } else { self.short_polls_missing.load(Ordering::Relaxed).saturating_sub(1) };
+        self.short_polls_missing.store(missing, Ordering::Relaxed);
+        has_ended
     }
 
     /// Returns whether the task has ended. Only the host passes its waker.
@@ -156,7 +176,10 @@ impl Wake for Task {
         let is_kept = match ACTIVITY.with(Cell::get) {
             Activity::Other => false,
             // A task that wakes itself yields, and must come after the others in tokio's queue.
-            Activity::Poll { runtime, task } => runtime == self.affinity.runtime && task != Arc::as_ptr(&self),
+            Activity::Poll { runtime, task } => {
+                let is_quick = self.short_polls_missing.load(Ordering::Relaxed) == 0;
+                is_quick && runtime == self.affinity.runtime && task != Arc::as_ptr(&self)
+            }
             Activity::Step => self.affinity.is_eager,
         };
         if is_kept { WOKEN.with(|woken| woken.borrow_mut().push(self)) } else { self.wake_host() }

@@ -175,6 +175,21 @@ fn the_first_consumer_that_is_sent_to_a_follower_finds_all_committed_records_the
 }
 
 #[test]
+fn a_follower_gets_each_high_watermark_while_a_consumer_is_on_its_way_and_not_for_ever() {
+    for (seconds_on_its_way, high_watermark) in [(1.0, 4), (20.0, 3)] {
+        with_records(&[SELECTOR, "replica.fetch.wait.max.ms=25000"], move |cluster| async move {
+            assert_eq!(direction(&cluster.read_on(LEADER, 0).await), (ErrorCode::None, FOLLOWER));
+            cluster.world.sleep(seconds(seconds_on_its_way)).await;
+            cluster.write(-1).await;
+            cluster.write(-1).await;
+            cluster.world.sleep(seconds(1.0)).await;
+
+            assert_eq!(cluster.read_on(FOLLOWER, 0).await.high_watermark, high_watermark);
+        });
+    }
+}
+
+#[test]
 fn a_follower_serves_nothing_above_the_high_watermark() {
     with_records(&[SELECTOR, NO_STALL_TIMEOUT], |cluster| async move {
         cluster.disconnect(1, LEADER);

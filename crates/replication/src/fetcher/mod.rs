@@ -180,7 +180,13 @@ impl Fetchers {
     fn start_fetchers(&self, leader: BrokerId, lanes: &Arc<Lanes>) {
         for index in lanes.resize(self.in_sync_count.load(Ordering::Relaxed)) {
             let fetcher = Fetcher::new(&self.common, leader, lanes, index);
-            self.common.env.spawn.eager_task("fetcher", Box::pin(fetch_loop::run(fetcher)));
+            let (spawn, lane) = (&self.common.env.spawn, fetcher.lane);
+            let task = Box::pin(fetch_loop::run(fetcher));
+            match lane {
+                Lane::InSync => spawn.eager_task("fetcher", task),
+                // It also waits for syncs in the middle of a response, and appends megabytes after them.
+                Lane::CatchUp => spawn.task("fetcher", task),
+            }
         }
     }
 

@@ -18,6 +18,7 @@ use super::slow_directories::Awaited;
 use super::truncation::{Asked, Repair};
 use super::{Fetcher, Lane, PartitionKey, key_of};
 use crate::Partition;
+use crate::batch_validation::yield_now;
 use crate::catch_up::{Side, tagged_field};
 use crate::partition::{FetchPosition, FollowerError};
 
@@ -212,6 +213,7 @@ impl Fetcher {
     ) -> Result<Offset, FollowerError> {
         let bytes = records.len();
         if !partition.follows_on_full_disk(bytes) {
+            let has_to_wait = !partition.directory().admits(bytes);
             let Some(space) = self.await_directory(partition, partition.wait_for_space(bytes)).await else {
                 let directory = partition.directory();
                 let commits = directory.activity().commits;
@@ -219,6 +221,9 @@ impl Fetcher {
                 return Err(FollowerError::SlowDirectory);
             };
             space.map_err(FollowerError::of_no_space)?;
+            if has_to_wait {
+                yield_now().await; // A committer may have ended the wait, and the appends are too long for its thread.
+            }
         }
         let now = Timestamp(self.common.env.clock.wall_ms());
         if asked.log_start < asked.from {

@@ -5,14 +5,6 @@ use record::{BrokerId, Offset};
 
 use super::Leader;
 
-/// The high watermark in the last Fetch response to a follower.
-#[derive(Clone, Copy, Debug)]
-pub struct SentHighWatermark {
-    pub offset: Offset,
-    /// Whether the leader has sent a consumer to the follower since, which the follower may not know yet.
-    pub expects_consumer: bool,
-}
-
 impl Leader {
     /// Chooses the most caught-up follower among the `eligible` ones that are in the ISR, hold the offset `from`, and
     /// have fetched since `fetched_since` (`ReplicaManager.findPreferredReadReplica`).
@@ -34,20 +26,13 @@ impl Leader {
     }
 
     /// The high watermark in the last Fetch response to this follower, or `None` before the first in this leader epoch.
-    pub(crate) fn high_watermark_sent(&self, id: BrokerId) -> Option<SentHighWatermark> {
+    pub(crate) fn high_watermark_sent(&self, id: BrokerId) -> Option<Offset> {
         self.followers.iter().find(|follower| follower.id == id)?.high_watermark_sent
     }
 
     pub(crate) fn note_high_watermark_sent(&mut self, id: BrokerId, high_watermark: Offset) {
         if let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == id) {
-            follower.high_watermark_sent = Some(SentHighWatermark { offset: high_watermark, expects_consumer: false });
+            follower.high_watermark_sent = Some(high_watermark);
         }
-    }
-
-    /// Makes the follower's next high watermark due at once. Returns true if that is news, and the follower lacks one now.
-    pub(crate) fn expect_consumer_on(&mut self, id: BrokerId) -> bool {
-        let follower = self.followers.iter_mut().find(|follower| follower.id == id);
-        let Some(sent) = follower.and_then(|follower| follower.high_watermark_sent.as_mut()) else { return false };
-        !std::mem::replace(&mut sent.expects_consumer, true) && sent.offset < self.high_watermark
     }
 }

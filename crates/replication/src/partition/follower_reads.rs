@@ -8,11 +8,12 @@ use planted_bugs::planted;
 use record::{BrokerId, LeaderEpoch, Offset};
 
 use super::{Partition, ReadError, ReplicaEnds, Role};
-use crate::leader::SentHighWatermark;
 
 /// How long after a consumer's last read a follower still asks for each high watermark at once. This is Kafka's default of
 /// `max.poll.interval.ms`, and of `metadata.max.age.ms`, after which a Java consumer asks the leader again.
 const CONSUMER_PAUSE_MAX: Duration = Duration::from_secs(300);
+/// How long a consumer may take to connect to the follower that its leader has named.
+const CONSUMER_ARRIVAL_MAX: Duration = Duration::from_secs(10);
 
 impl Partition {
     pub fn note_consumer_on_follower(&self, now: Instant) {
@@ -77,20 +78,26 @@ impl Partition {
         matches!(&*self.role.lock(), Role::Leader(leader) if leader.isr().iter().copied().any(eligible))
     }
 
-    /// On the leader, ends the Fetch of a follower that lacks the high watermark, since a consumer is on its way there.
-    pub fn expect_consumer_on(&self, follower: BrokerId) {
-        let mut role = self.role.lock();
-        let Role::Leader(leader) = &mut *role else { return };
-        let is_overdue = leader.expect_consumer_on(follower);
-        drop(role);
-
-        if is_overdue {
+    /// On the leader, has each high watermark sent at once for a while, since the follower does not know yet that a consumer
+    /// is on its way there.
+    pub fn expect_consumer_on_follower(&self, now: Instant) {
+        if self.expects_consumer_until.swap((now + CONSUMER_ARRIVAL_MAX).0, Ordering::AcqRel) == 0 {
             self.watch.changed();
         }
     }
 
+    #[inline]
+    pub fn expects_consumer_on_follower(&self) -> bool {
+        self.expects_consumer_until.load(Ordering::Acquire) != 0
+    }
+
+    pub(super) fn expire_expected_consumer(&self, now: Instant) {
+        let expired = |until: u64| (1..now.0).contains(&until).then_some(0);
+        _ = self.expects_consumer_until.fetch_update(Ordering::AcqRel, Ordering::Acquire, expired);
+    }
+
     /// On the leader, returns the high watermark that this follower was last sent in this leader epoch.
-    pub fn high_watermark_sent(&self, follower: BrokerId) -> Option<SentHighWatermark> {
+    pub fn high_watermark_sent(&self, follower: BrokerId) -> Option<Offset> {
         let Role::Leader(leader) = &*self.role.lock() else { return None };
         leader.high_watermark_sent(follower)
     }

@@ -38,6 +38,7 @@ impl Partition {
         if fetch.from < fetch.log_end {
             self.queue_lag_check();
         }
+        self.expire_expected_consumer(fetch.at);
         self.watch.deleted_advanced(low_watermark);
         if let Some(high_watermark) = advanced {
             self.committed(high_watermark);

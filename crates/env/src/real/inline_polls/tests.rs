@@ -1,7 +1,7 @@
 //! Runs tasks, their hosts and workers in many orders of their threads. A lost wake-up leaves a host blocked for ever,
 //! which shuttle reports as a deadlock.
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 
 use shuttle::future::block_on;
 use shuttle::scheduler::RandomScheduler;
@@ -26,14 +26,17 @@ struct EventState {
 impl Events {
     /// The host of a task that ends after `expected` events.
     fn host(&self, expected: usize, affinity: Affinity) -> BoxFuture<()> {
+        Box::pin(host(self.until(expected), affinity, Instant::default))
+    }
+
+    fn until(&self, expected: usize) -> BoxFuture<()> {
         let events = self.clone();
-        let future = std::future::poll_fn(move |context| {
+        Box::pin(std::future::poll_fn(move |context| {
             let mut state = events.0.lock().unwrap();
             state.polls += 1;
             state.waker = Some(context.waker().clone());
             if state.count == expected { Poll::Ready(()) } else { Poll::Pending }
-        });
-        Box::pin(host(Box::pin(future), affinity, Instant::default))
+        }))
     }
 
     fn add(&self) {
@@ -118,6 +121,27 @@ fn a_task_thread_polls_only_tasks_of_its_runtime_and_only_after_a_short_poll() {
         assert!(is_polled_inline(ORDINARY, |events| events.add_in_task(1_000)));
         assert!(!is_polled_inline(ORDINARY, |events| events.add_in_task(1_000_000)));
         assert!(!is_polled_inline(Affinity { runtime: 2, ..ORDINARY }, |events| events.add_in_task(1_000)));
+    });
+}
+
+#[test]
+fn a_task_whose_poll_was_long_is_left_to_its_host_until_several_have_been_short() {
+    in_many_orders(|| {
+        let (events, readings) = (Events::default(), AtomicU64::new(0));
+        // Only the first poll takes any time.
+        let now = move || Instant(readings.fetch_add(1, Ordering::Relaxed).min(1) * 1_000_000);
+        let mut host: BoxFuture<()> = Box::pin(host(events.until(usize::MAX), ORDINARY, now));
+
+        for polls in 1..=usize::from(SHORT_POLLS_MIN) {
+            begin(&mut host);
+            events.add_in_task(0);
+            assert_eq!(events.polls(), polls);
+        }
+
+        begin(&mut host);
+        let polls = events.polls();
+        events.add_in_task(0);
+        assert_eq!(events.polls(), polls + 1);
     });
 }
 
