@@ -18,7 +18,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     # The OCI image is filled from the packages of Debian 12. Rustup installs the toolchain of rust-toolchain.toml.
     container: rust:1-bookworm
-    timeout-minutes: 60
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v7
         with:
@@ -45,7 +45,7 @@ jobs:
       - name: Install the packages, and serve a client
         run: >-
           python3 tests-clients/run.py --complete --only packages,packages-portable
-          --ottla-binary "target/$(uname -m)-unknown-linux-gnu/release/ottla"
+          --ottla-binary "target/$(uname -m)-unknown-linux-gnu/dist/ottla"
       - uses: actions/upload-artifact@v7
         with:
           name: packages-${{ matrix.runner }}
