@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from consumer_pauses import pauses
-from local_cluster import cluster_of, create_topic, delete_topic
+from local_cluster import cluster_of, create_topic
 from producer_pauses import producer_pauses
 from programs import ROOT
 from recovery_times import recovery_times
@@ -23,7 +23,7 @@ from recovery_times import recovery_times
 from harness.cache import Cache
 from harness.cluster import BROKERS, Cluster
 
-__all__ = ["ROOT", "cluster_of", "create_topic", "delete_topic", "pauses"]
+__all__ = ["ROOT"]
 
 TOPIC_PARTITIONS_MAX = 1_000
 

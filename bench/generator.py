@@ -2,43 +2,11 @@
 
 import re
 import subprocess
-from dataclasses import dataclass
 from pathlib import Path
 
 from programs import ROOT
 
 RECORD_BYTES = 1024
-# The first records of a pass wait for connections and metadata, and do not count.
-WARM_UP_SHARE = 0.1
-
-
-@dataclass(frozen=True)
-class Report:
-    """What ProducerPerformance has printed about the records after its warm-up."""
-
-    line: str
-
-    @staticmethod
-    def of(output: str) -> "Report":
-        lines = [line for line in output.splitlines() if "steady state records sent" in line]
-        if not lines:
-            raise RuntimeError(f"ProducerPerformance has not finished: {output[-600:]}")
-        return Report(lines[-1])
-
-    def before(self, words: str) -> float:
-        found = re.search(rf"([\d.]+) {re.escape(words)}", self.line)
-        if found is None:
-            raise RuntimeError(f"ProducerPerformance has printed no {words!r}: {self.line}")
-        return float(found[1])
-
-    def rate(self) -> float:
-        return self.before("records/sec")
-
-    def latencies(self, throughput: int) -> dict[str, float]:
-        """The percentiles of a paced run. A broker that cannot keep the pace would show its queue, not its latency."""
-        if self.rate() < throughput * 0.95:
-            raise RuntimeError(f"{throughput} records a second are beyond the broker's capacity: {self.line}")
-        return {f"p{percentile}, ms": self.before(f"ms {percentile}th") for percentile in ("50", "99", "99.9")}
 
 
 class Generator:
@@ -59,9 +27,22 @@ class Generator:
             output += line
         raise RuntimeError(f"{tool} has failed: {output[-600:]}")
 
-    def produce(self, broker: list[str], topic: str, records: int, throughput: int, *properties: str) -> Report:
-        """`broker` has the arguments by which the tool finds the broker. A throughput of -1 is as fast as possible."""
-        return Report.of(self.run(
-            "ProducerPerformance", *broker, "--topic", topic, "--num-records", records, "--record-size", RECORD_BYTES,
-            "--warmup-records", int(records * WARM_UP_SHARE), "--throughput", throughput, "--command-property", "acks=all",
-            *properties))
+    def produce(self, bootstrap: str, topic: str, records: int) -> float:
+        """Writes as fast as a producer with its defaults can, and returns the records a second."""
+        output = self.run("ProducerPerformance", "--bootstrap-server", bootstrap, "--topic", topic, "--num-records", records,
+                          "--record-size", RECORD_BYTES, "--throughput", -1)
+        # Only the last line has percentiles. It counts the records that were acknowledged.
+        found = re.search(rf"^{records} records sent, ([\d.]+) records/sec.* 99th", output, re.MULTILINE)
+        if found is None:
+            raise RuntimeError(f"ProducerPerformance has not written {records} records: {output[-600:]}")
+        return float(found[1])
+
+    def consume(self, bootstrap: str, topic: str, records: int) -> float:
+        """Reads from the start of the topic, and returns the records a second without the time in which the group forms."""
+        output = self.run("ConsumerPerformance", "--bootstrap-server", bootstrap, "--topic", topic, "--num-records", records, "--timeout", 60_000)
+        names, values = (line.split(", ") for line in output.strip().splitlines()[-2:])
+        return float(values[names.index("fetch.nMsg.sec")])
+
+    def close(self) -> None:
+        self.process.kill()
+        self.process.communicate()

@@ -12,7 +12,7 @@ from pathlib import Path
 import local_cluster
 import rounds
 from harness.cluster import BROKERS, Cluster
-from observed import cpu_seconds, cpu_seconds_of_threads, memory_mib
+from observed import cpu_seconds, memory_mib
 from programs import ROOT
 from rounds import Figures, Subject
 
@@ -56,9 +56,9 @@ class Probe:
 
     def idle_cpu(self, seconds: float) -> float:
         """The share of a core that all brokers use together."""
-        before = sum(map(cpu_seconds_of_threads, self.pids()))
+        before = sum(map(cpu_seconds, self.pids()))
         time.sleep(seconds)
-        return float(sum(map(cpu_seconds_of_threads, self.pids())) - before) / seconds
+        return float(sum(map(cpu_seconds, self.pids())) - before) / seconds
 
     def settle(self) -> None:
         self.cluster.wait_until_whole()

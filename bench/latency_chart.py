@@ -14,6 +14,12 @@ def text(x: float, y: float, words: str, anchor: str = "middle", colour: str = "
     return f'<text x="{x:.0f}" y="{y:.0f}" text-anchor="{anchor}" fill="{colour}">{words}</text>'
 
 
+def svg(title: str, height: int, parts: list[str]) -> str:
+    size = f'viewBox="0 0 {WIDTH} {height}" width="{WIDTH}" font-family="sans-serif" font-size="13"'
+    head = [f"<title>{title}</title>", f'<rect width="{WIDTH}" height="{height}" fill="white"/>', text(LEFT, 24, title, "start")]
+    return "\n".join([f'<svg xmlns="http://www.w3.org/2000/svg" {size} role="img">', *head, *parts, "</svg>\n"])
+
+
 def chart(lines: Mapping[str, Mapping[int, float]]) -> str:
     """`lines` has, for each product, the milliseconds at each number of partitions."""
     steps = sorted({idle for line in lines.values() for idle in line})
@@ -26,8 +32,7 @@ def chart(lines: Mapping[str, Mapping[int, float]]) -> str:
     def y_of(ms: float) -> float:
         return BOTTOM - (BOTTOM - TOP) * (math.log10(ms) - low) / (high - low)
 
-    title = "Milliseconds for one record, with three replicas and acks=all"
-    parts = [f"<title>{title}</title>", f'<rect width="{WIDTH}" height="{HEIGHT}" fill="white"/>', text(LEFT, 24, title, "start")]
+    parts = []
     for power in range(low, high + 1):
         y = y_of(10**power)
         parts += [f'<path d="M{LEFT} {y:.0f}H{RIGHT + 24}" stroke="#e5e7eb"/>', text(LEFT - 8, y + 4, f"{10**power:g}", "end")]
@@ -40,5 +45,4 @@ def chart(lines: Mapping[str, Mapping[int, float]]) -> str:
         for x, y, ms in points:
             parts += [f'<circle cx="{x:.0f}" cy="{y:.0f}" r="4" fill="{colour}"/>', text(x, y - 10, f"{ms:.2g}", colour=colour)]
         parts.append(text(points[-1][0] + 14, points[-1][1] + 4, product, "start", colour))
-    size = f'viewBox="0 0 {WIDTH} {HEIGHT}" width="{WIDTH}" font-family="sans-serif" font-size="13"'
-    return "\n".join([f'<svg xmlns="http://www.w3.org/2000/svg" {size} role="img">', *parts, "</svg>\n"])
+    return svg("Milliseconds for one record, with three replicas and acks=all", HEIGHT, parts)

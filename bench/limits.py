@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Measures three brokers against the limits of this machine's disk, processors and network, and prints the table of targets.
 
-It takes up to 30 minutes, and needs a C compiler and a machine that does nothing else. Rows 1, 5 and 6 need root, and Kafka needs Java
-and Maven. Each row keeps its figures in target/bench/limits/figures.json, so `--write` also has those of earlier calls.
+It takes up to 30 minutes, and needs a C compiler and a machine that does nothing else. Rows 1, 5 and 6 need root.
+Each row keeps its figures in target/bench/limits/figures.json, so `--write` also has those of earlier calls.
 """
 
 import argparse
@@ -58,7 +58,6 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--rows", type=lambda text: [row for row in text.split(",") if row], default=list(ROWS),
                         help="such as 1,2; with --write it may be empty")
     parser.add_argument("--rounds", type=int, default=rounds.ROUNDS_MIN)
-    parser.add_argument("--no-kafka", action="store_true", help="do not compare with Apache Kafka in row 2")
     parser.add_argument("--profile", action="store_true", help="record one more pass of row 2 with perf")
     parser.add_argument("--scale", type=float, default=1, help="a factor for the size of all loads; below 1, no figures are kept")
     parser.add_argument("--write", action="store_true", help="put the latest figures of all rows into bench/README.md")
@@ -82,7 +81,7 @@ def main() -> None:
     if given.rows and given.binary is None:
         build()
     HOME.mkdir(parents=True, exist_ok=True)
-    run = Run((given.binary or RELEASE / "ottla").resolve(), cache, given.rounds, given.scale, not given.no_kafka, given.profile)
+    run = Run((given.binary or RELEASE / "ottla").resolve(), cache, given.rounds, given.scale, given.profile)
     kept: dict[str, list[Figures]] = json.loads(FIGURES.read_text()) if FIGURES.exists() else {}
     measured = {}
     try:

@@ -1,17 +1,17 @@
-"""Rows 2 and 4 of `limits.py`: the brokers' CPU time against a bare program and Kafka, and that of their busiest thread."""
+"""Rows 2 and 4 of `limits.py`: the brokers' CPU time against a bare program, and that of their busiest thread."""
 
 import os
 import shutil
 import time
 from collections import Counter
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+import perf_profile
 import rounds
 from generator import RECORD_BYTES
-from harness.broker import Kafka
 from harness.cluster import BROKERS, Cluster
 from limits_loads import (
     HOME,
@@ -37,12 +37,10 @@ THREADS_SHOWN = 4
 CPU = "brokers' CPU seconds per GiB"
 RATE = "records/s"
 AGAINST_BARE = "brokers' CPU against the bare program with `O_DIRECT`"
-AGAINST_KAFKA = "records a second against Kafka"
-AGAINST_DISK = "or three copies of them, in % of the disk's speed"
+AGAINST_DISK = "three copies of them, in % of the disk's speed"
 GENERATOR_SHARE = "generator's share of all cores, %"
 BUSIEST = "CPU seconds per GiB of the busiest thread"
-TARGETS = {AGAINST_BARE: at_most(2), AGAINST_KAFKA: at_least(3), AGAINST_DISK: at_least(80), GENERATOR_SHARE: at_most(15),
-           BUSIEST: at_most(1)}
+TARGETS = {AGAINST_BARE: at_most(2), AGAINST_DISK: at_least(80), GENERATOR_SHARE: at_most(15), BUSIEST: at_most(1)}
 
 
 @dataclass(frozen=True)
@@ -86,15 +84,10 @@ class Load:
         if shutil.which("perf") is None:
             rounds.say("There is no profile, since perf is not installed.")
             return
-        data, report = HOME / "perf.data", HOME / "perf.txt"
-        perf = ["perf", "record", "--quiet", "-g", "--freq=999", f"--output={data}", f"--pid={','.join(map(str, self.pids()))}", "--"]
-        with self.run.new_topic(self.cluster) as topic:
-            self.run.produce(self.cluster, topic, self.run.scaled(PASS_MIB), prefix=perf)
-        views = (("--no-children", "--sort=comm"), ("--no-children", "--sort=comm,symbol"), ("--children", "--sort=symbol"))
-        report.write_text("\n\n".join(
-            execute("perf", "report", f"--input={data}", "--stdio", "--quiet", "--call-graph=none", "--percent-limit=0.3", *view)
-            for view in views) + "\n")
-        rounds.say(f"The profile is in {data}, and its summary in {report}.")
+        data = HOME / "perf.data"
+        with self.run.new_topic(self.cluster) as topic, perf_profile.recording(self.pids(), data):
+            self.run.produce(self.cluster, topic, self.run.scaled(PASS_MIB))
+        perf_profile.summarize(data)
 
 
 def machine(bare: Path, mib: int) -> Figures:
@@ -104,31 +97,26 @@ def machine(bare: Path, mib: int) -> Figures:
 
 
 def measure_brokers(run: Run) -> list[Figures]:
-    products = ["kafka", "ottla"] if run.with_kafka else ["ottla"]
-    found: rounds.Rounds = {name: [{} for _ in range(run.rounds)] for name in (*products, "machine")}
-    with ExitStack() as cleanup:
-        loads = {product: Load(run, cleanup.enter_context(running(
-            cluster_of(product, run.binary, run.cache, HOME / product, Kafka.DEFAULT_JVM, PROPERTIES)))) for product in products}
-        subjects = {product: Subject(load.costs, load.pids) for product, load in loads.items()}
-        for product, subject in subjects.items():
-            rounds.warm_up(product, subject)
-        subjects["machine"] = Subject(partial(machine, compiled("bare_replication"), run.scaled(PASS_MIB)), list)
+    found: rounds.Rounds = {name: [{} for _ in range(run.rounds)] for name in ("ottla", "machine")}
+    with running(cluster_of("ottla", run.binary, run.cache, HOME / "ottla", shared=PROPERTIES)) as cluster:
+        load = Load(run, cluster)
+        subjects = {"ottla": Subject(load.costs, load.pids),
+                    "machine": Subject(partial(machine, compiled("bare_replication"), run.scaled(PASS_MIB)), list)}
+        rounds.warm_up("ottla", subjects["ottla"])
         rounds.measure("100 partitions", subjects, found, is_cold=True)
         if run.with_profile:
-            loads["ottla"].profile()
-    return [compared(*turn) for turn in zip(found["ottla"], found["machine"], found.get("kafka", [{}] * run.rounds), strict=True)]
+            load.profile()
+    return [compared(*turn) for turn in zip(found["ottla"], found["machine"], strict=True)]
 
 
-def compared(ottla: Figures, limits: Figures, kafka: Figures) -> Figures:
-    figures = ottla | {
+def compared(ottla: Figures, limits: Figures) -> Figures:
+    return ottla | {
         "bare program's CPU seconds per GiB, with `O_DIRECT`": limits["direct"],
         "bare program's CPU seconds per GiB, through the page cache": limits["cached"],
         AGAINST_BARE: ottla[CPU] / limits["direct"],
+        AGAINST_DISK: 100 * BROKERS * ottla[RATE] * RECORD_BYTES / MIB / limits["disk"],
+        "disk's speed, MiB/s": limits["disk"],
     }
-    if kafka:
-        figures |= {f"Kafka's {CPU}": kafka[CPU], f"Kafka's {RATE}": kafka[RATE], AGAINST_KAFKA: ottla[RATE] / kafka[RATE]}
-    return figures | {AGAINST_DISK: 100 * BROKERS * ottla[RATE] * RECORD_BYTES / MIB / limits["disk"],
-                      "disk's speed, MiB/s": limits["disk"]}
 
 
 def measure_threads(run: Run) -> list[Figures]:

@@ -6,7 +6,7 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -56,16 +56,14 @@ class Run:
     cache: Cache
     rounds: int
     scale: float
-    with_kafka: bool
     with_profile: bool
 
     def scaled(self, amount: int) -> int:
         return max(1, round(amount * self.scale))
 
-    def produce(self, cluster: Cluster, topic: str, mib: int, batch_bytes: int = BATCH_BYTES, producers: int = 1,
-                prefix: Sequence[object] = ()) -> tuple[float, float]:
+    def produce(self, cluster: Cluster, topic: str, mib: int, batch_bytes: int = BATCH_BYTES, producers: int = 1) -> tuple[float, float]:
         """Writes as fast as possible with acks=all. Returns the seconds that this took, and the CPU seconds of the producers."""
-        command = [*prefix, self.binary, "bench", "produce", topic, "-b", cluster.bootstrap, "--size", RECORD_BYTES,
+        command = [self.binary, "bench", "produce", topic, "-b", cluster.bootstrap, "--size", RECORD_BYTES,
                    "--num", mib * MIB // RECORD_BYTES // producers, "--batch-bytes", batch_bytes]
         began, spent = time.monotonic(), cpu_seconds_of_children()
         with ExitStack() as cleanup:

@@ -35,7 +35,7 @@ from limits_loads import (
     running,
     started,
 )
-from local_cluster import cluster_of, create_assigned_topic
+from local_cluster import Maker, cluster_of, create_assigned_topic
 from raw_requests import (
     PRODUCE,
     acknowledged_in,
@@ -85,7 +85,7 @@ def own_network() -> Iterator[None]:
     libc = ctypes.CDLL(None, use_errno=True)
     with open("/proc/thread-self/ns/net") as before:
         if libc.unshare(CLONE_NEWNET) != 0:
-            sys.exit(f"Row 5 cannot make a network namespace: {os.strerror(ctypes.get_errno())}.")
+            sys.exit(f"This row cannot make a network namespace: {os.strerror(ctypes.get_errno())}.")
         try:
             execute("ip", "link", "set", "lo", "up")
             yield
@@ -104,10 +104,10 @@ def delayed_link(program: Path, number: int, round_trip_microseconds: int) -> It
         yield link
 
 
-def cluster_over(run: Run, link: Link, prefix: list[str], home: Path) -> Cluster:
+def brokers_over(binary: Path, link: Link, prefix: list[str]) -> Maker:
     def make(place: Path, properties: dict[str, str], port: int) -> Broker:
         between = free_port()
-        broker = Ottla(run.binary, place, properties | {
+        broker = Ottla(binary, place, properties | {
             "listeners": f"{properties['listeners']},BETWEEN://{link.near}:{between}",
             "advertised.listeners": f"PLAINTEXT://{{bootstrap}},BETWEEN://{link.far}:{between}",
             "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,BETWEEN:PLAINTEXT",
@@ -115,7 +115,7 @@ def cluster_over(run: Run, link: Link, prefix: list[str], home: Path) -> Cluster
         }, port)
         broker.inside = prefix  # type: ignore[assignment]
         return broker
-    return Cluster(make, home, PROPERTIES)
+    return make
 
 
 def median_ms(run: Run, exchange: Callable[[], object], pause_seconds: float = PAUSE_SECONDS) -> float:
@@ -174,8 +174,8 @@ def measure(run: Run) -> list[Figures]:
         # The two programs take CPU time from the brokers. A cluster in which they add no delay shows how much that costs.
         instant_link = cleanup.enter_context(delayed_link(link_program, 1, 0))
         clusters = {
-            "delayed": cluster_over(run, link, prefix, home / "delayed"),
-            "instant": cluster_over(run, instant_link, [sync_program, "0"], home / "instant"),
+            "delayed": Cluster(brokers_over(run.binary, link, prefix), home / "delayed", PROPERTIES),
+            "instant": Cluster(brokers_over(run.binary, instant_link, [sync_program, "0"]), home / "instant", PROPERTIES),
             "loopback": cluster_of("ottla", run.binary, run.cache, home / "loopback", shared=PROPERTIES),
         }
         for cluster in clusters.values():

@@ -2,7 +2,7 @@
 
 import shutil
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -14,10 +14,11 @@ from harness.broker import Broker, Kafka, Ottla, new_cluster_id
 from harness.cache import HERE, Cache
 from harness.cluster import BROKERS, Cluster
 
+# A maker returns one broker for its directory, its properties and its port.
+Maker = Callable[[Path, dict[str, str], int], Broker]
 
-def cluster_of(broker: str, binary: Path, cache: Cache, home: Path, jvm: Sequence[str] = Kafka.SMALL_JVM,
-               shared: dict[str, str] | None = None) -> Cluster:
-    shutil.rmtree(home, ignore_errors=True)
+
+def maker_of(broker: str, binary: Path, cache: Cache, jvm: Sequence[str]) -> Maker:
     cluster_id = new_cluster_id()
 
     def make(place: Path, properties: dict[str, str], port: int) -> Broker:
@@ -25,7 +26,17 @@ def cluster_of(broker: str, binary: Path, cache: Cache, home: Path, jvm: Sequenc
             return Kafka(cache.with_jars("broker"), HERE / "java/log4j2.properties", place, properties, port, jvm,
                          cluster_id=cluster_id)
         return Ottla(binary, place, properties, port)
-    return Cluster(make, home, shared)
+    return make
+
+
+def cluster_of(broker: str, binary: Path, cache: Cache, home: Path, jvm: Sequence[str] = Kafka.SMALL_JVM,
+               shared: dict[str, str] | None = None) -> Cluster:
+    shutil.rmtree(home, ignore_errors=True)
+    return Cluster(maker_of(broker, binary, cache, jvm), home, shared)
+
+
+def pids_of(cluster: Cluster) -> list[int]:
+    return [broker.process.pid for broker in cluster.brokers]
 
 
 def admin_library() -> Any:

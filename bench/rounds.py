@@ -103,15 +103,3 @@ def with_spread(rounds: list[Figures], name: str) -> str:
 
 def number(value: float) -> str:
     return f"{value:,.0f}" if value >= 100 else f"{value:.3g}"
-
-
-def report(rounds: Rounds) -> None:
-    """Prints each figure's median with its least and greatest value, and the ratio of Ottla's median to Kafka's."""
-    kafka, ottla = rounds.get("kafka", []), rounds.get("ottla", [])
-    theirs, ours = medians(kafka), medians(ottla)
-    width = max(map(len, theirs | ours), default=0)
-    print(f"{'median (least to greatest)':<{width}} {'Kafka':>30} {'Ottla':>30} {'ratio':>7}")
-    for name in theirs | ours:
-        ratio = f"{ours[name] / theirs[name]:.2f}x" if name in ours and theirs.get(name) else ""
-        cells = f"{with_spread(kafka, name):>30} {with_spread(ottla, name):>30} {ratio:>7}"
-        print(f"{name:<{width}} {cells}".rstrip())

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Measures all targets, beside Apache Kafka up to 10,000 partitions, and writes them into bench/README.md and docs/performance.md.
+"""Measures many partitions, failovers and a single broker beside Apache Kafka, and writes the tables into bench/README.md.
 
 It takes about 30 minutes, and needs Java, Maven and a machine that does nothing else. Each part adds its figures to
-target/bench/scale.json once it has ended, so `--only` can repeat a part, and `--only page` writes the pages alone.
+target/bench/scale.json once it has ended, so `--only` can repeat a part, and `--only page` writes the page alone.
 """
 
 import argparse
@@ -15,27 +15,34 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from functools import partial
+from pathlib import Path
+
+from programs import RELEASE, ROOT, build
+
+sys.path.insert(0, str(ROOT / "tests-clients"))
 
 import idle_partitions
+import one_broker
 import rounds
-import rows
 import scale_page
-from cluster import GIB, PROPERTIES, Loads
 from generator import RECORD_BYTES, Generator
-from harness.broker import Kafka
+from harness.broker import Broker, Kafka, free_port
 from harness.cache import Cache
 from harness.cluster import Cluster
+from limits_loads import PROPERTIES
 from local_cluster import (
     admin_library,
     cluster_of,
     create_topic,
+    maker_of,
+    pids_of,
     single_record_producer,
 )
 from observed import cpu_seconds
 from producer_pauses import producer_pauses
-from programs import RELEASE, ROOT, build
+from raw_requests import wait_until
 from recovery_times import recovery_times
 from rounds import Figures, Rounds, Subject
 
@@ -44,7 +51,6 @@ FIGURES = HOME / "scale.json"
 WIDE = 10_000
 # Kafka needs half a minute for each kill.
 KILLS = {"kafka": 3, "ottla": 50}
-ONE_BROKER = (rows.START, f"{rows.PRODUCER}, 100 partitions", f"{rows.CONSUMER}, 100 partitions", rows.COMMITS)
 
 
 class Run:
@@ -75,24 +81,16 @@ class Run:
                 idle_partitions.measure(cluster, empty, figures, self.seconds / 3, self.cache.with_jars("tools"))
         return found
 
-    def throughput(self) -> Rounds:
-        found, generator = rounds.empty(self.products, self.count), Generator(self.cache.with_jars("tools"))
-        with ExitStack() as cleanup:
-            loads = {product: Loads(cleanup.enter_context(self.cluster(product)), generator, self.seconds) for product in found}
-            for partitions in (1, 100):
-                subjects = {product: Subject(partial(of.throughput, partitions), of.pids) for product, of in loads.items()}
-                rounds.measure(f"{partitions} partitions", subjects, found)
-                for figures in found.get("ottla", []):
-                    figures[scale_page.DISK] = 4 * syncs_per_second(64, 4 << 20)
-            # Kafka comes last, since with 10,000 partitions it keeps the machine busy without any load.
-            for product in sorted(found, reverse=True):
-                wide(loads[product], found[product])
-                for figures in found[product][:None if product == "ottla" else 1]:
-                    leaders, in_sync = recovery_times(loads[product].cluster)
+    def wide(self) -> Rounds:
+        """The products run one after the other, since with 10,000 partitions Kafka keeps the machine busy without any load."""
+        found = rounds.empty(self.products, self.count)
+        for product, of_product in found.items():
+            with self.cluster(product) as cluster, closing(Generator(self.cache.with_jars("tools"))) as generator:
+                wide(cluster, generator, self.seconds, of_product)
+                for figures in of_product[:None if product == "ottla" else 1]:
+                    leaders, in_sync = recovery_times(cluster)
                     rounds.say(f"  {product}: all have a leader after {leaders:.2f} s, and full ISRs after {in_sync:.2f} s")
                     figures |= {scale_page.LEADERS: leaders, scale_page.FULL_ISRS: in_sync}
-                loads[product].cluster.kill()
-        generator.process.kill()
         return found
 
     def failover(self) -> Rounds:
@@ -105,11 +103,27 @@ class Run:
         return found
 
     def one_broker(self) -> Rounds:
-        file = HOME / "one-broker.json"
-        chosen = [*(f"--only={row}" for row in ONE_BROKER), *(f"--product={product}" for product in self.products)]
-        subprocess.run([sys.executable, ROOT / "bench/compare.py", f"--rounds={self.count}", f"--seconds={self.seconds * 2 / 3}",
-                        f"--json={file}", *chosen], check=True)
-        found: Rounds = json.loads(file.read_text())["rounds"]
+        def make(product: str, home: Path) -> Broker:
+            shutil.rmtree(home, ignore_errors=True)
+            return maker_of(product, RELEASE / "ottla", self.cache, Kafka.DEFAULT_JVM)(home, PROPERTIES, free_port())
+
+        found = rounds.empty(self.products, self.count)
+        starts = {product: Subject(partial(one_broker.first_start, partial(make, product), HOME / "first-start"), list) for product in found}
+        rounds.measure("the first start", starts, found, is_cold=True)
+
+        with ExitStack() as cleanup:
+            generator, loads = cleanup.enter_context(closing(Generator(self.cache.with_jars("tools")))), {}
+            for product in found:
+                broker = make(product, HOME / f"one-{product}")
+                cleanup.callback(shutil.rmtree, broker.home)
+                cleanup.callback(broker.stop)
+                broker.start()
+                loads[product] = one_broker.Loads(broker, generator, self.seconds * 2 / 3)
+            for partitions in one_broker.PARTITIONS:
+                subjects = {product: Subject(partial(of.write_and_read, partitions), of.pids) for product, of in loads.items()}
+                rounds.measure(f"{partitions} partitions", subjects, found)
+            rounds.measure("commits", {product: Subject(of.commits, of.pids) for product, of in loads.items()}, found)
+
         for figures in found.get("ottla", []):
             figures[scale_page.SYNCS] = syncs_per_second(5000, 4096)
         return found
@@ -139,24 +153,28 @@ def syncs_per_second(count: int, size: int) -> float:
         return count / (time.monotonic() - began)
 
 
-def wide(loads: Loads, found: list[Figures]) -> None:
+def wide(cluster: Cluster, generator: Generator, seconds: float, found: list[Figures]) -> None:
     """Writes to 100 and to 10,000 partitions in turn. These topics stay, since Kafka takes minutes to make and delete them."""
-    cluster, library = loads.cluster, admin_library()
+    rates = {100: 5_000.0, WIDE: 5_000.0}
+
+    def produce(partitions: int) -> Figures:
+        records, before = int(rates[partitions] * seconds), sum(map(cpu_seconds, pids_of(cluster)))
+        rates[partitions] = generator.produce(cluster.bootstrap, f"over-{partitions}", records)
+        spent = (sum(map(cpu_seconds, pids_of(cluster))) - before) / (records * RECORD_BYTES / one_broker.GIB)
+        rounds.say(f"  {cluster.name}, {partitions:,} partitions: {rates[partitions]:,.0f} records/s, {spent:.1f} CPU-s per GiB")
+        return {scale_page.over(partitions, "records/s"): rates[partitions], scale_page.over(partitions, "CPU-s per GiB"): spent}
+
     create_topic(cluster, "over-100", 100)
+    rounds.warm_up(cluster.name, Subject(partial(produce, 100), partial(pids_of, cluster)))
+
+    library = admin_library()
     create_topic(cluster, f"over-{WIDE}", WIDE // 2)  # A request may make fewer than 10,000 partitions.
     admin = library.AdminClient({"bootstrap.servers": cluster.bootstrap, "log_level": 0})
     admin.create_partitions([library.NewPartitions(f"over-{WIDE}", WIDE)], request_timeout=600)[f"over-{WIDE}"].result()
     cluster.wait_until_whole()
     if cluster.name == "kafka":
-        loads.wait_for_directories(f"over-{WIDE}", WIDE * len(cluster.brokers))
-    rates = {100: 5_000.0, WIDE: 5_000.0}
-
-    def produce(partitions: int) -> Figures:
-        records, before = int(rates[partitions] * loads.seconds), sum(map(cpu_seconds, loads.pids()))
-        rates[partitions] = loads.generator.produce(["--bootstrap-server", cluster.bootstrap], f"over-{partitions}", records, -1).rate()
-        spent = (sum(map(cpu_seconds, loads.pids())) - before) / (records * RECORD_BYTES / GIB)
-        rounds.say(f"  {cluster.name}, {partitions:,} partitions: {rates[partitions]:,.0f} records/s, {spent:.1f} CPU-s per GiB")
-        return {scale_page.over(partitions, "records/s"): rates[partitions], scale_page.over(partitions, "CPU-s per GiB"): spent}
+        replicas = WIDE * len(cluster.brokers)
+        wait_until("all replicas have a directory", lambda: len(list(cluster.data.glob(f"*/data/over-{WIDE}-*"))) == replicas, poll_seconds=1)
 
     for partitions in (100, WIDE, WIDE):  # These passes size the next ones, and most partitions get their first record.
         produce(partitions)
@@ -179,7 +197,7 @@ def one_to_each(cluster: Cluster) -> float:
 
 
 PARTS: dict[str, Callable[[Run], Rounds]] = {
-    "idle": Run.idle, "throughput": Run.throughput, "failover": Run.failover, "one-broker": Run.one_broker, "image": Run.image}
+    "idle": Run.idle, "wide": Run.wide, "failover": Run.failover, "one-broker": Run.one_broker, "image": Run.image}
 
 
 def main() -> None:
@@ -204,7 +222,7 @@ def main() -> None:
         FIGURES.write_text(json.dumps(parts, indent=1))
         rounds.say(f"The part {part} took {time.monotonic() - began:.0f} s.")
     if missing := [part for part in PARTS if part not in parts]:
-        rounds.say(f"The pages stay as they are, since these parts have no figures yet: {', '.join(missing)}.")
+        rounds.say(f"The page stays as it is, since these parts have no figures yet: {', '.join(missing)}.")
     print(scale_page.write(parts) if not missing else scale_page.targets(scale_page.Results(parts)))
 
 

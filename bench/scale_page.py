@@ -1,23 +1,21 @@
-"""The targets, and the tables and the chart in which bench/README.md and docs/performance.md show the figures of `scale.py`."""
+"""The targets, and the tables and the chart in which bench/README.md shows the figures of `scale.py`."""
 
 import re
 import statistics
-from collections.abc import Callable, Container
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from generator import RECORD_BYTES
+import one_broker
 from idle_partitions import CONSUMERS, STEPS, figure
 from latency_chart import chart
 from programs import ROOT
 from rounds import Figures, Rounds, number
-from rows import COMMITS, CONSUMER, IDLE_MEMORY, PRODUCER, START
 
-MANUAL, README = ROOT / "docs/performance.md", ROOT / "bench/README.md"
-CHART = ROOT / "docs/latency-over-partitions.svg"
+README, CHART = ROOT / "bench/README.md", ROOT / "bench/latency-over-partitions.svg"
 LEADERS, FULL_ISRS = "SIGKILL until all have a leader, s", "restart until all ISRs are full, s"
 ONE_TO_EACH = "one record to each of 10,000 partitions, s"
-DISK, SYNCS = "the disk alone: MiB/s", "the disk alone: syncs/s"
+SYNCS = "the disk alone: syncs/s"
 # A figure's name, or how it follows from the figures of one round.
 Source = str | Callable[[Figures], float]
 
@@ -70,8 +68,8 @@ class Row:
         shown = "" if ratio is None else f"{ratio:.2g}" if ratio < 100 else f"{ratio:.0f}"
         return [self.words, self.cell(kafka), self.cell(ottla), shown, target]
 
-def quotient(above: str, below: str, factor: float = 1) -> Source:
-    return lambda figures: figures[above] / figures[below] * factor
+def quotient(above: str, below: str) -> Source:
+    return lambda figures: figures[above] / figures[below]
 
 def slowdown(idle: int, what: str = "ms a record") -> Source:
     """The latency against that without idle partitions, corrected for the disk's drift where an empty cluster has shown it."""
@@ -84,13 +82,10 @@ def kib_per_replica(idle: int) -> Source:
     memory = "memory of a node, MiB"
     return lambda figures: (figures[figure(idle, memory)] - figures[figure(0, memory)]) * 1024 / idle
 
-def throughput(partitions: str) -> list[Row]:
-    rate = f"{partitions}: records/s"
-    return [
-        Row(f"{partitions}: records a second", rate, least=3, of_kafka=True),
-        Row("or three copies of that, in % of the disk's speed", quotient(rate, DISK, 3 * RECORD_BYTES / (1 << 20) * 100), least=80),
-        Row(f"{partitions}: CPU seconds per GiB", f"{partitions}: CPU-s per GiB", most=0.2, of_kafka=True),
-    ]
+def on_one_broker(verb: str, partitions: int) -> list[Row]:
+    rate, cpu = (one_broker.figure(verb, partitions, what) for what in ("records/s", "CPU-s per GiB"))
+    return [Row(rate.replace("records/s", "records a second"), rate, least=2 if partitions > 1 else None, of_kafka=True),
+            Row(cpu.replace("CPU-s", "CPU seconds"), cpu)]
 
 def pauses(client: str, name: str) -> list[Row]:
     return [Row(f"pause of a {name} producer, s", pause(client), most=0.15),
@@ -107,8 +102,6 @@ TARGETS: dict[str, list[Row]] = {
         Row("memory for an idle replica, of 100,000, KiB", kib_per_replica(100_000), most=4),
     ],
     "ProducerPerformance, three brokers": [
-        *throughput("1 partition"),
-        *throughput("100 partitions"),
         Row("10,000 partitions: records a second", over(10_000, "records/s")),
         Row("that against 100 partitions in the same cluster", quotient(over(10_000, "records/s"), over(100, "records/s")), least=0.5),
         Row("10,000 partitions: CPU seconds per GiB", over(10_000, "CPU-s per GiB")),
@@ -121,22 +114,12 @@ TARGETS: dict[str, list[Row]] = {
         Row("10,000 partitions: from the restart until all ISRs are full, s", FULL_ISRS, most=5),
     ],
     "One broker": [
-        Row("from the first start to an acknowledged record, s", f"{START}: to acknowledged produce, s"),
-        Row("memory of an idle node, MiB", IDLE_MEMORY, most=25),
-        Row("offset commits a second of one consumer", f"{COMMITS}: per s"),
-        Row("that against the disk's syncs a second", quotient(f"{COMMITS}: per s", SYNCS), least=1),
-        *(row for tool, verb in ((PRODUCER, "producing to"), (CONSUMER, "consuming")) for row in (
-            Row(f"{verb} 100 partitions: records a second", f"{tool}, 100 partitions: records/s", least=2, of_kafka=True),
-            Row(f"{verb} 100 partitions: CPU seconds per GiB", f"{tool}, 100 partitions: CPU-s per GiB"))),
+        Row(one_broker.START, one_broker.START),
+        Row(one_broker.IDLE_MEMORY, one_broker.IDLE_MEMORY, most=25),
+        Row("offset commits a second of one consumer", one_broker.COMMITS),
+        Row("that against the disk's syncs a second", quotient(one_broker.COMMITS, SYNCS), least=1),
+        *(row for partitions in one_broker.PARTITIONS for verb in ("producing to", "consuming") for row in on_one_broker(verb, partitions)),
     ],
-}
-# The rows of TARGETS whose figures the manual shows. bench/README.md has only their targets.
-IN_MANUAL = {
-    "1 partition: records a second", "1 partition: CPU seconds per GiB",
-    "100 partitions: records a second", "100 partitions: CPU seconds per GiB", "10,000 partitions: records a second",
-    "pause of a librdkafka producer, s", "pause of a Java producer, s", "10,000 partitions: until all have a leader, s",
-    "from the first start to an acknowledged record, s", "memory of an idle node, MiB", "offset commits a second of one consumer",
-    "producing to 100 partitions: records a second", "consuming 100 partitions: records a second",
 }
 IMAGE = {
     "snapshot.image_bytes_per_partition": "memory for a partition in a node that has loaded a snapshot, bytes",
@@ -151,28 +134,12 @@ IMAGE = {
     "drain_preview.longest_heartbeat_ms": "the slowest heartbeat meanwhile, ms",
 }
 
-def grouped(results: Results, groups: dict[str, list[Row]], columns: list[str], elsewhere: Container[str] = ()) -> str:
-    """The rows that `elsewhere` names get only their target and verdict."""
-    lines = [f"| | {' | '.join(columns)} |", "|---" * (len(columns) + 1) + "|"]
-    for title, rows in groups.items():
-        if rows:
-            lines.append(f"| **{title}** |{' |' * len(columns)}")
-        for row in rows:
-            cells = row.cells(results)
-            if row.words in elsewhere:
-                cells[1:4] = ["", "in the manual", ""]
-            lines.append(f"| {' | '.join(cells[:len(columns) + 1])} |")
+def targets(results: Results) -> str:
+    lines = ["| | Kafka | Ottla | Ratio | Target |", "|---|---|---|---|---|"]
+    for title, rows in TARGETS.items():
+        lines.append(f"| **{title}** | | | | |")
+        lines += [f"| {' | '.join(row.cells(results))} |" for row in rows]
     return "\n".join(lines)
-
-
-def targets(results: Results, elsewhere: Container[str] = ()) -> str:
-    return grouped(results, TARGETS, ["Kafka", "Ottla", "Ratio", "Target"], elsewhere)
-
-
-def comparison(results: Results) -> str:
-    shown = {title: [row for row in rows if row.words in IN_MANUAL] for title, rows in TARGETS.items()}
-    return grouped(results, shown, ["Kafka", "Ottla", "Ratio"])
-
 
 def over_partitions(results: Results, product: str, what: str) -> dict[int, float]:
     return {idle: statistics.median(values) for idle in STEPS[product] if (values := results.values(product, figure(idle, what)))}
@@ -199,10 +166,9 @@ def replace_table(path: Path, name: str, table: str, program: str = "scale.py") 
 
 
 def write(parts: dict[str, Rounds]) -> str:
-    """Replaces the tables of both pages and the chart, and returns all figures. The text around them is written by hand."""
+    """Replaces the tables and the chart, and returns all figures. The text around them is written by hand."""
     results = Results(parts)
-    replace_table(README, "targets", targets(results, IN_MANUAL))
-    for path, table in ((README, image), (MANUAL, partitions), (MANUAL, comparison)):
-        replace_table(path, table.__name__, table(results))
+    for table in (targets, partitions, image):
+        replace_table(README, table.__name__, table(results))
     CHART.write_text(chart({product.title(): line for product in STEPS if (line := over_partitions(results, product, "ms a record"))}))
     return "\n\n".join(table(results) for table in (targets, partitions, image))

@@ -1,0 +1,128 @@
+"""Searches for the highest rate of a load at which Ottla and Apache Kafka keep a p99 of 50 ms."""
+
+import math
+import os
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+import rounds
+from applications_run import HOME, MEASURED, Run
+from harness.broker import Kafka
+from harness.cluster import Cluster
+from local_cluster import maker_of
+from named_loads import COMPILING, KEPT_RATE, P99, RATE, LoadFailed, Timing, run_load
+from racked_cluster import racked_cluster
+from rounds import COMPILING_MAX, Figures, Rounds
+
+P99_MS_MAX = 50
+OFFERED, WARM_UP_SECONDS = "offered records a second", "seconds of warm-up"
+WARM_UP_PASS = Timing(warm_up_seconds=5, seconds=10)
+# Each pass has a new topic, whose first records Kafka takes longer for. So its measurement begins this much later.
+KAFKA_DELAY_SECONDS = 2
+# These loads come last, when the others have warmed up much of what they need. Kafka's JVMs take longest for small requests.
+ORDER = ("bulk", "zstd", "keyed", "stream", "services", "transactions")
+
+
+@dataclass(frozen=True)
+class Effort:
+    steps: int
+    # Kafka's warm-up and its repeated steps end after this time for each load.
+    warm_up_seconds_max: float
+
+    def expected_seconds(self, timing: Timing) -> float:
+        """The time for one load, if Kafka needs all of its warm-up."""
+        both_passes = 2 * (timing.warm_up_seconds + timing.seconds) + KAFKA_DELAY_SECONDS + 3
+        return (1 + self.steps) * both_passes + self.warm_up_seconds_max
+
+
+def is_kept(step: Figures) -> bool:
+    return bool(step[KEPT_RATE]) and step[P99] <= P99_MS_MAX
+
+
+def bounds(passes: list[Figures]) -> tuple[Figures | None, float]:
+    """The step with the highest rate that was kept, and the least rate above it that was not. The first pass is the saturated one."""
+    saturated, *steps = passes
+    best = max(filter(is_kept, steps), key=lambda step: step[OFFERED], default=None)
+    failed = [step[OFFERED] for step in steps if best is None or step[OFFERED] > best[OFFERED]]
+    if failed:
+        return best, min(failed)
+    # One saturated pass can be slower than the cluster is, so the search may go beyond it.
+    return best, max(saturated[RATE], best[OFFERED] * 1.25 if best else 0)
+
+
+def next_rate(passes: list[Figures]) -> int:
+    """Begins at half of the saturated rate, falls to a third until a rate is kept, and then bisects on a logarithmic scale."""
+    best, above = bounds(passes)
+    if best is None:
+        return max(1, round(above / (2 if len(passes) == 1 else 3)))
+    return round(math.sqrt(best[OFFERED] * above))
+
+
+class Search:
+    """The passes of one load on one product."""
+
+    def __init__(self, run: Run, cluster: Cluster, load: str, effort: Effort) -> None:
+        self.run, self.cluster, self.load, self.effort = run, cluster, load, effort
+        delay = KAFKA_DELAY_SECONDS if cluster.name == "kafka" else 0
+        self.timing = Timing(run.timing.warm_up_seconds + delay, run.timing.seconds)
+        self.warmed_seconds = 0.0
+        self.passes: list[Figures] = []
+
+    def run_pass(self, timing: Timing, *options: object) -> Figures:
+        os.sync()
+        figures = run_load(self.run.generator, self.cluster, timing, self.load, *options)
+        shown = ", ".join(f"{name}: {rounds.number(value)}" for name, value in figures.items())
+        rounds.say(f"  {self.cluster.name}, {' '.join(map(str, options)) or 'warm-up'}: {shown}")
+        return figures
+
+    def may_warm_up(self, timing: Timing) -> bool:
+        return self.cluster.name == "kafka" and self.warmed_seconds + timing.warm_up_seconds + timing.seconds <= self.effort.warm_up_seconds_max
+
+    def saturate(self) -> None:
+        """Warms a JVM up with the load at its default rate, and then measures the load without a limit on its rate."""
+        rates: list[float] = []
+        while self.may_warm_up(WARM_UP_PASS):
+            began = time.monotonic()
+            figures = self.run_pass(WARM_UP_PASS)
+            self.warmed_seconds += time.monotonic() - began
+            rates.append(figures[RATE])
+            if rounds.is_steady(rates, figures[COMPILING]):
+                break
+        self.passes.append(self.run_pass(self.timing, "--rate", "max") | {WARM_UP_SECONDS: self.warmed_seconds})
+
+    def step(self) -> None:
+        """A step that fails while the JVM's compilers are busy counts as warm-up, and is repeated."""
+        rate = next_rate(self.passes)
+        while True:
+            began = time.monotonic()
+            try:
+                figures = self.run_pass(self.timing, "--rate", rate)
+            except LoadFailed as failure:
+                # Requests may time out in an overloaded Kafka. An error of Ottla is a fault, and ends the run.
+                if self.cluster.name != "kafka":
+                    raise
+                rounds.say(f"  The rate counts as not kept, since {failure}")
+                figures = {KEPT_RATE: 0}
+            if is_kept(figures) or figures.get(COMPILING, 0) <= COMPILING_MAX or not self.may_warm_up(self.timing):
+                break
+            self.warmed_seconds += time.monotonic() - began
+        self.passes.append(figures | {OFFERED: rate, WARM_UP_SECONDS: self.warmed_seconds})
+
+
+@contextmanager
+def kafka_cluster(run: Run) -> Iterator[Cluster]:
+    with racked_cluster(maker_of("kafka", run.generator, run.cache, Kafka.DEFAULT_JVM), HOME / "kafka", {}) as cluster:
+        yield cluster
+
+
+def compare(run: Run, kafka: Cluster, load: str, effort: Effort) -> Rounds:
+    """Returns the passes of each product. They take turns at each step."""
+    searches = {cluster.name: Search(run, cluster, load, effort) for cluster in (kafka, run.plain(MEASURED))}
+    for search in searches.values():
+        search.saturate()
+    for _ in range(effort.steps):
+        for search in searches.values():
+            search.step()
+    return {product: search.passes for product, search in searches.items()}
