@@ -12,9 +12,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from generator import RECORD_BYTES
-from local_cluster import create_topic, delete_topic
+from local_cluster import create_topic, delete_topic, end
 from programs import ROOT
 from raw_requests import wait_until
+from rounds import say
 
 sys.path.insert(0, str(ROOT / "tests-clients"))
 
@@ -119,7 +120,8 @@ def running(cluster: Cluster) -> Iterator[Cluster]:
         cluster.start()
         yield cluster
     finally:
-        cluster.kill()
+        for fault in end(cluster):
+            say(fault)
         for log in cluster.data.glob("*/broker.log"):
             shutil.copy(log, HOME / f"{cluster.data.name}-{log.parent.name}.log")
         shutil.rmtree(cluster.data)

@@ -39,6 +39,12 @@ def pids_of(cluster: Cluster) -> list[int]:
     return [broker.process.pid for broker in cluster.brokers]
 
 
+def end(cluster: Cluster) -> list[str]:
+    """Kills the brokers, and returns the panics and errors in their logs. It also closes the logs, so that their volume can be unmounted."""
+    cluster.kill()
+    return [fault for broker in cluster.brokers for fault in broker.teardown.finish()]
+
+
 def admin_library() -> Any:
     """It is imported late, because a program first restarts itself in the Python that has it."""
     from confluent_kafka import admin  # type: ignore[import-not-found, unused-ignore]
