@@ -128,5 +128,5 @@ ROWS = {
     "zstd": Row(partial(load, "zstd", ("zstd",))),
     "keyed": Row(partial(load, "keyed", ("keyed",))),
     "bulk": Row(partial(load, "bulk", ("bulk",))),
-    "java": Row(applications_volume.measure, 25, lambda timing: 2 * (timing.seconds + 1.5), needs_root=True),
+    "java": Row(applications_volume.measure, 22, lambda timing: 2 * (timing.seconds + 1.5), needs_root=True),
 }

@@ -3,17 +3,18 @@
 import time
 from contextlib import closing
 
-from applications_run import Run, Side
+from applications_run import MEASURED, Run, Side
 from generator import RECORD_BYTES, Generator
 from harness.cluster import BROKERS, Cluster
 from limits_cpu import FLUSH_SECONDS
+from limits_loads import remove_topic
 from limits_volume import AMPLIFICATION, Volume, limited_volume
 from local_cluster import create_topic
 from named_loads import NO_WINDOW, RATE, Window
 from rounds import Figures, Rounds
 
 PARTITIONS = (1, 100)
-FIRST_PASS_RECORDS = 10_000
+FIRST_PASS_RECORDS, JVM_WARM_UP_RECORDS = 10_000, 150_000
 
 
 def figure(partitions: int, what: str) -> str:
@@ -43,9 +44,17 @@ class Passes:
         return {figure(self.partitions, RATE): rate, figure(self.partitions, AMPLIFICATION): amplification}
 
 
+def warm_up_jvm(generator: Generator, cluster: Cluster) -> None:
+    """The cluster is not on the volume, where this would take several times as long."""
+    create_topic(cluster, "warm-up", max(PARTITIONS))
+    generator.produce(cluster.bootstrap, "warm-up", JVM_WARM_UP_RECORDS)
+    remove_topic(cluster, "warm-up")
+
+
 def measure(run: Run) -> Rounds:
     found: Rounds = {side: [{} for _ in range(run.rounds)] for side in run.binaries}
     with closing(Generator(run.cache.with_jars("tools"))) as generator, limited_volume() as volume, run.new_clusters(volume.path) as clusters:
+        warm_up_jvm(generator, run.plain(MEASURED))
         for partitions in reversed(PARTITIONS):
             sides = {side: Side(cluster, Passes(run, generator, volume, cluster, partitions).run_pass) for side, cluster in clusters.items()}
             for side, measured in run.alternate(f"java-{partitions}", sides).items():

@@ -2,7 +2,7 @@
 
 import shutil
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -10,16 +10,20 @@ from pathlib import Path
 from harness.broker import Broker, Ottla, free_port
 from harness.cluster import Cluster
 from limits_loads import PROPERTIES, execute
-from local_cluster import Maker
+from local_cluster import Maker, end
 from logins.certificates import make_certificates
+from rounds import say
 
 RACK_AWARE = {"replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector"}
 USER, PASSWORD = "application", "only-for-this-benchmark"
 
 
 @contextmanager
-def racked_cluster(make: Maker, home: Path, properties: dict[str, str]) -> Iterator[Cluster]:
-    """Starts the brokers, and removes them and their data at the end. After a failure their logs stay in `home`."""
+def racked_cluster(make: Maker, home: Path, properties: dict[str, str], on_fault: Callable[[str], None] = say) -> Iterator[Cluster]:
+    """Starts the brokers, and removes them and their data at the end. After a failure their logs stay in `home`.
+
+    `on_fault` is told at the end of each panic and error in those logs.
+    """
     def in_own_rack(place: Path, own: dict[str, str], port: int) -> Broker:
         return make(place, own | {"broker.rack": f"rack-{own['node.id']}"}, port)
 
@@ -29,7 +33,8 @@ def racked_cluster(make: Maker, home: Path, properties: dict[str, str]) -> Itera
         cluster.start()
         yield cluster
     finally:
-        cluster.kill()
+        for fault in end(cluster):
+            on_fault(fault)
         for broker in cluster.brokers:
             shutil.rmtree(broker.data, ignore_errors=True)
     shutil.rmtree(home)
@@ -44,7 +49,7 @@ class Secured:
 
 
 @contextmanager
-def secured_cluster(binary: Path, home: Path, properties: dict[str, str]) -> Iterator[Secured]:
+def secured_cluster(binary: Path, home: Path, properties: dict[str, str], on_fault: Callable[[str], None] = say) -> Iterator[Secured]:
     """Clients use SCRAM over TLS, and brokers mutual TLS. The plain listeners remain for the controllers and for the set-up."""
     keys, addresses = home / "keys", []
 
@@ -66,7 +71,7 @@ def secured_cluster(binary: Path, home: Path, properties: dict[str, str]) -> Ite
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users": "User:ANONYMOUS;User:CN=broker",
     }
-    with racked_cluster(make, home, security | properties) as cluster:
+    with racked_cluster(make, home, security | properties, on_fault) as cluster:
         subprocess.run([binary, "user", "create", USER, "-b", cluster.bootstrap], input=PASSWORD, text=True, check=True, stdout=subprocess.DEVNULL)
         for resource in ("--topic", "--group", "--transactional-id"):
             execute(binary, "acl", "add", "--allow", f"User:{USER}", "--operation", "all", resource, "ottla-bench*", "-b", cluster.bootstrap)

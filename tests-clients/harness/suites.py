@@ -912,6 +912,7 @@ SUITES += [
     RawOperations("controllers", "requests of tools to a controller, with ACLs; automatic topics with controllers that run apart"),
     Operations("logs", "the limit on repeated log lines; starts and stops that log nothing misleading"),
     Operations("configuration", "config providers, JAAS files, variables, Java classes and librdkafka's names, in nodes and commands"),
+    Operations("benchmarks", "the search, the verdicts and one load of `bench/applications.py`"),
     Operations("elections", "elections after outages, with restored snapshots, replaced disks and brokers that stay away"),
     Operations("keys_network", "listeners that are added, moved and removed at runtime; the keys of sockets and metrics"),
     Operations("http_guards", "the guards and limits of both HTTP ports, and the console's files and keys"),
