@@ -15,6 +15,7 @@ import time
 import traceback
 from collections.abc import Callable
 from contextlib import ExitStack
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -35,7 +36,7 @@ from named_loads import Timing
 from rounds import ROUNDS_MIN, Rounds, say
 
 BASELINE = "bed4e8c6"
-KAFKA_ROWS = {f"kafka-{load}": load for load in applications_kafka.ORDER}
+KAFKA_ROWS = {f"kafka-{load}": load for load in applications_kafka.PARTITIONS_OF_LOADS}
 GROUPS = {"targets": list(ROWS), "kafka": list(KAFKA_ROWS)}
 KAFKA_START_SECONDS = 40
 
@@ -128,10 +129,10 @@ def measure(given: argparse.Namespace, cache: Cache, timing: Timing, effort: Eff
     def new_run(threads: int, cleanup: ExitStack) -> Run:
         return Run(binaries, given.generator_binary or binary, cache, threads, given.rounds, timing, given.profile, cleanup)
 
-    def record(row: str, threads: int, measure_row: Callable[[], Rounds]) -> None:
-        began = time.monotonic()
+    def record(row: str, run: Run, measure_row: Callable[[Run], Rounds]) -> None:
+        began, threads = time.monotonic(), run.threads
         try:
-            results.add(Result(row, threads, build_name, given.baseline_name, this_machine(), timing.seconds, measure_row()))
+            results.add(Result(row, threads, build_name, given.baseline_name, this_machine(), run.timing.seconds, measure_row(run)))
         except Exception:  # noqa: BLE001 - The exit code reports it.
             traceback.print_exc()
             failed.append(f"--rows {row} --threads {threads}")
@@ -141,14 +142,14 @@ def measure(given: argparse.Namespace, cache: Cache, timing: Timing, effort: Eff
         with ExitStack() as cleanup:
             run = new_run(threads, cleanup)
             for row in targets:
-                record(row, threads, partial(ROWS[row].measure, run))
+                record(row, replace(run, timing=timing.at_least(ROWS[row].timing_min)), ROWS[row].measure)
 
     if comparisons:
         with ExitStack() as cleanup:
             run = new_run(given.threads[0], cleanup)
             kafka = cleanup.enter_context(applications_kafka.kafka_cluster(run))
             for row in comparisons:
-                record(row, run.threads, partial(applications_kafka.compare, run, kafka, KAFKA_ROWS[row], effort))
+                record(row, run, partial(applications_kafka.compare, kafka, KAFKA_ROWS[row], effort))
     return failed
 
 

@@ -11,18 +11,24 @@ import rounds
 from applications_run import HOME, MEASURED, Run
 from harness.broker import Kafka
 from harness.cluster import Cluster
-from local_cluster import maker_of
+from limits_loads import remove_topic
+from local_cluster import create_topic, maker_of, single_record_producer
 from named_loads import COMPILING, KEPT_RATE, P99, RATE, LoadFailed, Timing, run_load
 from racked_cluster import racked_cluster
+from raw_requests import TIMEOUT_SECONDS
 from rounds import COMPILING_MAX, Figures, Rounds
 
 P99_MS_MAX = 50
+KAFKA_ATTEMPTS_MAX = 3
 OFFERED, WARM_UP_SECONDS = "offered records a second", "seconds of warm-up"
 WARM_UP_PASS = Timing(warm_up_seconds=5, seconds=10)
-# Each pass has a new topic, whose first records Kafka takes longer for. So its measurement begins this much later.
-KAFKA_DELAY_SECONDS = 2
-# These loads come last, when the others have warmed up much of what they need. Kafka's JVMs take longest for small requests.
-ORDER = ("bulk", "zstd", "keyed", "stream", "services", "transactions")
+# Each pass has a new topic. Kafka's measurement begins later by this many times what it needs to serve one, so that it has also caught up.
+NEW_TOPIC_FACTOR, DELAY_SECONDS_MAX = 1.5, 10
+NEW_TOPIC_SECONDS_EXPECTED = 2
+# The files of a pass must be gone before the next. Kafka looks for deleted logs at the interval of that delay, so it is not zero.
+KAFKA_PROPERTIES = {"log.segment.delete.delay.ms": "200", "log.initial.task.delay.ms": "1000", "auto.create.topics.enable": "false"}
+# Kafka's JVMs take longest to warm up for small requests. So those loads come last, when the others have done much of that.
+PARTITIONS_OF_LOADS = {"bulk": 12, "zstd": 12, "keyed": 100, "stream": 48, "services": 48, "transactions": 12}
 
 
 @dataclass(frozen=True)
@@ -33,12 +39,12 @@ class Effort:
 
     def expected_seconds(self, timing: Timing) -> float:
         """The time for one load, if Kafka needs all of its warm-up."""
-        both_passes = 2 * (timing.warm_up_seconds + timing.seconds) + KAFKA_DELAY_SECONDS + 3
+        both_passes = 2 * (timing.warm_up_seconds + timing.seconds) + NEW_TOPIC_FACTOR * NEW_TOPIC_SECONDS_EXPECTED + 3
         return (1 + self.steps) * both_passes + self.warm_up_seconds_max
 
 
 def is_kept(step: Figures) -> bool:
-    return bool(step[KEPT_RATE]) and step[P99] <= P99_MS_MAX
+    return bool(step[KEPT_RATE]) and step.get(P99, math.inf) <= P99_MS_MAX
 
 
 def bounds(passes: list[Figures]) -> tuple[Figures | None, float]:
@@ -49,7 +55,7 @@ def bounds(passes: list[Figures]) -> tuple[Figures | None, float]:
     if failed:
         return best, min(failed)
     # One saturated pass can be slower than the cluster is, so the search may go beyond it.
-    return best, max(saturated[RATE], best[OFFERED] * 1.25 if best else 0)
+    return best, max(saturated[RATE], best[OFFERED] * 2 if best else 0)
 
 
 def next_rate(passes: list[Figures]) -> int:
@@ -60,13 +66,28 @@ def next_rate(passes: list[Figures]) -> int:
     return round(math.sqrt(best[OFFERED] * above))
 
 
+def new_topic_seconds(cluster: Cluster, partitions: int) -> float:
+    """The time from the creation of a topic until each of its partitions has acknowledged a record."""
+    topic, producer = f"new-{time.monotonic_ns()}", single_record_producer(cluster.bootstrap)
+    create_topic(cluster, topic, partitions)
+    began = time.monotonic()
+    for partition in range(partitions):
+        producer.produce(topic, b"x", partition=partition)
+    if producer.flush(TIMEOUT_SECONDS):
+        raise RuntimeError(f"a new topic of {cluster.name} takes no records within {TIMEOUT_SECONDS} s")
+    seconds = time.monotonic() - began
+
+    producer.close()
+    remove_topic(cluster, topic)
+    return seconds
+
+
 class Search:
     """The passes of one load on one product."""
 
     def __init__(self, run: Run, cluster: Cluster, load: str, effort: Effort) -> None:
         self.run, self.cluster, self.load, self.effort = run, cluster, load, effort
-        delay = KAFKA_DELAY_SECONDS if cluster.name == "kafka" else 0
-        self.timing = Timing(run.timing.warm_up_seconds + delay, run.timing.seconds)
+        self.timing = run.timing
         self.warmed_seconds = 0.0
         self.passes: list[Figures] = []
 
@@ -77,6 +98,15 @@ class Search:
         rounds.say(f"  {self.cluster.name}, {' '.join(map(str, options)) or 'warm-up'}: {shown}")
         return figures
 
+    def run_required_pass(self, timing: Timing, *options: object) -> Figures:
+        """Kafka gets further attempts, since a cold JVM can stall for a whole pass."""
+        for _ in range(KAFKA_ATTEMPTS_MAX - 1 if self.cluster.name == "kafka" else 0):
+            try:
+                return self.run_pass(timing, *options)
+            except LoadFailed as failure:
+                rounds.say(f"  The pass is repeated, since {failure}")
+        return self.run_pass(timing, *options)
+
     def may_warm_up(self, timing: Timing) -> bool:
         return self.cluster.name == "kafka" and self.warmed_seconds + timing.warm_up_seconds + timing.seconds <= self.effort.warm_up_seconds_max
 
@@ -85,12 +115,18 @@ class Search:
         rates: list[float] = []
         while self.may_warm_up(WARM_UP_PASS):
             began = time.monotonic()
-            figures = self.run_pass(WARM_UP_PASS)
+            figures = self.run_required_pass(WARM_UP_PASS)
             self.warmed_seconds += time.monotonic() - began
             rates.append(figures[RATE])
             if rounds.is_steady(rates, figures[COMPILING]):
                 break
-        self.passes.append(self.run_pass(self.timing, "--rate", "max") | {WARM_UP_SECONDS: self.warmed_seconds})
+
+        if self.cluster.name == "kafka":
+            needed = new_topic_seconds(self.cluster, PARTITIONS_OF_LOADS[self.load])
+            delay = min(NEW_TOPIC_FACTOR * needed, DELAY_SECONDS_MAX)
+            rounds.say(f"  kafka serves a new topic after {needed:.1f} s, so its measurements begin {delay:.1f} s later")
+            self.timing = Timing(self.timing.warm_up_seconds + delay, self.timing.seconds)
+        self.passes.append(self.run_required_pass(self.timing, "--rate", "max") | {WARM_UP_SECONDS: self.warmed_seconds})
 
     def step(self) -> None:
         """A step that fails while the JVM's compilers are busy counts as warm-up, and is repeated."""
@@ -113,11 +149,11 @@ class Search:
 
 @contextmanager
 def kafka_cluster(run: Run) -> Iterator[Cluster]:
-    with racked_cluster(maker_of("kafka", run.generator, run.cache, Kafka.DEFAULT_JVM), HOME / "kafka", {}) as cluster:
+    with racked_cluster(maker_of("kafka", run.generator, run.cache, Kafka.DEFAULT_JVM), HOME / "kafka", KAFKA_PROPERTIES) as cluster:
         yield cluster
 
 
-def compare(run: Run, kafka: Cluster, load: str, effort: Effort) -> Rounds:
+def compare(kafka: Cluster, load: str, effort: Effort, run: Run) -> Rounds:
     """Returns the passes of each product. They take turns at each step."""
     searches = {cluster.name: Search(run, cluster, load, effort) for cluster in (kafka, run.plain(MEASURED))}
     for search in searches.values():

@@ -13,7 +13,16 @@ from applications_run import MEASURED, REFERENCE
 from applications_volume import PARTITIONS, figure
 from limits_loads import Target, at_least, at_most
 from limits_volume import AMPLIFICATION
-from named_loads import COMPILING, CPU, KEPT_RATE, LOADS, MEDIAN, P99, RATE
+from named_loads import (
+    COMPILING,
+    CPU,
+    GENERATOR_CORES,
+    KEPT_RATE,
+    LOADS,
+    MEDIAN,
+    P99,
+    RATE,
+)
 from programs import ROOT
 from rounds import COMPILING_MAX, Figures, number, with_spread
 from scale_page import README, replace_table
@@ -125,11 +134,11 @@ def rates(compared: dict[str, Result]) -> str:
         kafka, ottla = result.sides["kafka"], result.sides["ottla"]
         ratio = highest_rate(ottla) / highest_rate(kafka) if highest_rate(kafka) else None
         judged = ["", "not known"] if ratio is None else [f"{ratio:.2g}" if ratio < 10 else f"{ratio:.0f}", AGAINST_KAFKA.verdict(ratio)]
-        saturated = [number(passes[0][what]) for what in (RATE, CPU) for passes in (kafka, ottla)]
+        saturated = [f"{number(kafka[0][what])}; {number(ottla[0][what])}" for what in (RATE, CPU, GENERATOR_CORES)]
         rows.append([f"`{load}`", rate_cell(kafka), rate_cell(ottla), *judged, *saturated])
 
     header = ["Load", f"Records a second at a p99 of {P99_MS_MAX} ms: Kafka", "Ottla", "Ratio", f"Aim of {AGAINST_KAFKA.bound:g}",
-              "Saturated: Kafka", "Ottla", "CPU µs for a record then: Kafka", "Ottla"]
+              "Saturated: Kafka; Ottla", "Their CPU µs for a record then", "Cores of the generator then"]
     caption = f"{origin(list(compared.values()))}, with `ottla.task.threads={either(result.threads for result in compared.values())}`."
     return f"![The highest rates of Kafka and Ottla, as in the table below]({CHART.name})\n\n{table(header, rows)}\n\n{caption}"
 

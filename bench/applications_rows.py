@@ -32,7 +32,8 @@ IDLE_PARTITIONS = 10_000
 LONE_PRODUCER = ("transactions", "--producers", 1)
 IDLE_CPU, RESIDENT, ANONYMOUS = "idle CPU, % of a core", "resident memory, MiB", "anonymous memory, MiB"
 # A pass takes about this much longer than its load.
-PASS_EXTRA_SECONDS = 0.6
+PASS_EXTRA_SECONDS = 0.4
+NO_MINIMUM = Timing(0, 0)
 
 
 def load(name: str, arguments: tuple[object, ...], run: Run) -> Rounds:
@@ -108,23 +109,26 @@ class Row:
     # This is the time of one side's pass, if it is not that of the load with its warm-up.
     pass_seconds: Callable[[Timing], float] = lambda timing: timing.warm_up_seconds + timing.seconds + PASS_EXTRA_SECONDS
     needs_root: bool = False
+    timing_min: Timing = NO_MINIMUM
 
     def expected_seconds(self, count: int, timing: Timing) -> float:
-        return self.set_up_seconds + 2 * count * self.pass_seconds(timing)
+        return self.set_up_seconds + 2 * count * self.pass_seconds(timing.at_least(self.timing_min))
 
 
 # The rows that measure latencies come before those that write gigabytes, after which a disk can be slow for a while.
 ROWS = {
-    "memory": Row(idle_memory, pass_seconds=lambda _: 2.5),
+    "memory": Row(idle_memory, pass_seconds=lambda _: 2),
     "services": Row(partial(load, "services", ("services",))),
     "stream": Row(partial(load, "stream", ("stream",))),
     "transactions": Row(partial(load, "transactions", ("transactions",))),
     "lone": Row(partial(load, "lone", LONE_PRODUCER)),
     "delayed": Row(delayed, 4, needs_root=True),
-    "secured": Row(secured, 4),
+    # All connections must have authenticated before the measurement.
+    "secured": Row(secured, 4, timing_min=Timing(warm_up_seconds=3, seconds=0)),
     "partitions": Row(idle_partitions, 12, lambda timing: 1.25 * timing.seconds),
     "failover": Row(failover, 12, lambda _: 1.5),
-    "backlog": Row(applications_backlog.measure, 14),
+    # Retention takes more than a second to delete a topic's records.
+    "backlog": Row(applications_backlog.measure, 10, timing_min=Timing(warm_up_seconds=0, seconds=3)),
     "zstd": Row(partial(load, "zstd", ("zstd",))),
     "keyed": Row(partial(load, "keyed", ("keyed",))),
     "bulk": Row(partial(load, "bulk", ("bulk",))),

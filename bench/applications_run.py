@@ -41,7 +41,7 @@ class Run:
     with_profile: bool
     # The plain clusters run until this stack is closed.
     cleanup: ExitStack
-    _plain: dict[str, Cluster] = field(default_factory=dict)
+    _plain: dict[str, Cluster] = field(default_factory=dict)  # The copies of a run share them.
 
     @property
     def properties(self) -> dict[str, str]:

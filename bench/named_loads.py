@@ -16,6 +16,7 @@ from rounds import Figures, compiler_seconds
 LOADS = ("bulk", "keyed", "zstd", "stream", "services", "transactions")
 RATE, CPU, MEDIAN, P99 = "records a second", "CPU for a record, µs", "median, ms", "p99, ms"
 KEPT_RATE, COMPILING = "kept the rate", "share of the CPU time in the JVM's compilers"
+GENERATOR_CORES = "cores that the generator took"
 # A pass may take this much longer than its load, to create its topic and to wait for its last records.
 EXTRA_SECONDS_MAX = 180
 
@@ -25,13 +26,20 @@ NO_WINDOW: Window = nullcontext()
 
 
 class LoadFailed(RuntimeError):
-    """The generator has ended with an error, or no record was acknowledged."""
+    """The generator has ended with an error, or has measured nothing."""
+
+
+class NothingMeasured(LoadFailed):
+    """No record was acknowledged during the measurement."""
 
 
 @dataclass(frozen=True)
 class Timing:
     warm_up_seconds: float
     seconds: float
+
+    def at_least(self, least: "Timing") -> "Timing":
+        return Timing(max(self.warm_up_seconds, least.warm_up_seconds), max(self.seconds, least.seconds))
 
 
 def run_load(generator: Path, cluster: Cluster, timing: Timing, *arguments: object, bootstrap: str = "", window: Window = NO_WINDOW) -> Figures:
@@ -41,7 +49,7 @@ def run_load(generator: Path, cluster: Cluster, timing: Timing, *arguments: obje
         "--warm-up", f"{timing.warm_up_seconds * 1000:.0f}ms", "--duration", f"{timing.seconds * 1000:.0f}ms")]
     pids = pids_of(cluster)
     lines: list[str] = []
-    samples: list[tuple[float, dict[str, float]]] = []
+    samples: list[tuple[float, float, dict[str, float]]] = []
 
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process, ExitStack() as cleanup:
         assert process.stdout and process.stderr
@@ -54,7 +62,7 @@ def run_load(generator: Path, cluster: Cluster, timing: Timing, *arguments: obje
         for line in process.stderr:
             lines.append(line)
             if line.startswith(("Measuring", "Measured")):
-                samples.append((sum(map(cpu_seconds, pids)), compiler_seconds(pids)))
+                samples.append((sum(map(cpu_seconds, pids)), cpu_seconds(process.pid), compiler_seconds(pids)))
             if line.startswith("Measuring"):
                 measurement.enter_context(window)
             elif line.startswith("Measured"):
@@ -67,13 +75,17 @@ def run_load(generator: Path, cluster: Cluster, timing: Timing, *arguments: obje
     [report] = json.loads(output)
     wait_until("the topic's files are gone", lambda: not any(cluster.data.glob(f"*/data/{report['topic']}-*")), poll_seconds=0.05)
 
-    latency = report["end_to_end_ms"] or report["transaction_ms"] or report["acknowledgement_ms"]
-    if not report["records_produced"] or not latency:
-        raise LoadFailed(f"`{' '.join(command)}` has measured no record")
-    (cpu_before, compilers_before), (cpu_after, compilers_after) = samples
-    spent = cpu_after - cpu_before
-    figures = {RATE: report["records_per_s"], CPU: spent / report["records_produced"] * 1e6, MEDIAN: latency["p50"], P99: latency["p99"]}
+    if not report["records_produced"]:
+        raise NothingMeasured(f"`{' '.join(command)}` has measured no record")
 
+    (cpu_before, generator_before, compilers_before), (cpu_after, generator_after, compilers_after) = samples
+    spent = cpu_after - cpu_before
+    figures = {RATE: report["records_per_s"], CPU: spent / report["records_produced"] * 1e6,
+               GENERATOR_CORES: (generator_after - generator_before) / report["seconds"]}
+
+    # A saturated cluster may be busy with the records of the warm-up until the end, and those have no latency.
+    if latency := report["end_to_end_ms"] or report["transaction_ms"] or report["acknowledgement_ms"]:
+        figures |= {MEDIAN: latency["p50"], P99: latency["p99"]}
     if report["kept_rate"] is not None:
         figures[KEPT_RATE] = float(report["kept_rate"])
     if compilers_after:

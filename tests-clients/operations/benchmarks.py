@@ -10,13 +10,22 @@ import applications_page
 from applications_kafka import OFFERED, next_rate
 from applications_results import Result, Results
 from applications_run import MEASURED, REFERENCE
-from named_loads import CPU, KEPT_RATE, MEDIAN, P99, RATE, Timing, run_load
+from named_loads import (
+    CPU,
+    GENERATOR_CORES,
+    KEPT_RATE,
+    MEDIAN,
+    P99,
+    RATE,
+    Timing,
+    run_load,
+)
 from racked_cluster import secured_cluster
 
 
 def searched(saturated, limit):
     """The passes of a search in a cluster whose p99 exceeds 50 ms above the limit."""
-    passes = [{RATE: saturated, CPU: 1}]
+    passes = [{RATE: saturated, CPU: 1, GENERATOR_CORES: 0.5}]
     for _ in range(6):
         rate = next_rate(passes)
         passes.append({OFFERED: rate, KEPT_RATE: 1, P99: 50 if rate <= limit else 51})
@@ -65,7 +74,7 @@ def a_load_is_measured_on_a_secured_cluster(cluster):
         options = ("--rate", 50, "--producers", 2, "--partitions", 3, "--command-config", safe.client_config)
         figures = run_load(cluster.binary, safe.cluster, Timing(0.5, 10), "services", *options, bootstrap=safe.bootstrap)
     expect_equal(faults, [], "the faults in the brokers' logs")
-    expect_equal(set(figures), {RATE, CPU, MEDIAN, P99, KEPT_RATE}, "the figures")
+    expect_equal(set(figures), {RATE, CPU, MEDIAN, P99, KEPT_RATE, GENERATOR_CORES}, "the figures")
     expect(figures[CPU] > 0 and 0 < figures[MEDIAN] <= figures[P99], f"the figures are implausible: {figures}")
 
 
