@@ -5,6 +5,7 @@ from pathlib import Path
 
 import checks
 from installed import (
+    BINARY,
     WORK,
     built,
     dev,
@@ -24,7 +25,9 @@ def on_old_glibc():
 
 
 def no_symbol_is_newer_than_glibc_2_17():
-    package("--only", "tarball,deb,wheel")
+    # A release tests the very binary that it has trained. Any other run builds once, without the training.
+    is_portable = BINARY.parts[-3:] == (f"{machine()}-unknown-linux-gnu", "dist", "ottla")
+    package("--only", "tarball,deb,wheel", *(["--binary", BINARY] if is_portable else ["--no-pgo"]))
     versions = re.findall(r"@GLIBC_2\.(\d+)", output("readelf", "--dyn-syms", "--wide", unpacked_tarball() / "ottla"))
     assert versions and max(map(int, versions)) <= 17
     assert "manylinux_2_17_" in built("*.whl").name
