@@ -6,15 +6,16 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
 from generator import RECORD_BYTES
-from local_cluster import create_topic, delete_topic
+from local_cluster import create_topic, delete_topic, end
 from programs import ROOT
 from raw_requests import wait_until
+from rounds import say
 
 sys.path.insert(0, str(ROOT / "tests-clients"))
 
@@ -56,16 +57,14 @@ class Run:
     cache: Cache
     rounds: int
     scale: float
-    with_kafka: bool
     with_profile: bool
 
     def scaled(self, amount: int) -> int:
         return max(1, round(amount * self.scale))
 
-    def produce(self, cluster: Cluster, topic: str, mib: int, batch_bytes: int = BATCH_BYTES, producers: int = 1,
-                prefix: Sequence[object] = ()) -> tuple[float, float]:
+    def produce(self, cluster: Cluster, topic: str, mib: int, batch_bytes: int = BATCH_BYTES, producers: int = 1) -> tuple[float, float]:
         """Writes as fast as possible with acks=all. Returns the seconds that this took, and the CPU seconds of the producers."""
-        command = [*prefix, self.binary, "bench", "produce", topic, "-b", cluster.bootstrap, "--size", RECORD_BYTES,
+        command = [self.binary, "bench", "produce", topic, "-b", cluster.bootstrap, "--size", RECORD_BYTES,
                    "--num", mib * MIB // RECORD_BYTES // producers, "--batch-bytes", batch_bytes]
         began, spent = time.monotonic(), cpu_seconds_of_children()
         with ExitStack() as cleanup:
@@ -121,7 +120,8 @@ def running(cluster: Cluster) -> Iterator[Cluster]:
         cluster.start()
         yield cluster
     finally:
-        cluster.kill()
+        for fault in end(cluster):
+            say(fault)
         for log in cluster.data.glob("*/broker.log"):
             shutil.copy(log, HOME / f"{cluster.data.name}-{log.parent.name}.log")
         shutil.rmtree(cluster.data)
