@@ -45,7 +45,7 @@ jobs:
       - name: Install the packages, and serve a client
         run: >-
           python3 tests-clients/run.py --complete --only packages,packages-portable
-          --ottla-binary "target/$(uname -m)-unknown-linux-gnu/dist/ottla"
+          --ottla-binary "target/$(uname -m)-unknown-linux-gnu/optimized/ottla"
       - uses: actions/upload-artifact@v7
         with:
           name: packages-${{ matrix.runner }}

@@ -6,7 +6,6 @@ libraries of glibc 2.17, which conda-forge publishes. Linking glibc statically w
 
 import platform
 import re
-from contextlib import suppress
 from pathlib import Path
 
 from .tools import TARGET, Failure, cargo, from_conda_forge, run, tool
@@ -38,11 +37,9 @@ def portable_command(processor: str) -> tuple[list[str], dict[str, str]]:
     # Debian's gcc finds the machine's own start files and libraries in spite of --sysroot, unless -B and -L come first.
     link = [f"--sysroot={sysroot}", f"-B{sysroot}/usr/lib64", f"-L{sysroot}/usr/lib64", f"-L{libgcc}"]
     # With --target, the flags do not reach build scripts.
-    command = [cargo(), "rustc", "--profile", "dist", "--locked", "--package", "ottla", "--bin", "ottla", "--target", target]
+    command = [cargo(), "rustc", "--profile", "optimized", "--locked", "--package", "ottla", "--bin", "ottla", "--target", target]
     variables = {f"CFLAGS_{target.replace('-', '_')}": f"'--sysroot={sysroot}'", "CC_SHELL_ESCAPED_FLAGS": "1",
                  "CARGO_TARGET_DIR": str(TARGET)}
-    # Cargo would otherwise put the build scripts of this profile into target/dist, among the packages.
-    variables["CARGO_BUILD_BUILD_DIR"] = str(TARGET / "dist-build")
     if processor != machine():
         compiler = tool(f"{processor}-linux-gnu-gcc", f"gcc-{processor.replace('_', '-')}-linux-gnu")
         variables[f"CARGO_TARGET_{target.replace('-', '_').upper()}_LINKER"] = compiler
@@ -53,10 +50,8 @@ def build_portable(processor: str, further_variables: dict[str, str] | None = No
     tool("cc", "build-essential")
     command, variables = portable_command(processor)
     run(*command, env=variables | (further_variables or {}), shown=True)
-    with suppress(OSError):
-        (TARGET / "dist/examples").rmdir()  # Cargo creates this empty directory in any case.
 
-    built = TARGET / f"{processor}-unknown-linux-gnu/dist/ottla"
+    built = TARGET / f"{processor}-unknown-linux-gnu/optimized/ottla"
     if (needed := oldest_glibc(built)) > PORTABLE_GLIBC:
         raise Failure(f"{built} needs glibc {needed[0]}.{needed[1]}, so the linker has used this machine's libraries; "
                       "unset RUSTFLAGS, CC and LIBRARY_PATH")

@@ -35,7 +35,7 @@ def binary() -> Path:
         return Path(given).resolve()
     output("rustup", "target", "add", "aarch64-unknown-linux-gnu", cwd=ROOT)
     # A release builds for arm64 on such a machine. This build only has to show that the code works there, in a fraction of the time.
-    os.environ |= {"CARGO_PROFILE_DIST_OPT_LEVEL": "1", "CARGO_PROFILE_DIST_LTO": "off"}
+    os.environ |= {"CARGO_PROFILE_OPTIMIZED_OPT_LEVEL": "1", "CARGO_PROFILE_OPTIMIZED_LTO": "off"}
     return build_portable("aarch64")
 
 

@@ -26,7 +26,7 @@ def on_old_glibc():
 
 def no_symbol_is_newer_than_glibc_2_17():
     # A release tests the very binary that it has trained. Any other run builds once, without the training.
-    is_portable = BINARY.parts[-3:] == (f"{machine()}-unknown-linux-gnu", "dist", "ottla")
+    is_portable = BINARY.parts[-3:] == (f"{machine()}-unknown-linux-gnu", "optimized", "ottla")
     package("--only", "tarball,deb,wheel", *(["--binary", BINARY] if is_portable else ["--no-pgo"]))
     versions = re.findall(r"@GLIBC_2\.(\d+)", output("readelf", "--dyn-syms", "--wide", unpacked_tarball() / "ottla"))
     assert versions and max(map(int, versions)) <= 17
