@@ -273,8 +273,9 @@ impl Cluster {
     /// Returns the broker id of a partition's leader, or -1 if the partition has none or does not exist.
     pub(crate) fn leader(&self, partition: &TopicPartition) -> i32 {
         let topic = self.topic(&partition.topic);
-        let found = topic.and_then(|topic| topic.partitions.iter().find(|found| found.index == partition.partition));
-        found.map_or(-1, |found| found.leader)
+        let partitions = topic.map_or(&[][..], |topic| &topic.partitions);
+        let found = partitions.binary_search_by_key(&partition.partition, |found| found.index);
+        found.map_or(-1, |at| partitions[at].leader)
     }
 
     /// Groups partitions by the broker id of their leader.

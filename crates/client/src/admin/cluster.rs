@@ -176,7 +176,7 @@ pub(super) async fn min_isrs(session: &Session, topics: &[&Topic]) -> Option<BTr
     Some(min_isrs.collect())
 }
 
-async fn features(session: &Session) -> Result<ApiVersionsResponse, Error> {
+pub(crate) async fn features(session: &Session) -> Result<ApiVersionsResponse, Error> {
     let request = ApiVersionsRequest {
         client_software_name: "ottla".to_owned(),
         client_software_version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -266,7 +266,7 @@ pub async fn describe(session: &Session, id: &str) -> Result<Transaction, Error>
 
 const REPLICATION: &str = "with one broker, transactions need transaction.state.log.replication.factor=1 on the broker";
 
-async fn coordinator(session: &Session, id: &str) -> Result<Result<i32, i16>, Error> {
+pub(crate) async fn coordinator(session: &Session, id: &str) -> Result<Result<i32, i16>, Error> {
     let request = FindCoordinatorRequest { key: id.to_owned(), key_type: KEY_TYPE_TRANSACTION, ..Default::default() };
 
     // From version 4 on, FindCoordinator has a list of keys instead of one key.

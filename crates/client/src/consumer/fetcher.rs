@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use env::Instant;
-use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
+use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic, ForgottenTopic};
 use protocol::{ApiKey, ErrorCode};
 use record::{
     BatchClass, BatchError, Batches, CompressionError, Decompressor, Offset, ProducerId, ReadCommittedFilter, Records,
@@ -13,6 +13,7 @@ use record::{
 use tokio::sync::mpsc;
 
 use super::RecordSink;
+use super::fetch_session::{FINAL_EPOCH, FetchSession};
 use crate::request_routing::{RETRY_BACKOFF, by_topic};
 use crate::{CallError, Error, Hint, Purpose, Response, Session, offset_lookup, partition_name};
 
@@ -36,6 +37,8 @@ pub struct Fetcher {
     /// The followers that leaders have named (KIP-392), each with the end of its lease.
     preferred: BTreeMap<TopicPartition, (i32, Instant)>,
     positions: BTreeMap<TopicPartition, Position>,
+    /// The fetch session with each broker, or `None` if every request names all partitions.
+    sessions: Option<BTreeMap<i32, FetchSession>>,
     /// The brokers to which a Fetch request is in flight.
     busy: BTreeSet<i32>,
     /// A counter that each new assignment increments. Fetch responses for an earlier assignment are ignored.
@@ -98,6 +101,7 @@ impl Fetcher {
             resets_to_start: false,
             preferred: BTreeMap::new(),
             positions,
+            sessions: None,
             busy: BTreeSet::new(),
             generation: 0,
             retry_at: None,
@@ -113,12 +117,32 @@ impl Fetcher {
         Fetcher { limits: Some(limits), is_read_committed, resets_to_start, ..Fetcher::new(BTreeMap::new()) }
     }
 
+    /// Creates a fetcher for a consumer that runs for long, with a fetch session on each broker. `rack` is `client.rack`.
+    pub fn with_sessions(
+        positions: BTreeMap<TopicPartition, Position>,
+        is_read_committed: bool,
+        rack: Option<String>,
+    ) -> Fetcher {
+        let rack = rack.unwrap_or_default();
+        Fetcher { rack, is_read_committed, sessions: Some(BTreeMap::new()), ..Fetcher::new(positions) }
+    }
+
+    /// Frees the fetch sessions on the brokers. An error is ignored, since a broker also evicts unused sessions.
+    pub async fn close(self, session: &Session) {
+        for (broker, fetch_session) in self.sessions.into_iter().flatten() {
+            let Some(session_id) = fetch_session.id() else { continue };
+            let request = FetchRequest { session_id, session_epoch: FINAL_EPOCH, ..Default::default() };
+            let _ = session.call_broker(broker, &request, FETCH_VERSIONS).await;
+        }
+    }
+
     /// Replaces the assigned partitions and their positions.
     pub fn assign(&mut self, positions: BTreeMap<TopicPartition, Position>) {
         self.positions = positions;
         self.generation += 1;
         self.busy.clear();
         self.preferred.clear();
+        self.sessions.iter_mut().flat_map(BTreeMap::values_mut).for_each(FetchSession::restart);
     }
 
     pub fn positions(&self) -> &BTreeMap<TopicPartition, Position> {
@@ -142,7 +166,20 @@ impl Fetcher {
         for one in on_followers {
             by_broker.entry(self.preferred[one].0).or_default().push(one);
         }
-        for (broker, partitions) in by_broker {
+        for (broker, mut partitions) in by_broker {
+            if !self.busy.insert(broker) {
+                continue;
+            }
+
+            let mut request = FetchRequest::default();
+            if let Some(sessions) = &mut self.sessions {
+                let next = sessions.entry(broker).or_default().next_request(partitions, |one| self.positions[one].next);
+                let topic = |topic, partitions| ForgottenTopic { topic, partitions, ..Default::default() };
+                request.forgotten_topics_data = by_topic(&next.forgotten, |one| one.partition, topic);
+                (request.session_id, request.session_epoch) = (next.id, next.epoch);
+                partitions = next.changed;
+            }
+
             let partition = |one: &TopicPartition| FetchPartition {
                 partition: one.partition,
                 fetch_offset: self.positions[one].next,
@@ -150,18 +187,19 @@ impl Fetcher {
                 ..Default::default()
             };
             let topic = |topic, partitions| FetchTopic { topic, partitions, ..Default::default() };
-            if self.busy.insert(broker) {
-                self.send(session, broker, by_topic(partitions, partition, topic));
-            }
+            request.topics = by_topic(partitions, partition, topic);
+            self.send(session, broker, request);
         }
         None
     }
 
-    fn send(&self, session: &Session, broker: i32, mut topics: Vec<FetchTopic>) {
+    fn send(&self, session: &Session, broker: i32, mut request: FetchRequest) {
         if self.limits.is_some() {
+            let topics = &mut request.topics;
+
             // The first partition may fill a small response, so each must get its turn to be the first.
             let first_of = |count: usize| session.env.rng.next_u64() as usize % count.max(1);
-            for topic in &mut topics {
+            for topic in topics.iter_mut() {
                 let first = first_of(topic.partitions.len());
                 topic.partitions.rotate_left(first);
             }
@@ -173,9 +211,8 @@ impl Fetcher {
             min_bytes: 1,
             max_bytes: self.limits.map_or(MAX_BYTES, |limits| limits.response_bytes_max),
             isolation_level: self.is_read_committed.into(),
-            topics,
             rack_id: self.rack.clone(),
-            ..Default::default()
+            ..request
         };
         let (client, timeout) = (session.client.clone(), session.timeout);
         let (finished, generation) = (self.finished.clone(), self.generation);
@@ -211,6 +248,18 @@ impl Fetcher {
         self.busy.remove(&done.broker);
         let now = session.env.clock.now();
         self.preferred.retain(|_, (broker, until)| *broker != done.broker || done.outcome.is_ok() && now < *until);
+        if let Some(fetch_session) = self.sessions.as_mut().and_then(|sessions| sessions.get_mut(&done.broker)) {
+            match &done.outcome {
+                Ok(response) => {
+                    let view = response.view()?;
+                    if fetch_session.handle_response(view.error_code, view.session_id).is_err() {
+                        return Ok(Flow::Continue);
+                    }
+                }
+                Err(_) => fetch_session.restart(),
+            }
+        }
+
         let errors = match done.outcome {
             Ok(response) => {
                 self.has_warned = false;

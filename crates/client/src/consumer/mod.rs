@@ -1,5 +1,6 @@
 //! A consumer, which passes the records of an offset range to a [`RecordSink`]. It reads either a fixed set of partitions
 //! and commits nothing, or the partitions that it is assigned as a member of a classic consumer group.
+mod fetch_session;
 pub mod fetcher;
 pub mod group_member;
 mod range_assignor;

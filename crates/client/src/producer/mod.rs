@@ -3,6 +3,7 @@
 //! their sequence numbers, so they stay in order and the broker recognizes duplicates.
 mod partitioner;
 mod record_outcomes;
+mod transaction;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -22,6 +23,8 @@ use crate::request_routing::{METADATA_PROPAGATION_MAX, RETRY_BACKOFF};
 use crate::{CallError, Error, ErrorKind, Hint, Purpose, Session, Topics};
 use partitioner::Partitioner;
 pub use record_outcomes::{AddressedRecord, WrittenRecord};
+use transaction::Transaction;
+pub use transaction::TransactionVersion;
 
 /// The producer has no capacity for more records while it buffers this many bytes (Kafka's `buffer.memory`).
 const BUFFERED_BYTES_MAX: usize = 32 << 20;
@@ -44,6 +47,11 @@ pub struct ProducerConfig {
     /// A batch is full at this size, measured before compression.
     pub batch_bytes: usize,
     pub compression: Compression,
+    /// Whether a broker may create the topic if it is missing.
+    pub creates_topic: bool,
+    /// Whether batches are collected as by Java's `RecordAccumulator`: a batch grows until it can be sent, and a request
+    /// takes the batches of all partitions of its leader. Otherwise each batch is closed when its own linger time ends.
+    pub drains_by_leader: bool,
     /// Whether the producer is idempotent. This has an effect only with `acks=-1`.
     pub is_idempotent: bool,
     pub linger: Duration,
@@ -59,6 +67,8 @@ impl Default for ProducerConfig {
             acks: -1,
             batch_bytes,
             compression: Compression::None,
+            creates_topic: true,
+            drains_by_leader: false,
             is_idempotent: true,
             linger,
             partition: None,
@@ -101,11 +111,13 @@ pub struct Producer {
     topic_id: Option<Uuid>,
     config: ProducerConfig,
     identity: Option<(ProducerId, ProducerEpoch)>,
+    transaction: Option<Transaction>,
     partitioner: Partitioner,
     partitions: Vec<PartitionQueue>,
     /// The Produce requests in flight, by leader id.
     pipelines: BTreeMap<i32, Pipeline>,
     acknowledged: u64,
+    retried_batches: u64,
     buffered_bytes: usize,
     /// The end of the retry backoff. No request is sent before it.
     retry_at: Option<Instant>,
@@ -172,7 +184,7 @@ pub struct CompletedRequest {
 impl Producer {
     /// Fetches the topic's metadata, which may create the topic, and gets a producer id if the producer is idempotent.
     pub async fn open(session: Session, topic: String, config: ProducerConfig) -> Result<Producer, Error> {
-        let partitions = partition_count(&session, &topic).await?;
+        let partitions = partition_count(&session, &topic, config.creates_topic).await?;
         if let Some(partition) = config.partition.filter(|index| !(0..partitions).contains(index)) {
             return Err(no_such_partition(&topic, partition, partitions as usize));
         }
@@ -185,10 +197,12 @@ impl Producer {
             topic,
             config,
             identity,
+            transaction: None,
             partitioner: Partitioner::new(partitions, config.partition),
             partitions: (0..partitions).map(|_| PartitionQueue::default()).collect(),
             pipelines: BTreeMap::new(),
             acknowledged: 0,
+            retried_batches: 0,
             buffered_bytes: 0,
             retry_at: None,
             finished,
@@ -220,6 +234,11 @@ impl Producer {
         self.acknowledged
     }
 
+    /// How often a batch has failed and was queued again.
+    pub fn retried_batches(&self) -> u64 {
+        self.retried_batches
+    }
+
     pub fn buffered_bytes(&self) -> usize {
         self.buffered_bytes
     }
@@ -239,6 +258,16 @@ impl Producer {
         let partition = self.partitioner.choose(record.key.as_deref(), &*self.session.env.rng);
         if self.append_to(partition, record, now) {
             self.partitioner.sealed(partition, &*self.session.env.rng);
+        }
+        partition
+    }
+
+    /// Like `append`, for a record that the caller has held back. A new batch counts its linger time from `since`, but the
+    /// time for its retries only from `now`.
+    pub fn append_late(&mut self, record: &ProducerRecord, since: Instant, now: Instant) -> i32 {
+        let partition = self.append(record, now);
+        if let Some(open) = &mut self.partitions[partition as usize].building {
+            open.since = open.since.min(since);
         }
         partition
     }
@@ -275,19 +304,27 @@ impl Producer {
         is_full
     }
 
-    fn seal(&mut self, partition: i32, now: Instant) {
+    /// Closes the partition's open batch, if it has one. Returns its size before compression.
+    fn seal(&mut self, partition: i32, now: Instant) -> usize {
         let place = &mut self.partitions[partition as usize];
-        let Some(OpenBatch { mut batch, first_number, .. }) = place.building.take() else { return };
+        let Some(OpenBatch { mut batch, first_number, .. }) = place.building.take() else { return 0 };
         let records = batch.record_count();
         if let Some((producer_id, producer_epoch)) = self.identity {
             let sequence = Sequence(place.next_sequence);
-            batch = batch.with_producer(producer_id, producer_epoch, sequence, false);
+            batch = batch.with_producer(producer_id, producer_epoch, sequence, self.transaction.is_some());
             place.next_sequence = sequence.advance(records).0;
         }
         let bytes: Bytes = batch.build().into();
         self.buffered_bytes = self.buffered_bytes + bytes.len() + record::HEADER_BYTES - batch.size_bytes();
         let deadline = now + self.session.timeout;
         place.ready.push_back(SealedBatch { bytes, deadline, first_number, records });
+        batch.size_bytes()
+    }
+
+    /// Closes a batch that is not full. Such batches also move the sticky partitioner on, once they add up to a full one.
+    fn seal_early(&mut self, partition: i32, now: Instant) {
+        let size_bytes = self.seal(partition, now);
+        self.partitioner.sealed_early(partition, size_bytes, self.config.batch_bytes, &*self.session.env.rng);
     }
 
     /// Sends the batches that are ready. Returns when the next linger time or the retry backoff ends.
@@ -297,11 +334,15 @@ impl Producer {
             return wake;
         }
         self.retry_at = None;
+        if self.config.drains_by_leader {
+            return self.drain_leaders(now, flush);
+        }
+
         for index in 0..self.partitions.len() {
             let Some(building) = &self.partitions[index].building else { continue };
             let due = building.since + self.config.linger;
             if flush || due <= now {
-                self.seal(index as i32, now);
+                self.seal_early(index as i32, now);
             } else {
                 wake = Some(wake.map_or(due, |wake: Instant| wake.min(due)));
             }
@@ -322,6 +363,37 @@ impl Producer {
             }
         }
         wake
+    }
+
+    /// Sends a request to each leader that has a full or lingered batch and room in its pipeline. Returns when the next
+    /// linger time ends. A batch that cannot be sent needs no timer, since it waits for a response.
+    fn drain_leaders(&mut self, now: Instant, flush: bool) -> Option<Instant> {
+        let cluster = self.session.client.cluster();
+        let known = cluster.topic(&self.topic).map_or(&[][..], |topic| &topic.partitions);
+        let leader_of = |index: usize| known.get(index).map_or(-1, |partition| partition.leader);
+        let has_sequence = self.identity.is_some();
+
+        loop {
+            let has_room = |leader: i32| self.pipelines.get(&leader).is_none_or(|it| it.in_flight < IN_FLIGHT_MAX);
+            let sendable = self.partitions.iter().enumerate().filter_map(|(index, queue)| {
+                let due = queue.due_at(self.config.linger)?;
+                (queue.may_send(has_sequence) && has_room(leader_of(index))).then(|| (due, leader_of(index)))
+            });
+            let (due, leader) = sendable.min()?;
+            if due > now && !flush {
+                return Some(due);
+            }
+
+            for index in (0..self.partitions.len()).filter(|index| leader_of(*index) == leader) {
+                let queue = &self.partitions[index];
+                if queue.building.is_some() && queue.ready.is_empty() && queue.may_send(has_sequence) {
+                    self.seal_early(index as i32, now);
+                }
+            }
+            let batches = self.next_batches(|index| leader_of(index) == leader);
+            assert!(!batches.is_empty(), "the leader was chosen for a batch that may be sent");
+            self.send(leader, batches);
+        }
     }
 
     /// Takes the batches for one Produce request, at most one from each partition for which `has_this_leader` is true.
@@ -351,8 +423,14 @@ impl Producer {
             ..Default::default()
         };
         let timeout_ms = self.session.timeout_ms();
-        let request =
-            ProduceRequest { acks: self.config.acks, timeout_ms, topic_data: vec![topic], ..Default::default() };
+        let request = ProduceRequest {
+            transactional_id: self.transaction.as_ref().map(|transaction| transaction.id.clone()),
+            acks: self.config.acks,
+            timeout_ms,
+            topic_data: vec![topic],
+            ..Default::default()
+        };
+        let versions = self.transaction.as_ref().map_or(PRODUCE_VERSIONS, Transaction::produce_versions);
         let client = self.session.client.clone();
         let (finished, timeout) = (self.finished.clone(), self.session.timeout);
         let pipeline = self.pipelines.entry(leader).or_default();
@@ -366,7 +444,7 @@ impl Producer {
                     let _ = before.await;
                 }
                 let connection = client.broker(leader, Purpose::General).await?;
-                let version = connection.version_of(ApiKey::Produce, PRODUCE_VERSIONS)?;
+                let version = connection.version_of(ApiKey::Produce, versions)?;
                 if request.acks == 0 {
                     return connection.send_one_way(&request, version, timeout).await.map(|()| None);
                 }
@@ -435,7 +513,10 @@ impl Producer {
                     self.buffered_bytes = self.buffered_bytes.saturating_sub(batch.bytes.len());
                     None
                 }
-                Ok(Some(_)) => Some(batch),
+                Ok(Some(_)) => {
+                    self.retried_batches += 1;
+                    Some(batch)
+                }
                 Err(error) => {
                     failed.push(FailedBatch { partition: index, first_number, error });
                     self.partitions[index as usize].limit = InFlightLimit::Failed;
@@ -499,15 +580,25 @@ impl PartitionQueue {
         self.building.is_none() && self.ready.is_empty() && self.in_flight == 0
     }
 
-    /// Takes the next batch if it may be sent now. Without idempotence only one is in flight, since a retry could
-    /// reorder them.
-    fn next(&mut self, has_sequence: bool) -> Option<SealedBatch> {
+    /// Returns from when the first batch should be sent, or `None` if there is none.
+    fn due_at(&self, linger: Duration) -> Option<Instant> {
+        if self.ready.is_empty() { self.building.as_ref().map(|open| open.since + linger) } else { Some(Instant(0)) }
+    }
+
+    /// Whether another batch may be sent now. Without idempotence only one is in flight, since a retry could reorder
+    /// them.
+    fn may_send(&self, has_sequence: bool) -> bool {
         let in_flight_max = match self.limit {
             InFlightLimit::Halted | InFlightLimit::Failed => 0,
             InFlightLimit::Pipelined if has_sequence => IN_FLIGHT_MAX,
             InFlightLimit::Single | InFlightLimit::Pipelined => 1,
         };
-        if self.in_flight >= in_flight_max {
+        self.in_flight < in_flight_max
+    }
+
+    /// Takes the next batch if it may be sent now.
+    fn next(&mut self, has_sequence: bool) -> Option<SealedBatch> {
+        if !self.may_send(has_sequence) {
             return None;
         }
         let batch = self.ready.pop_front()?;
@@ -537,12 +628,12 @@ impl PartitionQueue {
     }
 }
 
-/// Returns the topic's partition count. Creates a missing topic if the broker allows auto-creation.
-async fn partition_count(session: &Session, topic: &str) -> Result<i32, Error> {
+/// Returns the topic's partition count. With `create`, a broker that allows auto-creation creates a missing topic.
+async fn partition_count(session: &Session, topic: &str, create: bool) -> Result<i32, Error> {
     let names = [topic.to_owned()];
     let deadline = session.env.clock.now() + METADATA_PROPAGATION_MAX.min(session.timeout);
     loop {
-        let cluster = session.client.metadata(Topics::Named { names: &names, create: true }).await?;
+        let cluster = session.client.metadata(Topics::Named { names: &names, create }).await?;
         let Some(found) = cluster.topic(topic) else {
             return Err(Error::not_found(format!("there is no topic {topic}")));
         };
@@ -555,7 +646,7 @@ async fn partition_count(session: &Session, topic: &str) -> Result<i32, Error> {
         if !may_come || !session.backoff(deadline).await {
             let failure = Error::from_code(topic, error.code(), None);
             return Err(match error {
-                ErrorCode::UnknownTopicOrPartition => {
+                ErrorCode::UnknownTopicOrPartition if create => {
                     match Box::pin(crate::admin::topics::limit_against(session, topic)).await {
                         Some(limit) => failure.hint(format!("it cannot be created either: {limit}")),
                         None => failure.hint(Hint::CreateTopic(topic.to_owned())),

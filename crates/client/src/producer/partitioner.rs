@@ -1,17 +1,19 @@
 //! Chooses a record's partition like Kafka's Java producer: by the hash of its key, or else with the sticky partitioner
-//! (KIP-480), which stays with one partition until its batch is full.
+//! (KIP-794), which stays with one partition until that has got the bytes of a full batch.
 use env::Rng;
 
 pub struct Partitioner {
     fixed: Option<i32>,
     partitions: i32,
     sticky: Option<i32>,
+    /// The size of the batches that the sticky partition has got since it was chosen.
+    sticky_bytes: usize,
 }
 
 impl Partitioner {
     pub fn new(partitions: i32, fixed: Option<i32>) -> Partitioner {
         assert!(partitions > 0, "a topic has partitions");
-        Partitioner { fixed, partitions, sticky: None }
+        Partitioner { fixed, partitions, sticky: None, sticky_bytes: 0 }
     }
 
     pub fn choose(&mut self, key: Option<&[u8]>, rng: &dyn Rng) -> i32 {
@@ -27,6 +29,18 @@ impl Partitioner {
         if self.sticky == Some(partition) {
             let other = draw((self.partitions - 1).max(1), rng);
             self.sticky = Some(if other >= partition { (other + 1) % self.partitions } else { other });
+            self.sticky_bytes = 0;
+        }
+    }
+
+    /// Reports that a partition's batch was closed before it was full. A slow producer never fills a batch, and would
+    /// otherwise write to one partition for ever.
+    pub fn sealed_early(&mut self, partition: i32, size_bytes: usize, full_bytes: usize, rng: &dyn Rng) {
+        if self.sticky == Some(partition) {
+            self.sticky_bytes += size_bytes;
+            if self.sticky_bytes >= full_bytes {
+                self.sealed(partition, rng);
+            }
         }
     }
 }
@@ -86,6 +100,19 @@ mod tests {
     impl Rng for Ones {
         fn fill(&self, bytes: &mut [u8]) {
             bytes.fill(1);
+        }
+    }
+
+    #[test]
+    fn small_batches_move_on_when_they_add_up_to_a_full_one() {
+        let mut partitioner = Partitioner::new(3, None);
+        for _ in 0..2 {
+            let sticky = partitioner.choose(None, &Ones);
+            partitioner.sealed_early(sticky, 600, 1000, &Ones);
+            partitioner.sealed_early((sticky + 1) % 3, 600, 1000, &Ones);
+            assert_eq!(partitioner.choose(None, &Ones), sticky);
+            partitioner.sealed_early(sticky, 600, 1000, &Ones);
+            assert_ne!(partitioner.choose(None, &Ones), sticky);
         }
     }
 
