@@ -366,7 +366,7 @@ class OttlaCommands(Suite):
     version = "this checkout"
     language = "Rust"
     exercises = ("`ottla topic`, `produce`, `consume`, `group`, `transaction`, `config`, `acl`, `user`, `quota`, "
-                 "`plan`, `apply`, `export` and `cluster`, which speak to any Kafka")
+                 "`plan`, `apply`, `export`, `bench` and `cluster`, which speak to any Kafka")
     # Access control entries need an authorizer; this one refuses nobody.
     properties = {"allow.everyone.if.no.acl.found": "true",
                   "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}

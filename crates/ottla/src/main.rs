@@ -136,6 +136,12 @@ fn main() -> ExitCode {
                 cli::finish(Box::pin(restore_command::run(restore, env, &mut console)).await, console)
             })
         }
+        Command::Client(command @ cli::Command::Bench(cli::BenchCommand::Run(_))) => {
+            // Its many clients need sockets and threads. It leaves half of the cores, since brokers may share the machine.
+            let _ = env::process::raise_open_files_limit();
+            let threads = env::real::cores() / 2;
+            run_command_on(threads, async |env, console| cli::run(command, env, console).await)
+        }
         Command::Client(command) => run_command(async |env, console| cli::run(command, env, console).await),
     }
 }
@@ -163,7 +169,11 @@ fn run_dev(dev: Dev) -> ExitCode {
 }
 
 fn run_command(command: impl AsyncFnOnce(env::Env, cli::Console) -> u8) -> ExitCode {
-    let runtime = match env::real::Runtime::new(1) {
+    run_command_on(1, command)
+}
+
+fn run_command_on(task_threads: usize, command: impl AsyncFnOnce(env::Env, cli::Console) -> u8) -> ExitCode {
+    let runtime = match env::real::Runtime::new(task_threads) {
         Ok(runtime) => runtime,
         Err(error) => {
             eprintln!("ottla: threads cannot be started: {error}");

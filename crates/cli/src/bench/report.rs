@@ -98,11 +98,11 @@ fn bar(share: f64) -> String {
     format!("[{done:<BAR_WIDTH$}] {:>5.1} %  ", share * 100.0)
 }
 
-fn mib(bytes: u64) -> f64 {
+pub fn mib(bytes: u64) -> f64 {
     bytes as f64 / f64::from(1 << 20)
 }
 
 /// Rounds to three decimal places.
-fn rounded(number: f64) -> f64 {
+pub fn rounded(number: f64) -> f64 {
     (number * 1000.0).round() / 1000.0
 }

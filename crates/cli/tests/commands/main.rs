@@ -3,6 +3,7 @@
 //! `allow.everyone.if.no.acl.found=true`.
 mod acls;
 mod administration;
+mod bench_loads;
 mod harness;
 mod partitions;
 mod plans;

@@ -1,5 +1,6 @@
 //! Runs the commands that need several brokers against a simulated cluster. OTTLA_TEST_BOOTSTRAP has no effect here.
 mod activity;
+mod bench_loads;
 mod brokers;
 mod bucket_elections;
 mod bucket_gaps;
