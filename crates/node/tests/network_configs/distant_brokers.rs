@@ -18,7 +18,7 @@ fn settings() -> Settings {
 }
 
 impl Cluster {
-    fn move_to_zones(&self) {
+    pub fn move_to_zones(&self) {
         for (one, other) in [(1, 2), (1, 3), (2, 3)] {
             let delay = ONE_WAY..ONE_WAY + Duration::from_nanos(1);
             self.world.slow_down(&self.machines[&one], &self.machines[&other], delay);

@@ -30,6 +30,7 @@ mod older_kafka;
 mod partition_limits;
 mod removed_logs;
 mod replication;
+mod request_counts;
 mod request_recorder;
 mod restored_records;
 mod schema_registry;
@@ -37,6 +38,7 @@ mod several_directories;
 mod stall_notices;
 mod stuck_directories;
 mod throttles;
+mod transactional_producer;
 
 use std::ops::Range;
 use std::time::Duration;

@@ -1,4 +1,5 @@
 //! A simulated network that records the requests that nodes send to each other, and drops some of them on demand.
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -64,6 +65,15 @@ impl Recorder {
 
     pub fn sent(&self, port: u16, api: ApiKey) -> Vec<Sent> {
         self.0.lock().sent.iter().filter(|sent| (sent.port, sent.api) == (port, api)).cloned().collect()
+    }
+
+    /// How many requests of each API were sent to this port. It clears the recorded requests.
+    pub fn take_counts(&self, port: u16) -> BTreeMap<ApiKey, usize> {
+        let mut counts = BTreeMap::new();
+        for sent in self.0.lock().sent.drain(..).filter(|sent| sent.port == port) {
+            *counts.entry(sent.api).or_default() += 1;
+        }
+        counts
     }
 
     /// The times between the successive requests of one node.
