@@ -47,8 +47,8 @@ pub enum Purpose {
     TableFetch,
     /// Queries from the writers of tables to partition leaders and group coordinators.
     TablePositions,
-    /// AddPartitionsToTxn requests from a partition leader to a transaction coordinator.
-    Verification,
+    /// AddPartitionsToTxn requests from a partition leader to a transaction coordinator, on one of several connections.
+    Verification { connection: usize },
 }
 
 /// How often a request that is waiting to connect checks whether the target broker was fenced or restarted.
@@ -140,7 +140,7 @@ impl Purpose {
             Purpose::ShareCoordinators => "share-states",
             Purpose::TableFetch => "table-fetch",
             Purpose::TablePositions => "table-positions",
-            Purpose::Verification => "transaction-verification",
+            Purpose::Verification { .. } => "transaction-verification",
         }
     }
 }

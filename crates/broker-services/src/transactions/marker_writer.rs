@@ -40,11 +40,13 @@ const COMMIT_MAX: Duration = Duration::from_secs(10);
 impl MarkerWriter {
     pub(super) fn new(context: Arc<TransactionContext>) -> Arc<Self> {
         let asked = context.clone();
-        let send =
-            move |leader: BrokerId, markers: Vec<(Marker, Partitions)>| -> env::BoxFuture<Vec<PartitionErrors>> {
-                Box::pin(send(asked.clone(), leader, markers))
-            };
-        let remote = RequestBatcher::new(context.env.clone(), "transaction markers", Box::new(send));
+        let send = move |leader: BrokerId,
+                         _: usize,
+                         markers: Vec<(Marker, Partitions)>|
+              -> env::BoxFuture<Vec<PartitionErrors>> {
+            Box::pin(send(asked.clone(), leader, markers))
+        };
+        let remote = RequestBatcher::new(context.env.clone(), "transaction markers", 1, Box::new(send));
         Arc::new(Self { context, remote, stalled_count: AtomicUsize::new(0) })
     }
 
@@ -216,6 +218,8 @@ impl MarkerWriter {
         let context = &self.context;
         let mut verdicts = PartitionErrors::new();
         let mut appended = Vec::new();
+        let now = Timestamp(context.env.clock.wall_ms());
+        let batch = Bytes::from(marker.batch(now));
         for (topic, index) in each(partitions) {
             if topic == OFFSETS_TOPIC {
                 continue;
@@ -225,15 +229,21 @@ impl MarkerWriter {
                 verdicts.insert((topic, index), ErrorCode::None);
                 continue;
             }
-            match self.append(marker, &topic, index) {
+            match self.append(marker, &batch, now, &topic, index) {
                 Ok(one) => appended.push(((topic, index), one)),
                 Err(error) => drop(verdicts.insert((topic, index), error)),
             }
         }
-        for &index in partitions.get(OFFSETS_TOPIC).into_iter().flatten() {
-            let error = context.groups.end_transaction(index, marker).await;
+
+        // All markers are appended before any is awaited, so that they share a round of replication.
+        let of_groups = partitions.get(OFFSETS_TOPIC).into_iter().flatten().map(|&index| -> BoxedFuture<'_, _> {
+            Box::pin(async move { (index, context.groups.end_transaction(index, marker).await) })
+        });
+        let of_groups = of_groups.collect();
+        for (index, error) in join_all(of_groups).await {
             verdicts.insert((OFFSETS_TOPIC.to_owned(), index), error);
         }
+
         let (keys, mut appended): (Vec<_>, Vec<_>) = appended.into_iter().unzip();
         let clock = &*context.env.clock;
         acknowledged(&mut appended, Acks::All, clock, clock.now() + COMMIT_MAX).await;
@@ -248,11 +258,16 @@ impl MarkerWriter {
         verdicts
     }
 
-    fn append(&self, marker: &Marker, topic: &str, index: i32) -> Result<PendingAppend, ErrorCode> {
+    fn append(
+        &self,
+        marker: &Marker,
+        batch: &Bytes,
+        now: Timestamp,
+        topic: &str,
+        index: i32,
+    ) -> Result<PendingAppend, ErrorCode> {
         let partition = self.context.replicas.partition(topic, index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        let now = Timestamp(self.context.env.clock.wall_ms());
-        let bytes = Bytes::from(marker.batch(now));
-        let appended = partition.append(&bytes, marker.origin(), Acks::All, now, &mut Decompressor::default());
+        let appended = partition.append(batch, marker.origin(), Acks::All, now, &mut Decompressor::default());
         let appended = appended.map_err(|error| error_codes::of_append(&error))?;
         Ok(PendingAppend { partition, end: appended.end, epoch: appended.epoch, outcome: Outcome::Pending })
     }

@@ -16,6 +16,10 @@ use crate::channels::request_batcher::RequestBatcher;
 /// The first version of AddPartitionsToTxn that is sent by brokers instead of clients.
 const OF_BROKERS_SINCE: i16 = 4;
 
+/// A broker handles one request of a connection at a time, and a coordinator holds an addition until the producer's
+/// previous transaction is complete. With a single connection, all other producers would wait for that too.
+const CONNECTIONS_MAX: usize = 4;
+
 pub(super) struct VerificationRequest {
     pub transactional_id: String,
     pub producer: Producer,
@@ -47,17 +51,20 @@ impl VerificationRequest {
 
 pub(super) fn remote(context: &Arc<TransactionContext>) -> Arc<RequestBatcher<VerificationRequest, PartitionErrors>> {
     let asked = context.clone();
-    let send =
-        move |coordinator: BrokerId, questions: Vec<VerificationRequest>| -> env::BoxFuture<Vec<PartitionErrors>> {
-            Box::pin(send_all(asked.clone(), coordinator, questions))
-        };
-    RequestBatcher::new(context.env.clone(), "transaction verification", Box::new(send))
+    let send = move |coordinator: BrokerId,
+                     connection: usize,
+                     questions: Vec<VerificationRequest>|
+          -> env::BoxFuture<Vec<PartitionErrors>> {
+        Box::pin(send_all(asked.clone(), coordinator, Purpose::Verification { connection }, questions))
+    };
+    RequestBatcher::new(context.env.clone(), "transaction verification", CONNECTIONS_MAX, Box::new(send))
 }
 
 /// Sends a batch of verifications. A request may name a transactional id only once, so duplicates go into the next.
 async fn send_all(
     context: Arc<TransactionContext>,
     coordinator: BrokerId,
+    purpose: Purpose,
     questions: Vec<VerificationRequest>,
 ) -> Vec<PartitionErrors> {
     let mut verdicts: Vec<PartitionErrors> = questions.iter().map(|_| PartitionErrors::new()).collect();
@@ -76,7 +83,7 @@ async fn send_all(
             ..Default::default()
         };
         let versions = OF_BROKERS_SINCE..=*ApiKey::AddPartitionsToTxn.stable_versions().end();
-        let answer = context.broker_channel.call(coordinator, Purpose::Verification, &request, versions).await;
+        let answer = context.broker_channel.call(coordinator, purpose, &request, versions).await;
         let (of_all, answered) = match answer {
             Ok(answer) => (ErrorCode::from_code(answer.error_code), answer.results_by_transaction),
             Err(error) => {

@@ -50,11 +50,13 @@ const RETRY_MAX: Duration = Duration::from_secs(15);
 impl SharePersister {
     pub fn new(context: PersisterContext) -> Self {
         let (env, broker_channel) = (context.env.clone(), context.broker_channel.clone());
-        let send =
-            move |coordinator: BrokerId, requests: Vec<ShareStateRequest>| -> env::BoxFuture<Vec<ShareStateResponse>> {
-                Box::pin(remote_requests::send_all(broker_channel.clone(), coordinator, requests))
-            };
-        let remote = RequestBatcher::new(env, "share state requests", Box::new(send));
+        let send = move |coordinator: BrokerId,
+                         _: usize,
+                         requests: Vec<ShareStateRequest>|
+              -> env::BoxFuture<Vec<ShareStateResponse>> {
+            Box::pin(remote_requests::send_all(broker_channel.clone(), coordinator, requests))
+        };
+        let remote = RequestBatcher::new(env, "share state requests", 1, Box::new(send));
         Self { context: Arc::new(context), remote, creation: Arc::default() }
     }
 
