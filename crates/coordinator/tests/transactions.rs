@@ -15,6 +15,7 @@ use record::{Offset, ProducerEpoch, ProducerId};
 #[derive(Default)]
 struct MemoryLog {
     records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    batch_count: usize,
     refuse_next: Option<AppendError>,
 }
 
@@ -23,6 +24,7 @@ impl PartitionWriter<TransactionRecord> for MemoryLog {
         if let Some(error) = self.refuse_next.take() {
             return Err(error);
         }
+        self.batch_count += 1;
         self.records.extend(records.iter().map(|record| (record.key(), record.value())));
         Ok(Offset(self.records.len() as i64))
     }
@@ -96,6 +98,27 @@ impl TestShard {
         self.send(TransactionRequest::AddPartitions { transactional_id, producer, partitions, version }).into_added()
     }
 
+    /// Sends an AddPartitions request that must get no response yet, and returns its handle.
+    fn add_held(&mut self, who: (i64, i16), partitions: &[(&str, i32)]) -> u32 {
+        let (transactional_id, version) = (ID.to_owned(), self.version);
+        let (producer, partitions) = (producer(who), set(partitions));
+        let request = TransactionRequest::AddPartitions { transactional_id, producer, partitions, version };
+
+        self.request_count += 1;
+        let record_count = self.log.records.len();
+        assert_eq!(self.shard.request(&mut self.log, request, self.request_count, self.now), []);
+        assert_eq!(self.commit(), []);
+        assert_eq!(self.log.records.len(), record_count, "a held request writes nothing");
+        self.request_count
+    }
+
+    /// Commits a transaction on one partition, and returns the next producer and the markers that are to be written.
+    fn prepare(&mut self, who: (i64, i16)) -> ((i64, i16), TxnMarkers) {
+        self.add(who, P0).unwrap();
+        let next = self.end(who, true).unwrap();
+        (next, self.shard.take_markers().remove(0))
+    }
+
     fn end(&mut self, who: (i64, i16), commits: bool) -> Result<(i64, i16), ErrorCode> {
         let (transactional_id, version) = (ID.to_owned(), self.version);
         let request =
@@ -165,8 +188,8 @@ fn each_transaction_has_an_epoch_of_its_own() {
     world.add(first, P0).unwrap();
     world.add(first, &[("a", 0), ("b", 3)]).unwrap();
     assert_eq!(world.end(first, true), Ok((101, 1)));
-    // No new transaction can start until all markers are written.
-    assert_eq!(world.add((101, 1), P0), Err(ErrorCode::ConcurrentTransactions));
+    // Until all markers are written, the producer's epoch is not checked.
+    assert_eq!(world.add(first, P0), Err(ErrorCode::ConcurrentTransactions));
     let markers = world.complete();
     assert_eq!(markers.len(), 1);
     assert_eq!((pair(markers[0].producer), markers[0].commits, markers[0].version), ((101, 1), true, 2));
@@ -289,7 +312,7 @@ fn the_last_epoch_gives_way_to_another_producer_id_also_across_a_move() {
     world.add(who, P0).unwrap();
     let next = world.end(who, true).unwrap();
     assert_eq!((next.0 != who.0, next.1), (true, 0));
-    assert_eq!(world.add(next, P0), Err(ErrorCode::ConcurrentTransactions), "the transaction is not complete yet");
+    world.add_held(next, P0);
     assert_eq!(world.init(Some(next)), Err(ErrorCode::ConcurrentTransactions));
     world.fail_over();
     let markers = world.complete();
@@ -412,4 +435,118 @@ fn requests_that_say_nothing_are_refused() {
     }
     let ids: BTreeSet<_> = world.shard.all().map(|(id, _)| id.clone()).collect();
     assert!(ids.is_empty());
+}
+
+fn added(handles: &[u32], result: Result<(), ErrorCode>) -> Vec<(u32, TransactionResponse)> {
+    handles.iter().map(|handle| (*handle, TransactionResponse::Added(result))).collect()
+}
+
+#[test]
+fn held_additions_share_one_batch_with_the_completion_and_wait_for_its_commit() {
+    for (version, epoch) in [(0, 0), (2, 0), (2, i16::MAX - 1)] {
+        let mut world = TestShard::new(version);
+        let who = world.at_epoch(epoch);
+        let (next, markers) = world.prepare(who);
+        let handles = [world.add_held(next, &[("b", 1)]), world.add_held(next, &[("b", 2), ("c", 0)])];
+        assert_eq!(world.state(), TransactionState::PrepareCommit);
+
+        let batch_count = world.log.batch_count;
+        assert_eq!(world.shard.complete(&mut world.log, &markers, world.now), (true, Vec::new()));
+        assert_eq!(world.log.batch_count, batch_count + 1);
+        assert_eq!(world.commit(), added(&handles, Ok(())));
+
+        // The records are those of a single request that arrives after the completion.
+        let mut unheld = TestShard::new(version);
+        let who = unheld.at_epoch(epoch);
+        let (next, markers) = unheld.prepare(who);
+        unheld.shard.complete(&mut unheld.log, &markers, unheld.now);
+        unheld.add(next, &[("b", 1), ("b", 2), ("c", 0)]).unwrap();
+        assert!(world.log.records == unheld.log.records, "the logs differ with version {version} at epoch {epoch}");
+
+        world.fail_over();
+        assert_eq!(world.shard.take_markers(), []);
+        world.end(next, true).unwrap();
+        assert_eq!(world.complete()[0].partitions, set(&[("b", 1), ("b", 2), ("c", 0)]));
+    }
+}
+
+#[test]
+fn a_slow_transaction_holds_additions_only_once() {
+    let mut world = TestShard::new(2);
+    let who = world.init(None).unwrap();
+    let (next, markers) = world.prepare(who);
+    let deadline = world.now.at + Duration::from_millis(100);
+    let first = world.add_held(next, P0);
+    world.now.at = world.now.at + Duration::from_millis(60);
+    let second = world.add_held(next, P0);
+
+    assert_eq!(world.shard.next_deadline(), Some(deadline));
+    world.now.at = deadline;
+    let refused = added(&[first, second], Err(ErrorCode::ConcurrentTransactions));
+    assert_eq!(world.shard.tick(&mut world.log, world.now), refused);
+    assert_eq!(world.add(next, P0), Err(ErrorCode::ConcurrentTransactions));
+
+    // The refused requests have begun no transaction, and the next transaction holds requests again.
+    world.shard.complete(&mut world.log, &markers, world.now);
+    assert_eq!(world.state(), TransactionState::CompleteCommit);
+    let (next, markers) = world.prepare(next);
+    world.add_held(next, P0);
+    world.shard.complete(&mut world.log, &markers, world.now);
+    world.commit();
+    assert!(world.shard.next_deadline() > Some(world.now.at + Duration::from_secs(1)), "the timer is cancelled");
+}
+
+#[test]
+fn held_additions_fail_with_the_append_of_the_completion_and_begin_no_transaction() {
+    let mut world = TestShard::new(2);
+    let who = world.init(None).unwrap();
+    let (next, markers) = world.prepare(who);
+    let handle = world.add_held(next, P0);
+
+    world.log.refuse_next = Some(AppendError::NotEnoughReplicas);
+    let failed = added(&[handle], Err(ErrorCode::CoordinatorNotAvailable));
+    assert_eq!(world.shard.complete(&mut world.log, &markers, world.now), (false, failed));
+    assert_eq!(world.add(next, P0), Err(ErrorCode::ConcurrentTransactions));
+
+    assert_eq!(world.shard.complete(&mut world.log, &markers, world.now), (true, Vec::new()));
+    assert_eq!(world.state(), TransactionState::CompleteCommit);
+}
+
+#[test]
+fn held_additions_fail_if_the_coordinator_resigns_before_their_commit() {
+    for is_appended in [false, true] {
+        let mut world = TestShard::new(2);
+        let who = world.init(None).unwrap();
+        let (next, markers) = world.prepare(who);
+        let handle = world.add_held(next, &[("b", 1)]);
+        let committed_count = world.log.records.len();
+        if is_appended {
+            world.shard.complete(&mut world.log, &markers, world.now);
+        }
+
+        // The next coordinator has only the committed records, so it writes the markers again.
+        let deposed = std::mem::replace(&mut world.shard, TransactionShard::new(Arc::default(), 2));
+        assert_eq!(deposed.resign(), added(&[handle], Err(ErrorCode::NotCoordinator)));
+        world.log.records.truncate(committed_count);
+        world.fail_over();
+        assert_eq!(world.complete(), [markers]);
+        assert_eq!(world.state(), TransactionState::CompleteCommit);
+    }
+}
+
+#[test]
+fn a_fenced_producer_and_too_many_additions_are_not_held() {
+    let mut world = TestShard::new(2);
+    let first = world.init(None).unwrap();
+    world.add(first, P0).unwrap();
+    assert_eq!(world.init(None), Err(ErrorCode::ConcurrentTransactions));
+    assert_eq!(world.add(first, P0), Err(ErrorCode::ConcurrentTransactions));
+    world.complete();
+
+    let second = world.init(None).unwrap();
+    let (next, _) = world.prepare(second);
+    for index in 0..128 {
+        world.add_held(next, &[("b", index)]);
+    }
+    assert_eq!(world.add(next, P0), Err(ErrorCode::ConcurrentTransactions));
 }

@@ -58,12 +58,15 @@ impl<T> Transactions<T> {
         true
     }
 
-    /// Completes a transaction whose markers are all written, if it is still prepared for this producer.
-    pub fn complete(&self, transactional_id: &str, producer: Producer, now: Now, step: &mut Step<Self>) {
+    /// Completes a transaction whose markers are all written, if it is still prepared for this producer. The additions
+    /// that have waited for it begin the next transaction in the same batch.
+    pub fn complete(&mut self, transactional_id: &str, producer: Producer, now: Now, step: &mut Step<Self>) {
         let is_meant = |entry: &&Transaction| entry.state.is_prepared() && entry.producer == producer;
-        if let Some(entry) = self.find(transactional_id).filter(is_meant) {
-            self.write(transactional_id, Some(entry.completed(now.wall_ms)), step);
-        }
+        let Some(entry) = self.find(transactional_id).filter(is_meant) else { return };
+
+        let completed = entry.completed(now.wall_ms);
+        self.write(transactional_id, Some(completed.clone()), step);
+        self.add_held(transactional_id, completed, now, step);
     }
 }
 

@@ -8,9 +8,11 @@ use crate::runtime::{Now, Step};
 use super::state_machine::Transactions;
 use super::{Transaction, TransactionState};
 
-#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+#[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) enum Timer {
     Expiration,
+    /// The end of the time for which additions wait for this transactional id's prepared transaction.
+    Hold(Arc<str>),
     Timeouts,
 }
 
@@ -25,6 +27,7 @@ impl<T> Transactions<T> {
         step.set_non_atomic();
         match timer {
             Timer::Expiration => self.expire_transactional_ids(now, step),
+            Timer::Hold(transactional_id) => self.refuse_held(&transactional_id, step),
             Timer::Timeouts => self.abort_timed_out(now, step),
         }
     }

@@ -4,6 +4,7 @@ mod api;
 mod config;
 mod end_txn;
 mod expiration;
+mod held_additions;
 mod memory;
 mod record;
 mod request_handlers;

@@ -4,6 +4,7 @@ use crate::runtime::{Now, Step};
 use protocol::ErrorCode;
 use record::ProducerEpoch;
 
+use super::held_additions::HeldAddition;
 use super::state_machine::Transactions;
 use super::transaction_metadata::is_exhausted;
 use super::{Partitions, Producer, Transaction, TransactionRequest, TransactionResponse, TransactionState};
@@ -29,6 +30,9 @@ impl<T> Transactions<T> {
     pub fn decide(&mut self, request: TransactionRequest, handle: T, now: Now, step: &mut Step<Self>) {
         let answer = match request {
             TransactionRequest::AddPartitions { transactional_id, producer, partitions, version } => {
+                if self.can_hold(&transactional_id, producer) {
+                    return self.hold(&transactional_id, HeldAddition { handle, partitions, version }, now);
+                }
                 TransactionResponse::Added(self.add_partitions(
                     &transactional_id,
                     producer,

@@ -1,7 +1,6 @@
 //! The state machine for all transactional ids of one shard. Requests are handled in `request_handlers` and `end_txn`,
 //! timers in `expiration`.
 use std::collections::BTreeMap;
-use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use env::Instant;
 use record::ProducerId;
 
 use super::expiration::Timer;
+use super::held_additions::Hold;
 use super::{Transaction, TransactionConfig, TransactionRecord, TransactionResponse};
 
 pub(crate) struct Transactions<T> {
@@ -31,7 +31,8 @@ pub(crate) struct Transactions<T> {
     spare_producer_ids: Vec<ProducerId>,
     /// Whether a producer could not be fenced because no new producer id was available.
     pub(super) lacks_producer_id: bool,
-    handles: PhantomData<T>,
+    /// The additions that wait for a completion. Each of these transactional ids has a prepared transaction.
+    pub(super) holds: BTreeMap<Arc<str>, Hold<T>>,
 }
 
 impl<T> StateMachine for Transactions<T> {
@@ -45,6 +46,8 @@ impl<T> StateMachine for Transactions<T> {
             Some(transaction) => {
                 if transaction.state.is_prepared() {
                     self.prepared.push(record.transactional_id.clone());
+                } else {
+                    self.remove_hold(&record.transactional_id);
                 }
                 self.entries.insert(record.transactional_id.clone(), transaction.clone());
             }
@@ -64,7 +67,7 @@ impl<T> StateMachine for Transactions<T> {
     }
 
     fn drain(&mut self) -> Vec<(T, TransactionResponse)> {
-        Vec::new()
+        self.drain_held()
     }
 }
 
@@ -82,7 +85,7 @@ impl<T> Transactions<T> {
             prepared: Vec::new(),
             spare_producer_ids: Vec::new(),
             lacks_producer_id: false,
-            handles: PhantomData,
+            holds: BTreeMap::new(),
         }
     }
 

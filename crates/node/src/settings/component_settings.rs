@@ -190,12 +190,15 @@ pub(crate) fn share_state_config(config: &Config) -> ShareStateConfig {
 
 pub(crate) fn transaction_config(config: &Config) -> TransactionConfig {
     let set = &config.settings;
+    let defaults = TransactionConfig::default();
     TransactionConfig {
         timeout_ms_max: set.number("transaction.max.timeout.ms") as i32,
         timeout_check_interval: set.ms("transaction.abort.timed.out.transaction.cleanup.interval.ms"),
         expiration: set.ms("transactional.id.expiration.ms"),
         expiration_check_interval: set.ms("transaction.remove.expired.transaction.cleanup.interval.ms"),
-        ..TransactionConfig::default()
+        // A longer wait is left to the leaders' retries, since a held request delays those that were sent with it.
+        hold_max: set.ms("add.partitions.to.txn.retry.backoff.max.ms").min(defaults.hold_max),
+        ..defaults
     }
 }
 

@@ -12,6 +12,7 @@ use super::coordinators::{Coordinator, start};
 use super::stopwatch::Stopwatch;
 use super::with_topic;
 use crate::network_configs::cluster::{BROKER_PORT, Cluster, TOPIC};
+use crate::network_configs::{assert_seconds, seconds};
 use crate::test_client::TestConnection;
 use crate::test_client::records::{code, produce_request};
 
@@ -131,36 +132,76 @@ fn expired_producers_are_removed_at_the_check_interval() {
     });
 }
 
+/// Commits a transaction that cannot end, since its marker is for node 3, which is down. Node 1 is the coordinator, and
+/// node 2 leads the topic `next`.
+async fn producer_with_stuck_transaction(cluster: &mut Cluster) -> Producer {
+    for (topic, leader) in [("__transaction_state", 1), ("next", 2), ("previous", 3)] {
+        cluster.create_named(topic, &[leader]).await;
+    }
+    let mut wire = cluster.connect(1).await;
+    let producer = Producer::new(&mut wire, Some(TRANSACTIONAL_ID), LONG_TIMEOUT_MS).await;
+    assert_eq!(producer.produce(cluster, 3, "previous").await, ErrorCode::None);
+
+    cluster.kill_process(3).await;
+    let end = EndTxnRequest {
+        transactional_id: TRANSACTIONAL_ID.to_owned(),
+        producer_id: producer.id,
+        producer_epoch: producer.epoch,
+        committed: true,
+        ..Default::default()
+    };
+    let ended = wire.ask(&end, 5).await.unwrap();
+    assert_eq!(ended.error_code, 0);
+    Producer { epoch: ended.producer_epoch, ..producer }
+}
+
 #[test]
 fn a_broker_retries_adding_a_partition_while_the_previous_transaction_ends() {
     let keys = ["add.partitions.to.txn.retry.backoff.ms=200", "add.partitions.to.txn.retry.backoff.max.ms=2000"];
     with_topic(3, &keys, |mut cluster| async move {
-        for (topic, leader) in [("__transaction_state", 1), ("next", 2), ("previous", 3)] {
-            cluster.create_named(topic, &[leader]).await;
-        }
-        let mut wire = cluster.connect(1).await;
-        let mut producer = Producer::new(&mut wire, Some(TRANSACTIONAL_ID), LONG_TIMEOUT_MS).await;
-        assert_eq!(producer.produce(&cluster, 3, "previous").await, ErrorCode::None);
-
-        // The previous transaction cannot end without its marker on node 3.
-        cluster.kill_process(3).await;
-        let end = EndTxnRequest {
-            transactional_id: TRANSACTIONAL_ID.to_owned(),
-            producer_id: producer.id,
-            producer_epoch: producer.epoch,
-            committed: true,
-            ..Default::default()
-        };
-        let ended = wire.ask(&end, 5).await.unwrap();
-        assert_eq!(ended.error_code, 0);
-        producer.epoch = ended.producer_epoch;
+        let producer = producer_with_stuck_transaction(&mut cluster).await;
 
         let stopwatch = Stopwatch::due_in(&cluster.world, 2.0);
         assert_eq!(producer.produce(&cluster, 2, "next").await, ErrorCode::ConcurrentTransactions);
         stopwatch.assert_due();
 
-        // Eight retries come within 255 ms, while the backoff doubles, and then one in 200 ms.
+        // The coordinator holds the first request for 100 ms. Eight retries come within 255 ms more, while the backoff
+        // doubles, and then one in 200 ms.
         let backoffs = cluster.recorder.intervals(2, BROKER_PORT, ApiKey::AddPartitionsToTxn);
+        assert_seconds(backoffs[0], 0.1..0.13);
+        assert_seconds(backoffs[1], 0.0..0.03);
         assert!((15..20).contains(&backoffs.len()), "{backoffs:?}");
+    });
+}
+
+#[test]
+fn a_coordinator_holds_an_addition_no_longer_than_a_broker_may_retry() {
+    for (retry_ms, expected) in [(0, 0.0..0.025), (40, 0.04..0.065)] {
+        let key = format!("add.partitions.to.txn.retry.backoff.max.ms={retry_ms}");
+        with_topic(3, &[&key], |mut cluster| async move {
+            let producer = producer_with_stuck_transaction(&mut cluster).await;
+
+            let began = cluster.world.now();
+            assert_eq!(producer.produce(&cluster, 2, "next").await, ErrorCode::ConcurrentTransactions);
+            assert_seconds(cluster.world.now().since(began), expected);
+        });
+    }
+}
+
+#[test]
+fn a_held_addition_does_not_delay_another_producer_of_the_same_leader() {
+    with_topic(3, &[], |mut cluster| async move {
+        let stuck = producer_with_stuck_transaction(&mut cluster).await;
+        let other = Producer::new(&mut cluster.connect(1).await, Some("payments"), LONG_TIMEOUT_MS).await;
+
+        let produce_later = async {
+            cluster.world.sleep(seconds(0.02)).await;
+            let began = cluster.world.now();
+            assert_eq!(other.produce(&cluster, 2, "next").await, ErrorCode::None);
+            cluster.world.now().since(began)
+        };
+        let (refused, time_of_other) = tokio::join!(stuck.produce(&cluster, 2, "next"), produce_later);
+        assert_eq!(refused, ErrorCode::ConcurrentTransactions);
+        assert_seconds(time_of_other, 0.0..0.04);
     });
 }
