@@ -475,9 +475,9 @@ fn a_slow_transaction_holds_additions_only_once() {
     let mut world = TestShard::new(2);
     let who = world.init(None).unwrap();
     let (next, markers) = world.prepare(who);
-    let deadline = world.now.at + Duration::from_millis(100);
+    let deadline = world.now.at + Duration::from_millis(30);
     let first = world.add_held(next, P0);
-    world.now.at = world.now.at + Duration::from_millis(60);
+    world.now.at = world.now.at + Duration::from_millis(20);
     let second = world.add_held(next, P0);
 
     assert_eq!(world.shard.next_deadline(), Some(deadline));
@@ -549,4 +549,22 @@ fn a_fenced_producer_and_too_many_additions_are_not_held() {
         world.add_held(next, &[("b", index)]);
     }
     assert_eq!(world.add(next, P0), Err(ErrorCode::ConcurrentTransactions));
+}
+
+#[test]
+fn the_partitions_of_held_additions_count_as_memory_and_have_a_limit() {
+    let mut world = TestShard::new(2);
+    let who = world.init(None).unwrap();
+    let (next, _) = world.prepare(who);
+    let (transactional_id, partitions) = (ID.to_owned(), set(P0));
+    let small =
+        TransactionRequest::AddPartitions { transactional_id, producer: producer(next), partitions, version: 2 };
+    assert_eq!(world.shard.growth(&small).size_bytes, 0);
+
+    let size_bytes = world.shard.size_bytes();
+    let many = |topic| (0..3000).map(|index| (topic, index)).collect::<Vec<_>>();
+    world.add_held(next, &many("b"));
+    assert!(world.shard.size_bytes() > size_bytes + 30_000);
+    assert!(world.shard.growth(&small).size_bytes > 0);
+    assert_eq!(world.add(next, &many("c")), Err(ErrorCode::ConcurrentTransactions));
 }

@@ -55,8 +55,8 @@ impl<Q: Send + 'static, A: Send + 'static> RequestBatcher<Q, A> {
         let queue = queues.entry(broker).or_insert_with(empty);
         queue.waiting.push((request, response));
 
-        // The task that takes the earlier requests takes this one too.
-        if queue.waiting.len() > 1 {
+        // The task that takes the earlier requests takes this one too, unless they fill their batch.
+        if queue.waiting.len() % REQUESTS_MAX != 1 {
             assert!(queue.is_sending.contains(&true), "no task sends the waiting requests");
             return None;
         }

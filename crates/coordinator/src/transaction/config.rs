@@ -14,7 +14,8 @@ pub struct TransactionConfig {
     pub expiration_check_interval: Duration,
     /// How long a response waits for its records to be committed.
     pub commit_timeout: Duration,
-    /// How long requests that add partitions wait for the completion of the previous transaction, from the first on.
+    /// How long requests that add partitions wait for the completion of the previous transaction, from the first on. It is
+    /// short, because a broker's requests for other producers may wait behind them.
     pub hold_max: Duration,
     /// The maximum number of pending requests per partition. Kafka has no such config.
     pub pending_requests_max: usize,
@@ -28,7 +29,7 @@ impl Default for TransactionConfig {
             expiration: Duration::from_secs(7 * 24 * 3600),
             expiration_check_interval: Duration::from_secs(3600),
             commit_timeout: Duration::from_secs(30),
-            hold_max: Duration::from_millis(100),
+            hold_max: Duration::from_millis(30),
             pending_requests_max: 100_000,
         }
     }

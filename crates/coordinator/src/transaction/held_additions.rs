@@ -5,7 +5,8 @@
 //! This is safe for three reasons:
 //!
 //! - A held request has no effect until the completion, and is then decided as if it had arrived just afterwards. The
-//!   network could have delayed it in the same way.
+//!   network could have delayed it in the same way. Before transaction version 2 that includes a late duplicate from the
+//!   previous transaction, which begins a new one, as it does in Kafka if it arrives after the completion.
 //! - The batch has records that Kafka would write, in the same order. Its Ongoing record is the last of those that the
 //!   requests would have written one by one, and each record replaces its predecessor.
 //! - No response leaves before the batch is committed. So no partition takes a record of the next transaction while a new
@@ -15,6 +16,7 @@ use std::sync::Arc;
 use protocol::ErrorCode;
 
 use super::expiration::Timer;
+use super::memory::partitions_bytes;
 use super::state_machine::Transactions;
 use super::{Partitions, Producer, Transaction, TransactionResponse};
 use crate::runtime::{Now, Step};
@@ -35,17 +37,32 @@ pub(super) struct HeldAddition<T> {
 
 /// How many requests may wait for one transaction. A producer causes one for each leader that it writes to.
 const HELD_MAX: usize = 128;
+/// The limit on the estimated memory of their partitions, which keeps the completion's batch small.
+const HELD_BYTES_MAX: usize = 64 << 10;
 
 impl<T> Transactions<T> {
     /// Whether an addition by this producer can wait for the completion of the transactional id's prepared transaction.
-    pub(super) fn can_hold(&self, transactional_id: &str, producer: Producer) -> bool {
+    pub(super) fn can_hold(&self, transactional_id: &str, producer: Producer, partitions: &Partitions) -> bool {
         let is_next = |entry: &Transaction| entry.state.is_prepared() && entry.producer_afterwards() == producer;
         let has_room = match self.holds.get(transactional_id) {
             None => !self.config.hold_max.is_zero(),
             Some(Hold::Open(held)) => held.len() < HELD_MAX,
             Some(Hold::Closed) => false,
         };
-        has_room && self.find(transactional_id).is_some_and(is_next)
+        has_room
+            && self.find(transactional_id).is_some_and(is_next)
+            && self.held_bytes(transactional_id) + partitions_bytes(partitions) <= HELD_BYTES_MAX
+    }
+
+    /// Estimates the memory of the transaction that the held requests will begin.
+    pub(super) fn held_bytes(&self, transactional_id: &str) -> usize {
+        let Some(Hold::Open(held)) = self.holds.get(transactional_id) else { return 0 };
+
+        let mut all = Partitions::new();
+        for (topic, indexes) in held.iter().flat_map(|addition| &addition.partitions) {
+            all.entry(topic.clone()).or_default().extend(indexes);
+        }
+        partitions_bytes(&all)
     }
 
     pub(super) fn hold(&mut self, transactional_id: &str, addition: HeldAddition<T>, now: Now) {

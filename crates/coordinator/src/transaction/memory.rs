@@ -14,7 +14,10 @@ const SMALL_TRANSACTION_BYTES: usize = 2 << 10;
 
 impl<T> Transactions<T> {
     pub fn size_bytes(&self) -> usize {
-        self.all().map(|(id, transaction)| ID_BYTES + id.len() + partitions_bytes(&transaction.partitions)).sum()
+        let stored =
+            self.all().map(|(id, transaction)| ID_BYTES + id.len() + partitions_bytes(&transaction.partitions));
+        let held = self.holds.keys().map(|id| self.held_bytes(id));
+        stored.chain(held).sum()
     }
 
     pub fn growth(&self, request: &TransactionRequest) -> Growth {
@@ -22,9 +25,10 @@ impl<T> Transactions<T> {
             (TransactionRequest::InitProducerId { transactional_id, .. }, None) => {
                 Growth { size_bytes: ID_BYTES + transactional_id.len(), cause: GrowthCause::Newcomer }
             }
-            (TransactionRequest::AddPartitions { partitions, .. }, Some(transaction)) => {
+            (TransactionRequest::AddPartitions { transactional_id, partitions, .. }, Some(transaction)) => {
                 let added_bytes = partitions_bytes(partitions);
-                let is_small = added_bytes + partitions_bytes(&transaction.partitions) < SMALL_TRANSACTION_BYTES;
+                let known_bytes = partitions_bytes(&transaction.partitions).max(self.held_bytes(transactional_id));
+                let is_small = added_bytes + known_bytes < SMALL_TRANSACTION_BYTES;
                 Growth { size_bytes: if is_small { 0 } else { added_bytes }, cause: GrowthCause::Known }
             }
             _ => Growth::default(),
@@ -32,7 +36,7 @@ impl<T> Transactions<T> {
     }
 }
 
-fn partitions_bytes(partitions: &Partitions) -> usize {
+pub(super) fn partitions_bytes(partitions: &Partitions) -> usize {
     if partitions.is_empty() {
         return 0;
     }

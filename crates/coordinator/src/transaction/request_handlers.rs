@@ -30,7 +30,7 @@ impl<T> Transactions<T> {
     pub fn decide(&mut self, request: TransactionRequest, handle: T, now: Now, step: &mut Step<Self>) {
         let answer = match request {
             TransactionRequest::AddPartitions { transactional_id, producer, partitions, version } => {
-                if self.can_hold(&transactional_id, producer) {
+                if self.can_hold(&transactional_id, producer, &partitions) {
                     return self.hold(&transactional_id, HeldAddition { handle, partitions, version }, now);
                 }
                 TransactionResponse::Added(self.add_partitions(

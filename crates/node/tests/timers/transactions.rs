@@ -165,10 +165,10 @@ fn a_broker_retries_adding_a_partition_while_the_previous_transaction_ends() {
         assert_eq!(producer.produce(&cluster, 2, "next").await, ErrorCode::ConcurrentTransactions);
         stopwatch.assert_due();
 
-        // The coordinator holds the first request for 100 ms. Eight retries come within 255 ms more, while the backoff
+        // The coordinator holds the first request for 30 ms. Eight retries come within 255 ms more, while the backoff
         // doubles, and then one in 200 ms.
         let backoffs = cluster.recorder.intervals(2, BROKER_PORT, ApiKey::AddPartitionsToTxn);
-        assert_seconds(backoffs[0], 0.1..0.13);
+        assert_seconds(backoffs[0], 0.03..0.06);
         assert_seconds(backoffs[1], 0.0..0.03);
         assert!((15..20).contains(&backoffs.len()), "{backoffs:?}");
     });
@@ -176,7 +176,7 @@ fn a_broker_retries_adding_a_partition_while_the_previous_transaction_ends() {
 
 #[test]
 fn a_coordinator_holds_an_addition_no_longer_than_a_broker_may_retry() {
-    for (retry_ms, expected) in [(0, 0.0..0.025), (40, 0.04..0.065)] {
+    for (retry_ms, expected) in [(0, 0.0..0.025), (10, 0.01..0.029)] {
         let key = format!("add.partitions.to.txn.retry.backoff.max.ms={retry_ms}");
         with_topic(3, &[&key], |mut cluster| async move {
             let producer = producer_with_stuck_transaction(&mut cluster).await;
@@ -195,13 +195,13 @@ fn a_held_addition_does_not_delay_another_producer_of_the_same_leader() {
         let other = Producer::new(&mut cluster.connect(1).await, Some("payments"), LONG_TIMEOUT_MS).await;
 
         let produce_later = async {
-            cluster.world.sleep(seconds(0.02)).await;
+            cluster.world.sleep(seconds(0.005)).await;
             let began = cluster.world.now();
             assert_eq!(other.produce(&cluster, 2, "next").await, ErrorCode::None);
             cluster.world.now().since(began)
         };
         let (refused, time_of_other) = tokio::join!(stuck.produce(&cluster, 2, "next"), produce_later);
         assert_eq!(refused, ErrorCode::ConcurrentTransactions);
-        assert_seconds(time_of_other, 0.0..0.04);
+        assert_seconds(time_of_other, 0.0..0.02);
     });
 }
