@@ -6,21 +6,18 @@ use std::io::Cursor;
 use flate2::{Compress, FlushCompress, Status};
 use zstd::bulk::Compressor;
 use zstd::compress_bound;
-use zstd::stream::raw::{DParameter, Decoder, InBuffer, Operation, OutBuffer};
 
+use super::zstd_decoder::ZstdDecoder;
 use super::{Compression, CompressionError, gzip, lz4, snappy};
 
 /// The approximate output of one gzip or zstd step. For lz4 and snappy, a step is one block of the writer's size.
 pub(super) const CHUNK_BYTES: usize = 64 << 10;
 
-/// The default window limit of a zstd decoder, which Kafka also uses.
-const ZSTD_WINDOW_LOG_MAX: u32 = 27;
-
 /// Decoders that are reused from one batch to the next.
 #[derive(Default)]
 pub(super) struct Decoders {
     snappy: snap::raw::Decoder,
-    zstd: Option<Decoder<'static>>,
+    zstd: ZstdDecoder,
 }
 
 /// The decompression state within one batch body.
@@ -51,14 +48,14 @@ impl Decoders {
             Compression::Snappy => DecoderState::Snappy(snappy::Stream::new(bytes)?),
             Compression::Lz4 => DecoderState::Lz4(lz4::Frame::new(bytes)?),
             Compression::Zstd => {
-                self.begin_zstd().map_err(|error| corrupt(Compression::Zstd, error))?;
+                self.zstd.begin()?;
                 DecoderState::Zstd { bytes, read: 0 }
             }
         })
     }
 
-    /// Appends the next decompressed chunk to `out`: one block, or about `CHUNK_BYTES`, or nothing. A block that
-    /// declares more than `left_bytes_max` is rejected before it is decompressed.
+    /// Appends the next decompressed chunk to `out`: one block, a small zstd frame, about `CHUNK_BYTES`, or nothing. A
+    /// block that declares more than `left_bytes_max` is rejected before it is decompressed.
     pub(super) fn more(
         &mut self,
         source: &mut DecoderState<'_>,
@@ -73,42 +70,8 @@ impl Decoders {
             DecoderState::Gzip(members) => members.more(out),
             DecoderState::Snappy(stream) => stream.more(&mut self.snappy, left_bytes_max, out),
             DecoderState::Lz4(frame) => frame.more(out),
-            DecoderState::Zstd { bytes, read } => self.zstd(bytes, read, out),
+            DecoderState::Zstd { bytes, read } => self.zstd.more(bytes, read, left_bytes_max, out),
         }
-    }
-
-    fn begin_zstd(&mut self) -> std::io::Result<()> {
-        let decoder = match &mut self.zstd {
-            Some(decoder) => decoder,
-            none => {
-                let mut decoder = Decoder::new()?;
-                decoder.set_parameter(DParameter::WindowLogMax(ZSTD_WINDOW_LOG_MAX))?;
-                none.insert(decoder)
-            }
-        };
-        decoder.reinit()
-    }
-
-    fn zstd(&mut self, bytes: &[u8], read: &mut usize, out: &mut Vec<u8>) -> Result<Chunk, CompressionError> {
-        if bytes.is_empty() {
-            return Ok(Chunk { read_bytes: 0, is_last: true }); // As in zstd-jni, an empty body is valid.
-        }
-        let decoder = self.zstd.as_mut().expect("the body was begun");
-        out.reserve(CHUNK_BYTES);
-        let written = out.len();
-        let mut input = InBuffer::around(&bytes[*read..]);
-        // `OutBuffer` writes into the vector's spare capacity and updates its length.
-        let mut output = OutBuffer::around_pos(out, written);
-        let more = decoder.run(&mut input, &mut output).map_err(|error| corrupt(Compression::Zstd, error))?;
-        let read_bytes = input.pos();
-        *read += read_bytes;
-        let is_last = more == 0 && *read == bytes.len();
-        if !is_last && read_bytes == 0 && out.len() == written {
-            // The decoder made no progress, so the input is incomplete.
-            let reason = "the frame is truncated".to_string();
-            return Err(CompressionError::Corrupt { compression: Compression::Zstd, reason });
-        }
-        Ok(Chunk { read_bytes, is_last })
     }
 }
 
@@ -177,8 +140,4 @@ fn deflate(level: flate2::Compression, bytes: &[u8], out: &mut Vec<u8>) {
             }
         }
     });
-}
-
-fn corrupt(compression: Compression, error: std::io::Error) -> CompressionError {
-    CompressionError::Corrupt { compression, reason: error.to_string() }
 }

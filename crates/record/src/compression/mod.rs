@@ -6,6 +6,7 @@ mod gzip;
 mod lz4;
 mod reader;
 mod snappy;
+mod zstd_decoder;
 
 use std::fmt;
 
