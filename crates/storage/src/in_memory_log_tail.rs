@@ -9,6 +9,8 @@ use crate::journal::record::SegmentPosition;
 use crate::memory_budget::MemoryBudget;
 
 const SLAB_BYTES_MAX: usize = 16 << 10;
+/// How many batches a lookup tries from the end before it searches.
+const NEWEST_BATCHES: usize = 6;
 
 #[derive(Default)]
 pub(crate) struct Tail {
@@ -74,7 +76,13 @@ impl Tail {
     /// The index of the first batch that ends above `offset`.
     #[inline]
     fn index_of(&self, offset: Offset) -> usize {
-        self.batches.partition_point(|batch| batch.next <= offset)
+        // Commits, followers and most consumers ask for the newest batches. A binary search would miss the CPU's cache
+        // at each of its steps.
+        let is_below = |batch: &TailBatch| batch.next <= offset;
+        match self.batches.iter().rev().take(NEWEST_BATCHES).position(is_below) {
+            Some(newer) => self.batches.len() - newer,
+            None => self.batches.partition_point(is_below),
+        }
     }
 
     /// The batches from the one that contains `from` on.
@@ -144,6 +152,19 @@ impl Tail {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_offset_is_found_in_tails_of_any_length() {
+        let (mut tail, budget) = (Tail::default(), MemoryBudget::new(1 << 20));
+        let place = SegmentPosition { segment: Offset::ZERO, position: 0 };
+        for count in 0..3 * NEWEST_BATCHES as i64 {
+            for offset in 0..2 * count + 2 {
+                let base = tail.from(Offset(offset)).next().map(|batch| batch.base.0);
+                assert_eq!(base, (offset < 2 * count).then_some(offset / 2 * 2), "{offset} in {count} batches");
+            }
+            tail.push(Offset(2 * count), Offset(2 * count + 2), place, [&[0; 61], &[]], &budget);
+        }
+    }
 
     #[test]
     fn memory_grows_with_the_batches_and_is_freed_with_the_last() {
