@@ -5,7 +5,7 @@ use env::sim::{World, simulate};
 use record::TopicPartition;
 use storage::{LogConfig, LogDir, Settings};
 
-use crate::harness::{ROOT, append, batch, identity, topic_id};
+use crate::harness::{Harness, ROOT, append, batch, identity, topic_id};
 
 /// Appends a batch to each log whenever all earlier ones are durable, until 96 MiB are written. Each byte is written to
 /// its segment once, so the result is 1 plus the journal's share. The first half, which creates the files, is not counted.
@@ -81,4 +81,24 @@ fn slow_syncs_limit_the_segments_of_a_group_commit() {
         }
         assert!(commits_of_round >= 2, "{commits_of_round}");
     });
+}
+
+/// Each time at which tails are written is a wake-up of the flusher.
+#[test]
+fn the_small_tails_of_many_logs_are_written_together_and_never_late() {
+    let test = Harness::new(Settings::default());
+    let logs: Vec<_> = (0..50).map(|index| test.create(&format!("t{index}"))).collect();
+    let written = || test.dir.counters().segment_writes;
+
+    let mut wake_ups = 0;
+    for tick in 0..100_usize {
+        if let Some(log) = logs.get(tick) {
+            append(log, &batch(0, 1, 100)).unwrap();
+        }
+        let before = written();
+        test.run_for(Duration::from_millis(20));
+        wake_ups += usize::from(written() > before);
+        assert!(written() as usize >= (tick + 2).saturating_sub(50).min(50), "a tail is late at tick {tick}");
+    }
+    assert_eq!((written(), wake_ups), (50, 4));
 }

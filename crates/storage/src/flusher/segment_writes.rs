@@ -24,6 +24,10 @@ const STRIPE_BYTES: u32 = 64 << 10;
 const PAGE_BYTES: u32 = 4 << 10;
 /// The most buffers in one vectored write.
 const PARTS_MAX: usize = 1024;
+/// When a log's delay is over, up to this many logs are written whose delay ends within this fraction of it. Otherwise
+/// the flusher would wake up for each of them.
+const EARLY_LOGS_MAX: usize = 32;
+const EARLY_DELAY_DIVISOR: u32 = 4;
 
 impl Log {
     /// Queues the log for the flusher if it has data to write. Returns true if the flusher should be woken.
@@ -88,12 +92,17 @@ impl Flusher {
         let mut work = self.shared.work.lock();
         let mut moved = false;
         let leaves_tails = self.leaves_tails();
+        let early_until = now + self.shared.settings.segment_write_delay / EARLY_DELAY_DIVISOR;
+        let mut early_logs = 0;
         while let Some((at, log)) = work.aging.front() {
             if leaves_tails {
                 return Ok(Work::Idle);
             }
             if *at > now && !self.shared.budget.is_under_pressure() && self.closing.is_none() {
-                break;
+                if !moved || *at > early_until || early_logs == EARLY_LOGS_MAX {
+                    break;
+                }
+                early_logs += 1;
             }
             let log = log.upgrade();
             work.aging.pop_front();
