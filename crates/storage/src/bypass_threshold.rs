@@ -28,6 +28,9 @@ const SYNC_SECONDS_MIN: f64 = 400e-6;
 /// Only this share of a segment's measured time counts against bypassing. Appends that wait for slower group commits
 /// grow, which makes up for the rest.
 const SEGMENT_TIME_SHARE: f64 = 0.5;
+/// A group commit's bytes together must take this many times as long as a segment adds. Those of a lone producer cannot
+/// grow beyond its requests in flight, so they may bypass the journal only if that is about as fast as a busy journal.
+const SEGMENT_TIME_FACTOR: f64 = 4.0;
 /// While appends bypass the journal, one byte in this many is journaled, to measure the disk again.
 const PROBE_RATIO: usize = 32;
 const PROBE_INTERVAL_BYTES_MIN: usize = 8 << 20;
@@ -132,9 +135,11 @@ impl BypassThreshold {
         };
         let sync_seconds = self.segment_sync().as_secs_f64();
         let expected_seconds = SYNC_SECONDS_MIN + sync_seconds / settings.syncers.max(1) as f64;
+        let segment_seconds = self.segment_seconds(byte_seconds);
+        let total_seconds = (SYNC_SECONDS_MIN + sync_seconds).max(SEGMENT_TIME_FACTOR * segment_seconds);
         Some(BypassLimits {
-            log_bytes: written_in(expected_seconds.max(SEGMENT_TIME_SHARE * self.segment_seconds(byte_seconds))),
-            total_bytes: written_in(SYNC_SECONDS_MIN + sync_seconds).max(LARGE_COMMIT_BYTES.min(settings.direct_bytes)),
+            log_bytes: written_in(expected_seconds.max(SEGMENT_TIME_SHARE * segment_seconds)),
+            total_bytes: written_in(total_seconds).max(LARGE_COMMIT_BYTES.min(settings.direct_bytes)),
         })
     }
 
@@ -175,10 +180,12 @@ mod tests {
         writes_per_second: f64,
         /// If it is not zero, the volume is fast, but stalls after so many seconds' worth of work to make up for it.
         period_seconds: f64,
+        /// How long the syncs of growing files wait for the file system's own journal.
+        growth_us: u64,
     }
 
     const LOCAL_SSD: Volume =
-        Volume { sync_us: 100, mib_per_second: 2000.0, writes_per_second: 2e5, period_seconds: 0.0 };
+        Volume { sync_us: 100, mib_per_second: 2000.0, writes_per_second: 2e5, period_seconds: 0.0, growth_us: 0 };
     const SATURATED: Volume = Volume { sync_us: 300, mib_per_second: 40.0, writes_per_second: 9e3, ..LOCAL_SSD };
 
     /// Commits appends of `kib` to each of `logs` logs until 1 GiB is written. Returns the share that was journaled.
@@ -196,7 +203,8 @@ mod tests {
             let waited =
                 Duration::from_secs_f64(if owed >= volume.period_seconds { std::mem::take(&mut owed) } else { 0.0 });
             if bypasses {
-                threshold.bypassed(BypassingCommit { segments: logs, bytes, small_bytes: bytes }, 2 * sync + waited);
+                let time = 2 * sync + Duration::from_micros(volume.growth_us) + waited;
+                threshold.bypassed(BypassingCommit { segments: logs, bytes, small_bytes: bytes }, time);
             } else {
                 threshold.journaled(bytes, sync + waited);
                 journaled += 1;
@@ -215,6 +223,18 @@ mod tests {
         assert_eq!(on_new_disk(Volume { sync_us: 10_000, mib_per_second: 150.0, ..LOCAL_SSD }, 30, 32), 1.0);
         for (logs, kib) in [(30, 32), (1, 100)] {
             let share = on_new_disk(SATURATED, logs, kib);
+            assert!(share < 0.05, "{share} with {logs} logs");
+        }
+    }
+
+    #[test]
+    fn a_lone_producer_keeps_the_journal_if_growing_files_are_slow_to_sync() {
+        let volume = Volume { growth_us: 1000, ..SATURATED };
+        let share = on_new_disk(volume, 1, 48);
+        assert!(share > 0.9, "{share}");
+
+        for (logs, kib) in [(30, 32), (1, 200)] {
+            let share = on_new_disk(volume, logs, kib);
             assert!(share < 0.05, "{share} with {logs} logs");
         }
     }
