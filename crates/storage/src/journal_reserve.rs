@@ -67,9 +67,7 @@ impl LogDirContext {
 
     /// Counts the journal's space again after it has changed. `durable_bytes` of the pending ones have become durable.
     pub fn note_journal_space(&self, journal: &JournalFiles, durable_bytes: u64) {
-        let place = journal.published.place;
-        let (current, _) = journal.used.back().expect("the journal has a current file");
-        let written_bytes = if current.number == place.file_number { place.at } else { 0 };
+        let (current, written_bytes) = journal.current();
 
         // A commit never spans two files, so the end of each may stay empty. The end of the last is the reserve.
         let mut usable_bytes = 0;

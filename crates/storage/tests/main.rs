@@ -28,6 +28,7 @@ mod fuzz;
 mod give_back;
 mod holes;
 mod journal_bypass;
+mod journal_growth;
 mod kafka_append;
 mod kafka_cleaner;
 mod lost_journal_files;

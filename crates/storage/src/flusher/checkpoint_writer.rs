@@ -132,6 +132,7 @@ impl Flusher {
 
     fn is_checkpoint_due(&self) -> bool {
         let is_wanted = std::mem::take(&mut self.shared.work.lock().wants_checkpoint);
+        let prefers_recycling = self.prefers_recycling();
         let journal = self.shared.journal.lock();
         let would_help = journal.published.number > self.checkpoints.starts.iter().copied().min().unwrap_or(0);
         let is_full = journal.wanted_bytes.is_some() && journal.free.is_empty();
@@ -143,7 +144,10 @@ impl Flusher {
         let is_at_limit = journal.total_bytes + settings.journal_file_bytes > settings.journal_bytes_max;
         let lacks_file = self.journal_file_retry_at.is_some() || is_at_limit && self.shared.reserve.wants_file();
         let must_recycle = is_full || lacks_file && journal.used.len() > 1;
-        (journal.written_bytes >= journal.checkpoint_at_bytes || must_recycle) && would_help || is_wanted
+        // Only a checkpoint that begins in the current file frees the one before it.
+        let recycles_early = prefers_recycling && journal.current().1 > 0;
+        let has_grown = journal.written_bytes >= journal.checkpoint_at_bytes;
+        (has_grown || must_recycle || recycles_early) && would_help || is_wanted
     }
 
     pub(super) fn begin_checkpoint(&mut self, is_clean: bool) {

@@ -58,6 +58,10 @@ impl SpaceDemand {
         }
     }
 
+    pub fn checkpoint_bytes(&self) -> u64 {
+        self.checkpoint_bytes.load(Relaxed)
+    }
+
     pub fn note_committed(&self, bytes: u64) {
         self.unchecked_bytes_left.fetch_sub(bytes as i64, Relaxed);
     }

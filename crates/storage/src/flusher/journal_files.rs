@@ -98,6 +98,10 @@ impl Flusher {
     }
 
     fn begin_journal_file(&mut self) -> StepResult {
+        if self.prefers_recycling() {
+            return Ok(Work::Idle);
+        }
+
         let settings = &self.shared.settings;
         let may_exceed = self.checkpoint_waits_for_commits();
         let (number, size_bytes) = {

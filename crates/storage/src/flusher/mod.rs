@@ -2,6 +2,7 @@
 //! files, creates journal files, and takes checkpoints. It does one thing at a time, with at most one write and one sync
 //! per step, so its parts need no locks between them.
 mod checkpoint_writer;
+mod early_recycling;
 mod file_operations;
 mod free_space;
 mod holes;

@@ -53,6 +53,13 @@ pub(crate) struct JournalFiles {
 }
 
 impl JournalFiles {
+    /// The file that is being written, and how many bytes of it the published commits take.
+    pub fn current(&self) -> (&JournalFile, u64) {
+        let (current, _) = self.used.back().expect("the journal has a current file");
+        let place = self.published.place;
+        (current, if current.number == place.file_number { place.at } else { 0 })
+    }
+
     /// Allocates the number for a new journal file.
     pub fn take_number(&mut self) -> u32 {
         let free = || (0..).find(|number| !self.taken.contains(number)).expect("there are more numbers than files");
