@@ -33,8 +33,8 @@ const FAST_DISK_COMMIT_FACTOR: usize = 4;
 /// The size limit of one write straight to a segment, which bounds the latency of its group commit.
 pub(crate) const WRITE_BYTES_MAX: usize = 16 << 20;
 /// No segment file is requested while the flusher has this many jobs. They come before the journal files for which
-/// group commits wait.
-const FLUSHER_JOBS_MAX: usize = 16;
+/// group commits wait, but the files that are requested together share their syncs.
+const FLUSHER_JOBS_MAX: usize = 64;
 
 pub(crate) struct DirectWrite {
     pub log: Arc<Log>,

@@ -102,3 +102,35 @@ fn the_small_tails_of_many_logs_are_written_together_and_never_late() {
     }
     assert_eq!((written(), wake_ups), (50, 4));
 }
+
+/// With one sync after the other, only 12 of these logs would have their files in the third round.
+#[test]
+fn the_logs_of_a_new_topic_soon_bypass_the_journal_although_syncs_are_slow() {
+    simulate(env::sim::Settings::seed(1), |world| async move {
+        let host = world.host("new-topic");
+        let settings = Settings { direct_bytes: 16 << 10, ..Settings::default() };
+        let dir = LogDir::open(&host.env(), ROOT.as_ref(), &identity(), settings).unwrap();
+        world.sleep(Duration::from_secs(5)).await;
+        host.slow_down_disk(Duration::from_millis(25));
+
+        let create = |index| dir.create_log(TopicPartition::new("t", index), topic_id("t"), LogConfig::default(), None);
+        let logs: Vec<_> = (0..40).map(|index| create(index).unwrap()).collect();
+        let bytes = batch(0, 1, 20 << 10);
+        let mut direct_writes_of_round = Vec::new();
+        while direct_writes_of_round.last().is_none_or(|&writes| writes < 16) {
+            assert!(direct_writes_of_round.len() < 3, "{direct_writes_of_round:?}");
+            let before = dir.counters().direct_writes;
+            assert!(logs.iter().all(|log| append(log, &bytes).is_ok()));
+            world.sleep(Duration::from_millis(300)).await;
+            direct_writes_of_round.push(dir.counters().direct_writes - before);
+        }
+
+        let durable: Vec<_> = logs.iter().map(|log| log.ends().durable_end).collect();
+        host.power_loss();
+        let recovered = LogDir::open(&host.boot(), ROOT.as_ref(), &identity(), Settings::default()).unwrap();
+        assert_eq!(recovered.faulty_ranges(), 0);
+        for (index, end) in (0..).zip(durable) {
+            assert!(recovered.log(topic_id("t"), index).unwrap().ends().log_end >= end, "log {index}");
+        }
+    });
+}

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use planted_bugs::planted;
 use record::{Offset, Timestamp};
 
+use super::file_creation::FileCreation;
 use super::holes::PlannedHole;
 use super::retention::must_roll_to_free_space;
 use super::truncation::Truncation;
@@ -22,7 +22,7 @@ use crate::segment::Segment;
 /// A multi-step file operation in progress.
 pub(super) enum FileOperation {
     Truncation(Truncation),
-    CreateFile { log: Arc<Log>, stage: CreateFileStage },
+    CreateFiles(FileCreation),
     ReleasePageCache { log: Arc<Log>, removed: VecDeque<Arc<Segment>>, release: PageCacheRelease },
     Unlink { log: Arc<Log>, removed: VecDeque<Arc<Segment>> },
 }
@@ -54,12 +54,6 @@ impl Unlink {
     }
 }
 
-pub(super) enum CreateFileStage {
-    Make,
-    SyncDirectory { durable_segment: Offset },
-    SyncRoot { durable_segment: Offset },
-}
-
 const REPLACE_WAIT: Duration = Duration::from_micros(500);
 /// How long the deletion of segment files waits for a checkpoint before the flusher starts one for that purpose.
 const UNLINK_WAIT: Duration = Duration::from_millis(500);
@@ -87,7 +81,7 @@ impl Flusher {
             FlusherJob::Truncation { log } => self.begin_truncation(log)?,
             FlusherJob::DropSegments { log } => self.begin_drop(log),
             FlusherJob::CreateFile { log } => {
-                self.change = Some(FileOperation::CreateFile { log, stage: CreateFileStage::Make })
+                self.change = Some(FileOperation::CreateFiles(self.begin_file_creation(log)));
             }
             FlusherJob::PlanTruncation { log, goal, sets_aside, sender } => {
                 self.begin_plan(log, goal, sets_aside, sender)?
@@ -212,7 +206,9 @@ impl Flusher {
         let change = self.change.take().expect("checked by the caller");
         self.change = match change {
             FileOperation::Truncation(truncation) => self.advance_truncation(truncation)?,
-            FileOperation::CreateFile { log, stage } => self.advance_file_creation(log, stage)?,
+            FileOperation::CreateFiles(creation) => {
+                self.advance_file_creation(creation)?.map(FileOperation::CreateFiles)
+            }
             FileOperation::ReleasePageCache { log, removed, release } => {
                 Some(match release.step(&*self.shared.env.disk, &log.directory()) {
                     Some(release) => FileOperation::ReleasePageCache { log, removed, release },
@@ -248,54 +244,5 @@ impl Flusher {
             removed => removed.map_err(|error| fatal("a segment cannot be removed", &error))?,
         }
         Ok(())
-    }
-
-    fn advance_file_creation(
-        &mut self,
-        log: Arc<Log>,
-        stage: CreateFileStage,
-    ) -> Result<Option<FileOperation>, FlushError> {
-        let what = "a sync of a directory failed";
-        let stage = match stage {
-            CreateFileStage::Make => {
-                let (segment, is_gone) = {
-                    let state = log.state();
-                    (state.files().active().clone(), state.gate() == AppendGate::Deleted)
-                };
-                if is_gone {
-                    return Ok(None);
-                }
-                match self.make_file(&log, &segment) {
-                    Ok(Work::Idle) => CreateFileStage::SyncDirectory { durable_segment: segment.base_offset() },
-                    Ok(_) => CreateFileStage::Make,
-                    Err(FlushError::Full(_)) => {
-                        log.state().end_file_creation(None);
-                        return Ok(None);
-                    }
-                    Err(fatal) => return Err(fatal),
-                }
-            }
-            CreateFileStage::SyncDirectory { durable_segment } => {
-                planted!(NoDirectorySyncOnDirectPath in self.shared.settings => {
-                    log.state().end_file_creation(Some(durable_segment));
-                    return Ok(None);
-                });
-                let synced = self.shared.sync_log_directory(&log.directory());
-                synced.map_err(|error| fatal(what, &error))?;
-                CreateFileStage::SyncRoot { durable_segment }
-            }
-            CreateFileStage::SyncRoot { durable_segment } => {
-                let is_synced = log.state().files().directory.is_synced;
-                if !is_synced {
-                    let synced = self.shared.env.disk.sync_dir(&self.shared.path);
-                    synced.map_err(|error| fatal(what, &error))?;
-                }
-                let mut state = log.state();
-                state.directory_is_synced();
-                state.end_file_creation(Some(durable_segment));
-                return Ok(None);
-            }
-        };
-        Ok(Some(FileOperation::CreateFile { log, stage }))
     }
 }

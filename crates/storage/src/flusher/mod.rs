@@ -3,6 +3,7 @@
 //! per step, so its parts need no locks between them.
 mod checkpoint_writer;
 mod early_recycling;
+mod file_creation;
 mod file_operations;
 mod free_space;
 mod holes;
