@@ -28,9 +28,9 @@ const SYNC_SECONDS_MIN: f64 = 400e-6;
 /// Only this share of a segment's measured time counts against bypassing. Appends that wait for slower group commits
 /// grow, which makes up for the rest.
 const SEGMENT_TIME_SHARE: f64 = 0.5;
-/// A group commit's bytes together must take this many times as long as a segment adds. Those of a lone producer cannot
-/// grow beyond its requests in flight, so they may bypass the journal only if that is about as fast as a busy journal.
-const SEGMENT_TIME_FACTOR: f64 = 4.0;
+/// The bytes of a lone log must take this many times as long as its segment adds. They cannot grow beyond a producer's
+/// requests in flight, so they may bypass the journal only if that is about as fast as a busy journal.
+const LONE_SEGMENT_TIME_FACTOR: f64 = 4.0;
 /// While appends bypass the journal, one byte in this many is journaled, to measure the disk again.
 const PROBE_RATIO: usize = 32;
 const PROBE_INTERVAL_BYTES_MIN: usize = 8 << 20;
@@ -78,8 +78,18 @@ impl RecentCommits {
 pub(crate) struct BypassLimits {
     /// For one log. The syncs of several logs run in parallel.
     pub log_bytes: usize,
+    /// A further limit for a log that is the only one with a large append.
+    pub lone_log_bytes: usize,
     /// For all logs together, since the first sync of a segment adds its whole time to the group commit.
     pub total_bytes: usize,
+}
+
+impl BypassLimits {
+    /// The least size of a direct write, if this many logs have large appends. The write of a single log must reach the
+    /// total by itself, or it would be planned only to be dropped.
+    pub fn write_bytes_min(self, logs: usize) -> usize {
+        if logs == 1 { self.log_bytes.max(self.lone_log_bytes).max(self.total_bytes) } else { self.log_bytes }
+    }
 }
 
 /// What a group commit has written that bypassed the journal for some logs.
@@ -136,10 +146,10 @@ impl BypassThreshold {
         let sync_seconds = self.segment_sync().as_secs_f64();
         let expected_seconds = SYNC_SECONDS_MIN + sync_seconds / settings.syncers.max(1) as f64;
         let segment_seconds = self.segment_seconds(byte_seconds);
-        let total_seconds = (SYNC_SECONDS_MIN + sync_seconds).max(SEGMENT_TIME_FACTOR * segment_seconds);
         Some(BypassLimits {
             log_bytes: written_in(expected_seconds.max(SEGMENT_TIME_SHARE * segment_seconds)),
-            total_bytes: written_in(total_seconds).max(LARGE_COMMIT_BYTES.min(settings.direct_bytes)),
+            lone_log_bytes: written_in(LONE_SEGMENT_TIME_FACTOR * segment_seconds),
+            total_bytes: written_in(SYNC_SECONDS_MIN + sync_seconds).max(LARGE_COMMIT_BYTES.min(settings.direct_bytes)),
         })
     }
 
@@ -197,7 +207,8 @@ mod tests {
         let (mut journaled, mut owed) = (0, 0.0);
         for _ in 0..commits {
             let limits = threshold.limits(&Settings::default());
-            let bypasses = limits.is_some_and(|limits| kib << 10 >= limits.log_bytes && bytes >= limits.total_bytes);
+            let bypasses =
+                limits.is_some_and(|limits| kib << 10 >= limits.write_bytes_min(logs) && bytes >= limits.total_bytes);
             let writes = if bypasses { 2 * logs } else { 1 + (bytes >> 18) };
             owed += (bytes as f64 / MIB / volume.mib_per_second).max(writes as f64 / volume.writes_per_second);
             let waited =

@@ -119,8 +119,7 @@ impl Committer {
         };
         // Where syncs are slow and bytes are not, the journal takes the other logs.
         let defers_further_logs = is_bandwidth_scarce || self.direct_writes_max >= self.direct_writes_max_highest();
-        // The write of a single log must reach the total by itself, or it would be planned only to be dropped.
-        let write_bytes_min = if self.deferred.len() == 1 { bytes_min.max(limits.total_bytes) } else { bytes_min };
+        let write_bytes_min = limits.write_bytes_min(self.deferred.len());
         let mut total_bytes = 0;
         self.deferred.retain(|weak| {
             let has_all_writes = self.direct.len() >= self.direct_writes_max;
