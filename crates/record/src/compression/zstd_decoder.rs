@@ -27,8 +27,9 @@ thread_local! {
 
 /// The default window limit of a zstd decoder, which Kafka also uses.
 const WINDOW_LOG_MAX: u32 = 27;
-/// A frame that declares at most this size is decompressed in one step, without a copy through the window.
-const ONE_STEP_BYTES_MAX: usize = 1 << 20;
+/// A frame that declares at most this size is decompressed in one step, without a copy through the window. It is
+/// the largest size of a block, since in one step the library does not refuse larger ones as consumers do.
+const ONE_STEP_BYTES_MAX: usize = 128 << 10;
 /// A declared size is not trusted beyond this multiple of the compressed size.
 const ONE_STEP_GROWTH_MAX: usize = 32;
 /// The position of a frame's header descriptor, and its flag which says that the window is the whole content.
@@ -61,7 +62,10 @@ impl ZstdDecoder {
         let context = self.context.as_mut().expect("the body was begun");
 
         let whole_bytes = if *read == 0 { one_step_bytes(bytes, left_bytes_max) } else { None };
-        out.reserve(whole_bytes.unwrap_or(CHUNK_BYTES));
+        match whole_bytes {
+            Some(whole_bytes) => out.reserve_exact(whole_bytes),
+            None => out.reserve(CHUNK_BYTES),
+        }
 
         // `OutBuffer` writes into the vector's spare capacity and updates its length.
         let written = out.len();
@@ -153,7 +157,7 @@ mod tests {
 
     #[test]
     fn a_frame_of_declared_size_takes_one_step_and_leaves_its_context_to_the_next() {
-        for size_bytes in [300, 500_000, ONE_STEP_BYTES_MAX] {
+        for size_bytes in [300, 100_000, ONE_STEP_BYTES_MAX] {
             let content = content(size_bytes);
             let body = zstd::bulk::compress(&content, 3).unwrap();
             assert!(decompress(&body) == Ok((content, 1)), "{size_bytes} bytes");
@@ -183,6 +187,17 @@ mod tests {
         for bad in [&wrong_size[..], &body[..3], &body[..body.len() - 1]] {
             assert!(matches!(decompress(bad), Err(CompressionError::Corrupt { .. })));
             assert_eq!(decompress(&body), Ok((content.clone(), 1)));
+        }
+    }
+
+    #[test]
+    fn a_block_above_the_limit_of_the_format_is_refused() {
+        const MAGIC_AND_DESCRIPTOR: [u8; 5] = [0x28, 0xb5, 0x2f, 0xfd, 0x80 | SINGLE_SEGMENT];
+        for (size_bytes, is_valid) in [(128_u32 << 10, true), ((128 << 10) + 1, false), (200 << 10, false)] {
+            let last_raw_block = (size_bytes << 3 | 1).to_le_bytes();
+            let content = content(size_bytes as usize);
+            let body = [&MAGIC_AND_DESCRIPTOR[..], &size_bytes.to_le_bytes(), &last_raw_block[..3], &content].concat();
+            assert_eq!(decompress(&body).is_ok(), is_valid, "{size_bytes} bytes");
         }
     }
 
