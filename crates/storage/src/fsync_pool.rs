@@ -4,6 +4,7 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use env::sync::Mutex;
 use env::{Next, Worker};
@@ -24,6 +25,8 @@ pub(crate) enum SyncTarget {
     Write(Arc<SegmentWrite>),
     Segment(Arc<Segment>),
     Directory(Arc<Path>),
+    /// A directory whose sync may be left out. The flag is set if there was no file descriptor to open it.
+    OptionalDirectory(Arc<Path>, Arc<AtomicBool>),
     /// So many segments and directories that their whole file system is synced.
     FileSystem(Vec<Arc<Segment>>, Vec<Arc<Path>>),
 }
@@ -109,6 +112,13 @@ impl LogDirContext {
                 let synced = self.sync_log_directory(&path);
                 synced.err().map(|error| ("a sync of a directory failed", error.to_string()))
             }
+            SyncTarget::OptionalDirectory(path, is_left_out) => match self.sync_log_directory(&path) {
+                Err(error) if env::disk::is_out_of_descriptors(&error) => {
+                    is_left_out.store(true, Ordering::Release);
+                    None
+                }
+                synced => synced.err().map(|error| ("a sync of a directory failed", error.to_string())),
+            },
             SyncTarget::FileSystem(segments, directories) => {
                 let synced = self.sync_together(&segments, &directories);
                 synced.err().map(|error| ("a sync of the file system failed", error.to_string()))

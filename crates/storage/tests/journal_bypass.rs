@@ -2,6 +2,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use env::sim::disk::{Call, Fault};
 use record::Offset;
 use storage::{Log, Settings};
 
@@ -64,4 +65,23 @@ fn an_append_during_a_direct_write_bypasses_the_journal_in_the_next_group_commit
     assert_eq!(logs[0].acknowledged_end(), Offset(5));
     let journal_bytes = test.dir.counters().journal_bytes - before.journal_bytes;
     assert!(journal_bytes < LARGE_BYTES as u64 / 3, "{journal_bytes}");
+}
+
+#[test]
+fn logs_stay_in_the_journal_while_their_directories_cannot_be_opened_for_a_sync() {
+    let journal = Settings { journal_file_bytes: 1 << 20, commit_bytes_max: 256 << 10, ..Settings::default() };
+    let test = Harness::new(Settings { direct_bytes: 32 << 10, ..journal });
+    let log = test.create("a");
+    test.run();
+    let append_and_count_direct_writes = || {
+        append(&log, &batch(0, 1, LARGE_BYTES)).unwrap();
+        test.run_for(Duration::from_secs(2));
+        assert_eq!(log.acknowledged_end(), log.ends().log_end);
+        test.dir.counters().direct_writes
+    };
+
+    test.disk.inject(Fault::no_descriptors(Call::SyncDir).on_path("/a-0"));
+    assert_eq!([(); 2].map(|()| append_and_count_direct_writes()), [0, 0]);
+    assert!(!test.dir.is_offline());
+    assert_eq!([(); 2].map(|()| append_and_count_direct_writes()), [1, 2]);
 }

@@ -61,6 +61,27 @@ fn the_journal_of_many_logs_grows_instead_of_syncing_them_all() {
 }
 
 #[test]
+fn checkpoints_that_came_too_late_are_not_tried_for_the_next_files() {
+    let (test, logs) = with_logs(1);
+    fill_to(&test, &logs, 2 * FILE_BYTES - 3 * BATCH_BYTES as u64 - (64 << 10));
+
+    // The flusher gets no further than its first checkpoint until a third of the next file is full.
+    let commit = |batches: usize| {
+        (0..batches).for_each(|_| assert!(append(&logs[0], &batch(1, 1, BATCH_BYTES)).is_ok()));
+        while test.process.step_named("committer") {}
+    };
+    commit(5);
+    while test.dir.counters().checkpoints == 2 && test.process.step_any() {}
+    commit(27);
+    test.run();
+    assert_eq!(journal_files(&test), 3);
+
+    let checkpoints = test.dir.counters().checkpoints;
+    fill_to(&test, &logs, 9 * FILE_BYTES / 2);
+    assert_eq!(test.dir.counters().checkpoints, checkpoints);
+}
+
+#[test]
 fn a_power_loss_at_any_step_of_an_early_recycling_loses_nothing() {
     let (test, logs) = with_logs(1);
     fill_to(&test, &logs, FILE_BYTES - 3 * BATCH_BYTES as u64);

@@ -14,6 +14,24 @@ const CHECKPOINT_SIZE_DIVISOR: u64 = 32;
 /// of the syncs that there are for each journal file.
 const SEGMENTS_MAX: u64 = 16;
 const USUAL_SYNCS_DIVISOR: u64 = 8;
+/// After checkpoints that came too late, the journal takes this many files before they are tried again.
+const BACKOFF_FILES: u64 = 8;
+
+#[derive(Default)]
+pub(super) struct EarlyRecycling {
+    /// Whether a new journal file has been put off, and no spare file has appeared since.
+    pub is_awaited: bool,
+    /// No file is put off before `JournalFiles::written_bytes` reaches this value.
+    resumes_at_bytes: u64,
+}
+
+impl EarlyRecycling {
+    pub fn note_new_file(&mut self, written_bytes: u64, file_bytes: u64) {
+        if std::mem::take(&mut self.is_awaited) {
+            self.resumes_at_bytes = written_bytes + BACKOFF_FILES * file_bytes;
+        }
+    }
+}
 
 impl Flusher {
     /// Whether the journal lacks a spare file that checkpoints are to free. If they have not done so when a quarter of
@@ -26,7 +44,7 @@ impl Flusher {
 
         let written_bytes = {
             let journal = self.shared.journal.lock();
-            if !can_wait_for_recycling(&journal) {
+            if !can_wait_for_recycling(&journal) || journal.written_bytes < self.early_recycling.resumes_at_bytes {
                 return false;
             }
             journal.written_bytes

@@ -2,6 +2,7 @@
 //! topic ask at once, so they share their syncs: one after the other, these take seconds on a busy volume, while the
 //! journal takes all appends.
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use planted_bugs::planted;
 use record::Offset;
@@ -17,6 +18,16 @@ pub(super) struct FileCreation {
     /// The logs whose files exist, with the base offsets of those segments.
     made: Vec<(Arc<Log>, Offset)>,
     has_synced_log_directories: bool,
+    /// Whether a directory was not synced, for lack of a file descriptor.
+    is_sync_left_out: Arc<AtomicBool>,
+}
+
+impl FileCreation {
+    /// Leaves the logs in the journal. They ask again with their next large append.
+    fn abandon(self) {
+        let made = self.made.iter().map(|(log, _)| log);
+        self.waiting.iter().chain(made).for_each(|log| log.state().end_file_creation(None));
+    }
 }
 
 impl Flusher {
@@ -30,7 +41,7 @@ impl Flusher {
         }
 
         waiting.reverse();
-        FileCreation { waiting, made: Vec::new(), has_synced_log_directories: false }
+        FileCreation { waiting, made: Vec::new(), has_synced_log_directories: false, is_sync_left_out: Arc::default() }
     }
 
     /// Takes one step, and returns what is left to do.
@@ -38,6 +49,11 @@ impl Flusher {
         &mut self,
         mut creation: FileCreation,
     ) -> Result<Option<FileCreation>, FlushError> {
+        if creation.is_sync_left_out.load(Ordering::Acquire) {
+            creation.abandon();
+            return Ok(None);
+        }
+
         if let Some(log) = creation.waiting.pop() {
             self.make_next_file(log, &mut creation)?;
             return Ok(Some(creation));
@@ -49,15 +65,21 @@ impl Flusher {
                 return Ok(None);
             });
             for (log, _) in &creation.made {
-                self.shared.sync_soon(SyncOwner::Flusher, SyncTarget::Directory(log.directory()));
+                let directory = SyncTarget::OptionalDirectory(log.directory(), creation.is_sync_left_out.clone());
+                self.shared.sync_soon(SyncOwner::Flusher, directory);
             }
             return Ok(Some(FileCreation { has_synced_log_directories: true, ..creation }));
         }
 
         assert!(self.shared.has_synced_all(SyncOwner::Flusher), "the flusher takes no step during its syncs");
         if creation.made.iter().any(|(log, _)| !log.state().files().directory.is_synced) {
-            let synced = self.shared.env.disk.sync_dir(&self.shared.path);
-            synced.map_err(|error| fatal("a sync of a directory failed", &error))?;
+            match self.shared.env.disk.sync_dir(&self.shared.path) {
+                Err(error) if env::disk::is_out_of_descriptors(&error) => {
+                    creation.abandon();
+                    return Ok(None);
+                }
+                synced => synced.map_err(|error| fatal("a sync of a directory failed", &error))?,
+            }
         }
         for (log, segment) in creation.made {
             let mut state = log.state();

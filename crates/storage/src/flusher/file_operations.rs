@@ -62,6 +62,13 @@ const UNLINK_WAIT_LOGS: usize = 2_000;
 
 impl Flusher {
     pub(super) fn step_changes(&mut self) -> StepResult {
+        if matches!(self.change, Some(FileOperation::CreateFiles(_))) {
+            // Appends that wait for a journal file do not wait for all of these files too.
+            let is_awaited = self.shared.journal.lock().wanted_bytes.is_some() || self.shared.reserve.wants_file();
+            if is_awaited && self.step_journal_file()? == Work::Done {
+                return Ok(Work::Done);
+            }
+        }
         if self.change.is_some() {
             return self.advance_change();
         }

@@ -99,6 +99,7 @@ impl Flusher {
 
     fn begin_journal_file(&mut self) -> StepResult {
         if self.prefers_recycling() {
+            self.early_recycling.is_awaited = true;
             return Ok(Work::Idle);
         }
 
@@ -113,9 +114,11 @@ impl Flusher {
             let is_needed = journal.wanted_bytes.is_some() && (may_exceed || wanted > settings.journal_file_bytes);
             let fits = journal.free.iter().any(|slot| slot.size_bytes >= wanted);
             let is_enough = fits && journal.gaps.is_empty() && !self.shared.reserve.wants_file();
+            self.early_recycling.is_awaited &= !is_enough;
             if is_enough || !(is_bounded || is_needed) || self.closing.is_some() && journal.wanted_bytes.is_none() {
                 return Ok(Work::Idle);
             }
+            self.early_recycling.note_new_file(journal.written_bytes, size_bytes);
             let number = journal.take_number();
             journal.total_bytes += size_bytes;
             (number, size_bytes)

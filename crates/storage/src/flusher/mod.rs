@@ -38,6 +38,7 @@ use crate::segment::{Segment, SegmentError};
 use crate::shortage::Shortage;
 pub(crate) use checkpoint_writer::Checkpoints;
 use checkpoint_writer::PendingCheckpoint;
+use early_recycling::EarlyRecycling;
 use file_operations::FileOperation;
 pub(crate) use free_space::SpaceDemand;
 use journal_files::NewJournalFile;
@@ -113,6 +114,7 @@ pub(crate) struct Flusher {
     logs_awaiting_holes: BTreeSet<u64>,
     unlink_checkpoint_at: Option<Instant>,
     journal_file: Option<NewJournalFile>,
+    early_recycling: EarlyRecycling,
     last_commit: LastCommitWriter,
     checkpoints: Checkpoints,
     checkpointing: Option<PendingCheckpoint>,
@@ -232,6 +234,7 @@ impl Flusher {
             logs_awaiting_holes: BTreeSet::new(),
             unlink_checkpoint_at,
             journal_file: None,
+            early_recycling: EarlyRecycling::default(),
             last_commit: LastCommitWriter::default(),
             checkpoints,
             checkpointing: None,
