@@ -28,6 +28,9 @@ const SYNC_SECONDS_MIN: f64 = 400e-6;
 /// Only this share of a segment's measured time counts against bypassing. Appends that wait for slower group commits
 /// grow, which makes up for the rest.
 const SEGMENT_TIME_SHARE: f64 = 0.5;
+/// The bytes of a lone log must take this many times as long as its segment adds. They cannot grow beyond a producer's
+/// requests in flight, so they may bypass the journal only if that is about as fast as a busy journal.
+const LONE_SEGMENT_TIME_FACTOR: f64 = 4.0;
 /// While appends bypass the journal, one byte in this many is journaled, to measure the disk again.
 const PROBE_RATIO: usize = 32;
 const PROBE_INTERVAL_BYTES_MIN: usize = 8 << 20;
@@ -75,8 +78,18 @@ impl RecentCommits {
 pub(crate) struct BypassLimits {
     /// For one log. The syncs of several logs run in parallel.
     pub log_bytes: usize,
+    /// A further limit for a log that is the only one with a large append.
+    pub lone_log_bytes: usize,
     /// For all logs together, since the first sync of a segment adds its whole time to the group commit.
     pub total_bytes: usize,
+}
+
+impl BypassLimits {
+    /// The least size of a direct write, if this many logs have large appends. The write of a single log must reach the
+    /// total by itself, or it would be planned only to be dropped.
+    pub fn write_bytes_min(self, logs: usize) -> usize {
+        if logs == 1 { self.log_bytes.max(self.lone_log_bytes).max(self.total_bytes) } else { self.log_bytes }
+    }
 }
 
 /// What a group commit has written that bypassed the journal for some logs.
@@ -132,8 +145,10 @@ impl BypassThreshold {
         };
         let sync_seconds = self.segment_sync().as_secs_f64();
         let expected_seconds = SYNC_SECONDS_MIN + sync_seconds / settings.syncers.max(1) as f64;
+        let segment_seconds = self.segment_seconds(byte_seconds);
         Some(BypassLimits {
-            log_bytes: written_in(expected_seconds.max(SEGMENT_TIME_SHARE * self.segment_seconds(byte_seconds))),
+            log_bytes: written_in(expected_seconds.max(SEGMENT_TIME_SHARE * segment_seconds)),
+            lone_log_bytes: written_in(LONE_SEGMENT_TIME_FACTOR * segment_seconds),
             total_bytes: written_in(SYNC_SECONDS_MIN + sync_seconds).max(LARGE_COMMIT_BYTES.min(settings.direct_bytes)),
         })
     }
@@ -175,10 +190,12 @@ mod tests {
         writes_per_second: f64,
         /// If it is not zero, the volume is fast, but stalls after so many seconds' worth of work to make up for it.
         period_seconds: f64,
+        /// How long the syncs of growing files wait for the file system's own journal.
+        growth_us: u64,
     }
 
     const LOCAL_SSD: Volume =
-        Volume { sync_us: 100, mib_per_second: 2000.0, writes_per_second: 2e5, period_seconds: 0.0 };
+        Volume { sync_us: 100, mib_per_second: 2000.0, writes_per_second: 2e5, period_seconds: 0.0, growth_us: 0 };
     const SATURATED: Volume = Volume { sync_us: 300, mib_per_second: 40.0, writes_per_second: 9e3, ..LOCAL_SSD };
 
     /// Commits appends of `kib` to each of `logs` logs until 1 GiB is written. Returns the share that was journaled.
@@ -190,13 +207,15 @@ mod tests {
         let (mut journaled, mut owed) = (0, 0.0);
         for _ in 0..commits {
             let limits = threshold.limits(&Settings::default());
-            let bypasses = limits.is_some_and(|limits| kib << 10 >= limits.log_bytes && bytes >= limits.total_bytes);
+            let bypasses =
+                limits.is_some_and(|limits| kib << 10 >= limits.write_bytes_min(logs) && bytes >= limits.total_bytes);
             let writes = if bypasses { 2 * logs } else { 1 + (bytes >> 18) };
             owed += (bytes as f64 / MIB / volume.mib_per_second).max(writes as f64 / volume.writes_per_second);
             let waited =
                 Duration::from_secs_f64(if owed >= volume.period_seconds { std::mem::take(&mut owed) } else { 0.0 });
             if bypasses {
-                threshold.bypassed(BypassingCommit { segments: logs, bytes, small_bytes: bytes }, 2 * sync + waited);
+                let time = 2 * sync + Duration::from_micros(volume.growth_us) + waited;
+                threshold.bypassed(BypassingCommit { segments: logs, bytes, small_bytes: bytes }, time);
             } else {
                 threshold.journaled(bytes, sync + waited);
                 journaled += 1;
@@ -215,6 +234,18 @@ mod tests {
         assert_eq!(on_new_disk(Volume { sync_us: 10_000, mib_per_second: 150.0, ..LOCAL_SSD }, 30, 32), 1.0);
         for (logs, kib) in [(30, 32), (1, 100)] {
             let share = on_new_disk(SATURATED, logs, kib);
+            assert!(share < 0.05, "{share} with {logs} logs");
+        }
+    }
+
+    #[test]
+    fn a_lone_producer_keeps_the_journal_if_growing_files_are_slow_to_sync() {
+        let volume = Volume { growth_us: 1000, ..SATURATED };
+        let share = on_new_disk(volume, 1, 48);
+        assert!(share > 0.9, "{share}");
+
+        for (logs, kib) in [(30, 32), (1, 200)] {
+            let share = on_new_disk(volume, logs, kib);
             assert!(share < 0.05, "{share} with {logs} logs");
         }
     }
