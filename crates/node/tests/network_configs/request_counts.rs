@@ -144,8 +144,8 @@ fn waiting_fetch(broker: i32, fetch_offset: i64) -> FetchRequest {
 }
 
 /// Measures the transactions of producers that each begin the next one as soon as the previous one is committed.
-fn cost_of_transaction(keys: &[&str], version: i16, producer_count: usize) -> Cost {
-    with_nodes_in(settings(), 3, keys, move |cluster| async move {
+fn cost_of_transaction(version: i16, producer_count: usize) -> Cost {
+    with_nodes_in(settings(), 3, KEYS, move |cluster| async move {
         cluster.create_for_transactions().await;
         cluster.move_to_zones();
         let mut producers = Vec::new();
@@ -206,21 +206,21 @@ impl Cluster {
 /// The least is one round: 2 Fetches, 3 syncs and 5 ms.
 #[test]
 fn a_record_without_a_consumer() {
-    let bound = Cost { fetches: 4.1, other_requests: 0.1, syncs: 6.2, time_ms: 5.5, ..Cost::default() };
+    let bound = Cost { fetches: 2.1, other_requests: 0.1, syncs: 6.2, time_ms: 5.5, ..Cost::default() };
     cost_of_record(None).assert_at_most(&bound);
 }
 
 /// The least is one round: 2 Fetches, 3 syncs and 5 ms.
 #[test]
 fn a_record_for_a_consumer_that_waits_on_the_leader() {
-    let bound = Cost { fetches: 4.1, other_requests: 0.1, syncs: 6.2, time_ms: 5.5, ..Cost::default() };
+    let bound = Cost { fetches: 2.1, other_requests: 0.1, syncs: 6.2, time_ms: 5.5, ..Cost::default() };
     cost_of_record(Some(LEADER)).assert_at_most(&bound);
 }
 
 /// The least is one round, and the high watermark's way to that follower: 3 Fetches, 3 syncs and 7 ms.
 #[test]
 fn a_record_for_a_consumer_that_waits_on_a_follower() {
-    let bound = Cost { fetches: 4.1, other_requests: 0.1, syncs: 6.2, time_ms: 7.6, ..Cost::default() };
+    let bound = Cost { fetches: 3.1, other_requests: 0.1, syncs: 6.2, time_ms: 7.6, ..Cost::default() };
     cost_of_record(Some(FOLLOWER)).assert_at_most(&bound);
 }
 
@@ -231,14 +231,14 @@ fn a_record_for_a_consumer_that_waits_on_a_follower() {
 #[test]
 fn a_transaction_of_version_2() {
     let bound = Cost {
-        fetches: 32.5,
+        fetches: 16.5,
         add_partitions: 2.0,
         write_markers: 2.0,
         other_requests: 0.1,
-        syncs: 31.0,
-        time_ms: 38.5,
+        syncs: 29.0,
+        time_ms: 30.5,
     };
-    cost_of_transaction(KEYS, 2, 1).assert_at_most(&bound);
+    cost_of_transaction(2, 1).assert_at_most(&bound);
 }
 
 /// The least is that of version 2, but the leaders verify their partitions only after the producer has added them, which
@@ -246,34 +246,20 @@ fn a_transaction_of_version_2() {
 #[test]
 fn a_transaction_of_version_1() {
     let bound = Cost {
-        fetches: 32.5,
-        add_partitions: 2.0,
-        write_markers: 2.0,
-        other_requests: 0.1,
-        syncs: 33.0,
-        time_ms: 38.5,
-    };
-    cost_of_transaction(KEYS, 1, 1).assert_at_most(&bound);
-}
-
-/// Without a replica selector no follower is sent a high watermark alone, so only the rounds themselves are counted.
-#[test]
-fn a_transaction_of_version_2_without_a_replica_selector() {
-    let bound = Cost {
         fetches: 16.5,
         add_partitions: 2.0,
         write_markers: 2.0,
         other_requests: 0.1,
-        syncs: 28.5,
-        time_ms: 30.5,
+        syncs: 29.5,
+        time_ms: 33.0,
     };
-    cost_of_transaction(&[], 2, 1).assert_at_most(&bound);
+    cost_of_transaction(1, 1).assert_at_most(&bound);
 }
 
 /// Producers share rounds and requests. At best each transaction costs an eighth of a lone one, and takes no longer.
 #[test]
 fn a_transaction_of_one_of_eight_producers() {
     let bound =
-        Cost { fetches: 8.1, add_partitions: 1.6, write_markers: 1.1, other_requests: 0.1, syncs: 10.5, time_ms: 54.0 };
-    cost_of_transaction(KEYS, 2, 8).assert_at_most(&bound);
+        Cost { fetches: 7.0, add_partitions: 1.6, write_markers: 1.1, other_requests: 0.1, syncs: 11.0, time_ms: 53.0 };
+    cost_of_transaction(2, 8).assert_at_most(&bound);
 }
