@@ -1,4 +1,6 @@
 //! Tests the limits on the producers, groups and transactional ids that clients leave on a broker.
+use std::collections::BTreeSet;
+
 use protocol::add_offsets_to_txn_request::AddOffsetsToTxnRequest;
 use protocol::add_partitions_to_txn_request::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
 use protocol::consumer_group_heartbeat_request::ConsumerGroupHeartbeatRequest;
@@ -303,8 +305,8 @@ fn groups_that_exceed_the_memory_of_the_host_are_kept_and_reported_while_the_oth
             assert_eq!(send(&mut wire, 0, &OffsetCommitRequest { topics, ..commit(number) }, 8).await, ErrorCode::None);
         }
 
-        // With 32 MiB, one of the three partitions fits.
-        for (memory_mib, served) in [(32, GROUPS / 3), (128, GROUPS)] {
+        // With 32 MiB, one of the three partitions fits. It may be any of them, and they have 79 to 81 groups.
+        for (memory_mib, loaded_count) in [(32, 1), (128, 3)] {
             cluster.kill(1).await;
             cluster.resources.memory_bytes = memory_mib << 20;
             cluster.start([1]).await.unwrap();
@@ -312,9 +314,12 @@ fn groups_that_exceed_the_memory_of_the_host_are_kept_and_reported_while_the_oth
 
             let groups = &cluster.running[&1].broker().groups;
             let is_served = |number: &usize| groups.summary(&commit(*number).group_id).is_ok();
-            assert_eq!((0..GROUPS).filter(is_served).count(), served);
+            let partition_of = |number: usize| groups.partition_of(&commit(number).group_id).unwrap();
+            let loaded: BTreeSet<i32> = (0..GROUPS).filter(is_served).map(partition_of).collect();
+            assert_eq!(loaded.len(), loaded_count);
+            assert!((0..GROUPS).all(|number| is_served(&number) == loaded.contains(&partition_of(number))));
             let notice = cluster.running[&1].broker().coordinator_notices().next();
-            assert_eq!(notice.as_ref().map(|it| it.contains("no memory to load")), (served < GROUPS).then_some(true));
+            assert_eq!(notice.as_ref().map(|it| it.contains("no memory to load")), (loaded_count < 3).then_some(true));
 
             if let Some(unserved) = (0..GROUPS).find(|number| !is_served(number)) {
                 let error = send(&mut cluster.connect(1).await, 0, &commit(unserved), 8).await;
