@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
 use std::panic::PanicHookInfo;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, Once, PoisonError};
 
 use env::sim::{Report, Settings, World};
 use tracing::field::Field;
@@ -161,6 +161,9 @@ impl State {
     }
 }
 
+/// Whether the nodes' log is printed, to find out why a test fails.
+static PRINTS_LOG: LazyLock<bool> = LazyLock::new(|| std::env::var_os("OTTLA_PRINT_LOG").is_some());
+
 /// Examines each log line, and passes it on. Nodes have no spans.
 struct LogReader {
     state: Arc<Mutex<State>>,
@@ -169,7 +172,7 @@ struct LogReader {
 
 impl LogReader {
     fn examines(&self, metadata: &Metadata<'_>) -> bool {
-        *metadata.level() == Level::ERROR || !lock(&self.state).secrets.is_empty()
+        *metadata.level() == Level::ERROR || *PRINTS_LOG || !lock(&self.state).secrets.is_empty()
     }
 }
 
@@ -180,7 +183,7 @@ impl Subscriber for LogReader {
 
     /// `tracing` takes the highest hint of all subscribers, and so also respects that of the outer one.
     fn max_level_hint(&self) -> Option<LevelFilter> {
-        Some(if HAS_SECRETS.load(Ordering::Relaxed) { LevelFilter::TRACE } else { LevelFilter::ERROR })
+        Some(if HAS_SECRETS.load(Ordering::Relaxed) || *PRINTS_LOG { LevelFilter::TRACE } else { LevelFilter::ERROR })
     }
 
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
@@ -200,6 +203,10 @@ impl Subscriber for LogReader {
         event.record(&mut |field: &Field, value: &dyn fmt::Debug| {
             let _ = write!(line, " {field}={value:?}");
         });
+
+        if *PRINTS_LOG {
+            eprintln!("{} {line}", event.metadata().level());
+        }
 
         let mut state = lock(&self.state);
         if state.secrets.iter().any(|secret| line.contains(secret)) {

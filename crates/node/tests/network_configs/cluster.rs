@@ -129,12 +129,15 @@ impl Cluster {
     }
 
     /// Waits until the condition holds, for two minutes at most, and returns how long that took.
-    pub async fn until(&self, holds: impl Fn(&Cluster) -> bool) -> Duration {
+    #[track_caller]
+    pub fn until(&self, holds: impl Fn(&Cluster) -> bool) -> impl Future<Output = Duration> {
         let wait = Wait::begin(&self.world, seconds(0.05), seconds(120.0));
-        while !holds(self) {
-            wait.pause(|| "the condition holds".to_owned()).await;
+        async move {
+            while !holds(self) {
+                wait.pause(|| "the condition holds".to_owned()).await;
+            }
+            wait.elapsed()
         }
-        wait.elapsed()
     }
 
     /// The current metadata image of node 1.

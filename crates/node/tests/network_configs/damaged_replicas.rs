@@ -485,7 +485,11 @@ fn a_log_that_is_copied_again_is_kept_for_a_record_that_the_leader_has_given_up_
         (1..=3).for_each(|broker| damage(&cluster, broker, 2..3));
 
         let query = RepairTopic { topic: TOPIC.to_owned(), give_up: vec![(0, 2..3)], ..RepairTopic::default() };
-        give_up(&cluster, 2, &query).await;
+        // Broker 1 would not give the record up once broker 3 is down, or has it again. Broker 3 must not copy that yet, so
+        // this waits until its attempts have become rare.
+        cluster.world.sleep(seconds(20.0)).await;
+        tokio::join!(give_up(&cluster, 2, &query), give_up(&cluster, 1, &query));
+        assert!(!faulty(&cluster, 3).is_empty());
         cluster.kill(3).await;
         env::disk::replace_file(&disk(&cluster), &path, &backup).unwrap();
         cluster.start([3]).await.unwrap();
