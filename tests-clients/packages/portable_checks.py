@@ -1,5 +1,6 @@
 """Builds the portable release binary, and runs it with the loader and the libraries of glibc 2.17."""
 
+import os
 import re
 from pathlib import Path
 
@@ -25,9 +26,12 @@ def on_old_glibc():
 
 
 def no_symbol_is_newer_than_glibc_2_17():
-    # A release tests the very binary that it has trained. Any other run builds once, without the training.
-    is_portable = BINARY.parts[-3:] == (f"{machine()}-unknown-linux-gnu", "optimized", "ottla")
-    package("--only", "tarball,deb,wheel", *(["--binary", BINARY] if is_portable else ["--no-pgo"]))
+    # A release tests the very binary that it ships. Any other run needs only its symbols, and so optimises little.
+    if BINARY.parts[-3:] == (f"{machine()}-unknown-linux-gnu", "optimized", "ottla"):
+        package("--only", "tarball,deb,wheel", "--binary", BINARY)
+    else:
+        os.environ.update(CARGO_PROFILE_OPTIMIZED_OPT_LEVEL="1", CARGO_PROFILE_OPTIMIZED_LTO="off")
+        package("--only", "tarball,deb,wheel")
     versions = re.findall(r"@GLIBC_2\.(\d+)", output("readelf", "--dyn-syms", "--wide", unpacked_tarball() / "ottla"))
     assert versions and max(map(int, versions)) <= 17
     assert "manylinux_2_17_" in built("*.whl").name
