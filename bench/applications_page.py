@@ -122,6 +122,10 @@ def highest_rate(passes: list[Figures]) -> float:
     return best[OFFERED] if best else 0
 
 
+def compiling_share(passes: list[Figures]) -> float:
+    return statistics.median([figures[COMPILING] for figures in passes if COMPILING in figures] or [0])
+
+
 def rate_cell(passes: list[Figures]) -> str:
     best, above = bounds(passes)
     has_failed = any(step.get(OFFERED) == above for step in passes)
@@ -134,6 +138,8 @@ def rates(compared: dict[str, Result]) -> str:
         kafka, ottla = result.sides["kafka"], result.sides["ottla"]
         ratio = highest_rate(ottla) / highest_rate(kafka) if highest_rate(kafka) else None
         judged = ["", "not known"] if ratio is None else [f"{ratio:.2g}" if ratio < 10 else f"{ratio:.0f}", AGAINST_KAFKA.verdict(ratio)]
+        if compiling_share(kafka) > COMPILING_MAX and judged[1] == "met":
+            judged = ["", "not known, since Kafka was not warm"]
         saturated = [f"{number(kafka[0][what])}; {number(ottla[0][what])}" for what in (RATE, CPU, GENERATOR_CORES)]
         rows.append([f"`{load}`", rate_cell(kafka), rate_cell(ottla), *judged, *saturated])
 
@@ -158,7 +164,7 @@ def warmth(compared: dict[str, Result]) -> str:
     rows = []
     for load, result in compared.items():
         passes = result.sides["kafka"]
-        share = statistics.median(figures[COMPILING] for figures in passes if COMPILING in figures)
+        share = compiling_share(passes)
         rows.append([f"`{load}`", f"{passes[-1][WARM_UP_SECONDS]:.0f}", f"{100 * share:.0f}", "yes" if share <= COMPILING_MAX else "**no**"])
     return table(["Load", "Kafka's warm-up with it, s", "Compilers' share of its CPU time in the search, %", "Warm"], rows)
 

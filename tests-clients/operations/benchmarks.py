@@ -53,6 +53,9 @@ def the_loads_that_kafka_wins_are_listed(_cluster):
     expect_equal([line.split(" | ")[4] for line in applications_page.rates(compared).splitlines() if line.startswith("| `")],
                  ["**missed**", "not known", "met"], "the verdicts")
 
+    compared["keyed"].sides["kafka"][0][applications_page.COMPILING] = 0.5
+    expect_equal(applications_page.rates(compared).count("since Kafka was not warm"), 1, "the verdicts against a cold Kafka")
+
 
 def rows_that_were_measured_apart_get_their_verdicts(cluster):
     def side(cpu, medians, p99s):
