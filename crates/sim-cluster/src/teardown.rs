@@ -162,7 +162,8 @@ impl State {
 }
 
 /// Whether the nodes' log is printed, to find out why a test fails.
-static PRINTS_LOG: LazyLock<bool> = LazyLock::new(|| std::env::var_os("OTTLA_PRINT_LOG").is_some());
+static PRINTS_LOG: LazyLock<bool> =
+    LazyLock::new(|| env::process::variables().iter().any(|(name, _)| name == "OTTLA_PRINT_LOG"));
 
 /// Examines each log line, and passes it on. Nodes have no spans.
 struct LogReader {
