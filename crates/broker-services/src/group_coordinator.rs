@@ -27,7 +27,6 @@ use crate::coordinator_host::{
     Coordinator, CoordinatorHost, CoordinatorLimits, CoordinatorMemory, CoordinatorRecord, PartitionLog, Responses,
     Shard, delegate_to_shard,
 };
-use crate::future_combinators::yield_now;
 use crate::share::persister::SharePersister;
 use crate::transaction_marker::Marker;
 
@@ -267,7 +266,7 @@ async fn match_patterns(env: Env, shard: Arc<Shard<StateMachine>>, group: Unreso
             if compiled.matches_whole(&topic.name) && group.visible_topics.contains(&topic.name) {
                 topics.insert(topic.name.to_string());
             }
-            yield_now().await;
+            env::yield_now().await;
         }
         matched.insert(pattern, topics);
     }

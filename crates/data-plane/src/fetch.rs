@@ -14,7 +14,6 @@ use std::time::Duration;
 use broker_services::fetch_session::{
     FetchContext, PartitionKey, PartitionRequest, RequestedPartition, SessionRequest, TopicKey,
 };
-use broker_services::future_combinators::yield_now;
 use broker_services::required_acl_permissions::On;
 use env::BoxFuture;
 use env::Instant;
@@ -47,7 +46,7 @@ pub fn handle(call: Call) -> BoxFuture<RequestResult> {
     Box::pin(async move {
         let is_large = call.frame().len() >= LARGE_REQUEST_BYTES;
         if is_large {
-            yield_now().await;
+            env::yield_now().await;
         }
         let arrived = call.broker.env.clock.now();
         let (reader, context, deadline) = match begin(&call, arrived)? {
@@ -67,7 +66,7 @@ pub fn handle(call: Call) -> BoxFuture<RequestResult> {
         }
         if is_large {
             // The commit that has woken this Fetch has also woken a producer's response, which is far smaller.
-            yield_now().await;
+            env::yield_now().await;
         }
         answer(call, &reader, &context, targets, reservation, woken.unwrap_or(arrived))
     })
@@ -245,7 +244,7 @@ async fn read_all(call: &Call, reader: &Reader, targets: &mut [PartitionFetch]) 
     let mut minimum_one = true;
     for (index, target) in targets.iter_mut().filter(|target| target.needs_read).enumerate() {
         if index % READS_PER_TURN == READS_PER_TURN - 1 {
-            yield_now().await;
+            env::yield_now().await;
         }
         if !minimum_one && is_late() {
             bytes_left = 0;

@@ -2,7 +2,6 @@
 //! takes several times its encoded size, and the encoded bytes take their memory from the budget as they grow.
 use std::time::Duration;
 
-use broker_services::future_combinators::yield_now;
 use network::connection::Close;
 use protocol::{ApiKey, EncodeError, Message, Writer};
 
@@ -47,7 +46,7 @@ impl<'a, M: Message, E> ListResponse<'a, M, E> {
             if let Some(admission) = self.admission {
                 admission.grant.grow_to(admission.bytes() + self.full_bytes).await?;
             }
-            yield_now().await;
+            env::yield_now().await;
         }
         Ok(())
     }

@@ -35,7 +35,7 @@ pub use disk::{Disk, File, OpenOptions};
 pub use net::{Connection, ListenOptions, Listener, Net};
 pub use objects::{ObjectStores, Objects};
 pub use rng::Rng;
-pub use spawn::{Next, Spawn, Worker, WorkerHandle, one_shot_worker, run_blocking};
+pub use spawn::{Next, Spawn, Worker, WorkerHandle, one_shot_worker, run_blocking, yield_now};
 pub use tls::{Tls, TlsClient, TlsServer};
 
 pub type BoxFuture<T> = std::pin::Pin<Box<dyn Future<Output = T> + Send>>;

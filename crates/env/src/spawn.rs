@@ -1,7 +1,7 @@
 //! Tasks (futures) and workers (each on a thread of its own). A worker is a struct with a `step`, which takes work from
 //! a queue, makes at most one write or sync on `Disk`, and says when to call it again. The real implementation calls
 //! `step` in a loop on a thread; the simulator calls it as an event with simulated latency.
-use std::task::Waker;
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use crate::BoxFuture;
@@ -59,6 +59,19 @@ pub async fn run_blocking<T: Send + 'static>(
     // Sending the result fails only if the caller has stopped waiting for it.
     spawn.worker(name, one_shot_worker(move || drop(sender.send(job()))));
     result.await.map_err(|_| "the process is exiting".to_owned())
+}
+
+/// Yields once, so that other tasks can run.
+pub async fn yield_now() {
+    let mut has_yielded = false;
+    std::future::poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 pub trait Worker: Send {

@@ -1,7 +1,6 @@
 //! Writes the metrics of the groups that this broker coordinates: counts by state, committed offsets, and the lag in
 //! records and in seconds in all their partitions, wherever those are led.
 use broker_services::Broker;
-use broker_services::future_combinators::yield_now;
 use broker_services::group_lag::{LagScan, MeasuredGroup, ScanTimes};
 use coordinator::group::GroupState;
 use env::Instant;
@@ -86,7 +85,7 @@ impl GroupMetrics {
                 entries += 1 + group.offsets.len();
                 if entries >= ENTRIES_AT_ONCE {
                     entries = 0;
-                    yield_now().await;
+                    env::yield_now().await;
                 }
             }
         }

@@ -3,7 +3,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_services::Broker;
-use broker_services::future_combinators::yield_now;
 use http_server::prometheus_format::ScraperGone;
 use metadata::Image;
 use record::BrokerId;
@@ -145,7 +144,7 @@ pub async fn read(broker: &Broker, image: &Image, selection: &Selection) -> Part
             snapshot.rows.extend(shows_partitions.then_some(row));
             count += 1;
             if count % ROWS_AT_ONCE == 0 {
-                yield_now().await;
+                env::yield_now().await;
             }
         }
     }
@@ -210,7 +209,7 @@ pub async fn write_traffic(report: &mut MetricsWriter, broker: &Broker) -> Resul
         let page = broker.replicas.traffic().page(after, ROWS_AT_ONCE);
         has_more = page.len() == ROWS_AT_ONCE;
         rows.extend(page.into_iter().map(|(topic, sums)| (Some(topic), sums)));
-        yield_now().await;
+        env::yield_now().await;
     }
     for (name, sum) in COLUMNS {
         report

@@ -1,7 +1,6 @@
 //! Writes the samples of metric families to the response, under each selected name, and skips unselected families.
 use std::time::Duration;
 
-use broker_services::future_combinators::yield_now;
 use env::counters::{Distribution, OCTAVES};
 use http_server::prometheus_format::{MetricsPage, ScraperGone, Value};
 
@@ -80,7 +79,7 @@ impl MetricsWriter {
                 self.page.send_if_full().await?;
                 // Sending does not wait while the scraper keeps up.
                 if count % ROWS_AT_ONCE == 0 {
-                    yield_now().await;
+                    env::yield_now().await;
                 }
             }
         }

@@ -1,6 +1,5 @@
 //! Writes the metrics of Iceberg tables. A broker has none while no topic has a table.
 use broker_services::Broker;
-use broker_services::future_combinators::yield_now;
 use http_server::prometheus_format::ScraperGone;
 use private_api::tables::{DescribeTables, TableContents, TableState, TableStatus};
 
@@ -37,7 +36,7 @@ pub async fn write(report: &mut MetricsWriter, broker: &Broker) -> Result<(), Sc
         if query.after.is_none() {
             break;
         }
-        yield_now().await;
+        env::yield_now().await;
     }
     if count == 0 {
         return Ok(());

@@ -3,7 +3,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use broker_services::Broker;
-use broker_services::future_combinators::yield_now;
 use http_server::prometheus_format::ScraperGone;
 use private_api::tier::{DescribeTier, TierState};
 use replication::tiering::{Tiering, TopicFigures};
@@ -141,7 +140,7 @@ async fn write_partitions(report: &mut MetricsWriter, tiering: &Tiering, count: 
         if query.after.is_none() {
             break;
         }
-        yield_now().await;
+        env::yield_now().await;
     }
     write_labelled(report, "ottla_tier_partitions", "state", &states).await?;
     report.one("ottla_tier_missing_ranges", missing).await?;

@@ -1,8 +1,6 @@
 //! Validates produced batches without blocking the thread. Most batches are validated at once. One that decompresses to
 //! a large size is validated in steps, between which other tasks run.
-use std::future::poll_fn;
 use std::pin::Pin;
-use std::task::Poll;
 
 use record::{Decompressor, Timestamp};
 use storage::batch_validation::{Origin, Rules, Step, ValidateError, Validated, Validation};
@@ -55,22 +53,9 @@ pub(crate) fn validated<'a>(
 
 async fn rest(mut validation: Validation<'_>) -> Result<Validated, ValidateError> {
     loop {
-        yield_now().await;
+        env::yield_now().await;
         if let Step::Done(batch) = validation.step()? {
             return Ok(batch);
         }
     }
-}
-
-pub(crate) async fn yield_now() {
-    let mut has_let = false;
-    poll_fn(|context| {
-        if has_let {
-            return Poll::Ready(());
-        }
-        has_let = true;
-        context.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
 }

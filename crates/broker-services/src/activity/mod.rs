@@ -29,7 +29,6 @@ pub use self::client_table::ListedClient;
 use self::connection::{Amounts, ConnectionActivity, Counts};
 use self::history::{BrokerStep, History};
 use self::recent_samples::{RecentSamples, Sample};
-use crate::future_combinators::yield_now;
 use crate::request_sender::Peer;
 
 pub const BYTES_MIN: usize = 2 << 20;
@@ -210,6 +209,6 @@ async fn take_turns(entries: &mut usize, more: usize) {
     *entries += more;
     if *entries >= ENTRIES_PER_TURN {
         *entries = 0;
-        yield_now().await;
+        env::yield_now().await;
     }
 }

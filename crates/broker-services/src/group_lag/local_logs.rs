@@ -12,7 +12,7 @@ use replication::partition::{Fetch, ReadRole, Visibility};
 use storage::Slice;
 
 use crate::broker::Broker;
-use crate::future_combinators::{before, yield_now};
+use crate::future_combinators::before;
 
 /// The most timestamps that one query reads.
 pub(super) const READS_MAX: usize = 1000;
@@ -49,7 +49,7 @@ pub async fn record_times(broker: &Broker, query: &ReadRecordTimes) -> Vec<Optio
             }
             None => None,
         });
-        yield_now().await;
+        env::yield_now().await;
     }
     times
 }

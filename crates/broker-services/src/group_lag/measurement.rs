@@ -15,7 +15,7 @@ use super::leader_queries::{self, Leaders};
 use super::record_times::WaitingRecord;
 use super::state::RecordTimes;
 use crate::broker::Broker;
-use crate::future_combinators::{BoxedFuture, join_all, yield_now};
+use crate::future_combinators::{BoxedFuture, join_all};
 
 /// A group with its offsets, sorted by topic and partition.
 pub struct MeasuredGroup {
@@ -51,7 +51,7 @@ impl Turn {
         self.entries += entries;
         if self.entries >= Turn::ENTRIES_MAX {
             self.entries = 0;
-            yield_now().await;
+            env::yield_now().await;
         }
     }
 }

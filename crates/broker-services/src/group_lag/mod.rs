@@ -20,7 +20,7 @@ use protocol::ErrorCode;
 use rustc_hash::FxHasher;
 
 use crate::broker::Broker;
-use crate::future_combinators::{BoxedFuture, yield_now};
+use crate::future_combinators::BoxedFuture;
 pub use history::{series, trend};
 pub use measurement::{MeasuredGroup, MeasuredOffset};
 use measurement::{Turn, count_offsets, measure};
@@ -106,7 +106,7 @@ async fn measure_all(broker: &Broker) -> LagSnapshot {
             }
             summaries.push(summary);
         }
-        yield_now().await;
+        env::yield_now().await;
     }
     summaries.cold_sort_by(|left, right| left.group_id.cmp(&right.group_id));
     let (groups, waiting) = measure(broker, summaries, &broker.group_lag.record_times).await;

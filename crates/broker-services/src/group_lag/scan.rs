@@ -9,7 +9,7 @@ use super::leader_queries::Leaders;
 use super::measurement::{MeasuredGroup, count_offsets, measure_records};
 use super::scan_times::{ScanTimes, TimeReads};
 use crate::broker::Broker;
-use crate::future_combinators::{BoxedFuture, yield_now};
+use crate::future_combinators::BoxedFuture;
 
 pub struct LagScan<'a> {
     broker: &'a Broker,
@@ -70,7 +70,7 @@ impl<'a> LagScan<'a> {
                 batch.push(summary);
             } else if let Some(shard) = self.shards.pop() {
                 self.summaries = self.broker.groups.summaries(shard);
-                yield_now().await;
+                env::yield_now().await;
             } else {
                 break;
             }

@@ -18,7 +18,6 @@ use super::slow_directories::Awaited;
 use super::truncation::{Asked, Repair};
 use super::{Fetcher, Lane, PartitionKey, key_of};
 use crate::Partition;
-use crate::batch_validation::yield_now;
 use crate::catch_up::{Side, tagged_field};
 use crate::partition::{FetchPosition, FollowerError};
 
@@ -222,7 +221,7 @@ impl Fetcher {
             };
             space.map_err(FollowerError::of_no_space)?;
             if has_to_wait {
-                yield_now().await; // A committer may have ended the wait, and the appends are too long for its thread.
+                env::yield_now().await; // A committer may have ended the wait, and the appends are too long for its thread.
             }
         }
         let now = Timestamp(self.common.env.clock.wall_ms());

@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
-use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -153,7 +152,7 @@ async fn fill(
         if object.add(unused, up_to, bytes_max, visit)? {
             return Ok(Stop::Full);
         }
-        yield_now().await;
+        env::yield_now().await;
     }
 }
 
@@ -284,22 +283,10 @@ pub(super) async fn rebuild_state(source: &dyn Source, log: &LogFacts, end: Offs
             if offset <= before {
                 break;
             }
-            yield_now().await;
+            env::yield_now().await;
         }
     }
     state.producers.log_start_moved(end);
     state.epochs = log.epochs.within(&(log.start..end));
     Ok(state)
-}
-
-async fn yield_now() {
-    let mut has_yielded = false;
-    std::future::poll_fn(|context| {
-        if std::mem::replace(&mut has_yielded, true) {
-            return Poll::Ready(());
-        }
-        context.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
 }

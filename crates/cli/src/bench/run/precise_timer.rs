@@ -1,9 +1,7 @@
 //! Wakes the producers at their due times. The timers of `env.clock` are up to 2 ms late, which would count as the
 //! cluster's latency, and they would send the records of a millisecond at once. A worker's timeout is exact to about 0.1 ms.
 use std::collections::BTreeMap;
-use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::Poll;
 
 use env::sync::Mutex;
 use env::{Clock, Env, Instant, Next, Worker, WorkerHandle};
@@ -63,7 +61,7 @@ impl Alarm {
     /// tasks run.
     pub async fn wait(&mut self, at: Instant, now: Instant) {
         if at <= now {
-            return yield_now().await;
+            return env::yield_now().await;
         }
         if at != self.at {
             self.set(at);
@@ -101,16 +99,4 @@ impl Worker for TimerWorker {
         state.wakes_at = next.unwrap_or(Instant::NEVER);
         next.map_or(Next::Idle, Next::At)
     }
-}
-
-async fn yield_now() {
-    let mut has_yielded = false;
-    poll_fn(|context| {
-        if std::mem::replace(&mut has_yielded, true) {
-            return Poll::Ready(());
-        }
-        context.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
 }

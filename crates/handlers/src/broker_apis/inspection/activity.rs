@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker_services::future_combinators::yield_now;
 use broker_services::required_acl_permissions::On;
 use data_plane::request_context::Call;
 use env::collections::ColdSort;
@@ -111,7 +110,7 @@ pub(super) async fn each_replica(call: &Call, visit: &mut (dyn FnMut(&Partition)
 
 async fn take_turns(index: usize) {
     if index % ENTRIES_PER_TURN == ENTRIES_PER_TURN - 1 {
-        yield_now().await;
+        env::yield_now().await;
     }
 }
 

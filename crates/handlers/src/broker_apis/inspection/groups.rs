@@ -2,7 +2,6 @@
 //! Describe on a group, and sees only the topics on which it has Describe.
 use std::collections::BTreeSet;
 
-use broker_services::future_combinators::yield_now;
 use broker_services::group_lag::{self, local_logs};
 use broker_services::required_acl_permissions::On;
 use coordinator::group::GroupSummary;
@@ -36,7 +35,7 @@ pub(super) async fn list(call: &Call, query: ListGroupLag) -> Result<Coordinated
         let visible = chunk.iter().filter(|group| may_describe(call, On::Group(&group.group)));
         let restricted = visible.cloned().map(|group| restrict(call, group, &is_wanted));
         groups.extend(restricted.filter(|group| query.topic.is_none() || !group.topics.is_empty()));
-        yield_now().await;
+        env::yield_now().await;
     }
     if query.topic.is_some() {
         // Whoever asks about one topic gets the lag in it, also of a group that no longer reads it.
@@ -79,7 +78,7 @@ pub(super) async fn history(call: &Call, query: ReadLagHistory) -> Result<LagHis
     let (mut histories, mut active) = (LagHistories::default(), LagSeries::default());
     for (index, group) in groups.into_iter().enumerate() {
         if index % GROUPS_PER_TURN == 0 {
-            yield_now().await;
+            env::yield_now().await;
         }
         let is_visible = may_describe(call, On::Group(&group.group))
             && group.topics.iter().all(|topic| may_describe(call, On::Topic(&topic.topic)));
