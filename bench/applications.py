@@ -6,6 +6,7 @@ is saved once it has ended, so rows can be measured apart, and `--rows '' --writ
 """
 
 import argparse
+import fcntl
 import math
 import os
 import shutil
@@ -36,7 +37,7 @@ from named_loads import Timing
 from rounds import ROUNDS_MIN, Rounds, say
 
 BASELINE = "bed4e8c6"
-KAFKA_ROWS = {f"kafka-{load}": load for load in applications_kafka.PARTITIONS_OF_LOADS}
+KAFKA_ROWS = {f"kafka-{load}": load for load in applications_kafka.SEARCHED_LOADS}
 GROUPS = {"targets": list(ROWS), "kafka": list(KAFKA_ROWS)}
 KAFKA_START_SECONDS = 40
 
@@ -79,8 +80,9 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--write", action="store_true", help="put all results of that file into bench/README.md and docs/performance.md")
     given = parser.parse_args()
 
-    if not all(0 < value < math.inf for value in (given.rounds, given.seconds, given.warm_up_seconds, given.steps, *given.threads)):
-        parser.error("--rounds, --seconds, --warm-up-seconds, --steps and --threads must be above 0")
+    amounts = (given.rounds, given.seconds, given.warm_up_seconds, given.kafka_warm_up_seconds, given.steps, *given.threads)
+    if not all(0 < value < math.inf for value in amounts):
+        parser.error("--rounds, --seconds, --warm-up-seconds, --kafka-warm-up-seconds, --steps and --threads must be above 0")
     for_root = [row for row in given.rows if row in ROWS and ROWS[row].needs_root]
     if for_root and os.geteuid() != 0 and not given.dry_run:
         parser.error(f"only root can mount the file systems of {' and '.join(for_root)}; choose other rows with --rows")
@@ -165,6 +167,12 @@ def main() -> None:
         signal.signal(number, lambda received, _: sys.exit(128 + received))
     for directory in (HOME, limits_loads.HOME, given.results.parent):
         directory.mkdir(parents=True, exist_ok=True)
+
+    lock = os.open(HOME, os.O_RDONLY)
+    try:
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        sys.exit(f"Another run has its clusters in {HOME}. Wait for its end.")
 
     results, failed = Results(given.results), []
     if given.rows:

@@ -12,11 +12,11 @@ from applications_run import HOME, MEASURED, Run
 from harness.broker import Kafka
 from harness.cluster import Cluster
 from limits_loads import remove_topic
-from local_cluster import create_topic, maker_of, single_record_producer
+from local_cluster import create_topic, maker_of, pids_of, single_record_producer
 from named_loads import COMPILING, KEPT_RATE, P99, RATE, LoadFailed, Timing, run_load
 from racked_cluster import racked_cluster
 from raw_requests import TIMEOUT_SECONDS
-from rounds import COMPILING_MAX, Figures, Rounds
+from rounds import COMPILING_MAX, Figures, Rounds, compiler_seconds
 
 P99_MS_MAX = 50
 KAFKA_ATTEMPTS_MAX = 3
@@ -25,10 +25,23 @@ WARM_UP_PASS = Timing(warm_up_seconds=5, seconds=10)
 # Each pass has a new topic. Kafka's measurement begins later by this many times what it needs to serve one, so that it has also caught up.
 NEW_TOPIC_FACTOR, DELAY_SECONDS_MAX = 1.5, 10
 NEW_TOPIC_SECONDS_EXPECTED = 2
+COMPILER_WAIT_SECONDS, COMPILER_WAITS_MAX = 0.25, 40
 # The files of a pass must be gone before the next. Kafka looks for deleted logs at the interval of that delay, so it is not zero.
 KAFKA_PROPERTIES = {"log.segment.delete.delay.ms": "200", "log.initial.task.delay.ms": "1000", "auto.create.topics.enable": "false"}
-# Kafka's JVMs take longest to warm up for small requests. So those loads come last, when the others have done much of that.
-PARTITIONS_OF_LOADS = {"bulk": 12, "zstd": 12, "keyed": 100, "stream": 48, "services": 48, "transactions": 12}
+# Below this rate, a pass of `transactions` has too few commits for a p99.
+RATE_MIN = 400
+
+
+@dataclass(frozen=True)
+class Load:
+    partitions: int
+    # The search begins here. With small records, the saturated rate is no guide, since it comes from full batches.
+    first_rate: int
+
+
+# A JVM compiles the code that has run often, so the loads with the most requests come first.
+SEARCHED_LOADS = {"services": Load(48, 3_000), "transactions": Load(12, 1_200), "stream": Load(48, 20_000),
+                  "keyed": Load(100, 10_000), "zstd": Load(12, 60_000), "bulk": Load(12, 30_000)}
 
 
 @dataclass(frozen=True)
@@ -38,9 +51,9 @@ class Effort:
     warm_up_seconds_max: float
 
     def expected_seconds(self, timing: Timing) -> float:
-        """The time for one load, if Kafka needs all of its warm-up."""
+        """The time for one load, if Kafka needs all of its warm-up, and every other step is repeated."""
         both_passes = 2 * (timing.warm_up_seconds + timing.seconds) + NEW_TOPIC_FACTOR * NEW_TOPIC_SECONDS_EXPECTED + 3
-        return (1 + self.steps) * both_passes + self.warm_up_seconds_max
+        return (1 + 1.5 * self.steps) * both_passes + self.warm_up_seconds_max
 
 
 def is_kept(step: Figures) -> bool:
@@ -58,11 +71,14 @@ def bounds(passes: list[Figures]) -> tuple[Figures | None, float]:
     return best, max(saturated[RATE], best[OFFERED] * 2 if best else 0)
 
 
-def next_rate(passes: list[Figures]) -> int:
-    """Begins at half of the saturated rate, falls to a third until a rate is kept, and then bisects on a logarithmic scale."""
+def next_rate(passes: list[Figures], first_rate: int) -> int:
+    """Falls to a third until a rate is kept, and then bisects on a logarithmic scale."""
+    if len(passes) == 1:
+        return first_rate
+
     best, above = bounds(passes)
     if best is None:
-        return max(1, round(above / (2 if len(passes) == 1 else 3)))
+        return max(RATE_MIN, round(above / 3))
     return round(math.sqrt(best[OFFERED] * above))
 
 
@@ -71,15 +87,25 @@ def new_topic_seconds(cluster: Cluster, partitions: int) -> float:
     topic, producer = f"new-{time.monotonic_ns()}", single_record_producer(cluster.bootstrap)
     create_topic(cluster, topic, partitions)
     began = time.monotonic()
-    for partition in range(partitions):
-        producer.produce(topic, b"x", partition=partition)
-    if producer.flush(TIMEOUT_SECONDS):
-        raise RuntimeError(f"a new topic of {cluster.name} takes no records within {TIMEOUT_SECONDS} s")
-    seconds = time.monotonic() - began
+    try:
+        for partition in range(partitions):
+            producer.produce(topic, b"x", partition=partition)
+        if producer.flush(TIMEOUT_SECONDS):
+            raise RuntimeError(f"a new topic of {cluster.name} takes no records within {TIMEOUT_SECONDS} s")
+        return time.monotonic() - began
+    finally:
+        producer.close()
+        remove_topic(cluster, topic)
 
-    producer.close()
-    remove_topic(cluster, topic)
-    return seconds
+
+def wait_for_compilers(cluster: Cluster) -> None:
+    """Waits until the JVMs' compilers have paused, so that they take no core from the other product."""
+    spent = sum(compiler_seconds(pids_of(cluster)).values())
+    for _ in range(COMPILER_WAITS_MAX):
+        time.sleep(COMPILER_WAIT_SECONDS)
+        before, spent = spent, sum(compiler_seconds(pids_of(cluster)).values())
+        if spent - before <= COMPILING_MAX * COMPILER_WAIT_SECONDS:
+            return
 
 
 class Search:
@@ -96,6 +122,8 @@ class Search:
         figures = run_load(self.run.generator, self.cluster, timing, self.load, *options)
         shown = ", ".join(f"{name}: {rounds.number(value)}" for name, value in figures.items())
         rounds.say(f"  {self.cluster.name}, {' '.join(map(str, options)) or 'warm-up'}: {shown}")
+        if self.cluster.name == "kafka":
+            wait_for_compilers(self.cluster)
         return figures
 
     def run_required_pass(self, timing: Timing, *options: object) -> Figures:
@@ -122,28 +150,34 @@ class Search:
                 break
 
         if self.cluster.name == "kafka":
-            needed = new_topic_seconds(self.cluster, PARTITIONS_OF_LOADS[self.load])
+            needed = new_topic_seconds(self.cluster, SEARCHED_LOADS[self.load].partitions)
             delay = min(NEW_TOPIC_FACTOR * needed, DELAY_SECONDS_MAX)
             rounds.say(f"  kafka serves a new topic after {needed:.1f} s, so its measurements begin {delay:.1f} s later")
             self.timing = Timing(self.timing.warm_up_seconds + delay, self.timing.seconds)
         self.passes.append(self.run_required_pass(self.timing, "--rate", "max") | {WARM_UP_SECONDS: self.warmed_seconds})
 
-    def step(self) -> None:
-        """A step that fails while the JVM's compilers are busy counts as warm-up, and is repeated."""
-        rate = next_rate(self.passes)
+    def try_rate(self, rate: int) -> Figures:
+        """A pass that fails while the JVM's compilers are busy counts as warm-up, and is repeated."""
         while True:
             began = time.monotonic()
             try:
-                figures = self.run_pass(self.timing, "--rate", rate)
+                figures = self.run_required_pass(self.timing, "--rate", rate)
             except LoadFailed as failure:
                 # Requests may time out in an overloaded Kafka. An error of Ottla is a fault, and ends the run.
                 if self.cluster.name != "kafka":
                     raise
                 rounds.say(f"  The rate counts as not kept, since {failure}")
-                figures = {KEPT_RATE: 0}
+                return {KEPT_RATE: 0}
             if is_kept(figures) or figures.get(COMPILING, 0) <= COMPILING_MAX or not self.may_warm_up(self.timing):
-                break
+                return figures
             self.warmed_seconds += time.monotonic() - began
+
+    def step(self) -> None:
+        """A rate that misses only the p99 gets a second pass, since one stall of the machine is enough for that."""
+        rate = next_rate(self.passes, SEARCHED_LOADS[self.load].first_rate)
+        figures = self.try_rate(rate)
+        if figures[KEPT_RATE] and not is_kept(figures):
+            figures = self.try_rate(rate)
         self.passes.append(figures | {OFFERED: rate, WARM_UP_SECONDS: self.warmed_seconds})
 
 

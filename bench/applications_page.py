@@ -1,5 +1,6 @@
 """The targets of `applications.py`, and the tables in which bench/README.md and docs/performance.md show its results."""
 
+import math
 import statistics
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -24,7 +25,7 @@ from named_loads import (
     RATE,
 )
 from programs import ROOT
-from rounds import COMPILING_MAX, Figures, number, with_spread
+from rounds import COMPILING_MAX, Figures, number, say, with_spread
 from scale_page import README, replace_table
 
 MANUAL, CHART = ROOT / "docs/performance.md", ROOT / "docs/rates-against-kafka.svg"
@@ -48,6 +49,8 @@ class Line:
             return [*shown, "", ""]
 
         before, after = ([figures[self.figure] for figures in side] for side in sides)
+        if not statistics.median(before):
+            return [*shown, "", "not known"]
         ratio = statistics.median(after) / statistics.median(before)
         if self.target is None:
             return [*shown, f"{ratio:.2f}", ""]
@@ -58,6 +61,8 @@ class Line:
             verdict = "within the spread"
         if any(not figures.get(KEPT_RATE, 1) for figures in result.sides[MEASURED]):
             verdict = "**missed**, since the rate was not kept"
+        elif any(not figures.get(KEPT_RATE, 1) for figures in result.sides[REFERENCE]):
+            verdict += ", but the reference did not keep the rate"
         return [*shown, f"{ratio:.2f}", f"{self.target}: {verdict}"]
 
 
@@ -128,8 +133,11 @@ def compiling_share(passes: list[Figures]) -> float:
 
 def rate_cell(passes: list[Figures]) -> str:
     best, above = bounds(passes)
-    has_failed = any(step.get(OFFERED) == above for step in passes)
-    return f"{number(best[OFFERED]) if best else 'none'}{f' (not {number(above)})' * has_failed}"
+    failed = [step for step in passes if step.get(OFFERED) == above]
+    if best is None:
+        p99 = min(step.get(P99, math.inf) for step in failed)
+        return f"none ({number(p99)} ms at {number(above)})" if p99 < math.inf else f"none (not {number(above)})"
+    return f"{number(best[OFFERED])}{f' (not {number(above)})' * bool(failed)}"
 
 
 def rates(compared: dict[str, Result]) -> str:
@@ -175,11 +183,19 @@ def text(results: Results) -> str:
 
 
 def write(results: Results) -> None:
-    """Replaces the tables and the chart. A page for which the results have nothing stays as it is."""
-    if any(results.of(row) for row in ROWS):
+    """Replaces the tables and the chart. A page stays as it is unless the results have all of its rows."""
+    if missing := [row for row in ROWS if not results.of(row)]:
+        say(f"{README} is not written, since these rows have no results: {','.join(missing)}")
+    else:
         replace_table(README, "targets", targets(results), program="applications.py")
-    if compared := comparisons(results):
-        for part in (rates, kafka_wins, warmth):
-            replace_table(MANUAL, part.__name__, part(compared), program="applications.py")
-        bars = {load: {product.title(): highest_rate(passes) for product, passes in result.sides.items()} for load, result in compared.items()}
-        CHART.write_text(rate_chart.chart(f"Records a second at a p99 of {P99_MS_MAX} ms. Each load has its own scale.", bars))
+
+    compared = comparisons(results)
+    if missing := [f"kafka-{load}" for load in LOADS if load not in compared]:
+        say(f"{MANUAL} is not written, since these rows have no results: {','.join(missing)}")
+        return
+    for part in (rates, kafka_wins, warmth):
+        replace_table(MANUAL, part.__name__, part(compared), program="applications.py")
+
+    warm = {load: result for load, result in compared.items() if compiling_share(result.sides["kafka"]) <= COMPILING_MAX}
+    bars = {load: {product.title(): highest_rate(passes) for product, passes in result.sides.items()} for load, result in warm.items()}
+    CHART.write_text(rate_chart.chart(f"Records a second at a p99 of {P99_MS_MAX} ms. Each load has its own scale.", bars))

@@ -29,10 +29,6 @@ class LoadFailed(RuntimeError):
     """The generator has ended with an error, or has measured nothing."""
 
 
-class NothingMeasured(LoadFailed):
-    """No record was acknowledged during the measurement."""
-
-
 @dataclass(frozen=True)
 class Timing:
     warm_up_seconds: float
@@ -53,10 +49,10 @@ def run_load(generator: Path, cluster: Cluster, timing: Timing, *arguments: obje
 
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process, ExitStack() as cleanup:
         assert process.stdout and process.stderr
-        watchdog = threading.Timer(timing.warm_up_seconds + timing.seconds + EXTRA_SECONDS_MAX, process.kill)
+        watchdog = threading.Timer(timing.warm_up_seconds + timing.seconds + EXTRA_SECONDS_MAX, process.terminate)
         watchdog.start()
         cleanup.callback(watchdog.cancel)
-        cleanup.callback(process.kill)
+        cleanup.callback(process.terminate)  # Unlike a kill, this lets the generator delete its topic.
 
         measurement = cleanup.enter_context(ExitStack())
         for line in process.stderr:
@@ -76,14 +72,13 @@ def run_load(generator: Path, cluster: Cluster, timing: Timing, *arguments: obje
     wait_until("the topic's files are gone", lambda: not any(cluster.data.glob(f"*/data/{report['topic']}-*")), poll_seconds=0.05)
 
     if not report["records_produced"]:
-        raise NothingMeasured(f"`{' '.join(command)}` has measured no record")
+        raise LoadFailed(f"`{' '.join(command)}` has measured no record")
 
     (cpu_before, generator_before, compilers_before), (cpu_after, generator_after, compilers_after) = samples
     spent = cpu_after - cpu_before
     figures = {RATE: report["records_per_s"], CPU: spent / report["records_produced"] * 1e6,
                GENERATOR_CORES: (generator_after - generator_before) / report["seconds"]}
 
-    # A saturated cluster may be busy with the records of the warm-up until the end, and those have no latency.
     if latency := report["end_to_end_ms"] or report["transaction_ms"] or report["acknowledgement_ms"]:
         figures |= {MEDIAN: latency["p50"], P99: latency["p99"]}
     if report["kept_rate"] is not None:

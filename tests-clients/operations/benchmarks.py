@@ -27,7 +27,7 @@ def searched(saturated, limit):
     """The passes of a search in a cluster whose p99 exceeds 50 ms above the limit."""
     passes = [{RATE: saturated, CPU: 1, GENERATOR_CORES: 0.5}]
     for _ in range(6):
-        rate = next_rate(passes)
+        rate = next_rate(passes, 20_000)
         passes.append({OFFERED: rate, KEPT_RATE: 1, P99: 50 if rate <= limit else 51})
     return passes
 
@@ -42,6 +42,7 @@ def the_search_ends_close_below_the_highest_rate(_cluster):
         expect(0.75 * limit <= found <= limit, f"the search finds {found} for a limit of {limit}")
     expect(applications_page.highest_rate(searched(100_000, 200_000)) > 100_000, "a slow saturated pass bounds the search")
     expect_equal(applications_page.highest_rate(searched(100_000, 0)), 0, "the result if no rate is kept")
+    expect_equal(applications_page.rate_cell(searched(100_000, 0)), "none (51 ms at 400)", "the cell if no rate is kept")
 
 
 def the_loads_that_kafka_wins_are_listed(_cluster):

@@ -2,6 +2,7 @@
 use std::io::{self, BufWriter, Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use env::{BoxFuture, Env, Next, Worker};
@@ -31,6 +32,8 @@ const INPUT_BYTES: usize = 64 * 1024;
 /// The most chunks of stdin that are read ahead.
 const INPUT_CHUNKS: usize = 16;
 const OUTPUT_BYTES: usize = 64 * 1024;
+/// Signals within this time count as one. `timeout` and a closed terminal signal both a process and its group.
+const REPEATED_SIGNAL_TIME: Duration = Duration::from_millis(100);
 
 impl Console {
     /// Creates the console of the process, and must be called inside the async runtime. Ctrl-C ends the process at
@@ -39,12 +42,15 @@ impl Console {
         let mut termination = env::process::termination()?;
         let (signalled, mut signals) = mpsc::channel(1);
         let handles_interrupts = Arc::new(AtomicBool::new(false));
-        let is_handled = handles_interrupts.clone();
+        let (is_handled, clock) = (handles_interrupts.clone(), env.clock.clone());
         let watch = async move {
             termination.next().await;
             if is_handled.load(Ordering::SeqCst) {
                 let _ = signalled.try_send(());
-                termination.next().await;
+                let repeats_until = clock.now() + REPEATED_SIGNAL_TIME;
+                while clock.now() < repeats_until {
+                    termination.next().await;
+                }
             }
             env::process::exit(crate::Exit::Interrupted as u8);
         };

@@ -31,3 +31,22 @@ fn a_consumer_ends_when_nobody_reads_what_it_prints_also_if_nothing_more_comes()
     drop(output);
     assert_eq!(ended(consume).with_code(0).err, "");
 }
+
+#[test]
+fn a_benchmark_deletes_its_topic_after_sigterm_and_sighup() {
+    let home = TestDir::new("terminated-bench");
+    let broker = Broker::start(&home);
+    let bootstrap = broker.address.to_string();
+
+    for signal in [Signal::TERM, Signal::HUP] {
+        let arguments = ["bench", "run", "stream", "-r", "10", "-p", "1", "-w", "0s", "-d", "1h", "-b", &bootstrap];
+        let mut bench = ottla(&home, &arguments).spawn().unwrap();
+        let mut said = BufReader::new(bench.stderr.as_mut().unwrap()).lines();
+        assert!(said.any(|line| line.unwrap().starts_with("Measuring")));
+
+        kill_process(Pid::from_child(&bench), signal).unwrap();
+        ended(bench).with_code(130);
+        let topics = ended(ottla(&home, &["topic", "list", "-o", "json", "-b", &bootstrap]).spawn().unwrap());
+        assert_eq!(topics.with_code(0).out.trim(), "[]", "{signal:?}");
+    }
+}

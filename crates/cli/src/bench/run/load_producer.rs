@@ -62,10 +62,9 @@ impl LoadProducer {
             None => self.produce_records().await,
         };
 
-        let overdue = self.schedule.as_ref().map_or(0, |schedule| schedule.overdue_at(shared.end));
         {
             let mut measurement = shared.measurement.lock();
-            measurement.records_due += self.appended + overdue * shared.load.transaction_records.unwrap_or(1);
+            measurement.records_due += self.appended + self.overdue_records();
             measurement.retries += self.producer.retried_batches();
         }
 
@@ -80,6 +79,24 @@ impl LoadProducer {
         outcome
     }
 
+    /// Estimates how many records are due before the end, and have not been appended.
+    fn overdue_records(&self) -> u64 {
+        let overdue = self.schedule.as_ref().map_or(0, |schedule| schedule.overdue_at(self.shared.end));
+        overdue * self.shared.load.transaction_records.unwrap_or(1)
+    }
+
+    /// Records that were due are still sent after the end, since their latencies are the worst. They are dropped only if
+    /// they are so many that the rate counts as not kept.
+    fn has_ended(&self, now: Instant) -> bool {
+        let SharedState { load, end, measurement, .. } = &*self.shared;
+        if now < *end {
+            return false;
+        }
+
+        let backlog_max = load.rate.map_or(0, |rate| measurement.lock().backlog_max(rate, load));
+        !(1..=backlog_max).contains(&self.overdue_records())
+    }
+
     async fn produce_records(&mut self) -> Result<(), Error> {
         let shared = self.shared.clone();
         let mut stopped = pin!(shared.stopped());
@@ -89,11 +106,12 @@ impl LoadProducer {
             let now = shared.env.clock.now();
             if !has_ended {
                 self.append_due_records(now);
-                has_ended = now >= shared.end;
+                has_ended = self.has_ended(now);
             }
 
             let send_at = self.producer.dispatch(now, has_ended).unwrap_or(Instant::NEVER);
-            let append_at = if has_ended { Instant::NEVER } else { self.next_append_at(now).min(shared.end) };
+            let ends_at = if now < shared.end { shared.end } else { Instant::NEVER };
+            let append_at = if has_ended { Instant::NEVER } else { self.next_append_at(now).min(ends_at) };
             if has_ended && self.producer.is_empty() {
                 break;
             }
@@ -155,7 +173,7 @@ impl LoadProducer {
         loop {
             let now = shared.env.clock.now();
             let due = self.schedule.as_ref().map_or(now, Schedule::next);
-            if now.max(due) >= shared.end {
+            if due >= shared.end || self.has_ended(now) {
                 return Ok(());
             }
 

@@ -127,12 +127,13 @@ impl Measurement {
         self.records_due.saturating_sub(done)
     }
 
-    pub fn has_kept(&self, rate: u64, load: &Load) -> bool {
+    /// Returns the largest backlog with which the rate counts as kept.
+    pub fn backlog_max(&self, rate: u64, load: &Load) -> u64 {
         let lag_max = self.duration().mul_f64(LAG_SHARE_MAX).max(LAG_MIN);
 
         // At any rate, each producer may just be waiting for one response.
         let in_flight = u64::from(load.producers) * load.transaction_records.unwrap_or(1);
-        self.backlog() <= in_flight.max((lag_max.as_secs_f64() * rate as f64) as u64)
+        in_flight.max((lag_max.as_secs_f64() * rate as f64) as u64)
     }
 }
 

@@ -124,7 +124,11 @@ impl Run {
         // From here on, a signal or a failure must not end the command before it has deleted its topic.
         let mut interrupted = console.interrupted();
         let mut topic = ScratchTopic::new(&plan.env, session, &load);
-        let mut failures = match topic.create(replication_factor, self.topic_configs(replication_factor)).await {
+        console.progress(&format!("creating the topic {}", topic.name));
+        let created = topic.create(replication_factor, self.topic_configs(replication_factor)).await;
+        console.end_progress();
+
+        let mut failures = match created {
             Ok(()) => self.measure(&plan, &topic, console, &mut interrupted).await,
             Err(failure) => vec![failure],
         };

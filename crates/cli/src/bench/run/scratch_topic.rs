@@ -35,11 +35,20 @@ impl ScratchTopic {
         let settings = TopicSettings { partitions: Some(self.partitions), replicas: Some(replicas), configs };
         let created =
             only_result(topics::create(&self.session, std::slice::from_ref(&self.name), &settings, false).await);
+        // If the name is taken, an earlier attempt of this request has succeeded.
+        let created = created.or_else(|error| match error.code {
+            Some(ErrorCode::TopicAlreadyExists) => Ok(()),
+            _ => Err(error),
+        });
         self.may_exist = created.as_ref().err().is_none_or(|error| error.kind == ErrorKind::Unreachable);
 
         created.map_err(|error| match error.code {
             Some(ErrorCode::InvalidReplicationFactor) => {
                 Failure::from(error).remedy("each replica needs a broker of its own; lower --replication-factor")
+            }
+            _ if self.may_exist => {
+                let remedy = format!("if the topic is created later, `ottla topic delete {}` deletes it", self.name);
+                Failure::from(error).remedy(remedy)
             }
             _ => error.into(),
         })

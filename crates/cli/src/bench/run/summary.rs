@@ -13,6 +13,8 @@ use crate::table_output::{Output, Table, counted};
 
 /// Above this utilization of its threads, the benchmark may be what limits the rate.
 const GENERATOR_BUSY_MAX: f64 = 0.9;
+/// With fewer latencies than this, the p99 is merely the greatest one.
+const SAMPLES_MIN: u64 = 100;
 
 #[derive(Serialize)]
 pub struct Summary {
@@ -39,6 +41,9 @@ pub struct Summary {
     acknowledgement_ms: Option<Percentiles>,
     end_to_end_ms: Option<Percentiles>,
     transaction_ms: Option<Percentiles>,
+    /// The number of transactions in the measurement, or else of records.
+    #[serde(skip)]
+    samples: u64,
 }
 
 /// What a summary says beyond the load and its measurement.
@@ -78,7 +83,7 @@ impl Summary {
             transaction_version: run.transaction_version,
             seconds: rounded(seconds),
             offered_records_per_s: load.rate,
-            kept_rate: judged_rate.map(|rate| measurement.has_kept(rate, load)),
+            kept_rate: judged_rate.map(|rate| measurement.backlog() <= measurement.backlog_max(rate, load)),
             backlog_records: judged_rate.map(|_| measurement.backlog()),
             records_produced: records,
             records_per_s: rounded(records as f64 / seconds),
@@ -91,6 +96,7 @@ impl Summary {
             acknowledgement_ms: Percentiles::of(&measurement.acknowledgement),
             end_to_end_ms: Percentiles::of(&measurement.end_to_end),
             transaction_ms: Percentiles::of(&measurement.transaction),
+            samples: if load.transaction_records.is_some() { measurement.transactions } else { records },
         }
     }
 
@@ -108,6 +114,12 @@ impl Summary {
                 "warning: the cluster did not keep the rate of {rate} records/s, and was {} behind at the end; the \
                  latencies include the wait in that backlog",
                 counted(backlog, "record")
+            ));
+        }
+        if self.samples < SAMPLES_MIN {
+            console.say(&format!(
+                "warning: the measurement has only {}, which is too few for a p99; raise --duration or --rate",
+                counted(self.samples, if self.transaction_version.is_some() { "transaction" } else { "record" })
             ));
         }
         if let Some(busy) = self.generator_busy.filter(|busy| *busy > GENERATOR_BUSY_MAX) {

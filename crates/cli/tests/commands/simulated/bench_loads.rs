@@ -44,7 +44,7 @@ fn a_load_keeps_its_rate_and_deletes_its_topic() {
         assert!((1.0..100.0).contains(&number(summary, "/end_to_end_ms/p50")), "{summary}");
         expect_no_topic(&cluster).await;
 
-        cluster.expect("bench run stream --rate 10 -p 1 -w 0s -d 1s --keep-topic", 0, "end-to-end").await;
+        cluster.expect("bench run stream --rate 10 -p 1 -w 0s -d 1s --keep-topic", 0, "too few for a p99").await;
         let topic = cluster.json("topic list").await[0]["topic"].as_str().unwrap().to_owned();
         assert_eq!(cluster.json(&format!("topic describe {topic}")).await[0]["configs"]["min.insync.replicas"], "2");
     });
@@ -64,6 +64,22 @@ fn a_stall_delays_every_record_that_is_due_in_it() {
             assert!(number(summary, "/records_produced") > 450.0, "the schedule has waited for the cluster: {summary}");
             assert_eq!(summary["kept_rate"], true);
         }
+    });
+}
+
+#[test]
+fn a_stall_just_before_the_end_shows_in_the_p99() {
+    with_brokers(3, &[], async |cluster| {
+        let stall = async |_: &User, _: &str| {
+            cluster.sleep(65).await;
+            cluster.hosts.values().take(3).for_each(|host| host.stall_disk(Duration::from_secs(4)));
+        };
+        let options = "transactions --producers 1 --rate 300 -p 1 -w 0s -d 66s";
+        let summary = &run_with(&cluster, options, stall).await.expect(0, "").json()[0];
+
+        // Only one transaction is open in the stall. The others that are due in it begin after the end.
+        assert_eq!(summary["kept_rate"], true, "{summary}");
+        assert!(number(summary, "/transaction_ms/p99") > 2500.0, "{summary}");
     });
 }
 
