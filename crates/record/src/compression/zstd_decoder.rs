@@ -69,7 +69,7 @@ impl ZstdDecoder {
 
         // `OutBuffer` writes into the vector's spare capacity and updates its length.
         let written = out.len();
-        let mut input = InBuffer::around(&bytes[*read..]);
+        let mut input = InBuffer::around(next_input(&bytes[*read..]));
         let mut output = OutBuffer::around_pos(out, written);
         let more = context.zstd.decompress_stream(&mut output, &mut input).map_err(corrupt_by_code)?;
 
@@ -113,6 +113,14 @@ fn one_step_bytes(bytes: &[u8], left_bytes_max: usize) -> Option<usize> {
     (1..=bytes_max).contains(&declared_bytes).then_some(declared_bytes)
 }
 
+/// Withholds most of a frame that is too large for one step. The library would take that step if the output had room.
+fn next_input(unread: &[u8]) -> &[u8] {
+    match get_frame_content_size(unread) {
+        Ok(Some(declared_bytes)) if declared_bytes > ONE_STEP_BYTES_MAX as u64 => &unread[..=DESCRIPTOR_AT],
+        _ => unread,
+    }
+}
+
 fn corrupt_by_code(code: usize) -> CompressionError {
     corrupt(get_error_name(code))
 }
@@ -137,11 +145,15 @@ mod tests {
 
     /// Decompresses a body with a new decoder. Returns its content and the number of steps.
     fn decompress(body: &[u8]) -> Result<(Vec<u8>, usize), CompressionError> {
+        decompress_into(Vec::new(), body)
+    }
+
+    fn decompress_into(mut out: Vec<u8>, body: &[u8]) -> Result<(Vec<u8>, usize), CompressionError> {
         let mut decoder = ZstdDecoder::default();
         decoder.begin()?;
         assert!(!has_spare(), "a decoder takes the thread's context");
 
-        let (mut out, mut read, mut steps) = (Vec::new(), 0, 1);
+        let (mut read, mut steps) = (0, 1);
         while !decoder.more(body, &mut read, usize::MAX, &mut out)?.is_last {
             steps += 1;
         }
@@ -198,6 +210,9 @@ mod tests {
             let content = content(size_bytes as usize);
             let body = [&MAGIC_AND_DESCRIPTOR[..], &size_bytes.to_le_bytes(), &last_raw_block[..3], &content].concat();
             assert_eq!(decompress(&body).is_ok(), is_valid, "{size_bytes} bytes");
+
+            // An earlier batch of the same request may have left a large buffer.
+            assert_eq!(decompress_into(Vec::with_capacity(1 << 20), &body).is_ok(), is_valid, "{size_bytes} bytes");
         }
     }
 
