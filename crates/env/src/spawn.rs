@@ -1,7 +1,7 @@
 //! Tasks (futures) and workers (each on a thread of its own). A worker is a struct with a `step`, which takes work from
 //! a queue, makes at most one write or sync on `Disk`, and says when to call it again. The real implementation calls
 //! `step` in a loop on a thread; the simulator calls it as an event with simulated latency.
-use std::task::{Poll, Waker};
+use std::task::Waker;
 use std::time::Duration;
 
 use crate::BoxFuture;
@@ -61,17 +61,10 @@ pub async fn run_blocking<T: Send + 'static>(
     result.await.map_err(|_| "the process is exiting".to_owned())
 }
 
-/// Yields once, so that other tasks can run.
+/// Yields once, so that other tasks can run. That includes those whose sockets have become ready meanwhile, which tokio
+/// would not notice for dozens of turns if the task only woke itself. Outside of tokio's threads it does just that.
 pub async fn yield_now() {
-    let mut has_yielded = false;
-    std::future::poll_fn(|context| {
-        if std::mem::replace(&mut has_yielded, true) {
-            return Poll::Ready(());
-        }
-        context.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
+    tokio::task::yield_now().await;
 }
 
 pub trait Worker: Send {

@@ -248,3 +248,35 @@ fn a_deferred_listener_refuses_connections_until_it_is_opened() {
         assert_eq!(second.err().map(|error| error.kind()), Some(ErrorKind::AddrInUse), "binding finds a port in use");
     });
 }
+
+#[test]
+fn a_task_that_yields_lets_a_connection_with_new_bytes_run() {
+    let runtime = env::real::Runtime::new(1).unwrap();
+    let env = runtime.env();
+    let (mut left, mut right) = runtime.block_on(pair(&env));
+    let (has_read, mut was_read) = tokio::sync::oneshot::channel();
+    let (count_sender, count) = tokio::sync::oneshot::channel();
+
+    env.spawn.connection(Box::pin(async move {
+        right.sender.write_u8(1).await.unwrap();
+        has_read.send(right.receiver.read_u8().await.unwrap()).unwrap();
+    }));
+    env.spawn.connection(Box::pin(async move {
+        // Once this byte is here, the other task waits for its socket.
+        left.receiver.read_u8().await.unwrap();
+        left.sender.write_u8(2).await.unwrap();
+
+        // A busy kernel may deliver the byte later, so the thread sleeps in each turn.
+        let mut turns = 0;
+        while was_read.try_recv().is_err() {
+            std::thread::sleep(std::time::Duration::from_millis(20));
+            env::yield_now().await;
+            turns += 1;
+        }
+        count_sender.send(turns).unwrap();
+    }));
+
+    // Tokio alone looks at the sockets once in 61 turns.
+    let turns = runtime.block_on(count).unwrap();
+    assert!(turns < 20, "the connection has waited for {turns} turns");
+}

@@ -83,6 +83,8 @@ const PROGRESS_BYTES_MIN: u64 = 1 << 20;
 
 /// The maximum number of chunks in one `writev` call.
 const IO_SLICES_MAX: usize = 64;
+/// Other connections get their turn after this many bytes of files, since a fast reader never lets its socket fill up.
+const TURN_BYTES: usize = 256 << 10;
 
 impl Reply {
     #[inline]
@@ -187,12 +189,19 @@ impl Outgoing {
 
     /// This is cancel safe.
     async fn send_all(&mut self, sender: &mut dyn Send) -> io::Result<()> {
+        let mut turn_bytes = 0;
         while let Some(chunk) = self.chunks.front() {
             let sent_bytes = match chunk {
                 Chunk::Frame(_) | Chunk::Memory(_) => self.send_memory(sender).await?,
                 Chunk::File { file, at, len } => {
-                    let left = usize::try_from(*len - self.sent_bytes).unwrap_or(usize::MAX);
+                    if turn_bytes >= TURN_BYTES {
+                        env::yield_now().await;
+                        turn_bytes = 0;
+                    }
+
+                    let left = (*len - self.sent_bytes).min(TURN_BYTES as u64) as usize;
                     let sent = sender.send_file(&**file, *at + self.sent_bytes, left).await?;
+                    turn_bytes += sent;
                     if sent == 0 && left > 0 {
                         // The response length has already been sent, so the connection cannot recover from this.
                         return Err(io::Error::new(

@@ -25,6 +25,7 @@ mod maintenance;
 mod metadata_rollback;
 mod min_bytes;
 mod move_speed;
+mod offsets_of_several_groups;
 mod old_replicas;
 mod older_kafka;
 mod partition_limits;

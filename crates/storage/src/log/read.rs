@@ -253,6 +253,8 @@ impl Log {
 
 /// The distance between probes that test whether a file range is in the page cache.
 const PROBE_BYTES: usize = 256 << 10;
+/// A read from the disk copies this much at a time.
+const READ_STEP_BYTES: usize = 256 << 10;
 
 impl FileSlice {
     fn positions(&self) -> Range<u32> {
@@ -293,12 +295,11 @@ impl FileSlice {
     pub fn read_checked(&self) -> Result<Bytes, ReadError> {
         let epochs = self.log.epochs();
         let mut bytes = vec![0; self.size_bytes + self.next_header_bytes()];
-        let read = self.file.read_at(&mut bytes, self.position).map_err(|error| {
+        let read = self.read_in_steps(&mut bytes).map_err(|error| {
             self.segment.verified().forget(self.positions());
             self.log.note_read_failure(self.from, self.size_bytes, &error);
             ReadError::Io(error.to_string())
         })?;
-        crate::disk_reader::note_progress();
         bytes.truncate(read);
         let Err((valid_bytes, reason)) = self.check(&bytes, &epochs) else {
             self.segment.verified().add(self.positions());
@@ -330,6 +331,24 @@ impl FileSlice {
         }
         bytes.truncate(valid_bytes);
         Ok(bytes.into())
+    }
+
+    /// Fills `bytes` up to the end of the file, and lets waiting threads have the core between the steps.
+    fn read_in_steps(&self, bytes: &mut [u8]) -> io::Result<usize> {
+        let mut filled = 0;
+        for step in bytes.chunks_mut(READ_STEP_BYTES) {
+            if filled > 0 {
+                self.log.shared.env.spawn.yield_core();
+            }
+
+            let read = self.file.read_at(step, self.position + filled as u64)?;
+            crate::disk_reader::note_progress();
+            filled += read;
+            if read < step.len() {
+                break;
+            }
+        }
+        Ok(filled)
     }
 
     /// Verifies the slice (blocking) and returns it as a file slice. If a batch is damaged, returns the valid batches
