@@ -49,8 +49,10 @@ pub(crate) struct Committer {
     begun_at: Instant,
     /// When the current group commit was written to the journal.
     written_at: Instant,
-    /// How long the last group commit took, if its data fitted into one block.
-    small_commit_time: Option<Duration>,
+    /// The id of the only log in the last group commit, if that commit fitted into one block.
+    lone_log: Option<u64>,
+    /// How long the last group commit took, if the one before it had the same lone log.
+    lone_commit_time: Option<Duration>,
 }
 
 pub(crate) enum CommitStage {
@@ -110,7 +112,8 @@ impl Committer {
             seal: Seal::Done,
             begun_at: Instant::default(),
             written_at: Instant::default(),
-            small_commit_time: None,
+            lone_log: None,
+            lone_commit_time: None,
         }
     }
 
@@ -288,8 +291,7 @@ impl Committer {
         self.shared.counters.commits.add(1);
         let now = self.shared.env.clock.now();
         self.publish(number);
-        let is_small = !self.captured.is_empty() && self.direct.is_empty() && self.builder.size_bytes() <= BLOCK;
-        self.small_commit_time = is_small.then(|| now - self.begun_at);
+        self.note_lone_log(now);
         self.threshold.time_passed(now - std::mem::replace(&mut self.completed_at, now));
         self.measure_commit(self.builder.size_bytes(), now - self.measured_from.expect("the write has set it"));
         if !self.captured.is_empty() {
@@ -304,6 +306,18 @@ impl Committer {
         self.direct.clear();
         self.stage = CommitStage::Gather;
         Next::Again
+    }
+
+    fn note_lone_log(&mut self, now: Instant) {
+        let is_small = self.direct.is_empty() && self.builder.size_bytes() <= BLOCK;
+        let lone_log = match &self.captured[..] {
+            [only] if is_small => Some(only.log.log_id()),
+            _ => None,
+        };
+
+        let is_repeated = lone_log.is_some() && lone_log == self.lone_log;
+        self.lone_commit_time = is_repeated.then(|| now - self.begun_at);
+        self.lone_log = lone_log;
     }
 
     /// Records the latency of a group commit with data. Empty commits are not measured.
@@ -412,9 +426,10 @@ impl Worker for Committer {
         next
     }
 
-    /// A small commit usually serves a client that sends its next request as soon as it has the response.
+    /// Small commits of one log in a row usually serve a client that sends its next request as soon as it has the response.
+    /// With several clients the wait often succeeds too, but only takes the core from the threads that serve them.
     fn busy_wait(&self) -> Duration {
-        self.small_commit_time.map_or(Duration::ZERO, |time| 2 * time)
+        self.lone_commit_time.map_or(Duration::ZERO, |time| 2 * time)
     }
 
     /// A replica fetcher sends its next Fetch as soon as its records are durable. It must not delay the next commit.

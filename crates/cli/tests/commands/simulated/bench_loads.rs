@@ -71,10 +71,10 @@ fn a_stall_delays_every_record_that_is_due_in_it() {
 fn a_stall_just_before_the_end_shows_in_the_p99() {
     with_brokers(3, &[], async |cluster| {
         let stall = async |_: &User, _: &str| {
-            cluster.sleep(65).await;
-            cluster.hosts.values().take(3).for_each(|host| host.stall_disk(Duration::from_secs(4)));
+            cluster.sleep(147).await;
+            cluster.hosts.values().take(3).for_each(|host| host.stall_disk(Duration::from_secs(6)));
         };
-        let options = "transactions --producers 1 --rate 300 -p 1 -w 0s -d 66s";
+        let options = "transactions --producers 1 --rate 100 -p 1 -w 0s -d 150s";
         let summary = &run_with(&cluster, options, stall).await.expect(0, "").json()[0];
 
         // Only one transaction is open in the stall. The others that are due in it begin after the end.
