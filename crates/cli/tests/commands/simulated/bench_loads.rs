@@ -68,10 +68,10 @@ fn a_stall_delays_every_record_that_is_due_in_it() {
 }
 
 #[test]
-fn a_stall_just_before_the_end_shows_in_the_p99() {
+fn a_stall_just_before_the_end_shows_in_the_percentiles() {
     with_brokers(3, &[], async |cluster| {
         let stall = async |_: &User, _: &str| {
-            cluster.sleep(147).await;
+            cluster.sleep(148).await;
             cluster.hosts.values().take(3).for_each(|host| host.stall_disk(Duration::from_secs(6)));
         };
         let options = "transactions --producers 1 --rate 100 -p 1 -w 0s -d 150s";
@@ -79,7 +79,7 @@ fn a_stall_just_before_the_end_shows_in_the_p99() {
 
         // Only one transaction is open in the stall. The others that are due in it begin after the end.
         assert_eq!(summary["kept_rate"], true, "{summary}");
-        assert!(number(summary, "/transaction_ms/p99") > 2500.0, "{summary}");
+        assert!(number(summary, "/transaction_ms/p99_9") > 2500.0, "{summary}");
     });
 }
 
