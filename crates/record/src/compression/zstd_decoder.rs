@@ -113,12 +113,16 @@ fn one_step_bytes(bytes: &[u8], left_bytes_max: usize) -> Option<usize> {
     (1..=bytes_max).contains(&declared_bytes).then_some(declared_bytes)
 }
 
-/// Withholds most of a frame that is too large for one step. The library would take that step if the output had room.
+/// Returns only the header of a frame that is too large for one step, which the library would take if the output had room.
+/// The header must be whole: the library would take the rest of a split one for the beginning of the frame.
 fn next_input(unread: &[u8]) -> &[u8] {
-    match get_frame_content_size(unread) {
-        Ok(Some(declared_bytes)) if declared_bytes > ONE_STEP_BYTES_MAX as u64 => &unread[..=DESCRIPTOR_AT],
-        _ => unread,
+    let is_large = matches!(get_frame_content_size(unread), Ok(Some(bytes)) if bytes > ONE_STEP_BYTES_MAX as u64);
+    if !is_large {
+        return unread;
     }
+
+    let mut prefixes = (1..unread.len()).map(|end| &unread[..end]);
+    prefixes.find(|prefix| get_frame_content_size(prefix).is_ok()).unwrap_or(unread)
 }
 
 fn corrupt_by_code(code: usize) -> CompressionError {
@@ -214,6 +218,18 @@ mod tests {
             // An earlier batch of the same request may have left a large buffer.
             assert_eq!(decompress_into(Vec::with_capacity(1 << 20), &body).is_ok(), is_valid, "{size_bytes} bytes");
         }
+    }
+
+    #[test]
+    fn a_frame_that_begins_within_the_header_of_another_is_refused() {
+        const MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
+        let last_raw_block = (1000_u32 << 3 | 1).to_le_bytes();
+        let inner = [&MAGIC[..], &[0xa0], &1000_u32.to_le_bytes(), &last_raw_block[..3], &content(1000)].concat();
+        assert!(decompress(&inner).is_ok());
+
+        // In this header, the inner frame reads as a dictionary id and a size of 256,160 bytes.
+        let body = [&MAGIC[..], &[0xa3], &inner].concat();
+        assert!(decompress_into(Vec::with_capacity(1 << 20), &body).is_err());
     }
 
     #[test]
