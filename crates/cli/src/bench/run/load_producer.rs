@@ -62,9 +62,11 @@ impl LoadProducer {
             None => self.produce_records().await,
         };
 
+        let overdue = self.schedule.as_ref().map_or(0, |schedule| schedule.overdue_at(shared.end));
         {
             let mut measurement = shared.measurement.lock();
-            measurement.records_due += self.appended + self.overdue_records();
+            measurement.records_due += self.appended + overdue * shared.load.transaction_records.unwrap_or(1);
+            measurement.has_unsent_records |= overdue > 0;
             measurement.retries += self.producer.retried_batches();
         }
 
@@ -79,22 +81,16 @@ impl LoadProducer {
         outcome
     }
 
-    /// Estimates how many records are due before the end, and have not been appended.
-    fn overdue_records(&self) -> u64 {
-        let overdue = self.schedule.as_ref().map_or(0, |schedule| schedule.overdue_at(self.shared.end));
-        overdue * self.shared.load.transaction_records.unwrap_or(1)
-    }
-
-    /// Records that were due are still sent after the end, since their latencies are the worst. They are dropped only if
-    /// they are so many that the rate counts as not kept.
+    /// Records that were due are still sent after the end, since their latencies are the worst. A producer that is too
+    /// far behind drops them, and the rate then counts as not kept.
     fn has_ended(&self, now: Instant) -> bool {
-        let SharedState { load, end, measurement, .. } = &*self.shared;
-        if now < *end {
+        let end = self.shared.end;
+        if now < end {
             return false;
         }
 
-        let backlog_max = load.rate.map_or(0, |rate| measurement.lock().backlog_max(rate, load));
-        !(1..=backlog_max).contains(&self.overdue_records())
+        let lag = self.schedule.as_ref().map_or(Duration::ZERO, |schedule| end.since(schedule.next()));
+        lag.is_zero() || lag > self.shared.measurement.lock().lag_max()
     }
 
     async fn produce_records(&mut self) -> Result<(), Error> {

@@ -27,6 +27,8 @@ pub struct Measurement {
     pub retries: u64,
     /// The records that were due before the window's end. Each producer adds its own when it ends.
     pub records_due: u64,
+    /// Whether some of them were never sent, and so have no latency.
+    pub has_unsent_records: bool,
     /// The records that were acknowledged or, in a transaction, committed.
     pub produced: Tally,
     pub consumed: Vec<Tally>,
@@ -62,6 +64,7 @@ impl Measurement {
             transactions: 0,
             retries: 0,
             records_due: 0,
+            has_unsent_records: false,
             consumed: vec![nothing.clone(); load.consumers.into()],
             produced: nothing,
         }
@@ -127,13 +130,15 @@ impl Measurement {
         self.records_due.saturating_sub(done)
     }
 
-    /// Returns the largest backlog with which the rate counts as kept.
-    pub fn backlog_max(&self, rate: u64, load: &Load) -> u64 {
-        let lag_max = self.duration().mul_f64(LAG_SHARE_MAX).max(LAG_MIN);
+    pub fn lag_max(&self) -> Duration {
+        self.duration().mul_f64(LAG_SHARE_MAX).max(LAG_MIN)
+    }
 
+    pub fn has_kept(&self, rate: u64, load: &Load) -> bool {
         // At any rate, each producer may just be waiting for one response.
         let in_flight = u64::from(load.producers) * load.transaction_records.unwrap_or(1);
-        in_flight.max((lag_max.as_secs_f64() * rate as f64) as u64)
+        let backlog_max = in_flight.max((self.lag_max().as_secs_f64() * rate as f64) as u64);
+        !self.has_unsent_records && self.backlog() <= backlog_max
     }
 }
 

@@ -83,7 +83,7 @@ impl Summary {
             transaction_version: run.transaction_version,
             seconds: rounded(seconds),
             offered_records_per_s: load.rate,
-            kept_rate: judged_rate.map(|rate| measurement.backlog() <= measurement.backlog_max(rate, load)),
+            kept_rate: judged_rate.map(|rate| measurement.has_kept(rate, load)),
             backlog_records: judged_rate.map(|_| measurement.backlog()),
             records_produced: records,
             records_per_s: rounded(records as f64 / seconds),
