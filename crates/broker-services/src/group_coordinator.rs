@@ -257,16 +257,21 @@ impl GroupCoordinators {
     }
 }
 
-/// Resolves a group's regular expression subscriptions. It yields after each topic so that other tasks can run.
+/// How many topics are matched against a pattern before other tasks get their turn.
+const MATCHES_PER_TURN: usize = 64;
+
+/// Resolves a group's regular expression subscriptions.
 async fn match_patterns(env: Env, shard: Arc<Shard<StateMachine>>, group: UnresolvedPatterns) {
     let mut matched = PatternMatches::new();
     for pattern in group.patterns {
         let (compiled, mut topics) = (metadata::Pattern::new(&pattern), BTreeSet::new());
-        for topic in group.image.topics.iter() {
+        for (index, topic) in group.image.topics.iter().enumerate() {
             if compiled.matches_whole(&topic.name) && group.visible_topics.contains(&topic.name) {
                 topics.insert(topic.name.to_string());
             }
-            env::yield_now().await;
+            if index % MATCHES_PER_TURN == 0 {
+                env::yield_now().await;
+            }
         }
         matched.insert(pattern, topics);
     }

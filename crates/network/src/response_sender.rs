@@ -84,7 +84,7 @@ const PROGRESS_BYTES_MIN: u64 = 1 << 20;
 /// The maximum number of chunks in one `writev` call.
 const IO_SLICES_MAX: usize = 64;
 /// Other connections get their turn after this many bytes of files, since a fast reader never lets its socket fill up.
-const TURN_BYTES: usize = 256 << 10;
+const TURN_BYTES: usize = 1 << 20;
 
 impl Reply {
     #[inline]

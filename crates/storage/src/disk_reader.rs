@@ -3,14 +3,14 @@
 //!
 //! Reads are throttled while the journal is busy, since a consumer of old records would otherwise saturate the disk and
 //! delay producers.
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use env::sync::Mutex;
-use env::{Instant, Next, Worker};
+use env::{Env, Instant, Next, Worker};
 use tokio::sync::oneshot;
 
 use crate::coverage_counters::RareState;
@@ -19,6 +19,8 @@ use crate::log_dir_shared_state::{LogDirContext, Ticket};
 thread_local! {
     /// The progress counter of the disk reader whose job this thread is running.
     static PROGRESS: RefCell<Option<Arc<AtomicU64>>> = const { RefCell::new(None) };
+    /// How long other threads have had the core during that job. This time does not count as the disk's.
+    static YIELDED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
 /// Notes that a blocking read has returned, which tells a long job from one that hangs. Other threads count nothing.
@@ -28,6 +30,13 @@ pub(crate) fn note_progress() {
             progress.fetch_add(1, Ordering::Relaxed);
         }
     });
+}
+
+/// Lets threads that wait for this core run. The kernel would let a long read use up its time slice first.
+pub(crate) fn yield_core(env: &Env) {
+    let began = env.clock.now();
+    env.spawn.yield_core();
+    YIELDED.set(YIELDED.get() + (env.clock.now() - began));
 }
 
 #[derive(Default)]
@@ -111,12 +120,14 @@ impl Worker for Reader {
         let disk = &*self.shared.env.disk;
         let read_before = disk.bytes_read();
         PROGRESS.set(Some(self.shared.readers.progress.clone()));
+        YIELDED.set(Duration::ZERO);
         job();
         note_progress();
         PROGRESS.set(None);
         let ended = self.shared.env.clock.now();
         let committing = self.shared.counters.commit_times.sum();
-        let on_disk = time_on_disk(ended - began, disk.bytes_read().saturating_sub(read_before));
+        let took = (ended - began).saturating_sub(YIELDED.get());
+        let on_disk = time_on_disk(took, disk.bytes_read().saturating_sub(read_before));
         self.paused_until = ended + self.throttle.pause(ended, committing, on_disk);
         Next::Again
     }

@@ -19,6 +19,8 @@ pub(super) const READS_MAX: usize = 1000;
 /// After `READS_MIN` reads, an urgent query ends once it has taken this long, since batches may be on a slow disk.
 const READ_TIME_MAX: Duration = Duration::from_millis(50);
 const READS_MIN: usize = 32;
+/// How many records are read before other tasks get their turn.
+const READS_PER_TURN: usize = 16;
 /// One query waits for the bucket until this long after its start.
 const REMOTE_TIME_MAX: Duration = Duration::from_secs(1);
 /// How many consecutive transaction markers are skipped in search of a record.
@@ -49,7 +51,9 @@ pub async fn record_times(broker: &Broker, query: &ReadRecordTimes) -> Vec<Optio
             }
             None => None,
         });
-        env::yield_now().await;
+        if times.len() % READS_PER_TURN == 0 {
+            env::yield_now().await;
+        }
     }
     times
 }

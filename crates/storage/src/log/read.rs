@@ -338,7 +338,7 @@ impl FileSlice {
         let mut filled = 0;
         for step in bytes.chunks_mut(READ_STEP_BYTES) {
             if filled > 0 {
-                self.log.shared.env.spawn.yield_core();
+                crate::disk_reader::yield_core(&self.log.shared.env);
             }
 
             let read = self.file.read_at(step, self.position + filled as u64)?;
