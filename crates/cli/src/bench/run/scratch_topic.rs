@@ -7,7 +7,7 @@ use protocol::ErrorCode;
 use record::TopicPartition;
 
 use super::load::Load;
-use crate::command_error::Failure;
+use crate::command_error::{Exit, Failure};
 
 /// The names of all topics and transactional ids begin like this, so that one prefixed ACL covers them.
 pub const NAME_PREFIX: &str = "ottla-bench-";
@@ -60,7 +60,13 @@ impl ScratchTopic {
         let deadline = self.env.clock.now() + self.session.timeout();
         loop {
             let cluster = self.session.metadata(Topics::Named { names: &names, create: false }).await?;
-            let partitions = cluster.topic(&self.name).into_iter().flat_map(|topic| &topic.partitions);
+            let topic = cluster.topic(&self.name);
+            if topic.is_some_and(|topic| topic.error == ErrorCode::TopicAuthorizationFailed) {
+                let what = format!("the user is not authorized to describe the topic {}", self.name);
+                return Err(Failure { exit: Exit::NotAuthorized, ..Failure::new(what) });
+            }
+
+            let partitions = topic.into_iter().flat_map(|topic| &topic.partitions);
             let led = partitions.filter(|partition| partition.leader >= 0).count();
             if led == self.partitions as usize {
                 break;
@@ -85,10 +91,14 @@ impl ScratchTopic {
         }
 
         let names = [self.name.clone()];
-        let deadline = self.env.clock.now() + self.session.timeout();
+        // A frozen broker takes up a whole timeout, and the cached metadata may still name it.
+        let deadline = self.env.clock.now() + 2 * self.session.timeout();
         loop {
             match only_result(topics::delete(&self.session, &names).await) {
-                Err(error) if error.kind == ErrorKind::Unreachable && self.session.backoff(deadline).await => {}
+                Err(error) if error.kind == ErrorKind::Unreachable && self.session.backoff(deadline).await => {
+                    // If this fails too, the next attempt reports it.
+                    let _ = self.session.metadata(Topics::None).await;
+                }
                 Err(error) if error.kind != ErrorKind::NotFound => {
                     let what = format!("the benchmark's topic was not deleted: {error}");
                     let failure = Failure { what, ..error.into() };

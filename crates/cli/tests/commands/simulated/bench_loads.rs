@@ -163,6 +163,21 @@ fn the_topic_is_deleted_after_ctrl_c_and_after_a_failure() {
 }
 
 #[test]
+fn the_topic_is_deleted_whichever_broker_is_frozen() {
+    with_brokers(3, &[], async |cluster| {
+        for host in cluster.hosts.values().take(3) {
+            let freeze = async |_: &User, _: &str| host.pause();
+            let ran = run_with(&cluster, "stream --rate 20 -p 3 -w 0s -d 5s", freeze).await;
+            assert!(!ran.err.contains("was not deleted"), "{}", ran.err);
+
+            host.resume();
+            cluster.sleep(60).await;
+            expect_no_topic(&cluster).await;
+        }
+    });
+}
+
+#[test]
 fn a_missing_acl_is_named() {
     with_brokers(3, &[], async |cluster| {
         cluster.enable_acls().await;
@@ -174,7 +189,10 @@ fn a_missing_acl_is_named() {
 
         // Delete on the cluster, which everybody has while it has no ACL, would allow the deletion of any topic.
         allow("alter,cluster-action,idempotent-write --cluster").await;
-        allow("create,write --topic ottla-bench-*").await;
+        allow("create --topic ottla-bench-*").await;
+        cluster.expect(stream, 4, "needs Create, Write, Read and Delete").await;
+
+        allow("write --topic ottla-bench-*").await;
         let refused = cluster.expect(stream, 4, "needs Create, Write, Read and Delete").await;
         refused.expect(4, "`ottla topic delete ottla-bench-stream-");
 
