@@ -23,7 +23,12 @@ impl Workload for CoordinatorMoves {
     fn step<'a>(&'a mut self, user: &'a mut User) -> Attempt<'a> {
         Box::pin(async move {
             if let Some((place, replicas)) = &self.target {
-                user.assign(*place, replicas).await?;
+                // The operator may have cancelled the move because its target is lost.
+                let newcomer = replicas[0];
+                let has_begun = user.partition(*place)?.replicas.iter().any(|broker| broker.0 == newcomer);
+                if has_begun || user.hosts.serving().contains(&newcomer) {
+                    user.assign(*place, replicas).await?;
+                }
                 self.target = None;
                 return Ok(());
             }

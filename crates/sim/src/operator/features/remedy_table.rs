@@ -187,6 +187,7 @@ pub const STATEMENTS: &[&str] = &[
     "this one is repaired from it", "No copy of these records fits this replica",
     // These describe uploads that wait for the registry's topic, whose own problem has a remedy.
     "Uploads wait until the bucket has all schemas", "The records of a nearly full disk", "topic '_schemas'",
+    "no records move to the bucket",
     // These describe moves.
     "Balancing begins in", "blocked (", "has not reported its disks", "have not reported yet that they reach",
     "Healing begins in", "is down or stopping, and may return soon", "is fenced, in a network split",
