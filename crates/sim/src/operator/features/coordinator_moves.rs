@@ -23,10 +23,10 @@ impl Workload for CoordinatorMoves {
     fn step<'a>(&'a mut self, user: &'a mut User) -> Attempt<'a> {
         Box::pin(async move {
             if let Some((place, replicas)) = &self.target {
-                // The operator may have cancelled the move because its target is lost.
-                let newcomer = replicas[0];
-                let has_begun = user.partition(*place)?.replicas.iter().any(|broker| broker.0 == newcomer);
-                if has_begun || user.hosts.serving().contains(&newcomer) {
+                // The operator may have cancelled the move because one of these brokers is lost.
+                let mut eligible = user.hosts.serving();
+                eligible.extend(user.partition(*place)?.replicas.iter().map(|broker| broker.0));
+                if replicas.iter().all(|broker| eligible.contains(broker)) {
                     user.assign(*place, replicas).await?;
                 }
                 self.target = None;
