@@ -13,7 +13,7 @@ import tomllib
 from collections.abc import Callable
 from pathlib import Path
 
-from forms import binary, chart, deb, image, licences, tarball, wheel
+from forms import binary, chart, deb, image, licences, pgo, tarball, wheel
 from forms.inputs import Inputs
 from forms.tools import ROOT, TARGET, Failure, MissingTool, run
 
@@ -32,6 +32,7 @@ def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="cargo xtask package", description=__doc__)
     parser.add_argument("--binary", type=Path, metavar="PATH",
                         help="wrap this build of the checkout, instead of building the portable release binary")
+    parser.add_argument("--no-pgo", action="store_true", help="build once, without profile-guided optimisation")
     parser.add_argument("--only", metavar="FORM,..", type=lambda text: text.split(","), default=list(FORMS),
                         help=f"build only some of these forms: {', '.join(FORMS)}")
     parser.add_argument("--output", type=Path, metavar="DIR", default=TARGET / "dist",
@@ -68,10 +69,11 @@ def write_checksums(dist: Path, written: list[Path]) -> None:
     listing.write_text("".join(lines))
 
 
-def package(forms: list[str], given_binary: Path | None, dist: Path, work: Path) -> None:
+def package(forms: list[str], given_binary: Path | None, with_pgo: bool, dist: Path, work: Path) -> None:
     version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
     epoch = epoch_seconds()
-    stripped = binary.stripped(given_binary or binary.build_portable(binary.machine()), work / "ottla", version)
+    build = pgo.build if with_pgo else binary.build_portable
+    stripped = binary.stripped(given_binary or build(binary.machine()), work / "ottla", version)
     glibc = binary.oldest_glibc(stripped)
     print(f"Ottla {version} has {stripped.stat().st_size / 1e6:.1f} MB, and needs glibc {glibc[0]}.{glibc[1]}.")
     notices = work / "THIRD-PARTY-LICENSES"
@@ -91,7 +93,7 @@ def main() -> int:
     os.umask(0o022)
     try:
         with tempfile.TemporaryDirectory(prefix="ottla-package-") as work:
-            package(given.only, given.binary and given.binary.resolve(), given.output.resolve(), Path(work))
+            package(given.only, given.binary and given.binary.resolve(), not given.no_pgo, given.output.resolve(), Path(work))
     except (Failure, OSError) as failure:
         print(f"cargo xtask package: {failure}", file=sys.stderr)
         return 3 if isinstance(failure, MissingTool) else 1

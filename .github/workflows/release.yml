@@ -18,7 +18,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     # The OCI image is filled from the packages of Debian 12. Rustup installs the toolchain of rust-toolchain.toml.
     container: rust:1-bookworm
-    timeout-minutes: 120
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v7
         with:

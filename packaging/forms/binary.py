@@ -46,10 +46,10 @@ def portable_command(processor: str) -> tuple[list[str], dict[str, str]]:
     return [*command, "--", *(f"-Clink-arg={flag}" for flag in link)], variables
 
 
-def build_portable(processor: str) -> Path:
+def build_portable(processor: str, further_variables: dict[str, str] | None = None) -> Path:
     tool("cc", "build-essential")
     command, variables = portable_command(processor)
-    run(*command, env=variables, shown=True)
+    run(*command, env=variables | (further_variables or {}), shown=True)
 
     built = TARGET / f"{processor}-unknown-linux-gnu/optimized/ottla"
     if (needed := oldest_glibc(built)) > PORTABLE_GLIBC:

@@ -31,7 +31,7 @@ def no_symbol_is_newer_than_glibc_2_17():
         package("--only", "tarball,deb,wheel", "--binary", BINARY)
     else:
         os.environ.update(CARGO_PROFILE_OPTIMIZED_OPT_LEVEL="1", CARGO_PROFILE_OPTIMIZED_LTO="off")
-        package("--only", "tarball,deb,wheel")
+        package("--only", "tarball,deb,wheel", "--no-pgo")
     versions = re.findall(r"@GLIBC_2\.(\d+)", output("readelf", "--dyn-syms", "--wide", unpacked_tarball() / "ottla"))
     assert versions and max(map(int, versions)) <= 17
     assert "manylinux_2_17_" in built("*.whl").name
