@@ -112,7 +112,7 @@ impl Summary {
         {
             console.say(&format!(
                 "warning: the cluster did not keep the rate of {rate} records/s, and was {} behind at the end; the \
-                 true latencies are higher than these, which lack the records that were never sent",
+                 latencies are too low if some of those were never sent",
                 counted(backlog, "record")
             ));
         }
