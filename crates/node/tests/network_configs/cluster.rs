@@ -189,7 +189,17 @@ impl Cluster {
     }
 
     pub async fn create_named(&self, name: &str, replicas: &[i32]) {
-        let assignments = vec![CreatableReplicaAssignment { broker_ids: replicas.to_vec(), ..Default::default() }];
+        self.create_assigned(name, vec![replicas.to_vec()]).await;
+    }
+
+    /// Creates a topic with one partition for each list of replicas.
+    pub async fn create_assigned(&self, name: &str, partitions: Vec<Vec<i32>>) {
+        let assignment = |(partition_index, broker_ids)| CreatableReplicaAssignment {
+            partition_index,
+            broker_ids,
+            ..Default::default()
+        };
+        let assignments = (0..).zip(partitions).map(assignment).collect();
         let name = name.to_owned();
         let topic =
             CreatableTopic { name, num_partitions: -1, replication_factor: -1, assignments, ..Default::default() };

@@ -1,7 +1,6 @@
 //! Tests a transaction that commits the offsets of several groups. Its markers for the partitions of
 //! `__consumer_offsets` on one leader are replicated in one round.
 use protocol::ErrorCode;
-use protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
 use protocol::end_txn_request::EndTxnRequest;
 use protocol::init_producer_id_request::InitProducerIdRequest;
 use protocol::offset_fetch_request::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics};
@@ -16,26 +15,6 @@ use crate::test_client::records::code;
 /// By their hashes, each of these groups has a partition of its own.
 const GROUPS: [&str; 3] = ["a", "b", "c"];
 const TRANSACTIONAL_ID: &str = "payments";
-
-async fn create_offsets_topic(cluster: &Cluster, leader: i32) {
-    let broker_ids: Vec<i32> = (0..3).map(|place| (leader - 1 + place) % 3 + 1).collect();
-    let assignment = |partition_index| CreatableReplicaAssignment {
-        partition_index,
-        broker_ids: broker_ids.clone(),
-        ..Default::default()
-    };
-    let topic = CreatableTopic {
-        name: "__consumer_offsets".to_owned(),
-        num_partitions: -1,
-        replication_factor: -1,
-        assignments: (0..3).map(assignment).collect(),
-        ..Default::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
-    let response = cluster.connect(1).await.ask(&request, 7).await.unwrap();
-    assert_eq!(code(response.topics[0].error_code), ErrorCode::None);
-    cluster.world.sleep(seconds(2.0)).await;
-}
 
 /// Returns each group's committed offset, which must not be pending in a transaction.
 async fn stable_offsets(cluster: &Cluster, coordinator: i32) -> Vec<i64> {
@@ -56,10 +35,10 @@ async fn stable_offsets(cluster: &Cluster, coordinator: i32) -> Vec<i64> {
 #[test]
 fn a_commit_and_an_abort_reach_every_group() {
     // Broker 1 coordinates the transaction, so the markers are local in one case and sent in the other.
-    for coordinator in [1, 2] {
+    for replicas @ [coordinator, ..] in [[1, 2, 3], [2, 3, 1]] {
         with_nodes(3, &[], move |cluster| async move {
             cluster.create_for_transactions().await;
-            create_offsets_topic(&cluster, coordinator).await;
+            cluster.create_assigned("__consumer_offsets", vec![replicas.to_vec(); 3]).await;
             let (mut transactions, mut groups) = (cluster.connect(1).await, cluster.connect(coordinator).await);
             let transactional_id = Some(TRANSACTIONAL_ID.to_owned());
             let init = InitProducerIdRequest { transactional_id, transaction_timeout_ms: 60_000, ..Default::default() };

@@ -12,14 +12,12 @@ use std::time::Duration;
 use env::join::{BoxedFuture, join_all};
 use env::sim::disk::Call;
 use env::sim::{Settings, World};
-use protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
+use protocol::ApiKey;
 use protocol::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
-use protocol::{ApiKey, ErrorCode};
 
 use super::cluster::{BROKER_PORT, Cluster, TOPIC, steady, with_nodes_in};
-use super::seconds;
 use super::transactional_producer::{PARTITIONS, TransactionalProducer, leader_of};
-use crate::test_client::records::{batch_of, code, fetched, produce_request};
+use crate::test_client::records::{batch_of, fetched, produce_request};
 
 const KEYS: &[&str] =
     &["broker.rack=rack-{id}", "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector"];
@@ -184,22 +182,8 @@ impl Cluster {
     pub async fn create_for_transactions(&self) {
         self.create_named("__transaction_state", &[1, 2, 3]).await;
 
-        let assignment = |partition_index: i32| CreatableReplicaAssignment {
-            partition_index,
-            broker_ids: (0..3).map(|place| leader_of(partition_index + place)).collect(),
-            ..Default::default()
-        };
-        let topic = CreatableTopic {
-            name: TOPIC.to_owned(),
-            num_partitions: -1,
-            replication_factor: -1,
-            assignments: (0..PARTITIONS).map(assignment).collect(),
-            ..Default::default()
-        };
-        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
-        let response = self.connect(1).await.ask(&request, 7).await.expect("a response");
-        assert_eq!(code(response.topics[0].error_code), ErrorCode::None);
-        self.world.sleep(seconds(2.0)).await;
+        let replicas = |partition: i32| (0..3).map(|place| leader_of(partition + place)).collect();
+        self.create_assigned(TOPIC, (0..PARTITIONS).map(replicas).collect()).await;
     }
 }
 
