@@ -6,17 +6,14 @@ import shutil
 import sys
 from pathlib import Path
 
-from .binary import build_portable, machine
+from .binary import build_portable
 from .tools import ROOT, TARGET, Failure, from_conda_forge, run, tool
 
 PROFILES = TARGET / "pgo"
 
 
 def build(processor: str) -> Path:
-    if processor != machine():
-        print(f"Profile-guided optimisation is skipped, since this machine cannot run the training for {processor}.", flush=True)
-        return build_portable(processor)
-
+    """The processor must be this machine's, on which the training runs."""
     # A missing tool must show before the first build, not after it.
     profdata = llvm_profdata()
     tool("openssl", "openssl")
