@@ -62,7 +62,7 @@ pub async fn run_blocking<T: Send + 'static>(
 }
 
 /// Yields once, so that other tasks can run. That includes those whose sockets have become ready meanwhile, which tokio
-/// would not notice for dozens of turns if the task only woke itself. Outside of tokio's threads it does just that.
+/// would not notice for dozens of turns if the task only woke itself. On any other thread, the task only wakes itself.
 pub async fn yield_now() {
     tokio::task::yield_now().await;
 }
