@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ const SAMPLE_BYTES_MAX: usize = 300;
 pub struct LogLimiter {
     /// The state of each log statement, by its location in the source.
     statements: Arc<Mutex<BTreeMap<&'static str, Statement>>>,
+    is_closed: Arc<AtomicBool>,
 }
 
 #[derive(Default)]
@@ -55,6 +57,12 @@ impl LogLimiter {
             }
         }
     }
+
+    /// Reports the suppressed lines, and drops all later ones.
+    pub fn close(&self) {
+        self.end_minute();
+        self.is_closed.store(true, Ordering::Release);
+    }
 }
 
 pub async fn report_every_minute(limiter: LogLimiter, clock: Arc<dyn Clock>) {
@@ -66,6 +74,10 @@ pub async fn report_every_minute(limiter: LogLimiter, clock: Arc<dyn Clock>) {
 
 impl<S: Subscriber> Layer<S> for LogLimiter {
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
+        if self.is_closed.load(Ordering::Acquire) {
+            return false;
+        }
+
         let metadata = event.metadata();
         if *metadata.level() > Level::INFO || metadata.target() == module_path!() {
             return true;
@@ -159,6 +171,16 @@ mod tests {
             lines[1_061..],
             ["flood number=59", "other", "suppressed 4940 lines like this one: flood number=60"]
         );
+    }
+
+    #[test]
+    fn a_closed_log_ends_with_the_report_of_its_suppressed_lines() {
+        let lines = logged(|limiter| {
+            (0..6).for_each(|_| tracing::warn!("refused"));
+            limiter.close();
+            tracing::error!("a task has ended");
+        });
+        assert_eq!(lines[5..], ["suppressed 1 lines like this one: refused"]);
     }
 
     #[test]

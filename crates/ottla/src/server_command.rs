@@ -100,7 +100,9 @@ fn run_in(start: ServerOptions, log: Log, ephemeral: Option<&Path>) -> Result<()
         true => runtime.block_on(serve(env, &config, apis, log, supervision)),
         false => runtime.block_on(serve_controller(env, &config, apis, log)),
     };
-    limiter.end_minute();
+
+    // The runtimes now drop their tasks in any order, and those that are left would report that as a failure.
+    limiter.close();
     ended
 }
 
@@ -298,7 +300,7 @@ pub fn remove(directory: &Path) {
         attempts += 1;
         // After an unclean shutdown, worker threads may still create files in the directory.
         if attempts == REMOVALS_MAX {
-            tracing::warn!(%error, "{} could not be removed", directory.display());
+            LogOutput::stderr().print_error(&format!("ottla: {} could not be removed: {error}", directory.display()));
             return;
         }
     }
