@@ -11,6 +11,7 @@ use record::{BatchHeader, BatchView, HEADER_BYTES, LeaderEpoch, Offset};
 use super::error::Fault;
 use super::scan::{ScanBuffer, check_next};
 use super::{FilePosition, Segment, SegmentError};
+use crate::journal::header::SECTOR;
 use crate::leader_epochs::LeaderEpochs;
 
 /// A damaged byte range of a segment file, from an expected batch start to the next valid batch.
@@ -116,6 +117,7 @@ impl Segment {
             Some(start) => start,
             None => scan.next_valid(&mut buffer, from)?,
         };
+        let start = scan.skip_zeroed_base_offsets(&mut buffer, start, None)?;
         Ok(buffer.header_at(start.position).ok().map(|header| (start, header.partition_leader_epoch())))
     }
 
@@ -230,6 +232,7 @@ impl DamageScan<'_> {
                 Err(fault) => fault,
             };
             let next = self.next_valid(&mut buffer, at)?;
+            let next = self.skip_zeroed_base_offsets(&mut buffer, next, Some(self.written.offset))?;
             let mut first_fault = Some(fault);
             for intact in self.intact_between(&mut buffer, at, next)?.into_iter().chain(std::iter::once(next..next)) {
                 let fault = first_fault.take();
@@ -319,6 +322,9 @@ impl DamageScan<'_> {
             if !is_inside || self.epochs.epoch_for(header.last_offset()) != Some(header.partition_leader_epoch()) {
                 continue;
             }
+            if buffer.may_have_zeroed_base_offset(position, Some(self.written.offset)) {
+                continue;
+            }
             let end = match buffer.batch_at(position) {
                 Ok(batch) if fault_of(&batch, start.offset, Offset(i64::MAX), self.epochs).is_none() => {
                     FilePosition { position: position + batch.size_bytes() as u32, offset: batch.next_offset() }
@@ -335,6 +341,19 @@ impl DamageScan<'_> {
             search_from = end.position;
         }
         Ok(runs)
+    }
+
+    /// Returns the first valid batch from `start` on whose base offset can be trusted.
+    fn skip_zeroed_base_offsets(
+        &self,
+        buffer: &mut ScanBuffer<'_>,
+        mut start: FilePosition,
+        end: Option<Offset>,
+    ) -> Result<FilePosition, SegmentError> {
+        while buffer.may_have_zeroed_base_offset(start.position, end) {
+            start = self.next_valid(buffer, start)?;
+        }
+        Ok(start)
     }
 
     /// Returns the end of the batch at `at` if it is valid. The inner error says why it is not.
@@ -454,6 +473,20 @@ impl ScanBuffer<'_> {
 
     fn follows_hole(&mut self, position: u32) -> bool {
         position.checked_sub(HEADER_BYTES as u32).is_some_and(|before| self.is_hole(before))
+    }
+
+    /// Whether a sector of zeros ends within the base offset of this batch, which its CRC does not cover, and the gap after the
+    /// batch is large enough for the lost bytes. If no header follows, the gap reaches up to the segment's `end`.
+    fn may_have_zeroed_base_offset(&mut self, position: u32, end: Option<Offset>) -> bool {
+        let zeroed_bytes = SECTOR - position as usize % SECTOR;
+        if zeroed_bytes >= size_of::<Offset>() || !self.follows_hole(position) {
+            return false;
+        }
+        let Ok(header) = self.header_at(position) else { return false };
+
+        let lost_min = 1 << (8 * (size_of::<Offset>() - zeroed_bytes));
+        let next = self.header_at(position + header.size_bytes() as u32).ok().map(|next| next.base_offset()).or(end);
+        header.base_offset().0 < lost_min && next.is_some_and(|next| next >= header.next_offset() + lost_min)
     }
 
     pub(super) fn header_at(&mut self, position: u32) -> Result<BatchHeader, Fault> {

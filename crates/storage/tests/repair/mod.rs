@@ -3,6 +3,7 @@ mod ranges_that_come_back;
 mod restored_files;
 mod transactions_in_doubt;
 mod unseen_markers;
+mod zeroed_sectors;
 
 use std::collections::BTreeMap;
 use std::io::IoSlice;
