@@ -19,6 +19,10 @@ pub struct ReadReplica {
     /// diverged responds only if it has this record too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earliest_epoch: Option<(i32, i64)>,
+    /// Whether the batches in a stray's bad blocks count as lacking. Otherwise they are unavailable. It is only for a caller
+    /// that gives up no record without the operator's consent.
+    #[serde(default)]
+    pub skips_bad_blocks: bool,
 }
 
 impl Query for ReadReplica {

@@ -100,8 +100,8 @@ pub use kept_strays::{KeptStray, KeptStrays};
 pub use log::repair::prefix_backup::PrefixBackup;
 pub use log::repair::{
     CheckedChunk, DamagedSegment, ExtensionError, ExtensionSource, InPlaceWrite, KeyScan, LogChunk, LogExtension,
-    Mismatch, OpenTransactionCheck, OutcomeConflict, RecoverableBatches, RepairError, SegmentRepair, StatedLoss,
-    TransactionInDoubt, UncommittedTransaction, remote_filler,
+    Mismatch, OpenTransactionCheck, OutcomeConflict, ReadableRuns, RecoverableBatches, RepairError, SegmentRepair,
+    StatedLoss, TransactionInDoubt, UncommittedTransaction, remote_filler,
 };
 pub use log::{
     AppendError, AppendedBatch, CleanerPause, FileSlice, Log, LogListener, LogOffsets, LogStartError, Read, ReadError,

@@ -347,7 +347,7 @@ fn cluster_action_suffices_for_a_repair_and_a_user_of_the_topic_is_refused() {
         assert_eq!(authenticate(&mut wire, "\0alice\0a-secret").await.error_code, 0);
 
         let topic_id = log(&cluster, 1).topic_id().0;
-        let read = ReadReplica { topic_id, partition: 0, offset: 0, earliest_epoch: None };
+        let read = ReadReplica { topic_id, partition: 0, offset: 0, earliest_epoch: None, skips_bad_blocks: false };
         assert_eq!(refusal_of(&mut wire, &read).await, Some(ErrorCode::ClusterAuthorizationFailed));
         let verify =
             VerifyReplica { topic: TOPIC.to_owned(), topic_id, partition: 0, offsets: 0..1, differences: None };

@@ -539,7 +539,7 @@ fn a_bad_sector_of_the_only_replica_costs_only_its_batch_and_only_while_it_lasts
             cluster.sleep(3.0).await;
 
             let (log, disk) = (cluster.log(2, TOPIC), cluster.machines[&2].disk());
-            disk.inject(Fault::bad_sector(15_000).on_path(TOPIC).on_path("00000000000000000000.log"));
+            disk.inject(in_first_segment(Fault::bad_sector(15_000)));
             assert!(log.read_chunk(Offset(0)..Offset(3)).await.unwrap().is_err());
             cluster.until_it_is(vec![Offset(1)..Offset(2)], |_| log.faulty_ranges()).await;
             cluster.assert_reads(2, 0..1).await;
@@ -553,6 +553,86 @@ fn a_bad_sector_of_the_only_replica_costs_only_its_batch_and_only_while_it_lasts
             assert_eq!((has_record(&cluster, 2, 1).await, has_record(&cluster, 2, 2).await), (!is_given_up, true));
         });
     }
+}
+
+/// Leaves broker 2 with the only replica, which is damaged at `offset`, and broker 3 with a stray that has this fault.
+async fn keep_only_copy_in_stray(cluster: &mut BucketCluster, offset: i64, fault: Fault) {
+    cluster.create(TOPIC, &[2, 3], "min.insync.replicas=1").await;
+    cluster.write(TOPIC, 4).await;
+    cluster.sleep(3.0).await;
+    cluster.stop(3).await;
+    damage(cluster, 2, offset).await;
+    cluster.move_to_brokers(&[2]).await;
+
+    cluster.machines[&3].disk().inject(in_first_segment(fault));
+    cluster.start([3]).await.unwrap();
+}
+
+fn in_first_segment(fault: Fault) -> Fault {
+    fault.on_path(TOPIC).on_path("00000000000000000000.log")
+}
+
+#[test]
+fn a_stray_with_a_bad_sector_gives_a_repair_its_other_batches() {
+    for (offset, position) in [(0, 15_000), (2, 15_000), (1, 0), (1, 30_000)] {
+        with_bucket(3, KEYS, move |mut cluster| async move {
+            keep_only_copy_in_stray(&mut cluster, offset, Fault::bad_sector(position)).await;
+            until_repaired(&cluster, 2).await;
+            cluster.assert_reads(2, 0..4).await;
+        });
+    }
+}
+
+#[test]
+fn the_batch_in_a_stray_s_bad_sector_counts_as_lost_only_while_the_sector_is_bad() {
+    with_bucket(3, KEYS, |mut cluster| async move {
+        keep_only_copy_in_stray(&mut cluster, 1, Fault::bad_sector(15_000)).await;
+        cluster.sleep(30.0).await;
+        assert_eq!(first_range(&cluster, 2).await.repair, Some(RepairState::Lost));
+
+        // The sector recovers, but another still fails each plain read of the batch.
+        let disk = cluster.machines[&3].disk();
+        disk.clear_faults();
+        disk.inject(in_first_segment(Fault::bad_sector(25_000)));
+        until_repaired(&cluster, 2).await;
+        cluster.assert_reads(2, 0..4).await;
+    });
+}
+
+#[test]
+fn a_stray_stays_if_the_batch_in_its_bad_sector_is_given_up() {
+    with_bucket(3, KEYS, |mut cluster| async move {
+        sim_cluster::expect_errors(&["a stray log is kept"]);
+        keep_only_copy_in_stray(&mut cluster, 1, Fault::bad_sector(15_000)).await;
+        cluster.sleep(30.0).await;
+        give_up(&cluster, 2, false).await;
+        until_repaired(&cluster, 2).await;
+        cluster.sleep(90.0).await;
+
+        let broker = &cluster.running[&3];
+        let directory = broker.directories().online().next().unwrap();
+        assert_eq!(broker.broker().replicas.kept_strays_count(directory), 1);
+    });
+}
+
+#[test]
+fn a_repair_waits_for_a_stray_without_a_readable_block_and_names_its_file() {
+    with_bucket(3, KEYS, |mut cluster| async move {
+        keep_only_copy_in_stray(&mut cluster, 1, Fault::input_output(Call::Read).times(u64::MAX)).await;
+        cluster.sleep(30.0).await;
+        let range = first_range(&cluster, 2).await;
+        assert_eq!(range.repair, Some(RepairState::Waiting));
+        let detail = range.detail.unwrap();
+        assert!(detail.contains("cannot read an old log") && detail.contains("00000000000000000000.log"), "{detail}");
+
+        // The disk comes back but for one sector, which only another search finds.
+        let disk = cluster.machines[&3].disk();
+        disk.clear_faults();
+        disk.inject(in_first_segment(Fault::bad_sector(25_000)));
+        cluster.sleep(60.0).await;
+        until_repaired(&cluster, 2).await;
+        cluster.assert_reads(2, 0..4).await;
+    });
 }
 
 #[test]

@@ -1,4 +1,5 @@
 //! Tests that a replica with only the tail does not count as a complete one: in a switch-off, a move and an election.
+use env::sim::disk::Fault;
 use private_api::tier::{Keep, ResolveTierConflict};
 use protocol::fetch_request::FetchRequest;
 use record::{BrokerId, Offset};
@@ -252,6 +253,26 @@ fn a_replica_that_is_removed_during_a_switch_off_hands_its_records_over() {
         cluster.configure(OFF).await;
         cluster.move_to_brokers(&[1]).await;
 
+        cluster.until_it_is(([3, 3, 13], 0), |it| (it.offsets(1), stray_count(it, 2))).await;
+        cluster.assert_reads(1, 3..13).await;
+    });
+}
+
+#[test]
+fn a_switch_off_waits_for_the_batch_in_a_bad_sector_of_a_removed_replica() {
+    with_bucket(3, "", |mut cluster| async move {
+        with_two_tails(&cluster).await;
+        take_down(&mut cluster, 3).await;
+        let disk = cluster.machines[&2].disk();
+        disk.inject(Fault::bad_sector(25_000).on_path(TOPIC).on_path("00000000000000000009.log"));
+        cluster.configure(OFF).await;
+        cluster.move_to_brokers(&[1]).await;
+
+        // The sector has offset 11, by which the leader tells whether the stray leads up to its own log.
+        cluster.sleep(120.0).await;
+        assert_eq!((cluster.offsets(1), stray_count(&cluster, 2)), ([0, 12, 13], 1));
+
+        disk.clear_faults();
         cluster.until_it_is(([3, 3, 13], 0), |it| (it.offsets(1), stray_count(it, 2))).await;
         cluster.assert_reads(1, 3..13).await;
     });

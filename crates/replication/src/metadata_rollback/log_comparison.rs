@@ -143,6 +143,7 @@ pub(crate) async fn compare(
         partition: log.name().partition,
         offset: offsets.start.0,
         earliest_epoch: None,
+        skips_bad_blocks: false,
     };
     let theirs = match connections.ask(replicas, peer, &query).await {
         Ok(Some(ReplicaRead::Found(chunk))) => spans_of(&chunk.batches),

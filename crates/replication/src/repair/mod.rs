@@ -1,6 +1,7 @@
 //! Repairs the faulty ranges of this broker's replicas from the other replicas and the bucket, whatever their roles are.
 //! One task repairs one segment at a time, and the damaged partitions take turns. It decides nothing about the ISR.
 mod attempt;
+mod bad_block_searches;
 mod damaged_bytes;
 mod older_records;
 mod replica_reads;
@@ -36,12 +37,14 @@ const ROUND_PAUSE: Duration = Duration::from_millis(10);
 const ATTEMPTS_MAX: usize = 16;
 
 pub(crate) async fn run(env: Env, replicas: Weak<Replicas>) {
-    let mut sources = Sources::new(&env);
+    let mut sources = Sources::of_faulty_ranges(&env);
     let mut due_at = env.clock.now() + CHECK_INTERVAL;
     loop {
         env.clock.sleep_until(due_at.max(env.clock.now() + ROUND_PAUSE)).await;
         let Some(replicas) = replicas.upgrade() else { return };
         due_at = env.clock.now() + CHECK_INTERVAL;
+
+        replicas.repairs().bad_block_searches.start_next(&env, &replicas);
 
         let damaged = replicas.to_repair();
         replicas.repairs().retain(&damaged);

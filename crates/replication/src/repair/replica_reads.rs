@@ -42,12 +42,34 @@ impl Replicas {
     pub(super) async fn read_strays(&self, query: &ReadReplica, mut lacking_end: i64) -> ReplicaRead {
         let strays = self.kept_logs((TopicId(query.topic_id), query.partition));
         for log in strays.into_iter().filter(|log| has_common_record(log, query)) {
-            match read_log(&log, Offset(query.offset), true).await {
+            match self.read_stray(&log, query).await {
                 ReplicaRead::Lacking { end } => lacking_end = lacking_end.min(end),
                 read => return read,
             }
         }
         ReplicaRead::Lacking { end: lacking_end }
+    }
+
+    /// No repair verifies a stray, so nothing else would end the I/O errors of a bad block.
+    async fn read_stray(&self, log: &Arc<Log>, query: &ReadReplica) -> ReplicaRead {
+        let from = Offset(query.offset);
+        let error = match read_log(log, from, true).await {
+            Ok(read) => return read,
+            Err(error) => error,
+        };
+
+        let searches = &self.repairs().bad_block_searches;
+        if let Some(runs) = matches!(error, ReadError::Io(_)).then(|| searches.request(log, from)).flatten() {
+            match runs.read_chunk(from).await {
+                Ok(Ok(chunk)) => return ReplicaRead::Found(encode(chunk)),
+                Ok(Err(ReadError::Faulty { range, .. })) if query.skips_bad_blocks => {
+                    return ReplicaRead::Lacking { end: range.end.0 };
+                }
+                Ok(Err(ReadError::Faulty { .. })) => {}
+                Ok(Err(_)) | Err(_) => searches.discard(&runs),
+            }
+        }
+        unavailable(&format!("cannot read an old log: {error}"))
     }
 
     async fn read_partition(&self, partition: &Partition, query: &ReadReplica) -> ReplicaRead {
@@ -58,6 +80,7 @@ impl Replicas {
 
         let is_current = partition.is_leader() || self.has_heard_from_leader(partition, SILENCE_MAX);
         let read = read_log(&log, from, is_current).await;
+        let read = read.unwrap_or_else(|error| unavailable(&format!("cannot read its replica: {error}")));
         let end = match read {
             ReplicaRead::Found(_) if !is_current && !has_common_record(&log, query) => {
                 return unavailable(NOT_COMPARED);
@@ -104,17 +127,17 @@ fn has_common_record(log: &Log, query: &ReadReplica) -> bool {
 }
 
 /// A log that is not known to be current may have diverged above its high watermark.
-async fn read_log(log: &Arc<Log>, from: Offset, is_current: bool) -> ReplicaRead {
+async fn read_log(log: &Arc<Log>, from: Offset, is_current: bool) -> Result<ReplicaRead, ReadError> {
     let ends = log.ends();
     if from < ends.log_start {
-        return ReplicaRead::Lacking { end: ends.log_start.0 };
+        return Ok(ReplicaRead::Lacking { end: ends.log_start.0 });
     }
     if from >= ends.log_end {
-        return ReplicaRead::Lacking { end: i64::MAX };
+        return Ok(ReplicaRead::Lacking { end: i64::MAX });
     }
 
     let up_to = if is_current { ends.log_end } else { log.high_watermark_learned() };
-    match log.read_chunk(from..up_to.max(from.next())).await.unwrap_or(Err(ReadError::Offline)) {
+    Ok(match log.read_chunk(from..up_to.max(from.next())).await.unwrap_or(Err(ReadError::Offline)) {
         Err(ReadError::Faulty { range, .. }) if log.may_restore(&(from..range.end)) => {
             unavailable("has yet to restore a removed segment from its open file")
         }
@@ -122,8 +145,8 @@ async fn read_log(log: &Arc<Log>, from: Offset, is_current: bool) -> ReplicaRead
         _ if from >= up_to => unavailable(NOT_COMPARED),
         Ok(chunk) => ReplicaRead::Found(encode(chunk)),
         Err(ReadError::Cold | ReadError::OutOfRange { .. }) => unavailable("is changing its log"),
-        Err(error) => unavailable(&format!("cannot read its replica: {error}")),
-    }
+        Err(error) => return Err(error),
+    })
 }
 
 fn unavailable(cause: &str) -> ReplicaRead {

@@ -23,6 +23,7 @@ pub(super) struct Sources {
     /// Until when a source that has failed is not asked, and why. It would hold up each segment again.
     backoffs: BTreeMap<Source, (Instant, String)>,
     needs_common_record: bool,
+    skips_bad_blocks: bool,
     /// The end of the backup that was last read. Its records may have superseded any that its chunks lack.
     pub backup_end: Offset,
 }
@@ -60,14 +61,21 @@ const BACKOFF_MIN: Duration = Duration::from_secs(2);
 const LACKS_ALL: Response = Response::Lacking { end: Offset(i64::MAX) };
 
 impl Sources {
-    pub fn new(env: &Env) -> Self {
+    fn new(env: &Env) -> Self {
         Self {
             env: env.clone(),
             connections: PeerConnections::new("repair"),
             backoffs: BTreeMap::new(),
             needs_common_record: false,
+            skips_bad_blocks: false,
             backup_end: Offset::ZERO,
         }
+    }
+
+    /// A faulty range may be given up despite a stray's bad blocks, as it may despite a replica's. Other sources wait for them,
+    /// since one lacking batch can make a switch-off of tiering disregard the whole stray.
+    pub fn of_faulty_ranges(env: &Env) -> Self {
+        Self { skips_bad_blocks: true, ..Self::new(env) }
     }
 
     /// A log does not know the leader epochs of the records that a restore has brought back below its local start. So it is
@@ -144,6 +152,7 @@ impl Sources {
             partition: log.name().partition,
             offset: offsets.start.0,
             earliest_epoch,
+            skips_bad_blocks: self.skips_bad_blocks,
         }
     }
 }

@@ -14,6 +14,7 @@ use private_api::repair::{RANGES_MAX, RepairTopic, TransactionInDoubt, Transacti
 use record::{BrokerId, Offset};
 use storage::{DamagedSegment, Log, RepairError, StatedLoss};
 
+use super::bad_block_searches::BadBlockSearches;
 use super::source_selection::MissingRange;
 use crate::damage_reports::id_of;
 use crate::log_dir_placement::Replica;
@@ -23,6 +24,7 @@ pub struct Repairs {
     pub(super) clock: Arc<dyn Clock>,
     /// No other lock is taken under this one.
     logs: Mutex<BTreeMap<Replica, LogStatus>>,
+    pub(super) bad_block_searches: BadBlockSearches,
 }
 
 #[derive(Default)]
@@ -76,7 +78,7 @@ const STUCK_MIN: Duration = Duration::from_secs(12);
 
 impl Repairs {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, logs: Mutex::default() }
+        Self { clock, logs: Mutex::default(), bad_block_searches: BadBlockSearches::default() }
     }
 
     /// Whether only a copy of the whole log can repair this replica.

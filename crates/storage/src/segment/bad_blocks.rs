@@ -21,8 +21,15 @@ struct MaskedFile {
 }
 
 impl Segment {
-    /// Looks for the blocks that cannot be read. Returns false if there are none, too many, or no others.
+    /// Makes the blocks that cannot be read zeros for all readers. Returns false if there are none, too many, or no others.
     pub(crate) fn find_bad_blocks(&self) -> Result<bool, SegmentError> {
+        let Some(file) = self.open_around_bad_blocks()? else { return Ok(false) };
+        self.state.lock().bad_blocks = file.bad_blocks;
+        Ok(true)
+    }
+
+    /// Like [`Self::find_bad_blocks`], but only the returned file reads them as zeros.
+    pub(crate) fn open_around_bad_blocks(&self) -> Result<Option<UncachedFile>, SegmentError> {
         let file = self.open_unmasked()?;
         let size_bytes = file.len().map_err(|error| self.error_at(0, error))?.min(i32::MAX as u64);
         let mut bytes = vec![0; STEP_BYTES];
@@ -35,16 +42,13 @@ impl Segment {
             for position in (start..size_bytes.min(start + STEP_BYTES as u64)).step_by(BLOCK) {
                 found.extend(file.read_at(&mut bytes[..BLOCK], position).is_err().then_some(position));
                 if found.len() > BAD_BLOCKS_MAX {
-                    return Ok(false);
+                    return Ok(None);
                 }
             }
         }
 
         let is_local = !found.is_empty() && (found.len() as u64) < size_bytes.div_ceil(BLOCK as u64);
-        if is_local {
-            self.state.lock().bad_blocks = found;
-        }
-        Ok(is_local)
+        Ok(is_local.then_some(UncachedFile { bad_blocks: found, ..file }))
     }
 
     /// Reads the bad blocks again, since the error may have passed or the file been put back. Returns whether any is cured.
@@ -69,6 +73,14 @@ impl Segment {
             true => Ok(Arc::new(MaskedFile { file, uncached: self.open_uncached()? })),
             false => Ok(file),
         }
+    }
+}
+
+impl UncachedFile {
+    /// Whether any of its bad blocks can be read again.
+    pub(crate) fn has_recovered_block(&self) -> bool {
+        let unmasked = UncachedFile { file: self.file.clone(), bad_blocks: Vec::new() };
+        self.bad_blocks.iter().any(|position| unmasked.read_at(&mut [0; BLOCK], *position).is_ok())
     }
 }
 

@@ -58,6 +58,7 @@ pub(crate) use scan::{STEP_BYTES, check_next, has_intact_batch};
 pub use scan::{ScanResult, ScanStop};
 pub use segment_metadata::{BatchPosition, FilePosition, SegmentSummary};
 pub use timestamp_search::TimestampOffset;
+pub(crate) use uncached_file::UncachedFile;
 pub(crate) use unlinked_files::UnlinkedFile;
 
 use crate::missing_writes::MissingWrite;

@@ -1,5 +1,6 @@
 //! Tests the repair of faulty ranges from other copies of a log, and the ranges that are given up.
 mod ranges_that_come_back;
+mod readable_runs;
 mod restored_files;
 mod transactions_in_doubt;
 mod unseen_markers;

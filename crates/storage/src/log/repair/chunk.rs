@@ -93,12 +93,22 @@ impl Log {
                 Slice::File(slice) => batches.extend_from_slice(&slice.read_checked()?),
             }
         }
+        self.chunk_of(batches, from..up_to, rewrites)
+    }
+
+    /// Takes the first batches at the `wanted` offsets, or none if those are a gap. `rewrites` is from before their read.
+    pub(super) fn chunk_of(
+        &self,
+        batches: Vec<u8>,
+        wanted: Range<Offset>,
+        rewrites: u64,
+    ) -> Result<LogChunk, ReadError> {
         let last = Batches::new(&batches).map_while(Result::ok).last();
-        let offsets = from..last.map_or(up_to, |batch| batch.next_offset());
+        let offsets = wanted.start..last.map_or(wanted.end, |batch| batch.next_offset());
 
         // A read skips damage that is found while it runs, which must not pass for a gap that compaction has left.
         let state = self.state();
-        let is_in_log = state.ends().log_start <= from && !offsets.is_empty();
+        let is_in_log = state.ends().log_start <= offsets.start && !offsets.is_empty();
         if !is_in_log || !state.is_unchanged_since(rewrites) || state.has_damage_within(&offsets) {
             return Err(ReadError::Cold);
         }
