@@ -72,6 +72,8 @@ pub struct PartitionDiscards {
     pub needs_new_name: bool,
     /// Whether the leader or the bucket's owner has changed within a gap or while the uploads were off, so that the log may have gone back there.
     pub may_join_histories: bool,
+    /// The time from which a second restore must select the later discards, whose records have taken the restored offsets.
+    pub other_history_ms: Option<i64>,
     /// Why the head cannot be read, or the selection cannot be restored.
     pub obstacle: Option<String>,
 }

@@ -19,6 +19,8 @@ pub struct RestorePlan {
     head: Head,
     /// The log start after the restore.
     pub start: Offset,
+    /// The time from which the discards are of another history, and so take no part, unless all of those are routine.
+    pub other_history_ms: Option<i64>,
 }
 
 /// How sure it is that the restored records are those that the log has had at their offsets.
@@ -48,7 +50,9 @@ impl RestorePlan {
     ) -> Result<Self, TierError> {
         let mut head = Head { discards: head.discards[first_since(head, since_ms)..].to_vec(), ..head.clone() };
         let border = Box::pin(last_of_history(tier, key, &head.discards)).await?;
-        head.discards.truncate(border.map_or(usize::MAX, |index| index + 1));
+        let later = head.discards.split_off(border.map_or(head.discards.len(), |index| index + 1));
+        let has_undoable = later.iter().any(|it| !it.cause.is_routine() && !it.is_discontinuity());
+        let other_history_ms = later.first().filter(|_| has_undoable).map(|first| first.last_ms);
 
         // The first object of the log may have discarded records too.
         let shares_object = head.discards.last().is_some_and(|last| {
@@ -57,14 +61,15 @@ impl RestorePlan {
         head.entries.truncate(shares_object.into());
 
         let start = head.discards.first().map_or(Offset::ZERO, |first| first.offsets.start);
-        Ok(Self::of(tier, key, head, start))
+        Ok(Self { other_history_ms, ..Self::of(tier, key, head, start) })
     }
 
     fn of(tier: &Arc<Tier>, key: PartitionKey, head: Head, log_start: Offset) -> Self {
         // The head may not have followed the log's start yet.
         let live_start = head.entries.first().map(|_| head.log_start);
         let starts = head.discards.iter().map(|discard| discard.offsets.start).chain(live_start);
-        let mut plan = Self { tier: tier.clone(), key, start: starts.fold(log_start, Offset::min), head };
+        let start = starts.fold(log_start, Offset::min);
+        let mut plan = Self { tier: tier.clone(), key, start, head, other_history_ms: None };
 
         let stored = plan.records().offsets();
         plan.start = if stored.is_empty() { log_start } else { stored.start.min(log_start) };

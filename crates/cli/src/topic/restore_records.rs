@@ -256,6 +256,13 @@ impl RecordRestore<'_> {
             warnings.push("A transaction that had any of them may return in part.".to_owned());
         }
 
+        if let Some(since_ms) = planned.partitions.iter().filter_map(|it| it.other_history_ms).min() {
+            warnings.push(format!(
+                "Records that were discarded later are of another history, and do not return. To get them too, run the \
+                 command again with `--since={since_ms}` and another name."
+            ));
+        }
+
         let now_ms = self.env.clock.wall_ms();
         let age_ms = planned.partitions.iter().filter_map(|it| it.oldest_ms).min().map(|ms| now_ms.saturating_sub(ms));
         let size_bytes = planned.partitions.iter().map(|it| it.restored_bytes as i64).max();

@@ -218,6 +218,7 @@ impl Job {
         found.gaps = stored.gaps(end).into_iter().map(|gap| gap.start.0..gap.end.0).collect();
         found.restored_bytes = stored.facts()?.size_bytes;
         found.oldest_ms = plan.oldest_ms().await?;
+        found.other_history_ms = plan.other_history_ms;
 
         if is_discarded_only {
             // No log says which tombstones compaction had removed.

@@ -47,7 +47,7 @@ struct Run {
     is_calm: bool,
     /// How often the applications have moved to a topic that was restored under a new name.
     renames: usize,
-    /// When the operator last finished the recovery from a conflict.
+    /// When the last incident ended in which a conflict discarded records.
     recovered_at: Option<env::Instant>,
     expected: ExpectedRecords,
     watch: StoreWatch,

@@ -236,8 +236,17 @@ fn records_whose_offsets_are_assigned_again_stay_in_the_list_and_are_not_served_
         assert_eq!(records(&cluster, "orders").await, new);
 
         assert_listed(&cluster, "tiering-ended").await;
-        cluster.expect("topic restore orders --discarded-only --as copy", 0, "").await;
+        let only = cluster.expect("topic restore orders --discarded-only --as copy", 0, "").await;
         assert_eq!(records(&cluster, "copy").await, old);
+        assert!(!only.out.contains("another history"), "{}", only.out);
+
+        // Now both histories are discarded, and the first copy says how to get the second.
+        cluster.expect("topic trim orders --to end", 0, "").await;
+        cluster.sleep(8).await;
+        let first = cluster.expect("topic restore orders --discarded-only --as first", 0, "another history").await;
+        let since = first.out.split('`').find(|text| text.starts_with("--since=")).unwrap();
+        cluster.expect(&format!("topic restore orders --discarded-only --as second {since}"), 0, "").await;
+        assert_eq!((records(&cluster, "first").await, records(&cluster, "second").await), (old, new));
     });
 }
 

@@ -54,7 +54,6 @@ impl Run {
         for place in self.places() {
             self.check_both_topics(place).await?;
         }
-        self.recovered_at = Some(world.now());
         self.delete(DISCARDED).await
     }
 

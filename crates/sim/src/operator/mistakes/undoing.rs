@@ -34,12 +34,16 @@ struct Recovery {
 
 impl Run {
     pub(super) async fn run_incident(&mut self, Incident { mistakes, sequel }: &Incident) -> Result<(), Failure> {
+        let earlier_conflicts = self.watch.conflict_count();
         match sequel {
             Sequel::LostRegion => Box::pin(self.lose_region()).await?,
             Sequel::NoRestore => return Box::pin(self.let_delay_pass(mistakes)).await,
             _ => Box::pin(self.make_and_undo(mistakes, *sequel)).await?,
         }
         Box::pin(self.check_topic()).await?;
+        if self.watch.conflict_count() > earlier_conflicts {
+            self.recovered_at = Some(self.scenario.operator.world.now());
+        }
 
         self.correct_configs().await?;
         self.set_delete_delay(DELETE_DELAY).await
