@@ -69,6 +69,8 @@ struct HistoryState {
     transactions: BTreeMap<WriteId, TransactionOutcome>,
     /// Whether the current faults are allowed to destroy transaction state, which the simulated disks cannot track.
     excuses_transactions: bool,
+    /// The brokers that came back in time from the last outage.
+    in_time: Vec<i32>,
     /// The transactions whose state earlier faults may have destroyed before they had their markers.
     excused_transactions: BTreeSet<WriteId>,
 }
@@ -159,6 +161,7 @@ impl WriteHistory {
     ) {
         let mut state = self.state();
         state.excuses_transactions = !is_intact;
+        state.in_time = in_time.to_vec();
         for (mark, write) in &mut state.acknowledged {
             let holders = disks.iter().filter(|(_, disk)| disk.is_mark_durable(mark.on_disk()));
             write.holders =
@@ -183,16 +186,18 @@ impl WriteHistory {
         }
     }
 
-    /// Excuses the writes whose only holders were no replicas any more, if several disks were lost. Such a holder must
-    /// still have them in its stray log.
+    /// Excuses the writes whose holders were no replicas any more or came back late, if several disks were lost. Each
+    /// holder must still have them, in a stray log or set aside.
     pub fn excuse_removed(&self, was_removed: &dyn Fn(i32, PartitionName) -> bool) {
         let mut state = self.state();
         if !state.excuses_transactions {
             return;
         }
 
+        let in_time = state.in_time.clone();
         for write in state.acknowledged.values_mut() {
-            if !write.holders.is_empty() && write.holders.iter().all(|holder| was_removed(*holder, write.place)) {
+            let mut prompt = write.holders.iter().filter(|holder| in_time.contains(holder)).peekable();
+            if prompt.peek().is_some() && prompt.all(|holder| was_removed(*holder, write.place)) {
                 write.excuse = Some("writes excused: their replicas had moved to disks that were lost");
             }
         }
@@ -392,18 +397,23 @@ mod tests {
     }
 
     #[test]
-    fn a_rejoin_excuses_a_write_only_if_no_other_broker_brought_it_back_in_time() {
-        let is_excused = |in_time: &[i32], rejoined: &[i32]| {
+    fn a_rejoin_or_a_removal_excuses_a_write_only_if_no_other_broker_brought_it_back_in_time() {
+        let is_excused = |in_time: &[i32], brokers: &[i32], are_removed| {
             let history = WriteHistory::default();
             let mark = history.next_mark(IDLE);
             history.acknowledged(mark, 0);
             let disks = [(1, disk_with("log", &[mark])), (2, disk_with("log", &[mark])), (3, disk_with("log", &[]))];
             history.note_holders(&disks, &|_, _| true, in_time, false);
-            history.excuse_rejoined(in_time, rejoined);
+            match are_removed {
+                true => history.excuse_removed(&|broker, _| brokers.contains(&broker)),
+                false => history.excuse_rejoined(in_time, brokers),
+            }
             history.expected().writes[&mark].excuse.is_some()
         };
-        assert!(is_excused(&[1, 2, 3], &[1, 2]) && is_excused(&[1, 3], &[1]));
-        assert!(!is_excused(&[1, 2, 3], &[1, 3]) && !is_excused(&[1, 3], &[]));
+        for are_removed in [false, true] {
+            assert!(is_excused(&[1, 2, 3], &[1, 2], are_removed) && is_excused(&[1, 3], &[1], are_removed));
+            assert!(!is_excused(&[1, 2, 3], &[1, 3], are_removed) && !is_excused(&[1, 3], &[], are_removed));
+        }
     }
 
     #[test]
