@@ -177,12 +177,22 @@ impl<'a> Case<'a> {
             if output.err.contains("--partition 0 --force") {
                 flags.insert(" --force".to_owned());
             }
+            if self.awaits_unclean_election().await {
+                self.run(&format!("partition elect {} --unclean --yes", self.topic)).await;
+            }
             self.cluster.sleep(5).await;
         }
 
         self.run(&format!("topic describe {}", self.topic)).await;
         self.run("cluster health").await;
         Err("the repair does not end".to_owned())
+    }
+
+    /// Adjacent damaged records in the last leader's journal leave the ends of its logs unknown.
+    async fn awaits_unclean_election(&self) -> bool {
+        let health = self.cluster.run("cluster health").await.out;
+        let partitions = self.cluster.json(&format!("partition list {}", self.topic)).await;
+        health.contains(" --unclean") && partitions[0]["leader"].is_null()
     }
 
     fn true_outcome(&self, place: &str) -> String {
@@ -266,6 +276,11 @@ fn following_the_hints_ends_the_repair_with_the_true_outcomes_wherever_files_are
 #[test]
 fn the_repair_ends_if_only_a_follower_outside_the_isr_is_intact() {
     repair_topics(2027010120442419);
+}
+
+#[test]
+fn the_repair_ends_after_an_unclean_election_if_the_last_leader_s_end_is_unknown() {
+    repair_topics(2027010204303768);
 }
 
 fn repair_topics(first_seed: u64) {
