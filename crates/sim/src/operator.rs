@@ -78,8 +78,8 @@ struct Operator {
     client: Client,
     history: WriteHistory,
     event_log: EventLog,
-    /// The brokers that have come back in time, if the metadata has gone back by itself in the last incident.
-    in_time_at_rollback: Option<Vec<i32>>,
+    /// Whether the metadata has gone back by itself in the last incident.
+    may_need_rejoin: bool,
     directory_moves: Vec<DirectoryMove>,
     registry: RegistryState,
 }
@@ -131,7 +131,7 @@ impl Operator {
         let hosts = Hosts::new(&world, layout, shape, &event_log, &mut chance);
         let client = Client::new(&world, &hosts, chance.fork());
         let (history, directory_moves, registry) = Default::default();
-        Self { world, chance, hosts, client, history, event_log, in_time_at_rollback: None, directory_moves, registry }
+        Self { world, chance, hosts, client, history, event_log, may_need_rejoin: false, directory_moves, registry }
     }
 
     async fn create_topics(&mut self) -> Result<(), Failure> {
@@ -320,7 +320,7 @@ impl Operator {
         }
         // After `ottla quorum recover` every election waits for all replicas, also for those that must rejoin first.
         self.hosts.take_rejoined();
-        self.in_time_at_rollback = (!keeps_metadata && !is_majority_lost).then_some(brokers);
+        self.may_need_rejoin = !keeps_metadata && !is_majority_lost;
 
         self.start_nodes(&prompt).await;
         if outage.changes_config && (wait_runs_out || late.is_empty()) {
@@ -462,9 +462,9 @@ impl Operator {
         // A broker that knows newer metadata than the restored controllers serves only after `ottla quorum rejoin`, so
         // elections may take place without it (docs/durability.md).
         let mut rejoined = Vec::new();
-        if let Some(in_time) = self.in_time_at_rollback.take() {
+        if std::mem::take(&mut self.may_need_rejoin) {
             rejoined = self.hosts.take_rejoined();
-            self.history.excuse_rejoined(&in_time, &rejoined);
+            self.history.excuse_rejoined(&rejoined);
         }
         self.history.excuse_removed(&|broker, place| self.hosts.monitor.was_removed_before_return(broker, place));
 

@@ -75,6 +75,18 @@ struct HistoryState {
     excused_transactions: BTreeSet<WriteId>,
 }
 
+impl HistoryState {
+    /// Excuses each write that has holders which came back in time, if all of those count as absent for it.
+    fn excuse_writes(&mut self, excuse: &'static str, is_absent: &dyn Fn(i32, PartitionName) -> bool) {
+        for write in self.acknowledged.values_mut() {
+            let mut prompt = write.holders.iter().filter(|holder| self.in_time.contains(holder)).peekable();
+            if prompt.peek().is_some() && prompt.all(|holder| is_absent(*holder, write.place)) {
+                write.excuse = Some(excuse);
+            }
+        }
+    }
+}
+
 #[derive(Clone)]
 struct AcknowledgedWrite {
     place: PartitionName,
@@ -177,29 +189,17 @@ impl WriteHistory {
     }
 
     /// Treats the brokers that have needed `ottla quorum rejoin` as late. They must still set aside what they drop.
-    pub fn excuse_rejoined(&self, in_time: &[i32], rejoined: &[i32]) {
-        for write in self.state().acknowledged.values_mut() {
-            let mut prompt = write.holders.iter().filter(|holder| in_time.contains(holder)).peekable();
-            if prompt.peek().is_some() && prompt.all(|holder| rejoined.contains(holder)) {
-                write.excuse = Some("writes excused: their replicas needed `ottla quorum rejoin`");
-            }
-        }
+    pub fn excuse_rejoined(&self, rejoined: &[i32]) {
+        let excuse = "writes excused: their replicas needed `ottla quorum rejoin`";
+        self.state().excuse_writes(excuse, &|holder, _| rejoined.contains(&holder));
     }
 
     /// Excuses the writes whose holders were no replicas any more or came back late, if several disks were lost. Each
     /// holder must still have them, in a stray log or set aside.
     pub fn excuse_removed(&self, was_removed: &dyn Fn(i32, PartitionName) -> bool) {
         let mut state = self.state();
-        if !state.excuses_transactions {
-            return;
-        }
-
-        let in_time = state.in_time.clone();
-        for write in state.acknowledged.values_mut() {
-            let mut prompt = write.holders.iter().filter(|holder| in_time.contains(holder)).peekable();
-            if prompt.peek().is_some() && prompt.all(|holder| was_removed(*holder, write.place)) {
-                write.excuse = Some("writes excused: their replicas had moved to disks that were lost");
-            }
+        if state.excuses_transactions {
+            state.excuse_writes("writes excused: their replicas had moved to disks that were lost", was_removed);
         }
     }
 
@@ -406,7 +406,7 @@ mod tests {
             history.note_holders(&disks, &|_, _| true, in_time, false);
             match are_removed {
                 true => history.excuse_removed(&|broker, _| brokers.contains(&broker)),
-                false => history.excuse_rejoined(in_time, brokers),
+                false => history.excuse_rejoined(brokers),
             }
             history.expected().writes[&mark].excuse.is_some()
         };
