@@ -102,6 +102,13 @@ impl RecoveryPlan {
         bases().any(|base| base <= self.log_start && Some(base) > first)
     }
 
+    /// Where the batches of each intact journal record begin that follows a lost one.
+    pub fn resumptions(&self) -> Vec<LogPosition> {
+        let is_lost = |range: &JournaledRange| matches!(range.source, RangeSource::Lost);
+        let pairs = self.ranges.windows(2).filter(|pair| is_lost(&pair[0]) && !is_lost(&pair[1]));
+        pairs.map(|pair| LogPosition { offset: pair[1].from, place: pair[1].place }).collect()
+    }
+
     /// The offsets of a tiered log below all files that the checkpoint lists. `None` if a reset may have left others.
     pub fn remote_only_offsets(&self) -> Option<Range<Offset>> {
         let first = self.entry.as_ref().filter(|_| !self.is_reset)?.segments.first()?;

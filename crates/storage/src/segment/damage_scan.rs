@@ -97,9 +97,11 @@ impl Segment {
     }
 
     /// Finds the first intact batch from `from` on, also beyond the segment's end. Returns its start and leader epoch.
+    /// No batch reaches beyond `log_end`, if that is known.
     pub(crate) fn first_intact_batch(
         &self,
         from: FilePosition,
+        log_end: Option<Offset>,
     ) -> Result<Option<(FilePosition, LeaderEpoch)>, SegmentError> {
         let file = match self.file() {
             Err(error) if error.is_missing() => return Ok(None),
@@ -117,7 +119,7 @@ impl Segment {
             Some(start) => start,
             None => scan.next_valid(&mut buffer, from)?,
         };
-        let start = scan.skip_zeroed_base_offsets(&mut buffer, start, None)?;
+        let start = scan.skip_zeroed_base_offsets(&mut buffer, start, log_end)?;
         Ok(buffer.header_at(start.position).ok().map(|header| (start, header.partition_leader_epoch())))
     }
 

@@ -121,7 +121,7 @@ impl Replica {
 }
 
 /// Damages the batch in each file that has it.
-fn flip_last_bit(disk: &Disk, batch: &[u8]) {
+pub(super) fn flip_last_bit(disk: &Disk, batch: &[u8]) {
     for (path, _) in disk.files() {
         let content = disk.visible(&path).unwrap();
         if let Some(position) = content.windows(batch.len()).position(|bytes| bytes == batch) {

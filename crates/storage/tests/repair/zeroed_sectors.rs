@@ -1,15 +1,17 @@
-//! Tests a sector of zeros that ends within the base offset of a batch, which its CRC does not cover.
+//! Tests damage that lowers the base offset of a batch, which its CRC does not cover, such as a sector of zeros that ends there.
 use std::io::IoSlice;
 
 use bytes::Bytes;
+use env::sim::Disk;
 use env::sim::disk::SECTOR;
 use env::{Disk as _, OpenOptions};
-use record::Offset;
-use storage::{LogConfig, Settings};
+use record::{Batches, HEADER_BYTES, Offset};
+use storage::{Log, LogConfig, Settings};
 
 use super::Replica;
+use super::unseen_markers::flip_last_bit;
 use crate::corruption_harness::cut;
-use crate::harness::{Harness, ROOT, append, batch, contents, settings};
+use crate::harness::{Harness, ROOT, append, batch, contents, contents_from, settings};
 
 /// The zeros take this many bytes of the third batch. A base offset of 300 becomes 44.
 const ZEROED_BYTES: usize = 7;
@@ -52,31 +54,108 @@ fn a_batch_whose_base_offset_was_lowered_by_zeros_is_not_served() {
     }
 }
 
-#[test]
-fn a_recovery_without_the_journal_takes_no_batch_at_a_lowered_offset() {
+/// A restarted log whose file has this batch. Only the journal gets the later ones.
+fn restarted_with(first: &Bytes) -> Harness {
     let settings = Settings { journal_file_bytes: 128 << 10, direct_bytes: usize::MAX, ..settings() };
-    let (batches, zeros_end) = batches(299);
     let test = Harness::new(settings.clone());
-    let log = test.create_with("t", LogConfig::default());
-    append(&log, &batches[0]).unwrap();
+    append(&test.create_with("t", LogConfig::default()), first).unwrap();
     test.close();
 
-    let test = Harness::on(test.disk.kill(), settings.clone()).unwrap();
-    let (log, lane) = (test.log("t"), "lane/lane-00000");
+    let test = Harness::on(test.disk.kill(), settings).unwrap();
     test.run();
+    test
+}
+
+fn write_first_segment(disk: &Disk, log: &Log, bytes: &[u8]) {
+    let file = disk.open(&log.directory().join("00000000000000000000.log"), OpenOptions::WRITE).unwrap();
+    file.write_all_at(&[IoSlice::new(bytes)], 0).unwrap();
+}
+
+/// Recovers a log of this many batches, whose journal has lost all but the first.
+fn without_journal(count: usize) -> Harness {
+    let (batches, zeros_end) = batches(299);
+    let test = restarted_with(&batches[0]);
+    let (log, lane) = (test.log("t"), "lane/lane-00000");
     let journal = test.disk.visible(format!("{}/{lane}", ROOT)).unwrap();
     let journal_end = (journal.iter().rposition(|byte| *byte != 0).unwrap() + 1).next_multiple_of(4096);
-    batches[1..].iter().for_each(|bytes| _ = append(&log, bytes).unwrap());
+    batches[1..count].iter().for_each(|bytes| _ = append(&log, bytes).unwrap());
     test.run();
 
     let mut bytes = contents(&log);
     bytes[batches[0].len()..zeros_end].fill(0);
     test.process.end();
     let disk = test.disk.kill();
-    let file = disk.open(&log.directory().join("00000000000000000000.log"), OpenOptions::WRITE).unwrap();
-    file.write_all_at(&[IoSlice::new(&bytes)], 0).unwrap();
+    write_first_segment(&disk, &log, &bytes);
     cut(&disk, lane, journal_end as u64);
+    Harness::on(disk, settings()).unwrap()
+}
 
-    let log = Harness::on(disk, settings).unwrap().log("t");
+#[test]
+fn a_recovery_without_the_journal_takes_no_batch_at_a_lowered_offset() {
+    let log = without_journal(29).log("t");
     assert_eq!(log.faulty_ranges(), [Offset(1)..Offset(301), Offset(327)..Offset(i64::MAX)]);
+}
+
+/// Nothing tells this batch from an intact one at the lower offset, and it may be the only copy.
+#[test]
+fn a_lone_last_batch_after_zeros_is_kept_and_the_end_of_its_log_is_unknown() {
+    let test = without_journal(3);
+    let log = test.log("t");
+    let faulty = log.faulty_ranges();
+    assert_eq!(faulty.last(), Some(&(log.ends().log_end..Offset(i64::MAX))));
+    assert_eq!(contents_from(&log, faulty[0].end)[HEADER_BYTES..], batches(299).0[2][HEADER_BYTES..]);
+}
+
+#[test]
+fn a_damaged_journal_record_is_not_replaced_by_the_files_last_batch_at_a_lowered_offset() {
+    // The zeros do not change a base offset of 200, so that batch is recovered from the file.
+    for (records, damaged, faulty_end) in [(299, 1..2, 300), (299, 1..3, 301), (199, 1..3, 200)] {
+        let (batches, zeros_end) = batches(records);
+        let test = restarted_with(&batches[0]);
+        let log = test.log("t");
+        for bytes in &batches[1..5] {
+            append(&log, bytes).unwrap();
+            test.run();
+        }
+
+        let (mut bytes, intact) = (contents(&log), contents_from(&log, Offset(faulty_end)));
+        test.process.end();
+        let disk = test.disk.kill();
+        for batch in &Vec::from_iter(Batches::new(&bytes).flatten())[damaged.clone()] {
+            flip_last_bit(&disk, batch.bytes());
+        }
+
+        bytes.truncate(batches[..3].iter().map(Bytes::len).sum());
+        bytes[batches[0].len()..zeros_end].fill(0);
+        write_first_segment(&disk, &log, &bytes);
+
+        let replica = Replica::on(disk);
+        assert_eq!(replica.log.faulty_ranges(), [Offset(1)..Offset(faulty_end)], "{records} {damaged:?}");
+        assert_eq!(contents_from(&replica.log, Offset(faulty_end)), intact);
+    }
+}
+
+#[test]
+fn a_batch_of_a_later_journal_record_is_not_taken_at_an_offset_that_a_flipped_bit_has_lowered() {
+    let (batches, zeros_end) = batches(299);
+    let test = restarted_with(&batches[0]);
+    let log = test.log("t");
+    for bytes in &batches[1..5] {
+        append(&log, bytes).unwrap();
+        test.run();
+    }
+
+    let (mut bytes, intact) = (contents(&log), contents_from(&log, Offset(300)));
+    test.process.end();
+    let disk = test.disk.kill();
+    flip_last_bit(&disk, &bytes[batches[0].len()..zeros_end - ZEROED_BYTES]);
+
+    bytes.truncate(batches[..3].iter().map(Bytes::len).sum());
+    bytes[zeros_end - ZEROED_BYTES - 1] ^= 1;
+    bytes[zeros_end - 1] ^= 1;
+    write_first_segment(&disk, &log, &bytes);
+
+    let replica = Replica::on(disk);
+    assert_eq!(replica.log.faulty_ranges(), [Offset(1)..Offset(300)]);
+    assert_eq!(contents_from(&replica.log, Offset(300)), intact);
 }

@@ -76,13 +76,23 @@ impl LogRepair {
         let last = log.segments.back().expect("a log has a segment").clone();
         let later = self.segment_files()?.into_iter().filter(|base| log.noted < *base && *base < limit);
         let epoch_min = last_epoch(&log.epochs, log.noted);
+        let resumed = self.resumptions.iter().find(|next| next.offset >= limit).map(|next| next.place);
 
         for segment in std::iter::once(last).chain(later.map(|base| self.empty_segment(base))) {
             let from =
                 FilePosition { position: segment.summary().size_bytes, offset: log.noted.max(segment.base_offset()) };
-            let Some((start, epoch)) = segment.first_intact_batch(from)? else { continue };
+            let Some((start, epoch)) = segment.first_intact_batch(from, self.journaled_end)? else { continue };
+            // The CRC does not cover the base offset, so damage can make a later journal record's batch seem to be a lost one.
+            if resumed.is_some_and(|next| next.segment == segment.base_offset() && next.position <= start.position) {
+                continue;
+            }
+
+            // The whole gap may belong to earlier lost records, and so be marked already.
+            let skips_lost_bytes = segment.summary().end_offset < start.offset && from.position < start.position;
+            let follows_gap = log.noted < start.offset || log.noted == start.offset && skips_lost_bytes;
+
             // A batch of an older leader epoch is what an earlier crash has left.
-            if log.noted < start.offset && start.offset < limit && epoch >= epoch_min {
+            if follows_gap && start.offset < limit && epoch >= epoch_min {
                 return Ok(Some((segment, start)));
             }
         }

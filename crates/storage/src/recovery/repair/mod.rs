@@ -97,6 +97,10 @@ pub(crate) struct LogRepair {
     /// The direct writes that this recovery or an earlier one has not found.
     pub missing_writes: Vec<MissingWrite>,
     has_direct_writes: bool,
+    /// The end offset of the log's last journal record.
+    journaled_end: Option<Offset>,
+    /// Where the batches begin that follow a lost journal record.
+    resumptions: Vec<LogPosition>,
     /// The base offset of the last segment whose file began with another batch than the journal's.
     other_file: Option<Offset>,
     pub switch: Switch,
@@ -157,6 +161,8 @@ impl LogRepair {
             salvages: false,
             missing_writes: Vec::new(),
             has_direct_writes: plan.ranges.iter().any(|range| matches!(range.source, RangeSource::Direct { .. })),
+            journaled_end: plan.ranges.last().map(|range| range.to),
+            resumptions: plan.resumptions(),
             other_file: None,
             switch: Switch::default(),
         }
