@@ -49,7 +49,7 @@ pub fn read_file(
     variables: &[(String, String)],
     warnings: &mut Vec<String>,
 ) -> Result<CommandConfig, Failure> {
-    let host = Host { disk: Some(&*env.disk), variables };
+    let host = Host::new(Some(&*env.disk), variables);
     let Some(file) = file else {
         let registry = RegistrySettings::read(b"", host).map_err(Failure::usage);
         let security = SecuritySettings::default();
@@ -279,8 +279,7 @@ mod tests {
 
     fn of(text: &str) -> Result<SecuritySettings, String> {
         let runtime = env::real::Runtime::new(1).unwrap();
-        read(&runtime.env(), Host { disk: None, variables: &[] }, text.as_bytes(), &mut Vec::new())
-            .map(|(login, _)| login)
+        read(&runtime.env(), Host::new(None, &[]), text.as_bytes(), &mut Vec::new()).map(|(login, _)| login)
     }
 
     #[test]
@@ -303,7 +302,7 @@ mod tests {
 
     #[test]
     fn the_bootstrap_servers_and_the_ca_file_are_found() {
-        let host = Host { disk: None, variables: &[] };
+        let host = Host::new(None, &[]);
         assert_eq!(bootstrap_servers(b"bootstrap.servers = a:1,b:2", host), Ok(Some("a:1,b:2".to_owned())));
         assert_eq!(bootstrap_servers(b"bootstrap.servers=", host), Ok(None));
         assert!(bootstrap_servers(b"bootstrap.servers=a", host).is_err_and(|why| why.starts_with(BOOTSTRAP_KEY)));

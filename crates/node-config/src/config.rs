@@ -187,6 +187,9 @@ pub(crate) fn config(sources: &Sources<'_>, settings: Settings) -> Result<Config
     let cluster = ClusterConfig::of(&settings, node_id(&settings), &listeners)?;
     let SecurityConfigs { security, to_brokers_security, to_controllers_security } =
         SecurityConfigs::of(&settings, &listeners, cluster.is_alone(node_id(&settings)))?;
+    // Strimzi's brokers accept a controller's certificate on their replication listener too.
+    let shares_certificate = sources.profile == Profile::Strimzi && !cluster.is_broker;
+    let to_brokers_security = if shares_certificate { to_controllers_security.clone() } else { to_brokers_security };
     let http_access = HttpAccess::of(&settings, &listeners).map_err(|problem| vec![problem])?;
     let console = ConsoleConfig::of(&settings, &http_access, &security).map_err(|problem| vec![problem])?;
     let registry = RegistryConfig::of(&settings, &http_access).map_err(|problem| vec![problem])?;

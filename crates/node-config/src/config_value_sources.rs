@@ -9,7 +9,7 @@ use crate::default_value_overrides::Profile;
 use crate::errors::Problem;
 use crate::older_kafka_values::{self, OLD_TOKEN_SECRET, ONLY_IN_TAKEOVER, TAKEOVER, TOKEN_SECRET};
 use crate::raw_config_values::{Settings, Source};
-use crate::{class_name_configs, env_vars};
+use crate::{class_name_configs, env_vars, strimzi};
 
 /// The sources of a configuration, in order of increasing precedence.
 #[derive(Clone, Copy, Debug)]
@@ -34,6 +34,7 @@ pub(crate) struct SourceFindings {
     pub notes: Vec<String>,
     without_effect: Vec<(&'static str, &'static str)>,
     is_takeover: bool,
+    is_strimzi: bool,
 }
 
 /// One key and value as written in a source, with placeholders not yet resolved.
@@ -46,14 +47,20 @@ struct Entry {
 impl SourceFindings {
     /// Applies all sources to `settings`, in order of increasing precedence.
     pub fn gather(sources: &Sources<'_>, host: Host<'_>, settings: &mut Settings) -> SourceFindings {
-        let mut given = SourceFindings::default();
+        let is_strimzi = sources.profile == Profile::Strimzi;
+        let mut given = SourceFindings { is_strimzi, ..SourceFindings::default() };
         if sources.profile == Profile::Dev {
             for (name, value) in sources.profile.values() {
                 settings.set(name, value.to_owned(), Source::Profile);
             }
         }
         let mut entries = given.file(sources, settings);
-        entries.extend(given.variables(sources));
+        if is_strimzi {
+            let written = |name: &str| entries.iter().rfind(|entry| entry.name == name).map(|entry| entry.text.trim());
+            strimzi::set_defaults(host, written(strimzi::REPORTER_LISTENS), settings);
+        } else {
+            entries.extend(given.variables(sources));
+        }
         entries.extend(sources.overrides.iter().filter_map(|written| {
             let (name, text) = written.split_once('=')?;
             Some(Entry { name: name.trim().to_owned(), text: text.to_owned(), source: Source::Override })
@@ -76,6 +83,10 @@ impl SourceFindings {
                 Some(_) if config_keys::providers::has_placeholder(&entry.text) && is_overridden() => {}
                 Some(key) => given.take(key, entry, &providers, settings),
                 None if providers.reads(&entry.name) => {}
+                None if is_strimzi && entry.name.starts_with(strimzi::REPORTER_LISTENER) => {}
+                None if is_strimzi && config_keys::split_listener_key(&entry.name).is_some() => {
+                    given.problems.push(strimzi::ignored_listener_key(&entry.name, &settings.place(&entry.source)));
+                }
                 None => {
                     let place = settings.place(&entry.source);
                     given.unknown(&entry.name, &place, sources.strict);
@@ -96,6 +107,9 @@ impl SourceFindings {
             given.notes.extend(older_kafka_values::raise_record_locks_max(settings));
         }
         given.note_keys_without_effect(settings);
+        if is_strimzi {
+            given.problems.extend(strimzi::unsupported(host, settings));
+        }
         given
     }
 
@@ -147,6 +161,9 @@ impl SourceFindings {
         if key.runtime_only {
             return self.notes.push(format!("{place}: {name} has no effect: Kafka, too, takes it only at runtime"));
         }
+        if self.is_strimzi {
+            self.problems.extend(strimzi::dynamic_placeholder(key, name, text, &place));
+        }
         let value = providers.resolve(text, key.is_sensitive()).and_then(|resolved| {
             self.notes.extend(resolved.warning.map(|warning| format!("{place}: {name} {warning}")));
             key.read(&resolved.text).or_else(|wrong| {
@@ -165,6 +182,9 @@ impl SourceFindings {
                 settings.store_options.insert(option.to_lowercase().replace(['.', '-'], "_"), Secret::new(value));
             }
             Ok(value) if name != key.name => settings.set_of_listener(name, value, source.clone()),
+            // Strimzi restarts a node for ever that describes another text than its file has, so there the class of an
+            // assignor stays, and is refused.
+            Ok(value) if self.is_strimzi => settings.set(name, value, source.clone()),
             Ok(value) => settings.set(name, class_name_configs::with_assignor_names(name, value), source.clone()),
             Err(InvalidValue { rule, remedy }) => {
                 let shown = if key.is_sensitive() { "***" } else { text.as_str() };

@@ -8,6 +8,8 @@ pub enum Profile {
     Dev,
     /// `ottla server`: Kafka's defaults.
     Server,
+    /// `ottla server` on the files that Strimzi has generated. No variable sets a key, as in Strimzi's own image.
+    Strimzi,
 }
 
 /// One key whose default differs from Kafka's.

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use config_keys::providers::Host;
 
+use crate::default_value_overrides::Profile;
 use crate::errors::Problem;
 use crate::raw_config_values::{Settings, Source};
 
@@ -22,9 +23,14 @@ pub(crate) fn reads(variable: &str) -> bool {
 }
 
 /// Returns the settings with the values of these variables added. A key that is already set keeps its value.
-pub(crate) fn add(host: Host<'_>, settings: &Settings, notes: &mut Vec<String>) -> Result<Settings, Vec<Problem>> {
+pub(crate) fn add(
+    profile: Profile,
+    host: Host<'_>,
+    settings: &Settings,
+    notes: &mut Vec<String>,
+) -> Result<Settings, Vec<Problem>> {
     let (mut completed, mut problems) = (settings.clone(), Vec::new());
-    for (variable, key) in VARIABLES {
+    for (variable, key) in VARIABLES.into_iter().filter(|_| profile != Profile::Strimzi) {
         let Some(name) = host.variable(variable).map(str::trim).filter(|name| !name.is_empty()) else { continue };
         let path = format!("{DIRECTORY}/{name}");
         let value = match key.ends_with(".location") {

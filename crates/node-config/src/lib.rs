@@ -27,6 +27,7 @@ mod raw_config_values;
 mod registry_and_proxy;
 mod review;
 mod roles_and_quorum;
+pub mod strimzi;
 mod tier;
 mod validation;
 mod voters;

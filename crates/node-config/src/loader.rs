@@ -7,7 +7,7 @@ use crate::config_value_sources::{SourceFindings, Sources};
 use crate::default_value_overrides::Profile;
 use crate::errors::ConfigErrors;
 use crate::raw_config_values::Settings;
-use crate::{class_name_configs, docker_secrets, jaas_file};
+use crate::{class_name_configs, docker_secrets, jaas_file, strimzi};
 
 impl Config {
     /// Like [`Config::load_from`], but without a disk, so that no file that the configuration refers to can be read.
@@ -17,7 +17,18 @@ impl Config {
 
     /// Loads the configuration, or returns all its errors. Files that it refers to are read from `disk`.
     pub fn load_from(sources: &Sources<'_>, disk: Option<&dyn Disk>) -> Result<Config, ConfigErrors> {
-        let host = Host { disk, variables: sources.variables };
+        Config::load_on(sources, Host::new(disk, sources.variables))
+    }
+
+    /// Like [`Config::load_from`], on a host whose config providers may also reach Kubernetes.
+    pub fn load_on(sources: &Sources<'_>, host: Host<'_>) -> Result<Config, ConfigErrors> {
+        Config::build(sources, host).map_err(|mut errors| {
+            errors.problems.iter_mut().for_each(strimzi::name_replacement);
+            errors
+        })
+    }
+
+    fn build(sources: &Sources<'_>, host: Host<'_>) -> Result<Config, ConfigErrors> {
         let mut settings = Settings::defaults(sources.file.map_or("", |(name, _)| name));
         let SourceFindings { mut problems, mut notes, .. } = SourceFindings::gather(sources, host, &mut settings);
         problems.extend(class_name_configs::refused(&settings));
@@ -26,7 +37,11 @@ impl Config {
         }
         settings.jaas_file = jaas_file::read(host, &mut notes);
         let unsupported_classes = class_name_configs::unsupported(&settings);
-        let completed = docker_secrets::add(host, &settings, &mut notes);
+        // No earlier release has run under Strimzi, so none has ignored the classes there.
+        if sources.profile == Profile::Strimzi && !unsupported_classes.is_empty() {
+            return Err(ConfigErrors { problems: unsupported_classes });
+        }
+        let completed = docker_secrets::add(sources.profile, host, &settings, &mut notes);
         let loaded = completed.and_then(|completed| config::config(sources, completed)).or_else(|problems| {
             // Earlier releases ignored the Docker secret variables, so a configuration that works without them must
             // load.

@@ -11,7 +11,7 @@ use security::jaas::JaasFile;
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum Source {
     Default,
-    /// A default of `ottla dev` that differs from that of `ottla server`.
+    /// A default of `ottla dev`, or under Strimzi, that differs from that of `ottla server`.
     Profile,
     File {
         line: usize,

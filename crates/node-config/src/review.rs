@@ -1,7 +1,6 @@
 //! Lists all that is wrong with a configuration. Loading one stops at the first group of rules that fails, but who
 //! plans to replace a Kafka node needs every obstacle at once.
 use config_keys::providers::Host;
-use env::Disk;
 
 use crate::authorizer::AuthorizerConfig;
 use crate::config::SecurityConfigs;
@@ -12,7 +11,7 @@ use crate::raw_config_values::{Settings, node_id};
 use crate::roles_and_quorum::ClusterConfig;
 use crate::validation::{contradictions, warnings};
 use crate::voters::{Voter, voter};
-use crate::{class_name_configs, docker_secrets, jaas_file};
+use crate::{class_name_configs, docker_secrets, jaas_file, strimzi};
 
 pub struct Review {
     pub node_id: i32,
@@ -41,13 +40,12 @@ pub enum ProblemKind {
 
 impl Review {
     /// Applies the rules of [`crate::Config::load_from`] for Kafka's keys, and goes on after each failure.
-    pub fn of(sources: &Sources<'_>, disk: Option<&dyn Disk>) -> Review {
-        let host = Host { disk, variables: sources.variables };
+    pub fn of(sources: &Sources<'_>, host: Host<'_>) -> Review {
         let mut settings = Settings::defaults(sources.file.map_or("", |(name, _)| name));
         let SourceFindings { problems: mut values, mut notes, .. } =
             SourceFindings::gather(sources, host, &mut settings);
         settings.jaas_file = jaas_file::read(host, &mut notes);
-        let settings = docker_secrets::add(host, &settings, &mut notes).unwrap_or(settings);
+        let settings = docker_secrets::add(sources.profile, host, &settings, &mut notes).unwrap_or(settings);
         values.extend(contradictions(&settings));
         notes.extend(warnings(&settings, false, sources.ephemeral));
 
@@ -66,10 +64,12 @@ impl Review {
             .chain(classes.map(|it| (ProblemKind::AuthenticationClass, it)))
             .chain(security.into_iter().map(|it| (ProblemKind::Security, it)))
             .chain(values.into_iter().map(|it| (ProblemKind::Value, it)));
+        let mut problems: Vec<(ProblemKind, Problem)> = problems.collect();
+        problems.iter_mut().for_each(|(_, problem)| strimzi::name_replacement(problem));
         let inter_broker = |all: &Listeners| all.advertised.iter().find(|it| it.name == all.inter_broker).cloned();
         Review {
             node_id: node_id(&settings),
-            problems: problems.collect(),
+            problems,
             notes,
             voters: settings.list("controller.quorum.voters").into_iter().filter_map(voter).collect(),
             inter_broker: listeners.as_ref().and_then(inter_broker),

@@ -1,6 +1,7 @@
 //! Checks the rules between keys (`KafkaConfig.validateValues`, and Ottla's own), and warns about risky valid settings.
 use std::path::Path;
 
+use metadata::MetadataVersion;
 use metadata::configs::{TIER_URL, TIERING_ENABLE};
 
 use crate::errors::Problem;
@@ -46,6 +47,12 @@ pub(crate) fn contradictions(settings: &Settings) -> Vec<Problem> {
         "broker.id",
         "must be as node.id where both are set",
         "take broker.id out",
+    );
+    check(
+        settings.some_text(MetadataVersion::CONFIG).is_none_or(|name| MetadataVersion::of_name(name).is_some()),
+        MetadataVersion::CONFIG,
+        "must be a metadata.version from 3.9-IV0 to 4.4-IV2",
+        "write one such as 4.3-IV0, or use a release of Ottla that knows this one",
     );
     check(!log_dirs(settings).is_empty(), "log.dirs", "must name a directory", "write log.dirs=/var/lib/ottla");
     if let Some((outer, inner)) = nested(&log_dirs(settings)) {
@@ -154,7 +161,7 @@ pub(crate) fn warnings(settings: &Settings, stays_alone: bool, is_ephemeral: boo
              is 1"
         ));
     }
-    if let Ok(Some(HttpListener { host, port, login: None, .. })) = http(settings)
+    if let Ok(Some(HttpListener { host, port, login: None, is_default: false })) = http(settings)
         && !["localhost", "127.0.0.1", "::1"].contains(&host.as_str())
     {
         notes.push(format!(

@@ -21,7 +21,13 @@ fn every_key_of_kafka_is_as_kafka_has_it() {
         ours.keys().copied().filter(|name| !facts.contains_key(name) && !ours[name].runtime_only).collect();
     let without_prefix: Vec<&str> = own.into_iter().filter(|name| !name.starts_with("ottla.")).collect();
     // The two authorizer keys here are read by Kafka too, but are in none of its `ConfigDef` tables.
-    let wanted = ["allow.everyone.if.no.acl.found", "log.durability", "replica.lag.max.messages", "super.users"];
+    let wanted = [
+        "allow.everyone.if.no.acl.found",
+        "log.durability",
+        "prometheus.metrics.reporter.allowlist",
+        "replica.lag.max.messages",
+        "super.users",
+    ];
     assert_eq!(without_prefix, wanted, "a key of ours has our prefix");
 
     let mut differences = Vec::new();

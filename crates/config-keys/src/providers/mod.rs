@@ -1,7 +1,8 @@
 //! Resolves placeholders of the form `${provider:path:key}`, like Kafka's file, directory and environment variable
-//! config providers (KIP-421, KIP-993). Use it only for configuration written by the owner of the process, never for
-//! values from clients.
+//! config providers (KIP-421, KIP-993), and like Strimzi's for Kubernetes. Use it only for configuration written by the
+//! owner of the process, never for values from clients.
 mod file_and_env_access;
+mod kubernetes;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -11,15 +12,19 @@ use regex_automata::nfa::thompson::pikevm::PikeVM;
 use regex_automata::nfa::thompson::{Compiler, Config};
 
 pub use file_and_env_access::Host;
+pub use kubernetes::{KubernetesApi, ObjectData, ObjectKind, ObjectName};
 
 const LIST: &str = "config.providers";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
-const CLASSES: [(&str, ProviderKind); 3] = [
-    ("DirectoryConfigProvider", ProviderKind::Directory),
-    ("EnvVarConfigProvider", ProviderKind::Variable),
-    ("FileConfigProvider", ProviderKind::File),
+const STRIMZI_PACKAGE: &str = "io.strimzi.kafka.";
+const CLASSES: [(&str, &str, ProviderKind); 5] = [
+    (PACKAGE, "DirectoryConfigProvider", ProviderKind::Directory),
+    (PACKAGE, "EnvVarConfigProvider", ProviderKind::Variable),
+    (PACKAGE, "FileConfigProvider", ProviderKind::File),
+    (STRIMZI_PACKAGE, "KubernetesConfigMapConfigProvider", ProviderKind::Kubernetes(ObjectKind::ConfigMap)),
+    (STRIMZI_PACKAGE, "KubernetesSecretConfigProvider", ProviderKind::Kubernetes(ObjectKind::Secret)),
 ];
-/// The maximum size of a compiled `allowlist.pattern`.
+/// The maximum size of a compiled pattern.
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 
 /// The config providers that a configuration declares. A provider is validated only when a placeholder uses it.
@@ -41,6 +46,7 @@ pub struct Resolved {
 enum ProviderKind {
     Directory,
     File,
+    Kubernetes(ObjectKind),
     Variable,
 }
 
@@ -55,7 +61,11 @@ impl<'a> Providers<'a> {
     /// Collects the provider declarations from a configuration. If a key occurs twice, the later entry wins.
     pub fn new<'e>(host: Host<'a>, entries: impl IntoIterator<Item = (&'e str, &'e str)>) -> Self {
         let own = entries.into_iter().filter(|(name, _)| *name == LIST || is_provider_key(name));
-        Self { host, values: own.map(|(name, value)| (name.to_owned(), value.trim().to_owned())).collect() }
+        let entry = |(name, value): (&str, &str)| {
+            let is_verbatim = name.ends_with(".param.separator");
+            (name.to_owned(), if is_verbatim { value } else { value.trim() }.to_owned())
+        };
+        Self { host, values: own.map(entry).collect() }
     }
 
     /// Whether this key is `config.providers`, or the class or parameter of a declared provider.
@@ -112,8 +122,10 @@ impl<'a> Providers<'a> {
         let remedy =
             || format!("write {key}={PACKAGE}FileConfigProvider, DirectoryConfigProvider or EnvVarConfigProvider");
         let class = self.values.get(&key).ok_or_else(|| wrong(format!("{key} is not set"), remedy()))?;
-        let known = CLASSES.iter().find(|(name, _)| class.strip_prefix(PACKAGE) == Some(name));
-        known.map(|(_, kind)| *kind).ok_or_else(|| wrong(format!("Ottla cannot load the Java class {class}"), remedy()))
+        let known = CLASSES.iter().find(|(package, name, _)| class.strip_prefix(package) == Some(name));
+        known
+            .map(|(.., kind)| *kind)
+            .ok_or_else(|| wrong(format!("Ottla cannot load the Java class {class}"), remedy()))
     }
 
     fn look_up(&self, placeholder: &Placeholder<'_>) -> Result<String, InvalidValue> {
@@ -124,6 +136,10 @@ impl<'a> Providers<'a> {
             (ProviderKind::Variable, "") => self.variable(key, &parameter),
             (ProviderKind::Variable, _) => Err(wrong("a variable has no path", format!("write ${{{provider}:NAME}}"))),
             (_, "") => Err(wrong("it has no path", format!("write ${{{provider}:PATH:KEY}}"))),
+            (ProviderKind::Kubernetes(kind), _) => {
+                let separator = self.values.get(&parameter).map_or("\n", String::as_str);
+                kubernetes::look_up(self.host.kubernetes, kind, path, key, separator)
+            }
             (ProviderKind::Directory, _) if key.contains('/') => {
                 Err(wrong("its key is not the name of a file", "move the directories from the key into the path"))
             }
@@ -146,9 +162,7 @@ impl<'a> Providers<'a> {
 
     fn variable(&self, name: &str, parameter: &str) -> Result<String, InvalidValue> {
         if let Some(pattern) = self.values.get(parameter) {
-            let config = Config::new().nfa_size_limit(Some(COMPILED_BYTES_MAX));
-            let compiled = Compiler::new().configure(config).build(&format!("\\A(?:{pattern})\\z"));
-            let compiled = compiled.and_then(PikeVM::new_from_nfa).map_err(|_| {
+            let compiled = compile_anchored(pattern).ok_or_else(|| {
                 let rule = format!("{parameter} is not a regular expression that Ottla can use");
                 wrong(rule, "write one without lookaround and backreferences")
             })?;
@@ -198,13 +212,24 @@ fn next_placeholder(text: &str) -> Option<(&str, Placeholder<'_>, &str)> {
     }
 }
 
+/// Compiles a regular expression that must match a whole text.
+fn compile_anchored(pattern: &str) -> Option<PikeVM> {
+    let config = Config::new().nfa_size_limit(Some(COMPILED_BYTES_MAX));
+    let compiled = Compiler::new().configure(config).build(&format!("\\A(?:{pattern})\\z"));
+    compiled.and_then(PikeVM::new_from_nfa).ok()
+}
+
 fn class_key(provider: &str) -> String {
     format!("{LIST}.{provider}.class")
 }
 
-/// Returns the key of a config provider's only parameter, which restricts the paths or variables that it may read.
+/// Returns the key of a config provider's only parameter.
 fn parameter_key(provider: &str, kind: ProviderKind) -> String {
-    let parameter = if kind == ProviderKind::Variable { "allowlist.pattern" } else { "allowed.paths" };
+    let parameter = match kind {
+        ProviderKind::Directory | ProviderKind::File => "allowed.paths",
+        ProviderKind::Kubernetes(_) => "separator",
+        ProviderKind::Variable => "allowlist.pattern",
+    };
     format!("{LIST}.{provider}.param.{parameter}")
 }
 

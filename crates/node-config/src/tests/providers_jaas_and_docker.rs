@@ -18,7 +18,7 @@ config.providers.env.param.allowlist.pattern=MY_.*
 config.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider
 config.providers.dir.param.allowed.paths=/opt/kafka
 config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider
-config.providers.other.class=io.strimzi.kafka.KubernetesSecretConfigProvider
+config.providers.other.class=com.example.VaultConfigProvider
 ";
 
 /// Loads strictly, so that a key or variable that is not known is an error.
@@ -74,7 +74,7 @@ fn a_placeholder_that_does_not_resolve_is_never_a_password_silently() {
         ("${dir:/opt/kafka-other:a}", "is outside config.providers.dir.param.allowed.paths"),
         ("${file:/p:b}", "that file has no key b"),
         ("${file:a}", "it has no path"),
-        ("${other:a:b}", "cannot load the Java class io.strimzi"),
+        ("${other:a:b}", "cannot load the Java class com.example"),
         ("${s3cret:a}", "provider is not in config.providers"),
     ] {
         let file = format!("{PROVIDERS}ssl.key.password=s3cret{placeholder}");
