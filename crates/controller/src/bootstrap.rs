@@ -37,7 +37,8 @@ pub fn activation_records(state: &ControllerState, has_open_transaction: bool) -
             feature_level,
             ..Default::default()
         };
-        first = Features::OF_NEW_CLUSTER.into_iter().map(|feature| level(feature).into()).collect();
+        let version = MetadataVersion::of_new_cluster(&state.options.broker_configs);
+        first = Features::of_new_cluster(version).into_iter().map(|feature| level(feature).into()).collect();
     }
     let is_whole = has_transactions(&first);
     if is_whole {

@@ -38,6 +38,20 @@ pub struct InheritedConfig {
     pub value: String,
 }
 
+/// Strimzi removes or replaces each dynamic default of Kafka's keys that its resource lacks, so under it no inherited one
+/// would last. Returns the reason if there is one among `configs`.
+pub fn refusal_under_strimzi(configs: &[InheritedConfig]) -> Option<String> {
+    let is_removed = |it: &&InheritedConfig| it.resource == Resource::BrokerDefault && !it.key.starts_with("ottla.");
+    let lines: Vec<String> = configs.iter().filter(is_removed).map(|it| format!("{}: {}", it.key, it.value)).collect();
+    (!lines.is_empty()).then(|| {
+        format!(
+            "The bucket's last owner has kept more records than this cluster would, and Strimzi would remove the defaults \
+             that protect them. First put these into spec.kafka.config: {}.",
+            lines.join(", ")
+        )
+    })
+}
+
 impl Inheritance {
     pub fn new(image: Image) -> Self {
         Self { image, records: Vec::new(), configs: Vec::new(), uncompacted: Vec::new() }
@@ -218,6 +232,16 @@ impl Image {
             }
         }
         records
+    }
+
+    /// The dynamic defaults that keep records which the file `fixed` would delete.
+    pub fn defaults_beyond(&self, fixed: &BrokerConfigs) -> Vec<InheritedConfig> {
+        let beyond = |key: &'static str| {
+            let value = self.configs.value(&Resource::BrokerDefault, key)?.to_owned();
+            let is_beyond = !keeps_all(key, &default_in(fixed, key), &value);
+            is_beyond.then_some(InheritedConfig { resource: Resource::BrokerDefault, key, value })
+        };
+        default_names().filter_map(beyond).collect()
     }
 
     /// A sentence for each inherited default that overrides the file of a broker.

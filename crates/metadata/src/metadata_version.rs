@@ -3,12 +3,33 @@
 
 use protocol::MetadataRecord;
 
+use crate::configs::BrokerConfigs;
+
+/// The versions that a new cluster may have, which are those with dynamic quorums, by their names in Kafka.
+const NAMES: [(&str, i16); 13] = [
+    ("3.9-IV0", 21),
+    ("4.0-IV0", 22),
+    ("4.0-IV1", 23),
+    ("4.0-IV2", 24),
+    ("4.0-IV3", 25),
+    ("4.1-IV0", 26),
+    ("4.1-IV1", 27),
+    ("4.2-IV0", 28),
+    ("4.2-IV1", 29),
+    ("4.3-IV0", 30),
+    ("4.4-IV0", 31),
+    ("4.4-IV1", 32),
+    ("4.4-IV2", 33),
+];
+
 /// A feature level of `metadata.version`, from [`MetadataVersion::OLDEST`] to [`MetadataVersion::NEWEST`].
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub struct MetadataVersion(i16);
 
 impl MetadataVersion {
     pub const FEATURE: &str = "metadata.version";
+    /// The key that chooses the version of a new cluster.
+    pub const CONFIG: &str = "ottla.metadata.version";
     /// The oldest supported metadata version, 3.3-IV3.
     pub const OLDEST: MetadataVersion = MetadataVersion(7);
     /// The newest supported metadata version, 4.4-IV2.
@@ -17,6 +38,18 @@ impl MetadataVersion {
     /// `None` for a level that Kafka 4.4 does not have.
     pub fn of_level(level: i16) -> Option<Self> {
         (Self::OLDEST.0..=Self::NEWEST.0).contains(&level).then_some(Self(level))
+    }
+
+    /// Parses the name of a version from 3.9 on. A release, such as 4.2 or 4.2.1, means its last version.
+    pub fn of_name(name: &str) -> Option<Self> {
+        let release = name.match_indices('.').nth(1).map_or(name, |(patch, _)| &name[..patch]);
+        let is_meant = |known: &str| known == name || known.split_once('-').is_some_and(|(own, _)| own == release);
+        NAMES.iter().rfind(|(known, _)| is_meant(known)).map(|(_, level)| Self(*level))
+    }
+
+    /// The version of a new cluster, and of one whose takeover is finished, by a node's static configs.
+    pub fn of_new_cluster(configs: &BrokerConfigs) -> Self {
+        configs.value(Self::CONFIG).and_then(Self::of_name).unwrap_or(Self::NEWEST)
     }
 
     pub const fn level(self) -> i16 {

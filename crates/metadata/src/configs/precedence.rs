@@ -4,6 +4,7 @@
 use config_keys::{ConfigKey, Unit, Value, broker_key, topic_key};
 use record::BrokerId;
 
+use super::tiering::{TIERING_ENABLE, has_store};
 use crate::{Configs, Overrides, Resource};
 
 /// The static configs that this broker was started with, excluding defaults.
@@ -60,6 +61,8 @@ impl<'a> Layers<'a> {
             Source::DynamicBroker => self.dynamic?.value(name),
             Source::DynamicDefault => self.dynamic_default?.value(name),
             Source::Static => self.fixed?.value(name),
+            // Tools that reconcile a node's configs, such as Strimzi, would try to remove a static value that nobody set.
+            Source::Default if name == TIERING_ENABLE && self.fixed.is_some_and(has_store) => Some("true"),
             Source::Default => broker_key(name)?.default,
             Source::ClientMetrics | Source::Group | Source::Topic => None,
         }

@@ -27,11 +27,12 @@ pub(super) async fn describe(call: &Call, _: DescribeTakeover) -> Result<Takeove
             metadata_version_max: feature(MetadataVersion::FEATURE).map(|feature| feature.max_supported_version),
         }
     });
-    let target_levels = [KRAFT_VERSION].into_iter().chain(Features::OF_NEW_CLUSTER);
+    let target = MetadataVersion::of_new_cluster(broker.controller.broker_configs());
+    let target_levels = [KRAFT_VERSION].into_iter().chain(Features::of_new_cluster(target));
     let layers = Layers::of_broker(&image.configs, broker.node_id, broker.controller.broker_configs());
     let cluster_min_isr = image.configs.value(&Resource::BrokerDefault, MIN_ISR);
     Ok(TakeoverMetadata {
-        state: state(&image, broker.quorum.kraft_version()),
+        state: state(&image, broker.quorum.kraft_version(), target),
         brokers: brokers.collect(),
         controllers: controllers.collect(),
         voters: broker.quorum.voters().iter().map(|voter| voter.key.id.0).collect(),
@@ -45,8 +46,9 @@ pub(super) async fn describe(call: &Call, _: DescribeTakeover) -> Result<Takeove
 
 /// The other features rise together with `metadata.version`. They do not count here, since an operator may lower them
 /// again. Neither does a level that a later release adds.
-fn state(image: &Image, kraft_version: i16) -> TakeoverState {
-    let has_risen = kraft_version >= KRAFT_VERSION.1 && image.metadata_version().has_controller_unregistration();
+fn state(image: &Image, kraft_version: i16, target: MetadataVersion) -> TakeoverState {
+    let version = image.metadata_version();
+    let has_risen = kraft_version >= KRAFT_VERSION.1 && (version >= target || version.has_controller_unregistration());
     match image.operations.is_takeover_finished() {
         true if has_risen => TakeoverState::Finished,
         true => TakeoverState::Finishing,
