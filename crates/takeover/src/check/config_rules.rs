@@ -6,7 +6,7 @@ use config_keys::{
 };
 use env::collections::Collect;
 use metadata::supported_features::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
-use node_config::{Problem, ProblemKind, Review};
+use node_config::{Problem, ProblemKind, Profile, Review, strimzi};
 
 use super::description::{Description, JAAS_CONFIG, NodeConfigs};
 use super::findings::Grade::{Blocks, Differs, Unchecked};
@@ -30,6 +30,7 @@ const MOVE_TO_FILE: &str =
 pub(super) struct NodeFile<'a> {
     pub id: i32,
     pub review: &'a Review,
+    pub profile: Profile,
 }
 
 impl NodeFile<'_> {
@@ -40,6 +41,7 @@ impl NodeFile<'_> {
 
 pub(super) fn report_problem(findings: &mut Findings, node: i32, kind: ProblemKind, problem: &Problem) {
     let (code, message, remedy) = classify(kind, problem);
+    let remedy = strimzi::replacement(&problem.subject).map_or(remedy, |instead| format!("Under Strimzi, {instead}."));
     // The configs that a running node has described were validated as overrides.
     let subject = problem.subject.replace(" (--override)", "");
     findings.add(Blocks, code, &message, &remedy).on([node]).detail(subject);

@@ -3,6 +3,7 @@ use std::collections::BTreeMap;
 
 use client::Topic;
 use client::admin::quorum::Quorum;
+use config_keys::providers::Host;
 use metadata::MetadataVersion;
 use metadata::configs::Source;
 use node_config::{Profile, Review, Sources};
@@ -179,7 +180,7 @@ impl NodeConfigs {
             strict: false,
             ephemeral: false,
         };
-        Review::of(&sources, None)
+        Review::of(&sources, Host::new(None, &[]))
     }
 
     pub fn value(&self, name: &str) -> Option<&str> {

@@ -1,7 +1,7 @@
 //! Keeps a node from beginning with empty directories by mistake, as it would if a volume is not mounted. The operator's
 //! consent is a file in each directory: unlike a key, it does not also cover the next volume that is missing.
 use env::Env;
-use node_config::Config;
+use node_config::{Config, Profile};
 use storage::directory_state::DirectoryState;
 
 use super::findings::{Findings, Grade};
@@ -10,7 +10,8 @@ use crate::conversion::{self, Owner};
 const CONSENT: &str = "ottla-begin-empty";
 
 pub(super) fn judge(env: &Env, config: &Config, findings: &mut Findings) {
-    if conversion::owner(env, config) != Owner::Nobody {
+    // Under Strimzi the start has seen that each volume is mounted, and an empty one is that of a new or replaced node.
+    if config.profile == Profile::Strimzi || conversion::owner(env, config) != Owner::Nobody {
         return;
     }
     let metadata = config.metadata_log_dir.as_ref().unwrap_or(&config.log_dirs[0]);

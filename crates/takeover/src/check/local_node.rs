@@ -1,6 +1,7 @@
 //! Judges the node on this host: its configuration file, its memory and its directories.
-use env::{Disk, Env};
-use node_config::{Config, ProblemKind, Review, Sources};
+use config_keys::providers::Host;
+use env::Env;
+use node_config::{Config, ProblemKind, Profile, Review, Sources};
 
 use super::config_rules::{self, NodeFile};
 use super::description::{Description, TAKEOVER};
@@ -12,6 +13,7 @@ use crate::conversion::{self, Owner};
 /// A node's configuration, as far as Ottla can load it.
 pub struct LocalNode {
     review: Review,
+    profile: Profile,
     /// `None` if Ottla would refuse the file.
     pub config: Option<Config>,
     pub host: Option<HostFacts>,
@@ -33,11 +35,11 @@ pub struct HostFacts {
 }
 
 impl LocalNode {
-    pub fn load(sources: &Sources<'_>, disk: &dyn Disk, is_deep: bool) -> LocalNode {
+    pub fn load(sources: &Sources<'_>, host: Host<'_>, is_deep: bool) -> LocalNode {
         let overrides: Vec<String> = sources.overrides.iter().cloned().chain([TAKEOVER.to_owned()]).collect();
         let sources = &Sources { overrides: &overrides, ..*sources };
-        let mut review = Review::of(sources, Some(disk));
-        let config = match Config::load_from(sources, Some(disk)) {
+        let mut review = Review::of(sources, host);
+        let config = match Config::load_on(sources, host) {
             Ok(config) => {
                 // Only these leave a configuration that loads. They stop a node that has never run Ottla.
                 review.problems.retain(|(kind, _)| *kind == ProblemKind::AuthenticationClass);
@@ -50,11 +52,11 @@ impl LocalNode {
                 None
             }
         };
-        LocalNode { review, config, host: None, is_deep }
+        LocalNode { review, profile: sources.profile, config, host: None, is_deep }
     }
 
     pub(super) fn file(&self) -> NodeFile<'_> {
-        NodeFile { id: self.review.node_id, review: &self.review }
+        NodeFile { id: self.review.node_id, review: &self.review, profile: self.profile }
     }
 
     pub(super) fn judge_config(&self, cluster: &Description, findings: &mut Findings) {
@@ -103,6 +105,7 @@ impl LocalNode {
             findings.add(Blocks, "other-cluster", &message, "Name brokers of the node's own cluster.").on([id]);
         }
         empty_directories::judge(env, config, findings);
+        judge_file_owner(env, config, findings);
         let voters = cluster.quorum.as_ref().map(|quorum| quorum.voters.clone());
         let voters = voters.unwrap_or_else(|| config.cluster.voters.iter().map(|voter| voter.id).collect());
         if survey.owner == Owner::Nobody && voters.contains(&id) && voters.len() < 3 {
@@ -151,6 +154,19 @@ pub(super) fn judge_mode(config: &Config, findings: &mut Findings) {
     let has_roles = config.settings.find("process.roles").is_some_and(|setting| setting.source.is_written());
     if !has_roles && config.notes.iter().any(|note| note.contains(": zookeeper.connect is ")) {
         release_rules::zookeeper_mode(findings, Some(config.node_id));
+    }
+}
+
+/// Kubernetes gives the files to the pod's group when it mounts a volume, so a running Kafka's newest ones lack that.
+fn judge_file_owner(env: &Env, config: &Config, findings: &mut Findings) {
+    if config.profile == Profile::Strimzi
+        && let Some(refusal) = conversion::unwritable_file(env, config)
+    {
+        let message = "Kafka runs as another user than Ottla. Ottla can adopt the files only if Kubernetes applies the \
+                       pod's fsGroup when the next pod starts. It does not on hostPath and NFS volumes, or with \
+                       fsGroupChangePolicy: OnRootMismatch.";
+        let finding = findings.add(Unchecked, "file-owner", message, &sentence(&refusal.remedy));
+        finding.on([config.node_id]).detail(refusal.path.display().to_string());
     }
 }
 

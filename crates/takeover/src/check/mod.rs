@@ -13,6 +13,7 @@ mod replica_rules;
 mod requests;
 mod running_config;
 mod stale_directories;
+mod strimzi_wording;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -22,7 +23,8 @@ use std::time::Duration;
 
 use client::{CallError, ConnectionOptions};
 use env::Env;
-use node_config::{Config, ProblemKind};
+use metadata::supported_features::KRAFT_VERSION;
+use node_config::{Config, ProblemKind, Profile};
 use serde::Serialize;
 
 use description::{Description, NodeConfigs, Subject};
@@ -126,7 +128,10 @@ fn judge(cluster: &Description, local: Option<&LocalNode>, mut findings: Finding
             software,
         }
     });
-    let findings = findings.into_sorted();
+    let mut findings = findings.into_sorted();
+    if let Some(file) = file.filter(|file| file.profile == Profile::Strimzi) {
+        strimzi_wording::apply(&mut findings, file.review.inter_broker.is_some());
+    }
     Report {
         ok: findings.iter().all(|finding| finding.grade != Grade::Blocks),
         cluster_id: cluster.cluster_id.clone(),
@@ -143,13 +148,7 @@ fn judge(cluster: &Description, local: Option<&LocalNode>, mut findings: Finding
 /// which vouch for every broker's release. A cluster that is down or degraded is no reason, since it may be waiting for
 /// this very node.
 pub async fn obstacles_at_start(env: &Env, to_controllers: Env, config: &Config) -> Vec<Finding> {
-    let options = ConnectionOptions {
-        connect_timeout: START_REQUEST_TIMEOUT,
-        request_timeout: START_REQUEST_TIMEOUT,
-        ..ConnectionOptions::default()
-    };
-    let (plaintext, to_brokers, to_controllers) = (env.clone(), env.clone(), Some(to_controllers));
-    let mut survey = Survey::new(Access { plaintext, to_brokers, to_controllers, brokers: Vec::new(), options });
+    let mut survey = survey_at_start(env, to_controllers);
     let mut of_directories = Findings::default();
     empty_directories::judge(env, config, &mut of_directories);
     if !config.cluster.is_alone(config.node_id) {
@@ -166,6 +165,31 @@ pub async fn obstacles_at_start(env: &Env, to_controllers: Env, config: &Config)
         }
     }
     judge_start(&survey.description, config).into_iter().chain(of_directories.into_sorted()).collect()
+}
+
+/// Whether the cluster that an empty node joins under Strimzi is Kafka's, or has an open takeover. Only those have a
+/// static quorum. The result is `None` if no controller says so, as in a new cluster.
+pub async fn has_static_quorum(env: &Env, to_controllers: Env, config: &Config) -> Option<bool> {
+    let mut survey = survey_at_start(env, to_controllers);
+    tokio::select! { biased;
+        () = Box::pin(survey.ask_configured_controllers(config)) => {}
+        () = env.clock.sleep_until(env.clock.now() + START_TIMEOUT) => {}
+    }
+
+    let cluster = &survey.description;
+    let has_kafka = cluster.versions().any(|(_, versions)| !versions.is_ottla);
+    let is_static = cluster.level(KRAFT_VERSION).unwrap_or(0) == 0;
+    (has_kafka || cluster.metadata_version().is_some()).then_some(has_kafka || is_static)
+}
+
+fn survey_at_start(env: &Env, to_controllers: Env) -> Survey {
+    let options = ConnectionOptions {
+        connect_timeout: START_REQUEST_TIMEOUT,
+        request_timeout: START_REQUEST_TIMEOUT,
+        ..ConnectionOptions::default()
+    };
+    let (plaintext, to_brokers, to_controllers) = (env.clone(), env.clone(), Some(to_controllers));
+    Survey::new(Access { plaintext, to_brokers, to_controllers, brokers: Vec::new(), options })
 }
 
 fn judge_start(cluster: &Description, config: &Config) -> Vec<Finding> {

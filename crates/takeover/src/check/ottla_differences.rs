@@ -1,5 +1,6 @@
 //! What Ottla does by default and Kafka does not, each with the lines that switch it off.
 use config_keys::broker_key;
+use node_config::strimzi;
 
 use super::config_rules::NodeFile;
 use super::description::Description;
@@ -69,11 +70,18 @@ pub(super) fn report(cluster: &Description, file: Option<NodeFile<'_>>, findings
                    an Ottla node.";
     let remedy =
         "Scrape /metrics (docs/monitoring.md). Pause Cruise Control's self-healing, or give it a Prometheus sampler.";
-    let finding = findings.add(Differs, "metrics", message, remedy);
+    let (finding, mut replacement) = (findings.add(Differs, "metrics", message, remedy), None);
     for (_, configs) in cluster.kafka_configs() {
         let lists = ["metric.reporters", "kafka.metrics.reporters"].map(|name| configs.value(name).unwrap_or_default());
         for class in lists.iter().flat_map(|list| list.split(',')).map(str::trim).filter(|class| !class.is_empty()) {
             finding.detail(class);
+            replacement = replacement.or(strimzi::replacement(class));
         }
+    }
+
+    if let Some(instead) = replacement {
+        let message =
+            "Cruise Control needs its Java reporter in each broker. Under Strimzi, Ottla does not start with it.";
+        findings.add(Differs, "cruise-control", message, &format!("Under Strimzi, {instead}."));
     }
 }

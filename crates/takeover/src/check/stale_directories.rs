@@ -2,7 +2,7 @@
 use std::collections::BTreeMap;
 
 use env::Env;
-use node_config::Config;
+use node_config::{Config, Profile};
 use storage::kafka_logs::clean_shutdown_epoch;
 
 use super::findings::{Findings, Grade};
@@ -10,6 +10,12 @@ use super::survey::Survey;
 
 /// A directory without an epoch is not reported, nor is any while no active controller responds.
 pub(super) async fn judge(env: &Env, survey: &Survey, config: &Config, findings: &mut Findings) {
+    // Under Strimzi, log.dirs cannot name a forgotten copy. An old epoch is that of an interrupted start or of a
+    // returning broker, and the controller takes it for an unclean shutdown.
+    if config.profile == Profile::Strimzi {
+        return;
+    }
+
     let mut by_epoch: BTreeMap<i64, Vec<_>> = BTreeMap::new();
     for path in config.log_dirs.iter().filter(|_| config.cluster.is_broker) {
         if let Some(epoch) = clean_shutdown_epoch(&*env.disk, path) {

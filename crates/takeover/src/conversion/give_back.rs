@@ -143,6 +143,24 @@ pub fn give_back(env: &Env, config: &Config, options: &GiveBackOptions) -> Resul
     Ok(report)
 }
 
+/// Whether the directories of this stopped node are due to Kafka: they are half converted, or they were adopted and the
+/// takeover is not finished. If the metadata log cannot tell, they are, and [`give_back`] says what is wrong with it.
+pub fn is_way_back_open(env: &Env, config: &Config) -> bool {
+    let directories = NodeDirectories::read(env, config);
+    let is_adopted = directories.all.iter().any(|it| it.properties().is_ok_and(|it| it.is_takeover));
+    let has_ended = || {
+        let path = directories.metadata().path.join(quorum::DIRECTORY);
+        let log = lock_metadata_log(env, &path).ok().and_then(|lock| LogCopy::read_ottla(&env.disk, &path, &lock).ok());
+        log.map(|log| MetadataSummary::of(&log)).is_some_and(|it| it.is_finished || it.is_created_by_ottla)
+    };
+
+    match directories.owner() {
+        Owner::Converting => true,
+        Owner::Ottla => is_adopted && !has_ended(),
+        Owner::Kafka | Owner::Nobody => false,
+    }
+}
+
 impl GiveBackReport {
     fn note_levels(&mut self, summary: &MetadataSummary) {
         self.levels = summary.features.iter().map(|(name, level)| (name.to_owned(), level)).collect_map();

@@ -57,3 +57,15 @@ fn files_of_another_user_fail_the_dry_run_like_the_give_back() {
         }
     });
 }
+
+#[test]
+fn a_segment_of_kafka_that_can_only_be_read_is_found_before_an_adoption() {
+    with_world(|world| {
+        let node = TestNode::of_kafka(world, COMBINED);
+        assert_eq!(conversion::unwritable_file(&node.env(), &node.config), None);
+
+        let env = Env { disk: Arc::new(ReadOnlyBelow(node.disk.clone(), "/b/metadata.old-0")), ..node.env() };
+        let refusal = conversion::unwritable_file(&env, &node.config).unwrap();
+        assert!(refusal.path.starts_with("/b/metadata.old-0") && refusal.remedy.contains("runAsUser"), "{refusal}");
+    });
+}

@@ -241,13 +241,17 @@ fn a_full_disk_is_refused_in_both_directions() {
 fn there_is_no_way_back_after_finish_or_in_a_cluster_of_ottla() {
     sim::simulate(sim::Settings::seed(1), |world| async move {
         let node = TestNode::of_kafka(&world, COMBINED);
+        let is_open = |node: &TestNode| conversion::is_way_back_open(&node.env(), &node.config);
+        assert!(!is_open(&node));
         node.adopt().unwrap();
+        assert!(is_open(&node));
         for (record, code) in [
             (OperationState::takeover_finished_record(), "finished"),
             (OperationState::created_record(), "not-taken-over"),
         ] {
             let node = run_and_kill(&world, &node, MetadataRecord::Config(record)).await;
             assert_refused(&node, TestNode::give_back, code, "MirrorMaker");
+            assert!(!is_open(&node));
         }
     });
 }

@@ -3,6 +3,7 @@ mod mock_cluster;
 mod rules;
 mod surveys;
 
+use config_keys::providers::Host;
 use node_config::{Profile, Sources};
 
 use super::*;
@@ -17,7 +18,7 @@ fn local_node(env: &Env, file: &str) -> LocalNode {
         strict: false,
         ephemeral: false,
     };
-    let mut local = LocalNode::load(&sources, &*env.disk, false);
+    let mut local = LocalNode::load(&sources, Host::new(Some(&*env.disk), sources.variables), false);
     local.host = local.config.as_ref().map(|config| HostFacts {
         kerberos_listeners: Vec::new(),
         storage: storage::Settings::default(),

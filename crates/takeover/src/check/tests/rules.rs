@@ -163,6 +163,23 @@ fn all_that_ottla_refuses_in_the_files_is_named_at_once_and_once_for_all_nodes()
 }
 
 #[test]
+fn the_plugins_of_strimzi_are_named_with_their_replacements() {
+    let lines = "authorizer.class.name=io.strimzi.kafka.oauth.server.authorizer.KeycloakAuthorizer\n\
+                 principal.builder.class=io.strimzi.kafka.oauth.server.OAuthKafkaPrincipalBuilder\n\
+                 client.quota.callback.class=io.strimzi.kafka.quotas.StaticQuotaCallback\n\
+                 metric.reporters=com.linkedin.kafka.cruisecontrol.metricsreporter.CruiseControlMetricsReporter";
+    let report = report(&cluster(33, lines));
+    for (code, replacement) in [
+        ("authorizer", "KafkaUser resources"),
+        ("authentication-class", "OAuthBearerValidatorCallbackHandler"),
+        ("config-refused", "quotas.type"),
+        ("cruise-control", "ottla broker drain"),
+    ] {
+        assert!(only(&report, code).remedy.contains(replacement), "{code}");
+    }
+}
+
+#[test]
 fn hidden_values_are_neither_missing_nor_approved() {
     let secured = "listener.security.protocol.map=CLIENTS:SASL_SSL,CONTROLLER:SSL\nssl.keystore.location=/keys\n\
                    ssl.keystore.password\nsuper.users\nconfig.providers\nsasl.mechanism.inter.broker.protocol=PLAIN\n\
