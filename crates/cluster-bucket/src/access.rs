@@ -16,6 +16,7 @@ pub(crate) struct BucketAccess {
     pub controller: ControllerHandle,
     pub cluster_id: String,
     pub lease: Duration,
+    pub is_under_strimzi: bool,
     /// The version of `owner` that the store's time was last taken from.
     pub timed_version: Mutex<Option<Version>>,
 }

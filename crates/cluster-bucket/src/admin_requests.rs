@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use controller::{BucketAdmin, BucketView};
 use env::BoxFuture;
+use metadata::inherited_configs::refusal_under_strimzi;
 use metadata::tier::OwnershipLoss;
 use private_api::admin_messages::{Operation, Preview, Request, Response};
 use private_api::bucket_status::{BucketStatus, TOPICS_MAX, WaitingTopic};
@@ -109,6 +110,12 @@ impl BucketOwner {
                 return refused(format!("The last metadata backup in {} could not be read in time.", self.url), true);
             }
         };
+        if let Some(last) = last.as_ref().ok().filter(|_| access.is_under_strimzi)
+            && let Some(reason) =
+                refusal_under_strimzi(&inheritance(&last.backup.image, &access.controller.image()).configs)
+        {
+            return refused(reason, false);
+        }
         if !runs {
             let mut warnings = vec![self.describe_owner(found, is_own)];
             match last {

@@ -48,13 +48,17 @@ pub struct BucketSettings {
     pub backup_key: Option<Secret>,
     pub is_broker: bool,
     pub is_controller: bool,
+    /// Whether Strimzi runs the cluster, which removes the defaults that a claim would inherit.
+    pub is_under_strimzi: bool,
 }
 
 impl ClusterBucket {
     /// Starts the tasks of the node's roles, which end with the node.
     pub fn start(tier: Arc<Tier>, controller: ControllerHandle, settings: BucketSettings) -> ClusterBucket {
-        let BucketSettings { cluster_id, url, lease, backup_key, is_broker, is_controller } = settings;
-        let access = Arc::new(BucketAccess { tier, controller, cluster_id, lease, timed_version: Default::default() });
+        let BucketSettings { cluster_id, url, lease, backup_key, is_broker, is_controller, is_under_strimzi } =
+            settings;
+        let timed_version = Default::default();
+        let access = Arc::new(BucketAccess { tier, controller, cluster_id, lease, is_under_strimzi, timed_version });
         let permit = is_broker.then(|| BrokerPermit::start(access.clone()));
         let owner = is_controller.then(|| BucketOwner::start(access.clone(), url, backup_key, !is_broker));
         ClusterBucket { access, permit, owner }

@@ -1,5 +1,6 @@
 //! Constructs the components of a broker and wires them together into the [`Broker`] that request handlers use.
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use broker_services::activity::Activity;
 use broker_services::auto_topic_creation::AutoCreation;
@@ -32,12 +33,14 @@ use crate::cluster::controller_requests::AlterPartitionSender;
 use crate::settings::component_settings;
 use crate::shared_server::SharedServer;
 
-/// Overrides for the simulator: small storage sizes, so that a short run covers everything, and a planted bug.
+/// The options of a start. The simulator sets small storage sizes, so that a short run covers everything, and a planted bug.
 #[derive(Default)]
 pub struct Tuning {
     pub storage: Option<storage::Settings>,
     /// Sampling adds events to every simulated second, so most simulations do without it.
     pub without_history: bool,
+    /// The start sets this while it adopts or recovers the logs, which a restart would only begin again.
+    pub is_recovering: Arc<AtomicBool>,
     #[cfg(feature = "mutants")]
     pub watermark_over_received: bool,
 }

@@ -5,7 +5,8 @@ use std::ops::Deref;
 use cluster_bucket::restore::{PlannedRestore, RestoreSource};
 pub use cluster_bucket::restore::{Purpose, RestoreOptions, RestoredPartition, RestoredTopic, StrayTopic};
 use env::Env;
-use node_config::Config;
+use metadata::inherited_configs::refusal_under_strimzi;
+use node_config::{Config, Profile};
 use quorum::kraft::InitialSnapshot;
 use record::BrokerId;
 
@@ -51,7 +52,12 @@ impl RestorePlan {
             broker_configs: &component_settings::broker_configs(config),
             lease: config.settings.ms("ottla.tier.lease.ms"),
         };
-        Box::pin(PlannedRestore::make(env, &source, &options)).await.map(RestorePlan).map_err(StartError)
+        let plan = Box::pin(PlannedRestore::make(env, &source, &options)).await.map_err(StartError)?;
+        let at_risk = plan.image().defaults_beyond(source.broker_configs);
+        match refusal_under_strimzi(&at_risk).filter(|_| config.profile == Profile::Strimzi) {
+            Some(reason) => Err(StartError(reason)),
+            None => Ok(RestorePlan(plan)),
+        }
     }
 
     /// Takes the bucket, and then writes the metadata log. Until a node has started, a restore may be repeated.

@@ -10,6 +10,7 @@ use env::Env;
 use env::disk::Lock;
 use metrics::{ControllerMetrics, QuorumMetrics};
 use node_config::Config;
+use quorum::kraft::Quorum;
 use storage::Identity;
 
 use crate::adoption;
@@ -31,6 +32,7 @@ pub struct ControllerOnlyNode {
     /// The lock that keeps other processes out of the metadata directory.
     _lock: Box<dyn Lock>,
     controller: ControllerHandle,
+    quorum: Quorum,
     services: Arc<Services>,
     socket_server: Arc<SocketServer>,
     addresses: Vec<(String, SocketAddr)>,
@@ -85,10 +87,11 @@ impl ControllerOnlyNode {
             node: monitors.clone(),
             default_selection: component_settings::metrics(config),
         });
+        let quorum = metadata.quorum.clone();
         let SharedServer { socket_server, http_endpoints, addresses, .. } = shared;
         http_endpoints.show(Arc::new(ControllerStatus { metrics, monitors }));
         let http = http_endpoints.address();
-        Ok(ControllerOnlyNode { _lock, controller, services, socket_server, addresses, http, cluster_id })
+        Ok(ControllerOnlyNode { _lock, controller, quorum, services, socket_server, addresses, http, cluster_id })
     }
 
     /// The listener name and the bound address of each socket.
@@ -103,6 +106,10 @@ impl ControllerOnlyNode {
     /// Tells those who open the console here to use a broker's.
     pub fn serve_console(&self, listener: ApiListeners) {
         listener.serve_notice(self.controller.clone(), self.socket_server.http_connections_max);
+    }
+
+    pub fn quorum(&self) -> &Quorum {
+        &self.quorum
     }
 
     pub fn cluster_id(&self) -> &str {

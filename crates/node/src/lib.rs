@@ -28,6 +28,7 @@ mod tiering;
 pub use self::console::listener::{ApiListeners, ApiUrls};
 pub use broker_builder::Tuning;
 pub use controller_only_node::ControllerOnlyNode;
+pub use disks::log_dirs::without_stuck;
 pub use node::{Node, Resources, STOP_MAX};
 pub use start_error::StartError;
 

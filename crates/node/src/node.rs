@@ -16,8 +16,8 @@ use crate::broker_builder::{Tuning, build_broker};
 use crate::cluster::broker_lifecycle::{BrokerLifecycle, LifecycleTimeouts};
 use crate::cluster::cluster_metadata::log_ended;
 use crate::cluster::metadata_subscribers::Subscribers;
-use crate::cluster::registration;
 use crate::cluster::replica_log_reports::LogReports;
+use crate::cluster::{former_controller, registration};
 use crate::cluster_time::clock::ClusterClock;
 use crate::console::listener::{ApiContext, ApiListeners, ApiUrls};
 use crate::disks::failure_handler::FatalFailure;
@@ -75,7 +75,17 @@ pub struct Resources {
 impl Node {
     /// The future is boxed so that it is compiled in this crate, and not in the one that awaits it.
     pub fn start(env: Env, config: &Config, resources: Resources) -> BoxedFuture<'_, Result<Node, StartError>> {
-        Box::pin(Self::start_tuned(env, config, resources, Tuning::default()))
+        Self::start_observed(env, config, resources, Arc::default())
+    }
+
+    /// Like [`Node::start`], and sets `is_recovering` while the node adopts or recovers its logs.
+    pub fn start_observed(
+        env: Env,
+        config: &Config,
+        resources: Resources,
+        is_recovering: Arc<AtomicBool>,
+    ) -> BoxedFuture<'_, Result<Node, StartError>> {
+        Box::pin(Self::start_tuned(env, config, resources, Tuning { is_recovering, ..Tuning::default() }))
     }
 
     /// Starts the node. The metadata starts first, because it determines the cluster id of the log directories, and so
@@ -96,7 +106,10 @@ impl Node {
             settings.on_volume(log_dirs::smallest_volume_bytes(&env, &responsive))
         };
         let settings = tuning.storage.take().unwrap_or_else(settings);
+        let set_recovering = |is_recovering| tuning.is_recovering.store(is_recovering, Ordering::Relaxed);
+        set_recovering(true);
         adoption::adopt(&env, config, &settings).await?;
+        set_recovering(false);
         let place = MetadataDir::find(&env, &responsive).await?;
         if place.has_lost_its_log() && config.cluster.is_alone(config.node_id) {
             log_dirs::check_without_metadata(&env, &responsive, &place, settings.clone()).await?;
@@ -109,7 +122,9 @@ impl Node {
             let cluster_id = shared.metadata.cluster_id(&env).await?;
             shared.start_tier(&cluster_id);
             shared.tier.iter().for_each(|node| node.tier.bucket.limit_connections(descriptors.store_connections_max));
+            set_recovering(true);
             let directories = log_dirs::open(&env, config, &responsive.log_dirs, &place, &cluster_id, settings).await?;
+            set_recovering(false);
             let logs = directories.logs.clone();
             let counts = [shared.socket_server.counts.clone(), shared.socket_server.controller_counts.clone()];
             let adjust = descriptors.adjust_segment_files(env.clock.clone(), counts, logs.clone());
@@ -280,6 +295,8 @@ async fn join_cluster(
     failure: &FatalFailure,
 ) -> Result<(), StartError> {
     let joined = async {
+        let (config, quorum) = (shared.config(), &shared.metadata.quorum);
+        Box::pin(former_controller::leave_quorum(&shared.env, config, quorum, &shared.to_controller)).await;
         lifecycle.register(&shared.to_controller).await?;
         if let Some(written) = lifecycle.log_reports.note_epoch(lifecycle.epoch()) {
             // If a directory is stuck, the disk monitor reports it once the broker runs.

@@ -75,3 +75,9 @@ pub(crate) async fn before_start(env: &Env, config: &Config) -> Result<(), Start
         "this node cannot replace Kafka, and has changed no file (see `ottla takeover check`):{lines}"
     )))
 }
+
+/// Asks the controllers with this node's credentials; see [`check::has_static_quorum`].
+pub async fn has_static_quorum(env: &Env, config: &Config) -> Result<Option<bool>, StartError> {
+    let outbound = OutboundEnvs::open(env, config, &RenewableCredentials::new()).await?;
+    Ok(Box::pin(check::has_static_quorum(env, outbound.to_controllers, config)).await)
+}

@@ -77,6 +77,7 @@ impl NodeTier {
             backup_key: of_tier.backup_key.clone(),
             is_broker: config.cluster.is_broker,
             is_controller: config.cluster.is_controller,
+            is_under_strimzi: config.profile == Profile::Strimzi,
         };
         let bucket = ClusterBucket::start(tier.clone(), controller, of_bucket);
         Arc::new(NodeTier { tier, tables, bucket })

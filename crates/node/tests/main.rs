@@ -31,6 +31,7 @@ mod scram_unknown_users;
 mod slow_disk;
 mod static_quorum;
 mod stray_logs;
+mod strimzi_expectations;
 mod tables;
 mod teardown;
 mod tiering;

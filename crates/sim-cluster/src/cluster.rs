@@ -33,6 +33,8 @@ pub struct Cluster {
     pub bootstrap_controllers: Vec<i32>,
     /// Whether each node has ports of its own, so that nodes of one role can share a machine.
     pub has_distinct_ports: bool,
+    /// It must be set before the first node is configured.
+    pub profile: Profile,
     /// The configs of a whole family of scenarios, each as `key=value`. The last line with a key counts, and `{id}` and
     /// `{ip}` stand for a node's id and address. `listeners` names only those of the broker role.
     pub base_keys: Vec<String>,
@@ -60,6 +62,7 @@ impl Cluster {
             former_brokers: Vec::new(),
             bootstrap_controllers: Vec::new(),
             has_distinct_ports: false,
+            profile: Profile::Server,
             base_keys: Vec::new(),
             keys: Vec::new(),
             node_keys: BTreeMap::new(),
@@ -115,7 +118,7 @@ impl Cluster {
 
     pub fn config(&self, id: i32) -> Arc<Config> {
         let mut parsed = self.parsed.lock().unwrap_or_else(PoisonError::into_inner);
-        let load = |lines: &Vec<String>| Arc::new(load_config(Profile::Server, lines));
+        let load = |lines: &Vec<String>| Arc::new(load_config(self.profile, lines));
         parsed.entry(self.config_lines(id)).or_insert_with_key(load).clone()
     }
 

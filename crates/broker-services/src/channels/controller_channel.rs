@@ -44,7 +44,7 @@ pub enum Purpose {
     Forwarding,
     Heartbeat,
     ProducerIds,
-    /// ControllerRegistration requests, by which a controller node registers itself.
+    /// The requests by which a controller node registers itself, or a former one leaves the voters.
     Registration,
     /// A broker asks how far the metadata log is committed.
     MetadataBarrier,

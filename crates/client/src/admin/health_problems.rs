@@ -181,7 +181,9 @@ fn remedy(report: &HealthReport, code: Code, is_consequence: bool) -> (Option<St
         Code::TransactionHanging => return report.transactions_hanging.first().map(for_hanging_transaction).unzip(),
         Code::NoControllerMajority => return (Some(for_missing_majority(report)), None),
         _ if is_consequence => None,
-        Code::ControllerDown => Some("Start that controller before another one fails."),
+        Code::ControllerDown => Some(
+            "Start that controller before another one fails. If it is gone for good, run `ottla cluster voter remove ID`.",
+        ),
         Code::DiskFailing => Some("The log and /health/ready of that broker say what to do about its disk."),
         Code::ReplicaUnelectable => Some(
             "A replica (PARTITION@BROKER) cannot be elected while it may lack acknowledged records, or while its log \

@@ -71,6 +71,7 @@ impl ClusterMetadata {
         let failure_detector = FailureDetector::new(
             &outbound.to_brokers,
             config.cluster.is_broker.then(|| env.clone()),
+            config.cluster.is_broker || config.to_brokers_security.tls.is_some(),
             links_to_brokers(config, &links),
             BrokerId(config.node_id),
             &config.inter_broker_listener,

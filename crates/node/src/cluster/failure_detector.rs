@@ -11,6 +11,7 @@ use controller::ControllerHandle;
 use env::Env;
 use env::sync::Mutex;
 use metadata::Image;
+use node_config::SecurityProtocol;
 use protocol::api_versions_request::ApiVersionsRequest;
 use record::BrokerId;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -23,6 +24,8 @@ pub(crate) struct FailureDetector {
     env: Env,
     /// The environment without TLS and SASL. A controller-only node has none, since it reports no reachability.
     bare_env: Option<Env>,
+    /// Whether `env` has credentials for the brokers' listener, which that of a controller-only node usually lacks.
+    has_credentials: bool,
     links: Links,
     /// This node's own id. It keeps no connection to itself.
     node_id: BrokerId,
@@ -43,6 +46,8 @@ struct LivenessConnection {
 
 /// A firewall may silently drop an idle connection, so each one is replaced after this time.
 const CONNECTION_AGE_MAX: Duration = Duration::from_secs(240);
+/// The same for a connection that makes no handshake, which a broker would close and log after 30 s.
+const SILENT_AGE_MAX: Duration = Duration::from_secs(20);
 /// The backoff is the time since the connection was lost divided by this, so it adds only that share to a failover.
 const BACKOFF_DIVISOR: u32 = 8;
 const BACKOFF_MIN: Duration = Duration::from_millis(2);
@@ -52,6 +57,7 @@ impl FailureDetector {
     pub fn new(
         env: &Env,
         bare_env: Option<Env>,
+        has_credentials: bool,
         links: Links,
         node_id: BrokerId,
         listener: &str,
@@ -61,6 +67,7 @@ impl FailureDetector {
         Arc::new(Self {
             env: env.clone(),
             bare_env,
+            has_credentials,
             links,
             node_id,
             listener,
@@ -100,10 +107,12 @@ impl FailureDetector {
                     .as_ref()
                     .and_then(|env| ClientListenerCheck::of(env, image, self.node_id, broker, &endpoint.listener));
                 self.reached.set_awaits_check(id, epoch, check.is_some());
+                let is_silent =
+                    !self.has_credentials && endpoint.security_protocol != SecurityProtocol::Plaintext.code();
                 let monitor = async move {
                     tokio::select! { biased;
                         _ = &mut dropped => {}
-                        () = lines.monitor(id, epoch, &address) => {}
+                        () = lines.monitor(id, epoch, &address, is_silent) => {}
                         () = lines.check_client_listeners(id, epoch, check) => {}
                     }
                 };
@@ -139,7 +148,8 @@ impl FailureDetector {
     }
 
     /// Keeps reconnecting to one broker, and reports it to the controller when a connection is refused.
-    async fn monitor(&self, broker: BrokerId, epoch: i64, address: &Address) {
+    async fn monitor(&self, broker: BrokerId, epoch: i64, address: &Address, is_silent: bool) {
+        let age_max = if is_silent { SILENT_AGE_MAX } else { CONNECTION_AGE_MAX };
         // If this node has never reached the address, a refused connection does not show that the broker has crashed.
         let mut was_reached = false;
         let mut lost_at = self.env.clock.now();
@@ -150,12 +160,12 @@ impl FailureDetector {
                 Ok(mut connection) => {
                     attempt.succeeded();
                     self.reached.note_connection(broker, epoch);
-                    let asks = std::mem::replace(&mut was_reached, true);
+                    let asks = std::mem::replace(&mut was_reached, true) && !is_silent;
                     tokio::select! { biased;
                         () = self.until_closed(broker, &mut connection, asks) => {
                             self.doubts.begin(broker, epoch, self.env.clock.now());
                         }
-                        () = self.env.clock.sleep_until(began + CONNECTION_AGE_MAX) => {}
+                        () = self.env.clock.sleep_until(began + age_max) => {}
                     }
                     if self.env.clock.now() - began >= BACKOFF_MAX {
                         lost_at = self.env.clock.now();

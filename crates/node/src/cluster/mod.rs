@@ -7,6 +7,7 @@ pub(crate) mod controller_reachability;
 pub(crate) mod controller_requests;
 pub(crate) mod deleted_topics;
 pub(crate) mod failure_detector;
+pub(crate) mod former_controller;
 pub(crate) mod metadata_log;
 pub(crate) mod metadata_subscribers;
 pub(crate) mod reached_brokers;

@@ -36,6 +36,8 @@ pub(crate) struct MetadataDir {
     /// The cluster's id, from `ottla.cluster.id` or from the directories.
     cluster_id: Option<String>,
     has_lost_its_log: bool,
+    /// The ids of the formatted directories.
+    directory_ids: Vec<TopicId>,
     /// Whether no node has run in any of the directories yet.
     pub is_new: bool,
     /// Whether this node replaces one of Kafka's.
@@ -57,7 +59,8 @@ impl MetadataDir {
     /// Inspects the configured directories without creating any, and migrates a metadata log of the old format 1.
     pub async fn find(env: &Env, config: &Config) -> Result<MetadataDir, StartError> {
         let path = config.metadata_log_dir.as_ref().unwrap_or(&config.log_dirs[0]);
-        let (cluster_id, is_formatted) = cluster_of(env, config, path)?;
+        let (cluster_id, directory_ids) = cluster_of(env, config, path)?;
+        let is_formatted = !directory_ids.is_empty();
         let is_there = |path: &Path| env.disk.read_dir(&path.join(quorum::DIRECTORY)).is_ok();
         if let Some(elsewhere) = config.log_dirs.iter().find(|other| *other != path && is_there(other)) {
             return Err(StartError(format!(
@@ -71,7 +74,15 @@ impl MetadataDir {
         let has_lost_its_log = is_formatted && !is_there(path);
         let prepared = BootstrapMetadata::read(env, config, path)?;
         let (is_new, is_taking_over) = (!is_formatted, takeover::conversion::is_taking_over(env, config));
-        Ok(MetadataDir { path: path.clone(), cluster_id, has_lost_its_log, is_new, is_taking_over, prepared })
+        Ok(MetadataDir {
+            path: path.clone(),
+            cluster_id,
+            has_lost_its_log,
+            directory_ids,
+            is_new,
+            is_taking_over,
+            prepared,
+        })
     }
 
     /// Locks this directory where it is for no topic logs, and formats it if it is new (blocking).
@@ -122,7 +133,7 @@ async fn migrate(env: &Env, config: &Config, directory: &Path) -> Result<(), Sta
 
 /// Reads each log directory on a thread of its own, and returns the configuration without those that are stuck. Only
 /// the others may be read by the task that starts the node.
-pub(crate) async fn without_stuck(env: &Env, config: &Config) -> Box<Config> {
+pub async fn without_stuck(env: &Env, config: &Config) -> Box<Config> {
     let mut responsive = Box::new(config.clone());
     // A takeover converts all directories or none.
     if config.log_dirs.len() == 1 || config.is_takeover {
@@ -210,6 +221,8 @@ fn format_if_new(
     // Kafka has one id for a voter and its directory, so the node can be given back as the same voter.
     let log = (path == metadata.path()).then(|| DirectoryState::read(&*env.disk, &metadata.log()).ok()).flatten();
     let voter_id = log.as_ref().and_then(DirectoryState::properties).map(|properties| properties.directory_id);
+    // A metadata log that has moved leaves that id with its former directory.
+    let voter_id = voter_id.filter(|id| !metadata.directory_ids.contains(id));
     // An error occurs again, and is reported, when the directory is opened.
     let _ = storage::format_for_takeover(env, path, identity, settings, voter_id);
 }
@@ -244,11 +257,11 @@ pub(crate) async fn check_without_metadata(
     }
 }
 
-/// Returns the cluster id of the directories, or else the configured one, and whether any directory is formatted.
-fn cluster_of(env: &Env, config: &Config, metadata: &PathBuf) -> Result<(Option<String>, bool), StartError> {
+/// Returns the cluster id of the directories, or else the configured one, and the ids of those that are formatted.
+fn cluster_of(env: &Env, config: &Config, metadata: &PathBuf) -> Result<(Option<String>, Vec<TopicId>), StartError> {
     let mut identity = Identity { cluster_id: config.cluster_id.clone(), node_id: config.node_id };
     let mut known: BTreeMap<TopicId, &Path> = BTreeMap::new();
-    let mut is_formatted = false;
+    let mut formatted = Vec::new();
     // The metadata directory is read first, because its cluster id is the one that new directories get.
     let others = config.log_dirs.iter().filter(|path| *path != metadata);
     for path in std::iter::once(metadata).chain(others) {
@@ -267,10 +280,10 @@ fn cluster_of(env: &Env, config: &Config, metadata: &PathBuf) -> Result<(Option<
                 facts.directory_id
             )));
         }
-        is_formatted |= !facts.is_prepared();
+        formatted.extend((!facts.is_prepared()).then_some(facts.directory_id));
         identity.cluster_id.get_or_insert(facts.cluster_id);
     }
-    Ok((identity.cluster_id, is_formatted))
+    Ok((identity.cluster_id, formatted))
 }
 
 fn is_foreign(error: &MetaError) -> bool {

@@ -135,7 +135,9 @@ impl SetupSource {
             let topic_key = topic_key_of(name);
             let synonyms = topic_key.map_or(&own[..], |key| &key.synonyms);
             let is_dynamic = |name: &str| image.configs.dynamic_broker_value(BrokerId(config.node_id), name).is_some();
-            let set = synonyms.iter().find(|name| is_dynamic(name) || self.configs.static_value(name).is_some())?;
+            let is_static = |name: &str| self.configs.static_value(name).is_some();
+            let is_implied = name == TIERING_ENABLE && config.tier.is_some();
+            let set = synonyms.iter().find(|name| is_dynamic(name) || is_static(name) || is_implied)?;
 
             let (key, value) = unapplied_settings::canonical(set, &self.configs.value(image, set)?);
             let source = config.settings.find(set)?.source;

@@ -14,6 +14,7 @@ use super::address_check::AddressCheck;
 use super::node_setup::SetupSource;
 use crate::cluster::broker_lifecycle::BrokerLifecycle;
 use crate::cluster::cluster_metadata::AwaitedNodes;
+use crate::cluster::former_controller;
 use crate::cluster::restart_verdict::RestartVerdict;
 use crate::settings::partition_limits::LimitNotice;
 use crate::settings::unapplied_settings;
@@ -79,6 +80,10 @@ impl StartingStatus {
                 if self.quorum.awaits_vote() {
                     report.notices.push(Notice::new(Code::ControllerNotVoting, AWAITS_VOTE));
                     report.out_of_sync.get_or_insert_with(|| AWAITS_VOTE.to_owned());
+                }
+                if let Some(text) = former_controller::notice(self.setup.configs.config(), &self.quorum) {
+                    report.notices.push(Notice::new(Code::ControllerNotVoting, &text));
+                    report.out_of_sync.get_or_insert(text);
                 }
                 report.notices.extend(Code::ClassesIgnored.notices(self.unsupported_classes.clone()));
                 report.notices.extend(Code::PartitionLimitExceeded.notices(self.limit_notice.text()));

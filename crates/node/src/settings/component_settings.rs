@@ -15,7 +15,7 @@ use coordinator::group::{
 };
 use coordinator::share_state::ShareStateConfig;
 use coordinator::transaction::TransactionConfig;
-use metadata::configs::{BrokerConfigs, TIERING_ENABLE};
+use metadata::configs::BrokerConfigs;
 use metrics::{Detail, Selection, Vocabulary};
 use network::audit_events::Audit;
 use node_config::{AuthorizerConfig, Config, SHARE_GROUP_BOUNDS, Source};
@@ -65,11 +65,10 @@ pub(crate) fn broker_configs(config: &Config) -> BrokerConfigs {
     let of_listeners = config.settings.of_listeners().map(|(name, value, _)| (name, value));
     // `node.id` and `broker.id` are synonyms, so both are set, whichever was configured.
     let id = config.node_id.to_string();
-    // A store implies Kafka's switch, unless that is set. Only the names of its options are ever described.
-    let implied = config.tier.iter().map(|_| (TIERING_ENABLE, "true"));
+    // Only the names of the store's options are ever described.
     let options = config.tier.iter().flat_map(|tier| tier.store.options.keys());
     let options: Vec<String> = options.map(|name| format!("{}{name}", config_keys::STORE_OPTION_PREFIX)).collect();
-    let set = implied.chain(set).chain(of_listeners).chain(options.iter().map(|name| (&**name, "")));
+    let set = set.chain(of_listeners).chain(options.iter().map(|name| (&**name, "")));
     set.chain([("node.id", &*id), ("broker.id", &*id)]).collect()
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use config_keys::{ConfigKey, ConfigType, Effect, UpdateMode, broker_key, split_listener_key};
 use env::collections::{ColdSort, Collect};
 use metadata::Image;
+use node_config::Profile;
 use node_config::listener_reconfiguration::{self, invalid_dynamic};
 use node_config::per_ip_overrides;
 use protocol::ErrorCode;
@@ -160,11 +161,17 @@ fn check(
         Effect::Refused(reason) if Some(value) != key.default => {
             invalid(format!("Ottla does not serve {name} yet: {reason}"))
         }
+        // Strimzi sets such a key until the node describes it, and restarts the node each time that is refused.
+        _ if key.at_start && configs.config().profile == Profile::Strimzi && is_in_file(configs, key, value) => Ok(()),
         _ if key.at_start => invalid(format!(
             "{name} cannot change at runtime; set it in the broker's configuration and restart the broker"
         )),
         _ => Ok(()),
     }
+}
+
+fn is_in_file(configs: &NodeConfigs, key: &ConfigKey, value: &str) -> bool {
+    configs.static_value(key.name).is_some_and(|own| key.shown(own) == key.shown(value))
 }
 
 /// Checks a listener-prefixed config. As in Kafka, an unknown listener is accepted, because it may be added later.

@@ -1,6 +1,7 @@
 //! Tests that a restore or a claim deletes nothing which the bucket's last owner would have kept.
 use metadata::Resource;
 use node::cluster_restore::{RestoreOptions, RestorePlan};
+use node_config::Profile;
 use private_api::admin_messages::{Operation, Request, Response};
 use record::BatchBuilder;
 
@@ -138,6 +139,38 @@ fn a_claim_keeps_what_the_files_and_the_topic_configs_of_the_last_owner_have_kep
         admin(&cluster, 1, Request::Run(Operation::ClaimBucket)).await;
         cluster.until_owner().await;
         cluster.sleep(30.0).await;
+        cluster.assert_reads(1, 0..4).await;
+    });
+}
+
+#[test]
+fn under_strimzi_neither_a_claim_nor_a_restore_relies_on_a_default_that_the_operator_would_remove() {
+    const REMEDY: &str = "spec.kafka.config: log.retention.ms: -1.";
+    with_bucket(0, &format!("{KEYS} log.retention.hours=-1"), |mut cluster| async move {
+        sim_cluster::expect_errors(&["does not own the bucket"]);
+        cluster.profile = Profile::Strimzi;
+        cluster.start([1]).await.unwrap();
+        cluster.until_owner().await;
+        cluster.create(TOPIC, &[1], REMOTE).await;
+        write_old(&cluster, TOPIC).await;
+
+        cluster.stop(1).await;
+        cluster.kill_process(1).await;
+        cluster.store.lose(cluster.store.keys().iter().find(|key| key.ends_with("/owner")).unwrap());
+        cluster.keys.push("log.retention.hours=1".to_owned());
+        cluster.start([1]).await.unwrap();
+        cluster.sleep(10.0).await;
+        let response = admin(&cluster, 1, Request::Run(Operation::ClaimBucket)).await;
+        assert!(matches!(&response, Response::Refused { reasons, .. } if reasons[0].ends_with(REMEDY)), "{response:?}");
+
+        lose_all(&mut cluster).await;
+        let (env, options) = (cluster.launch(1).new_process(), RestoreOptions::default());
+        let refusal = RestorePlan::make(&env, &cluster.config(1), &options).await.err().unwrap();
+        assert!(refusal.0.ends_with(REMEDY), "{refusal}");
+
+        cluster.keys.push("log.retention.ms=-1".to_owned());
+        restore(&cluster, 1, options).await;
+        start_restored(&mut cluster, 1).await;
         cluster.assert_reads(1, 0..4).await;
     });
 }

@@ -3,6 +3,7 @@ use std::sync::Arc;
 
 use env::objects::StoreSettings;
 use env::{Env, ObjectStores, Objects};
+use metadata::configs::{Layers, Source, TIERING_ENABLE};
 use protocol::ErrorCode;
 use protocol::delete_topics_request::DeleteTopicsRequest;
 use protocol::fetch_request::FetchRequest;
@@ -25,6 +26,15 @@ fn only_a_cluster_with_a_store_and_the_switch_takes_tiered_topics() {
             assert_eq!(owner.map(|key| key.starts_with("live/")), keys.contains("live").then_some(true), "{keys}");
         });
     }
+}
+
+#[test]
+fn the_switch_that_a_store_implies_is_described_as_a_default() {
+    with_bucket(1, "", |cluster| async move {
+        let (image, broker) = (cluster.image(), cluster.running[&1].broker());
+        let layers = Layers::of_broker(&image.configs, broker.node_id, broker.controller.broker_configs());
+        assert_eq!(layers.broker_values(TIERING_ENABLE).next(), Some(("true", Source::Default)));
+    });
 }
 
 /// A library of stores that refuses each store with what it was told. It sends no request.

@@ -63,6 +63,7 @@ impl BrokerSetup {
             storage: Some(Settings { mutant, ..self.settings.clone() }),
             without_history: true,
             watermark_over_received: self.bug == Some(Bug::HighWatermarkOverReceived),
+            ..Tuning::default()
         }
     }
 }
