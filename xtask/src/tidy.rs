@@ -19,7 +19,7 @@ const LAYERS: &[&[&str]] = &[
     &["metadata", "oauth", "cloud-store"],
     &["replication", "coordinator", "controller", "legacy-metadata", "node-config"],
     &["network", "http-server", "table-writer", "takeover", "cluster-bucket"],
-    &["broker-services", "gateway"],
+    &["broker-services", "gateway", "strimzi"],
     &["data-plane", "rest-api", "console"],
     &["handlers"],
     &["metrics"],

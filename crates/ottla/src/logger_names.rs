@@ -5,7 +5,7 @@
 const CRATES: &[(&str, &[&str])] = &[
     ("admin", &["console", "gateway", "http_server", "rest_api"]),
     ("client", &["connections"]),
-    ("node", &["cluster_bucket", "kerberos", "legacy_metadata", "metrics", "node_config", "takeover"]),
+    ("node", &["cluster_bucket", "kerberos", "legacy_metadata", "metrics", "node_config", "strimzi", "takeover"]),
     ("oauth", &["http_client"]),
     ("server", &["broker_services", "data_plane", "handlers", "network"]),
 ];

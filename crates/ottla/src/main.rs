@@ -1,6 +1,7 @@
 //! The `ottla` binary: parses the command line, and starts a node or runs a client command.
 mod allocator;
 mod banner;
+mod config_loading;
 mod dev_bucket;
 mod dev_cluster;
 mod dev_ports;
@@ -14,6 +15,7 @@ mod restore_command;
 mod server_command;
 mod service_manager;
 mod signals;
+mod strimzi_start;
 mod takeover_command;
 
 use std::path::PathBuf;
@@ -183,7 +185,10 @@ fn run_command_on(task_threads: usize, command: impl AsyncFnOnce(env::Env, cli::
     let code = runtime.block_on(async {
         let env = server_command::with_providers(env::real::env());
         match cli::Console::standard(&env) {
-            Ok(console) => command(env, console).await,
+            Ok(mut console) => {
+                connect_as_pod(&env, &mut console);
+                command(env, console).await
+            }
             Err(error) => {
                 eprintln!("ottla: the console cannot be opened: {error}");
                 1
@@ -194,4 +199,14 @@ fn run_command_on(task_threads: usize, command: impl AsyncFnOnce(env::Env, cli::
     // A shutdown would drop the tasks one by one, and those that still run would log the end of the others as errors.
     std::mem::forget(runtime);
     ExitCode::from(code)
+}
+
+/// In a pod of Strimzi's, a command connects as the pod's node does, unless it is given other credentials.
+fn connect_as_pod(env: &env::Env, console: &mut cli::Console) {
+    const VARIABLE: &str = "KAFKA_COMMAND_CONFIG";
+    if console.variables.iter().all(|(name, _)| name != VARIABLE)
+        && let Some(path) = strimzi::pod_files::command_config(&*env.disk)
+    {
+        console.variables.push((VARIABLE.to_owned(), path.display().to_string()));
+    }
 }

@@ -8,7 +8,7 @@ use env::Env;
 use node::quorum_recovery::{self, Recovery};
 use node_config::{Config, Profile};
 
-use crate::server_command;
+use crate::config_loading::ConfigSources;
 
 #[derive(Debug, Subcommand)]
 pub enum QuorumCommand {
@@ -129,11 +129,8 @@ impl NodeConfig {
     }
 
     pub fn load(self) -> Result<Config, Failure> {
-        let NodeConfig { config: file, overrides } = self;
-        let (strict, ephemeral, supervision) = (false, false, Default::default());
-        let start =
-            server_command::ServerOptions { profile: Profile::Server, file, overrides, strict, ephemeral, supervision };
-        server_command::load(start, None).map_err(Failure::usage)
+        let sources = ConfigSources::read(Profile::Server, self.config.as_deref(), self.overrides);
+        sources.and_then(|sources| sources.load()).map_err(Failure::usage)
     }
 }
 

@@ -5,16 +5,17 @@ use std::process::ExitCode;
 use env::real::Runtime;
 use env::{Disk, Env, Rng};
 use node::{ApiListeners, ControllerOnlyNode, Node, Resources, STOP_MAX};
-use node_config::{Config, Profile, Sources};
-
+use node_config::{Config, Profile};
+use strimzi::BrokerState;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
+use crate::config_loading::{ConfigSources, TAKEOVER};
 use crate::log_output::LogOutput;
 use crate::logging_rate_limiter::{self, LogLimiter};
 use crate::signals::Signals;
-use crate::{allocator, banner, dev_bucket, logger_names, ready_line, service_manager};
+use crate::{allocator, banner, logger_names, ready_line, service_manager, strimzi_start};
 
 /// The options of the command line.
 pub struct ServerOptions {
@@ -37,8 +38,6 @@ pub struct Supervision {
 
 /// The limit on open files that is assumed if the system does not report one.
 const OPEN_FILES_AT_LEAST: u64 = 1024;
-/// A larger configuration file is refused.
-pub const FILE_BYTES_MAX: u64 = 16 << 20;
 /// How often removing the temporary directory is attempted, since worker threads may still create files in it.
 const REMOVALS_MAX: usize = 100;
 
@@ -82,28 +81,40 @@ pub fn run(start: ServerOptions) -> ExitCode {
 
 fn run_in(start: ServerOptions, log: Log, ephemeral: Option<&Path>) -> Result<(), Failure> {
     let supervision = start.supervision;
-    let config = load(start, ephemeral).map_err(Failure::Config)?;
-    crate::takeover_command::refuse_adoption_by_root(&config).map_err(Failure::Start)?;
+    let mut sources = read_sources(start, ephemeral).map_err(Failure::Config)?;
+    let mut config = sources.load_before_start().map_err(Failure::Config)?;
     // By default one core is left to the thread that syncs the journal: most of a commit's latency is the hand-over
     // between busy threads.
     let runtime = start_threads(config.task_threads.unwrap_or_else(|| env::real::cores() - 1))?;
+    let (env, state) = (with_providers(runtime.env()), BrokerState::default());
+
+    if config.profile == Profile::Strimzi {
+        let takes_over = runtime.block_on(strimzi_start::prepare(&env, &sources, &config, &state));
+        sources.overrides.extend(takes_over.map_err(Failure::Start)?.then(|| TAKEOVER.to_owned()));
+        config = sources.load().map_err(Failure::Config)?;
+    }
+    crate::takeover_command::refuse_adoption_by_root(&config).map_err(Failure::Start)?;
+
     // The console, the registry and the proxy have a thread of their own, so that they do not hold up Produce requests.
     let api_runtime = ApiListeners::are_wanted(&config).then(|| start_threads(1)).transpose()?;
     let apis = api_runtime.as_ref().map(|own| own.block_on(ApiListeners::bind(own.env(), &config)));
     let apis = apis.transpose().map_err(|error| Failure::Start(error.to_string()))?;
-    let (env, limiter) = (with_providers(runtime.env()), log.limiter.clone());
+    let limiter = log.limiter.clone();
     env.spawn
         .task("log limiter", Box::pin(logging_rate_limiter::report_every_minute(limiter.clone(), env.clock.clone())));
     env.spawn.task("allocator purge", Box::pin(allocator::purge_when_idle(env.clone())));
     service_manager::notify_starting();
     let ended = match config.cluster.is_broker {
-        true => runtime.block_on(serve(env, &config, apis, log, supervision)),
-        false => runtime.block_on(serve_controller(env, &config, apis, log)),
+        true => runtime.block_on(serve(env, &config, apis, log, supervision, &state)),
+        false => runtime.block_on(serve_controller(env, &config, apis, log, &state)),
     };
 
     // The runtimes now drop their tasks in any order, and those that are left would report that as a failure.
     limiter.close();
-    ended
+    ended.map_err(|failure| match failure {
+        Failure::Start(reason) => Failure::Start(strimzi_start::with_way_back(&runtime.env(), &config, reason)),
+        other => other,
+    })
 }
 
 fn start_threads(count: usize) -> Result<Runtime, Failure> {
@@ -147,35 +158,12 @@ fn start_log() -> Log {
     Log { directives, change: Box::new(change), limiter }
 }
 
-pub fn load(start: ServerOptions, ephemeral: Option<&Path>) -> Result<Config, String> {
-    let disk = env::real::Disk;
-    let file = match &start.file {
-        Some(path) => {
-            let bytes = env::disk::read_file(&disk, path, FILE_BYTES_MAX);
-            Some((path.display().to_string(), bytes.map_err(|error| format!("{}: {error}", path.display()))?))
-        }
-        None => None,
-    };
-    let mut overrides = start.overrides;
-    if let Some(directory) = ephemeral {
-        // This override comes last, so that it takes precedence.
-        overrides.push(format!("log.dirs={}", directory.display()));
-    }
-    let sources = Sources {
-        profile: start.profile,
-        file: file.as_ref().map(|(name, bytes)| (name.as_str(), bytes.as_slice())),
-        variables: &env::process::variables(),
-        overrides: &overrides,
-        strict: start.strict,
-        ephemeral: start.ephemeral,
-    };
-    let config = match start.profile {
-        Profile::Dev => dev_bucket::load(&sources, &disk),
-        Profile::Server => Config::load_from(&sources, Some(&disk)),
-    };
-    let config = config.map_err(|errors| errors.to_string())?;
-    config.notes.iter().for_each(|note| tracing::warn!("{note}"));
-    Ok(config)
+fn read_sources(start: ServerOptions, ephemeral: Option<&Path>) -> Result<ConfigSources, String> {
+    let mut sources = ConfigSources::read(start.profile, start.file.as_deref(), start.overrides)?;
+    (sources.strict, sources.ephemeral) = (start.strict, start.ephemeral);
+    // This override comes last, so that it takes precedence.
+    sources.overrides.extend(ephemeral.map(|directory| format!("log.dirs={}", directory.display())));
+    Ok(sources)
 }
 
 /// The memory and the open files that this process may use.
@@ -190,7 +178,13 @@ pub fn resources() -> Resources {
 }
 
 /// Runs a controller-only node. It needs no controlled shutdown, since all that it has acknowledged is on disk.
-async fn serve_controller(env: Env, config: &Config, apis: Option<ApiListeners>, log: Log) -> Result<(), Failure> {
+async fn serve_controller(
+    env: Env,
+    config: &Config,
+    apis: Option<ApiListeners>,
+    log: Log,
+    state: &BrokerState,
+) -> Result<(), Failure> {
     let mut signals = Signals::listen(&env)
         .map_err(|error| Failure::Start(format!("signal handlers cannot be installed: {error}")))?;
     let started = ControllerOnlyNode::start(env.clone(), config, resources()).await;
@@ -201,6 +195,7 @@ async fn serve_controller(env: Env, config: &Config, apis: Option<ApiListeners>,
     tracing::info!(cluster_id = node.cluster_id(), node_id = config.node_id, "started as a controller");
     banner::log_addresses(node.addresses(), node.http());
     service_manager::notify_ready();
+    state.note_start(&env, node.quorum());
     tokio::select! {
         biased;
         () = signals.next() => {}
@@ -220,6 +215,7 @@ async fn serve(
     apis: Option<ApiListeners>,
     log: Log,
     supervision: Supervision,
+    state: &BrokerState,
 ) -> Result<(), Failure> {
     let mut signals = Signals::listen(&env)
         .map_err(|error| Failure::Start(format!("signal handlers cannot be installed: {error}")))?;
@@ -231,7 +227,7 @@ async fn serve(
         signals.watch_stdin(&env);
     }
     let began = env.clock.now();
-    let started = Node::start(env.clone(), config, resources()).await;
+    let started = Node::start_observed(env.clone(), config, resources(), state.is_recovering.clone()).await;
     signals.enable_graceful_stop();
     let mut node = started.map_err(|error| Failure::Start(error.to_string()))?;
     apis.into_iter().for_each(|listeners| node.serve_apis(listeners));
@@ -248,6 +244,7 @@ async fn serve(
         ready_line::print_for_node(&node, config);
     }
     service_manager::notify_ready();
+    state.note_start(&env, &node.broker().quorum);
     tokio::select! {
         biased;
         () = signals.next() => {}

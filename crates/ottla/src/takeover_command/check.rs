@@ -6,10 +6,11 @@ use clap::Args;
 use cli::{ConnectionArgs, Console, Exit, Failure, Output, counted, printable, size};
 use env::Env;
 use node::takeover_check::{NodeCredentials, inspect_host};
-use node_config::{Profile, Sources};
+use node_config::Profile;
 use takeover::check::{self, Access, DirectorySummary, Finding, Grade, LocalNode, Report, node_list};
 
-use crate::server_command::{FILE_BYTES_MAX, resources};
+use crate::config_loading::ConfigSources;
+use crate::server_command::resources;
 
 /// Sentences are wrapped at this column.
 const WIDTH: usize = 100;
@@ -47,7 +48,7 @@ impl Check {
             brokers: settings.bootstrap,
             options: settings.options,
         };
-        let mut local = self.config.as_ref().map(|path| self.load(path, &env, console)).transpose()?;
+        let mut local = self.config.as_ref().map(|path| self.load(path)).transpose()?;
         if let Some(local) = &mut local {
             let connects_as_node = !self.connect.names_cluster(console);
             if connects_as_node {
@@ -76,19 +77,10 @@ impl Check {
         if report.ok { Ok(()) } else { Err(failure) }
     }
 
-    fn load(&self, path: &Path, env: &Env, console: &Console) -> Result<LocalNode, Failure> {
-        let name = path.display().to_string();
-        let bytes = env::disk::read_file(&*env.disk, path, FILE_BYTES_MAX);
-        let bytes = bytes.map_err(|error| Failure::usage(format!("{name}: {error}")))?;
-        let sources = Sources {
-            profile: Profile::Server,
-            file: Some((&name, &bytes)),
-            variables: &console.variables,
-            overrides: &self.overrides,
-            strict: false,
-            ephemeral: false,
-        };
-        Ok(LocalNode::load(&sources, &*env.disk, self.deep))
+    fn load(&self, path: &Path) -> Result<LocalNode, Failure> {
+        let sources =
+            ConfigSources::read(Profile::Server, Some(path), self.overrides.clone()).map_err(Failure::usage)?;
+        Ok(sources.with(|sources, host| LocalNode::load(sources, host, self.deep)))
     }
 }
 
