@@ -110,7 +110,8 @@ def an_upgrade_that_cannot_work_is_refused_with_its_remedy(cluster):
 
 
 def shellcheck_passes_the_scripts_of_the_image_and_the_chart(_cluster):
-    scripts = [path for pattern in ("image/root/*.sh", "image/root/etc/*/docker/*", "image/root/opt/kafka/bin/*", "chart/files/*")
+    scripts = [path for pattern in ("image/root/*.sh", "image/root/etc/*/docker/*", "image/root/opt/kafka/*_*", "image/root/opt/kafka/bin/*",
+                                    "chart/files/*")
                for path in (ROOT / "packaging").glob(pattern)]
     call(Path(os.environ["CONTAINER_TOOLS"]) / "shellcheck", "--external-sources", *scripts)
 

@@ -126,6 +126,13 @@ class Kubernetes(Runtime):
                 with_conda_forge(cache, "kubernetes", *kubernetes, "coredns=1.8.4", "etcd=3.4.16", HELM)]
 
 
+class Strimzi(Kubernetes):
+    """The variable KAFKA_JARS names the directory with the Kafka that the pods run before the takeover."""
+
+    def variables(self, cache: Cache) -> list[str]:
+        return [f"KAFKA_JARS={cache.with_jars('broker-for-strimzi')}"]
+
+
 class Systemd(Runtime):
     """The variable DEBIAN_SYSTEM names the archive of a system to boot."""
 
@@ -144,5 +151,6 @@ RUNTIME_SUITES = [
     Docker("docker", "the image under a Docker engine: the volumes of public compose files, an init container, a killed node, the image index"),
     Testcontainers("testcontainers", "the modules for Java (three classes), Go, Python, Node.js and Rust start the image"),
     Kubernetes("kubernetes", "the chart on a kubelet: good and bad upgrades under a producer, zones, the documented steps, OpenShift's rules"),
+    Strimzi("strimzi", "the image in pods like Strimzi's: a new cluster and its changes; a takeover of Kafka 4.3, the way back, and the finish"),
     Systemd("systemd", "the .deb under systemd: start, crash, wrong configuration, upgrade, boot without peers, purge"),
 ]

@@ -25,7 +25,7 @@ LONG = {
     # This fetches helm, and restarts whole clusters.
     "containers-chart",
     # These start Docker, Kubernetes or systemd. `ci` has one short run of Compose.
-    "runtimes-docker", "runtimes-kubernetes", "runtimes-systemd", "runtimes-testcontainers",
+    "runtimes-docker", "runtimes-kubernetes", "runtimes-strimzi", "runtimes-systemd", "runtimes-testcontainers",
     # These measure memory or need a fast broker.
     "churn", "events", "flights", "flights-secured", "growth", "hostile", "operations-memory_sweep",
     # These are variants of suites that `ci` runs.

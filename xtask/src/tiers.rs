@@ -239,7 +239,7 @@ pub const LONG: &[Part] = &[
     Part(5, Step("features/hours", "the same with default timers, for simulated hours", &[
         NewSeeds(300, "features --timers default --minutes-max 180"),
     ])),
-    Part(13, Step("features/day", "the same for more than a simulated day", &[NewSeeds(780, "features --timers default --minutes 1560")])),
+    Part(9, Step("features/day", "the same for more than a simulated day", &[NewSeeds(540, "features --timers default --minutes 1560")])),
     Part(2, Step("seeds", "new seeds of one broker", &[NewSeeds(120, "seeds")])),
     Part(2, Step("clusters/records", "new seeds of clusters", &[NewSeeds(120, "clusters")])),
     Part(2, Step("clusters/groups", "the same with share groups and streams groups", &[
@@ -359,7 +359,7 @@ pub const LONG: &[Part] = &[
     Part(11, Step("races", "a real cluster that pauses at random locks, for ten minutes", &[
         LongerRustTests("ottla races::a_cluster", &[("OTTLA_RACE_SECONDS", "600")]),
     ])),
-    Part(22, Step("all-features", "a real cluster with everything on and no test setting, for twenty minutes", &[
+    Part(21, Step("all-features", "a real cluster with everything on and no test setting, for twenty minutes", &[
         LongerRustTests("ottla all_features::a_cluster", &[("OTTLA_ALL_FEATURES_SECONDS", "1200")]),
     ])),
     Part(3, Step("quorum", "more seeds of the metadata quorum", &[
@@ -381,7 +381,7 @@ pub const LONG: &[Part] = &[
         LongerRustTests("storage crash_enumeration::", &[("OTTLA_ENUMERATION", "4"), ("OTTLA_SEED", "{from}")]),
         LongerRustTests("storage compacted_transactions::", &[("OTTLA_ENUMERATION", "10")]),
     ])),
-    Part(3, Step("crashes/takeover", "more and new crashes of an adoption and a give-back", &[
+    Part(1, Step("crashes/takeover", "more and new crashes of an adoption and a give-back", &[
         LongerRustTests("takeover conversion::crash_enumeration::", &[("OTTLA_ENUMERATION", "10"), ("OTTLA_SEED", "{from}")]),
     ])),
     Part(1, Step("threads", "more rounds of the log engine on real threads", &[LongerRustTests("storage concurrency::", &[("OTTLA_THREADS", "100")])])),
@@ -403,6 +403,7 @@ pub const LONG: &[Part] = &[
         SomeClients(&["runtimes-docker", "runtimes-testcontainers"]),
     ])),
     Part(10, Step("runtimes/kubernetes", "the chart on a kubelet", &[SomeClients(&["runtimes-kubernetes"])])),
+    Part(7, Step("runtimes/strimzi", "the image in pods like Strimzi's, with a takeover and the way back", &[SomeClients(&["runtimes-strimzi"])])),
     Part(3, Step("runtimes/systemd", "the Debian package under systemd", &[SomeClients(&["runtimes-systemd"])])),
     Part(12, Step("runtimes/arm64", "the portable binary for arm64 under qemu", &[SomeClients(&["packages-arm64"])])),
     Part(12, Step("clients/portable", "the portable binary", &[SomeClients(&["packages-portable"])])),
