@@ -18,8 +18,9 @@ TOPIC, BROKER, CLIENT_METRICS, GROUP = 2, 4, 16, 32
 SET = 0
 # The values of these keys differ in each run.
 OWN_VALUES = {"advertised.listeners", "controller.quorum.voters", "listeners", "log.dirs"}
-# Kafka reads the last two keys, but does not describe them.
-OWN_KEYS = {"log.durability", "replica.lag.max.messages", "allow.everyone.if.no.acl.found", "super.users"}
+# Kafka reads the last two keys, but does not describe them. It describes the allowlist only with Strimzi's plugin.
+OWN_KEYS = {"log.durability", "replica.lag.max.messages", "prometheus.metrics.reporter.allowlist",
+            "allow.everyone.if.no.acl.found", "super.users"}
 BOOLEAN, STRING, INT, SHORT, LONG, DOUBLE, LIST, CLASS, PASSWORD = range(1, 10)
 ODD_VALUES = {
     BOOLEAN: ["maybe", "TRUE", " true "], STRING: ["x", ""], SHORT: ["0", "x", "40000"],
