@@ -74,7 +74,7 @@ class Runtime(Operations):
         self.variables(cache)
 
     def command(self, run: Run) -> list[str | Path]:
-        modules = ":".join(str(HERE / folder) for folder in ("containers", "operations", "packages"))
+        modules = ":".join(str(HERE / folder) for folder in ("containers", "operations", "packages", "tiering"))
         return ["env", f"PYTHONPATH={modules}", *self.variables(run.cache),
                 f"RUNTIME_TOOLS={':'.join(map(str, self.tools(run.cache)))}", run.cache.with_python(),
                 HERE / "runtimes" / f"{self.kind}_checks.py", "--ottla-binary", run.ottla, "--home", run.home]
