@@ -197,6 +197,10 @@ def the_quorum_of_secured_pods_is_recovered_after_two_volumes_are_lost(cluster: 
     release.wait_for_rollout()
     wait_until(lambda: "does not run" in release.kubectl("logs", "ottla-0"), "the pod has written its configuration")
     release.shell(0, f"ottla log verify /var/lib/kafka/data/log && ottla quorum recover {CONFIG} --dry-run && ottla quorum recover {CONFIG} --yes")
+    # A pod with a new volume may have copied the metadata log before the leader resigned.
+    for ordinal in (1, 2):
+        wait_until(lambda pod=f"ottla-{ordinal}": "does not run" in release.kubectl("logs", pod), "the pod has written its configuration")
+        release.shell(ordinal, f"ottla quorum rejoin {CONFIG}")
     release.upgrade("repair=false")
     release.kubectl("delete", "pods", PODS)
     release.wait_for_rollout()
