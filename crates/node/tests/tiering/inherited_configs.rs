@@ -29,6 +29,15 @@ fn default_of(cluster: &BucketCluster, key: &str) -> Option<String> {
     cluster.image().configs.value(&Resource::BrokerDefault, key).map(str::to_owned)
 }
 
+async fn restart_without_owner_and_with_short_retention(cluster: &mut BucketCluster) {
+    cluster.stop(1).await;
+    cluster.kill_process(1).await;
+    cluster.store.lose(cluster.store.keys().iter().find(|key| key.ends_with("/owner")).unwrap());
+    cluster.keys.push("log.retention.hours=1".to_owned());
+    cluster.start([1]).await.unwrap();
+    cluster.sleep(10.0).await;
+}
+
 #[test]
 fn the_defaults_of_the_lost_files_hold_until_the_new_files_have_them_or_the_operator_changes_them() {
     const OLD: &str = "log.retention.hours=-1 log.cleanup.policy=compact ottla.tier.delete.delay.ms=999000000";
@@ -123,12 +132,7 @@ fn a_claim_keeps_what_the_files_and_the_topic_configs_of_the_last_owner_have_kep
         sim_cluster::expect_errors(&["does not own the bucket"]);
         cluster.create(TOPIC, &[1], REMOTE).await;
         write_old(&cluster, TOPIC).await;
-        cluster.stop(1).await;
-        cluster.kill_process(1).await;
-        cluster.store.lose(cluster.store.keys().iter().find(|key| key.ends_with("/owner")).unwrap());
-        cluster.keys.push("log.retention.hours=1".to_owned());
-        cluster.start([1]).await.unwrap();
-        cluster.sleep(10.0).await;
+        restart_without_owner_and_with_short_retention(&mut cluster).await;
         cluster.configure("retention.bytes=1").await;
 
         let preview = format!("{:?}", admin(&cluster, 1, Request::Preview(Operation::ClaimBucket)).await);
@@ -154,12 +158,7 @@ fn under_strimzi_neither_a_claim_nor_a_restore_relies_on_a_default_that_the_oper
         cluster.create(TOPIC, &[1], REMOTE).await;
         write_old(&cluster, TOPIC).await;
 
-        cluster.stop(1).await;
-        cluster.kill_process(1).await;
-        cluster.store.lose(cluster.store.keys().iter().find(|key| key.ends_with("/owner")).unwrap());
-        cluster.keys.push("log.retention.hours=1".to_owned());
-        cluster.start([1]).await.unwrap();
-        cluster.sleep(10.0).await;
+        restart_without_owner_and_with_short_retention(&mut cluster).await;
         let response = admin(&cluster, 1, Request::Run(Operation::ClaimBucket)).await;
         assert!(matches!(&response, Response::Refused { reasons, .. } if reasons[0].ends_with(REMEDY)), "{response:?}");
 
