@@ -17,7 +17,7 @@ const LAYERS: &[&[&str]] = &[
     &["storage", "registry", "search", "balancer", "connections"],
     &["quorum", "tier", "client", "http-client"],
     &["metadata", "oauth", "cloud-store"],
-    &["replication", "coordinator", "controller", "legacy-metadata", "node-config"],
+    &["replication", "coordinator", "controller", "legacy-metadata", "node-config", "client-config"],
     &["network", "http-server", "table-writer", "takeover", "cluster-bucket"],
     &["broker-services", "gateway", "strimzi"],
     &["data-plane", "rest-api", "console"],

@@ -1,12 +1,12 @@
 //! This process's own ticket-granting ticket, and the task that replaces it before it expires (Kafka's
-//! `KerberosLogin`). The old ticket stays in use until there is a new one, and the task never gives up.
+//! `KerberosLogin`). The old ticket stays in use until there is a new one, and the task tries until the login is dropped.
 use std::collections::BTreeMap;
-use std::sync::{Arc, Once, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use env::sync::Mutex;
 use env::{Backoff, Env, Instant};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, oneshot};
 
 use crate::blocking_calls::LOGINS;
 use crate::keytab::Keytab;
@@ -16,7 +16,8 @@ use crate::{Cause, Identity, KerberosError, LoginSettings};
 pub struct Login {
     pub(crate) env: Env,
     pub(crate) settings: LoginSettings,
-    task: Once,
+    /// The task starts when this is set, and ends when it is dropped.
+    task: OnceLock<oneshot::Sender<()>>,
     /// This is closed when the first attempt has ended.
     first_attempt: Semaphore,
     renew_early: Arc<Notify>,
@@ -56,7 +57,7 @@ impl Login {
         Arc::new(Self {
             env: env.clone(),
             settings,
-            task: Once::new(),
+            task: OnceLock::new(),
             first_attempt: Semaphore::new(0),
             renew_early: Arc::default(),
             state: Mutex::default(),
@@ -80,7 +81,11 @@ impl Login {
     }
 
     pub(crate) async fn tickets(self: &Arc<Self>) -> Result<Arc<Tickets>, KerberosError> {
-        self.task.call_once(|| self.env.spawn.task("kerberos login", Box::pin(keep_logged_in(Arc::downgrade(self)))));
+        self.task.get_or_init(|| {
+            let (task, dropped) = oneshot::channel();
+            self.env.spawn.task("kerberos login", Box::pin(keep_logged_in(Arc::downgrade(self), dropped)));
+            task
+        });
         drop(self.first_attempt.acquire().await);
         let state = self.state.lock();
         match (&state.tickets, &state.problem) {
@@ -130,7 +135,7 @@ impl Login {
     }
 }
 
-async fn keep_logged_in(weak: Weak<Login>) {
+async fn keep_logged_in(weak: Weak<Login>, mut dropped: oneshot::Receiver<()>) {
     let mut backoff = Duration::ZERO;
     while let Some(login) = weak.upgrade() {
         let (outcome, renewal) = (login.attempt().await, login.settings.renewal);
@@ -149,6 +154,7 @@ async fn keep_logged_in(weak: Weak<Login>) {
         };
         tokio::select! {
             biased;
+            _ = &mut dropped => return,
             () = env.clock.sleep_until(ended + delay) => {}
             () = early => {}
         }

@@ -10,7 +10,7 @@ use env::sync::Mutex;
 use env::tls::Secret;
 use env::{Backoff, BoxFuture, Env};
 use serde_json::Value;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 
 use crate::settings::{RefreshSettings, TokenSettings, TokenSource};
 use crate::token_request::{self, RetrievalError};
@@ -19,11 +19,14 @@ use crate::token_request::{self, RetrievalError};
 const BACKOFF_AFTER_FAILURE: Duration = Duration::from_secs(10);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A cloneable handle to the current OAuth token, which a background task refreshes for as long as the process runs.
+/// A cloneable handle to the current OAuth token, which a background task refreshes until the last handle is dropped.
 #[derive(Clone)]
+#[must_use]
 pub struct TokenRefresher {
     env: Env,
     shared: Arc<RefresherState>,
+    /// Dropping this ends the task.
+    _task: Arc<oneshot::Sender<()>>,
 }
 
 struct RefresherState {
@@ -51,9 +54,18 @@ impl TokenRefresher {
     pub fn start(env: &Env, settings: TokenSettings) -> Self {
         let extensions = settings.extensions.clone();
         let shared = Arc::new(RefresherState { latest: Mutex::default(), changed: Notify::new(), extensions });
-        let own = Self { env: env.clone(), shared };
-        env.spawn.task("token refresh", Box::pin(own.clone().refresh_loop(settings)));
-        own
+
+        let (task, dropped) = oneshot::channel();
+        let refreshing = shared.clone().refresh_loop(env.clone(), settings);
+        let until_dropped = async move {
+            tokio::select! {
+                biased;
+                _ = dropped => {}
+                () = refreshing => {}
+            }
+        };
+        env.spawn.task("token refresh", Box::pin(until_dropped));
+        Self { env: env.clone(), shared, _task: Arc::new(task) }
     }
 
     /// Returns the current token, waiting for the first fetch. Fails if no token is valid and refreshing failed.
@@ -82,19 +94,21 @@ impl TokenRefresher {
         });
         Credentials::Token { current, extensions: self.shared.extensions.clone() }
     }
+}
 
-    async fn refresh_loop(self, settings: TokenSettings) {
-        let clock = self.env.clock.clone();
+impl RefresherState {
+    async fn refresh_loop(self: Arc<Self>, env: Env, settings: TokenSettings) {
+        let clock = env.clock.clone();
         let mut next_warning = clock.now();
         loop {
-            let due_ms = match self.fetch(&settings.source).await {
+            let due_ms = match Self::fetch(&env, &settings.source).await {
                 Ok(token) => {
                     let mut random = [0; 4];
-                    self.env.rng.fill(&mut random);
+                    env.rng.fill(&mut random);
                     let random_fraction = f64::from(u32::from_le_bytes(random)) / f64::from(u32::MAX);
                     let now_ms = clock.wall_ms();
                     let due_ms = settings.refresh.due_ms(&token, now_ms, random_fraction);
-                    *self.shared.latest.lock() = LatestToken { token: Some(token), failure: None };
+                    *self.latest.lock() = LatestToken { token: Some(token), failure: None };
                     due_ms.max(now_ms + 1000)
                 }
                 Err(failure) => {
@@ -102,11 +116,11 @@ impl TokenRefresher {
                         next_warning = clock.now() + WARNING_INTERVAL;
                         tracing::warn!(reason = failure, "no new OAuth token can be fetched; it is retried every 10 s");
                     }
-                    self.shared.latest.lock().failure = Some(failure);
+                    self.latest.lock().failure = Some(failure);
                     clock.wall_ms() + BACKOFF_AFTER_FAILURE.as_millis() as i64
                 }
             };
-            self.shared.changed.notify_waiters();
+            self.changed.notify_waiters();
             // Tokens expire by the wall clock, which may jump, so the task sleeps in short steps.
             while clock.wall_ms() < due_ms {
                 let backoff = Duration::from_millis((due_ms - clock.wall_ms()).max(0) as u64);
@@ -116,8 +130,8 @@ impl TokenRefresher {
     }
 
     /// Fetches a token, and retries retriable errors with exponential backoff until the retry timeout.
-    async fn fetch(&self, source: &TokenSource) -> Result<Token, String> {
-        let clock = &self.env.clock;
+    async fn fetch(env: &Env, source: &TokenSource) -> Result<Token, String> {
+        let clock = &env.clock;
         let (first_backoff, retry_timeout) = match source {
             TokenSource::File(_) => (Duration::ZERO, Duration::ZERO),
             TokenSource::Provider(endpoint) => (endpoint.backoff, endpoint.retry_timeout),
@@ -125,7 +139,7 @@ impl TokenRefresher {
         let deadline = clock.now() + retry_timeout;
         let mut backoff = first_backoff;
         loop {
-            match token_request::token(&self.env, source).await {
+            match token_request::token(env, source).await {
                 Ok(text) => {
                     return Token::read(text, clock.wall_ms())
                         .map_err(|why| format!("the token of {} {why}", source.redacted()));

@@ -229,7 +229,7 @@ fn the_keys_of_the_refresh_say_when_a_token_is_replaced() {
     ] {
         scenario(move |world, node, provider| async move {
             let requests = provide(&provider, given);
-            TokenRefresher::start(&node.env(), configured(&keys));
+            let _refresher = TokenRefresher::start(&node.env(), configured(&keys));
             world.sleep(SECOND * earliest_s).await;
             assert_eq!(requests.lock().unwrap().len(), 1, "{keys:?}");
             world.sleep(SECOND * (latest_s - earliest_s)).await;
@@ -238,8 +238,10 @@ fn the_keys_of_the_refresh_say_when_a_token_is_replaced() {
     }
     scenario(move |world, node, provider| async move {
         let requests = provide(&provider, given);
+        let mut refreshers = Vec::new();
         for _ in 0..20 {
-            TokenRefresher::start(&node.env(), configured(&[(factor, "0.5"), (jitter, "0.25"), (buffer, "0")]));
+            let settings = configured(&[(factor, "0.5"), (jitter, "0.25"), (buffer, "0")]);
+            refreshers.push(TokenRefresher::start(&node.env(), settings));
             world.sleep(SECOND / 10).await;
         }
         world.sleep(SECOND * 375).await;

@@ -29,6 +29,22 @@ const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
 const USER: &str = "user_";
 /// JAAS options with this prefix define the SASL extensions that an OAUTHBEARER client sends with its token.
 const EXTENSION: &str = "extension_";
+/// The options that errors may name.
+const KNOWN_OPTIONS: &[&str] = &[
+    "clientId",
+    "clientSecret",
+    "keyTab",
+    "password",
+    "principal",
+    "scope",
+    "serviceName",
+    "storeKey",
+    "ticketCache",
+    "tokenauth",
+    "useKeyTab",
+    "useTicketCache",
+    "username",
+];
 
 /// One JAAS login module with its options.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -81,6 +97,13 @@ fn module_named(class: &str) -> Option<LoginModule> {
     MODULES.iter().find(|(name, _)| *name == class).map(|(_, module)| *module)
 }
 
+/// Returns how an error names an option that follows `earlier` others. An unknown name may be a part of a password with
+/// a misplaced quotation mark, so it is replaced by the option's position.
+fn shown_name(key: &str, earlier: usize) -> String {
+    let is_known = KNOWN_OPTIONS.contains(&key) || [USER, EXTENSION, "ssl."].iter().any(|it| key.starts_with(it));
+    if is_known { key.to_owned() } else { format!("number {}", earlier + 1) }
+}
+
 struct Tokenizer<'t> {
     letters: Peekable<Chars<'t>>,
 }
@@ -107,17 +130,21 @@ impl Tokenizer<'_> {
                 return Ok(options);
             }
             let key = word.text;
+            let shown = shown_name(&key, options.len());
             let equals = self.next().ok().flatten().is_some_and(|word| word.is("="));
             if let (false, Some(previous)) = (equals, &previous) {
                 // The error omits the unexpected token, because it may be the rest of a password.
                 return Err(format!("the value of its option {previous} is not followed by an option or a semicolon"));
             }
             let value = if equals { self.next()?.filter(|word| !word.is(";") && !word.is("=")) } else { None };
-            let value = value.ok_or_else(|| format!("its option {key} has no value; write {key}=\"...\""))?;
+            let example = if shown == key { &key } else { "NAME" };
+            let value = value.ok_or_else(|| format!("its option {shown} has no value; write {example}=\"...\""))?;
             if !value.is_quoted && value.text.starts_with(|letter: char| letter.is_ascii_digit()) {
-                return Err(format!("the value of its option {key} begins with a digit; put it into quotation marks"));
+                return Err(format!(
+                    "the value of its option {shown} begins with a digit; put it into quotation marks"
+                ));
             }
-            previous = Some(key.clone());
+            previous = Some(shown);
             options.insert(key, Secret::new(value.text));
         }
         Err("it must end with a semicolon".to_owned())
@@ -205,6 +232,8 @@ mod tests {
             (format!("{PLAIN} required password;"), "option password has no value"),
             (format!("{PLAIN} required password=\"s3cret;"), "lacks its closing \""),
             (format!("{PLAIN} required password=\"a\"s3cret\";"), "option password is not followed"),
+            (format!("{PLAIN} required s3cret;"), "option number 1 has no value"),
+            (format!("{PLAIN} required password=\"a\"s3cret=1\";"), "option number 2 begins with a digit"),
             (format!("{PLAIN} required; {PLAIN} required;"), "one login module"),
         ] {
             let error = JaasConfig::parse(&text).unwrap_err();

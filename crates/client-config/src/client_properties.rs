@@ -1,5 +1,5 @@
-//! The security properties of a `--command-config` file, with config provider placeholders resolved. Tracks which
-//! properties were read, so that the command can warn of the unused ones.
+//! The security properties of a client's properties file, with config provider placeholders resolved. Tracks which
+//! properties were read, so that the caller can warn of the unused ones.
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,9 @@ use config_keys::properties;
 use config_keys::providers::{Host, Providers};
 use env::collections::Collect;
 
-/// The prefixes of the properties that commands read. Others, such as `acks`, are for programs that share the file.
+use crate::misplaced_secrets;
+
+/// The prefixes of the properties that Ottla reads. Others, such as `acks`, are for programs that share the file.
 pub const PREFIXES: [&str; 7] =
     ["client.rack", "config.providers", "enable.ssl.", "https.", "sasl.", "security.", "ssl."];
 
@@ -20,14 +22,22 @@ impl ClientProperties {
     pub fn parse(bytes: &[u8], host: Host<'_>, prefixes: &[&str], warnings: &mut Vec<String>) -> Result<Self, String> {
         let entries = properties::parse(bytes).map_err(|bad| format!("line {} has a wrong escape", bad.line))?;
         let mut values: BTreeMap<_, _> = entries.into_iter().map(|entry| (entry.name, entry.value)).collect_map();
+        let is_wanted = |name: &str| prefixes.iter().any(|prefix| name.starts_with(prefix));
+        let check = |values: &BTreeMap<String, String>| {
+            let mut wanted = values.iter().filter(|(name, _)| is_wanted(name));
+            wanted.try_for_each(|(name, value)| misplaced_secrets::check(name, value))
+        };
+        check(&values)?;
+
         let providers = Providers::new(host, values.iter().map(|(name, value)| (name.as_str(), value.as_str())));
-        values.retain(|name, _| prefixes.iter().any(|prefix| name.starts_with(prefix)) && !providers.reads(name));
+        values.retain(|name, _| is_wanted(name) && !providers.reads(name));
         for (name, value) in values.iter_mut().filter(|(_, value)| config_keys::providers::has_placeholder(value)) {
             let resolved = providers.resolve(value, true).map_err(|wrong| format!("{name} {wrong}"))?;
             warnings.extend(resolved.warning.map(|warning| format!("{name} {warning}")));
             // A password file usually ends with a newline.
             *value = resolved.text.trim().to_owned();
         }
+        check(&values)?;
         Ok(Self { values, read: RefCell::default() })
     }
 

@@ -2,7 +2,8 @@
 use config_keys::providers::Host;
 use env::tls::{Secret, TlsSettings};
 
-use super::client_properties::ClientProperties;
+use crate::client_properties::ClientProperties;
+use crate::tls_properties;
 
 const PREFIX: &str = "schema.registry.";
 
@@ -31,7 +32,8 @@ impl RegistrySettings {
             urls: properties.given("url").map(str::to_owned),
             user_info: properties.given("basic.auth.user.info").map(Secret::new),
             token: properties.given("bearer.auth.token").map(Secret::new),
-            tls: super::settings(host, &properties).map_err(|why| format!("among the keys {PREFIX}ssl.*, {why}"))?,
+            tls: tls_properties::settings(host, &properties)
+                .map_err(|why| format!("among the keys {PREFIX}ssl.*, {why}"))?,
         })
     }
 }

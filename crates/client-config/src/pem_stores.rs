@@ -5,7 +5,7 @@ use std::path::Path;
 use config_keys::providers::Host;
 use env::tls::{Secret, Store, StoreKind, StoreSource};
 
-use super::client_properties::ClientProperties;
+use crate::client_properties::ClientProperties;
 
 /// Builds a truststore from `PREFIX.location` or `PREFIX.pem`. With `None`, Java's properties or the system's CAs
 /// apply.
