@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use env::sim::{Settings, World, simulate};
 use env::sync::Mutex;
-use env::{BoxFuture, Env, ListenOptions, Listener, Net};
+use env::tls::{CertificateLifetime, Reload, ReloadTrigger, TlsSettings, TlsStores};
+use env::{BoxFuture, Env, ListenOptions, Listener, Net, TlsClient};
 use protocol::ErrorCode;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tracing::{Event, Level, Metadata, Subscriber, span};
 
 use crate::*;
@@ -160,5 +162,76 @@ fn a_lasting_failure_is_reported_once_a_minute_until_the_link_works_or_is_unused
             links.problem(env.clock.now()).is_some_and(|problem| problem.contains("super.users")),
             "it is told at once"
         );
+    });
+}
+
+/// A TLS client that sends the server's name in the clear, as SNI does, and encrypts nothing.
+struct ServerNameOnly;
+
+impl TlsClient for ServerNameOnly {
+    fn connect(&self, mut connection: env::Connection, host: &str) -> BoxFuture<io::Result<env::Connection>> {
+        let host = host.to_owned();
+        Box::pin(async move { connection.sender.write_all(host.as_bytes()).await.map(|()| connection) })
+    }
+}
+
+impl TlsStores for ServerNameOnly {
+    fn prepare_reload(&self, _: &TlsSettings, _: ReloadTrigger) -> Result<Reload<'_>, String> {
+        Ok(Box::new(|| {}))
+    }
+
+    fn lifetimes(&self) -> Vec<CertificateLifetime> {
+        Vec::new()
+    }
+}
+
+/// Lets other tasks run between a lookup and its connection, as they do on other threads.
+struct PausesAfterLookup(Arc<dyn Net>);
+
+impl Net for PausesAfterLookup {
+    fn listen(&self, address: SocketAddr, wanted: ListenOptions) -> io::Result<Box<dyn Listener>> {
+        self.0.listen(address, wanted)
+    }
+
+    fn connect(&self, address: SocketAddr) -> BoxFuture<io::Result<env::Connection>> {
+        self.0.connect(address)
+    }
+
+    fn connect_to_host(&self, host: &str, address: SocketAddr) -> BoxFuture<io::Result<env::Connection>> {
+        self.0.connect_to_host(host, address)
+    }
+
+    fn resolve(&self, host: &str, port: u16) -> BoxFuture<io::Result<Vec<SocketAddr>>> {
+        let resolving = self.0.resolve(host, port);
+        Box::pin(async move {
+            let found = resolving.await;
+            env::yield_now().await;
+            found
+        })
+    }
+}
+
+#[test]
+fn brokers_behind_one_proxy_keep_their_names_on_concurrent_connections() {
+    with_hosts(|hosts| async move {
+        let proxy = hosts.world.host("proxy");
+        let address = SocketAddr::new(proxy.ip(), 9092);
+        let mut listener = proxy.env().net.listen(address, ListenOptions::with_backlog(2)).unwrap();
+        *hosts.addresses.lock() = vec![address];
+
+        let secured = SecuritySettings { tls: Some(Arc::new(ServerNameOnly)), sasl: None }.secure(&hosts.env);
+        let env = Env { net: Arc::new(PausesAfterLookup(secured.net.clone())), ..secured };
+        let connect = async |host: &'static str| {
+            let mut connection = reach(&env, &Address::new(host, 9092), SECOND).await.ok().unwrap();
+            connection.sender.write_all(format!(" for {host}").as_bytes()).await.unwrap();
+        };
+        tokio::join!(connect("kafka-1"), connect("kafka-2"));
+
+        let mut received = [String::new(), String::new()];
+        for text in &mut received {
+            listener.accept().await.unwrap().receiver.read_to_string(text).await.unwrap();
+        }
+        received.sort();
+        assert_eq!(received, ["kafka-1 for kafka-1", "kafka-2 for kafka-2"]);
     });
 }

@@ -67,7 +67,7 @@ async fn look_up(env: &Env, address: &Address) -> Result<Vec<SocketAddr>, CallEr
 }
 
 async fn connect(env: &Env, address: &Address, sockets: Vec<SocketAddr>) -> Result<Connection, CallError> {
-    let attempts: Vec<_> = sockets.into_iter().map(|socket| env.net.connect(socket)).collect();
+    let attempts: Vec<_> = sockets.into_iter().map(|socket| env.net.connect_to_host(&address.host, socket)).collect();
     first_success(&*env.clock, NEXT_ADDRESS_AFTER, attempts).await.map_err(|errors| {
         // Prefer the error from an address that responded, since it is the most informative.
         let error = errors.iter().max_by_key(|error| has_responded(error)).expect("the host has an address");

@@ -1,13 +1,11 @@
 //! Wraps the network so that each outgoing connection does its TLS handshake and SASL authentication before the caller
 //! gets it.
-use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use env::net::{ListenOptions, Listener};
-use env::sync::Mutex;
 use env::tls::Secret;
 use env::{BoxFuture, Env, Net, TlsClient};
 use kerberos::{InitiatorExchange, Login};
@@ -101,7 +99,7 @@ impl SecuritySettings {
         if self.tls.is_none() && self.sasl.is_none() {
             return env.clone();
         }
-        let net = SecuredNet { env: env.clone(), login: self, hosts: Arc::default() };
+        let net = SecuredNet { env: env.clone(), login: self };
         Env { net: Arc::new(net), ..env.clone() }
     }
 }
@@ -109,13 +107,8 @@ impl SecuritySettings {
 struct SecuredNet {
     env: Env,
     login: SecuritySettings,
-    /// The host name that each address was resolved from, for which TLS and Kerberos verify the server.
-    hosts: Arc<Mutex<BTreeMap<SocketAddr, String>>>,
 }
 
-/// The most entries in the map of host names. A full map is cleared, which is safe because each connection resolves its
-/// host again.
-const HOSTS_MAX: usize = 10_000;
 /// The size limit of a response during SASL authentication.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 /// Kafka supports SaslAuthenticate version 1 since release 2.2.
@@ -128,8 +121,12 @@ impl Net for SecuredNet {
     }
 
     fn connect(&self, address: SocketAddr) -> BoxFuture<io::Result<env::Connection>> {
-        let host = self.hosts.lock().get(&address).cloned().unwrap_or_else(|| address.ip().to_string());
-        let (connecting, login) = (self.env.net.connect(address), self.login.clone());
+        self.connect_to_host(&address.ip().to_string(), address)
+    }
+
+    fn connect_to_host(&self, host: &str, address: SocketAddr) -> BoxFuture<io::Result<env::Connection>> {
+        let connecting = self.env.net.connect_to_host(host, address);
+        let (host, login) = (host.to_owned(), self.login.clone());
         let (clock, mut random) = (self.env.clock.clone(), [0; 25]);
         self.env.rng.fill(&mut random);
         Box::pin(async move {
@@ -151,16 +148,7 @@ impl Net for SecuredNet {
     }
 
     fn resolve(&self, host: &str, port: u16) -> BoxFuture<io::Result<Vec<SocketAddr>>> {
-        let (resolving, hosts, host) = (self.env.net.resolve(host, port), self.hosts.clone(), host.to_owned());
-        Box::pin(async move {
-            let found = resolving.await?;
-            let mut hosts = hosts.lock();
-            if hosts.len() >= HOSTS_MAX {
-                hosts.clear();
-            }
-            hosts.extend(found.iter().map(|address| (*address, host.clone())));
-            Ok(found)
-        })
+        self.env.net.resolve(host, port)
     }
 }
 

@@ -14,6 +14,11 @@ pub trait Net: std::marker::Send + Sync {
     /// Binds and listens at once, so that a port in use is an error here. Port 0 takes a free one.
     fn listen(&self, address: SocketAddr, wanted: ListenOptions) -> io::Result<Box<dyn Listener>>;
     fn connect(&self, address: SocketAddr) -> BoxFuture<io::Result<Connection>>;
+    /// Connects to one of the addresses of `host`. Several hosts may share an address, as behind a proxy, so a network
+    /// that adds TLS or Kerberos needs the name too. One that wraps such a network must pass the name on.
+    fn connect_to_host(&self, _host: &str, address: SocketAddr) -> BoxFuture<io::Result<Connection>> {
+        self.connect(address)
+    }
     fn resolve(&self, host: &str, port: u16) -> BoxFuture<io::Result<Vec<SocketAddr>>>;
 }
 
