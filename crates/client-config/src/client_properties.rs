@@ -10,8 +10,8 @@ use env::collections::Collect;
 use crate::misplaced_secrets;
 
 /// The prefixes of the properties that Ottla reads. Others, such as `acks`, are for programs that share the file.
-pub const PREFIXES: [&str; 7] =
-    ["client.rack", "config.providers", "enable.ssl.", "https.", "sasl.", "security.", "ssl."];
+pub const PREFIXES: [&str; 8] =
+    ["client.rack", "config.providers", "enable.ssl.", "https.", "ottla.aws.", "sasl.", "security.", "ssl."];
 
 pub struct ClientProperties {
     values: BTreeMap<String, String>,
@@ -59,6 +59,11 @@ impl ClientProperties {
     /// Returns a property's trimmed value, unless it is empty.
     pub fn given(&self, key: &str) -> Option<&str> {
         self.written(key).map(str::trim).filter(|value| !value.is_empty())
+    }
+
+    /// Returns a property's trimmed value, and leaves it unread.
+    pub fn peek(&self, key: &str) -> Option<&str> {
+        self.values.get(key).map(|value| value.trim())
     }
 
     /// Returns the properties that are set but have not been read.

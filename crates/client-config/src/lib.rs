@@ -2,6 +2,8 @@
 //! format that Kafka's own tools take, and librdkafka's property names work too. No error or warning quotes a secret.
 mod client_properties;
 mod misplaced_secrets;
+mod msk_iam;
+mod msk_token;
 mod pem_stores;
 mod registry_settings;
 mod sasl_properties;
@@ -87,7 +89,8 @@ fn read(
     warnings: &mut Vec<String>,
 ) -> Result<(SecuritySettings, Option<String>), String> {
     let properties = ClientProperties::parse(bytes, host, &PREFIXES, warnings)?;
-    let login = security_settings(env, host, &properties)?;
+    let servers = bootstrap_servers(bytes, host).unwrap_or_default().unwrap_or_default();
+    let login = security_settings(env, host, &properties, &Address::parse_list(&servers).unwrap_or_default())?;
     let rack = properties.given("client.rack").map(str::to_owned);
     let unread: Vec<String> = properties.unread().into_iter().map(misplaced_secrets::redacted_key).collect();
     if !unread.is_empty() {
@@ -97,7 +100,12 @@ fn read(
     Ok((login, rack))
 }
 
-fn security_settings(env: &Env, host: Host<'_>, properties: &ClientProperties) -> Result<SecuritySettings, String> {
+fn security_settings(
+    env: &Env,
+    host: Host<'_>,
+    properties: &ClientProperties,
+    bootstrap: &[Address],
+) -> Result<SecuritySettings, String> {
     let protocol = properties.given("security.protocol").unwrap_or("PLAINTEXT").to_uppercase();
     let (has_tls, has_sasl) = match protocol.as_str() {
         "PLAINTEXT" => (false, false),
@@ -118,7 +126,14 @@ fn security_settings(env: &Env, host: Host<'_>, properties: &ClientProperties) -
         }
         false => None,
     };
-    let sasl = has_sasl.then(|| sasl_properties::credentials(env, host, properties)).transpose()?;
+    let sasl = match has_sasl {
+        true if !msk_iam::is_chosen(properties) => Some(sasl_properties::credentials(env, host, properties)?),
+        true if has_tls => Some(msk_iam::credentials(env, host, properties, bootstrap)?),
+        true => {
+            return Err("IAM authentication needs TLS to protect its token; set security.protocol=SASL_SSL".to_owned());
+        }
+        false => None,
+    };
     Ok(SecuritySettings { tls, sasl })
 }
 

@@ -12,14 +12,14 @@ use security::jaas::{self, CLIENT_SECTION, JaasFile, LoginModule};
 use security::sasl::Mechanism;
 
 use crate::client_properties::ClientProperties;
-use crate::pem_stores;
+use crate::{msk_iam, pem_stores};
 
 pub fn credentials(env: &Env, host: Host<'_>, properties: &ClientProperties) -> Result<Credentials, String> {
     let given = |key: &str| properties.given(key);
     let name = given("sasl.mechanism").or_else(|| given("sasl.mechanisms")).unwrap_or("GSSAPI");
     let mechanism = name.parse().map_err(|()| {
         let served = Mechanism::ALL.map(Mechanism::name).join(", ");
-        format!("sasl.mechanism must be one of {served} for these commands, and it is {name}")
+        format!("sasl.mechanism must be one of {served}, {}, and it is {name}", msk_iam::MECHANISM)
     })?;
     if mechanism == Mechanism::Gssapi {
         return kerberos_login(env, host, properties);
@@ -44,7 +44,7 @@ pub fn credentials(env: &Env, host: Host<'_>, properties: &ClientProperties) -> 
     })
 }
 
-fn parse(text: &str) -> Result<jaas::JaasConfig, String> {
+pub fn parse(text: &str) -> Result<jaas::JaasConfig, String> {
     jaas::JaasConfig::parse(text).map_err(|why| format!("sasl.jaas.config is not valid: {why}"))
 }
 

@@ -7,6 +7,7 @@ use crate::values::{Origin, Values, parse_flag};
 use crate::variables::Variables;
 
 pub const VARIABLES: [&str; 4] = [CONFIG_FILE, CREDENTIALS_FILE, DEFAULT_PROFILE, PROFILE];
+pub const DEFAULT: &str = "default";
 const CONFIG_FILE: &str = "AWS_CONFIG_FILE";
 const CREDENTIALS_FILE: &str = "AWS_SHARED_CREDENTIALS_FILE";
 const DEFAULT_PROFILE: &str = "AWS_DEFAULT_PROFILE";
@@ -16,7 +17,22 @@ const UNSUPPORTED: [&str; 7] =
     ["credential_", "login_session", "services", "source_profile", "sso_", "use_dualstack", "use_fips"];
 
 pub fn add_to(variables: Variables<'_>, values: &mut Values, files: &mut Files<'_>) -> Result<(), String> {
-    let profile = variables.find(PROFILE).or(variables.find(DEFAULT_PROFILE)).unwrap_or("default");
+    let profile = variables.find(PROFILE).or(variables.find(DEFAULT_PROFILE)).unwrap_or(DEFAULT);
+    if !add_named(profile, variables, values, files)? {
+        return Err(format!(
+            "No readable file has the AWS profile {profile}. Correct {PROFILE}, {CREDENTIALS_FILE} or {CONFIG_FILE}."
+        ));
+    }
+    Ok(())
+}
+
+/// Returns whether a file has the profile.
+pub fn add_named(
+    profile: &str,
+    variables: Variables<'_>,
+    values: &mut Values,
+    files: &mut Files<'_>,
+) -> Result<bool, String> {
     let home = variables.find("HOME").unwrap_or_default();
 
     let mut is_found = false;
@@ -32,20 +48,15 @@ pub fn add_to(variables: Variables<'_>, values: &mut Values, files: &mut Files<'
             add_setting(&setting.to_lowercase(), text, values)?;
         }
     }
-
-    if !is_found {
-        return Err(format!(
-            "No readable file has the AWS profile {profile}. Correct {PROFILE}, {CREDENTIALS_FILE} or {CONFIG_FILE}."
-        ));
-    }
-    Ok(())
+    Ok(is_found)
 }
 
 fn add_setting(setting: &str, text: &str, values: &mut Values) -> Result<(), String> {
     let origin = Origin::Profile(setting.to_owned());
     if UNSUPPORTED.iter().any(|start| setting.starts_with(start)) && parse_flag(text) != Some(false) {
         return Err(format!(
-            "The object store does not support the {origin}. Use a profile with keys or a web identity."
+            "{} does not support the {origin}. Use a profile with keys or a web identity.",
+            values.owner
         ));
     }
 

@@ -1,7 +1,9 @@
-//! The object stores of S3, Google Cloud Storage and Azure, behind `env::objects`. Only the binary links this crate.
+//! The object stores of S3, Google Cloud Storage and Azure, behind `env::objects`, and the credentials of AWS, behind
+//! `env::aws`. Only the binary links this crate.
 //!
 //! The library `object_store` builds and signs the requests, and `transport` sends them on `env`. The library's retries
 //! are off, so it sets no timers. It reads the host's clock for signatures, and the files of credentials, by itself.
+mod aws_identity;
 mod aws_profile;
 mod causes;
 mod client;
@@ -21,6 +23,7 @@ mod variables;
 
 use std::sync::Arc;
 
+use env::aws::{AwsIdentity, AwsIdentitySettings};
 use env::objects::StoreSettings;
 use env::{Env, ObjectStores, Objects};
 
@@ -45,5 +48,9 @@ impl ObjectStores for CloudStores {
             );
         }
         Ok(Arc::new(store::CloudStore::new(client)))
+    }
+
+    fn aws_identity(&self, env: &Env, settings: AwsIdentitySettings) -> Result<Arc<dyn AwsIdentity>, String> {
+        Ok(Arc::new(aws_identity::Identity::find(env, settings)?))
     }
 }

@@ -10,7 +10,7 @@ use crate::cloud::{self, ALLOW_HTTP, CA_FILE, Cloud, VERSIONS_EXPIRE};
 use crate::credentials::{Method, ROTATING};
 use crate::external_account::ExternalAccount;
 use crate::files::{Files, unreadable};
-use crate::values::{Origin, Values, parse_flag};
+use crate::values::{Origin, Owner, Values, parse_flag};
 use crate::variables::{METADATA_DISABLED, Variables};
 
 const ENCRYPTION: &str = "server_side_encryption";
@@ -23,6 +23,7 @@ const ENCRYPTION_OPTIONS: [(&str, &[&str]); 3] = [
 
 #[derive(Eq, PartialEq)]
 pub struct Options {
+    pub owner: Owner,
     pub cloud: Cloud,
     pub bucket: String,
     /// This is empty, or ends with `/`.
@@ -69,6 +70,7 @@ impl Options {
         let versions_expire = values.flag(VERSIONS_EXPIRE)? == Some(true);
         values.by_name.retain(|name, _| ![ALLOW_HTTP, CA_FILE, VERSIONS_EXPIRE].contains(&name.as_str()));
         Ok(Self {
+            owner: values.owner,
             cloud,
             bucket,
             prefix,
@@ -122,7 +124,7 @@ fn configured(cloud: Cloud, settings: &StoreSettings, files: &mut Files<'_>) -> 
     Ok(values)
 }
 
-fn check_value(name: &str, value: &str) -> Result<(), &'static str> {
+pub fn check_value(name: &str, value: &str) -> Result<(), &'static str> {
     let is_json = name == "service_account_key";
     let is_endpoint = name.contains("endpoint") && !name.starts_with("use_");
     let takes_url = is_endpoint || name.ends_with("_url") || name == "authority_host";

@@ -257,6 +257,6 @@ fn unquoted(e_tag: &str) -> &str {
     e_tag.trim_matches('"')
 }
 
-fn cause<T: Error + 'static>(error: &object_store::Error) -> Option<&T> {
+pub fn cause<T: Error + 'static>(error: &object_store::Error) -> Option<&T> {
     std::iter::successors(error.source(), |&error| error.source()).find_map(|error| error.downcast_ref())
 }

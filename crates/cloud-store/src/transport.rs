@@ -20,6 +20,7 @@ use object_store::{ClientConfigKey, ClientOptions};
 
 use crate::failure::Failure;
 use crate::options::Options;
+use crate::values::Owner;
 
 pub type BoxError = Box<dyn Error + Send + Sync>;
 
@@ -34,6 +35,7 @@ struct Shared {
     proxies: Proxies,
     ca_file: Option<String>,
     tls: Mutex<Option<Arc<dyn TlsClient>>>,
+    owner: Owner,
     allows_instance_credentials: bool,
     pool: Pool<HttpRequestBody>,
 }
@@ -57,11 +59,12 @@ impl Connector {
             proxies,
             ca_file: options.ca_file.clone(),
             tls: Mutex::default(),
+            owner: options.owner,
             allows_instance_credentials: options.allows_instance_credentials,
             pool: Pool::new(env),
         };
         if options.ca_file.is_some() {
-            shared.tls().map_err(|why| format!("The object store's option ca_file cannot be used: {why}."))?;
+            shared.tls().map_err(|why| format!("{}'s option ca_file cannot be used: {why}.", options.owner))?;
         }
         Ok(Self { shared: Arc::new(shared), is_for_metadata: false })
     }
@@ -70,8 +73,8 @@ impl Connector {
         let (shared, uri) = (&*self.shared, request.uri().clone());
         let server = uri.authority().map_or("", |authority| authority.as_str()).rsplit('@').next().unwrap_or_default();
         if !shared.allows_instance_credentials && (self.is_for_metadata || is_metadata_host(host(&uri))) {
-            let text =
-                format!("A request to the metadata address {server} needs ottla.tier.instance.credentials=true.");
+            let key = shared.owner.instance_credentials_key();
+            let text = format!("A request to the metadata address {server} needs {key}=true.");
             return Err(ObjectError::Refused(text).into());
         }
         let failed =
@@ -165,8 +168,11 @@ impl Shared {
         if self.ca_file.is_none() {
             *self.tls.lock() = None;
         }
-        "its certificate is not signed by a trusted CA; add the CA to the PEM file of the store's option ca_file"
-            .to_owned()
+        let setting = match self.owner {
+            Owner::KafkaClient => "the variable AWS_CA_BUNDLE",
+            Owner::ObjectStore => "the store's option ca_file",
+        };
+        format!("its certificate is not signed by a trusted CA; add the CA to the PEM file of {setting}")
     }
 }
 

@@ -4,10 +4,19 @@ use std::fmt;
 
 #[derive(Default)]
 pub struct Values {
+    pub owner: Owner,
     /// The keys are canonical names.
     pub by_name: BTreeMap<String, Value>,
     /// The environment variables that are set, and that the store does not use.
     pub unused: BTreeSet<String>,
+}
+
+/// What the values are for. It is displayed as the subject of an error's sentence.
+#[derive(Clone, Copy, Default, Eq, PartialEq)]
+pub enum Owner {
+    KafkaClient,
+    #[default]
+    ObjectStore,
 }
 
 pub struct Value {
@@ -37,7 +46,7 @@ impl Values {
             (_, Origin::Profile(_)) => {}
             (Origin::Option(_), Origin::Variable(variable)) => self.unused.extend([variable]),
             (first, second) => {
-                return Err(format!("The object store's {first} and its {second} differ in {name}. Remove one."));
+                return Err(format!("{}'s {first} and its {second} differ in {name}. Remove one.", self.owner));
             }
         }
         Ok(())
@@ -65,7 +74,26 @@ impl Values {
 
     /// A sentence about a value that is set. It never has the value, which may be a secret in the wrong place.
     pub fn refusal(&self, name: &str, rule: &str) -> String {
-        format!("The object store's {} {rule}.", self.by_name[name].origin)
+        format!("{}'s {} {rule}.", self.owner, self.by_name[name].origin)
+    }
+}
+
+impl Owner {
+    /// The key that allows requests to a metadata address.
+    pub fn instance_credentials_key(self) -> &'static str {
+        match self {
+            Self::KafkaClient => env::aws::INSTANCE_CREDENTIALS_KEY,
+            Self::ObjectStore => "ottla.tier.instance.credentials",
+        }
+    }
+}
+
+impl fmt::Display for Owner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::KafkaClient => "The Kafka client",
+            Self::ObjectStore => "The object store",
+        })
     }
 }
 

@@ -27,7 +27,7 @@ const FALLBACKS: [(&str, &str); 3] = [
     ("AWS_ENDPOINT", "AWS_ENDPOINT_URL_S3"),
     ("AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"),
 ];
-const UNSUPPORTED_CREDENTIALS: [&str; 5] = [
+pub const UNSUPPORTED_CREDENTIALS: [&str; 5] = [
     "AWS_CONTAINER_AUTHORIZATION_TOKEN",
     "AZURE_CLIENT_CERTIFICATE_PATH",
     "AZURE_USERNAME",
@@ -62,8 +62,7 @@ impl<'v> Variables<'v> {
             let unsupported = |remedy: &str| {
                 Err(format!("The object store does not support the environment variable {variable}. {remedy}."))
             };
-            let alias = ALIASES.iter().find(|(alias, _)| *alias == variable);
-            match cloud.canonical(alias.map_or(variable, |(_, name)| name)) {
+            match option_of(cloud, variable) {
                 // A session token of the environment would not fit the keys of the configuration.
                 Some(name) if has_credentials && ROTATING.contains(&name.as_str()) => {}
                 Some(name) if BUCKET_OPTIONS.contains(&name.as_str()) => {}
@@ -100,13 +99,19 @@ impl<'v> Variables<'v> {
         self.0.iter().map(|(name, text)| (name.as_str(), text.trim())).filter(|(_, text)| !text.is_empty())
     }
 
-    fn of_cloud(self, cloud: Cloud) -> impl Iterator<Item = (&'v str, &'v str)> {
+    pub fn of_cloud(self, cloud: Cloud) -> impl Iterator<Item = (&'v str, &'v str)> {
         self.iter().filter(move |&(name, _)| {
             let is_of_cloud = name.starts_with(cloud.variable_prefix()) || WITHOUT_PREFIX.contains(&(cloud, name));
             let is_replaced = FALLBACKS.iter().any(|&(fallback, other)| fallback == name && self.find(other).is_some());
             is_of_cloud && !is_replaced && name != METADATA_DISABLED && !OF_PLATFORMS.contains(&name)
         })
     }
+}
+
+/// Returns the canonical name of the option that a variable sets.
+pub fn option_of(cloud: Cloud, variable: &str) -> Option<String> {
+    let alias = ALIASES.iter().find(|(alias, _)| *alias == variable);
+    cloud.canonical(alias.map_or(variable, |(_, name)| name))
 }
 
 fn add_connection_string(text: &str, values: &mut Values) -> Result<(), String> {

@@ -46,8 +46,8 @@ pub enum Credentials {
     Kerberos(Arc<Login>),
 }
 
-/// A function that returns the current OAuth token. Its error messages must not contain secrets.
-pub type TokenSupplier = dyn Fn() -> BoxFuture<Result<Secret, String>> + Send + Sync;
+/// A function that returns the current token for the broker on a host. Its error messages must not contain secrets.
+pub type TokenSupplier = dyn Fn(&str) -> BoxFuture<Result<Secret, String>> + Send + Sync;
 
 impl Credentials {
     fn mechanism(&self) -> Mechanism {
@@ -66,7 +66,7 @@ impl Credentials {
                 SaslClient::with_delegation_token(*mechanism, id, hmac.reveal())
             }
             Self::Token { current, extensions } => {
-                let token = current().await.map_err(refused)?;
+                let token = current(host).await.map_err(refused)?;
                 SaslClient::with_token(token.reveal(), extensions)
             }
             Self::Kerberos(login) => {

@@ -4,6 +4,7 @@
 #[cfg(not(unix))]
 compile_error!("Ottla needs Linux, or macOS for development. On Windows, use WSL 2 or the container image.");
 
+pub mod aws;
 mod backoff;
 pub mod buffer;
 pub mod child_process;

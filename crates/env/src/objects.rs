@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::aws::{AwsIdentity, AwsIdentitySettings};
 use crate::tls::Secret;
 use crate::{BoxFuture, Env};
 
@@ -14,6 +15,10 @@ use crate::{BoxFuture, Env};
 pub trait ObjectStores: Send + Sync {
     /// Sends no request. The error says which setting is wrong, and has no secret in it.
     fn open(&self, env: &Env, settings: &StoreSettings) -> Result<Arc<dyn Objects>, String>;
+    /// Finds credentials of AWS as for a store in S3. This reads files, and sends no request.
+    fn aws_identity(&self, _env: &Env, _settings: AwsIdentitySettings) -> Result<Arc<dyn AwsIdentity>, String> {
+        Err(crate::aws::NOT_LINKED.to_owned())
+    }
 }
 
 #[derive(Clone, Debug, Default, Eq, PartialEq)]

@@ -88,7 +88,7 @@ impl TokenRefresher {
     /// Returns SASL client credentials that use whichever token is current at each authentication.
     pub fn credentials(&self) -> Credentials {
         let own = self.clone();
-        let current = Arc::new(move || {
+        let current = Arc::new(move |_host: &str| {
             let own = own.clone();
             Box::pin(async move { own.get().await }) as BoxFuture<_>
         });

@@ -12,6 +12,8 @@ pub use file::{CLIENT_SECTION, JaasFile};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum LoginModule {
+    /// Only clients have this module.
+    AwsMskIam,
     Kerberos,
     OAuthBearer,
     Plain,
@@ -24,6 +26,7 @@ const MODULES: &[(&str, LoginModule)] = &[
     ("org.apache.kafka.common.security.plain.PlainLoginModule", LoginModule::Plain),
     ("org.apache.kafka.common.security.scram.ScramLoginModule", LoginModule::Scram),
 ];
+const AWS_MSK_IAM_MODULE: &str = "software.amazon.msk.auth.iam.IAMLoginModule";
 const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
 /// JAAS options with this prefix define the users and passwords that the PLAIN mechanism accepts.
 const USER: &str = "user_";
@@ -73,6 +76,10 @@ impl JaasConfig {
         self.options.get(name)
     }
 
+    pub fn options(&self) -> impl Iterator<Item = (&str, &Secret)> {
+        self.with_prefix("")
+    }
+
     /// Returns the `username` and `password` options, with which this process authenticates as a SASL client.
     pub fn credentials(&self) -> Option<(&str, &Secret)> {
         Some((self.option("username")?.reveal(), self.option("password")?))
@@ -94,13 +101,15 @@ impl JaasConfig {
 }
 
 fn module_named(class: &str) -> Option<LoginModule> {
-    MODULES.iter().find(|(name, _)| *name == class).map(|(_, module)| *module)
+    let of_kafka = MODULES.iter().find(|(name, _)| *name == class).map(|(_, module)| *module);
+    of_kafka.or((class == AWS_MSK_IAM_MODULE).then_some(LoginModule::AwsMskIam))
 }
 
 /// Returns how an error names an option that follows `earlier` others. An unknown name may be a part of a password with
 /// a misplaced quotation mark, so it is replaced by the option's position.
 fn shown_name(key: &str, earlier: usize) -> String {
-    let is_known = KNOWN_OPTIONS.contains(&key) || [USER, EXTENSION, "ssl."].iter().any(|it| key.starts_with(it));
+    let is_known =
+        KNOWN_OPTIONS.contains(&key) || [USER, EXTENSION, "aws", "ssl."].iter().any(|it| key.starts_with(it));
     if is_known { key.to_owned() } else { format!("number {}", earlier + 1) }
 }
 

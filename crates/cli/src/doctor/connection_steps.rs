@@ -212,7 +212,10 @@ impl ConnectionSteps {
             (Some((mechanism, login)), _, CallError::Connect { kind: ConnectFailure::Authentication, reason, .. }) => {
                 let remedy = match mechanism {
                     "GSSAPI" => return refused_by_kerberos(&format!("{login} is refused: {reason}")),
-                    "OAUTHBEARER" => "check the OAuth provider's settings, and the token's issuer, audience and expiry",
+                    "OAUTHBEARER" => {
+                        "check the OAuth provider's settings, and the token's issuer, audience and expiry; for Amazon \
+                         MSK, the IAM policy and the region"
+                    }
                     "PLAIN" => "compare the user name and the password with the listener's sasl.jaas.config",
                     _ => "check the user name and the password; each SCRAM mechanism has credentials of its own",
                 };

@@ -1,4 +1,5 @@
 //! Tests of the clouds' stores against a scripted HTTP server on loopback. No other address can be reached.
+mod aws_identity;
 mod buckets;
 mod rotation;
 mod settings;

@@ -1,4 +1,7 @@
-//! What a broker relies on when it reads a link's file again and again: no secret in its log, and no task left behind.
+//! Reads whole files on a simulated host. A broker does so again and again, so no secret may reach its log, and no task
+//! may be left behind.
+mod msk_iam;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
