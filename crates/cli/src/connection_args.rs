@@ -49,6 +49,10 @@ impl ConnectionArgs {
         Ok(Session::new(security.secure(env), bootstrap, options))
     }
 
+    pub fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
     /// Whether the user has said which cluster to contact, or how.
     pub fn names_cluster(&self, console: &Console) -> bool {
         let has_variable = console.variables.iter().any(|(name, _)| name == "KAFKA_BOOTSTRAP_SERVERS");

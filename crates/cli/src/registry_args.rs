@@ -17,6 +17,7 @@ use crate::standard_streams::Console;
 
 pub const URL_VARIABLE: &str = "OTTLA_SCHEMA_REGISTRY";
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
+const TOO_MANY_REQUESTS: u16 = 429;
 const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 
 /// Options of every command that contacts a cluster and may need schemas.
@@ -97,7 +98,8 @@ impl Transport for HttpTransport {
             let (clock, deadline) = (&registry.env.clock, registry.env.clock.now() + registry.timeout);
             loop {
                 let response = registry.call_any(&request).await?;
-                if response.status < 500 || clock.now() + RETRY_BACKOFF > deadline {
+                let is_retriable = response.status >= 500 || response.status == TOO_MANY_REQUESTS;
+                if !is_retriable || clock.now() + RETRY_BACKOFF > deadline {
                     return Ok(response);
                 }
                 clock.sleep_until(clock.now() + RETRY_BACKOFF).await;

@@ -1,4 +1,5 @@
 //! `ottla schema` lists, prints, registers, checks and deletes the schemas of any registry that has Confluent's API.
+mod copy;
 mod delete;
 pub mod file;
 mod infer;
@@ -37,6 +38,8 @@ pub enum SchemaCommand {
     Delete(delete::Delete),
     /// Show or set the compatibility level of a subject, or the global one
     Config(level::Level),
+    /// Copy the schemas and settings of another registry into the brokers' own, with equal ids; a second run copies what is new
+    Copy(copy::Copy),
     /// Make the brokers' registry the only writer of a topic that another registry has written; --dry-run names what would not carry over
     Claim(ownership::Claim),
     /// Make the brokers' registry read-only, so that another registry can write to its topic
@@ -95,6 +98,7 @@ pub async fn run(command: SchemaCommand, env: Env, console: &mut Console) -> Res
         SchemaCommand::Infer(infer) => infer.run(&env, console).await,
         SchemaCommand::Delete(delete) => delete.run(&env, console).await,
         SchemaCommand::Config(level) => level.run(&env, console).await,
+        SchemaCommand::Copy(copy) => copy.run(&env, console).await,
         SchemaCommand::Claim(claim) => claim.run(&env, console).await,
         SchemaCommand::Release(release) => release.run(&env, console).await,
         SchemaCommand::SkipIds(skip) => skip.run(&env, console).await,

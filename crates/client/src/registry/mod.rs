@@ -1,5 +1,6 @@
 //! A client of Confluent's Schema Registry API. [`RegistryClient`] makes its requests over any [`Transport`], and
 //! [`Schemas`] keeps the parsed schemas with which records are decoded and encoded.
+pub mod copy;
 mod entry;
 mod node_schemas;
 mod references;

@@ -19,6 +19,7 @@ mod plans;
 mod repair;
 mod replication_factor;
 mod restored_files;
+mod schema_copy;
 mod search;
 mod switch_off;
 mod takeover;
