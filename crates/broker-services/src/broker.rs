@@ -1,5 +1,5 @@
 //! The `Broker` struct, which gives request handlers the metadata, replicas and coordinators of this node.
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use controller::ControllerHandle;
@@ -28,6 +28,7 @@ use crate::fetch_session::FetchSessions;
 use crate::group_coordinator::GroupCoordinators;
 use crate::group_lag::state::LagMonitor;
 use crate::health_queries::HealthQueriesRef;
+use crate::link_queries::LinkQueries;
 use crate::logging_rate_limit::LogLimit;
 use crate::producer_ids::ProducerIds;
 use crate::record_search::SearchQueue;
@@ -73,6 +74,8 @@ pub struct Broker {
     pub console_logins: OnceLock<ConsoleLogins>,
     /// It is set when this broker's console starts.
     pub catalog_endpoint: OnceLock<CatalogEndpoint>,
+    /// It is set when the broker's services are created. The reference is weak, since the links refer to the broker.
+    pub links: OnceLock<Weak<dyn LinkQueries>>,
     pub loggers: Arc<Loggers>,
     pub fetch_sessions: FetchSessions,
     pub searches: SearchQueue,
@@ -164,6 +167,10 @@ impl Broker {
         let of_hosts = [self.groups.notice(), self.share_coordinators.notice(), self.transactions.notice()];
         let of_topics = self.auto_creation.notices(&self.image(), &self.settings.internal_topics, self.env.clock.now());
         of_hosts.into_iter().flatten().chain(of_topics)
+    }
+
+    pub fn links(&self) -> Option<Arc<dyn LinkQueries>> {
+        self.links.get()?.upgrade()
     }
 
     /// Describes the transactions whose markers cannot be written.

@@ -1,5 +1,5 @@
 //! Runs a `coordinator::group` state machine for each partition of `__consumer_offsets` that this broker leads.
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use env::sync::Mutex;
 use metadata::restored_ends::RestoredEnds;
 use metadata::shared_configs::OFFSETS_RETENTION;
 use metadata::{Image, Resource, Update};
+use private_api::links::SourceGroup;
 use private_api::rebalances::Rebalances;
 use protocol::{ErrorCode, Uuid};
 use record::control_records::EndTxnMarker;
@@ -218,6 +219,15 @@ impl GroupCoordinators {
         shard.read(|machine| machine.summary(group_id)).unwrap_or(Err(ErrorCode::NotCoordinator))
     }
 
+    /// Reads the selected groups of each loaded partition of `__consumer_offsets`, with its index and its leader epoch.
+    pub fn read_for_link(&self, is_wanted: &dyn Fn(&str) -> bool) -> Vec<(i32, i32, BTreeMap<String, SourceGroup>)> {
+        let read = |shard: &Arc<Shard<StateMachine>>| {
+            let groups = shard.read(|machine| machine.read_for_link(is_wanted))?.ok()?;
+            Some((shard.index(), shard.epoch().0, groups))
+        };
+        self.host.shards().iter().filter_map(read).collect()
+    }
+
     /// Lists the recent rebalances of a group, or returns the error that a request for it would get.
     pub fn rebalances(&self, group_id: &str, now: env::Instant) -> Result<Rebalances, ErrorCode> {
         let shard = self.host.shard_of(group_id).ok_or(ErrorCode::NotCoordinator)?;
@@ -323,6 +333,7 @@ fn concerns_groups(before: &Image, update: &Update) -> bool {
     !delta.topics_created.is_empty()
         || !delta.topics_deleted.is_empty()
         || !delta.kept_topics.is_empty()
+        || delta.links
         || before.topics.partitions_count() != update.image.topics.partitions_count()
         || delta.configs.iter().any(has_group_configs)
 }

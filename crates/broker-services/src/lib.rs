@@ -16,6 +16,7 @@ pub mod future_combinators;
 pub mod group_coordinator;
 pub mod group_lag;
 pub mod health_queries;
+pub mod link_queries;
 pub mod logging_rate_limit;
 pub mod metadata_barrier;
 mod planted_bugs;

@@ -123,6 +123,9 @@ impl TableHost {
     async fn read_from_leader(&self, id: TopicId, (index, offset, last_epoch): TablePosition) -> Result<Chunk, String> {
         let image = self.broker.image();
         let topic = image.topics.by_id(id).ok_or("the topic is deleted")?;
+        if image.operations.linked_topic(id).is_some_and(|linked| linked.state.has_records_of_drill()) {
+            return Err("its link is in a drill, whose records are removed afterwards".to_owned());
+        }
         let led = topic.partitions.find(index).and_then(|it| Some((it.leader?, it.leader_epoch)));
         let (leader, epoch) = led.ok_or("it has no leader")?;
         let refused = |code: i16| match ErrorCode::from_code(code) {
@@ -187,7 +190,7 @@ pub async fn local_ends(broker: &Broker, query: &ReadTableEnds) -> Vec<Option<Pa
                 _ => log.size_bytes_from(position).saturating_sub(log.size_bytes_from(ends.last_stable_offset)),
             },
             unread_since_ms: None,
-            is_hold_lifted: log.held_from().is_none(),
+            is_hold_lifted: !log.is_held_for_table(),
         })
     };
     let mut all: Vec<Option<PartitionEnds>> = query.positions.iter().map(describe).collect();

@@ -60,6 +60,10 @@ impl Session {
         Session { retry_time_max, ..self.clone() }
     }
 
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
     /// The timeout of each request, and of the retries of each operation.
     pub fn timeout(&self) -> Duration {
         self.timeout

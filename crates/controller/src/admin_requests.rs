@@ -15,7 +15,7 @@ use crate::balancing::{self, Balancing};
 use crate::controller_handle::ControllerHandle;
 use crate::controller_result::Decision;
 use crate::controller_state::ControllerState;
-use crate::{bucket_state, maintenance, planner_thread, requested_moves, schema_registry, takeover};
+use crate::{bucket_state, links, maintenance, planner_thread, requested_moves, schema_registry, takeover};
 
 /// How often a request checks whether the other nodes have shown that they are alive.
 const CONTACT_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -202,6 +202,7 @@ pub fn decide(
             takeover::finish(state, unregister, *min_insync_replicas, alive_since)
         }
         Operation::ClaimBucket | Operation::Topic(_) => Decision::nothing(bucket_state::refusal_without_store(state)),
+        Operation::Link { name, change } => links::decide(state, name, change),
         Operation::Registry(operation) => schema_registry::decide(state, operation),
     };
     if is_preview { Decision::nothing(decision.response) } else { decision }

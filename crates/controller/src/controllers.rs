@@ -25,6 +25,12 @@ pub fn register(
     if !state.image.metadata_version().has_controller_registration() {
         return Decision::nothing(register_refused(request, ErrorCode::UnsupportedVersion));
     }
+    let levels = request.features.iter().map(|it| (&*it.name, it.max_supported_version));
+    if let Err(error) = crate::links::check_registration(&state.image, levels) {
+        let response = register_refused(request, error.code);
+        return Decision::nothing(ControllerRegistrationResponse { error_message: error.message, ..response });
+    }
+
     let endpoints = request.listeners.iter().map(|listener| ControllerEndpoint {
         name: listener.name.clone(),
         host: listener.host.clone(),

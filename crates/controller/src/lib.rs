@@ -32,6 +32,7 @@ mod event_loop;
 mod exclusions;
 mod features;
 mod kafka_compatibility;
+mod links;
 mod lost_racks;
 mod maintenance;
 mod metadata_loader;

@@ -35,4 +35,8 @@ planted_bugs::declare! {
     SpaceOfNewReplica,
     /// The controller does not notice that a broker has come back with an older copy of its disk.
     TrustRestoredDisk,
+    /// A promotion raises the leader epoch only by one, so it may stay below the source's.
+    PromoteInNextEpoch,
+    /// A cluster with a link goes on giving out the producer ids that its source uses too.
+    ShareProducerIdsWithSource,
 }

@@ -21,6 +21,7 @@ const PERIOD_IDS: i64 = 1 << 40;
 const BURST_IDS_MAX: i64 = 10_000 * IDS_PER_MS;
 /// A ceiling leaves room for this many ids, which is 12 hours of the clock.
 const HEADROOM_IDS: i64 = 1 << 32;
+const LINK_GAP_IDS: i64 = 1 << 48;
 const FIRST_EPOCH: LeaderEpoch = LeaderEpoch(1);
 
 pub fn allocate_refused(_: &AllocateProducerIdsRequest, code: ErrorCode) -> AllocateProducerIdsResponse {
@@ -53,6 +54,16 @@ pub fn allocate(
 /// An id above all that were allocated, and that will be before the bucket is told the next ceiling.
 pub fn ceiling(state: &ControllerState) -> i64 {
     first_free_id(&state.image, state.wall_ms).saturating_add(HEADROOM_IDS)
+}
+
+/// The id from which a cluster goes on when it links to another, whose ids lie below `other_ceiling`. Those of either may
+/// yet jump to the clock. Further links may make the other skip ahead too, which is why the distance is random.
+pub fn start_beyond(state: &ControllerState, other_ceiling: i64) -> Option<i64> {
+    let mut random = [0];
+    state.rng.fill(&mut random);
+
+    let highest = ceiling(state).max(other_ceiling).max(state.wall_ms.saturating_mul(IDS_PER_MS));
+    highest.checked_add(LINK_GAP_IDS + i64::from(random[0]) * PERIOD_IDS).filter(|start| *start < i64::MAX / 2)
 }
 
 /// Skips the ids below the ceiling of another history of this cluster, whose clock may have been ahead.

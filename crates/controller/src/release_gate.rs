@@ -45,6 +45,14 @@ pub fn check_validation_and_partitioning(state: &ControllerState) -> Result<(), 
     check_none(&state.image.nodes_without_validation_and_partitioning(other_voters(state)))
 }
 
+/// Returns the reason, with the remedy, if a node would not know the rules of a cluster link.
+pub fn check_links(state: &ControllerState) -> Result<(), String> {
+    if state.image.is_takeover_open() {
+        return Err(OPERATIONS_ARE_HELD.to_owned());
+    }
+    check_none(&state.image.nodes_without_links(other_voters(state)))
+}
+
 /// Returns the reason, with the remedy, if a takeover is open or a node runs Kafka or an older release. Brokers that are
 /// being drained do not count, nor do those in `leaving`, since that is how an operator gets rid of them.
 pub fn check(state: &ControllerState, leaving: &[BrokerId]) -> Result<(), String> {

@@ -16,7 +16,7 @@ use crate::configs::{self, RequestOrigin};
 use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::ControllerState;
 use crate::registry_topic::{self, CLEANUP_POLICY};
-use crate::release_gate;
+use crate::{links, release_gate};
 
 const RELEASE_WARNING: &str = "Another registry does not know the ids that Ottla has reserved. It may give the id of a \
                                permanently deleted or lost schema to a new one.";
@@ -108,6 +108,9 @@ fn claim(state: &ControllerState, draft: &mut ImageDraft, topic: &Topic) -> Resu
         None => {}
     }
     reasons.extend(release_gate::check_schema_registry(state).err());
+    if let Err(error) = links::check_not_linked(&state.image, name, "be the one that the schema registry writes to") {
+        reasons.extend(error.message);
+    }
     if topic.is_internal() {
         reasons.push(format!("The topic '{name}' is one of Kafka's internal topics. Choose another one."));
     }

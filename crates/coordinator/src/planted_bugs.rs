@@ -48,6 +48,10 @@ planted_bugs::declare! {
     // Bugs after a restore of the cluster.
     /// Committed offsets and share states stay beyond the restored ends of their partitions.
     KeepOffsetsOverRestore,
+
+    // Bugs of cluster links.
+    /// A group whose offsets a link copies accepts members and commits.
+    ServeHeldGroups,
 }
 
 #[cfg(feature = "mutants")]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use record::{BrokerId, TopicId};
 
-use crate::{Image, Resource, Topic};
+use crate::{Image, Resource, Topic, links};
 
 #[derive(Clone, Debug, Default)]
 pub struct Delta {
@@ -22,6 +22,8 @@ pub struct Delta {
     pub configs: BTreeSet<Resource>,
     pub brokers: BTreeSet<BrokerId>,
     pub features: bool,
+    /// Whether the state of cluster links has changed. A topic whose own has changed is in `configs` too.
+    pub links: bool,
 }
 
 impl Delta {
@@ -35,6 +37,7 @@ impl Delta {
             configs,
             brokers,
             features,
+            links,
         } = self;
         topics_created.is_empty()
             && topics_deleted.is_empty()
@@ -43,6 +46,7 @@ impl Delta {
             && configs.is_empty()
             && brokers.is_empty()
             && !features
+            && !links
     }
 
     /// Computes the delta by comparing two images, for use after a snapshot has been loaded.
@@ -53,6 +57,9 @@ impl Delta {
         let kept = kept.filter(|id| before.operations.kept_topic(*id) != after.operations.kept_topic(*id));
         let restoring = before.operations.restoring_topics().chain(after.operations.restoring_topics());
         let restoring = restoring.filter_map(|id| after.topics.by_id(id));
+        let links = !before.operations.with_prefix(links::PREFIX).eq(after.operations.with_prefix(links::PREFIX));
+        let is_relinked = |id| links && before.operations.linked_topic(id) != after.operations.linked_topic(id);
+        let relinked = after.topics.iter().filter(|topic| is_relinked(topic.id));
 
         let gone = before.topics.iter().filter(|topic| after.topics.by_id(topic.id).is_none() || is_restored(topic.id));
         let topics_deleted: Vec<Arc<Topic>> = gone.cloned().collect();
@@ -74,10 +81,18 @@ impl Delta {
             configs: configs
                 .filter(|one| before.configs.of(one) != after.configs.of(one))
                 .cloned()
-                .chain(restored.iter().copied().chain(restoring).map(|topic| Resource::Topic(topic.name.clone())))
+                .chain(
+                    restored
+                        .iter()
+                        .copied()
+                        .chain(restoring)
+                        .chain(relinked)
+                        .map(|topic| Resource::Topic(topic.name.clone())),
+                )
                 .collect(),
             brokers: brokers.filter(|id| before.brokers.find(*id) != after.brokers.find(*id)).collect(),
             features: before.features != after.features,
+            links,
         }
     }
 
@@ -93,6 +108,7 @@ impl Delta {
             configs: image.configs.iter().map(|(resource, _)| resource.clone()).collect(),
             brokers: image.brokers.iter().map(|broker| broker.id).collect(),
             features: true,
+            links: image.operations.has_link_state(),
         }
     }
 }

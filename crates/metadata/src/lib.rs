@@ -22,6 +22,7 @@ mod features;
 mod image;
 pub mod inherited_configs;
 pub mod kept_topics;
+pub mod links;
 pub mod load_report;
 mod loader;
 pub mod log_classifier;

@@ -9,7 +9,7 @@ use crate::{Broker, Image};
 
 pub const FEATURE: &str = "ottla.version";
 /// From level 1 on, a broker reports its logs of leaderless partitions.
-pub const LEVELS: RangeInclusive<i16> = 0..=VALIDATION_AND_PARTITIONING;
+pub const LEVELS: RangeInclusive<i16> = 0..=LINKS;
 /// From this level on, a node takes part in healing, draining, balancing and maintenance.
 const BALANCING: i16 = 2;
 /// From this level on, a node protects the topic that the schema registry owns.
@@ -20,6 +20,8 @@ const TIERING: i16 = 4;
 const TOPIC_RESTORES: i16 = 5;
 /// From this level on, a node knows topics that demand schemas, and tables with partitions or a retention.
 const VALIDATION_AND_PARTITIONING: i16 = 6;
+/// From this level on, a node knows cluster links.
+pub const LINKS: i16 = 7;
 
 impl Broker {
     pub fn supports_tiering(&self) -> bool {
@@ -55,6 +57,11 @@ impl Image {
         voters: impl IntoIterator<Item = BrokerId>,
     ) -> Vec<BrokerId> {
         self.nodes_below(VALIDATION_AND_PARTITIONING, voters.into_iter().collect())
+    }
+
+    /// Like [`Self::nodes_without_balancing`], for cluster links.
+    pub fn nodes_without_links(&self, voters: impl IntoIterator<Item = BrokerId>) -> Vec<BrokerId> {
+        self.nodes_below(LINKS, voters.into_iter().collect())
     }
 
     fn nodes_below(&self, level: i16, voters: Vec<BrokerId>) -> Vec<BrokerId> {

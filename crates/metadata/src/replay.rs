@@ -17,7 +17,7 @@ use crate::record_restores::RESTORING;
 use crate::restored_topics::RESTORED;
 use crate::{
     Broker, Delta, Image, JournalPositions, Limit, MetadataVersion, Partition, QuorumEpochs, QuotaEntity,
-    QuotaEntityPart, RemovedTopics, Resource, ScramCredential, ScramCredentials, ScramMechanism, ottla_configs,
+    QuotaEntityPart, RemovedTopics, Resource, ScramCredential, ScramCredentials, ScramMechanism, links, ottla_configs,
 };
 
 /// Why a decoded metadata record is inconsistent with the image. The record has not been applied.
@@ -232,9 +232,11 @@ impl Image {
                 if let Some(restored) = topic_after(RESTORED).filter(|_| value.is_some()) {
                     self.removed.forget(|id| id == restored);
                 }
-                // A restore suspends the topic's retention, as a change of its configs would.
-                let restoring = topic_after(RESTORING).and_then(|id| self.topics.by_id(id));
-                delta.configs.extend(restoring.map(|topic| Resource::Topic(topic.name.clone())));
+                // A restore and a link change the rules of the topic's logs, as its configs would.
+                let affected =
+                    topic_after(RESTORING).or(topic_after(links::TOPIC)).and_then(|id| self.topics.by_id(id));
+                delta.configs.extend(affected.map(|topic| Resource::Topic(topic.name.clone())));
+                delta.links |= key.starts_with(links::PREFIX);
                 self.operations.set(key, value);
                 return Ok(());
             }

@@ -180,6 +180,7 @@ pub(crate) fn build_broker(shared: &SharedServer, cluster_id: String, logs: &Log
         health: socket_server.health.clone(),
         catalog_endpoint: Default::default(),
         console_logins: Default::default(),
+        links: Default::default(),
         loggers: socket_server.loggers.clone(),
         quotas: socket_server.quotas.clone(),
         telemetry,

@@ -1,5 +1,5 @@
-//! The private requests of `ottla broker`, `ottla cluster balance`, `ottla partition move`, `ottla tier` and the schema
-//! registry to the active controller.
+//! The private requests of `ottla broker`, `ottla cluster balance`, `ottla partition move`, `ottla tier`, cluster
+//! links and the schema registry to the active controller.
 //!
 //! They travel as JSON in a tagged field of a request without topics: of ListPartitionReassignments if they change
 //! nothing, and otherwise of AlterPartitionReassignments. So they are forwarded, authorized and audited like those. A
@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::bucket_status::BucketStatus;
 use crate::deleted_topics::{DeletedTopics, TopicOperation};
+use crate::links::LinkChange;
 use crate::moves::{Blocked, Move, Reason};
 
 /// The longest JSON of a request. It holds 10,000 assignments with topic names of the greatest length.
@@ -86,6 +87,10 @@ pub enum Operation {
     Topic(TopicOperation),
     /// Makes this cluster the owner of the bucket, in a new generation. The preview's warnings say what is at stake.
     ClaimBucket,
+    Link {
+        name: String,
+        change: Box<LinkChange>,
+    },
 }
 
 /// The highest schema id of each context. The default context is `.`.

@@ -124,6 +124,14 @@ codes! {
     TableGap "table-gap" Error,
     TableStopped "table-stopped" Warning,
     TableBlocked "table-blocked" Warning,
+    // Cluster links.
+    LinkWritesOnBothSides "link-writes-on-both-sides" Error,
+    LinkSourceFails "link-source-fails" Warning,
+    LinkBehind "link-behind" Warning,
+    MirrorStopped "mirror-stopped" Warning,
+    LinkIncomplete "link-incomplete" Warning,
+    LinkNotMirroring "link-not-mirroring" Info,
+    MirrorRefusesProducers "mirror-refuses-producers" Info,
     // Settings and limits.
     SettingNotApplied "setting-not-applied" Info,
     DeletionHeld "deletion-held" Info,

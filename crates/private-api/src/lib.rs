@@ -20,6 +20,7 @@ pub mod health_codes;
 pub mod history;
 mod int64;
 pub mod late_transactions;
+pub mod links;
 pub mod moves;
 pub mod node_setup;
 mod query;

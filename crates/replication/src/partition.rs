@@ -31,6 +31,7 @@ mod leader_restart;
 mod leader_role;
 mod load;
 mod log_start_guard;
+mod mirroring;
 mod missed_restore;
 mod read;
 mod remote_read;
@@ -44,6 +45,8 @@ pub use delete_records::DeleteRecordsError;
 pub(crate) use follower_role::{FetchPosition, FollowerError};
 pub use incomplete_log::{LeaderHorizon, Placeholder};
 pub use leader_role::FetchEffects;
+pub use mirroring::LinkRole;
+pub(crate) use mirroring::log_rules as link_rules;
 pub use read::{Fetch, Fetched, ReadError, ReadRole, ReplicaEnds, Visibility};
 pub(crate) use skipped_records::Unconfirmed;
 pub(crate) use truncation_safety::last_record_epoch;
@@ -86,6 +89,7 @@ pub struct Partition {
     elections: truncation_safety::Elections,
     log_start_guard: log_start_guard::LogStartGuard,
     tier: tiering::TierLink,
+    link: mirroring::LinkState,
     /// A callback for when the replica rejoins the ISR. It is set while the replica is refetched onto a new disk.
     once_filled: Mutex<Option<Box<dyn FnOnce() + Send>>>,
     /// Called whenever the high watermark advances. A coordinator uses it for its internal topic's partition.
@@ -169,6 +173,7 @@ impl Partition {
             elections: truncation_safety::Elections::default(),
             log_start_guard: log_start_guard::LogStartGuard::default(),
             tier: tiering::TierLink::default(),
+            link: mirroring::LinkState::default(),
             once_filled: Mutex::default(),
             committed_listener: RwLock::default(),
             #[cfg(feature = "mutants")]
@@ -306,6 +311,10 @@ impl Partition {
                 // offset (KIP-101).
                 log.assign_epoch(assignment.leader_epoch, epoch_start);
                 self.append_first_markers(&log, assignment.leader_epoch);
+                if matches!(self.link_role(), LinkRole::Drill | LinkRole::Promoted) {
+                    // After a failure, the next append or the link tries again.
+                    drop(self.abort_mirrored_transactions(assignment.leader_epoch, &log));
+                }
                 let (safe_end, learned) = (self.safe_end_of(&log), log.high_watermark_learned());
                 let mut leader = Leader::new(*node, assignment, epoch_start, safe_end, learned, brokers.clone(), *now);
 

@@ -70,4 +70,16 @@ planted_bugs::declare! {
     TrustSilentSession,
     /// A leader uploads records up to the high watermark, although their transactions may still be aborted.
     UploadToHighWatermark,
+    /// A mirror, or a demoted topic, appends the records of producers.
+    AcceptProduceOnMirror,
+    /// A linked topic responds to OffsetForLeaderEpoch from its own epochs, although the client's are the source's.
+    AnswerWithLocalEpochs,
+    /// A failover keeps the commit markers beyond the recovery point.
+    KeepCommitsBeyondRecoveryPoint,
+    /// After a failover, a producer must continue with the sequence number that follows its last mirrored batch.
+    KeepMirroredSequences,
+    /// The transactions that were open at a failover are never aborted.
+    KeepMirroredTransactionsOpen,
+    /// The last stable offset of a standby's mirror passes the recovery point.
+    ReadBeyondRecoveryPoint,
 }

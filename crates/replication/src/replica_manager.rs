@@ -1,5 +1,6 @@
 //! All replicas on this broker, like Kafka's `ReplicaManager`. The caller passes the metadata updates in.
 pub(crate) mod deleted_logs;
+mod link_truncations;
 mod metadata_updates;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -5,7 +5,7 @@ use record::{LeaderEpoch, Offset, Timestamp};
 
 use crate::AppendError;
 use crate::cleaner::avoids_empty_batches;
-use crate::given_up_batches::skipped_offset_batch;
+use crate::given_up_batches::skipped_offsets_batch;
 use crate::log::Log;
 use crate::removal_horizons::Field;
 
@@ -58,7 +58,7 @@ impl Log {
         // Kafka's nodes ignore the horizon anyway.
         if !avoids_empty_batches(self) {
             let now = Timestamp(self.shared.env.clock.wall_ms());
-            let appended = self.append_as_follower(&skipped_offset_batch(end, epoch).into(), now)?;
+            let appended = self.append_as_follower(&skipped_offsets_batch(&(end..end.next()), epoch).into(), now)?;
             self.assign_epoch(epoch, end);
             self.inherit_removal_horizon(appended.end);
         }

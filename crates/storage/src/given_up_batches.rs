@@ -30,9 +30,9 @@ pub(crate) fn empty_batch(offsets: &Range<Offset>, epoch: LeaderEpoch) -> Vec<u8
     build_empty(builder)
 }
 
-/// Builds the empty batch without a producer for an offset that never had a record.
-pub(crate) fn skipped_offset_batch(offset: Offset, epoch: LeaderEpoch) -> Vec<u8> {
-    let mut bytes = empty_batch(&(offset..offset.next()), epoch);
+/// Builds the empty batch without a producer for offsets that never had a record in this log.
+pub(crate) fn skipped_offsets_batch(offsets: &Range<Offset>, epoch: LeaderEpoch) -> Vec<u8> {
+    let mut bytes = empty_batch(offsets, epoch);
     BatchMut::parse(&mut bytes).expect("a batch that was just built").set_base_timestamp(LEFT_BY_COMPACTION);
     bytes
 }

@@ -246,6 +246,8 @@ pub struct LogConfig {
     pub producer_expiration_ms: i64,
     /// The batches below this offset and up to this leader epoch were produced to a topic of another name.
     pub renamed_at: Option<record::OffsetAndEpoch>,
+    /// It is boxed, since few logs have it.
+    pub link: Option<Box<crate::LinkRules>>,
 }
 
 impl Default for LogConfig {
@@ -268,6 +270,7 @@ impl Default for LogConfig {
             compaction_lag_ms_max: i64::MAX,
             producer_expiration_ms: 24 * 3600 * 1000,
             renamed_at: None,
+            link: None,
         }
     }
 }

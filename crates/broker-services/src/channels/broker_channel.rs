@@ -33,6 +33,12 @@ pub enum Purpose {
     GroupLag,
     /// ListOffsets requests to partition leaders, to compute the lag of a share group.
     LatestOffsets,
+    /// The steps of a recovery point that the link of another cluster takes.
+    LinkPointSteps,
+    /// Queries from the coordinator of a link to the leaders of mirrors, and to group coordinators.
+    LinkCoordinator,
+    /// Queries to the coordinator of a link for its recovery point.
+    LinkLimits,
     /// WriteTxnMarkers requests from a transaction coordinator to partition leaders.
     Markers,
     /// Fetch requests of the schema registry to the leader of its topic.
@@ -135,6 +141,9 @@ impl Purpose {
             Purpose::DeadLetters => "dead-letters",
             Purpose::GroupLag => "group-lag",
             Purpose::LatestOffsets => "latest-offsets",
+            Purpose::LinkPointSteps => "link-recovery-point",
+            Purpose::LinkCoordinator => "link-coordinator",
+            Purpose::LinkLimits => "link-limits",
             Purpose::Markers => "transaction-markers",
             Purpose::RegistryFetch => "registry-fetch",
             Purpose::RegistryOffsets => "registry-offsets",

@@ -51,9 +51,11 @@ pub enum Purpose {
     /// The requests behind `/health/restartable`, which wait for the heartbeats of other brokers.
     RestartVerdict,
     SchemaIds,
+    /// The updates of the coordinators of cluster links.
+    Links,
 }
 
-const PURPOSES: usize = 9;
+const PURPOSES: usize = 10;
 /// The backoff before a retry, while no active controller is known or the response is NOT_CONTROLLER.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// How often a pending request checks whether its target is still the active controller.
@@ -318,6 +320,7 @@ impl Purpose {
             Purpose::MetadataBarrier => "metadata-barrier",
             Purpose::RestartVerdict => "restart-verdict",
             Purpose::SchemaIds => "schema-ids",
+            Purpose::Links => "links",
         }
     }
 }

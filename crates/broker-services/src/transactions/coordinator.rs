@@ -16,6 +16,7 @@ use replication::Replicas;
 use storage::batch_validation::Origin;
 use tokio::sync::oneshot;
 
+use super::commit_hold::CommitHold;
 use super::coordinator_context::{PartitionErrors, StateMachine, TransactionContext, each, same_for_all};
 use super::marker_writer::MarkerWriter;
 use super::verification::{self, VerificationRequest};
@@ -34,6 +35,7 @@ pub struct TransactionCoordinators {
     config: Arc<TransactionConfig>,
     remote: Arc<RequestBatcher<VerificationRequest, PartitionErrors>>,
     writer: Arc<MarkerWriter>,
+    commit_hold: Arc<CommitHold>,
 }
 
 impl TransactionCoordinators {
@@ -69,6 +71,7 @@ impl TransactionCoordinators {
             context,
             config,
             writer,
+            commit_hold: Arc::default(),
         }
     }
 
@@ -120,7 +123,16 @@ impl TransactionCoordinators {
             return request.refused(if is_empty { ErrorCode::InvalidRequest } else { ErrorCode::NotCoordinator });
         };
         loop {
-            match self.send(&shard, request.clone()).await.ok() {
+            let pass = match request {
+                TransactionRequest::EndTransaction { commits: true, .. } => {
+                    Some(self.commit_hold.pass(&*self.context.env.clock).await)
+                }
+                _ => None,
+            };
+            let decided = self.send(&shard, request.clone());
+            drop(pass);
+
+            match decided.await.ok() {
                 Some(TransactionResponse::NeedsProducerId) => match self.context.next_producer_id().await {
                     Ok(id) => self.supply_producer_id(&shard, id),
                     Err(error) => return request.refused(error),
@@ -264,6 +276,15 @@ impl TransactionCoordinators {
             }
         }
         Ok(found)
+    }
+
+    pub fn commit_hold(&self) -> &CommitHold {
+        &self.commit_hold
+    }
+
+    /// The partitions of `__transaction_state` that this broker coordinates, each with its leader epoch.
+    pub fn epochs(&self) -> Vec<(i32, i32)> {
+        self.host.shards().iter().map(|shard| (shard.index(), shard.epoch().0)).collect()
     }
 
     /// Returns the writer of transaction markers, which also handles WriteTxnMarkers from other brokers.

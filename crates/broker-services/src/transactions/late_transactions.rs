@@ -68,6 +68,7 @@ impl LateTransactions {
 
 /// The first offset of the transaction that holds back the consumers of a partition that this broker leads.
 fn open_transaction_start(replica: &Partition) -> Option<Offset> {
-    let ends = replica.ends(None).ok()?;
+    // The transactions of a mirror are the source's to end.
+    let ends = replica.ends(None).ok().filter(|_| !replica.link_role().is_mirror())?;
     (ends.last_stable_offset < ends.high_watermark).then_some(ends.last_stable_offset)
 }

@@ -130,6 +130,14 @@ pub(super) fn of(code: Code) -> Effect {
         Code::TableStopped => (Served, AtRisk, "a table has stopped, and retention waits for it"),
         Code::TableBlocked => (Served, AtRisk, "a table is blocked, and retention waits for it"),
 
+        Code::LinkWritesOnBothSides => (Served, AtRisk, "the source of a promoted topic has records that this cluster lacks"),
+        Code::LinkSourceFails => (Served, Unchecked, "a link cannot read its source"),
+        Code::LinkBehind => (Served, AtRisk, "a link is behind its source"),
+        Code::MirrorStopped => (Served, AtRisk, "a mirror has stopped"),
+        Code::LinkIncomplete => (Served, AtRisk, "a link leaves out topics, groups or ACLs that it is to copy"),
+        Code::LinkNotMirroring => (Served, Safe, "a link is paused, demoted or in a drill"),
+        Code::MirrorRefusesProducers => (PartlyServed, Safe, "producers wait for the promotion of a mirror"),
+
         Code::SettingNotApplied => (Served, Safe, "a durability setting in a node's file does not apply"),
         Code::DeletionHeld => (Served, Safe, "a setting that would delete more than on other brokers is held back"),
         Code::DefaultInherited => (Served, Safe, "a default of the bucket's last owner overrides a broker's file"),

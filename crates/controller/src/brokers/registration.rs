@@ -14,9 +14,9 @@ use record::BrokerId;
 use crate::api_error::ApiError;
 use crate::controller_result::{Decision, ImageDraft, SoftStateUpdate};
 use crate::controller_state::ControllerState;
-use crate::durability_changes;
 use crate::new_brokers::note_first_registration;
 use crate::partitions::{ShutdownKind, leave};
+use crate::{durability_changes, links};
 
 /// What is known about the previous process with the same broker id.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -171,7 +171,8 @@ fn check(state: &ControllerState, request: &BrokerRegistrationRequest, old: OldP
         let text = format!("Unknown security protocol {} in listener {}", listener.security_protocol, listener.name);
         return Err(ApiError::new(ErrorCode::InvalidRegistration, text));
     }
-    check_features(state, request)
+    check_features(state, request)?;
+    links::check_registration(&state.image, request.features.iter().map(|it| (&*it.name, it.max_supported_version)))
 }
 
 fn check_directories(state: &ControllerState, request: &BrokerRegistrationRequest) -> Result<(), ApiError> {

@@ -29,7 +29,7 @@ use crate::balancing_keys::CLUSTER_WIDE_KEYS;
 use crate::controller_result::{Decision, ImageDraft};
 use crate::controller_state::{ControllerState, MIN_ISR};
 use crate::topics::check_topic_name;
-use crate::{durability_changes, kafka_compatibility, registry_topic, scram_decoy_secret, tiered_topics};
+use crate::{durability_changes, kafka_compatibility, links, registry_topic, scram_decoy_secret, tiered_topics};
 
 /// The maximum length of a config value: Java's `Short.MAX_VALUE`, counted in UTF-16 code units.
 const VALUE_LENGTH_MAX: usize = 32_767;
@@ -275,6 +275,7 @@ impl<'m> ConfigUpdater<'m> {
         }
         if let Resource::Topic(topic) = resource {
             all().try_for_each(|(name, value)| registry_topic::check_config(&self.state.image, topic, name, value))?;
+            all().try_for_each(|(name, _)| links::check_config(&self.state.image, topic, name))?;
         }
         let mut set = all().filter(|(_, value)| value.is_some());
         set.try_for_each(|(name, _)| kafka_compatibility::check_config(&self.state.image, resource, name))?;

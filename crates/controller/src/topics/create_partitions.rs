@@ -14,7 +14,7 @@ use crate::api_error::ApiError;
 use crate::controller_result::{Decision, ImageDraft, RECORDS_MAX};
 use crate::controller_state::ControllerState;
 use crate::mutation_quota::MutationQuota;
-use crate::{partition_limits, pinned_partitions, registry_topic, replica_placement};
+use crate::{links, partition_limits, pinned_partitions, registry_topic, replica_placement};
 
 pub fn create_partitions_refused(request: &CreatePartitionsRequest, code: ErrorCode) -> CreatePartitionsResponse {
     refused(request, &code.into())
@@ -84,6 +84,7 @@ fn grow(
 ) -> Result<Vec<PartitionRecord>, ApiError> {
     let topic = state.image.topics.by_name(&request.name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     registry_topic::check_not_owned(&state.image, &topic.name, "get more partitions")?;
+    links::check_not_linked(&state.image, &topic.name, "get more partitions")?;
     let present = topic.partitions.len();
     let invalid = |text: String| Err(ApiError::new(ErrorCode::InvalidPartitions, text));
     let additional = match i64::from(request.count) - present as i64 {

@@ -62,7 +62,7 @@ pub fn create(
     let mut topics = Vec::new();
     for topic in allowed {
         let created = checked_configs(state, draft.image(), topic)
-            .and_then(|configs| create_one(state, draft.image(), topic, &configs));
+            .and_then(|configs| create_one(state, draft.image(), topic, &configs, state.new_topic_id()));
         let created = created.and_then(|(new, result)| {
             quota.take(result.num_partitions as usize)?;
             Ok((new, result))
@@ -90,6 +90,16 @@ pub fn create(
     }
     let draft = if request.validate_only { ImageDraft::default() } else { draft };
     Decision { draft, response: CreateTopicsResponse { topics, ..Default::default() }, note: None }
+}
+
+/// Builds the records of one new topic, whose id the caller has chosen.
+pub fn creation_records(
+    state: &ControllerState,
+    topic: &CreatableTopic,
+    id: TopicId,
+) -> Result<Vec<MetadataRecord>, ApiError> {
+    let configs = checked_configs(state, &state.image, topic)?;
+    create_one(state, &state.image, topic, &configs, id).map(|(records, _)| records)
 }
 
 /// The number of partitions that a topic would get, for the limit per request (`validateTotalNumberOfPartitions`).
@@ -136,8 +146,8 @@ fn create_one(
     image: &Image,
     topic: &CreatableTopic,
     configs: &Overrides,
+    id: TopicId,
 ) -> Result<(Vec<MetadataRecord>, CreatableTopicResult), ApiError> {
-    let id = state.new_topic_id();
     let record = TopicRecord { name: topic.name.clone(), topic_id: Uuid(id.0), ..Default::default() };
     let mut records = vec![MetadataRecord::from(record)];
     let resource = Resource::topic(&topic.name);

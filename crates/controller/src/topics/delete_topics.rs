@@ -15,7 +15,7 @@ use crate::api_error::ApiError;
 use crate::controller_result::{Decision, ImageDraft, too_many_records};
 use crate::controller_state::ControllerState;
 use crate::mutation_quota::MutationQuota;
-use crate::{pinned_partitions, registry_topic};
+use crate::{links, pinned_partitions, registry_topic};
 
 /// Converts the topic names of a request before version 6 to the layout of version 6.
 pub fn delete_by_name(names: impl IntoIterator<Item = String>) -> Vec<DeleteTopicState> {
@@ -107,6 +107,7 @@ pub fn delete(
 
 fn remove(state: &ControllerState, draft: &mut ImageDraft, id: TopicId, name: &str) -> Result<(), ApiError> {
     registry_topic::check_not_owned(&state.image, name, "be deleted")?;
+    links::check_not_linked(&state.image, name, "be deleted")?;
     let resource = Resource::topic(name);
     let configs = state.image.configs.of(&resource).into_iter().flat_map(Overrides::iter);
     let own: Vec<&str> = configs.map(|(name, _)| name).filter(|name| outlives_topic(name)).collect();
@@ -115,6 +116,7 @@ fn remove(state: &ControllerState, draft: &mut ImageDraft, id: TopicId, name: &s
     }
     own.into_iter().for_each(|name| draft.push(config_record(&resource, Some(id), name, None)));
     pinned_partitions::unpin_topic(draft, id);
+    links::forget_topic(draft, id);
     draft.push(RemoveTopicRecord { topic_id: Uuid(id.0), ..Default::default() });
     Ok(())
 }

@@ -14,7 +14,7 @@ use protocol::partition_record::PartitionRecord;
 use record::{BrokerId, TopicId};
 
 pub use self::create_partitions::{create_partitions, create_partitions_refused};
-pub use self::create_topics::{create, create_refused};
+pub use self::create_topics::{create, create_refused, creation_records};
 pub use self::delete_topics::{delete, delete_by_name, delete_refused};
 pub use self::kept_topics::{DeletionStep, take_steps};
 pub use self::lost_partitions::{add_lost_partitions, original_replicas, topics_with_lost_partitions};

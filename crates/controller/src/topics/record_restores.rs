@@ -15,7 +15,7 @@ use super::kept_topics::describe;
 use super::restore_topic::{check_name, place_anew, reason};
 use crate::controller_result::ImageDraft;
 use crate::controller_state::ControllerState;
-use crate::tiered_topics;
+use crate::{links, tiered_topics};
 
 /// The name of a topic's copy, and the configs in which it differs.
 pub type WantedCopy = (String, BTreeMap<String, String>);
@@ -48,7 +48,10 @@ pub fn begin_record_restore(
         None if source.is_internal() || operations.registry_owner() == Some(source.id) => {
             return Err(format!("The brokers would not load older records of {topic}. Copy it with `--as NAME`."));
         }
-        None => None,
+        None => {
+            links::check_not_linked(&state.image, topic, "get its discarded records back").map_err(reason)?;
+            None
+        }
     };
     let restore = RecordRestore { began_ms: state.wall_ms, since_ms, copy, is_discarded_only };
     draft.push(RecordRestore::record(source.id, Some(restore)));

@@ -88,14 +88,13 @@ impl<T> Groups<T> {
         let is_asked = |group: &ListedGroup| {
             is_type_asked(group) && (states.is_empty() || states.contains(&group.group_state.to_lowercase()))
         };
-        let classic =
-            self.groups.values().filter(|group| !self.unrecorded.contains(&group.id)).map(|group| ListedGroup {
-                group_id: group.id.to_string(),
-                protocol_type: group.protocol_type.clone().unwrap_or_default(),
-                group_state: group.state.name().to_owned(),
-                group_type: CLASSIC.to_owned(),
-                ..Default::default()
-            });
+        let classic = self.groups.values().filter(|group| self.is_listed(&group.id)).map(|group| ListedGroup {
+            group_id: group.id.to_string(),
+            protocol_type: group.protocol_type.clone().unwrap_or_default(),
+            group_state: group.state.name().to_owned(),
+            group_type: CLASSIC.to_owned(),
+            ..Default::default()
+        });
         let consumers = self.consumers.iter().map(|(group_id, group)| ListedGroup {
             group_id: group_id.to_string(),
             protocol_type: CONSUMER.to_owned(),

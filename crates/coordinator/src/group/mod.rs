@@ -9,6 +9,7 @@ mod config;
 mod consumer;
 mod dynamic_configs;
 mod error_responses;
+mod link_holds;
 mod memory;
 mod modern;
 mod monitoring_summaries;

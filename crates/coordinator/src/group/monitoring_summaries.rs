@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use env::collections::Collect;
 use private_api::groups::GroupKind;
+use private_api::links::RESERVED_PREFIX;
 
 use super::classic::ClassicState;
 use super::consumer::ConsumerGroupState;
@@ -44,9 +45,14 @@ pub struct CommittedOffset {
 }
 
 impl<T> Groups<T> {
+    /// The groups in which a link keeps its own state have no consumers, and their lag would raise alerts.
+    pub(super) fn is_listed(&self, group_id: &str) -> bool {
+        !self.unrecorded.contains(group_id) && !group_id.starts_with(RESERVED_PREFIX)
+    }
+
     /// The ids of the groups that ListGroups reports.
     fn ids(&self) -> impl Iterator<Item = &Arc<str>> {
-        let classic = self.groups.keys().filter(|group_id| !self.unrecorded.contains(*group_id));
+        let classic = self.groups.keys().filter(|group_id| self.is_listed(group_id));
         let shares = self.shares.iter().map(|(group_id, _)| group_id);
         classic.chain(self.consumers.keys()).chain(shares).chain(self.streams.ids())
     }
@@ -77,7 +83,7 @@ impl<T> Groups<T> {
         committed.iter().filter(is_left).map(|offset| offset.topic.clone()).collect_set()
     }
 
-    fn kind_state_and_members(&self, group_id: &str) -> Option<(GroupKind, GroupState, usize)> {
+    pub(super) fn kind_state_and_members(&self, group_id: &str) -> Option<(GroupKind, GroupState, usize)> {
         if let Some(group) = self.groups.get(group_id) {
             let state = match group.state {
                 ClassicState::CompletingRebalance => GroupState::CompletingRebalance,

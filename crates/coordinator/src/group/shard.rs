@@ -11,6 +11,7 @@ use crate::runtime::{
 use env::{Instant, Rng};
 use metadata::Image;
 use metadata::restored_ends::RestoredEnds;
+use private_api::links::SourceGroup;
 use private_api::rebalances::{RebalanceCause, Rebalances};
 use protocol::ErrorCode;
 use protocol::join_group_response::JoinGroupResponse;
@@ -379,6 +380,11 @@ impl<T> GroupShard<T> {
         self.loaded_groups()?.summary(group_id).ok_or(ErrorCode::GroupIdNotFound)
     }
 
+    /// Reads the groups that `is_wanted` selects, for the link of another cluster.
+    pub fn read_for_link(&self, is_wanted: &dyn Fn(&str) -> bool) -> Result<BTreeMap<String, SourceGroup>, ErrorCode> {
+        Ok(self.loaded_groups()?.read_for_link(is_wanted))
+    }
+
     /// Lists the rebalances of a group since this shard was loaded.
     pub fn rebalances(&self, group_id: &str, now: Instant) -> Result<Rebalances, ErrorCode> {
         let groups = self.loaded_groups()?;
@@ -462,7 +468,7 @@ impl<T> GroupShard<T> {
             _ => None,
         };
         let unavailable = match &self.state {
-            ShardState::Active(_) => None,
+            ShardState::Active(runtime) => runtime.machine().check_link_hold(request),
             ShardState::Loading(_)
                 if matches!(request, GroupRequest::TxnOffsetCommit { .. })
                     && caller.version < TXN_OFFSET_COMMIT_KNOWS_LOADING_VERSION =>

@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::runtime::{Now, StateMachine, Step, Timers, WriteFailure};
 use env::{Instant, Rng};
 use metadata::Image;
+use metadata::links::Selection;
 use private_api::rebalances::CauseKind;
 use protocol::ErrorCode;
 use protocol::heartbeat_request::HeartbeatRequest;
@@ -53,6 +54,8 @@ pub(crate) struct Groups<T> {
     pub(super) resolved_at: BTreeMap<Arc<str>, Instant>,
     /// The metadata image as of the last change of topics, partitions or group configs.
     pub(super) image: Arc<Image>,
+    /// The groups that demoted links hold, as of `image`.
+    pub(super) demoted: Vec<Selection>,
     pub(super) offsets: Offsets,
     pub(super) rebalances: RebalanceLog,
     pub(super) operation: Operation,
@@ -200,6 +203,7 @@ impl<T> Groups<T> {
             resolved_at: BTreeMap::new(),
             rebalances: RebalanceLog::new(&image),
             operation: Operation::default(),
+            demoted: image.operations.demoted_groups(),
             image,
             offsets: Offsets::default(),
             timers: Timers::default(),
@@ -237,6 +241,7 @@ impl<T> Groups<T> {
 
     /// Takes a metadata image with changed topics or partitions. Each group checks for changes at its next heartbeat.
     pub fn cluster_changed(&mut self, image: Arc<Image>) {
+        self.demoted = image.operations.demoted_groups();
         self.image = image;
         self.note_changed_topics();
         self.shares.topics_changed();

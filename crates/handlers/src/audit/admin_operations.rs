@@ -2,6 +2,7 @@
 use data_plane::resource_descriptions::Subjects;
 use private_api::admin_messages::{Operation, RegistryOperation, Request};
 use private_api::deleted_topics::TopicOperation;
+use private_api::links::{Acl, LinkChange, LinkUpdate};
 
 /// Returns what the request changes, or `None` if it only reads.
 pub(super) fn subjects(json: &[u8]) -> Option<Subjects> {
@@ -47,6 +48,10 @@ pub(super) fn subjects(json: &[u8]) -> Option<Subjects> {
             let unregistered = unregister.iter().map(|id| format!("unregister node {id}"));
             ["finish takeover".to_owned()].into_iter().chain(min_isr).chain(unregistered).collect()
         }
+        Operation::Link { name, change } => match &*change {
+            LinkChange::Update { updates, .. } => updates.iter().filter_map(|it| of_link_update(&name, it)).collect(),
+            change => Subjects::one(format!("{} link {name:.64}", change.verb())),
+        },
         Operation::Topic(operation) => Subjects::one(match operation {
             TopicOperation::Purge { id, topic } => format!("purge topic {topic:.249} with id {id:.40}"),
             TopicOperation::EndRestore { topic } => format!("end restore of topic {topic:.249}"),
@@ -78,4 +83,17 @@ pub(super) fn subjects(json: &[u8]) -> Option<Subjects> {
             }
         }),
     })
+}
+
+/// Names the updates that a client would need a permission for.
+fn of_link_update(link: &str, update: &LinkUpdate) -> Option<String> {
+    let of_acl = |verb: &str, acl: &Acl| format!("{verb} ACL of {:.200} on {:.249}", acl.principal, acl.resource_name);
+    let change = match update {
+        LinkUpdate::CreateTopic { name, .. } => format!("create topic {name:.249}"),
+        LinkUpdate::ReshapeTopic { topic, .. } => format!("alter topic {:.249}", topic.name),
+        LinkUpdate::CreateAcl(acl) => of_acl("create", acl),
+        LinkUpdate::DeleteAcl(acl) => of_acl("delete", acl),
+        _ => return None,
+    };
+    Some(format!("{change} for link {link:.64}"))
 }

@@ -4,6 +4,7 @@ use broker_services::required_acl_permissions::On;
 use network::audit_events::truncated;
 use private_api::admin_messages::{Operation, Request, Response};
 use private_api::deleted_topics::TopicOperation;
+use private_api::links::LinkChange;
 use protocol::private_fields::ADMIN_MESSAGE;
 use protocol::{ApiKey, ErrorCode, Message, TaggedField};
 
@@ -62,13 +63,16 @@ pub async fn handle<M: Message>(
 }
 
 /// Checks the permission of the carrying API. A node may have only ClusterAction, which is enough for its own requests:
-/// those for `/health/restartable` and of the schema registry.
+/// those for `/health/restartable`, of the schema registry and of the coordinators of links.
 fn authorize(call: &ControllerCall, json: &[u8]) -> Result<(), ErrorCode> {
     let is_of_node = !call.requester.was_forwarded
         && call.may_unforwarded(On::Cluster)
         && match (call.api_key, Request::from_json(json)) {
             (ApiKey::ListPartitionReassignments, Ok(Request::Preview(Operation::BeginMaintenance { .. }))) => true,
             (ApiKey::AlterPartitionReassignments, Ok(Request::Run(Operation::Registry(it)))) => it.is_of_broker(),
+            (ApiKey::AlterPartitionReassignments, Ok(Request::Run(Operation::Link { change, .. }))) => {
+                matches!(*change, LinkChange::Update { .. })
+            }
             _ => false,
         };
     if is_of_node { Ok(()) } else { call.check(On::Cluster) }

@@ -8,7 +8,7 @@ use storage::batch_validation::{self, Origin, ValidateError, Validated};
 use storage::producer_state::{ProducerBatch, ProducerError};
 use storage::{AppendedBatch, Log, VerificationGuard};
 
-use super::{Partition, Role};
+use super::{LinkRole, Partition, Role};
 use crate::batch_validation::{ValidationProgress, validated};
 
 /// The producer's `acks` setting.
@@ -297,6 +297,11 @@ impl Partition {
             // A transaction that began before the claim must still end.
             (true, None) if batch.marker.is_none() => return Err(AppendError::OwnedByRegistry),
             _ => {}
+        }
+        if self.link_role() != LinkRole::Unlinked
+            && let Some(dropped) = self.admit_to_linked(leader, &location.log, batch)?
+        {
+            return Ok(dropped);
         }
         if acks == Acks::All && !leader.is_enough_in_sync() && !releases_uploads(batch, &location.log) {
             return Err(AppendError::NotEnoughReplicas { in_sync_min: leader.in_sync_min() });

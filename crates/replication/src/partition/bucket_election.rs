@@ -23,7 +23,9 @@ impl Partition {
     /// other batch. If that fails, its search for lost markers finds them again.
     pub(super) fn append_first_markers(&self, log: &Log, epoch: LeaderEpoch) {
         let markers = self.election.lock().as_mut().map(|election| std::mem::take(&mut election.markers));
-        if let Some(markers) = markers.filter(|markers| !markers.is_empty() && !self.is_paused()) {
+        // A mirror gets the markers from its source.
+        let may_append = !self.is_paused() && !self.link_role().is_mirror();
+        if let Some(markers) = markers.filter(|markers| !markers.is_empty() && may_append) {
             drop(LostMarker::append_all(&markers, log, epoch));
         }
     }
@@ -32,6 +34,9 @@ impl Partition {
         let role = self.role.lock();
         if self.is_paused() || !matches!(&*role, Role::Leader(leader) if leader.epoch() == epoch) {
             return Err(TierError::Changed);
+        }
+        if self.link_role().is_mirror() {
+            return Ok(());
         }
         let appended = LostMarker::append_all(markers, &self.log(), epoch);
         drop(role);

@@ -263,6 +263,10 @@ impl Partition {
             };
 
             let cut = match cut {
+                // A failover has no source to copy from, so an empty log must not be elected. It leaves the ISR first.
+                Ok(Err(TruncateError::ResetRequired)) if self.is_electable() && self.is_failing_over() => {
+                    Err(TruncateError::ResetRequired)
+                }
                 // The log cannot be truncated at this offset, which never happens in an ordinary failover. It is emptied
                 // and refetched. The start of the partition must not rise to the local start by that.
                 Ok(Err(TruncateError::ResetRequired)) => {
@@ -388,7 +392,7 @@ impl Partition {
     }
 
     /// Empties a log whose truncation has begun, and reports its records.
-    async fn set_log_aside(&self, log: &Log, start: Offset) -> Result<Offset, TruncateError> {
+    pub(super) async fn set_log_aside(&self, log: &Log, start: Offset) -> Result<Offset, TruncateError> {
         self.was_in_isr.store(false, std::sync::atomic::Ordering::Relaxed);
         let end = log.reset_and_set_aside(start).await.unwrap_or(Err(TruncateError::Offline))?;
         log.forget_copied_compaction();
@@ -437,7 +441,7 @@ impl Partition {
     }
 
     /// Marks the log as being truncated, which blocks fetching and leading until `end_truncation`.
-    fn begin_truncation(&self, asked: &FetchPosition) -> Result<Arc<Log>, FollowerError> {
+    pub(super) fn begin_truncation(&self, asked: &FetchPosition) -> Result<Arc<Log>, FollowerError> {
         let mut role = self.role.lock();
         let Role::Follower(follower) = &mut *role else { return Err(FollowerError::StaleResponse) };
         let log = self.log();

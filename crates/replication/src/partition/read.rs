@@ -99,7 +99,7 @@ impl ReplicaEnds {
     pub(super) fn of(log: &Log, high_watermark: Offset, epoch: LeaderEpoch, epoch_start: Offset) -> Self {
         let ends = log.ends();
         let high_watermark = high_watermark.max(ends.log_start);
-        let last_stable_offset = log.first_unstable_offset().map_or(high_watermark, |first| first.min(high_watermark));
+        let last_stable_offset = log.stable_limit().map_or(high_watermark, |first| first.min(high_watermark));
         Self {
             log_start: ends.tiered_start,
             local_start: ends.log_start,
@@ -214,7 +214,9 @@ impl Partition {
             ReadError::NotReplica if fetch.leader_epoch.is_some() => ReadError::UnknownLeaderEpoch,
             error => error,
         })?;
-        if fetch.from < ends.log_start || fetch.from > ends.log_end {
+        // A consumer that has come from the source of a mirror may be ahead of it, and must not reset its position.
+        let may_be_ahead = || self.link_role().is_mirror() && !matches!(fetch.visibility, Visibility::Replica(_));
+        if fetch.from < ends.log_start || fetch.from > ends.log_end && !may_be_ahead() {
             return Err(out_of_range(&ends));
         }
         let has_room = fetch.minimum_one || fetch.bytes_max > 0;
@@ -332,6 +334,16 @@ impl Partition {
     ) -> Result<Option<(LeaderEpoch, Offset)>, ReadError> {
         self.ends(current)?;
         Ok(self.location.load().log.end_offset_for_epoch(epoch))
+    }
+
+    /// Like [`Self::end_offset_for_epoch`], for a client, which may have come from the source of a link.
+    pub fn end_offset_for_client_epoch(
+        &self,
+        current: Option<LeaderEpoch>,
+        epoch: LeaderEpoch,
+    ) -> Result<Option<(LeaderEpoch, Offset)>, ReadError> {
+        let local = self.end_offset_for_epoch(current, epoch)?;
+        Ok(self.end_offset_for_foreign_epoch(epoch).map(|end| (epoch, end)).or(local))
     }
 
     /// Reads a range of a segment that is not in the page cache, and checks its batches, on a thread of its own.

@@ -14,11 +14,12 @@ use tier::format::Purpose;
 
 use super::Replicas;
 use super::deleted_logs::delete_or_keep;
+use super::link_truncations::truncation_order;
 use crate::catch_up::{self, Side};
 use crate::fetcher::{ClusterView, Standing};
 use crate::live_brokers::LiveBrokers;
 use crate::log_dir_placement::{MissingLog, ReplicaPlace};
-use crate::partition::{Leadership, Location, Partition};
+use crate::partition::{Leadership, Location, Partition, link_rules};
 use crate::topic_config::TopicConfigs;
 use crate::waiting_strays::{Origin, WaitingStray, has_witnessed_removal};
 use crate::{damaged_replicas, stray_logs, topic_config};
@@ -181,7 +182,7 @@ impl Replicas {
         partitions.iter().for_each(|partition| self.delete(partition, reason_to_keep));
     }
 
-    fn apply_partition(&self, image: &Image, topic: &Topic, index: i32, config: &TopicConfig) {
+    pub(super) fn apply_partition(&self, image: &Image, topic: &Topic, index: i32, config: &TopicConfig) {
         // Metadata recovered from an older copy may lack a local partition. The next startup keeps its log as a stray.
         let Some(wanted) = topic.partitions.find(index) else { return };
         let Some(partition) = self.replica(topic, index, wanted, config) else { return };
@@ -196,7 +197,15 @@ impl Replicas {
         partition.note_last_restore(image.operations.epoch_after_restore((topic.id, index)));
         let now = self.env.clock.now();
         self.load_reporter.track(&partition, wanted, self.node_id, now);
-        match wanted.leader.filter(|_| !self.is_replaced.load(Ordering::Relaxed)) {
+        let linked = image.operations.linked_topic(topic.id);
+        partition.set_link(linked.as_ref());
+
+        // A leader that has yet to truncate its log for a link follows nobody.
+        let awaits_truncation = wanted.leader == Some(self.node_id)
+            && linked.is_some_and(|linked| truncation_order(image, &linked, (topic.id, index)).is_some())
+            && !partition.is_truncated_for(wanted.leader_epoch)
+            && partition.led_epoch() != Some(wanted.leader_epoch);
+        match wanted.leader.filter(|_| !self.is_replaced.load(Ordering::Relaxed) && !awaits_truncation) {
             Some(leader) if leader == self.node_id => {
                 self.fetchers.forget(&partition);
                 partition.note_match(wanted.leader_epoch);
@@ -377,6 +386,7 @@ impl Replicas {
         let image = self.image();
         let mut config = topic_config::log_config_of(name, &self.rollback.restrict(topic.id, config));
         config.renamed_at = image.operations.renamed_at((topic.id, name.partition));
+        config.link = image.operations.linked_topic(topic.id).map(|linked| Box::new(link_rules(&linked)));
         match restore_of(&image, topic).is_some() {
             true => LogConfig { retention_ms: -1, retention_bytes: -1, ..config },
             false => config,

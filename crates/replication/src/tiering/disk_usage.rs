@@ -69,6 +69,10 @@ impl Replicas {
         }
     }
 
+    pub(crate) fn is_above_disk_limit(&self, directory: &LogDir) -> bool {
+        is_too_full(directory, self.disk_percent_max(&self.image()))
+    }
+
     pub(super) fn disk_percent_max(&self, image: &Image) -> u8 {
         let layers = Layers::of_broker(&image.configs, self.node_and_epoch().0, self.broker_configs());
         layers.broker_values("ottla.balance.disk.percent.max").find_map(|(it, _)| it.trim().parse().ok()).unwrap_or(100)

@@ -43,6 +43,7 @@ pub(super) fn stable_end(ends: &ReplicaEnds, log: &Log, lacks_followers: bool) -
         false => ends.last_stable_offset,
     };
     planted!(UploadToHighWatermark => let end = ends.high_watermark);
+    let end = log.provisional_from().map_or(end, |provisional| provisional.min(end));
     end.min(log.ends().durable_end)
 }
 

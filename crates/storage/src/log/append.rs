@@ -75,12 +75,23 @@ impl Log {
         if last_offset.0 == i64::MAX {
             return Err(AppendError::Overflow);
         }
-        let checked = check_producer(&state, batch, base_offset);
+        let sequences_start = match &batch.producer {
+            Some(producer) if !state.is_mirrored_retry(producer, batch.max_timestamp) => {
+                state.forget_foreign_producer(producer.id);
+                state.sequences_start(producer.id)
+            }
+            _ => Offset::ZERO,
+        };
+        let checked = check_producer(&state, batch, base_offset, sequences_start);
         if state.producers.has_eviction_bound() {
             let is_out_of_order = matches!(checked, Err(AppendError::Producer(ProducerError::OutOfOrder { .. })));
             self.check_evicted(&mut state, batch, is_out_of_order).map_err(AppendError::StateRefused)?;
         }
         if let Some(mut original) = checked? {
+            if let Some(producer) = batch.producer.filter(|it| !it.transactional && state.config().link.is_some()) {
+                // The batch was refused before the promotion, and has arrived through the link.
+                state.verifications.end(producer.id);
+            }
             if original.end > state.ends().durable_end {
                 self.shared.settings.reached(RareState::DuplicateInFlight);
             }
@@ -192,7 +203,7 @@ impl Log {
         })
     }
 
-    fn enter(&self) -> Result<LockedLogState<'_>, AppendError> {
+    pub(super) fn enter(&self) -> Result<LockedLogState<'_>, AppendError> {
         if !self.shared.takes_appends() {
             return Err(AppendError::Offline);
         }
@@ -206,10 +217,12 @@ impl Log {
     }
 
     /// Adds the batch to the log's in-memory buffer, after rolling a new segment if necessary.
-    fn put(&self, state: &mut LogState, new: &NewBatch<'_>, now: Timestamp) {
+    pub(super) fn put(&self, state: &mut LogState, new: &NewBatch<'_>, now: Timestamp) {
         let incoming =
             IncomingBatch { size_bytes: new.size_bytes(), max_timestamp: new.max_timestamp, last_offset: new.last };
-        if state.rolls(&incoming, now) && !self.shared.demand.defers_roll(state) {
+        // The indexes cannot store an offset that is too far from the segment's base, so that roll is never deferred.
+        let overflows = || new.last - state.files().active().base_offset() > i64::from(i32::MAX);
+        if state.rolls(&incoming, now) && (!self.shared.demand.defers_roll(state) || overflows()) {
             self.roll(state, new.base, now);
         }
         state.append(new, &self.shared.budget);
@@ -241,7 +254,7 @@ impl Log {
         Segment::new(&self.shared.files, self.directory(), summary, index_settings(config))
     }
 
-    fn leave(&self, mut state: LockedLogState<'_>) {
+    pub(super) fn leave(&self, mut state: LockedLogState<'_>) {
         self.enqueue(&mut state);
         drop(state);
         self.shared.wake_committer();
@@ -266,20 +279,28 @@ impl NewBatch<'_> {
 }
 
 /// Validates the batch against the producer state. Returns the original append's result if it is a duplicate.
-fn check_producer(state: &LogState, batch: &Validated, offset: Offset) -> Result<Option<AppendedBatch>, AppendError> {
+fn check_producer(
+    state: &LogState,
+    batch: &Validated,
+    offset: Offset,
+    sequences_start: Offset,
+) -> Result<Option<AppendedBatch>, AppendError> {
     let Some(producer) = &batch.producer else { return Ok(None) };
     if let Some(marker) = &batch.marker {
         let version = match batch.origin {
             Origin::Marker(version) => version,
             _ => TransactionVersion::V2,
         };
-        state.producers.check_marker(producer.id, producer.epoch, marker, offset, version)?;
-        return Ok(None);
+        return match state.producers.check_marker(producer.id, producer.epoch, marker, offset, version) {
+            // The last marker may be that of the source's coordinator, whose epochs say nothing about this one's.
+            Err(ProducerError::CoordinatorFenced { .. }) if state.may_share_id(producer.id) => Ok(None),
+            checked => checked.map(|()| None).map_err(AppendError::from),
+        };
     }
     if producer.transactional
         && let Origin::Verified { guard, .. } = batch.origin
         && !state.producers.has_open_transaction(producer.id, producer.epoch)
-        && state.producers.duplicate_of(producer, state.sequences_start()).is_none()
+        && state.producers.duplicate_of(producer, sequences_start).is_none()
     {
         state.producers.check_epoch(producer, offset)?;
         if !state.verifications.holds(producer.id, guard) {
@@ -290,12 +311,7 @@ fn check_producer(state: &LogState, batch: &Validated, offset: Offset) -> Result
         state.producers.check_coordinator(producer, offset)?;
         return Ok(None);
     }
-    match state.producers.check_client(
-        producer,
-        offset,
-        state.verifications.of(producer.id),
-        state.sequences_start(),
-    )? {
+    match state.producers.check_client(producer, offset, state.verifications.of(producer.id), sequences_start)? {
         ProducerCheck::Append => Ok(None),
         ProducerCheck::Duplicate(original) => Ok(Some(AppendedBatch {
             base_offset: original.first_offset(),
@@ -314,20 +330,21 @@ fn check_producer(state: &LogState, batch: &Validated, offset: Offset) -> Result
 impl LogState {
     /// A producer numbers its batches by topic name, so those from before a restore under a new name say nothing about its
     /// next one. After an unclean election the log may have continued below the offset of that restore.
-    fn sequences_start(&self) -> Offset {
-        let Some(renamed) = self.config().renamed_at else { return Offset::ZERO };
+    fn sequences_start(&self, id: ProducerId) -> Offset {
+        let foreign_end = self.foreign_sequences_end(id).unwrap_or(Offset::ZERO);
+        let Some(renamed) = self.config().renamed_at else { return foreign_end };
         let later = self.epochs.iter().find(|it| it.epoch > renamed.epoch);
-        later.map_or(renamed.offset, |later| later.start.min(renamed.offset))
+        later.map_or(renamed.offset, |later| later.start.min(renamed.offset)).max(foreign_end)
     }
 
     /// Whether the producer may begin at any sequence number.
     pub(crate) fn is_new_producer(&self, id: ProducerId) -> bool {
-        self.producers.producer(id).is_none_or(|entry| entry.ends_below(self.sequences_start()))
+        self.producers.producer(id).is_none_or(|entry| entry.ends_below(self.sequences_start(id)))
     }
 }
 
 /// Returns the length of the complete, valid batches in fetched data. Runs outside the lock, since CRCs are slow.
-fn valid_bytes(batches: &[u8]) -> Result<usize, AppendError> {
+pub(super) fn valid_bytes(batches: &[u8]) -> Result<usize, AppendError> {
     let (mut position, mut expected_min) = (0, Offset::ZERO);
     for batch in Batches::new(batches) {
         let batch = match batch {

@@ -4,6 +4,7 @@ mod append;
 mod cleaner_pause;
 pub(crate) mod damaged_offset_ranges;
 mod file_checks;
+pub(crate) mod mirroring;
 mod placeholders;
 mod read;
 mod read_failures;

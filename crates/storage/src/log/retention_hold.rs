@@ -1,5 +1,6 @@
 //! Makes retention and compaction wait for a topic's Iceberg table. The table's position is kept only in memory. A replica
-//! that has not been told it holds all records. Retention also waits for the backup of a compacted log.
+//! that has not been told it holds all records. Retention also waits for the backup of a compacted log, and both for
+//! the recovery point of a link.
 use std::time::Duration;
 
 use record::Offset;
@@ -11,6 +12,11 @@ impl Log {
     /// The offset from which neither retention nor compaction may remove records.
     pub fn held_from(&self) -> Option<Offset> {
         self.state().held_from()
+    }
+
+    pub fn is_held_for_table(&self) -> bool {
+        let state = self.state();
+        state.config().table_name_crc.is_some() && !state.is_hold_lifted
     }
 
     /// The offset from which the topic's table lacks records, if it has a table.
@@ -46,6 +52,7 @@ impl Log {
 
 impl LogState {
     pub(crate) fn held_from(&self) -> Option<Offset> {
-        (self.config().table_name_crc.is_some() && !self.is_hold_lifted).then_some(self.table_position)
+        let for_table = (self.config().table_name_crc.is_some() && !self.is_hold_lifted).then_some(self.table_position);
+        for_table.into_iter().chain(self.provisional_from()).min()
     }
 }

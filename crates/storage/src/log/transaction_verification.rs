@@ -125,7 +125,9 @@ impl Log {
         }
 
         let mut state = self.state();
-        if !batch.transactional && !batch.first_sequence.is_none() && state.is_new_producer(batch.id) {
+        // A promotion may make the log forget any producer.
+        let may_be_new = state.is_new_producer(batch.id) || state.link_rules().is_mirror;
+        if !batch.transactional && !batch.first_sequence.is_none() && may_be_new {
             state.verifications.begin(batch, false, &self.shared.producer_memory);
         }
     }
@@ -144,6 +146,7 @@ impl Log {
         supports_epoch_bump: bool,
     ) -> Result<Option<VerificationGuard>, ProducerError> {
         let mut state = self.state();
+        state.forget_foreign_producer(batch.id);
         state.producers.check_epoch(batch, state.ends().log_end)?;
         if state.producers.has_open_transaction(batch.id, batch.epoch) {
             return Ok(None);

@@ -122,6 +122,12 @@ impl Log {
         if offset < state.compaction.compacted_end() || files.segments[files.index_of(offset)].generation() > 0 {
             return true;
         }
+        // No replica's cleaner has passed the recovery point of a link, and a link truncates only above that.
+        let waits_for_point =
+            state.link_rules().is_truncating && state.provisional_from().is_some_and(|it| it <= offset);
+        if waits_for_point && !state.compaction.is_replacing() {
+            return false;
+        }
         // It is unknown how far the offset map of an unfinished compaction, or of one on the leader, reached. But only
         // committed records supersede others, so offsets from the high watermark on are safe. After a crash the high
         // watermark may be too low; the active segment is still safe from this log's cleaner, which never reads it.
@@ -227,8 +233,9 @@ impl Log {
         let committed_end = self.high_watermark_learned().min(state.ends().log_end);
         let is_wanted = matches!(backup, Backup::OfAll | Backup::OfOutdated(_))
             || backup == Backup::OfCommitted && lost_from < committed_end;
-        let sets_aside = is_wanted && state.ends().log_start < state.ends().log_end;
-        let is_ordinary = !sets_aside && matches!(goal, TruncationTarget::Truncate { .. });
+        let is_discarded = matches!(goal, TruncationTarget::Truncate { .. }) && state.link_rules().discards_truncated;
+        let sets_aside = is_wanted && !is_discarded && state.ends().log_start < state.ends().log_end;
+        let is_ordinary = !sets_aside && !is_discarded && matches!(goal, TruncationTarget::Truncate { .. });
         if state.coming_log_start().is_some_and(|start| !is_ordinary || lost_from < start) {
             resolve(sender, Err(TruncateError::Paused));
             return;

@@ -251,6 +251,13 @@ impl ProducerState {
         self.producers.retain(|id, entry| entry.txn_first_offset.is_some() || is_kept(*id));
     }
 
+    /// Forgets a producer that has no open transaction, and no retained batch from `end` on.
+    pub(crate) fn forget_below(&mut self, id: ProducerId, end: Offset) {
+        if self.producer(id).is_some_and(|entry| entry.txn_first_offset.is_none() && entry.last_offset() < end) {
+            self.producers.remove(&id);
+        }
+    }
+
     /// The first offset of the oldest transaction that is undecided, or whose marker is not yet below the high watermark.
     pub fn first_unstable_offset(&self) -> Option<Offset> {
         self.transactions.first_unstable_offset()

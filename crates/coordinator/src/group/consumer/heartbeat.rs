@@ -66,6 +66,9 @@ impl<T> Groups<T> {
         let config = self.config.of_consumer_group(&self.image, group_id);
         let group = self.consumers.get(group_id);
         let is_of_another_type = self.shares.contains(group_id) || self.streams.contains(group_id);
+        if group.is_none() && request.member_epoch != JOIN_EPOCH && !is_of_another_type && self.may_have_moved_here() {
+            return Err(HeartbeatError::UnknownMember);
+        }
         if group.is_none() && (request.member_epoch != JOIN_EPOCH || is_of_another_type) {
             return Err(HeartbeatError::GroupNotFound);
         }

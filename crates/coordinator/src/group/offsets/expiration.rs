@@ -66,6 +66,9 @@ impl<T> Groups<T> {
             let Some(since) = since else { return };
             let retention = self.held_retention.unwrap_or(self.config.retention);
             let retention_ms = if is_table_group(group_id) { 0 } else { retention.as_millis() as i64 };
+            if now_ms.saturating_sub(self.link_retention_start_ms(group_id)) < retention_ms {
+                return;
+            }
             for (topic, partitions) in topics {
                 let subscribed = self.is_subscribed_to(group_id, topic);
                 for (&index, found) in partitions {

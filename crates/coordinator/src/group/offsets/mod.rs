@@ -80,6 +80,20 @@ impl Offsets {
         })
     }
 
+    /// Returns a group's committed offsets, and whether an open transaction has further ones.
+    pub fn with_metadata(&self, group_id: &str, image: &Image) -> (private_api::links::GroupOffsets, bool) {
+        let (mut offsets, mut is_unstable) = (private_api::links::GroupOffsets::new(), false);
+        for (topic, partitions) in self.groups.get(group_id).into_iter().flatten() {
+            let committed = partitions.iter().filter_map(|(index, found)| {
+                let committed = found.visible(image).filter(|committed| committed.offset >= 0)?;
+                Some((*index, (committed.offset, committed.metadata.to_string())))
+            });
+            offsets.insert(topic.to_string(), committed.collect());
+            is_unstable |= partitions.values().any(|found| !found.pending.is_empty());
+        }
+        (offsets, is_unstable)
+    }
+
     fn find(&self, group_id: &str, topic: &str, partition: i32) -> Option<&PartitionOffsets> {
         self.groups.get(group_id)?.get(topic)?.get(&partition)
     }

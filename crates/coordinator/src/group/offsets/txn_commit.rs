@@ -46,6 +46,8 @@ impl<T> Groups<T> {
         }
         let (id, epoch) = (request.producer_id.into(), request.producer_epoch.into());
         let producer = TransactionalProducer { id, epoch, guard };
+        // A link copies whatever metadata its source has accepted.
+        let is_of_link = self.image.operations.is_reserved_by_link(&request.transactional_id);
         let mut response = TxnOffsetCommitResponse::default();
         for topic in request.topics {
             let mut partitions = Vec::with_capacity(topic.partitions.len());
@@ -58,7 +60,7 @@ impl<T> Groups<T> {
                     topic_id: topic.topic_id,
                     ..Default::default()
                 };
-                let error = self.check_metadata(&value).err().unwrap_or(ErrorCode::None);
+                let error = self.check_metadata(&value).err().filter(|_| !is_of_link).unwrap_or(ErrorCode::None);
                 if error == ErrorCode::None && !is_deleted(topic.topic_id, &self.image) {
                     step.record(GroupRecord::TransactionalOffsetCommit {
                         producer,

@@ -64,11 +64,13 @@ impl<T> Groups<T> {
             && !self.consumers.contains_key(group_id)
             && !self.shares.contains(group_id)
             && classic.is_none_or(|classic| classic.state == ClassicState::Empty);
+        let has_moved_here = request.member_epoch != JOIN_EPOCH && self.may_have_moved_here();
         // A new group's first heartbeat uses temporary in-memory state; only its records are kept.
         let mut unlasting = StreamsSoftState::default();
         let (group, soft) = match self.streams.group_and_soft_state(group_id) {
             Some((group, soft)) => (Some(group), soft),
             None if can_join => (None, &mut unlasting),
+            None if has_moved_here => return Err(HeartbeatError::UnknownMember),
             None => return Err(HeartbeatError::GroupNotFound),
         };
         let owned = owned(request);

@@ -17,10 +17,17 @@ use record::{BrokerId, TopicId};
 
 use crate::broker_apis::auto_topic_creation;
 
+/// The first version that has the error REBOOTSTRAP_REQUIRED (KIP-1102).
+const REBOOTSTRAP_SINCE: i16 = 13;
+
 pub async fn handle(call: Call) -> RequestResult {
     let request: MetadataRequestView<'_> = call.request()?;
     if let Some(refused) = impossible(&call, &request) {
         return call.reply(&refused);
+    }
+    if call.version >= REBOOTSTRAP_SINCE && sends_clients_away(&call) {
+        return call
+            .reply(&MetadataResponse { error_code: ErrorCode::RebootstrapRequired.code(), ..Default::default() });
     }
     let asked = RequestedTopics::of(call.version, &request);
     let mut image = call.broker.settled_image(|image, is_suspected| asked.are_led_by(image, is_suspected)).await;
@@ -50,6 +57,12 @@ pub async fn handle(call: Call) -> RequestResult {
         cluster_authorized_operations: call.cluster_operations(request.include_cluster_authorized_operations),
         ..Default::default()
     })
+}
+
+/// Whether a link has just demoted this cluster, so that clients should resolve their bootstrap servers again.
+fn sends_clients_away(call: &Call) -> bool {
+    let until_ms = call.broker.image().operations.rebootstrap_until_ms();
+    until_ms.is_some_and(|until_ms| call.broker.env.clock.wall_ms() < until_ms)
 }
 
 /// The topics that a Metadata request asks for, without duplicates.

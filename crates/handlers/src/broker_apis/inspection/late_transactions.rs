@@ -23,6 +23,9 @@ pub(super) async fn list(call: &Call, _: ListLateTransactions) -> Result<Vec<Lat
     let mut found: Vec<(i64, LateTransaction)> = Vec::new();
     each_replica(call, &mut |replica| {
         let Some(ends) = replica.ends(None).ok().filter(|it| it.last_stable_offset < it.high_watermark) else { return };
+        if replica.link_role().is_mirror() {
+            return;
+        }
         // The marker may be among damaged records, and come back when they are repaired.
         if replica.log().faulty_ranges().iter().any(|range| range.end > ends.last_stable_offset) {
             return;

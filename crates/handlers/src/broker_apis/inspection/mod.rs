@@ -8,6 +8,7 @@ mod follower_starts;
 mod groups;
 mod health;
 mod late_transactions;
+mod links;
 mod refusal;
 mod registry;
 mod repair;
@@ -44,6 +45,9 @@ macro_rules! handlers {
             $(if let Some(json) = run(&request, |query| $handler(call, query)).await? {
                 return Ok(json);
             })*
+            if let Some(json) = Box::pin(links::respond(call, &request)).await? {
+                return Ok(json);
+            }
             let message = format!("this broker's release does not know the query {:?}", request.query);
             Err(Refusal::new(ErrorCode::UnsupportedVersion, message))
         }
@@ -128,8 +132,8 @@ const LARGE: [&str; 5] =
 pub(super) async fn handle(call: &Call, json: &[u8]) -> RequestResult {
     let request = parse(json);
     let name = request.as_ref().ok().map(|request| &*request.query);
-    let is_large = name.is_some_and(|name| LARGE.contains(&name));
-    let may_wait = name.is_some_and(|name| !URGENT.contains(&name));
+    let is_large = name.is_some_and(|name| LARGE.contains(&name) || links::LARGE.contains(&name));
+    let may_wait = name.is_some_and(|name| !URGENT.contains(&name) && !links::OF_BROKERS.contains(&name));
     if let Some(admission) = call.admission.as_ref().filter(|_| may_wait) {
         admission.grant.grow_to(admission.bytes().max(UNKNOWN_RESPONSE_BYTES)).await?;
     }

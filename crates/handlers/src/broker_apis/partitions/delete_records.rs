@@ -94,7 +94,7 @@ fn prepare(call: &Call, topic: &str, index: i32, offset: i64) -> LocalOutcome {
     if metadata::is_internal(topic) {
         return Err(ErrorCode::InvalidTopicException);
     }
-    if is_only_compacted(call, topic) || partition.is_restoring() {
+    if is_only_compacted(call, topic) || partition.is_restoring() || !partition.link_role().allows_deletion() {
         return Err(ErrorCode::PolicyViolation);
     }
     let offset = match offset {

@@ -141,8 +141,9 @@ async fn find(call: &Call, topic: &str, asked: &ListOffsetsPartitionView<'_>, vi
     let ends = partition.ends(epoch).map_err(|error| error_codes::of_read(&error))?;
     let up_to = partition.visible_end(&ends, visibility).map_err(|error| error_codes::of_read(&error))?;
     let is_client = matches!(visibility, Visibility::Committed | Visibility::Uncommitted);
+    let is_limit_unknown = visibility == Visibility::Committed && partition.log().awaits_recovery_point();
     let unsettled = match call.version {
-        _ if !is_client || ends.is_high_watermark_current() => None,
+        _ if !is_client || ends.is_high_watermark_current() && !is_limit_unknown => None,
         5.. => Some(ErrorCode::OffsetNotAvailable),
         _ => Some(ErrorCode::LeaderNotAvailable),
     };

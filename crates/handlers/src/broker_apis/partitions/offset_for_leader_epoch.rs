@@ -39,6 +39,6 @@ fn find(
     let partition = call.broker.partition(topic, asked.partition)?;
     let current = Some(LeaderEpoch(asked.current_leader_epoch)).filter(|epoch| *epoch != LeaderEpoch::NONE);
     partition
-        .end_offset_for_epoch(current, LeaderEpoch(asked.leader_epoch))
+        .end_offset_for_client_epoch(current, LeaderEpoch(asked.leader_epoch))
         .map_err(|error| error_codes::of_read(&error))
 }

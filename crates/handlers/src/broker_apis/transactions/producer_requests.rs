@@ -78,6 +78,7 @@ async fn init(call: &Call, request: &InitProducerIdRequestView<'_>) -> Result<Pr
         let id = broker.producer_ids.next(broker.node_id.0, broker.epoch()).await?;
         return Ok(Producer { id, epoch: ProducerEpoch(0) });
     };
+    check_not_reserved(call, transactional_id)?;
     let known = (request.producer_id != -1).then(|| producer(request.producer_id, request.producer_epoch));
     let timeout_ms = request.transaction_timeout_ms;
     let request =
@@ -87,6 +88,14 @@ async fn init(call: &Call, request: &InitProducerIdRequestView<'_>) -> Result<Pr
         call.broker.transactions.note_created(transactional_id, call.client_id(), &call.peer.host());
     }
     Ok(producer)
+}
+
+/// A cluster link commits the offsets of held groups under its own transactional id.
+pub(super) fn check_not_reserved(call: &Call, transactional_id: &str) -> Result<(), ErrorCode> {
+    match call.broker.image().operations.is_reserved_by_link(transactional_id) {
+        true => Err(ErrorCode::TransactionalIdAuthorizationFailed),
+        false => Ok(()),
+    }
 }
 
 pub async fn add_partitions(call: Call) -> RequestResult {

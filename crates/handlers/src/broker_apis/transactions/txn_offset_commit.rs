@@ -19,6 +19,7 @@ use storage::VerificationGuard;
 use storage::producer_state::ProducerBatch;
 
 use super::producer_admission::admit;
+use super::producer_requests::check_not_reserved;
 
 /// The first TxnOffsetCommit version that identifies topics by id.
 const IDS_SINCE: i16 = 6;
@@ -32,6 +33,7 @@ const SAYS_LOADING_SINCE: i16 = 2;
 pub async fn handle(call: Call) -> RequestResult {
     let mut request = call.request::<TxnOffsetCommitRequestView<'_>>()?.to_message();
     let allowed = call.check(On::TransactionalId(&request.transactional_id));
+    let allowed = allowed.and_then(|()| check_not_reserved(&call, &request.transactional_id));
     if let Err(error) = allowed.and_then(|()| call.check(On::Group(&request.group_id))) {
         let asked = GroupRequest::TxnOffsetCommit { request, guard: VerificationGuard::NONE.0 };
         return call.reply(&asked.refused(error).into_txn_offset_commit());

@@ -50,6 +50,8 @@ pub(crate) struct LogState {
     pub has_searched_files: bool,
     /// The first offset that the topic's table may lack.
     pub table_position: Offset,
+    /// The last stable offset of a link's recovery point, or `NONE` until the log is told.
+    pub recovery_point: Offset,
     /// Whether the disk is too full for retention and compaction to wait for the table.
     pub is_hold_lifted: bool,
     /// Retention takes no record from this offset on before this time.
@@ -123,6 +125,7 @@ impl LogState {
             is_configured: false,
             has_searched_files: false,
             table_position: Offset::ZERO,
+            recovery_point: Offset::NONE,
             is_hold_lifted: false,
             deferred_retention: Default::default(),
             listener: None,
@@ -298,6 +301,9 @@ impl LogState {
         }
         self.config = config;
         self.is_configured = true;
+        if !self.link_rules().waits_for_point {
+            self.recovery_point = Offset::NONE;
+        }
     }
 }
 

@@ -1,0 +1,30 @@
+//! How request handlers, health and metrics reach the cluster links of their broker. The crate `link`, which is a higher
+//! layer, implements this.
+use private_api::health::Notice;
+use private_api::links::LinkStatus;
+use private_api::{QueryError, Request};
+
+use crate::future_combinators::BoxedFuture;
+
+pub trait LinkQueries: Send + Sync {
+    /// Responds with the JSON of the result to a query of [`private_api::links`], which the handler has authorized.
+    fn respond<'a>(
+        &'a self,
+        request: &'a Request,
+        caller: &'a dyn Visibility,
+    ) -> BoxedFuture<'a, Result<Vec<u8>, QueryError>>;
+
+    fn notices(&self) -> Vec<Notice>;
+
+    /// The links that this broker coordinates.
+    fn coordinated(&self) -> Vec<LinkStatus>;
+
+    /// How many bytes of batches this broker has mirrored, for each link.
+    fn mirrored_bytes(&self) -> Vec<(String, u64)>;
+}
+
+/// What the sender of a query may describe.
+pub trait Visibility: Sync {
+    fn has_topic(&self, name: &str) -> bool;
+    fn has_group(&self, id: &str) -> bool;
+}

@@ -1,0 +1,123 @@
+//! Closes the topics and groups of a cluster that was the source of a link, and makes them mirrors of the other side.
+use metadata::links::{Selection, link_record, rebootstrap_record, topic_record};
+use metadata::schema_registry::{owner_record, released_record};
+use private_api::links::{
+    GROUP_ID_BYTES_MAX, GROUPS_MAX, GroupState, Link, LinkSettings, LinkedTopic, Phase, SourceCluster, StopReason,
+    TopicRepair, TopicState,
+};
+
+use super::change_draft::ChangeDraft;
+use super::lifecycle::{begin_mirroring, check_new, check_settings, mirror_again};
+
+const REBOOTSTRAP_MS: i64 = 300_000;
+
+pub(super) fn demote(
+    draft: &mut ChangeDraft<'_>,
+    settings: Option<&LinkSettings>,
+    rebootstraps: bool,
+) -> Result<(), String> {
+    let link = match (draft.link().ok(), settings) {
+        (Some(link), _) if !matches!(link.phase, Phase::Promoted | Phase::Demoted) => {
+            return Err(draft.wrong_phase(&link, "be demoted"));
+        }
+        (Some(link), None) => link,
+        (Some(link), Some(settings)) => {
+            check_settings(draft, settings)?;
+            Link { settings: settings.clone(), ..link }
+        }
+        (None, Some(settings)) => {
+            check_new(draft, settings)?;
+            Link { settings: settings.clone(), ..Link::default() }
+        }
+        (None, None) => return Err(format!("This cluster has no link {}, so name its topics and groups.", draft.name)),
+    };
+
+    let selection = Selection::of(&link.settings.topics);
+    let topics: Vec<_> = draft.image().topics.iter().filter(|it| selection.has_topic(&it.name)).cloned().collect();
+    for topic in topics {
+        let earlier = draft.image().operations.linked_topic(topic.id);
+        if earlier.as_ref().is_some_and(|linked| linked.state != TopicState::Promoted) {
+            continue;
+        }
+        let linked = LinkedTopic {
+            link: draft.name.to_owned(),
+            state: TopicState::Demoted,
+            version: draft.version(),
+            copy_id: draft.version(),
+            since_ms: earlier.as_ref().map_or(draft.state.wall_ms, |linked| linked.since_ms),
+            source_id: None,
+            source_epoch: 0,
+            is_limited: false,
+            promotion: earlier.and_then(|linked| linked.promotion),
+        };
+        draft.set_topic(topic.id, linked);
+
+        if draft.image().operations.registry_owner() == Some(topic.id) {
+            draft.records.push(owner_record(None));
+            draft.records.push(released_record(Some(topic.id)));
+        }
+    }
+
+    if rebootstraps {
+        draft.records.push(rebootstrap_record(Some(draft.state.wall_ms + REBOOTSTRAP_MS)));
+    }
+    draft.set_link(Link { phase: Phase::Demoted, ..link });
+    Ok(())
+}
+
+pub(super) fn undo(draft: &mut ChangeDraft<'_>) -> Result<(), String> {
+    let link = draft.link_in(Phase::Demoted, "undo a demotion")?;
+
+    for (topic, linked) in draft.topics().into_iter().filter(|(_, linked)| linked.state == TopicState::Demoted) {
+        match linked.promotion {
+            Some(_) => draft.set_topic(topic.id, LinkedTopic { state: TopicState::Promoted, ..linked }),
+            None => draft.records.push(topic_record(topic.id, None)),
+        }
+    }
+
+    if draft.image().operations.rebootstrap_until_ms().is_some() {
+        draft.records.push(rebootstrap_record(None));
+    }
+    match link.source {
+        Some(_) => draft.set_link(Link { phase: Phase::Promoted, ..link }),
+        None => draft.records.push(link_record(draft.name, None)),
+    }
+    Ok(())
+}
+
+pub(super) fn reverse(
+    draft: &mut ChangeDraft<'_>,
+    source: &SourceCluster,
+    topics: &[TopicRepair],
+    groups: &[String],
+) -> Result<(), String> {
+    let link = draft.link()?;
+    if link.phase == Phase::Mirroring && link.source.as_ref().is_some_and(|known| known.id == source.id) {
+        return Ok(());
+    }
+    let link = draft.link_in(Phase::Demoted, "be reversed")?;
+    if groups.len() > GROUPS_MAX {
+        return Err(format!("A link can have {GROUPS_MAX} groups. Exclude some with `ottla link demote`."));
+    }
+
+    for repair in topics {
+        let (topic, linked) = draft.topic(&repair.topic)?;
+        if linked.state != TopicState::Demoted {
+            return Err(format!("The topic {} is not demoted. Run the command again.", topic.name));
+        }
+        mirror_again(draft, &topic, linked, repair)?;
+    }
+    for (topic, linked) in draft.topics().into_iter().filter(|(_, linked)| linked.state == TopicState::Demoted) {
+        let text = "The other cluster has not promoted a mirror of it.".to_owned();
+        let state = TopicState::Stopped(StopReason { text, needs_new_copy: true });
+        draft.set_topic(topic.id, LinkedTopic { state, promotion: None, ..linked });
+    }
+
+    draft.groups().iter().for_each(|(id, _)| draft.set_group(id, None));
+    for id in groups.iter().filter(|id| id.len() <= GROUP_ID_BYTES_MAX) {
+        if draft.image().operations.linked_group(id).is_none_or(|other| other.state == GroupState::Promoted) {
+            draft.set_group(id, Some(GroupState::Held));
+        }
+    }
+    begin_mirroring(draft, link, source)
+}

@@ -1,0 +1,203 @@
+//! Creates, alters, pauses, repairs and deletes a link.
+use metadata::links::{Selection, link_record, rebootstrap_record};
+use metadata::{Topic, is_pattern};
+use planted_bugs::planted;
+use private_api::links::{
+    COPIED_CONFIGS, LINKS_MAX, Link, LinkSettings, LinkedTopic, Phase, SourceCluster, TopicRepair, TopicState,
+    TruncationPurpose,
+};
+use protocol::Uuid;
+use protocol::delete_topics_request::{DeleteTopicState, DeleteTopicsRequest};
+
+use super::change_draft::ChangeDraft;
+use super::guards::forget_topic;
+use crate::mutation_quota::MutationQuota;
+use crate::{producer_ids, release_gate, topics};
+
+/// The most JSON that the settings may take, which leaves room for the rest of the link's entry.
+const SETTINGS_BYTES_MAX: usize = 24 << 10;
+/// How many topics a refusal names.
+const NAMED_MAX: usize = 10;
+
+pub(super) fn create(
+    draft: &mut ChangeDraft<'_>,
+    settings: &LinkSettings,
+    source: &SourceCluster,
+) -> Result<(), String> {
+    if let Ok(link) = draft.link() {
+        let is_repetition = link.settings == *settings && link.source.is_some_and(|known| known.id == source.id);
+        return match is_repetition && link.phase == Phase::Mirroring {
+            true => Ok(()),
+            false => Err(format!("The link {} exists. `ottla link alter` changes it.", draft.name)),
+        };
+    }
+
+    check_new(draft, settings)?;
+    begin_mirroring(draft, Link { settings: settings.clone(), ..Link::default() }, source)
+}
+
+pub(super) fn check_new(draft: &ChangeDraft<'_>, settings: &LinkSettings) -> Result<(), String> {
+    release_gate::check_links(draft.state)?;
+    if draft.image().operations.links().count() >= LINKS_MAX {
+        return Err(format!("A cluster can have {LINKS_MAX} links. Delete one first."));
+    }
+    check_settings(draft, settings)
+}
+
+/// Stores the link with its source. New local producers get ids that the source will not give out, since a batch of
+/// another producer with the same id would be acknowledged as a duplicate, and lost.
+pub(super) fn begin_mirroring(draft: &mut ChangeDraft<'_>, link: Link, source: &SourceCluster) -> Result<(), String> {
+    if source.id == draft.state.quorum.cluster_id {
+        return Err(format!("The file {}.properties names this cluster itself. Name the other one.", draft.name));
+    }
+    let start = producer_ids::start_beyond(draft.state, source.producer_id_ceiling)
+        .ok_or("The cluster has no producer ids left for another link.")?;
+
+    let local_producer_ids_end = draft.state.image.next_producer_id.value();
+    planted!(ShareProducerIdsWithSource => let start = 0);
+    draft.adopt(&producer_ids::skip_to(draft.state, start).draft);
+    draft.set_link(Link {
+        source: Some(source.clone()),
+        phase: Phase::Mirroring,
+        is_paused: false,
+        has_listed_topics: false,
+        has_promoted: false,
+        local_producer_ids_end,
+        ..link
+    });
+    Ok(())
+}
+
+pub(super) fn check_settings(draft: &ChangeDraft<'_>, settings: &LinkSettings) -> Result<(), String> {
+    let (topics, groups) = (&settings.topics, &settings.groups);
+    let mut patterns = [&topics.included, &topics.excluded, &groups.included, &groups.excluded].into_iter().flatten();
+    if let Some(pattern) = patterns.find(|pattern| !is_pattern(pattern)) {
+        return Err(format!("`{pattern:.200}` is not a regular expression. `.*` matches all names."));
+    }
+    if link_record("", Some(&Link { settings: settings.clone(), ..Link::default() })).value.unwrap_or_default().len()
+        > SETTINGS_BYTES_MAX
+    {
+        return Err(format!("The patterns and configs take more than {SETTINGS_BYTES_MAX} bytes. Use fewer patterns."));
+    }
+
+    for (key, value) in &settings.topic_configs {
+        if COPIED_CONFIGS.contains(&key.as_str()) {
+            return Err(format!("A mirror takes {key} from its source. Set it there, or after the promotion."));
+        }
+        let known = config_keys::topic_key(key).ok_or_else(|| format!("There is no topic config {key:.200}."))?;
+        known.parse(value).map_err(|_| format!("`{value:.200}` is not a value of {key}."))?;
+    }
+    if settings.replication_factor.is_some_and(|factor| factor < 1) || settings.bytes_per_second_max == Some(0) {
+        return Err("The replication factor and the rate must be at least 1.".to_owned());
+    }
+
+    let copies_acls = |link: &Link| link.settings.copies_acls && !link.has_promoted;
+    let mut others = draft.image().operations.links().filter(|(name, _)| *name != draft.name);
+    match others.find(|(_, link)| settings.copies_acls && copies_acls(link)) {
+        Some((other, _)) => Err(format!("The link {other} copies ACLs already, and each would delete the other's.")),
+        None => Ok(()),
+    }
+}
+
+pub(super) fn alter(draft: &mut ChangeDraft<'_>, settings: &LinkSettings, deletes_mirrors: bool) -> Result<(), String> {
+    let link = draft.link_in(Phase::Mirroring, "be altered")?;
+    check_settings(draft, settings)?;
+
+    let (topics, groups) = (Selection::of(&settings.topics), Selection::of(&settings.groups));
+    delete_mirrors(draft, deletes_mirrors, |topic| !topics.has_topic(&topic.name))?;
+    for (id, _) in draft.groups().iter().filter(|(id, _)| !groups.has_group(id)) {
+        draft.set_group(id, None);
+    }
+
+    let has_listed_topics = link.has_listed_topics && link.settings.topics == settings.topics;
+    draft.set_link(Link { settings: settings.clone(), has_listed_topics, ..link });
+    Ok(())
+}
+
+pub(super) fn set_paused(draft: &mut ChangeDraft<'_>, is_paused: bool) -> Result<(), String> {
+    let link = draft.link_in(Phase::Mirroring, if is_paused { "be paused" } else { "be resumed" })?;
+    if link.is_paused != is_paused {
+        draft.set_link(Link { is_paused, ..link });
+    }
+    Ok(())
+}
+
+pub(super) fn delete(draft: &mut ChangeDraft<'_>, deletes_mirrors: bool) -> Result<(), String> {
+    let link = draft.link()?;
+    // The topics of a demoted cluster are no mirrors, and may have the only copy of their last records.
+    if link.phase == Phase::Demoted {
+        return Err(draft.wrong_phase(&link, "be deleted"));
+    }
+
+    delete_mirrors(draft, deletes_mirrors, |_| true)?;
+    draft.groups().iter().for_each(|(id, _)| draft.set_group(id, None));
+    draft.records.push(link_record(draft.name, None));
+    if !draft.image().operations.has_links() && draft.image().operations.rebootstrap_until_ms().is_some() {
+        draft.records.push(rebootstrap_record(None));
+    }
+    Ok(())
+}
+
+/// Deletes the topics that are not promoted and that `is_dropped` selects, if the operator `consents`.
+fn delete_mirrors(
+    draft: &mut ChangeDraft<'_>,
+    consents: bool,
+    is_dropped: impl Fn(&Topic) -> bool,
+) -> Result<(), String> {
+    let mut dropped = draft.topics();
+    dropped.retain(|(topic, linked)| linked.state != TopicState::Promoted && is_dropped(topic));
+    if dropped.is_empty() {
+        return Ok(());
+    }
+
+    let mut names: Vec<String> = dropped.iter().take(NAMED_MAX).map(|(topic, _)| topic.name.to_string()).collect();
+    names.extend((dropped.len() > NAMED_MAX).then(|| format!("and {} more", dropped.len() - NAMED_MAX)));
+    let names = names.join(", ");
+    if !consents {
+        return Err(format!(
+            "These mirrors are not promoted: {names}. Keep them with `ottla link promote` or `ottla link failover`, or \
+             delete them with --delete-mirrors."
+        ));
+    }
+    draft.warnings.push(format!("These mirrors are deleted with their records: {names}."));
+
+    dropped.iter().for_each(|(topic, _)| forget_topic(&mut draft.records, topic.id));
+    let wanted = dropped.iter().map(|(topic, _)| DeleteTopicState { topic_id: Uuid(topic.id.0), ..Default::default() });
+    let request = DeleteTopicsRequest { topics: wanted.collect(), ..Default::default() };
+    let decision = topics::delete(&draft.state_for_request(None), &request, &MutationQuota::default());
+    if let Some(failed) = decision.response.responses.iter().find(|result| result.error_code != 0) {
+        let reason = super::updates::describe(failed.error_code, failed.error_message.as_deref());
+        return Err(format!("The mirrors cannot be deleted: {reason}"));
+    }
+    draft.adopt(&decision.draft);
+    Ok(())
+}
+
+pub(super) fn repair(draft: &mut ChangeDraft<'_>, repairs: &[TopicRepair]) -> Result<(), String> {
+    draft.link_in(Phase::Mirroring, "repair a topic")?;
+    for repair in repairs {
+        let (topic, linked) = draft.topic(&repair.topic)?;
+        if !matches!(linked.state, TopicState::Stopped(_)) {
+            return Err(format!("The topic {} has not stopped, so there is nothing to repair.", topic.name));
+        }
+        mirror_again(draft, &topic, linked, repair)?;
+    }
+    Ok(())
+}
+
+pub(super) fn mirror_again(
+    draft: &mut ChangeDraft<'_>,
+    topic: &Topic,
+    linked: LinkedTopic,
+    repair: &TopicRepair,
+) -> Result<(), String> {
+    let linked = LinkedTopic {
+        copy_id: draft.version(),
+        since_ms: repair.since_ms,
+        source_id: repair.source_id.clone(),
+        is_limited: repair.is_limited,
+        promotion: None,
+        ..linked
+    };
+    draft.truncate(topic, linked, TruncationPurpose::Repair, &repair.truncations)
+}

@@ -1,0 +1,196 @@
+//! Opens mirrors and held groups to clients: by a promotion, by a failover, or for a drill.
+use std::collections::{BTreeMap, BTreeSet};
+
+use metadata::Topic;
+use planted_bugs::planted;
+use private_api::links::{
+    GroupState, Link, LinkedTopic, Phase, Promotion, TopicState, TopicVersion, Truncation, TruncationPurpose,
+};
+use record::LeaderEpoch;
+
+use super::change_draft::ChangeDraft;
+
+/// A promotion's leader epoch lies this far above those of both clusters, since the source's may have risen unseen.
+/// Clients ignore metadata with a lower epoch than they know, or reset their position.
+const EPOCH_GAP: i32 = 1 << 16;
+
+pub(super) fn promote(
+    draft: &mut ChangeDraft<'_>,
+    topics: &[TopicVersion],
+    groups: &[String],
+    is_whole: bool,
+) -> Result<(), String> {
+    if draft.link()?.phase == Phase::Promoted {
+        return Ok(());
+    }
+    let link = draft.link_in(Phase::Mirroring, "be promoted")?;
+
+    for wanted in topics {
+        let current = draft.image().linked_topic_by_name(&wanted.name);
+        if current.is_none_or(|(_, linked)| linked.state != TopicState::Promoted) {
+            let (topic, linked) = draft.topic(wanted)?;
+            open_topic(draft, &link, &topic, linked, TopicState::Promoted, false)?;
+        }
+    }
+    let groups: BTreeSet<&String> = groups.iter().collect();
+    for (id, _) in draft.groups().iter().filter(|(id, state)| state.is_held() && groups.contains(id)) {
+        draft.set_group(id, Some(GroupState::Promoted));
+    }
+
+    if is_whole {
+        let topic = draft.topics().into_iter().find(|(_, linked)| linked.state != TopicState::Promoted);
+        let group = draft.groups().into_iter().find(|(_, state)| state.is_held());
+        if let Some(name) = topic.map(|(topic, _)| topic.name.to_string()).or(group.map(|(id, _)| id)) {
+            return Err(format!("The link has just begun to mirror {name}. Run the command again."));
+        }
+    }
+    let phase = if is_whole { Phase::Promoted } else { Phase::Mirroring };
+    draft.set_link(Link { phase, has_promoted: true, ..link });
+    Ok(())
+}
+
+fn open_topic(
+    draft: &mut ChangeDraft<'_>,
+    link: &Link,
+    topic: &Topic,
+    linked: LinkedTopic,
+    state: TopicState,
+    is_failover: bool,
+) -> Result<(), String> {
+    let local_epoch = topic.partitions.iter().map(|(_, partition)| partition.leader_epoch.0).max().unwrap_or(0);
+    let epoch =
+        local_epoch.max(linked.source_epoch).checked_add(EPOCH_GAP).filter(|epoch| *epoch < i32::MAX - EPOCH_GAP);
+    let epoch = epoch.ok_or_else(|| format!("The topic {} has no leader epochs left for a promotion.", topic.name))?;
+    planted!(PromoteInNextEpoch => let epoch = local_epoch + 1);
+
+    let promotion = Promotion { epoch, local_producer_ids_end: link.local_producer_ids_end, is_failover };
+    let since_ms = if state == TopicState::Promoted { draft.state.wall_ms } else { linked.since_ms };
+    draft.set_topic(topic.id, LinkedTopic { state, since_ms, promotion: Some(promotion), ..linked });
+    for (index, partition) in topic.partitions.iter() {
+        draft.set_leader_epoch(topic.id, index, (**partition).clone(), LeaderEpoch(epoch));
+    }
+    Ok(())
+}
+
+/// Stores the intent. The link's coordinator fences the recovery point, and then fails each topic over.
+pub(super) fn begin_failover(draft: &mut ChangeDraft<'_>, keeps_latest: bool) -> Result<(), String> {
+    let link = draft.link()?;
+    let phase = match (link.phase, keeps_latest) {
+        (Phase::Mirroring, false) => Phase::FailingOver,
+        (Phase::Mirroring | Phase::FailingOver, true) => Phase::FailingOverToLatest,
+        (Phase::FailingOver | Phase::FailingOverToLatest | Phase::Promoted, _) => return Ok(()),
+        _ => return Err(draft.wrong_phase(&link, "fail over")),
+    };
+
+    // This needs no coordinator, and waits for no partition that cannot apply its truncation.
+    if keeps_latest {
+        for (topic, linked) in draft.topics() {
+            if matches!(linked.state, TopicState::Truncating(TruncationPurpose::Repair)) {
+                draft.warnings.push(format!("The repair of {} has not ended, and is given up.", topic.name));
+            }
+            if linked.state != TopicState::Promoted {
+                open_topic(draft, &link, &topic, linked, TopicState::Promoted, true)?;
+            }
+        }
+    }
+    draft.set_link(Link { phase, is_paused: false, has_promoted: true, ..link });
+    Ok(())
+}
+
+pub(super) fn start_drill(draft: &mut ChangeDraft<'_>) -> Result<(), String> {
+    if matches!(draft.link()?.phase, Phase::StartingDrill | Phase::Drill) {
+        return Ok(());
+    }
+    let link = draft.link_in(Phase::Mirroring, "start a drill")?;
+
+    let is_ready = |linked: &LinkedTopic| matches!(linked.state, TopicState::Mirror | TopicState::Promoted);
+    if let Some((topic, linked)) = draft.topics().into_iter().find(|(_, linked)| !is_ready(linked)) {
+        let (name, state) = (&topic.name, linked.state.name());
+        return Err(format!("The topic {name} is {state}, and a drill needs mirrors. `ottla link status` says more."));
+    }
+    let drill_id = draft.version();
+    draft.set_link(Link { phase: Phase::StartingDrill, drill_id, ..link });
+    Ok(())
+}
+
+pub(super) fn stop_drill(draft: &mut ChangeDraft<'_>) -> Result<(), String> {
+    let link = draft.link()?;
+    match link.phase {
+        Phase::Mirroring | Phase::StoppingDrill => return Ok(()),
+        Phase::StartingDrill | Phase::Drill => {}
+        _ => return Err(draft.wrong_phase(&link, "stop a drill")),
+    }
+
+    for (topic, linked) in draft.topics().into_iter().filter(|(_, linked)| linked.state == TopicState::Drill) {
+        draft.truncate(&topic, linked, TruncationPurpose::DrillStop, &BTreeMap::new())?;
+    }
+    for (id, _) in draft.groups().iter().filter(|(_, state)| *state == GroupState::Drill) {
+        draft.set_group(id, Some(GroupState::Held));
+    }
+
+    // Groups open last. Before that their offsets are unchanged, and may not have been saved.
+    let drill_id = if link.phase == Phase::Drill { link.drill_id } else { 0 };
+    draft.set_link(Link { phase: Phase::StoppingDrill, drill_id, ..link });
+    Ok(())
+}
+
+pub(super) fn fail_over_topic(
+    draft: &mut ChangeDraft<'_>,
+    link: &Link,
+    wanted: &TopicVersion,
+    truncations: &BTreeMap<i32, Truncation>,
+) -> Result<(), String> {
+    let (topic, linked) = draft.topic(wanted)?;
+    let (purpose, state) = match (link.phase, &linked.state) {
+        (Phase::FailingOver, TopicState::Copying | TopicState::Mirror | TopicState::Stopped(_)) => {
+            (TruncationPurpose::Failover, TopicState::Promoted)
+        }
+        (Phase::StartingDrill, TopicState::Mirror) => (TruncationPurpose::DrillStart, TopicState::Drill),
+        _ => return Err(format!("The topic {} does not wait for a failover.", topic.name)),
+    };
+
+    match truncations.is_empty() {
+        true => open_topic(draft, link, &topic, linked, state, true),
+        false => draft.truncate(&topic, linked, purpose, truncations),
+    }
+}
+
+pub(super) fn end_truncation(draft: &mut ChangeDraft<'_>, link: &Link, wanted: &TopicVersion) -> Result<(), String> {
+    let (topic, linked) = draft.topic(wanted)?;
+    let TopicState::Truncating(purpose) = linked.state else {
+        return Err(format!("The topic {} is not being truncated.", topic.name));
+    };
+
+    match (purpose, link.phase) {
+        (TruncationPurpose::Failover, _) => open_topic(draft, link, &topic, linked, TopicState::Promoted, true),
+        (TruncationPurpose::DrillStart, Phase::StartingDrill) => {
+            open_topic(draft, link, &topic, linked, TopicState::Drill, true)
+        }
+        _ => {
+            draft.set_topic(topic.id, LinkedTopic { state: TopicState::Mirror, promotion: None, ..linked });
+            Ok(())
+        }
+    }
+}
+
+/// The groups open after the topics, so that no consumer commits an offset in records that are about to be removed.
+pub(super) fn end_phase(draft: &mut ChangeDraft<'_>, link: &Link) -> Result<(), String> {
+    let (phase, topic_state, group_state) = match link.phase {
+        Phase::FailingOver | Phase::FailingOverToLatest => {
+            (Phase::Promoted, TopicState::Promoted, Some(GroupState::Promoted))
+        }
+        Phase::StartingDrill => (Phase::Drill, TopicState::Drill, Some(GroupState::Drill)),
+        Phase::StoppingDrill => (Phase::Mirroring, TopicState::Mirror, None),
+        _ => return Err(draft.wrong_phase(link, "end its operation")),
+    };
+    let is_done = |linked: &LinkedTopic| linked.state == topic_state || linked.state == TopicState::Promoted;
+    if let Some((topic, _)) = draft.topics().into_iter().find(|(_, linked)| !is_done(linked)) {
+        return Err(format!("The topic {} is not ready.", topic.name));
+    }
+
+    for (id, _) in draft.groups().iter().filter(|(_, state)| state.is_held() && group_state.is_some()) {
+        draft.set_group(id, group_state);
+    }
+    draft.set_link(Link { phase, ..link.clone() });
+    Ok(())
+}

@@ -1,0 +1,65 @@
+//! Authorizes the queries of cluster links, and passes them to the crate `link`.
+use broker_services::link_queries::Visibility;
+use broker_services::required_acl_permissions::On;
+use data_plane::request_context::Call;
+use metadata::Operation;
+use private_api::links::{
+    CheckLink, CommitLinkOffsets, CompareLink, DescribeLinks, DescribePromotedSide, PlanPromotion, ReadLinkOffsets,
+    ReadMirrorBatches, ReadMirrors, ReadRecoveryPoint, SkipMirrorGap, StepRecoveryPoint, TakeRecoveryPoint,
+};
+use private_api::{Query, Request};
+use protocol::{ApiKey, ErrorCode};
+
+use super::groups::check_is_broker;
+use super::refusal::Refusal;
+
+/// These wait for no handler memory, since commits are held during some, and their senders may hold memory.
+pub(super) const OF_BROKERS: [&str; 6] = [
+    CommitLinkOffsets::NAME,
+    ReadLinkOffsets::NAME,
+    ReadMirrors::NAME,
+    ReadRecoveryPoint::NAME,
+    SkipMirrorGap::NAME,
+    StepRecoveryPoint::NAME,
+];
+const OF_OPERATORS: [&str; 5] =
+    [CheckLink::NAME, CompareLink::NAME, DescribePromotedSide::NAME, PlanPromotion::NAME, ReadMirrorBatches::NAME];
+pub(super) const LARGE: [&str; 3] = [DescribeLinks::NAME, ReadMirrorBatches::NAME, TakeRecoveryPoint::NAME];
+
+/// Returns `None` if the request is not about links.
+pub(super) async fn respond(call: &Call, request: &Request) -> Result<Option<Vec<u8>>, Refusal> {
+    let needs = |what: &'static str| move |code| Refusal::new(code, format!("this needs {what}"));
+    match &*request.query {
+        name if OF_BROKERS.contains(&name) => check_is_broker(call)?,
+        name if OF_OPERATORS.contains(&name) => {
+            call.check_as(ApiKey::AlterReplicaLogDirs, On::Cluster).map_err(needs("Alter on the cluster"))?;
+        }
+        DescribeLinks::NAME => {
+            call.check_as(ApiKey::DescribeLogDirs, On::Cluster).map_err(needs("Describe on the cluster"))?;
+        }
+        TakeRecoveryPoint::NAME => {
+            call.check_to(Operation::DescribeConfigs, On::Cluster).map_err(needs("DescribeConfigs on the cluster"))?;
+        }
+        _ => return Ok(None),
+    }
+    if request.query == ReadMirrorBatches::NAME
+        && let Ok(ReadMirrorBatches { topic, .. }) = serde_json::from_str(request.arguments.get())
+    {
+        call.check_as(ApiKey::Fetch, On::Topic(&topic)).map_err(needs("Read on the topic"))?;
+    }
+
+    let links = call.broker.links().ok_or(ErrorCode::BrokerNotAvailable)?;
+    links.respond(request, &Caller(call)).await.map(Some).map_err(Refusal)
+}
+
+struct Caller<'a>(&'a Call);
+
+impl Visibility for Caller<'_> {
+    fn has_topic(&self, name: &str) -> bool {
+        self.0.may_as(ApiKey::ListOffsets, On::Topic(name))
+    }
+
+    fn has_group(&self, id: &str) -> bool {
+        self.0.may_as(ApiKey::DescribeGroups, On::Group(id))
+    }
+}

@@ -1,0 +1,160 @@
+//! The state of cluster links, as entries of the [`OperationState`] with JSON values: `link.link.<name>`,
+//! `link.topic.<topic id>`, `link.group.<group id>`, and `link.truncations.<topic id>.<run>` for a run of partitions.
+//! The entry of a promoted topic outlives its link.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use private_api::links::{Link, LinkedGroup, LinkedTopic, NamePatterns, Phase, RESERVED_PREFIX, Truncation};
+use protocol::config_record::ConfigRecord;
+use record::TopicId;
+use serde::Serialize;
+
+use crate::{Image, OperationState, PartitionId, Pattern, Topic};
+
+pub(crate) const PREFIX: &str = "link.";
+const LINK: &str = "link.link.";
+pub(crate) const TOPIC: &str = "link.topic.";
+const GROUP: &str = "link.group.";
+const TRUNCATIONS: &str = "link.truncations.";
+const REBOOTSTRAP: &str = "link.rebootstrap";
+/// How many partitions share an entry of truncations.
+const RUN: i32 = 64;
+
+impl OperationState {
+    /// Whether a link exists or has promoted a topic. The other lookups format no key without that.
+    pub fn has_link_state(&self) -> bool {
+        self.with_prefix(PREFIX).next().is_some()
+    }
+
+    pub fn has_links(&self) -> bool {
+        self.with_prefix(LINK).next().is_some()
+    }
+
+    pub fn link(&self, name: &str) -> Option<Link> {
+        serde_json::from_str(self.get(&format!("{LINK}{name}"))?).ok()
+    }
+
+    pub fn links(&self) -> impl Iterator<Item = (&str, Link)> {
+        self.with_prefix(LINK).filter_map(|(name, json)| Some((name, serde_json::from_str(json).ok()?)))
+    }
+
+    pub fn linked_topic(&self, id: TopicId) -> Option<LinkedTopic> {
+        let json = self.has_link_state().then(|| self.get(&format!("{TOPIC}{id}")))??;
+        serde_json::from_str(json).ok()
+    }
+
+    pub fn linked_group(&self, id: &str) -> Option<LinkedGroup> {
+        let json = self.has_link_state().then(|| self.get(&format!("{GROUP}{id}")))??;
+        serde_json::from_str(json).ok()
+    }
+
+    pub fn groups_of_link<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a str, LinkedGroup)> {
+        let all = self.with_prefix(GROUP).filter_map(|(id, json)| Some((id, serde_json::from_str(json).ok()?)));
+        all.filter(move |(_, group): &(_, LinkedGroup)| group.link == name)
+    }
+
+    /// What the partition's leader must remove before it leads.
+    pub fn link_truncation(&self, (topic, index): PartitionId) -> Option<Truncation> {
+        self.with_prefix(TRUNCATIONS).next()?;
+        let json = self.get(&format!("{TRUNCATIONS}{topic}.{}", index / RUN))?;
+        serde_json::from_str::<BTreeMap<i32, Truncation>>(json).ok()?.remove(&index)
+    }
+
+    /// Whether this group id or transactional id belongs to a link that exists.
+    pub fn is_reserved_by_link(&self, id: &str) -> bool {
+        let name = id.strip_prefix(RESERVED_PREFIX).and_then(|rest| rest.split('.').next());
+        name.is_some_and(|name| self.get(&format!("{LINK}{name}")).is_some())
+    }
+
+    /// Until this time, clients are told to resolve their bootstrap servers again.
+    pub fn rebootstrap_until_ms(&self) -> Option<i64> {
+        self.get(REBOOTSTRAP)?.parse().ok()
+    }
+
+    /// The groups that demoted links hold.
+    pub fn demoted_groups(&self) -> Vec<Selection> {
+        let demoted = self.links().filter(|(_, link)| link.phase == Phase::Demoted);
+        demoted.map(|(_, link)| Selection::of(&link.settings.groups)).collect()
+    }
+
+    /// Builds the records that delete a topic's truncations.
+    pub fn forget_link_truncations(&self, topic: TopicId) -> Vec<ConfigRecord> {
+        self.deletions(&format!("{TRUNCATIONS}{topic}."))
+    }
+}
+
+impl Image {
+    /// The topics of a link, ordered by id.
+    pub fn topics_of_link<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a Arc<Topic>, LinkedTopic)> {
+        self.linked_topics().filter(move |(_, linked)| linked.link == name)
+    }
+
+    pub fn linked_topics(&self) -> impl Iterator<Item = (&Arc<Topic>, LinkedTopic)> {
+        self.operations
+            .with_prefix(TOPIC)
+            .filter_map(|(id, json)| Some((self.topics.by_id(id.parse().ok()?)?, serde_json::from_str(json).ok()?)))
+    }
+
+    pub fn linked_topic_by_name(&self, name: &str) -> Option<(&Arc<Topic>, LinkedTopic)> {
+        let topic = self.topics.by_name(name)?;
+        Some((topic, self.operations.linked_topic(topic.id)?))
+    }
+}
+
+/// Compiled [`NamePatterns`].
+pub struct Selection {
+    included: Vec<Pattern>,
+    excluded: Vec<Pattern>,
+}
+
+impl Selection {
+    pub fn of(patterns: &NamePatterns) -> Selection {
+        let compile = |texts: &[String]| texts.iter().map(|text| Pattern::new(text)).collect();
+        Selection { included: compile(&patterns.included), excluded: compile(&patterns.excluded) }
+    }
+
+    /// Names that begin with two underscores are those of Kafka's internal topics, and of its vendors' own.
+    pub fn has_topic(&self, name: &str) -> bool {
+        !name.starts_with("__") && self.matches(name)
+    }
+
+    pub fn has_group(&self, id: &str) -> bool {
+        !id.starts_with(RESERVED_PREFIX) && self.matches(id)
+    }
+
+    fn matches(&self, name: &str) -> bool {
+        let any = |patterns: &[Pattern]| patterns.iter().any(|pattern| pattern.matches_whole(name));
+        any(&self.included) && !any(&self.excluded)
+    }
+}
+
+pub fn link_record(name: &str, link: Option<&Link>) -> ConfigRecord {
+    json_record(&format!("{LINK}{name}"), link)
+}
+
+/// It must follow the topic's own record.
+pub fn topic_record(id: TopicId, topic: Option<&LinkedTopic>) -> ConfigRecord {
+    json_record(&format!("{TOPIC}{id}"), topic)
+}
+
+pub fn group_record(id: &str, group: Option<&LinkedGroup>) -> ConfigRecord {
+    json_record(&format!("{GROUP}{id}"), group)
+}
+
+pub fn truncation_records(topic: TopicId, truncations: &BTreeMap<i32, Truncation>) -> Vec<ConfigRecord> {
+    let mut runs: BTreeMap<i32, BTreeMap<i32, Truncation>> = BTreeMap::new();
+    for (index, truncation) in truncations {
+        runs.entry(index / RUN).or_default().insert(*index, *truncation);
+    }
+    runs.iter().map(|(run, of_run)| json_record(&format!("{TRUNCATIONS}{topic}.{run}"), Some(of_run))).collect()
+}
+
+pub fn rebootstrap_record(until_ms: Option<i64>) -> ConfigRecord {
+    json_record(REBOOTSTRAP, until_ms.as_ref())
+}
+
+fn json_record(key: &str, value: Option<&impl Serialize>) -> ConfigRecord {
+    let json = value.map(|value| serde_json::to_string(value).expect("the keys of its maps are strings or numbers"));
+    OperationState::record(key, json.as_deref())
+}

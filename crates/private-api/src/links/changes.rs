@@ -1,0 +1,157 @@
+//! The changes of a link that the active controller decides. Each is repeatable, or names the version that it expects.
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{GroupState, LinkSettings, SourceCluster, StopReason, Truncation};
+
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub enum LinkChange {
+    Create {
+        settings: LinkSettings,
+        source: SourceCluster,
+    },
+    /// Mirrors that the new patterns leave out are deleted, which needs `deletes_mirrors`.
+    Alter {
+        settings: LinkSettings,
+        deletes_mirrors: bool,
+    },
+    Pause,
+    Resume,
+    Delete {
+        deletes_mirrors: bool,
+    },
+    /// Opens topics and groups. With `is_whole` they must be all that the link has, and it ends.
+    Promote {
+        topics: Vec<TopicVersion>,
+        groups: Vec<String>,
+        is_whole: bool,
+    },
+    FailOver {
+        keeps_latest: bool,
+    },
+    StartDrill,
+    StopDrill,
+    /// Without settings, those of the promoted link of this name apply.
+    Demote {
+        settings: Option<LinkSettings>,
+        rebootstraps: bool,
+    },
+    UndoDemotion,
+    /// Makes the demoted topics mirrors of the cluster that was promoted.
+    Reverse {
+        source: SourceCluster,
+        topics: Vec<TopicRepair>,
+        groups: Vec<String>,
+    },
+    Repair(Vec<TopicRepair>),
+    /// Only the link's coordinator sends this. The response has one warning for each update, which is empty if that
+    /// was applied.
+    Update {
+        version: i64,
+        updates: Vec<LinkUpdate>,
+    },
+}
+
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct TopicVersion {
+    pub name: String,
+    pub version: i64,
+}
+
+/// Truncates some partitions of a topic, which is then mirrored again.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct TopicRepair {
+    pub topic: TopicVersion,
+    pub truncations: BTreeMap<i32, Truncation>,
+    pub source_id: Option<String>,
+    /// The new value of [`super::LinkedTopic::since_ms`].
+    pub since_ms: i64,
+    pub is_limited: bool,
+}
+
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub enum LinkUpdate {
+    CreateTopic {
+        name: String,
+        shape: TopicShape,
+        source_id: Option<String>,
+        replication_factor: i16,
+        is_limited: bool,
+        /// Whether the source has just created it, so that it belongs to the next recovery point.
+        is_new: bool,
+    },
+    ReshapeTopic {
+        topic: TopicVersion,
+        shape: TopicShape,
+    },
+    NoteTopicsListed,
+    NoteCaughtUp(TopicVersion),
+    Stop {
+        topic: TopicVersion,
+        reason: StopReason,
+        since_ms: i64,
+    },
+    /// The step of a failover or a drill for one topic. Without truncations the topic opens at once.
+    FailOverTopic {
+        topic: TopicVersion,
+        truncations: BTreeMap<i32, Truncation>,
+    },
+    /// All in-sync replicas have applied the truncations.
+    EndTruncation(TopicVersion),
+    /// `None` makes the group a local one.
+    SetGroup {
+        id: String,
+        state: Option<GroupState>,
+    },
+    CreateAcl(Acl),
+    DeleteAcl(Acl),
+    /// Ends a failover, or the start or the stop of a drill.
+    EndPhase,
+}
+
+/// What a mirror takes from its source topic.
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct TopicShape {
+    pub partitions: i32,
+    pub configs: BTreeMap<String, String>,
+    pub source_epoch: i32,
+}
+
+/// An ACL, with the codes of Kafka's protocol.
+#[derive(Clone, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
+pub struct Acl {
+    pub resource_type: i8,
+    pub resource_name: String,
+    pub pattern_type: i8,
+    pub principal: String,
+    pub host: String,
+    pub operation: i8,
+    pub permission_type: i8,
+}
+
+impl LinkChange {
+    /// The command that makes the change, for the audit log.
+    pub fn verb(&self) -> &'static str {
+        match self {
+            LinkChange::Create { .. } => "create",
+            LinkChange::Alter { deletes_mirrors: false, .. } => "alter",
+            LinkChange::Alter { deletes_mirrors: true, .. } => "alter, deleting mirrors,",
+            LinkChange::Pause => "pause",
+            LinkChange::Resume => "resume",
+            LinkChange::Delete { deletes_mirrors: false } => "delete",
+            LinkChange::Delete { deletes_mirrors: true } => "delete, with its mirrors,",
+            LinkChange::Promote { .. } => "promote",
+            LinkChange::FailOver { .. } => "fail over",
+            LinkChange::StartDrill => "start drill of",
+            LinkChange::StopDrill => "stop drill of",
+            LinkChange::Demote { .. } => "demote",
+            LinkChange::UndoDemotion => "undo demotion of",
+            LinkChange::Reverse { .. } => "reverse",
+            LinkChange::Repair(_) => "repair",
+            LinkChange::Update { .. } => "update",
+        }
+    }
+}

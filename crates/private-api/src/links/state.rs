@@ -1,0 +1,255 @@
+//! The state of links, which the metadata stores as JSON. A new field needs a default.
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+pub const LINKS_MAX: usize = 8;
+pub const PARTITIONS_MAX: usize = 50_000;
+pub const GROUPS_MAX: usize = 20_000;
+pub const GROUP_ID_BYTES_MAX: usize = 1_000;
+const NAME_BYTES_MAX: usize = 64;
+
+/// A link's transactional id is this and its name. So is the group that stores its recovery point.
+pub const RESERVED_PREFIX: &str = "ottla.link.";
+
+/// The topic configs whose effective values a mirror takes from its source. All others are local.
+pub const COPIED_CONFIGS: [&str; 14] = [
+    "cleanup.policy",
+    "compression.type",
+    "delete.retention.ms",
+    "max.compaction.lag.ms",
+    "max.message.bytes",
+    "message.timestamp.after.max.ms",
+    "message.timestamp.before.max.ms",
+    "message.timestamp.type",
+    "min.cleanable.dirty.ratio",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+    "segment.bytes",
+    "segment.ms",
+];
+
+/// A name is part of a file name, so it has no dot and no slash.
+pub fn check_link_name(name: &str) -> Result<(), String> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+    match (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed) {
+        true => Ok(()),
+        false => Err(format!("The name of a link must have 1 to {NAME_BYTES_MAX} letters, digits, `-` or `_`.")),
+    }
+}
+
+/// What the operator has chosen for a link.
+#[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(default)]
+pub struct LinkSettings {
+    pub topics: NamePatterns,
+    pub groups: NamePatterns,
+    pub copies_acls: bool,
+    /// The most that each broker fetches from the source.
+    pub bytes_per_second_max: Option<u64>,
+    /// Without one, a mirror has as many replicas as its source, if there are enough brokers.
+    pub replication_factor: Option<i16>,
+    /// The local configs of new mirrors.
+    pub topic_configs: BTreeMap<String, String>,
+}
+
+/// Regular expressions, each of which must match a whole name.
+#[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(default)]
+pub struct NamePatterns {
+    pub included: Vec<String>,
+    pub excluded: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(default)]
+pub struct SourceCluster {
+    pub id: String,
+    /// Whether it runs a release of Ottla that takes atomic recovery points.
+    pub is_atomic: bool,
+    /// Its producer ids lie below this one for now. It is 0 if the source does not tell.
+    pub producer_id_ceiling: i64,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(default)]
+pub struct Link {
+    pub settings: LinkSettings,
+    /// A cluster that was demoted and has never mirrored has none.
+    pub source: Option<SourceCluster>,
+    pub phase: Phase,
+    /// The metadata offset of the operator's last change. The coordinator's updates name it.
+    pub version: i64,
+    pub is_paused: bool,
+    /// Whether the topics that matched the patterns when those were set have their mirrors. Later topics belong to the
+    /// recovery point from their creation on.
+    pub has_listed_topics: bool,
+    /// Whether a topic or a group was promoted, after which ACLs are no longer copied.
+    pub has_promoted: bool,
+    /// The local producer ids below this one are older than the link, so the source may use them too.
+    pub local_producer_ids_end: i64,
+    /// Identifies the offsets that the last drill has saved.
+    pub drill_id: i64,
+}
+
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Phase {
+    #[default]
+    Mirroring,
+    FailingOver,
+    /// The failover keeps all records, and so may tear transactions.
+    FailingOverToLatest,
+    StartingDrill,
+    Drill,
+    StoppingDrill,
+    Promoted,
+    /// This cluster was the source. Its topics refuse records, and its groups are held.
+    Demoted,
+}
+
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct LinkedTopic {
+    pub link: String,
+    pub state: TopicState,
+    /// The metadata offset of the last change of `state`. A further change names it.
+    pub version: i64,
+    /// The version at which the topic was created, repaired or reversed. Earlier recovery points say nothing about it.
+    pub copy_id: i64,
+    /// The topic had all that its source had at this time, or was empty. After a promotion it is the time of that.
+    pub since_ms: i64,
+    /// Kafka before 2.8 has no topic ids.
+    pub source_id: Option<String>,
+    /// The highest leader epoch at the source, which is updated only after large steps.
+    pub source_epoch: i32,
+    /// Whether the last stable offset of the mirror stays at the recovery point.
+    pub is_limited: bool,
+    /// The last promotion, unless the topic has become a mirror since.
+    pub promotion: Option<Promotion>,
+}
+
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum TopicState {
+    /// The first copy has not caught up, so the topic is outside the recovery point.
+    Copying,
+    Mirror,
+    Stopped(StopReason),
+    /// Each leader applies its [`Truncation`] before it leads, and nothing is appended.
+    Truncating(TruncationPurpose),
+    Drill,
+    Promoted,
+    Demoted,
+}
+
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct StopReason {
+    /// A sentence about the cause.
+    pub text: String,
+    /// Whether a repair must copy all partitions again, because no comparison of batches shows what is wrong.
+    pub needs_new_copy: bool,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum TruncationPurpose {
+    Failover,
+    DrillStart,
+    DrillStop,
+    /// A repair or a reversal, after which the topic is mirrored.
+    Repair,
+}
+
+/// What the leader of one partition removes from its log.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Truncation {
+    /// The records from this offset on, or all if compaction may have used those.
+    To(i64),
+    /// The first commit marker from this offset on, and all that follows it.
+    AtCommitFrom(i64),
+    /// All records. The log continues at this offset, which lies beyond its end.
+    RestartAt(i64),
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct Promotion {
+    /// In every partition of the topic, the local records begin with this leader epoch or a later one.
+    pub epoch: i32,
+    /// See [`Link::local_producer_ids_end`].
+    pub local_producer_ids_end: i64,
+    /// Whether the source may have had further records, so that the mirrored sequence numbers do not count.
+    pub is_failover: bool,
+}
+
+#[derive(Clone, Debug, Deserialize, Eq, PartialEq, Serialize)]
+pub struct LinkedGroup {
+    pub link: String,
+    pub state: GroupState,
+    pub since_ms: i64,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum GroupState {
+    /// Only the link commits offsets, and they do not expire.
+    Held,
+    /// Like `Held`, but the source has lost the group, so its offsets expire.
+    Expiring,
+    Drill,
+    Promoted,
+}
+
+impl Link {
+    pub fn is_atomic(&self) -> bool {
+        self.source.as_ref().is_some_and(|source| source.is_atomic)
+    }
+
+    pub fn is_fetching(&self) -> bool {
+        self.phase == Phase::Mirroring && !self.is_paused
+    }
+}
+
+impl Phase {
+    pub fn name(self) -> &'static str {
+        match self {
+            Phase::Mirroring => "mirroring",
+            Phase::FailingOver | Phase::FailingOverToLatest => "failing-over",
+            Phase::StartingDrill => "starting-drill",
+            Phase::Drill => "drill",
+            Phase::StoppingDrill => "stopping-drill",
+            Phase::Promoted => "promoted",
+            Phase::Demoted => "demoted",
+        }
+    }
+}
+
+impl TopicState {
+    pub fn name(&self) -> &'static str {
+        match self {
+            TopicState::Copying => "copying",
+            TopicState::Mirror => "mirror",
+            TopicState::Stopped(_) => "stopped",
+            TopicState::Truncating(_) => "truncating",
+            TopicState::Drill => "drill",
+            TopicState::Promoted => "promoted",
+            TopicState::Demoted => "demoted",
+        }
+    }
+
+    pub fn has_records_of_drill(&self) -> bool {
+        matches!(self, TopicState::Drill | TopicState::Truncating(TruncationPurpose::DrillStop))
+    }
+
+    /// Whether the link appends the source's batches.
+    pub fn is_fetched(&self) -> bool {
+        matches!(self, TopicState::Copying | TopicState::Mirror)
+    }
+}
+
+impl GroupState {
+    pub fn is_held(self) -> bool {
+        matches!(self, GroupState::Held | GroupState::Expiring)
+    }
+}

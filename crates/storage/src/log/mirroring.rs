@@ -1,0 +1,211 @@
+//! What a log does as the mirror of another cluster's partition, and after its promotion. The log does not know the link.
+use bytes::Bytes;
+use record::{BatchHeader, BatchView, Batches, LeaderEpoch, Offset, ProducerId, Timestamp};
+
+use super::append::{NewBatch, valid_bytes};
+use super::{Log, LogState};
+use crate::AppendError;
+use crate::given_up_batches::skipped_offsets_batch;
+use crate::producer_state::ProducerBatch;
+
+/// The widest gap that a mirror fills. It takes one segment for each 2^31 offsets.
+const GAP_MAX: i64 = 1 << 44;
+
+/// The rules for a log whose topic belongs to a cluster link.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct LinkRules {
+    /// Whether only the link appends records.
+    pub is_mirror: bool,
+    /// Whether retention, compaction and uploads stay below the recovery point, so that a truncation above it is clean.
+    pub waits_for_point: bool,
+    /// Whether the last stable offset stays at the recovery point too.
+    pub limits_stable_offset: bool,
+    /// Whether the link has ordered a truncation.
+    pub is_truncating: bool,
+    /// Whether the records that a truncation removes are only those of a drill, or are fetched again.
+    pub discards_truncated: bool,
+    pub promotion: Option<PromotionRules>,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct PromotionRules {
+    /// The records of earlier leader epochs are mirrored.
+    pub epoch: LeaderEpoch,
+    /// A local producer below this id may share it with another producer at the source.
+    pub shared_ids_end: ProducerId,
+    pub forgets_sequences: bool,
+}
+
+impl Log {
+    /// Appends another cluster's batches as the leader, with their offsets and in the local `epoch`. Ignores a partial
+    /// last batch, and appends all others or none. Returns the new log end offset.
+    ///
+    /// Empty batches fill each gap. So an epoch begins at the same offset on all replicas, and a truncation leaves a
+    /// batch at the end.
+    pub fn append_mirrored(&self, batches: &Bytes, epoch: LeaderEpoch, now: Timestamp) -> Result<Offset, AppendError> {
+        let batches = &batches[..valid_bytes(batches)?];
+        let each = || Batches::new(batches).map(|batch| batch.expect("all were just parsed"));
+        let mut state = self.enter()?;
+
+        let mut expected = state.ends().log_end;
+        let mut position = 0;
+        for batch in each() {
+            if !(0..=GAP_MAX).contains(&(batch.base_offset() - expected)) {
+                return Err(AppendError::NotContiguous { expected, found: batch.base_offset() });
+            }
+            if batch.last_offset().0 == i64::MAX {
+                return Err(AppendError::Overflow);
+            }
+            // No broker sends a consumer such a batch. It would mark its offsets as damaged.
+            if crate::is_placeholder(&batch) {
+                return Err(AppendError::CorruptBatch { position });
+            }
+            expected = batch.next_offset();
+            position += batch.size_bytes();
+        }
+
+        state.producer_charge.is_leader = false;
+        for batch in each() {
+            self.fill_gap(&mut state, batch.base_offset(), epoch, now);
+            self.put_mirrored(&mut state, &batch, epoch, now);
+        }
+
+        let end = state.ends().log_end;
+        self.leave(state);
+        self.shared.keep_producer_budget();
+        Ok(end)
+    }
+
+    /// Skips the offsets up to `end`, for which the source has no batch.
+    pub fn skip_mirrored(&self, end: Offset, epoch: LeaderEpoch, now: Timestamp) -> Result<Offset, AppendError> {
+        let mut state = self.enter()?;
+        let expected = state.ends().log_end;
+        if !(1..=GAP_MAX).contains(&(end - expected)) {
+            return Err(AppendError::NotContiguous { expected, found: end });
+        }
+
+        self.fill_gap(&mut state, end, epoch, now);
+        self.leave(state);
+        Ok(end)
+    }
+
+    fn fill_gap(&self, state: &mut LogState, end: Offset, epoch: LeaderEpoch, now: Timestamp) {
+        while state.ends().log_end < end {
+            let start = state.ends().log_end;
+            let bytes = skipped_offsets_batch(&(start..end.min(start + i64::from(i32::MAX))), epoch);
+            self.put_mirrored(state, &BatchView::parse(&bytes).expect("a batch that was just built"), epoch, now);
+        }
+    }
+
+    fn put_mirrored(&self, state: &mut LogState, batch: &BatchView<'_>, epoch: LeaderEpoch, now: Timestamp) {
+        // The leader epoch lies outside the CRC.
+        let mut header = BatchHeader::of(batch);
+        header.assign(batch.base_offset(), epoch);
+        let new = NewBatch {
+            base: batch.base_offset(),
+            last: batch.last_offset(),
+            max_timestamp: batch.max_timestamp(),
+            crc: batch.crc(),
+            has_data: header.has_data(),
+            parts: [header.as_bytes(), batch.body()],
+        };
+        self.put(state, &new, now);
+
+        state.producers.apply(batch, batch.body());
+        if batch.has_producer_id() {
+            // The producer writes at the source, so a batch that was refused here says nothing about its next one.
+            state.verifications.end(batch.producer_id());
+        }
+        state.epochs.assign(epoch, batch.base_offset());
+        self.shared.counters.appended_batches.add(1);
+        self.shared.counters.appended_bytes.add(batch.size_bytes() as u64);
+    }
+
+    /// Sets the last stable offset of the link's recovery point, and returns whether it has changed. It is kept only in
+    /// memory, so a log that has not been told holds all records.
+    pub fn set_recovery_point(&self, offset: Offset) -> bool {
+        let mut state = self.state();
+        state.link_rules().waits_for_point && std::mem::replace(&mut state.recovery_point, offset) != offset
+    }
+
+    /// The offset from which a failover or the end of a drill may remove records.
+    pub fn provisional_from(&self) -> Option<Offset> {
+        self.state().provisional_from()
+    }
+
+    /// The offset from which `read_committed` consumers get no records yet, if that is not simply the high watermark.
+    pub fn stable_limit(&self) -> Option<Offset> {
+        let state = self.state();
+        let first_unstable = state.producers.first_unstable_offset();
+        match state.link_rules().limits_stable_offset {
+            true => Some(first_unstable.map_or(state.recovery_point, |first| first.min(state.recovery_point))),
+            false => first_unstable,
+        }
+    }
+
+    /// Whether the last stable offset is too low, because the log has not been told a recovery point.
+    pub fn awaits_recovery_point(&self) -> bool {
+        let state = self.state();
+        state.link_rules().limits_stable_offset && state.recovery_point == Offset::NONE
+    }
+
+    /// Where the local records of a promoted topic begin. It is the log start offset once that has passed them.
+    pub fn promotion_offset(&self) -> Option<Offset> {
+        self.state().promotion_offset()
+    }
+
+    /// The offset below which this replica's cleaner may have used records to remove others, if it has done so at all.
+    pub fn compaction_reach(&self) -> Option<Offset> {
+        let state = self.state();
+        let segments = &state.files().segments;
+        let compacted_end = state.compaction.compacted_end();
+
+        // A run that has not finished may have read all closed segments.
+        let unfinished = segments.iter().skip(state.files().index_of(compacted_end.max(state.ends().log_start)));
+        if state.compaction.is_replacing() || unfinished.into_iter().any(|segment| segment.generation() > 0) {
+            return Some(state.files().active().base_offset());
+        }
+        (state.config().compacts || state.was_compacted()).then_some(compacted_end)
+    }
+}
+
+impl LogState {
+    pub(crate) fn link_rules(&self) -> LinkRules {
+        self.config().link.as_deref().copied().unwrap_or_default()
+    }
+
+    pub(crate) fn provisional_from(&self) -> Option<Offset> {
+        self.link_rules().waits_for_point.then(|| self.recovery_point.max(Offset::ZERO))
+    }
+
+    fn promotion_offset(&self) -> Option<Offset> {
+        let promotion = self.link_rules().promotion?;
+        self.epochs.iter().find(|it| it.epoch >= promotion.epoch).map(|it| it.start)
+    }
+
+    /// The promotion offset, if this producer's mirrored batches say nothing about its next sequence number.
+    pub(super) fn foreign_sequences_end(&self, id: ProducerId) -> Option<Offset> {
+        self.link_rules().promotion.filter(|it| it.forgets_sequences || id < it.shared_ids_end)?;
+        self.promotion_offset()
+    }
+
+    /// Whether the batch is the retry of one that the source has appended. Its timestamp tells it from a batch of another
+    /// producer with the same id.
+    pub(super) fn is_mirrored_retry(&self, batch: &ProducerBatch, max_timestamp: Timestamp) -> bool {
+        let is_promoted = self.link_rules().promotion.is_some();
+        is_promoted && self.producers.duplicate_of(batch, Offset::ZERO).is_some_and(|it| it.timestamp == max_timestamp)
+    }
+
+    /// Whether the producer's state may be that of another producer with the same id, at the source.
+    pub(super) fn may_share_id(&self, id: ProducerId) -> bool {
+        self.link_rules().promotion.is_some_and(|it| id < it.shared_ids_end)
+    }
+
+    /// Forgets the epochs of such a producer, unless it has written since the promotion. Only a leader validates, so
+    /// followers may keep them.
+    pub(super) fn forget_foreign_producer(&mut self, id: ProducerId) {
+        if let Some(end) = self.may_share_id(id).then(|| self.promotion_offset()).flatten() {
+            self.producers.forget_below(id, end);
+        }
+    }
+}
