@@ -50,7 +50,7 @@ mod waiting_strays;
 #[cfg(feature = "mutants")]
 pub use crate::planted_bugs::{Mutant, plant};
 pub use bucket_election::bucket_purpose;
-pub use fetcher::FetchSettings;
+pub use fetcher::{FetchSessionHandler, FetchSettings};
 pub use log_dir_placement::Placement;
 pub use metadata_rollback::LocalMetadataLog;
 pub use partition::Partition;

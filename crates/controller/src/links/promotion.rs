@@ -167,7 +167,9 @@ pub(super) fn end_truncation(draft: &mut ChangeDraft<'_>, link: &Link, wanted: &
             open_topic(draft, link, &topic, linked, TopicState::Drill, true)
         }
         _ => {
-            draft.set_topic(topic.id, LinkedTopic { state: TopicState::Mirror, promotion: None, ..linked });
+            // A repaired topic may have much to copy, for which the recovery point must not wait.
+            let state = if purpose == TruncationPurpose::Repair { TopicState::Copying } else { TopicState::Mirror };
+            draft.set_topic(topic.id, LinkedTopic { state, promotion: None, ..linked });
             Ok(())
         }
     }

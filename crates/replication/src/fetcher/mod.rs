@@ -39,6 +39,7 @@ use self::lane_partitions::LanePartitions;
 pub(crate) use self::lanes::Standing;
 use self::lanes::{CATCH_UP, IN_SYNC_LANES_MAX, Lane, Lanes};
 use self::old_formats::OldFormats;
+pub use self::session::FetchSessionHandler;
 use self::slow_directories::SlowDirectories;
 use self::truncation::Asked;
 use crate::catch_up::ReplicationLimits;

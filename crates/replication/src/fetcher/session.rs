@@ -7,7 +7,7 @@ use super::PartitionKey;
 use crate::partition::FetchPosition;
 
 #[derive(Debug, Default)]
-pub(super) struct FetchSessionHandler {
+pub struct FetchSessionHandler {
     /// The session id, or 0 until the leader has assigned one.
     id: i32,
     /// The session epoch. 0 requests a new session, and each further request increments it.
